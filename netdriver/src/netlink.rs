@@ -1,8 +1,7 @@
 //! Route netlink sockets (`NETLINK_ROUTE`), and what all netlink families share: replies, attributes and errors.
 //!
 //! A socket belongs to the namespace in which it was opened, whichever thread uses it, and keeps that namespace alive.
-//! Sockets are therefore opened for one unit of work and closed after it. Opening one takes a short-lived thread, about
-//! 0.1 ms.
+//! Sockets are therefore opened for one unit of work and closed after it. Opening one takes about 0.1 ms.
 
 pub mod attributes;
 pub mod batch;

@@ -10,12 +10,14 @@ use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsFd;
 use std::path::Path;
+use std::sync::LazyLock;
+use std::time::Duration;
 
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::statfs::fstatfs;
-use tokio::sync::oneshot;
+use tokio::runtime::Runtime;
 
 use crate::kernel_state::Netns;
 use crate::name;
@@ -23,6 +25,18 @@ use crate::sysctl::Sysctl;
 
 /// `NSFS_MAGIC` of linux/magic.h.
 const NSFS_MAGIC: i64 = 0x6e73_6673;
+
+/// The threads that enter namespaces. They are reused, since starting one costs 0.6 ms of processor time and starting a
+/// task takes twenty units of work. They have a runtime of their own that is never dropped, so that a program which hangs
+/// on one of them does not delay the end of the process.
+static THREADS: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    builder
+        .thread_name("netns")
+        .thread_stack_size(256 * 1024)
+        .thread_keep_alive(Duration::from_secs(1))
+        .build()
+});
 
 /// Creates `dir` and makes it a shared mount point, unless it is one.
 pub fn prepare_dir(dir: &Path) -> io::Result<()> {
@@ -76,7 +90,7 @@ fn is_namespace(file: &File) -> io::Result<bool> {
 
 /// Creates a namespace with these sysctls and mounts it on `path`.
 ///
-/// A short-lived thread does it, since a process with many threads cannot safely fork.
+/// A thread does it, since a process with many threads cannot safely fork.
 pub async fn create(path: &Path, sysctls: Vec<Sysctl>) -> io::Result<()> {
     let path = path.to_owned();
     on_thread(move || {
@@ -94,8 +108,8 @@ pub async fn create(path: &Path, sysctls: Vec<Sysctl>) -> io::Result<()> {
     .await?
 }
 
-/// Removes a namespace or a leftover file; succeeds if there is neither. The kernel takes some milliseconds, so a
-/// thread of its own waits for it.
+/// Removes a namespace or a leftover file; succeeds if there is neither. The kernel takes some milliseconds, so
+/// another thread waits for it.
 pub async fn remove(path: &Path) -> io::Result<()> {
     let path = path.to_owned();
     on_thread(move || unmount_and_unlink(&path)).await?
@@ -144,13 +158,47 @@ pub async fn run_in<T: Send + 'static>(
     .await?
 }
 
-/// Runs `work` on a new thread, never on one of a pool, since the thread's namespace changes.
+/// Runs `work` on one of the [`THREADS`]. `work` may change the thread's namespace.
 async fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
-    let (done, result) = oneshot::channel();
-    let body = move || {
-        // The receiver is gone only if the caller was cancelled, and then the result is not needed.
-        let _ = done.send(work());
-    };
-    std::thread::Builder::new().name("netns".to_owned()).stack_size(256 * 1024).spawn(body)?;
-    result.await.map_err(|_| io::Error::other("the thread in the namespace panicked"))
+    let threads = THREADS.as_ref().map_err(|error| io::Error::new(error.kind(), error.to_string()))?;
+    let result = threads.spawn_blocking(move || {
+        let _home = HomeNamespace(File::open("/proc/thread-self/ns/net")?);
+        Ok(work())
+    });
+    result.await.map_err(|_| io::Error::other("the thread in the namespace panicked"))?
+}
+
+/// Returns the thread to this namespace when it is dropped, also after a panic.
+struct HomeNamespace(File);
+
+impl Drop for HomeNamespace {
+    fn drop(&mut self) {
+        if let Err(error) = setns(self.0.as_fd(), CloneFlags::CLONE_NEWNET) {
+            // The thread would apply the next change of the host to a task. A new process repairs what is unfinished.
+            tracing::error!(%error, "cannot return to the host's network namespace");
+            std::process::abort();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::MetadataExt;
+
+    use super::*;
+
+    fn current() -> u64 {
+        fs::metadata("/proc/thread-self/ns/net").unwrap().ino()
+    }
+
+    #[tokio::test]
+    async fn threads_return_to_the_namespace_of_the_process() {
+        let other = create_unnamed().await.unwrap();
+        for _ in 0..20 {
+            assert_eq!(run_in(Some(&other), current).await.unwrap(), other.metadata().unwrap().ino());
+            assert_eq!(run_in(None, current).await.unwrap(), current());
+        }
+        run_in(Some(&other), || panic!("on purpose")).await.unwrap_err();
+        assert_eq!(run_in(None, current).await.unwrap(), current());
+    }
 }

@@ -1,6 +1,6 @@
 //! Blocking netlink sockets: opens one, and splits what it receives into replies.
 //!
-//! The short-lived threads of [`netns::run_in`](crate::netns::run_in) use them. The kernel replies while the request is
+//! The threads of [`netns::run_in`](crate::netns::run_in) use them. The kernel replies while the request is
 //! being sent, so a receive never waits.
 
 use std::io;
