@@ -75,8 +75,7 @@ impl Reconciler for Allocator {
             Object::Task(_) => affected_by_task(change),
             // The address pools may have changed.
             Object::Cluster(_) => unallocated_networks(view),
-            // Subnets avoid the routes of the nodes.
-            Object::Node(_) if routes_differ(change) => unallocated_networks(view),
+            Object::Node(_) => affected_by_node(change, view),
             _ => Vec::new(),
         }
     }
@@ -123,6 +122,18 @@ fn unallocated_networks(view: &Tables) -> Vec<Item> {
         .filter(|network| network.state.is_none() && !network.spec.is_config_only())
         .map(|network| Item::Network(network.id.clone()))
         .collect()
+}
+
+/// The networks on which the node has released an address, and those whose subnets have to avoid its routes.
+fn affected_by_node(change: &Change, view: &Tables) -> Vec<Item> {
+    let (before, after) = versions(change, Object::as_node);
+    let is_kept = |attachment: &&Attachment| after.is_some_and(|node| node.attachments.contains(attachment));
+    let released = before.into_iter().flat_map(|node| &node.attachments).filter(|held| !is_kept(held));
+    let mut items: Vec<Item> = released.map(|attachment| Item::Network(attachment.network.clone())).collect();
+    if routes_differ(change) {
+        items.extend(unallocated_networks(view));
+    }
+    items
 }
 
 fn routes_differ(change: &Change) -> bool {

@@ -90,6 +90,7 @@ fn first_node(first: FirstNode) -> Node {
         },
         role: Role::Manager,
         id: first.id,
+        attachments: Vec::new(),
     }
 }
 

@@ -1,8 +1,8 @@
-//! Sends each node the network directory: the endpoints, virtual addresses and keys of the networks that its tasks are
-//! attached to, and nothing else.
+//! Sends each node the network directory: the endpoints, virtual addresses and keys of the networks that it or its tasks
+//! are attached to, and nothing else.
 //!
-//! All of it is derived from tasks, services and nodes in the store. A node needs a network while a task that is
-//! assigned to it, and has not ended, is attached to that network.
+//! All of it is derived from tasks, services and nodes in the store. A node needs a network while it is attached to
+//! that network, or a task is that is assigned to it and has not ended.
 //!
 //! A node that comes from another manager says up to which index it has the directory. A manager that lags behind that
 //! index catches up first, so that a node is never sent an older state. The node also says of which moment it has each
@@ -199,12 +199,13 @@ fn updates(
             return;
         }
         let mut window = BatchWindow::new(BATCH_WINDOW);
+        let mut is_first = true;
         loop {
             // Entries are made without holding up the fan-out.
             let (pending, view, moment) =
                 subscription.read(|view, sent, recent| (sent.take_pending(&view, recent), view, recent.now()));
             let updates = pending.updates(&view, &node);
-            if !updates.is_empty() {
+            if std::mem::take(&mut is_first) || !updates.is_empty() {
                 yield Ok(WatchResponse { updates, moment: Some(moment) });
             }
             if let Err(end) = subscription.next_batch(&mut window, &ended).await {

@@ -88,6 +88,7 @@ pub fn node(number: u8) -> Node {
         manager: None,
         certificate: Certificate::default(),
         role: Role::Worker,
+        attachments: Vec::new(),
     }
 }
 

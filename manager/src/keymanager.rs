@@ -54,7 +54,8 @@ impl Reconciler for KeyManager {
             }
             Object::Node(_) => {
                 let rotating = view.keyrings().filter(|keyring| keyring.is_rotating());
-                rotating.map(|keyring| NetworkId::of(&keyring.id)).collect()
+                let rotating = rotating.map(|keyring| NetworkId::of(&keyring.id));
+                rotating.chain(left_networks(change)).collect()
             }
             _ => Vec::new(),
         }
@@ -115,6 +116,14 @@ impl Reconciler for KeyManager {
 fn changes_members(change: &Change) -> bool {
     let (before, after) = versions(change, Object::as_task);
     placement(before) != placement(after)
+}
+
+/// The networks from which the node was detached.
+fn left_networks(change: &Change) -> impl Iterator<Item = NetworkId> {
+    let (before, after) = versions(change, Object::as_node);
+    let networks =
+        before.into_iter().flat_map(|node| &node.attachments).map(|attachment| &attachment.network);
+    networks.filter(move |network| after.is_none_or(|node| node.attachment(network).is_none())).cloned()
 }
 
 fn placement(task: Option<&Arc<Task>>) -> Option<(&Option<NodeId>, &Vec<Attachment>)> {

@@ -63,6 +63,7 @@ pub struct Tables {
     tasks_by_network: Index<NetworkId, TaskId>,
     /// Tasks that were assigned and have not ended.
     placed_tasks: Index<NetworkId, (NodeId, TaskId)>,
+    attached_nodes: Index<NetworkId, NodeId>,
     vnis: OrdMap<u32, NetworkId>,
     subnets: Subnets,
     addresses: Addresses,
@@ -180,8 +181,24 @@ impl Tables {
         ids.filter_map(|id| self.objects.tasks.get(id))
     }
 
-    /// Nodes that have a task on the network which was assigned and has not ended.
+    /// Nodes that are themselves attached to the network.
+    pub fn attached_nodes<'a>(
+        &'a self,
+        network: &NetworkId,
+    ) -> impl Iterator<Item = &'a Arc<Node>> + use<'a> {
+        let ids = self.attached_nodes.get(network).into_iter().flatten();
+        ids.filter_map(|id| self.objects.nodes.get(id))
+    }
+
+    /// Nodes on which the network exists, each once: they are attached to it, or have a task on it.
     pub fn nodes_by_network<'a>(&'a self, network: &NetworkId) -> impl Iterator<Item = &'a NodeId> + use<'a> {
+        let attached = self.attached_nodes.get(network);
+        let is_other = move |node: &&NodeId| attached.is_none_or(|attached| !attached.contains(*node));
+        attached.into_iter().flatten().chain(self.nodes_with_tasks(network).filter(is_other))
+    }
+
+    /// Nodes that have a task on the network which was assigned and has not ended.
+    pub fn nodes_with_tasks<'a>(&'a self, network: &NetworkId) -> impl Iterator<Item = &'a NodeId> + use<'a> {
         // No id sorts after a tilde.
         let after = |node: &NodeId| Bound::Excluded((node.clone(), TaskId::from("~")));
         let placed = self.placed_tasks.get(network);

@@ -6,7 +6,7 @@ use std::fmt;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use proto::model::{NetworkId, ServiceId, TaskId, TaskState};
+use proto::model::{NetworkId, NodeId, ServiceId, TaskId, TaskState};
 
 use crate::{Kind, ObjectId};
 
@@ -15,6 +15,8 @@ use crate::{Kind, ObjectId};
 pub enum AddressOwner {
     /// A task holds its address until its observed state is terminal or it is removed.
     Task(TaskId),
+    /// A node holds its address until it is detached from the network or removed.
+    Node(NodeId),
     /// A service holds its virtual address until it gives it up or is removed.
     Service(ServiceId),
     /// The network itself, as gateway of a subnet.
@@ -27,6 +29,7 @@ impl fmt::Display for AddressOwner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Task(id) => write!(f, "task {id}"),
+            Self::Node(id) => write!(f, "node {id}"),
             Self::Service(id) => write!(f, "service {id}"),
             Self::Gateway => f.write_str("the gateway"),
             Self::Reserved(name) => write!(f, "the reservation {name}"),

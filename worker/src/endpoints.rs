@@ -7,6 +7,8 @@
 
 mod wire;
 
+pub use wire::peer_from_wire;
+
 use std::net::IpAddr;
 use std::ops::Bound;
 use std::sync::Arc;

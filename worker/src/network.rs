@@ -1,11 +1,13 @@
 //! The networking of this node's tasks.
 //!
-//! A network exists on this node exactly while a task is attached to it. [`Networks`] takes requests from the tasks'
+//! A network exists on this node exactly while a task or the node itself is attached to it.
+//! [`Networks`] takes requests from the tasks'
 //! runners and updates of the network directory from the session; the reconciler brings the kernel to the state that
 //! follows from them. How that is done in the kernel is decided by `netdriver`.
 //!
 //! Invariant: once [`Networks::detach`] has succeeded, the kernel has no address of the task any more.
 
+mod attached_nodes;
 mod checksum_errors;
 mod confirmations;
 mod desired_state;

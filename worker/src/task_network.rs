@@ -109,7 +109,7 @@ impl Attachment {
 }
 
 impl OverlayNetwork {
-    fn from_model(network: Network) -> Result<Self, Error> {
+    pub fn from_model(network: Network) -> Result<Self, Error> {
         let driver = &network.spec.driver.name;
         if !matches!(driver.as_str(), "" | OVERLAY_DRIVER) {
             return Err(Error::invalid("spec.driver_config.name", driver, "overlay"));

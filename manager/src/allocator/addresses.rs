@@ -149,6 +149,9 @@ fn chosen_addresses<'a>(view: &'a Tables, network: &'a NetworkId) -> impl Iterat
 fn describe(view: &Tables, owner: &AddressOwner) -> String {
     match owner {
         AddressOwner::Task(id) => describe_task(view, id).unwrap_or_else(|| owner.to_string()),
+        AddressOwner::Node(id) => {
+            view.node(id).map_or_else(|| owner.to_string(), |node| format!("node {}", node.hostname()))
+        }
         AddressOwner::Service(id) => view
             .service(id)
             .map_or_else(|| owner.to_string(), |service| format!("service {}", service.name())),

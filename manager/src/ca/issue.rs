@@ -80,6 +80,7 @@ pub fn admit(
         manager: None,
         certificate: signed.certificate.clone(),
         role,
+        attachments: Vec::new(),
     });
     Ok(true)
 }

@@ -20,6 +20,7 @@ pub struct AffectedEntries {
 pub struct Entries {
     pub tasks: BTreeSet<TaskId>,
     pub services: BTreeSet<ServiceId>,
+    pub nodes: BTreeSet<NodeId>,
     /// The nodes for which the keys or members of the network have changed.
     pub encryption: Recipients,
 }
@@ -29,11 +30,12 @@ impl Entries {
     pub fn merge(&mut self, other: &Self, node: &NodeId) -> bool {
         self.tasks.extend(other.tasks.iter().cloned());
         self.services.extend(other.services.iter().cloned());
+        self.nodes.extend(other.nodes.iter().cloned());
         let encryption = other.encryption.has(node);
         if encryption {
             self.encryption = Recipients::All;
         }
-        encryption || !other.tasks.is_empty() || !other.services.is_empty()
+        encryption || !other.tasks.is_empty() || !other.services.is_empty() || !other.nodes.is_empty()
     }
 }
 
@@ -75,6 +77,8 @@ impl AffectedEntries {
                 if placed_at(before) == placed_at(after) => {}
             (_, Some(Object::Node(node))) | (Some(Object::Node(node)), None) => {
                 self.add_node(&node.id, tables);
+                let versions = before.iter().chain(after).filter_map(Object::as_node);
+                versions.for_each(|node| self.add_attachments(node, tables));
             }
             (Some(Object::Keyring(before)), Some(Object::Keyring(after))) => {
                 self.add_encryption(NetworkId::of(&after.id), &Recipients::of_change(before, after));
@@ -132,6 +136,16 @@ impl AffectedEntries {
         }
     }
 
+    fn add_attachments(&mut self, node: &Node, tables: &Tables) {
+        for network in node.attachments.iter().map(|attachment| &attachment.network) {
+            self.networks.entry(network.clone()).or_default().nodes.insert(node.id.clone());
+            self.nodes.insert(node.id.clone());
+            if tables.keyring(network).is_some() {
+                self.add_encryption(network.clone(), &Recipients::All);
+            }
+        }
+    }
+
     /// The address of a node is in the entries of all its tasks.
     fn add_node(&mut self, node: &NodeId, tables: &Tables) {
         for task in tables.tasks_by_node(node) {
@@ -175,6 +189,6 @@ fn virtual_ips(service: &Service) -> impl PartialEq + use<'_> {
     (&service.endpoint.virtual_ips, &service.spec.task.networks, service.name())
 }
 
-fn placed_at(node: &Node) -> impl PartialEq + use<> {
-    (node.vtep(), node.status.state == NodeState::Down)
+fn placed_at(node: &Node) -> impl PartialEq + use<'_> {
+    (node.vtep(), node.status.state == NodeState::Down, &node.attachments)
 }

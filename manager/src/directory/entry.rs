@@ -1,4 +1,4 @@
-//! Builds the entries of the directory from the store: endpoints of tasks, virtual addresses of services, and keys.
+//! Builds the entries of the directory from the store: endpoints of tasks and nodes, virtual addresses of services, and keys.
 
 use ethernet::interface_mac;
 use ipnet::IpNet;
@@ -6,7 +6,8 @@ use proto::model::template::Context;
 use proto::model::{
     Attachment, HealthState, NetworkId, Node, NodeId, NodeState, Service, ServiceId, Task, TaskId, TaskState,
 };
-use proto::network::{Encryption, Endpoint, Member, NetworkDirectory, NetworkKey, VirtualIp};
+use proto::network::{Encryption, Endpoint, Member, NetworkDirectory, NetworkKey, NodeEndpoint, VirtualIp};
+use proto::wire;
 use raft_store::Tables;
 
 use super::handover;
@@ -19,7 +20,25 @@ pub fn complete(tables: &Tables, network: &NetworkId, recipient: &NodeId) -> Net
         endpoints: endpoints.collect(),
         virtual_ips: virtual_ips.collect(),
         encryption: encryption(tables, network, recipient),
+        nodes: tables.attached_nodes(network).filter_map(|node| node_endpoint(network, node)).collect(),
+        network: attached_network(tables, network, recipient),
     }
+}
+
+/// Returns the network itself, if the recipient is attached to it.
+pub fn attached_network(tables: &Tables, network: &NetworkId, recipient: &NodeId) -> Option<wire::Network> {
+    tables.node(recipient)?.attachment(network)?;
+    tables.network(network).map(|network| wire::Network::from(&**network))
+}
+
+pub fn node_endpoint(network: &NetworkId, node: &Node) -> Option<NodeEndpoint> {
+    let attachment = node.attachment(network)?;
+    Some(NodeEndpoint {
+        node_id: node.id.to_string(),
+        vtep: node.vtep()?.to_string(),
+        mac: mac(attachment)?.to_vec(),
+        addresses: attachment.addresses.iter().map(|address| address.addr().to_string()).collect(),
+    })
 }
 
 /// Returns the keys and members of an encrypted network, with the state of the hand-over between each member and the
@@ -129,7 +148,7 @@ fn attachment<'a>(task: &'a Task, network: &NetworkId) -> Option<&'a Attachment>
     task.attachments.iter().find(|attachment| attachment.network == *network)
 }
 
-/// The MAC address of the task's interface in the network.
+/// The MAC address of the interface of a task or a node in the network.
 pub fn mac(attachment: &Attachment) -> Option<[u8; 6]> {
     interface_mac(attachment.addresses.iter().map(IpNet::addr)).map(|mac| mac.0)
 }

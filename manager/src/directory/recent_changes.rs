@@ -9,7 +9,7 @@
 
 use std::collections::VecDeque;
 
-use proto::model::{NetworkId, ServiceId, TaskId};
+use proto::model::{NetworkId, NodeId, ServiceId, TaskId};
 use proto::network::Moment;
 use raft_store::{Commit, Tables};
 
@@ -40,6 +40,7 @@ struct RecordedCommit {
 enum ChangedEntry {
     Task(TaskId),
     Service(ServiceId),
+    Node(NodeId),
     Encryption,
 }
 
@@ -75,6 +76,7 @@ impl RecentChanges {
             match what {
                 ChangedEntry::Task(task) => _ = entries.tasks.insert(task.clone()),
                 ChangedEntry::Service(service) => _ = entries.services.insert(service.clone()),
+                ChangedEntry::Node(node) => _ = entries.nodes.insert(node.clone()),
                 ChangedEntry::Encryption => entries.encryption = Recipients::All,
             }
         }
@@ -110,8 +112,9 @@ fn changed_entries(affected: &AffectedEntries) -> impl Iterator<Item = (NetworkI
     affected.networks.iter().flat_map(|(network, entries)| {
         let tasks = entries.tasks.iter().cloned().map(ChangedEntry::Task);
         let services = entries.services.iter().cloned().map(ChangedEntry::Service);
+        let nodes = entries.nodes.iter().cloned().map(ChangedEntry::Node);
         // The recipients are not recorded: some nodes are sent more than they need.
         let encryption = (entries.encryption != Recipients::None).then_some(ChangedEntry::Encryption);
-        tasks.chain(services).chain(encryption).map(|what| (network.clone(), what))
+        tasks.chain(services).chain(nodes).chain(encryption).map(|what| (network.clone(), what))
     })
 }

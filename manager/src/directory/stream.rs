@@ -148,6 +148,15 @@ fn difference(tables: &Tables, network: &NetworkId, entries: &Entries, node: &No
             None => difference.removed_virtual_ips.push(service.to_string()),
         }
     }
+    for id in &entries.nodes {
+        match tables.node(id).and_then(|node| entry::node_endpoint(network, node)) {
+            Some(endpoint) => difference.set_nodes.push(endpoint),
+            None => difference.removed_nodes.push(id.to_string()),
+        }
+    }
+    if entries.nodes.contains(node) {
+        difference.network = entry::attached_network(tables, network, node);
+    }
     if entries.encryption.has(node) {
         difference.encryption = entry::encryption(tables, network, node);
     }

@@ -9,7 +9,9 @@ use proto::model::{
     NodeState, Sensitive, TaskState,
 };
 use proto::network::network_update::Kind;
-use proto::network::{Encryption, Endpoint, KeysReport, Moment, NetworkDirectory, NetworkUpdate, VirtualIp};
+use proto::network::{
+    Encryption, Endpoint, KeysReport, Moment, NetworkDirectory, NetworkUpdate, NodeEndpoint, VirtualIp,
+};
 use raft_store::{Store, Tables};
 
 use super::rate_limit::RateLimit;
@@ -21,9 +23,11 @@ use crate::fixtures::{
     in_state, network, network_id, node, node_id, put, remove, service, store, task, task_id,
 };
 
-/// The directory as a node has it after the updates.
+/// The directory as a node has it after the updates: the entries of each network, and the nodes attached to each.
 #[derive(Clone, Debug, Default, PartialEq)]
-struct ReceivedDirectory(BTreeMap<String, Entries>);
+struct ReceivedDirectory(BTreeMap<String, Entries>, BTreeMap<String, Nodes>);
+
+type Nodes = BTreeMap<String, NodeEndpoint>;
 
 /// Endpoints by task, virtual addresses by service, and the encryption.
 type Entries = (BTreeMap<String, Endpoint>, BTreeMap<String, VirtualIp>, Option<Encryption>);
@@ -35,11 +39,13 @@ impl ReceivedDirectory {
             match update.kind.unwrap() {
                 Kind::Gone(_) => {
                     self.0.remove(&id).expect("only a network that was sent can be gone");
+                    self.1.remove(&id);
                 }
-                Kind::Complete(all) => {
-                    self.0.insert(id, as_maps(all));
-                }
+                Kind::Complete(all) => self.replace(id, all),
                 Kind::Difference(difference) => {
+                    let nodes = self.1.entry(id.clone()).or_default();
+                    difference.removed_nodes.iter().for_each(|node| drop(nodes.remove(node)));
+                    nodes.extend(difference.set_nodes.into_iter().map(|node| (node.node_id.clone(), node)));
                     let (endpoints, vips, encryption) =
                         self.0.get_mut(&id).expect("a difference follows the complete directory");
                     *encryption = difference.encryption.or(encryption.take());
@@ -50,6 +56,12 @@ impl ReceivedDirectory {
                 }
             }
         }
+    }
+
+    fn replace(&mut self, id: String, all: NetworkDirectory) {
+        self.1
+            .insert(id.clone(), all.nodes.iter().map(|node| (node.node_id.clone(), node.clone())).collect());
+        self.0.insert(id, as_maps(all));
     }
 
     fn networks(&self) -> Vec<&str> {
@@ -65,10 +77,11 @@ fn as_maps(all: NetworkDirectory) -> Entries {
 
 /// The directory that a node should have, computed from the store alone.
 fn complete_directory(tables: &Tables, node: u8) -> ReceivedDirectory {
-    let networks = members::networks(tables, &node_id(node)).into_iter();
-    let entries =
-        networks.map(|id: NetworkId| (id.to_string(), as_maps(entry::complete(tables, &id, &node_id(node)))));
-    ReceivedDirectory(entries.collect())
+    let mut directory = ReceivedDirectory::default();
+    for id in members::networks(tables, &node_id(node)) {
+        directory.replace(id.to_string(), entry::complete(tables, &id, &node_id(node)));
+    }
+    directory
 }
 
 /// The stream of updates to a node.

@@ -186,6 +186,7 @@ mod tests {
             manager: None,
             certificate: Certificate::default(),
             role: Role::Manager,
+            attachments: Vec::new(),
         }
     }
 

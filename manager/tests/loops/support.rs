@@ -154,6 +154,7 @@ pub fn node(id: &str) -> Node {
         manager: None,
         certificate: Certificate::default(),
         role: Role::Worker,
+        attachments: Vec::new(),
     }
 }
 

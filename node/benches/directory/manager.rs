@@ -168,6 +168,7 @@ fn node(number: usize) -> Node {
         manager: None,
         certificate: Certificate::default(),
         role: Role::Worker,
+        attachments: Vec::new(),
     }
 }
 

@@ -1,11 +1,13 @@
 //! Converts nodes.
 
 use super::enums::enum_in;
-use super::scalar::{amount, amount_out, annotations_in, annotations_out, id, meta_in, meta_out, required};
+use super::scalar::{
+    amount, amount_out, annotations_in, annotations_out, each, id, meta_in, meta_out, required,
+};
 use super::{Error, Within};
 use crate::model::{
-    Certificate, EngineDescription, ManagerStatus, Node, NodeDescription, NodeSpec, NodeStatus, Platform,
-    TlsInfo,
+    Attachment, Certificate, EngineDescription, ManagerStatus, Node, NodeDescription, NodeSpec, NodeStatus,
+    Platform, TlsInfo,
 };
 use crate::wire;
 
@@ -22,6 +24,7 @@ impl TryFrom<wire::Node> for Node {
             manager: node.manager_status.map(ManagerStatus::try_from).transpose().within("manager_status")?,
             certificate: node.certificate.unwrap_or_default().try_into().within("certificate")?,
             role: enum_in::<wire::NodeRole, _>("role", node.role)?,
+            attachments: each("attachments", node.attachments, Attachment::try_from)?,
         })
     }
 }
@@ -37,6 +40,7 @@ impl From<&Node> for wire::Node {
             manager_status: node.manager.as_ref().map(Into::into),
             certificate: Some((&node.certificate).into()),
             role: wire::NodeRole::from(node.role).into(),
+            attachments: node.attachments.iter().map(Into::into).collect(),
             ..Default::default()
         }
     }

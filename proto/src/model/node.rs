@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::{Annotations, Meta, NodeId};
+use super::{Annotations, Attachment, Meta, NetworkId, NodeId};
 
 /// Engine label by which a node names the address of its VXLAN tunnel end point, where it is not the address
 /// from which the node reaches the managers.
@@ -36,6 +36,8 @@ pub struct Node {
     pub certificate: Certificate,
     /// The present role; `spec.desired_role` is the one that the user wants.
     pub role: Role,
+    /// The networks on which the node itself is, with or without a task.
+    pub attachments: Vec<Attachment>,
 }
 
 impl Node {
@@ -53,6 +55,10 @@ impl Node {
         let label = self.description.as_ref().and_then(|d| d.engine.labels.get(ROUTES_LABEL));
         let routes = label.into_iter().flat_map(|label| label.split(','));
         routes.filter_map(|route| route.parse().ok()).take(Self::MAX_ROUTES)
+    }
+
+    pub fn attachment(&self, network: &NetworkId) -> Option<&Attachment> {
+        self.attachments.iter().find(|attachment| attachment.network == *network)
     }
 
     pub fn hostname(&self) -> &str {

@@ -140,7 +140,7 @@ pub struct ContainerStatus {
     pub health: Option<Health>,
 }
 
-/// The attachment of a task to a network.
+/// The attachment of a task or a node to a network.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attachment {
     pub network: NetworkId,

@@ -118,6 +118,7 @@ fn put_owner(owner: &AddressOwner) -> wire::address_taken::By {
     use wire::address_taken::By;
     match owner {
         AddressOwner::Task(id) => By::TaskId(id.to_string()),
+        AddressOwner::Node(id) => By::NodeId(id.to_string()),
         AddressOwner::Service(id) => By::ServiceId(id.to_string()),
         AddressOwner::Gateway => By::Gateway(true),
         AddressOwner::Reserved(name) => By::Reservation(name.clone()),
@@ -128,6 +129,7 @@ fn get_owner(owner: wire::address_taken::By) -> AddressOwner {
     use wire::address_taken::By;
     match owner {
         By::TaskId(id) => AddressOwner::Task(id.into()),
+        By::NodeId(id) => AddressOwner::Node(id.into()),
         By::ServiceId(id) => AddressOwner::Service(id.into()),
         By::Gateway(_) => AddressOwner::Gateway,
         By::Reservation(name) => AddressOwner::Reserved(name),

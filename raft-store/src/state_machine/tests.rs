@@ -241,3 +241,25 @@ fn no_more_objects_of_a_kind_than_its_limit() {
     let other = apply(&mut state, vec![create(make::network("net", "10.0.9.0/24"))]);
     assert!(matches!(other, Outcome::Applied { .. }), "{other:?}");
 }
+
+#[test]
+fn a_node_holds_its_address_and_keeps_its_network() {
+    let mut state = populated();
+    let on = |network, address| {
+        let attachments = make::attached(make::task("any", "web", 1), network, address).attachments;
+        Write::Create(proto::model::Node { attachments, ..make::node(address) }.into())
+    };
+    let taken = violation(&mut state, vec![on("net", "10.0.9.2/24")]);
+    assert!(matches!(taken, Violation::AddressTaken { by: AddressOwner::Task(_), .. }), "{taken}");
+    assert!(matches!(violation(&mut state, vec![on("other", "10.0.8.2/24")]), Violation::Missing { .. }));
+
+    let other = create(make::allocated("other", "10.0.8.0/24", 4098));
+    assert!(matches!(apply(&mut state, vec![other, on("other", "10.0.8.2/24")]), Outcome::Applied { .. }));
+    let (network, node) = (NetworkId::from("other"), proto::model::NodeId::from("10.0.8.2/24"));
+    let owner = state.tables.address_owner(&network, [10, 0, 8, 2].into());
+    assert_eq!(owner, Some(&AddressOwner::Node(node.clone())));
+    assert!(state.tables.nodes_by_network(&network).eq([&node]));
+    let version = state.tables.network(&network).unwrap().meta.version;
+    let refused = violation(&mut state, vec![Write::Remove { id: (&network).into(), version }]);
+    assert_eq!(refused, Violation::InUse { network, by: vec![(&node).into()] });
+}

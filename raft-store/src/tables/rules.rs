@@ -3,10 +3,11 @@
 //! A check looks at tables from which the earlier forms of all objects of the change set were taken out.
 
 mod network;
+mod node;
 mod service;
 mod task;
 
-use proto::model::{Cluster, Keyring, Node};
+use proto::model::{Cluster, Keyring};
 
 use super::Tables;
 use super::addresses::HeldAddress;
@@ -73,8 +74,6 @@ macro_rules! generate_dispatch {
     };
 }
 for_all_kinds!(generate_dispatch);
-
-impl Rules for Node {}
 
 impl Rules for Keyring {}
 

@@ -11,11 +11,8 @@ use super::{Endpoint, VirtualIp};
 
 impl Endpoint {
     pub fn from_wire(wire: wire::Endpoint) -> Result<Self, String> {
-        let vtep = wire.vtep.parse().map_err(|_| format!("vtep {:?} is not an IP address", wire.vtep))?;
-        let mac = <[u8; 6]>::try_from(wire.mac.as_slice());
-        let mac = mac.map_err(|_| format!("mac has {} bytes, not 6", wire.mac.len()))?;
         Ok(Self {
-            peer: Arc::new(Peer { mac: Mac(mac), addresses: parse_addresses(&wire.addresses)?, vtep }),
+            peer: Arc::new(peer_from_wire(&wire.vtep, &wire.mac, &wire.addresses)?),
             node: wire.node_id.into(),
             service: wire.service_id.into(),
             service_name: wire.service_name,
@@ -63,6 +60,12 @@ impl VirtualIp {
             aliases: self.aliases.clone(),
         }
     }
+}
+
+pub fn peer_from_wire(vtep: &str, mac: &[u8], addresses: &[String]) -> Result<Peer, String> {
+    let vtep = vtep.parse().map_err(|_| format!("vtep {vtep:?} is not an IP address"))?;
+    let mac = Mac(mac.try_into().map_err(|_| format!("mac has {} bytes, not 6", mac.len()))?);
+    Ok(Peer { mac, addresses: parse_addresses(addresses)?, vtep })
 }
 
 fn parse_addresses(texts: &[String]) -> Result<Vec<IpAddr>, String> {

@@ -65,6 +65,7 @@ impl DesiredState {
 
     pub fn remove_all(&mut self) {
         self.tasks.clear();
+        self.directory.clear();
     }
 
     pub fn tasks(&self) -> impl Iterator<Item = &TaskId> {
@@ -75,20 +76,24 @@ impl DesiredState {
         self.tasks.get(task)
     }
 
-    /// The networks that the tasks of this node use.
+    /// The networks that this node and its tasks use.
     pub fn networks(&self) -> BTreeMap<&NetworkId, &OverlayNetwork> {
-        let attachments = self.tasks.values().flat_map(|task| &task.attachments);
-        attachments.map(|attachment| (&attachment.network.id, attachment.network.as_ref())).collect()
+        self.used_networks().map(|network| (&network.id, network)).collect()
+    }
+
+    /// The network of each attachment.
+    fn used_networks(&self) -> impl Iterator<Item = &OverlayNetwork> {
+        let own = self.directory.attachments().map(|attachment| &*attachment.network);
+        let of_tasks = self.tasks.values().flat_map(|task| &task.attachments);
+        own.chain(of_tasks.map(|attachment| &*attachment.network))
     }
 
     pub fn is_used(&self, network: &NetworkId) -> bool {
         self.network(network).is_some()
     }
 
-    fn network(&self, network: &NetworkId) -> Option<&OverlayNetwork> {
-        let mut attachments = self.tasks.values().flat_map(|task| &task.attachments);
-        let found = attachments.find(|attachment| attachment.network.id == *network);
-        found.map(|attachment| attachment.network.as_ref())
+    pub fn network(&self, id: &NetworkId) -> Option<&OverlayNetwork> {
+        self.used_networks().find(|network| network.id == *id)
     }
 
     /// Returns whether the whole node may be changed, since every network in use is known.

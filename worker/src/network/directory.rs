@@ -14,6 +14,7 @@ use proto::model::{NetworkId, NodeId};
 use proto::network::network_update::Kind;
 use proto::network::{self as wire, Known, Moment, NetworkDifference, NetworkUpdate};
 
+use super::attached_nodes::{AttachedNodes, NodeAttachment};
 use super::encryption::KeysAndMembers;
 use super::service_backends;
 use crate::endpoints::{Endpoint, EndpointChange, NetworkEndpoints, VirtualIp};
@@ -59,7 +60,8 @@ struct Entry {
     /// The moment up to which an earlier stream had sent everything; unused while the entry is current.
     moment: Option<Moment>,
     endpoints: NetworkEndpoints,
-    /// The endpoints on other nodes.
+    nodes: AttachedNodes,
+    /// The endpoints on other nodes, and those nodes themselves.
     peers: Peers,
     /// The virtual IPs with their backends.
     services: Services,
@@ -90,6 +92,11 @@ impl Directory {
         entry.replace(endpoints, &self.own);
     }
 
+    /// Drops all networks, so that this node is attached to none.
+    pub fn clear(&mut self) {
+        self.networks.clear();
+    }
+
     /// The highest index of any update. A new stream must not send anything older.
     pub fn highest_index(&self) -> u64 {
         self.networks.values().map(|entry| entry.index).max().unwrap_or_default()
@@ -114,11 +121,12 @@ impl Directory {
         self.moment = moment.or(self.moment);
     }
 
-    /// The entries to save. Keys are left out, and a manager has to send an encrypted network completely because of
-    /// that.
+    /// The entries to save. Keys and attached nodes are left out, so a manager has to send a network that has them
+    /// completely.
     pub fn to_save(&self) -> impl Iterator<Item = (&NetworkId, SavedEntry)> {
         self.networks.iter().map(|(network, entry)| {
-            let moment = self.moment_of(entry).filter(|_| entry.encryption.is_none());
+            let moment =
+                self.moment_of(entry).filter(|_| entry.encryption.is_none() && entry.nodes.is_empty());
             (network, SavedEntry { index: entry.index, moment, endpoints: entry.endpoints.clone() })
         })
     }
@@ -138,11 +146,15 @@ impl Directory {
                 let everything = NetworkDifference {
                     set_endpoints: directory.endpoints,
                     set_virtual_ips: directory.virtual_ips,
+                    set_nodes: directory.nodes,
+                    network: directory.network,
                     ..NetworkDifference::default()
                 };
+                let entry = self.networks.entry(id.clone()).or_default();
+                entry.nodes.clear(&mut entry.peers);
+                entry.nodes.change(&everything, &self.own, &mut entry.peers);
                 let mut endpoints = NetworkEndpoints::default();
                 change(&mut endpoints, &id, everything);
-                let entry = self.networks.entry(id.clone()).or_default();
                 entry.mark_received(update.index);
                 entry.encryption = directory.encryption.and_then(|wire| read_encryption(&id, wire));
                 entry.replace(endpoints, &self.own);
@@ -158,6 +170,7 @@ impl Directory {
                 if let Some(wire) = difference.encryption.clone() {
                     entry.encryption = read_encryption(&id, wire);
                 }
+                entry.nodes.change(&difference, &self.own, &mut entry.peers);
                 let mut endpoints = entry.endpoints.clone();
                 change(&mut endpoints, &id, difference);
                 entry.replace(endpoints, &self.own);
@@ -190,6 +203,11 @@ impl Directory {
     /// The virtual IPs of a network with their backends.
     pub fn services(&self, network: &NetworkId) -> Services {
         self.networks.get(network).map(|entry| entry.services.clone()).unwrap_or_default()
+    }
+
+    /// The attachments of this node itself.
+    pub fn attachments(&self) -> impl Iterator<Item = &NodeAttachment> {
+        self.networks.values().filter_map(|entry| entry.nodes.own())
     }
 
     /// The endpoints of a network, current or not.

@@ -203,6 +203,8 @@ mod tests {
             endpoints: tasks.iter().map(endpoint).collect(),
             virtual_ips: services.iter().map(virtual_ip).collect(),
             encryption: encrypted.then(|| keys(secret)),
+            network: None,
+            nodes: Vec::new(),
         })
     }
 

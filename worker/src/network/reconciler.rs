@@ -258,14 +258,17 @@ impl Reconciler {
         self.desired.remove(&task);
         self.sandboxes.remove(&task);
         self.attaching.remove(&task);
-        let unused: Vec<&NetworkId> = network.networks().filter(|id| !self.desired.is_used(id)).collect();
-        for network in unused {
+        network.networks().for_each(|network| self.leave_if_unused(network));
+        self.dirty.tasks.insert(task.clone());
+        self.detaching.insert(task, reply);
+    }
+
+    fn leave_if_unused(&mut self, network: &NetworkId) {
+        if !self.desired.is_used(network) {
             self.applied.remove(network);
             self.desired.memberships.leave(network);
             self.dirty.networks.insert(network.clone());
         }
-        self.dirty.tasks.insert(task.clone());
-        self.detaching.insert(task, reply);
     }
 
     fn start_directory(&mut self, underlay: Underlay) {
@@ -288,14 +291,18 @@ impl Reconciler {
 
     fn update_network(&mut self, update: NetworkUpdate) -> Result<(), directory::Error> {
         let needs_confirmation = update.confirm;
+        let was_used = self.desired.is_used(&update.network_id.as_str().into());
         let network = self.desired.directory.apply(update)?;
+        if was_used {
+            self.leave_if_unused(&network);
+        }
         if needs_confirmation {
             self.confirmations.request(network.clone());
         }
         self.publish_zone(&network);
-        if self.desired.is_used(&network) {
-            if let Some(keys) = self.desired.directory.encryption(&network) {
-                self.desired.memberships.receive(&network, keys);
+        if let Some(used) = self.desired.network(&network) {
+            if used.encrypted {
+                self.join(&network);
             }
             self.dirty.networks.insert(network);
         } else {
@@ -321,12 +328,15 @@ impl Reconciler {
     /// Joins the encrypted networks of a task, unless this node uses them already.
     fn join_encrypted(&mut self, network: &TaskNetwork) {
         let networks = network.attachments.iter().map(|attachment| &attachment.network);
+        networks.filter(|network| network.encrypted).for_each(|network| self.join(&network.id));
+    }
+
+    /// Joins an encrypted network unless this node is a member, and takes over its latest keys.
+    fn join(&mut self, network: &NetworkId) {
         let DesiredState { memberships, directory, .. } = &mut self.desired;
-        for network in networks.filter(|network| network.encrypted) {
-            memberships.join(&network.id, Incarnation(rand::random()));
-            if let Some(keys) = directory.encryption(&network.id) {
-                memberships.receive(&network.id, keys);
-            }
+        memberships.join(network, Incarnation(rand::random()));
+        if let Some(keys) = directory.encryption(network) {
+            memberships.receive(network, keys);
         }
     }
 

@@ -119,6 +119,6 @@ fn holder(tables: &Tables, own: &ServiceId, owner: &AddressOwner) -> Option<Stri
             None => Some(owner.to_string()),
         },
         AddressOwner::Service(id) => Some(format!("service {:?} as its virtual address", name(id))),
-        AddressOwner::Gateway | AddressOwner::Reserved(_) => Some(owner.to_string()),
+        AddressOwner::Node(_) | AddressOwner::Gateway | AddressOwner::Reserved(_) => Some(owner.to_string()),
     }
 }

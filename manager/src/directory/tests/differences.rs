@@ -11,6 +11,8 @@ enum Step {
     Advance(u8, TaskState),
     Remove(u8),
     Node(u8, NodeState, u8),
+    /// The networks to which a node is itself attached.
+    AttachNode(u8, Vec<u8>),
     Virtual(u8, Vec<u8>),
     /// Network and epoch.
     Keys(u8, u64),
@@ -32,6 +34,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         4 => (1..6u8, state).prop_map(|(task, state)| Step::Advance(task, state)),
         2 => (1..6u8).prop_map(Step::Remove),
         1 => (1..4u8, node_state, 1..250u8).prop_map(|(node, state, host)| Step::Node(node, state, host)),
+        2 => (1..4u8, networks.clone()).prop_map(|(node, networks)| Step::AttachNode(node, networks)),
         1 => (1..3u8, networks).prop_map(|(service, networks)| Step::Virtual(service, networks)),
         2 => (1..3u8, 1..4u64).prop_map(|(network, epoch)| Step::Keys(network, epoch)),
         3 => (1..4u8, 1..4u8, 1..4u8).prop_map(|(node, network, drawn)| Step::Report(node, network, drawn)),
@@ -60,6 +63,11 @@ async fn take(store: &Store, followers: &mut [Follower], managers: &mut [Manager
             node.status.state = *state;
             node.status.addr = format!("192.0.2.{host}");
             put(store, [node]).await;
+        }
+        Step::AttachNode(number, networks) => {
+            // Any addresses will do that no task has.
+            let attachments = task(100 + number, &service(1, &[]), *number, networks).attachments;
+            put(store, [proto::model::Node { attachments, ..node(*number) }]).await;
         }
         Step::Virtual(number, networks) => put(store, [service(*number, networks)]).await,
         Step::Keys(number, epoch) => put(store, [keyring(*number, *epoch)]).await,

@@ -4,6 +4,7 @@ use proto::model::*;
 use proto::wire;
 
 use super::part::{amount, annotations, few, id, map, meta, text, value};
+use super::task::attachment;
 
 prop_compose! {
     pub fn node()(
@@ -15,8 +16,9 @@ prop_compose! {
         manager in option::of(manager()),
         certificate in certificate(),
         role in value::<wire::NodeRole, _>(),
+        attachments in few(attachment()),
     ) -> Node {
-        Node { id, meta, spec, description, status, manager, certificate, role }
+        Node { id, meta, spec, description, status, manager, certificate, role, attachments }
     }
 }
 

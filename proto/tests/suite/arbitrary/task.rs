@@ -82,7 +82,7 @@ prop_compose! {
 }
 
 prop_compose! {
-    fn attachment()(
+    pub fn attachment()(
         network in id(),
         addresses in few(net()),
         aliases in few(text()),

@@ -95,13 +95,15 @@ impl Rules for Network {
         }
     }
 
-    /// A network is in use while a service names it, a task holds an address on it or another network has its settings.
+    /// A network is in use while a service names it, a task holds an address on it, a node is attached to it or another
+    /// network has its settings.
     fn check_removal(&self, tables: &Tables) -> Check {
         let services = tables.services_by_network(&self.id).map(|service| ObjectId::from(&service.id));
         let tasks = tables.tasks_by_network(&self.id).filter(|task| !task.status.state.is_terminal());
         let tasks = tasks.map(|task| ObjectId::from(&task.id));
+        let nodes = tables.attached_nodes(&self.id).map(|node| ObjectId::from(&node.id));
         let others = tables.networks_configured_from(self.name()).map(|other| ObjectId::from(&other.id));
-        let by: Vec<ObjectId> = services.chain(tasks).chain(others).collect();
+        let by: Vec<ObjectId> = services.chain(tasks).chain(nodes).chain(others).collect();
         let holds_address = |owner: &AddressOwner| matches!(owner, AddressOwner::Task(_));
         let is_held = tables.addresses_in_use(&self.id).any(|(_, owner)| holds_address(owner));
         if by.is_empty() && !is_held {
