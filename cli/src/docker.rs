@@ -3,6 +3,7 @@
 pub mod cluster;
 pub mod network;
 pub mod node;
+pub mod port;
 pub mod service;
 pub mod task;
 

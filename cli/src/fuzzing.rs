@@ -6,7 +6,7 @@ use fuzz_target::{Target, texts};
 use serde_json::json;
 
 use crate::template::Template;
-use crate::{csv, registry_auth, settings, text_file, units};
+use crate::{csv, publish, registry_auth, settings, text_file, units};
 
 pub const TARGETS: &[Target] = &[
     Target { name: "durations", seeds: duration_seeds, check: duration },
@@ -14,6 +14,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "csv", seeds: || texts(&["a=1,b,", &quoted(&["a,\"b\"", ""])]), check: csv_fields },
     Target { name: "mounts", seeds: || texts(MOUNTS), check: mount },
     Target { name: "networks", seeds: || texts(NETWORKS), check: network },
+    Target { name: "ports", seeds: || texts(PORTS), check: ports },
     Target { name: "hosts", seeds: || texts(HOSTS), check: host },
     Target { name: "command-lines", seeds: || texts(&[r#"sh -c "echo \"a\"" 'b c' ''"#]), check: words },
     Target { name: "env-files", seeds: || encodings("# note\r\nA=1\r\n\r\n B=\"é\" =\n"), check: env_file },
@@ -27,6 +28,8 @@ const MOUNTS: &[&str] = &[
     "src=data,destination=/data,ro,consistency=cached",
 ];
 const NETWORKS: &[&str] = &["name=front,alias=web,ip=192.0.2.7,ip6=2001:db8::7,driver-opt=a=1"];
+const PORTS: &[&str] =
+    &["80", "[::1]:8000-8002:80-82/udp", "published=53,target=53,mode=host,host-ip=192.0.2.0/24,allow=::1"];
 const HOSTS: &[&str] = &["db:192.0.2.2", "db=[2001:db8::1]", "node:host-gateway"];
 const FORMATS: &[&str] = &[
     r#"{{.Name | upper}}\t{{printf "%-5s %03d %.1f" .Name .Count 0.5}} {{- /* note */ -}} {{json .}}"#,
@@ -102,6 +105,23 @@ fn network(input: &[u8]) -> Option<()> {
         network.driver_attachment_opts.iter().map(|(key, value)| format!("driver-opt={key}={value}")),
     );
     assert_eq!(settings::network(&quoted(&fields)), Ok(network));
+    Some(())
+}
+
+/// Each port is one that the API takes, is found by the text that made it, and is the same in the long form.
+fn ports(input: &[u8]) -> Option<()> {
+    let read = publish::parse(str::from_utf8(input).ok()?).ok()?;
+    for config in read.ports().take(3) {
+        assert_eq!(proto::wire::PortConfig::from(&config).try_into().as_ref(), Ok(&config));
+        assert!(read.matches(&config));
+        let mut fields = vec![format!("NAME={}", config.name), format!("target={}", config.target)];
+        fields
+            .extend([format!("mode={}", config.mode.name()), format!("protocol={}", config.protocol.name())]);
+        fields.extend(config.published.map(|number| format!("published={number}")));
+        fields.extend(config.host_ip.map(|net| format!("host-ip={net}")));
+        fields.extend(config.allow.iter().map(|net| format!("allow={net}")));
+        assert_eq!(publish::parse(&quoted(&fields)).map(|again| again.ports().collect()), Ok(vec![config]));
+    }
     Some(())
 }
 

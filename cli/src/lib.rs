@@ -23,6 +23,7 @@ mod interrupt;
 mod invalid_value;
 mod list_changes;
 mod progress;
+mod publish;
 mod refusal;
 mod registry_auth;
 mod resolve;
@@ -196,7 +197,7 @@ mod tests {
         };
         assert!(is_invalid_value(&["service", "create", "--limit-memory", "much", "nginx"]));
         assert!(is_invalid_value(&["service", "create", "--mode", "sideways", "nginx"]));
-        assert!(is_invalid_value(&["service", "create", "-p", "80:80", "nginx"]));
+        assert!(is_invalid_value(&["service", "create", "--secret", "db", "nginx"]));
         assert!(is_invalid_value(&["service", "update", "--secret-add", "key", "web"]));
         assert!(!is_invalid_value(&["service", "dance"]));
         assert!(!is_invalid_value(&["service", "create", "--name"]));

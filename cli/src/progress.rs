@@ -236,7 +236,7 @@ fn finally_failed_task<'a>(service: &Service, tasks: &'a [Task]) -> Option<&'a T
 /// The last task of a slot, unless an update will replace it. Scaling makes a new version of the spec and replaces none.
 fn last_task<'a>(service: &Service, tasks: &'a [Task]) -> Option<&'a Task> {
     let last = tasks.iter().rev().find(|task| task.desired < TaskState::Remove)?;
-    (last.spec_version >= service.spec_version || last.satisfies(&service.spec.task)).then_some(last)
+    (last.spec_version >= service.spec_version || last.is_current_for(service)).then_some(last)
 }
 
 fn describe_ends(tasks: &[&Task]) -> String {
@@ -371,6 +371,7 @@ mod tests {
             update: UpdateConfig::default(),
             rollback: None,
             endpoint: EndpointMode::Vip,
+            ports: Vec::new(),
         };
         Service {
             id: "s1".into(),

@@ -33,6 +33,8 @@ const FLAGS: &[(&str, &[(&str, &str)])] = &[
             ("dispatcher.heartbeat_period", "dispatcher-heartbeat"),
             ("driver_config.name", "driver"),
             ("driver_config.options", "opt"),
+            ("endpoint.ports", "publish"),
+            ("ingress", "ingress"),
             ("internal", "internal"),
             ("ipam.configs.gateway", "gateway"),
             ("ipam.configs.range", "ip-range"),

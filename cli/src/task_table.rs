@@ -5,13 +5,13 @@ use std::time::SystemTime;
 
 use anyhow::Result;
 use clap::Args;
-use proto::model::{Node, Service, Slot, Task, TaskStatus};
+use proto::model::{Node, Service, Slot, Task, TaskState, TaskStatus};
 use proto::wire::list_tasks_request::Filters;
 use serde_json::{Value, json};
 
 use crate::client::Client;
 use crate::consistency::ReadOptions;
-use crate::docker::capitalized;
+use crate::docker::{capitalized, port};
 use crate::format::{Column, ListFormat};
 use crate::image_name::without_digest;
 use crate::resolve::{self, Named as _};
@@ -69,7 +69,7 @@ impl TaskTable {
 
     fn row(&self, task: &Task, names: &Names, now: SystemTime) -> Value {
         let node = task.node.as_ref().map_or("", |node| node.as_str());
-        let addresses = task.attachments.iter().flat_map(|attachment| &attachment.addresses);
+        let addresses = task.requested_attachments().flat_map(|attachment| &attachment.addresses);
         let state = capitalized(task.status.state.name());
         let image = task.spec.container.image.as_str();
         json!({
@@ -81,7 +81,7 @@ impl TaskTable {
             "CurrentState": format!("{state} {}", units::ago(task.status.timestamp, now).to_lowercase()),
             "Error": self.error(&task.status),
             "Addresses": addresses.map(ToString::to_string).collect::<Vec<_>>().join(", "),
-            "Ports": "",
+            "Ports": port::list(task.host_ports().filter(|_| task.status.state == TaskState::Running)).join(","),
             "TaskID": task.id.as_str(),
             "ServiceID": task.service.as_str(),
             "NodeID": node,

@@ -5,11 +5,10 @@ use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 /// Flags of Docker whose features this version does not have, by command.
-const FLAGS: [(&str, &[&str]); 14] = [
+const FLAGS: [(&str, &[&str]); 13] = [
     ("image ls", &["--all", "--digests", "--filter", "--no-trunc", "--tree", "-a", "-f"]),
     ("image prune", &["--filter"]),
     ("image rm", &["--no-prune"]),
-    ("network create", &["--ingress"]),
     ("network ls", &["--filter", "--no-trunc", "-f"]),
     ("network rm", &["--force", "-f"]),
     ("node inspect", &["--pretty"]),
@@ -39,7 +38,7 @@ const SERVICE_FLAGS: [&str; 12] = [
 ];
 
 /// Flags that only `docker service update` has.
-const UPDATE_FLAGS: [&str; 15] = [
+const UPDATE_FLAGS: [&str; 14] = [
     "--cap-add",
     "--cap-drop",
     "--config-rm",
@@ -49,7 +48,6 @@ const UPDATE_FLAGS: [&str; 15] = [
     "--group-rm",
     "--placement-pref-add",
     "--placement-pref-rm",
-    "--publish-rm",
     "--secret-rm",
     "--sysctl-add",
     "--sysctl-rm",

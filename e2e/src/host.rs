@@ -202,7 +202,20 @@ impl Host {
         self.launch_with_env(&[&clock[..], &[("FAKETIME_DONT_FAKE_MONOTONIC", "1")]].concat());
     }
 
+    /// Starts a `swarmd` with the usual arguments and these.
+    pub fn launch_with_more(&self, arguments: &[&str]) {
+        let mut command = self.usual_command();
+        command.args(arguments);
+        self.spawn(command);
+    }
+
     fn launch_with_env(&self, environment: &[(&str, &str)]) {
+        let mut command = self.usual_command();
+        command.envs(environment.iter().copied());
+        self.spawn(command);
+    }
+
+    fn usual_command(&self) -> Command {
         let (data, exec) = (self.data_root().display().to_string(), self.exec_root().display().to_string());
         let cgroup = format!("/{}", self.cgroup());
         let arguments = [
@@ -212,8 +225,7 @@ impl Host {
         ];
         let mut command = self.command(&program("swarmd"));
         command.args(arguments.concat());
-        command.envs(environment.iter().copied());
-        self.spawn(command);
+        command
     }
 
     /// Starts `swarmd` with its default log level and registries, without waiting.

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use crate::netns;
 use crate::task::TaskProcess;
+use crate::wait::wait;
 
 /// The pause of a client between two requests.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -38,18 +39,32 @@ pub struct Tally {
 impl Load {
     /// Starts the clients in the tasks `from`; they call port 80 of `to`.
     pub fn start(from: &[TaskProcess], to: IpAddr) -> Self {
+        Self::between(&Vec::from_iter(from.iter().map(|inside| (inside.netns(), SocketAddr::new(to, 80)))))
+    }
+
+    /// Starts clients in network namespaces, each of which calls an address of its own.
+    pub fn between(paths: &[(String, SocketAddr)]) -> Self {
         let (stop, answered) = (Arc::<AtomicBool>::default(), Arc::<AtomicU64>::default());
-        let client = |inside: &TaskProcess, keep_alive| {
-            let (stop, answered, netns) = (stop.clone(), answered.clone(), inside.netns());
-            std::thread::spawn(move || run(&netns, SocketAddr::new(to, 80), keep_alive, &stop, &answered))
+        let client = |path: &(String, SocketAddr), keep_alive| {
+            let (stop, answered, (netns, to)) = (stop.clone(), answered.clone(), path.clone());
+            std::thread::spawn(move || run(&netns, to, keep_alive, &stop, &answered))
         };
-        let clients = from.iter().flat_map(|inside| [client(inside, true), client(inside, false)]).collect();
+        let clients = paths.iter().flat_map(|path| [client(path, true), client(path, false)]).collect();
         Self { stop, answered, clients }
     }
 
     /// Returns the number of requests answered so far.
     pub fn answered(&self) -> u64 {
         self.answered.load(Ordering::Relaxed)
+    }
+
+    /// Waits until so many more requests are answered.
+    #[track_caller]
+    pub fn wait_for_more(&self, requests: u64) {
+        let wanted = self.answered() + requests;
+        wait("requests to be answered", crate::TIMEOUT, || {
+            if self.answered() >= wanted { Ok(()) } else { Err("too few requests were answered") }
+        });
     }
 
     pub fn finish(mut self) -> Tally {

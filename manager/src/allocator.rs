@@ -1,4 +1,5 @@
 //! Gives networks their VXLAN identifier and subnets, services their virtual addresses, and tasks their addresses.
+//! It also attaches nodes to the ingress network.
 //!
 //! The allocator has no state: the store keeps an index of what is in use, and refuses an address that is taken. A task
 //! that got all the addresses it needs goes from NEW to PENDING. Otherwise its status says why it waits, and it is
@@ -9,6 +10,7 @@
 //! does not start is better than one that runs and cannot be reached by its name.
 
 mod addresses;
+mod mesh;
 mod networks;
 mod plan;
 
@@ -17,7 +19,8 @@ use std::time::SystemTime;
 
 use ipnet::IpNet;
 use proto::model::{
-    Attachment, Endpoint, Network, NetworkId, NetworkState, Node, Service, ServiceId, Task, TaskId, TaskState,
+    Attachment, Endpoint, Network, NetworkId, NetworkState, Node, NodeId, Service, ServiceId, Task, TaskId,
+    TaskState,
 };
 use raft_store::{Change, Object, Tables, Transaction};
 
@@ -36,6 +39,8 @@ pub enum Item {
     /// The service and its tasks.
     Service(ServiceId),
     Task(TaskId),
+    /// The nodes of the ingress network.
+    Mesh,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -54,6 +59,11 @@ pub enum Action {
         attachments: Vec<Attachment>,
         endpoint: Endpoint,
     },
+    /// Replaces the attachments of the node.
+    AttachNode {
+        node: NodeId,
+        attachments: Vec<Attachment>,
+    },
     /// The task still waits, for another reason than its status says.
     SetReason {
         task: TaskId,
@@ -67,7 +77,7 @@ impl Reconciler for Allocator {
     type Action = Action;
 
     fn affected(&self, change: &Change, view: &Tables) -> Vec<Item> {
-        match change.object() {
+        let mut items = match change.object() {
             Object::Network(network) if change.after.is_some() => vec![Item::Network(network.id.clone())],
             // The removed network has released a subnet and an identifier.
             Object::Network(_) => unallocated_networks(view),
@@ -77,7 +87,9 @@ impl Reconciler for Allocator {
             Object::Cluster(_) => unallocated_networks(view),
             Object::Node(_) => affected_by_node(change, view),
             _ => Vec::new(),
-        }
+        };
+        items.extend(mesh::is_affected(change, view).then_some(Item::Mesh));
+        items
     }
 
     fn plan(&self, view: &Tables, items: &WorkItems<Item>, _: SystemTime) -> Plan<Item, Action> {
@@ -107,6 +119,10 @@ impl Reconciler for Allocator {
                 task.status.err.clear();
                 task.status.timestamp = now;
                 tx.update(task);
+            }
+            Action::AttachNode { node, attachments } => {
+                let Some(node) = tx.node(node) else { return };
+                tx.update(Node { attachments: attachments.clone(), ..Node::clone(node) });
             }
             Action::SetReason { task, reason } => pending_task::set_reason(tx, task, INPUT_STATE, reason),
         }

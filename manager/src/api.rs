@@ -9,6 +9,7 @@
 mod clusters;
 pub mod consistency;
 mod filter;
+mod ingress;
 mod network_keys;
 mod networks;
 mod nodes;

@@ -61,6 +61,7 @@ pub fn create(init: Init<'_>) -> Result<Vec<Object>, Error> {
         default_address_pools: init.network.pools,
         subnet_size: init.network.subnet_size,
         vxlan_port: init.network.vxlan_port,
+        is_ingress_removed: false,
     };
     Ok(vec![cluster.into(), first_node(init.node).into()])
 }
@@ -91,6 +92,7 @@ fn first_node(first: FirstNode) -> Node {
         role: Role::Manager,
         id: first.id,
         attachments: Vec::new(),
+        taken_ports: Vec::new(),
     }
 }
 

@@ -20,6 +20,7 @@ mod rate_limit;
 mod recent_changes;
 mod report;
 mod stream;
+mod taken_ports;
 #[cfg(test)]
 mod tests;
 
@@ -33,7 +34,7 @@ use proto::model::{NetworkId, NodeId};
 use proto::network::directory_server;
 use proto::network::{
     ConfirmRequest, ConfirmResponse, DrainRequest, DrainResponse, Moment, ReportKeysRequest,
-    ReportKeysResponse, WatchRequest, WatchResponse,
+    ReportKeysResponse, ReportPortsRequest, ReportPortsResponse, WatchRequest, WatchResponse,
 };
 use raft_store::Store;
 use tokio::sync::mpsc;
@@ -169,6 +170,17 @@ impl directory_server::Directory for Directory {
         report::write(&self.store, &self.report_limit, &node, reports).await?;
         Ok(Response::new(ReportKeysResponse {}))
     }
+
+    async fn report_ports(
+        &self,
+        request: Request<ReportPortsRequest>,
+    ) -> Result<Response<ReportPortsResponse>, Status> {
+        let node = caller::node_id(&request)?;
+        let ReportPortsRequest { session_id, taken } = request.into_inner();
+        self.sessions.find(&node, &session_id)?;
+        taken_ports::write(&self.store, &self.report_limit, &node, taken).await?;
+        Ok(Response::new(ReportPortsResponse {}))
+    }
 }
 
 /// Waits until the replica has reached `index`, the newest that the node has seen, and the recent changes have reached
@@ -205,6 +217,7 @@ fn updates(
             let (pending, view, moment) =
                 subscription.read(|view, sent, recent| (sent.take_pending(&view, recent), view, recent.now()));
             let updates = pending.updates(&view, &node);
+            // The first response is sent even if it is empty: a node that has restarted keeps its ports until then.
             if std::mem::take(&mut is_first) || !updates.is_empty() {
                 yield Ok(WatchResponse { updates, moment: Some(moment) });
             }

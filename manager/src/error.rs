@@ -96,6 +96,7 @@ const fn violation_code(violation: &Violation) -> Code {
         Violation::TooMany { .. } => Code::ResourceExhausted,
         Violation::SubnetOverlap { .. } | Violation::Immutable { .. } => Code::InvalidArgument,
         Violation::AddressTaken { .. }
+        | Violation::PortTaken { .. }
         | Violation::VniTaken { .. }
         | Violation::InUse { .. }
         | Violation::Backwards { .. } => Code::FailedPrecondition,

@@ -67,6 +67,7 @@ pub fn cluster() -> Cluster {
         unlock_key: None,
         subnet_size: 24,
         vxlan_port: 4790,
+        is_ingress_removed: false,
     }
 }
 
@@ -89,6 +90,7 @@ pub fn node(number: u8) -> Node {
         certificate: Certificate::default(),
         role: Role::Worker,
         attachments: Vec::new(),
+        taken_ports: Vec::new(),
     }
 }
 
@@ -172,10 +174,16 @@ pub fn service(number: u8, networks: &[u8]) -> Service {
             update: UpdateConfig::default(),
             rollback: None,
             endpoint: EndpointMode::Vip,
+            ports: Vec::new(),
         }),
         spec_version: 1,
         previous_spec: None,
-        endpoint: Endpoint { mode: EndpointMode::Vip, virtual_ips: virtual_ips.collect() },
+        endpoint: Endpoint {
+            mode: EndpointMode::Vip,
+            virtual_ips: virtual_ips.collect(),
+            ingress: None,
+            ports: Vec::new(),
+        },
         update_status: None,
     }
 }

@@ -7,6 +7,7 @@
 //! Invariant: a task that the plan has placed counts for the rest of the plan, so no node is promised more than it has.
 
 mod filter;
+mod host_ports;
 mod node_faults;
 mod node_set;
 mod plan;
@@ -46,11 +47,15 @@ impl Reconciler for Scheduler {
 
     fn apply(&self, action: &Action, now: SystemTime, tx: &mut Transaction) {
         match action {
-            Action::Assign { task, node } => {
+            Action::Assign { task, node, ports } => {
                 let accepts_tasks = tx.node(node).is_some_and(|node| placement::accepts_tasks(node));
                 let waiting = pending_task::find(tx, task, INPUT_STATE);
                 let Some(mut task) = waiting.filter(|_| accepts_tasks) else { return };
                 task.node = Some(node.clone());
+                let configs = task.endpoint.iter_mut().flat_map(|endpoint| &mut endpoint.ports);
+                for (config, port) in configs.filter(|config| config.published.is_none()).zip(ports) {
+                    config.published = Some(*port);
+                }
                 task.status.state = TaskState::Assigned;
                 task.status.message = "scheduler assigned task to node".into();
                 task.status.err.clear();

@@ -9,11 +9,13 @@ pub mod limits;
 mod mount;
 mod name_resolution;
 mod network;
+mod ports;
 mod runnable;
 mod service;
 
 pub use annotations::{labels, object_name, service_name};
 pub use cluster::{DEFAULT_CLUSTER_NAME, check as cluster};
 pub use network::{check as network, subnet};
+pub use ports::refusal as port_refusal;
 pub use runnable::check as runnable;
 pub use service::check as service;

@@ -18,7 +18,7 @@ use crate::netns_handle::{NetnsHandle, NetnsHandles};
 use crate::plan::{Action, Change, LinkChange};
 use crate::report::Outcome;
 use crate::sysctl::{self, FORWARDING};
-use crate::{address, link, neigh, netns, nft, route};
+use crate::{address, link, neigh, netns, nft, route, routing_rule};
 
 pub async fn apply(handles: &mut NetnsHandles<'_>, actions: Vec<Action>) -> Outcome {
     let mut outcome = Outcome::default();
@@ -112,11 +112,21 @@ async fn apply_one(handles: &mut NetnsHandles<'_>, action: &Action) -> Result<()
             let route = route::add_default(index, default.via);
             ignore(handle.netlink.apply(route, Mode::Create).await, &[Errno::EEXIST]).map_err(failed)
         }
+        Change::AddGatewayRoute(added) => {
+            let index = index(handle, &added.link).await.map_err(failed)?;
+            let route = route::add_default_to_table(index, added.via, added.table);
+            ignore(handle.netlink.apply(route, Mode::Create).await, &[Errno::EEXIST]).map_err(failed)
+        }
+        Change::AddRoutingRule(rule) => {
+            ignore(handle.netlink.apply(routing_rule::add(rule), Mode::Create).await, &[Errno::EEXIST])
+                .map_err(failed)
+        }
         // No plan of namespaces contains these: `ensure` applies them by other means, and only reports them as actions.
         Change::CreateNamespace
         | Change::RemoveNamespace
         | Change::SetExceptions { .. }
         | Change::UpdateServices(_)
+        | Change::UpdatePorts(_)
         | Change::DeleteConnections(_)
         | Change::AddAssociation(_)
         | Change::RemoveAssociation(_)
@@ -205,6 +215,11 @@ async fn change_link(handle: &NetnsHandle, name: &str, change: &LinkChange) -> R
         let set = move || Ethtool::open()?.set_checksum_offload(&device, on);
         return netns::run_in(handle.file.as_ref(), set).await?;
     }
+    if let LinkChange::SetSysctls(sysctls) = *change {
+        let device = name.to_owned();
+        let write = move || sysctls.iter().try_for_each(|sysctl| sysctl.write(&device));
+        return Ok(netns::run_in(handle.file.as_ref(), write).await??);
+    }
     let index = index(handle, name).await?;
     let Some(request) = request(handle, index, change).await? else { return Ok(()) };
     ignore(handle.netlink.apply(request.message, request.mode).await, request.ignored.as_slice())
@@ -260,11 +275,15 @@ async fn request(
         LinkChange::AddRoute(net) => {
             Request::new(route::add_link_route(index, *net), Create).ignoring(Errno::EEXIST)
         }
+        LinkChange::AddHostRoute(net) => Request::new(route::add_host_route(index, *net), Create),
         LinkChange::SetVxlanFdb(..)
         | LinkChange::DeleteVxlanFdb(..)
         | LinkChange::SetNeighbour(..)
         | LinkChange::DeleteNeighbour(..) => return Ok(table_entry(index, change)),
-        LinkChange::Create { .. } | LinkChange::Delete | LinkChange::SetChecksumOffload(_) => {
+        LinkChange::Create { .. }
+        | LinkChange::Delete
+        | LinkChange::SetChecksumOffload(_)
+        | LinkChange::SetSysctls(_) => {
             return Ok(None);
         }
     }))

@@ -10,10 +10,13 @@ use std::sync::Arc;
 use ipnet::Ipv4Net;
 use tokio::sync::{Mutex, RwLock};
 
+use crate::desired::{NetworkKey, SandboxKey};
 use crate::driver::encryption_filter::EncryptedNetworks;
 use crate::driver::filter_table::{FilterTable, Hook};
 use crate::load_balancer::AppliedTable;
 use crate::lock_map::LockMapValue;
+use crate::ports::programs::KnownPrograms;
+use crate::ports::transaction::AppliedTables;
 use crate::vxlan_tables::VxlanTables;
 
 /// The state of one network.
@@ -52,6 +55,25 @@ pub struct GatewayCache {
     pub is_ready: bool,
     /// The table as `nft` printed it after it was set.
     pub listing: Option<String>,
+}
+
+/// The host's part of published ports.
+#[derive(Debug, Default)]
+pub struct PortsCache {
+    /// True if the host may have a link to an ingress network, in whatever state.
+    pub has_mesh_link: bool,
+    /// The network, the host's address and the MTU of that link, once it is known to be in order.
+    pub mesh_link: Option<(NetworkKey, Ipv4Addr, u32)>,
+    pub tables: Option<AppliedTables>,
+    pub programs: KnownPrograms,
+}
+
+/// The numbers of the links to sandboxes with ports in host mode.
+#[derive(Debug, Default)]
+pub struct HostLinks {
+    pub numbers: BTreeMap<SandboxKey, u16>,
+    /// The number that was taken last.
+    pub last: u16,
 }
 
 /// The tables of other programs for each hook, with the nftables transaction as of which they were read.

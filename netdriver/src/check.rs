@@ -7,7 +7,6 @@ use std::fmt;
 use std::fs::File;
 use std::net::IpAddr;
 use std::os::fd::AsFd;
-use std::path::Path;
 use std::sync::Arc;
 
 use ipnet::Ipv4Net;
@@ -15,12 +14,13 @@ use netlink_packet_route::RouteNetlinkMessage;
 
 use crate::desired::{Service, Services};
 use crate::driver::gateway::Gateway;
+use crate::family::Family;
 use crate::kernel_state::{Link, LinkKind, Vxlan};
 use crate::link::{self, VethPeer};
 use crate::load_balancer::{self, WantedTable};
 use crate::netdriver::Netdriver;
 use crate::netlink::{Mode, Netlink, NetlinkError};
-use crate::{netns, nft};
+use crate::{netns, nft, ports};
 
 const NO_TASK: &str = "no task can have a network";
 
@@ -55,7 +55,7 @@ impl Netdriver {
                 trials
             }
         };
-        let has_ipv6 = Path::new("/proc/sys/net/ipv6").exists();
+        let has_ipv6 = Family::V6.is_supported();
         let ipv6 =
             has_ipv6.then_some(()).ok_or_else(|| "the kernel lacks it, or it is switched off".to_owned());
         trials.push(("IPv6 is", ipv6, "networks with IPv6 do not work", false));
@@ -77,7 +77,16 @@ impl Netdriver {
         let rules =
             Gateway { bridge: &self.config.gateway_bridge, subnet }.wanted().rules.unwrap_or_default();
         let nat = nft::run(Some(namespace), rules).await.map_err(|error| error.to_string());
+        let ports = nft::run(Some(namespace), ports::transaction::empty_tables())
+            .await
+            .map_err(|error| error.to_string());
         vec![
+            (
+                "the nftables expressions dup, fib and socket are",
+                ports,
+                "this node cannot publish ports",
+                false,
+            ),
             ("nftables with NAT and connection tracking is", nat, NO_TASK, true),
             ("NAT by nftables maps is", add_service(namespace, V4).await, NO_TASK, true),
             (

@@ -13,6 +13,7 @@ use imbl::{OrdMap, OrdSet};
 use ipnet::IpNet;
 
 use crate::esp::Encryption;
+use crate::ports::{HostPort, Mesh};
 
 macro_rules! key {
     ($(#[$doc:meta])* $name:ident) => {
@@ -62,6 +63,7 @@ key! {
 pub struct Desired {
     pub networks: BTreeMap<NetworkKey, Overlay>,
     pub sandboxes: BTreeMap<SandboxKey, Sandbox>,
+    pub mesh: Mesh,
 }
 
 /// One VXLAN network (RFC 7348) as this node sees it.
@@ -79,6 +81,8 @@ pub struct Overlay {
     pub mtu: Option<u16>,
     /// An internal network has no gateway: no device has the gateways' addresses.
     pub internal: bool,
+    /// The network carries the mesh: its sandboxes exchange packets with hosts, and not with each other.
+    pub ingress: bool,
     /// `None`: the network is not encrypted.
     pub encryption: Option<Encryption>,
     /// The network's endpoints. Those whose VTEP is `local` are on this node and are passed over.
@@ -129,6 +133,16 @@ pub struct Sandbox {
     pub outbound: bool,
     /// Redirects 127.0.0.11:53 (UDP and TCP) to [`RESOLVER_PORT`] of the same address.
     pub resolver: bool,
+    /// The interface on the ingress network, over which the connections of the mesh arrive.
+    pub ingress: Option<Attachment>,
+    pub host_ports: Vec<HostPort>,
+}
+
+impl Sandbox {
+    /// The attachments with that to the ingress network.
+    pub(crate) fn all_attachments(&self) -> impl Iterator<Item = &Attachment> {
+        self.attachments.iter().chain(&self.ingress)
+    }
 }
 
 /// The port on 127.0.0.11 of a sandbox that its DNS resolver must listen on.

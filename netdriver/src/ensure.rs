@@ -10,6 +10,7 @@ mod gateway;
 mod ipsec;
 mod load_balancer;
 mod network;
+mod ports;
 mod restore;
 mod sandbox;
 
@@ -96,6 +97,7 @@ impl Netdriver {
         let services = attached
             .map(|(key, sandbox, network)| self.ensure_services(key, sandbox, network, desired).boxed());
         run_all(&mut report, services).await;
+        report.append(self.ensure_ports(desired, covered).await);
 
         let unwanted = covered.networks.iter().filter(|key| !desired.networks.contains_key(key));
         run_all(&mut report, unwanted.map(|key| self.remove_network(key).boxed())).await;

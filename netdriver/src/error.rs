@@ -82,6 +82,9 @@ pub enum Error {
     #[error("cannot set up the service addresses of sandbox {sandbox}: {cause}")]
     LoadBalancer { sandbox: SandboxKey, cause: NetlinkError },
 
+    #[error("cannot publish ports: {cause}")]
+    Ports { cause: String },
+
     #[error(transparent)]
     Nft(#[from] nft::Error),
 

@@ -1,16 +1,20 @@
 //! Reads the packet filters of other programs on the host, and names those that keep other nodes out.
 
 use std::fs::File;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use crate::driver::filter_match::Protocol;
-use crate::driver::filter_table::{FilterTable, Hook};
+use crate::driver::filter_table::{BlockingFilter, FilterTable, Hook};
 use crate::driver::inbound::{self, Inbound};
 use crate::error::Error;
 use crate::kernel_state::Netns;
 use crate::netdriver::Netdriver;
-use crate::{load_balancer, netns, nft};
+use crate::ports::{Frontend, Port, Transport};
+use crate::{nf_tables, nft};
+
+/// A firewall that denies by default closes all ports, and a few lines are enough to say so.
+const MAX_CLOSED_PORTS: usize = 5;
 
 impl Netdriver {
     /// The rules that keep other nodes out, with the commands that let them in; in one line each. `control` is the
@@ -52,12 +56,39 @@ impl Netdriver {
             let found = tables.iter().filter_map(|table| traffic.obstacle(table));
             obstacles.extend(found.map(|obstacle| inbound::describe(protocol, &obstacle)));
         }
+        if let Some(address) = tunnel.map(|tunnel| tunnel.ip())
+            && let Ok((device, _)) = self.underlay(address).await
+        {
+            obstacles.extend(self.closed_ports(&tables, &device, address));
+        }
         Ok(obstacles)
+    }
+
+    /// The first published ports that the tables close for all clients of the node's address, in one line each.
+    fn closed_ports(&self, tables: &[FilterTable], device: &str, address: IpAddr) -> Vec<String> {
+        let served = self.served_ports.borrow().clone();
+        let closed = |port: Port| {
+            let is_on_address =
+                |frontend: &Frontend| frontend.restriction.host_ip.is_none_or(|net| net.contains(&address));
+            let protocol = match port.transport {
+                _ if !served.frontends(port).any(is_on_address) => return None,
+                Transport::Tcp => Protocol::Tcp(port.number),
+                Transport::Udp => Protocol::Udp(port.number),
+                Transport::Sctp => return None,
+            };
+            let traffic = Inbound { device, address, protocol };
+            let BlockingFilter { filter, remedy } =
+                tables.iter().find_map(|table| traffic.obstacle(table))?;
+            Some(format!(
+                "published port {port} is closed by this machine's packet filter ({filter}); open it with: {remedy}"
+            ))
+        };
+        served.ports().into_iter().filter_map(closed).take(MAX_CLOSED_PORTS).collect()
     }
 
     /// The tables of other programs that decide on the packets of a hook; none if they cannot be read.
     pub(crate) async fn host_filters(&self, host: Option<&File>, hook: Hook) -> Arc<Vec<FilterTable>> {
-        let generation = netns::run_in(host, load_balancer::generation).await.ok().and_then(Result::ok);
+        let generation = nf_tables::with_socket(host, nf_tables::read_generation).await.ok();
         if let Some((known, tables)) = self.host_filters.lock().get(&hook)
             && Some(*known) == generation
         {
@@ -79,6 +110,11 @@ impl Netdriver {
 
 async fn read(host: Option<&File>, hook: Hook) -> Result<Vec<FilterTable>, nft::Error> {
     let mut tables = Vec::new();
+    let number = if hook == Hook::Input { nf_tables::hook::INPUT } else { nf_tables::hook::FORWARD };
+    let has_chain = move |socket: &mut _| nf_tables::has_foreign_chain(socket, number, "swarmd_");
+    if let Ok(false) = nf_tables::with_socket(host, has_chain).await {
+        return Ok(tables);
+    }
     for table in FilterTable::parse(&nft::list_chains(host).await?) {
         if table.decides_on(hook) {
             let listing = nft::list_with_handles(host, &table.family, &table.name).await?;

@@ -11,9 +11,11 @@ use ethernet::Mac;
 use ipnet::IpNet;
 
 use crate::desired::{NetworkKey, SandboxKey};
+use crate::family::Family;
+use crate::sysctl::DeviceSysctl;
 
-/// A network namespace. The order is the order in which they are built: veth pairs are created from the end that is not
-/// in a sandbox, so sandboxes come last.
+/// A network namespace. The order is the order in which they are built: a veth pair is created from the end that
+/// comes first.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Netns {
     Host,
@@ -38,6 +40,9 @@ pub type KernelState = BTreeMap<Netns, NetnsState>;
 pub struct NetnsState {
     pub links: BTreeMap<String, Link>,
     pub default_route: Option<DefaultRoute>,
+    /// The further default routes of a sandbox with published ports, and the rules that choose their tables.
+    pub gateway_routes: BTreeSet<GatewayRoute>,
+    pub routing_rules: BTreeSet<RoutingRule>,
     /// The `nft` script of the driver's table: the gateway's, or the one that marks the frames of an encrypted network.
     pub rules: Option<String>,
     /// True if IPv4 is forwarded between devices. `None`: left as it is, or not read.
@@ -48,6 +53,28 @@ pub struct NetnsState {
 pub struct DefaultRoute {
     pub via: Ipv4Addr,
     pub link: String,
+}
+
+/// A default route of either family, in any table.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct GatewayRoute {
+    pub table: u32,
+    pub via: IpAddr,
+    pub link: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RoutingRule {
+    pub family: Family,
+    pub selector: Selector,
+    pub table: u32,
+}
+
+/// The packets that a routing rule applies to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Selector {
+    Source(IpAddr),
+    Mark { value: u32, mask: u32 },
 }
 
 /// A network device. In a wanted state, `None` leaves an attribute to the kernel.
@@ -65,8 +92,8 @@ pub struct Link {
     pub no_ipv6_autoconf: bool,
     pub up: bool,
     pub addresses: BTreeSet<IpNet>,
-    /// Destinations that are reached over this device without a gateway. Sandboxes only; the routes that the kernel
-    /// derives from addresses are among those that were found.
+    /// Destinations that are reached over this device without a gateway. Only in sandboxes and for published
+    /// ports; the routes that the kernel derives from addresses are among those that were found.
     pub routes: BTreeSet<IpNet>,
     /// Static entries of the bridge's forwarding database for this port.
     pub bridge_fdb: BTreeSet<Mac>,
@@ -77,6 +104,8 @@ pub struct Link {
     /// True if a VXLAN device leaves the checksums of what it sends to the device below. `None`: left as it is, or not
     /// read.
     pub checksum_offload: Option<bool>,
+    /// The parameters that are written before the device is set up. They are not read.
+    pub sysctls: &'static [DeviceSysctl],
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -140,6 +169,7 @@ impl Link {
             vxlan_fdb: BTreeMap::new(),
             neighbours: BTreeMap::new(),
             checksum_offload: None,
+            sysctls: &[],
         }
     }
 
@@ -148,15 +178,21 @@ impl Link {
     /// In the driver's own namespaces IPv6 autoconfiguration is off for new devices; the host's settings are the
     /// host's.
     pub fn as_created(wanted: &Self, netns: &Netns) -> Self {
+        let master = wanted.master.clone().filter(|_| !wanted.is_second_end(netns));
         Self {
             mac: wanted.mac,
             mtu: wanted.mtu,
-            master: wanted.master.clone(),
-            bridge_port: wanted.master.as_ref().map(|_| BridgePort::KERNEL_DEFAULT),
+            bridge_port: master.as_ref().map(|_| BridgePort::KERNEL_DEFAULT),
+            master,
             no_ipv6_autoconf: *netns != Netns::Host,
             checksum_offload: matches!(wanted.kind, LinkKind::Vxlan(_)).then_some(true),
             ..Self::new(wanted.kind.clone())
         }
+    }
+
+    /// Returns whether the device, which is in `netns`, is created together with the other end of its veth pair.
+    pub(crate) fn is_second_end(&self, netns: &Netns) -> bool {
+        self.veth_peer().is_some_and(|peer| peer.netns < *netns)
     }
 
     /// The other end of a veth pair.

@@ -1,4 +1,5 @@
-//! The kernel's networking on one node: network namespaces, VXLAN networks, NAT, load balancing and IPsec.
+//! The kernel's networking on one node: network namespaces, VXLAN networks, NAT, load balancing, published
+//! ports and IPsec.
 //!
 //! Declarative: [`Netdriver::ensure`] reads the kernel, plans the changes that lead to a [`Desired`] state, applies
 //! them and reports all errors. Calling it twice changes nothing. The driver recognises what it owns by name, so
@@ -11,6 +12,7 @@ mod cache;
 mod check;
 mod checksum_errors;
 mod config;
+mod conntrack;
 mod desired;
 mod driver;
 mod encryption_support;
@@ -18,6 +20,7 @@ mod ensure;
 mod error;
 mod esp;
 mod ethtool;
+mod family;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod host;
@@ -34,15 +37,18 @@ mod netdriver;
 mod netlink;
 mod netns;
 mod netns_handle;
+mod nf_tables;
 mod nfnetlink;
 mod nft;
 mod observe;
 mod packet_path;
 mod plan;
+mod ports;
 mod probe;
 mod report;
 mod route;
 mod route_changes;
+mod routing_rule;
 mod sandbox_sockets;
 mod sockets;
 mod sysctl;
@@ -60,6 +66,7 @@ pub use desired::{
 pub use driver::gateway_subnet::SubnetPool;
 pub use error::Error;
 pub use esp::{Encryption, EncryptionPeer, Handover, Incarnation, Secret};
+pub use family::has_ipv6;
 pub use host_addresses::{HostAddress, Reach};
 pub use kernel_state::{
     BridgePort, DefaultRoute, KernelState, Link, LinkKind, LinkRef, Netns, NetnsState, Vxlan,
@@ -72,6 +79,7 @@ pub use packet_path::{
     AssociationFingerprint, IpsecState, PathQuery, PathState, RemoteEndpoint, UnderlayRoute,
 };
 pub use plan::{Action, Change, LinkChange};
+pub use ports::{Frontend, HostPort, Mesh, MeshMember, MeshPorts, Port, Restriction, TakenPort, Transport};
 pub use probe::{
     Capture, CaptureFilter, CapturedPackets, ConnectResult, PingResult, Probe, ProbeResult, SeenPackets,
     TunnelFilter,

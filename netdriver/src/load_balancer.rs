@@ -20,14 +20,13 @@
 //! Invariants: each transaction leads from one complete state to another, so that a crash leaves one of them. A table
 //! that differs in any part from what this release creates is replaced.
 
-mod conntrack;
 mod merged_services;
 mod names;
-pub mod nf_tables;
 mod operation;
 mod plan;
 mod read;
 mod rules;
+mod stale_connections;
 mod table;
 
 use std::collections::BTreeSet;
@@ -37,6 +36,7 @@ use nix::errno::Errno;
 
 use crate::error::Error;
 use crate::netlink::NetlinkError;
+use crate::nf_tables::read_generation;
 use crate::nfnetlink::BlockingSocket;
 use merged_services::MergedServices;
 use operation::Operation;
@@ -59,11 +59,6 @@ pub enum ServiceEntry {
     /// The table has no entry for the address.
     NoEntry,
     Backends(BTreeSet<IpAddr>),
-}
-
-/// The number of the last nftables transaction in the namespace of the calling thread.
-pub fn generation() -> Result<u32, NetlinkError> {
-    read::generation(&mut BlockingSocket::open_netfilter()?)
 }
 
 /// Reads the entry of one virtual address in the namespace of the calling thread.
@@ -123,7 +118,7 @@ pub fn apply(wanted: &WantedTable, applied: &mut Option<AppliedTable>) -> Result
     let mut socket = BlockingSocket::open_netfilter()?;
     let mut retries = 0..RETRIES;
     loop {
-        let generation = read::generation(&mut socket)?;
+        let generation = read_generation(&mut socket)?;
         let found = match &before {
             Some(applied) if applied.generation == generation => applied.found(),
             _ if generation == FIRST_GENERATION => Found::Nothing,
@@ -138,7 +133,7 @@ pub fn apply(wanted: &WantedTable, applied: &mut Option<AppliedTable>) -> Result
                 let services = before.as_ref().map(|applied| &applied.services);
                 let connections = match (services, &found) {
                     (None, Found::Nothing) => 0,
-                    _ => conntrack::prune(&mut socket, services, &wanted.services)?,
+                    _ => stale_connections::prune(&mut socket, services, &wanted.services)?,
                 };
                 *applied = Some(AppliedTable { generation, table, services: wanted.services.clone() });
                 return Ok(Changed { operations: operations.len(), connections });

@@ -20,11 +20,11 @@ use nix::libc::MSG_DONTWAIT;
 use crate::driver::{encryption_filter, forwarding, gateway};
 use crate::error::Error;
 use crate::kernel_state::Netns;
-use crate::load_balancer::nf_tables::{chain, message, rule, table};
 use crate::netdriver::Netdriver;
 use crate::netlink::attributes;
 use crate::netlink::blocking::{self, RECEIVE_BYTES, Reply};
-use crate::{link, netns, tc};
+use crate::nf_tables::{chain, message, rule, table};
+use crate::{link, netns, ports, tc};
 
 /// Multicast groups of linux/netfilter/nfnetlink.h, linux/xfrm.h and linux/rtnetlink.h.
 const NFTABLES: u32 = 7;
@@ -49,6 +49,8 @@ pub enum HostChange {
     /// up its packet filter or changed it, so that exceptions for tasks may be missing or in the wrong place. The remedy
     /// is [`Netdriver::restore_rules`].
     Rules,
+    /// The tables of published ports or their exceptions may have changed. The remedy is [`Netdriver::restore_ports`].
+    Ports,
     /// Another program has deleted all IPsec associations or policies. The remedy is [`Netdriver::ensure`] for the
     /// encrypted networks.
     Associations,
@@ -57,7 +59,7 @@ pub enum HostChange {
 impl Netdriver {
     /// The changes from now on. Several changes at the same moment can be one item.
     pub async fn host_changes(&self) -> Result<BoxStream<'static, HostChange>, Error> {
-        let mut sources = vec![Source::Nftables(Arc::clone(&self.has_gateway_changed))];
+        let mut sources = vec![Source::Nftables(Arc::clone(&self.has_gateway_changed)), Source::Ports];
         if self.missing_for_encryption.is_empty() {
             sources.extend([Source::Ipsec, Source::Devices(BTreeSet::new())]);
         }
@@ -77,6 +79,7 @@ impl Netdriver {
 enum Source {
     /// With the mark that the gateway's rules may have changed.
     Nftables(Arc<AtomicBool>),
+    Ports,
     Ipsec,
     /// With the indices of the devices that were reported as new.
     Devices(BTreeSet<u32>),
@@ -85,7 +88,7 @@ enum Source {
 impl Source {
     fn protocol_and_groups(&self) -> (isize, &'static [u32]) {
         match self {
-            Self::Nftables(_) => (NETLINK_NETFILTER, &[NFTABLES]),
+            Self::Nftables(_) | Self::Ports => (NETLINK_NETFILTER, &[NFTABLES]),
             Self::Ipsec => (NETLINK_XFRM, &[ASSOCIATIONS, POLICIES]),
             Self::Devices(_) => (NETLINK_ROUTE, &[LINKS, TRAFFIC_CONTROL]),
         }
@@ -94,6 +97,7 @@ impl Source {
     fn change(&self) -> HostChange {
         match self {
             Self::Nftables(_) | Self::Devices(_) => HostChange::Rules,
+            Self::Ports => HostChange::Ports,
             Self::Ipsec => HostChange::Associations,
         }
     }
@@ -108,6 +112,7 @@ impl Source {
                 has_gateway_changed.fetch_or(is_about_gateway, Ordering::Relaxed);
                 is_about_gateway || table == Some(encryption_filter::TABLE.name)
             }
+            Self::Ports => text(message, table::NAME) == Some(ports::TABLE) || may_lack_exceptions(message),
             Self::Ipsec => matches!(message.kind, FLUSH_ASSOCIATIONS | FLUSH_POLICIES),
             Self::Devices(known) => match message.kind {
                 NEW_LINK => way_out(message).is_some_and(|index| known.insert(index)),

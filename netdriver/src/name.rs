@@ -6,9 +6,9 @@
 //! | where | names |
 //! |---|---|
 //! | `netns_dir` | `n-<network>`, `s-<sandbox>` |
-//! | a network's namespace | `br0`, `vx0`, and a bridge port `v<hash>` for each sandbox |
-//! | a sandbox | `eth0`, `eth1`, … |
-//! | the host's namespace | the gateway bridge, and a port `swg<hash>` of it for each sandbox |
+//! | a network's namespace | `br0`, `vx0`, and a bridge port `v<hash>` for each sandbox; `host` for the host |
+//! | a sandbox | `eth0`, `eth1`, …; `ingress` and `published` for published ports |
+//! | the host's namespace | the gateway bridge, and a port `swg<hash>` of it for each sandbox; `swarm_in_…` for published ports |
 //!
 //! A hash is 48 bits of the sandbox's key as 12 hex digits, since a device name has at most 15 bytes.
 
@@ -18,6 +18,14 @@ use crate::kernel_state::Netns;
 pub const BRIDGE: &str = "br0";
 pub const VXLAN: &str = "vx0";
 pub const LOOPBACK: &str = "lo";
+
+/// The ends of the host's link to the ingress network: the host's, and the port of the network's bridge.
+pub const MESH_LINK: &str = "swarm_in_mesh";
+pub const HOST_PORT: &str = "host";
+/// The interfaces of a sandbox for the mesh, and for ports in host mode.
+pub const MESH_INTERFACE: &str = "ingress";
+pub const HOST_INTERFACE: &str = "published";
+const INBOUND_LINK_PREFIX: &str = "swarm_in_";
 
 /// `IFNAMSIZ` less the terminating zero.
 pub const DEVICE_NAME_MAX: usize = 15;
@@ -60,6 +68,28 @@ pub fn is_gateway_port(device: &str) -> bool {
     device.strip_prefix(GATEWAY_PORT_PREFIX).is_some_and(is_hash)
 }
 
+/// The host's end of the link to a sandbox with ports in host mode.
+pub fn host_link(number: u16) -> String {
+    format!("{INBOUND_LINK_PREFIX}{number}")
+}
+
+pub fn parse_host_link(device: &str) -> Option<u16> {
+    device.strip_prefix(INBOUND_LINK_PREFIX)?.parse().ok()
+}
+
+/// The pattern for all devices of the host that lead to published ports, as packet filters write it.
+pub fn inbound_links() -> String {
+    format!("{INBOUND_LINK_PREFIX}*")
+}
+
+pub fn is_inbound_link(device: &str) -> bool {
+    device.starts_with(INBOUND_LINK_PREFIX)
+}
+
+pub fn is_inbound_interface(device: &str) -> bool {
+    [MESH_INTERFACE, HOST_INTERFACE].contains(&device)
+}
+
 /// The interface of a sandbox at this position, from 0.
 pub fn interface(position: usize) -> String {
     format!("eth{position}")
@@ -85,7 +115,7 @@ fn is_hash(text: &str) -> bool {
     text.len() == 12 && text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
 }
 
-fn hash(key: &str) -> String {
+pub fn hash(key: &str) -> String {
     format!("{:012x}", fnv(key.as_bytes()) >> 16)
 }
 

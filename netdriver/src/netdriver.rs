@@ -5,9 +5,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::{Mutex, Semaphore, watch};
 
-use crate::cache::{EncryptionFilterCache, GatewayCache, HostFilterCache, NetworkCache, SandboxCache};
+use crate::cache::{
+    EncryptionFilterCache, GatewayCache, HostFilterCache, HostLinks, NetworkCache, PortsCache, SandboxCache,
+};
 use crate::config::Config;
 use crate::desired::{NetworkKey, SandboxKey};
 use crate::driver::gateway;
@@ -16,6 +18,7 @@ use crate::kernel_state::{KernelState, Netns};
 use crate::lock_map::LockMap;
 use crate::netns_handle::{MAX_CONCURRENT, NetnsHandles};
 use crate::observe::{Extent, observe};
+use crate::ports::served::ServedPorts;
 use crate::xfrm::AssociationId;
 use crate::{encryption_support, name, netns};
 
@@ -28,6 +31,10 @@ pub struct Netdriver {
     pub(crate) gateway: Mutex<GatewayCache>,
     /// True if the kernel has reported a change after which the gateway's rules may be missing.
     pub(crate) has_gateway_changed: Arc<AtomicBool>,
+    pub(crate) ports: Mutex<PortsCache>,
+    /// The ports that the host's tables were last written for. They change only under the lock of `ports`.
+    pub(crate) served_ports: watch::Sender<ServedPorts>,
+    pub(crate) host_links: parking_lot::Mutex<HostLinks>,
     pub(crate) encryption_filter: Mutex<EncryptionFilterCache>,
     pub(crate) host_filters: parking_lot::Mutex<HostFilterCache>,
     /// The outgoing IPsec associations that this process has created. Their keys must not be used again.
@@ -53,6 +60,9 @@ impl Netdriver {
             sandboxes: LockMap::default(),
             gateway: Mutex::default(),
             has_gateway_changed: Arc::default(),
+            ports: Mutex::default(),
+            served_ports: watch::Sender::default(),
+            host_links: parking_lot::Mutex::default(),
             encryption_filter: Mutex::default(),
             host_filters: parking_lot::Mutex::default(),
             used_associations: parking_lot::Mutex::default(),
@@ -61,6 +71,7 @@ impl Netdriver {
             handle_permits: Semaphore::new(MAX_CONCURRENT),
         };
         driver.read_gateway().await?;
+        driver.read_inbound_links().await?;
         if driver.missing_for_encryption.is_empty()
             && let Err(error) = driver.restore_encryption_filter().await
         {

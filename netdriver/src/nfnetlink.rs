@@ -61,22 +61,35 @@ impl BlockingSocket {
     /// Sends one request, and returns the attributes of each object in the reply. A list whose objects have changed
     /// meanwhile is read again.
     pub fn request(&mut self, message: &Message) -> Result<Vec<Vec<u8>>, NetlinkError> {
+        self.request_only(message, |_| true)
+    }
+
+    /// Like [`request`](Self::request), but keeps only the objects that are wanted.
+    pub fn request_only(
+        &mut self,
+        message: &Message,
+        is_wanted: impl Fn(&[u8]) -> bool,
+    ) -> Result<Vec<Vec<u8>>, NetlinkError> {
         for _ in 1..DUMP_ATTEMPTS {
-            match self.exchange(message) {
+            match self.exchange(message, &is_wanted) {
                 Err(NetlinkError::Interrupted) => {}
                 result => return result,
             }
         }
-        self.exchange(message)
+        self.exchange(message, &is_wanted)
     }
 
-    fn exchange(&mut self, message: &Message) -> Result<Vec<Vec<u8>>, NetlinkError> {
+    fn exchange(
+        &mut self,
+        message: &Message,
+        is_wanted: impl Fn(&[u8]) -> bool,
+    ) -> Result<Vec<Vec<u8>>, NetlinkError> {
         self.sequence += 1;
         let mut bytes = Vec::new();
         encode(&mut bytes, message, NLM_F_REQUEST, self.sequence, 0);
         self.socket.send(&bytes, 0)?;
         let has_end = message.flags & NLM_F_DUMP == NLM_F_DUMP || message.flags & NLM_F_ACK != 0;
-        collect(has_end, || self.receive(0))
+        collect(has_end, is_wanted, || self.receive(0))
     }
 
     /// Sends changes to nf_tables as one transaction: all of them are made, or none.
@@ -143,6 +156,7 @@ impl BlockingSocket {
 /// An interrupted list is read to its end as well: before that, the socket takes no other request.
 fn collect(
     has_end: bool,
+    is_wanted: impl Fn(&[u8]) -> bool,
     mut receive: impl FnMut() -> Result<Vec<Reply>, NetlinkError>,
 ) -> Result<Vec<Vec<u8>>, NetlinkError> {
     let (mut found, mut is_interrupted) = (Vec::new(), false);
@@ -152,7 +166,9 @@ fn collect(
             match reply.kind {
                 NLMSG_DONE if is_interrupted => return Err(NetlinkError::Interrupted),
                 NLMSG_DONE | NLMSG_ERROR => return reply.result().map(|()| found),
-                _ => found.extend(reply.body.get(FAMILY_BYTES..).map(<[u8]>::to_vec)),
+                _ => found.extend(
+                    reply.body.get(FAMILY_BYTES..).filter(|object| is_wanted(object)).map(<[u8]>::to_vec),
+                ),
             }
         }
         if !has_end {
@@ -186,7 +202,7 @@ mod tests {
         let end = || Reply { kind: NLMSG_DONE, flags: 0, sequence: 1, body: vec![0; 4] };
         let read = |datagrams: Vec<Vec<Reply>>| {
             let mut datagrams = datagrams.into_iter();
-            let found = collect(true, || Ok(datagrams.next().unwrap()));
+            let found = collect(true, |_| true, || Ok(datagrams.next().unwrap()));
             (found, datagrams.len())
         };
         let (found, left) = read(vec![vec![object(0), object(0)], vec![end()]]);

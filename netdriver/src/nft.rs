@@ -11,7 +11,7 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::process::{Command, Output, Stdio};
 
-use crate::netns;
+use crate::{netns, nf_tables};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -34,6 +34,11 @@ pub async fn run(namespace: Option<&File>, script: String) -> Result<(), Error> 
 
 /// A table as `nft` prints it; `None` if there is no such table.
 pub async fn list(namespace: Option<&File>, table: &OwnedTable) -> Result<Option<String>, Error> {
+    // Asking the kernel costs a fortieth of a run of the program.
+    let name = table.for_netlink();
+    if let Ok(false) = nf_tables::with_socket(namespace, move |socket| name.exists(socket)).await {
+        return Ok(None);
+    }
     print(namespace, &["list", "table", table.family, table.name]).await
 }
 

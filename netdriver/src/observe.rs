@@ -9,12 +9,14 @@ use nix::errno::Errno;
 
 use crate::error::Error;
 use crate::ethtool::Ethtool;
-use crate::kernel_state::{DefaultRoute, KernelState, Link, LinkKind, LinkRef, Netns, NetnsState};
+use crate::kernel_state::{
+    DefaultRoute, GatewayRoute, KernelState, Link, LinkKind, LinkRef, Netns, NetnsState,
+};
 use crate::link::{self, ParsedLink};
 use crate::name;
 use crate::netlink::NetlinkError;
 use crate::netns_handle::{NetnsHandle, NetnsHandles};
-use crate::{address, neigh, netns, route};
+use crate::{address, neigh, netns, route, routing_rule};
 
 /// The part of a namespace that is read.
 #[derive(Debug, Clone, Copy)]
@@ -38,6 +40,15 @@ pub struct Observed {
     pub foreign_links: Vec<String>,
     /// The index of each device, and that of the other end of a veth pair.
     indices: BTreeMap<String, (u32, Option<u32>)>,
+}
+
+impl Observed {
+    /// Adds other devices of the same namespace.
+    pub fn add_links(&mut self, other: Self) {
+        self.state.links.extend(other.state.links);
+        self.foreign_links.extend(other.foreign_links);
+        self.indices.extend(other.indices);
+    }
 }
 
 /// Reads a namespace; `None` if it does not exist.
@@ -80,17 +91,15 @@ async fn read(handle: &NetnsHandle, netns: &Netns, extent: Extent<'_>) -> Result
             }
         }
     }
-    let default_route = match netns {
-        Netns::Sandbox(_) => read_routes(handle, &mut links).await?,
-        Netns::Host | Netns::Network(_) => None,
-    };
+    let mut state = NetnsState::default();
+    match netns {
+        Netns::Sandbox(_) => read_routes(handle, &mut links, &mut state).await?,
+        Netns::Host => read_host_routes(handle, &mut links).await?,
+        Netns::Network(_) => {}
+    }
     let indices = links.iter().map(|link| (link.name.clone(), (link.index, link.peer_index))).collect();
-    let links = links.into_iter().map(|link| (link.name, link.link)).collect();
-    Ok(Observed {
-        state: NetnsState { links, default_route, ..NetnsState::default() },
-        foreign_links,
-        indices,
-    })
+    state.links = links.into_iter().map(|link| (link.name, link.link)).collect();
+    Ok(Observed { state, foreign_links, indices })
 }
 
 async fn read_links(
@@ -126,7 +135,7 @@ fn is_managed(netns: &Netns, link: &ParsedLink) -> bool {
         Netns::Network(_) => link.link.kind != LinkKind::Loopback,
         Netns::Sandbox(_) => match link.link.kind {
             LinkKind::Loopback => true,
-            LinkKind::Veth(_) => name::is_interface(&link.name),
+            LinkKind::Veth(_) => name::is_interface(&link.name) || name::is_inbound_interface(&link.name),
             _ => false,
         },
     }
@@ -188,22 +197,46 @@ async fn read_fdb_entry(
     Ok(())
 }
 
-/// Adds the routes without a gateway to their devices, and returns the default route.
+/// Reads the routes of a sandbox. Those without a gateway are added to their devices.
 async fn read_routes(
     handle: &NetnsHandle,
     links: &mut [ParsedLink],
-) -> Result<Option<DefaultRoute>, NetlinkError> {
-    let mut default = None;
-    for route in handle.netlink.dump(route::dump()).await?.iter().filter_map(route::parse) {
+    state: &mut NetnsState,
+) -> Result<(), NetlinkError> {
+    let routes = handle.netlink.dump(route::dump()).await?;
+    for route in routes.iter().filter_map(route::parse) {
         let Some(index) = route.index else { continue };
         if let Some(via) = route.default_via() {
             let link = handle.name(index).await?.unwrap_or_default();
-            default.get_or_insert(DefaultRoute { via, link });
+            state.default_route.get_or_insert(DefaultRoute { via, link });
         } else if route.via.is_none() {
             by_index(links, index).map(|link| link.routes.insert(route.destination));
         }
     }
-    Ok(default)
+    if links.iter().any(|link| name::is_inbound_interface(&link.name)) {
+        let gateway_route = |(route, table): (route::Route, u32)| {
+            let link = links.iter().find(|link| Some(link.index) == route.index)?;
+            Some(GatewayRoute { table, via: route.via?, link: link.name.clone() })
+        };
+        state.gateway_routes =
+            routes.iter().filter_map(route::parse_default).filter_map(gateway_route).collect();
+        let rules = handle.netlink.dump(routing_rule::dump()).await?;
+        state.routing_rules = rules.iter().filter_map(routing_rule::parse).collect();
+    }
+    Ok(())
+}
+
+/// Only the links for published ports have routes of the driver, and the host may have very many of its own.
+async fn read_host_routes(handle: &NetnsHandle, links: &mut [ParsedLink]) -> Result<(), NetlinkError> {
+    if links.iter().any(|link| name::is_inbound_link(&link.name)) {
+        for route in handle.netlink.dump(route::dump()).await?.iter().filter_map(route::parse_host_route) {
+            route
+                .index
+                .and_then(|index| by_index(links, index))
+                .map(|link| link.routes.insert(route.destination));
+        }
+    }
+    Ok(())
 }
 
 fn by_index(links: &mut [ParsedLink], index: u32) -> Option<&mut Link> {

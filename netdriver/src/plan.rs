@@ -74,6 +74,7 @@ fn unwanted_links(wanted: &KernelState, found: &KernelState) -> Vec<LinkRef> {
 fn remove_link(found: &mut KernelState, link: &LinkRef) -> Option<Link> {
     let state = found.get_mut(&link.netns)?;
     state.default_route.take_if(|route| route.link == link.name);
+    state.gateway_routes.retain(|route| route.link != link.name);
     state.links.remove(&link.name)
 }
 
@@ -103,11 +104,11 @@ fn creation_order(link: &Link) -> u8 {
     }
 }
 
-/// `None` for `lo`, which comes with its namespace, and for a veth in a sandbox, which is created from its other end.
+/// `None` for `lo`, which comes with its namespace, and for a veth that is created from its other end.
 fn create(netns: &Netns, name: &str, link: &Link, wanted: &KernelState) -> Option<Action> {
     let peer = match &link.kind {
         LinkKind::Loopback => return None,
-        LinkKind::Veth(_) if matches!(netns, Netns::Sandbox(_)) => return None,
+        _ if link.is_second_end(netns) => return None,
         _ => link.veth_peer().and_then(|peer| wanted.get(&peer.netns)?.links.get(&peer.name)),
     };
     let peer = peer.cloned().map(Box::new);
@@ -128,11 +129,16 @@ fn rules_and_routes(netns: &Netns, wanted: &NetnsState, found: &NetnsState) -> V
         let present = found.links.get(name).map(|link| &link.routes);
         let missing =
             link.routes.iter().filter(|route| present.is_none_or(|present| !present.contains(route)));
-        actions.extend(missing.map(|route| Action::link(netns, name, LinkChange::AddRoute(*route))));
+        let add = if *netns == Netns::Host { LinkChange::AddHostRoute } else { LinkChange::AddRoute };
+        actions.extend(missing.map(|route| Action::link(netns, name, add(*route))));
     }
     // Any default route will do: a task that may administer its network may have replaced the driver's.
     if let (Some(route), None) = (&wanted.default_route, &found.default_route) {
         actions.push(Action::new(netns, Change::AddDefaultRoute(route.clone())));
     }
+    let routes =
+        wanted.gateway_routes.difference(&found.gateway_routes).cloned().map(Change::AddGatewayRoute);
+    let rules = wanted.routing_rules.difference(&found.routing_rules).cloned().map(Change::AddRoutingRule);
+    actions.extend(routes.chain(rules).map(|change| Action::new(netns, change)));
     actions
 }

@@ -1,16 +1,22 @@
 //! Netlink messages for routes: `RTM_NEWROUTE`, `RTM_GETROUTE`.
 //!
-//! In a sandbox the driver adds the IPv4 default route and the routes to the other subnets of its networks; the kernel
-//! derives the others from addresses. The host's routes are only read.
+//! In a sandbox the driver adds default routes and the routes to the other subnets of its networks; the kernel derives
+//! the others from addresses. On the host it adds only the routes to tasks with published ports.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use netlink_packet_route::route::{
-    RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteMetric, RouteScope, RouteType,
+    RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteMetric, RouteProtocol, RouteScope,
+    RouteType,
 };
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 use rtnetlink::RouteMessageBuilder;
+
+pub const MAIN_TABLE: u32 = 254;
+const LOCAL_TABLE: u8 = 255;
+/// The protocol by which the driver's routes on the host differ from the host's own: "S" in ASCII.
+const HOST_PROTOCOL: u8 = 0x53;
 
 /// A unicast route of the main table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,8 +99,55 @@ pub fn add_link_route(index: u32, destination: IpNet) -> RouteNetlinkMessage {
     })
 }
 
-/// `None` for routes that are not unicast or not in the main table.
+pub fn add_default_to_table(index: u32, via: IpAddr, table: u32) -> RouteNetlinkMessage {
+    RouteNetlinkMessage::NewRoute(match via {
+        IpAddr::V4(via) => RouteMessageBuilder::<Ipv4Addr>::new()
+            .gateway(via)
+            .output_interface(index)
+            .table_id(table)
+            .build(),
+        IpAddr::V6(via) => RouteMessageBuilder::<Ipv6Addr>::new()
+            .gateway(via)
+            .output_interface(index)
+            .table_id(table)
+            .build(),
+    })
+}
+
+/// Adds a route of the host without a gateway. One to the loopback address lets packets for that arrive on the device.
+pub fn add_host_route(index: u32, destination: IpNet) -> RouteNetlinkMessage {
+    let mut message = add_link_route(index, destination);
+    if let RouteNetlinkMessage::NewRoute(route) = &mut message {
+        route.header.protocol = HOST_PROTOCOL.into();
+        if destination.addr().is_loopback() {
+            (route.header.kind, route.header.table) = (RouteType::Local, LOCAL_TABLE);
+            // Each device needs a metric of its own, and the loopback device has the lowest.
+            route.attributes.push(RouteAttribute::Priority(index.saturating_add(1024)));
+        }
+    }
+    message
+}
+
+/// `None` for routes that are not unicast, not in the main table, or added by [`add_host_route`].
 pub fn parse(message: &RouteNetlinkMessage) -> Option<Route> {
+    let (route, table, header) = parse_any(message)?;
+    let is_own = header.protocol == RouteProtocol::from(HOST_PROTOCOL);
+    (table == MAIN_TABLE && header.kind == RouteType::Unicast && !is_own).then_some(route)
+}
+
+/// `None` for routes that [`add_host_route`] has not added.
+pub fn parse_host_route(message: &RouteNetlinkMessage) -> Option<Route> {
+    let (route, _, header) = parse_any(message)?;
+    (header.protocol == RouteProtocol::from(HOST_PROTOCOL)).then_some(route)
+}
+
+/// A default route of any table, with the number of the table.
+pub fn parse_default(message: &RouteNetlinkMessage) -> Option<(Route, u32)> {
+    let (route, table, _) = parse_any(message)?;
+    (route.destination.prefix_len() == 0).then_some((route, table))
+}
+
+fn parse_any(message: &RouteNetlinkMessage) -> Option<(Route, u32, &RouteHeader)> {
     let RouteNetlinkMessage::NewRoute(message) = message else { return None };
     let header = &message.header;
     let length = header.destination_prefix_length;
@@ -108,15 +161,12 @@ pub fn parse(message: &RouteNetlinkMessage) -> Option<Route> {
             _ => {}
         }
     }
-    if table != u32::from(RouteHeader::RT_TABLE_MAIN) || header.kind != RouteType::Unicast {
-        return None;
-    }
     let destination = match header.address_family {
         AddressFamily::Inet => destination.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
         AddressFamily::Inet6 => destination.unwrap_or(Ipv6Addr::UNSPECIFIED.into()),
         _ => return None,
     };
-    Some(Route { destination: IpNet::new(destination, length).ok()?, via, index })
+    Some((Route { destination: IpNet::new(destination, length).ok()?, via, index }, table, header))
 }
 
 fn ip(address: &RouteAddress) -> Option<IpAddr> {

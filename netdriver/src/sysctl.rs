@@ -25,6 +25,7 @@ const fn optional(path: &'static str, value: &'static str) -> Sysctl {
 }
 
 pub const FORWARDING: Sysctl = required("ipv4/ip_forward", "1");
+const IPV6_FORWARDING: Sysctl = required("ipv6/conf/all/forwarding", "1");
 
 /// The parameters of every namespace that this driver creates. Forwarding is off, since a task on two networks would
 /// join them; a new namespace inherits the host's setting. IPv6 autoconfiguration is off, since the driver assigns all
@@ -72,6 +73,50 @@ fn raise_neighbour_limits_below(root: &Path) -> Vec<String> {
         }
     }
     refused
+}
+
+/// Makes the namespace forward both families, and returns whether it did not yet. A host that forwards IPv6 ignores router
+/// advertisements and drops the routes that it has from them, unless its devices are told otherwise first.
+pub fn enable_forwarding() -> io::Result<bool> {
+    let mut has_changed = !FORWARDING.is_set()?;
+    if has_changed {
+        FORWARDING.write()?;
+    }
+    if !IPV6_FORWARDING.is_set().unwrap_or(true) {
+        for device in fs::read_dir(Path::new(ROOT).join("ipv6/conf"))? {
+            let device = device?.path();
+            let is =
+                |name, value| fs::read_to_string(device.join(name)).is_ok_and(|text| text.trim() == value);
+            if is("accept_ra", "1") && is("forwarding", "0") {
+                ignore_missing(fs::write(device.join("accept_ra"), "2"))?;
+            }
+        }
+        IPV6_FORWARDING.write()?;
+        has_changed = true;
+    }
+    Ok(has_changed)
+}
+
+fn ignore_missing(written: io::Result<()>) -> io::Result<()> {
+    written.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+/// A parameter that each device has. It is skipped if the kernel lacks the address family.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DeviceSysctl {
+    family: &'static str,
+    name: &'static str,
+    value: &'static str,
+}
+
+impl DeviceSysctl {
+    pub(crate) const fn new(family: &'static str, name: &'static str, value: &'static str) -> Self {
+        Self { family, name, value }
+    }
+
+    pub(crate) fn write(self, device: &str) -> io::Result<()> {
+        ignore_missing(fs::write(format!("{ROOT}/{}/conf/{device}/{}", self.family, self.name), self.value))
+    }
 }
 
 pub fn for_sandbox() -> Vec<Sysctl> {

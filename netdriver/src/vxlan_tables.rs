@@ -169,6 +169,7 @@ mod tests {
             encryption: None,
             peers: peers.iter().map(|(key, of)| (PeerKey::new(format!("t{key}")), peer(of))).collect(),
             services: Default::default(),
+            ingress: false,
         }
     }
 

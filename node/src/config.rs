@@ -3,6 +3,7 @@
 //! A flag takes precedence over the file, and the file over the default. Two daemons with different roots share no
 //! path.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use clap::{Parser, Subcommand, ValueEnum};
@@ -93,6 +94,11 @@ pub struct Options {
     #[arg(long, value_name = "on|off", ignore_case = true)]
     vxlan_checksum_offload: Option<Switch>,
 
+    /// Address and port on which load balancers can ask over HTTP whether this node serves a published port, such as
+    /// 0.0.0.0:7947 [default: none]
+    #[arg(long, value_name = "ADDR:PORT")]
+    port_status_addr: Option<SocketAddr>,
+
     /// Lowest level of log messages [default: info]
     #[arg(long, value_name = "LEVEL", ignore_case = true)]
     log_level: Option<LogLevel>,
@@ -159,6 +165,7 @@ pub struct Settings {
     /// Empty: the default pools.
     pub address_pools: Vec<SubnetPool>,
     pub vxlan_checksum_offload: Switch,
+    pub port_status_addr: Option<SocketAddr>,
     pub log_level: LogLevel,
     pub log_format: LogFormat,
 }
@@ -200,6 +207,7 @@ impl Options {
                 .vxlan_checksum_offload
                 .or(file.vxlan_checksum_offload)
                 .unwrap_or_default(),
+            port_status_addr: self.port_status_addr.or(file.port_status_addr),
             log_level: self.log_level.or(file.log_level).unwrap_or_default(),
             log_format: self.log_format.or(file.log_format).unwrap_or_default(),
         })

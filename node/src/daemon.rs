@@ -12,7 +12,7 @@ use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use proto::local::node_server::NodeServer;
 use proto::with_causes;
-use tokio::net::{UnixListener, UnixStream};
+use tokio::net::{TcpListener, UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 use worker::runtime::Runtime;
 use worker::runtime::containerd::{self, Containerd};
-use worker::unused_images;
+use worker::{published_ports, unused_images};
 
 use crate::config::{Settings, Switch};
 use crate::info::Machine;
@@ -28,6 +28,7 @@ use crate::local_api::LocalApi;
 use crate::local_router::LocalRouter;
 use crate::manager_availability::ManagerAvailability;
 use crate::membership::Actor;
+use crate::port_status;
 use crate::snapshot::Snapshots;
 use crate::swarm::Context;
 
@@ -48,6 +49,7 @@ pub async fn run(settings: Settings) -> Result<()> {
     private_dir(&settings.exec_root)?;
     let _locks = [lock("data-root", &settings.data_root)?, lock("exec-root", &settings.exec_root)?];
     let socket = listen(&settings.socket).await?;
+    let port_status = listen_for_port_status(&settings).await?;
     let Some(containerd) = terminated.run_until_cancelled(Box::pin(start_containerd(&settings))).await else {
         return Ok(());
     };
@@ -77,6 +79,12 @@ pub async fn run(settings: Settings) -> Result<()> {
     if let Some(threshold) = settings.image_gc_threshold {
         tasks.spawn(collect_images(&settings, threshold, runtime.clone(), stop.clone()));
     }
+    if let Some(listener) = port_status {
+        let (netdriver, membership) = (netdriver.clone(), membership.clone());
+        let serves =
+            move |port| netdriver.serves(published_ports::port(port)) && !membership.status().is_drained;
+        tasks.spawn(port_status::serve(listener, serves, stop.clone()));
+    }
     let api = LocalApi::new(membership, runtime, netdriver, machine, snapshots.clone());
     tasks.spawn(serve(socket, api, manager, stop.clone()));
     tracing::info!(socket = %settings.socket.display(), "swarmd is ready");
@@ -89,6 +97,15 @@ pub async fn run(settings: Settings) -> Result<()> {
     containerd.shutdown().await;
     let _ = std::fs::remove_file(&settings.socket);
     Ok(())
+}
+
+async fn listen_for_port_status(settings: &Settings) -> Result<Option<TcpListener>> {
+    let Some(addr) = settings.port_status_addr else { return Ok(None) };
+    Ok(Some(
+        TcpListener::bind(addr)
+            .await
+            .with_context(|| format!("cannot listen on --port-status-addr {addr}"))?,
+    ))
 }
 
 fn await_signal(terminated: CancellationToken) -> Result<impl Future<Output = ()>> {

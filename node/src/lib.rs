@@ -12,6 +12,7 @@ mod machine;
 mod man;
 mod manager_availability;
 mod membership;
+mod port_status;
 mod record;
 mod removed_nodes;
 mod running_manager;

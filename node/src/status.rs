@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::time::SystemTime;
 
 use proto::local::info_response::State;
-use proto::model::{ClusterId, NodeId};
-use raft_store::Store;
+use proto::model::{ClusterId, Node, NodeId, NodeState};
+use raft_store::{Store, Tables};
 use worker::network::Networks;
 
 use crate::error::Error;
@@ -25,6 +25,7 @@ pub struct Status {
     pub tunnel: Option<SocketAddr>,
     /// The node serves the operator's API.
     pub manager: bool,
+    pub is_drained: bool,
     pub managers: Vec<String>,
     pub manager_count: u64,
     pub node_count: u64,
@@ -32,6 +33,18 @@ pub struct Status {
     pub network_mended: u64,
     /// Problems of the node in the swarm: a line for each.
     pub warnings: Vec<String>,
+}
+
+/// One line for each published port that a program has on the node `own`, and on the others if it has their `view`.
+pub fn taken_ports(own: Option<&Node>, networks: &Networks, view: Option<&Tables>) -> Vec<String> {
+    let Some(own) = own else { return Vec::new() };
+    let mut lines: Vec<String> =
+        networks.taken_ports().borrow().iter().map(|taken| taken.describe(own.hostname())).collect();
+    let others = view.into_iter().flat_map(Tables::nodes);
+    for node in others.filter(|node| node.id != own.id && node.status.state != NodeState::Down) {
+        lines.extend(node.taken_ports.iter().map(|taken| taken.describe(node.hostname())));
+    }
+    lines
 }
 
 /// The source of the status.

@@ -24,7 +24,7 @@ use identity::renewal::Trigger;
 use identity::{CertificateDir, Credentials, Dialer, issuance};
 use netdriver::{Desired, Netdriver, Scope};
 use proto::local::info_response::State;
-use proto::model::{MACHINE_LABEL, NodeId, Role, TlsInfo};
+use proto::model::{Availability, MACHINE_LABEL, NodeId, Role, TlsInfo};
 use proto::{Clock, with_causes};
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
@@ -41,7 +41,7 @@ use crate::machine;
 use crate::manager_availability::ManagerAvailability;
 use crate::record::{self, Record};
 use crate::running_manager::RunningManager;
-use crate::status::{Status, StatusSource};
+use crate::status::{self, Status, StatusSource};
 use issuer::Issuer;
 use retry::Retry;
 
@@ -229,7 +229,12 @@ impl Swarm {
             let problem = problem.or_else(|| store.as_ref()?.space_problem());
             let view = store.map(|store| store.view());
             let cluster = view.as_ref().and_then(|view| view.cluster().cloned());
+            let others = others.chain(status::taken_ports(session.node.as_ref(), &networks, view.as_deref()));
             Status {
+                is_drained: session
+                    .node
+                    .as_ref()
+                    .is_some_and(|node| node.spec.availability == Availability::Drain),
                 state: State::Active,
                 error: problem.or_else(|| session.error.clone()).unwrap_or_default(),
                 node_id: Some(subject.node),

@@ -14,6 +14,7 @@ mod health;
 mod keyring;
 mod network;
 mod node;
+mod port;
 mod scalar;
 mod service;
 mod spec;

@@ -14,6 +14,7 @@ mod keyring;
 mod meta;
 mod network;
 mod node;
+mod port;
 mod registry;
 mod secret;
 mod service;
@@ -37,9 +38,13 @@ pub use network::{
     MAX_IPV4_MASK, MAX_VNI, Network, NetworkSpec, NetworkState, OVERLAY_DRIVER, Subnet, VXLAN_ID_LIST,
 };
 pub use node::{
-    Availability, Certificate, ENCRYPTION_LABEL, EngineDescription, IssuanceState, MACHINE_LABEL,
+    Availability, Certificate, ENCRYPTION_LABEL, EngineDescription, IPV6_LABEL, IssuanceState, MACHINE_LABEL,
     ManagerStatus, Membership, Node, NodeDescription, NodeSpec, NodeState, NodeStatus, Platform,
     ROUTES_LABEL, Reachability, Role, TlsInfo, VTEP_LABEL,
+};
+pub use port::{
+    DYNAMIC_HOST_PORTS, DYNAMIC_MESH_PORTS, INGRESS_LABEL, MAX_PORTS, MESH_NODE_ADDRESSES, Port, PortConfig,
+    Protocol, PublishMode, TakenPort, address_or_subnet, parse_address_or_subnet,
 };
 pub use registry::Registry;
 pub use secret::Sensitive;

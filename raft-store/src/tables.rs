@@ -24,8 +24,8 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use ipnet::IpNet;
 use proto::model::{
-    Cluster, Keyring, KeyringId, Network, NetworkId, Node, NodeId, Service, ServiceId, Slot, Task, TaskId,
-    Text,
+    Cluster, Keyring, KeyringId, Network, NetworkId, Node, NodeId, Port, PublishMode, Service, ServiceId,
+    Slot, Task, TaskId, Text,
 };
 
 use self::addresses::Addresses;
@@ -64,6 +64,9 @@ pub struct Tables {
     /// Tasks that were assigned and have not ended.
     placed_tasks: Index<NetworkId, (NodeId, TaskId)>,
     attached_nodes: Index<NetworkId, NodeId>,
+    /// The services that publish each port, with that of the mesh first.
+    ports: Index<Port, (PublishMode, ServiceId)>,
+    ingress: Option<NetworkId>,
     vnis: OrdMap<u32, NetworkId>,
     subnets: Subnets,
     addresses: Addresses,
@@ -127,13 +130,19 @@ impl Tables {
         with_prefix(&self.objects.services, prefix)
     }
 
-    /// Services with the network in their spec, or that still have a virtual address on it.
+    /// Services with the network in their spec, that still have a virtual address on it, or whose ports it carries.
     pub fn services_by_network<'a>(
         &'a self,
         network: &NetworkId,
     ) -> impl Iterator<Item = &'a Arc<Service>> + use<'a> {
         let ids = self.services_by_network.get(network).into_iter().flatten();
         ids.filter_map(|id| self.objects.services.get(id))
+    }
+
+    /// The services that publish the port: one in the mesh, or any number in host mode.
+    pub fn port_holders(&self, port: Port) -> impl Iterator<Item = (PublishMode, &Service)> {
+        let holders = self.ports.get(&port).into_iter().flatten();
+        holders.filter_map(|(mode, id)| Some((*mode, &**self.objects.services.get(id)?)))
     }
 
     pub fn task(&self, id: &TaskId) -> Option<&Arc<Task>> {
@@ -234,6 +243,10 @@ impl Tables {
 
     pub fn networks(&self) -> impl DoubleEndedIterator<Item = &Arc<Network>> + ExactSizeIterator {
         self.objects.networks.values()
+    }
+
+    pub fn ingress_network(&self) -> Option<&Arc<Network>> {
+        self.objects.networks.get(self.ingress.as_ref()?)
     }
 
     pub fn network_by_name(&self, name: &str) -> Option<&Arc<Network>> {

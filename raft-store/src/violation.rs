@@ -46,6 +46,8 @@ pub enum Violation {
     Exists { id: ObjectId },
     #[error("address {address} of network {network} is already in use by {by}")]
     AddressTaken { network: NetworkId, address: IpAddr, by: AddressOwner },
+    #[error("port {port} is already in use by service {by}: choose another one")]
+    PortTaken { port: String, by: String },
     #[error("VXLAN network identifier {vni} is already in use by network {by}")]
     VniTaken { vni: u32, by: NetworkId },
     #[error("subnet {subnet} overlaps {other} of network {name}: choose another subnet")]

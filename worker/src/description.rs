@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 use proto::model::{
-    ENCRYPTION_LABEL, EngineDescription, Node, NodeDescription, NodeId, OVERLAY_DRIVER, Platform,
+    ENCRYPTION_LABEL, EngineDescription, IPV6_LABEL, Node, NodeDescription, NodeId, OVERLAY_DRIVER, Platform,
     ROUTES_LABEL, VTEP_LABEL,
 };
 
@@ -43,6 +43,9 @@ pub fn describe(
     missing_for_encryption: String,
 ) -> NodeDescription {
     labels.insert(ENCRYPTION_LABEL.into(), missing_for_encryption);
+    if !netdriver::has_ipv6() {
+        labels.insert(IPV6_LABEL.into(), "false".into());
+    }
     if let Some(addr) = data_path_addr {
         labels.insert(VTEP_LABEL.into(), addr.to_string());
     }

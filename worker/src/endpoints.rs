@@ -9,6 +9,7 @@ mod wire;
 
 pub use wire::peer_from_wire;
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use netdriver::Peer;
-use proto::model::{NodeId, ServiceId, TaskId};
+use proto::model::{NodeId, Port, ServiceId, TaskId};
 
 /// A task on the network, from its assignment to a node until its end.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,6 +37,8 @@ pub struct Endpoint {
     pub starting: bool,
     /// The task's node is down, and the managers have given the task up.
     pub lost: bool,
+    /// The ports of the mesh for which the task has another target than its service.
+    pub earlier_targets: BTreeMap<Port, u16>,
     /// The task's addresses, and the node's tunnel address through which they are reached.
     pub peer: Arc<Peer>,
 }
@@ -257,6 +260,7 @@ mod tests {
                 addresses: vec![address],
                 vtep: [192, 0, 2, 1].into(),
             }),
+            earlier_targets: Default::default(),
         }
     }
 

@@ -10,8 +10,8 @@ use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use ipnet::IpNet;
 use netdriver::{
-    Action, Capture, CaptureFilter, ChecksumErrors, Desired, HostChange, Netdriver, NetworkKey, PathQuery,
-    PathState, Probe, ProbeResult, ResolverSockets, SandboxKey, Scope, Subject,
+    Action, Capture, CaptureFilter, ChecksumErrors, Desired, HostChange, HostPort, Netdriver, NetworkKey,
+    PathQuery, PathState, Probe, ProbeResult, Report, ResolverSockets, SandboxKey, Scope, Subject, TakenPort,
 };
 use proto::with_causes;
 use tokio::net::{TcpSocket, UdpSocket};
@@ -37,6 +37,25 @@ pub trait Kernel: Send + Sync + 'static {
 
     async fn restore_rules(&self) -> Outcome {
         Outcome::default()
+    }
+
+    async fn restore_ports(&self) -> Outcome {
+        Outcome::default()
+    }
+
+    async fn is_in_mesh(&self) -> bool {
+        false
+    }
+
+    async fn follow_programs(&self, _report: &(dyn Fn(Vec<TakenPort>) + Sync)) {}
+
+    /// None also if the host's sockets cannot be read.
+    async fn find_taken_port(&self, _: &[HostPort]) -> Option<TakenPort> {
+        None
+    }
+
+    async fn relay(&self, _: &SandboxKey) -> io::Result<()> {
+        Ok(())
     }
 
     fn sandbox_path(&self, key: &SandboxKey) -> PathBuf;
@@ -93,6 +112,11 @@ pub trait Kernel: Send + Sync + 'static {
 
 const NO_TRACES: &str = "its networking does not support traces";
 
+fn repairs(report: Report) -> Outcome {
+    let errors = report.errors.iter().map(|(subject, error)| (subject.clone(), with_causes(error)));
+    Outcome { errors: errors.collect(), changes: report.changes, ..Outcome::default() }
+}
+
 #[async_trait]
 impl Kernel for Netdriver {
     async fn ensure(&self, desired: &Desired, scope: Scope) -> Outcome {
@@ -126,9 +150,28 @@ impl Kernel for Netdriver {
     }
 
     async fn restore_rules(&self) -> Outcome {
-        let report = Self::restore_rules(self).await;
-        let errors = report.errors.iter().map(|(subject, error)| (subject.clone(), with_causes(error)));
-        Outcome { errors: errors.collect(), changes: report.changes, ..Outcome::default() }
+        repairs(Self::restore_rules(self).await)
+    }
+
+    async fn restore_ports(&self) -> Outcome {
+        repairs(Self::restore_ports(self).await)
+    }
+
+    async fn is_in_mesh(&self) -> bool {
+        Self::is_in_mesh(self).await
+    }
+
+    async fn follow_programs(&self, report: &(dyn Fn(Vec<TakenPort>) + Sync)) {
+        Self::follow_programs(self, report).await;
+    }
+
+    async fn find_taken_port(&self, ports: &[HostPort]) -> Option<TakenPort> {
+        // `ensure` reports the same error.
+        Self::find_taken_port(self, ports).await.ok().flatten()
+    }
+
+    async fn relay(&self, key: &SandboxKey) -> io::Result<()> {
+        Self::relay(self, key).await
     }
 
     fn sandbox_path(&self, key: &SandboxKey) -> PathBuf {

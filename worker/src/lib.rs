@@ -19,6 +19,7 @@ mod log_publisher;
 pub mod logs;
 mod manager_call;
 pub mod network;
+pub mod published_ports;
 mod resolv_conf;
 pub mod runtime;
 mod task;

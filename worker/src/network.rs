@@ -15,7 +15,9 @@ mod directory;
 mod directory_cache;
 mod encryption;
 mod error;
+mod mesh_ports;
 mod reconciler;
+mod relays;
 mod routes;
 mod service_backends;
 
@@ -27,7 +29,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ipnet::IpNet;
-use proto::model::{NetworkId, NodeId, TaskId};
+use proto::model::{NetworkId, NodeId, TakenPort, TaskId};
 use proto::network::{WatchRequest, WatchResponse};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
@@ -43,7 +45,9 @@ pub use error::Error;
 pub(crate) use reconciler::{NetworkState, TaskState};
 
 use crate::dns::{Resolver, Zones};
+use crate::published_ports::taken_port;
 use reconciler::{Reconciler, Request};
+use relays::Relays;
 
 /// The time that an audit waits for other changes to finish.
 const AUDIT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -56,6 +60,8 @@ pub struct Networks {
     requests: mpsc::UnboundedSender<Request>,
     kernel: Arc<dyn Kernel>,
     resolver: Resolver,
+    relays: Relays,
+    taken_ports: watch::Receiver<Vec<TakenPort>>,
     mended: Arc<AtomicU64>,
     underlay: watch::Sender<Option<Underlay>>,
     routes: watch::Receiver<Option<BTreeSet<IpNet>>>,
@@ -87,14 +93,18 @@ impl Networks {
         let checksum_errors = checksum_errors::monitor(kernel.clone(), warnings, stop.clone());
         let (published, routes) = watch::channel(None);
         let routing = routes::monitor(kernel.clone(), published, requests.clone(), stop.clone());
+        let (relays, (programs, taken_ports)) = (Relays::new(kernel.clone()), watch::channel(Vec::new()));
+        let ports = serve_ports(kernel.clone(), relays.clone(), programs, stop.clone());
         let run = async move {
             let reconciliations = reconciler.run(received, stop);
-            tokio::join!(reconciliations, name_servers.until_stopped(), checksum_errors, routing);
+            tokio::join!(reconciliations, name_servers.until_stopped(), checksum_errors, routing, ports);
         };
         let networks = Self {
             requests,
             kernel,
             resolver,
+            relays,
+            taken_ports,
             mended,
             underlay: watch::Sender::new(underlay),
             routes,
@@ -120,9 +130,23 @@ impl Networks {
         self.routes.clone()
     }
 
+    /// The published ports that programs of the host have.
+    pub fn taken_ports(&self) -> watch::Receiver<Vec<TakenPort>> {
+        self.taken_ports.clone()
+    }
+
+    /// One of the task's ports in host mode that a program of the host has.
+    pub async fn find_taken_port(&self, network: &TaskNetwork) -> Option<TakenPort> {
+        if network.host_ports.is_empty() {
+            return None;
+        }
+        self.kernel.find_taken_port(&network.host_ports).await.map(taken_port)
+    }
+
     /// Takes over a task that runs already. Its sandbox stays as it is.
     pub fn adopt(&self, task: TaskId, network: TaskNetwork) {
         self.resolver.serve_running_task(&task, &network);
+        self.relays.start(&task, &network);
         self.send(Request::Adopt(task, network));
     }
 
@@ -136,6 +160,7 @@ impl Networks {
     /// directory, and its name server runs. Waits for a session if there is none.
     pub async fn attach(&self, task: TaskId, network: TaskNetwork) -> Result<(), Error> {
         self.request(|reply| Request::Attach(task.clone(), network.clone(), reply)).await??;
+        self.relays.start(&task, &network);
         self.resolver.serve(&task, &network).await.map_err(|error| Error::Resolver(error.to_string()))
     }
 
@@ -143,6 +168,7 @@ impl Networks {
     /// After an error something may be left, so the caller has to try again.
     pub async fn detach(&self, task: TaskId, network: TaskNetwork) -> Result<(), Error> {
         self.resolver.stop_serving(&task).await;
+        self.relays.stop(&task).await;
         self.request(|reply| Request::Detach(task, network, reply)).await?
     }
 
@@ -208,6 +234,7 @@ impl Networks {
     /// Removes everything.
     pub async fn clear(&self) -> Result<(), Error> {
         self.resolver.stop_serving_all().await;
+        self.relays.stop_all().await;
         self.request(Request::Clear).await?
     }
 
@@ -231,4 +258,19 @@ impl Networks {
         self.send(request(reply));
         answer.await.map_err(|_| Error::Stopped)
     }
+}
+
+/// Keeps `programs` up to date until `stop`, and then ends the relays.
+async fn serve_ports(
+    kernel: Arc<dyn Kernel>,
+    relays: Relays,
+    programs: watch::Sender<Vec<TakenPort>>,
+    stop: CancellationToken,
+) {
+    let report = |taken: Vec<netdriver::TakenPort>| {
+        programs.send_replace(taken.into_iter().take(TakenPort::MAX_REPORTED).map(taken_port).collect());
+    };
+    stop.run_until_cancelled(kernel.follow_programs(&report)).await;
+    stop.cancelled().await;
+    relays.stop_all().await;
 }

@@ -1,4 +1,4 @@
-//! The networks that one task is attached to, and its name servers, as a manager assigned them.
+//! The networks that one task is attached to, its ports and its name servers, as a manager assigned them.
 //!
 //! The manager's objects are checked here and converted to plain types; an error names the field that is wrong.
 
@@ -8,11 +8,12 @@ use std::sync::Arc;
 
 use ethernet::interface_mac;
 use ipnet::IpNet;
-use netdriver::{NetworkKey, SandboxKey, Subnet};
+use netdriver::{HostPort, NetworkKey, SandboxKey, Subnet};
 use proto::convert::{Error, Within};
-use proto::model::{Network, NetworkId, OVERLAY_DRIVER, TaskId};
+use proto::model::{Network, NetworkId, OVERLAY_DRIVER, PortConfig, TaskId};
 use proto::wire;
 
+use crate::published_ports;
 use crate::resolv_conf::Dns;
 
 /// The driver option that sets the MTU of a network, with the name that Docker's drivers give it.
@@ -22,6 +23,9 @@ const MTU_OPTION: &str = "com.docker.network.driver.mtu";
 pub struct TaskNetwork {
     /// The task's networks, in the order of its interfaces.
     pub attachments: Vec<Attachment>,
+    /// The attachment to the ingress network, which has no names and is not among the others.
+    pub ingress: Option<Attachment>,
+    pub host_ports: Vec<HostPort>,
     /// Servers for names that the task's networks do not know; if empty, the node's own servers are used.
     pub nameservers: Vec<IpAddr>,
     pub resolver: Dns,
@@ -45,6 +49,7 @@ pub struct OverlayNetwork {
     pub mtu: Option<u16>,
     pub internal: bool,
     pub encrypted: bool,
+    pub ingress: bool,
 }
 
 impl TaskNetwork {
@@ -52,16 +57,23 @@ impl TaskNetwork {
         let numbered = task.networks.iter().enumerate();
         let attachments =
             numbered.map(|(i, wire)| Attachment::from_wire(wire).within(&format!("networks[{i}]")));
-        let attachments = attachments.collect::<Result<Vec<_>, _>>()?;
+        let mut attachments = attachments.collect::<Result<Vec<_>, _>>()?;
         let mut seen = BTreeSet::new();
-        match attachments.iter().find(|attachment| !seen.insert(&attachment.network.id)) {
-            Some(repeated) => Err(Error::invalid("networks", &repeated.network.id, "each network once")),
-            None => Ok(Self { nameservers: nameservers(task)?, resolver: resolver(task), attachments }),
+        if let Some(repeated) = attachments.iter().find(|attachment| !seen.insert(&attachment.network.id)) {
+            return Err(Error::invalid("networks", &repeated.network.id, "each network once"));
         }
+        let ingress = attachments.extract_if(.., |attachment| attachment.network.ingress).last();
+        let (nameservers, host_ports) = (nameservers(task)?, host_ports(task)?);
+        Ok(Self { attachments, ingress, host_ports, nameservers, resolver: resolver(task) })
     }
 
     pub fn networks(&self) -> impl Iterator<Item = &NetworkId> {
-        self.attachments.iter().map(|attachment| &attachment.network.id)
+        self.all_attachments().map(|attachment| &attachment.network.id)
+    }
+
+    /// The attachments with that to the ingress network.
+    pub fn all_attachments(&self) -> impl Iterator<Item = &Attachment> {
+        self.attachments.iter().chain(&self.ingress)
     }
 
     /// Returns whether the task may reach addresses outside its networks: every task may, except one that has internal
@@ -77,7 +89,13 @@ impl TaskNetwork {
 
     pub fn to_sandbox(&self) -> netdriver::Sandbox {
         let attachments = self.attachments.iter().map(Attachment::to_netdriver).collect();
-        netdriver::Sandbox { attachments, outbound: self.has_outbound_access(), resolver: true }
+        netdriver::Sandbox {
+            attachments,
+            outbound: self.has_outbound_access(),
+            resolver: true,
+            ingress: self.ingress.as_ref().map(Attachment::to_netdriver),
+            host_ports: self.host_ports.clone(),
+        }
     }
 }
 
@@ -135,6 +153,7 @@ impl OverlayNetwork {
             mtu: mtu.transpose()?,
             internal: network.spec.internal,
             encrypted,
+            ingress: network.spec.ingress,
         })
     }
 }
@@ -147,6 +166,12 @@ pub fn network_key(id: &NetworkId) -> NetworkKey {
 /// The name of a task's network namespace in `netdriver`.
 pub fn sandbox_key(task: &TaskId) -> SandboxKey {
     SandboxKey::new(task.as_str())
+}
+
+fn host_ports(task: &wire::Task) -> Result<Vec<HostPort>, Error> {
+    let ports = task.endpoint.iter().flat_map(|endpoint| &endpoint.ports).cloned().map(PortConfig::try_from);
+    let ports = ports.collect::<Result<Vec<_>, _>>().within("endpoint.ports")?;
+    Ok(ports.iter().filter_map(published_ports::host_port).collect())
 }
 
 fn dns_config(task: &wire::Task) -> Option<&wire::container_spec::DnsConfig> {

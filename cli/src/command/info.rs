@@ -152,6 +152,7 @@ mod tests {
             default_address_pools: vec!["10.20.0.0/16".parse().unwrap()],
             subnet_size: 26,
             vxlan_port: 5000,
+            is_ingress_removed: false,
         };
         let text = settings(&cluster).join("\n");
         let json = docker::cluster::info(&cluster).to_string();

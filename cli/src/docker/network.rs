@@ -44,7 +44,7 @@ fn summary(network: &Network, swarm: &Swarm<'_>) -> Value {
         "IPAM": { "Driver": "default", "Options": null, "Config": configs(network) },
         "Internal": network.spec.internal,
         "Attachable": network.spec.attachable,
-        "Ingress": false,
+        "Ingress": network.spec.ingress,
         "ConfigFrom": { "Network": network.spec.config_from.as_deref().unwrap_or_default() },
         "ConfigOnly": network.spec.is_config_only(),
         "Containers": attached.iter().map(|(task, addrs)| container(task, addrs)).collect::<Map<_, _>>(),

@@ -1,13 +1,13 @@
 //! The JSON of a service, as `service inspect` prints it.
 
 use proto::model::{
-    EndpointMode, FailureAction, Mode, Resources, RestartCondition, Service, ServiceSpec, TaskSpec,
-    UpdateConfig, UpdateOrder, UpdateState,
+    EndpointMode, FailureAction, Mode, PortConfig, Resources, RestartCondition, Service, ServiceSpec,
+    TaskSpec, UpdateConfig, UpdateOrder, UpdateState,
 };
 use proto::wire;
 use serde_json::{Value, json};
 
-use super::{annotated, nanos, object, without_empty};
+use super::{annotated, nanos, object, port, without_empty};
 use crate::units;
 
 pub fn inspect(service: &Service) -> Value {
@@ -45,10 +45,15 @@ pub const fn update_state(state: UpdateState) -> &'static str {
 fn endpoint(service: &Service) -> Value {
     let vips = service.endpoint.virtual_ips.iter();
     let vips = vips.map(|vip| json!({ "NetworkID": vip.network.as_str(), "Addr": vip.addr.to_string() }));
-    json!({
-        "Spec": { "Mode": endpoint_mode(service.endpoint.mode) },
-        "VirtualIPs": vips.collect::<Vec<_>>(),
-    })
+    let spec = with_ports(json!({ "Mode": endpoint_mode(service.endpoint.mode) }), &service.spec.ports);
+    with_ports(json!({ "Spec": spec, "VirtualIPs": vips.collect::<Vec<_>>() }), &service.endpoint.ports)
+}
+
+fn with_ports(mut object: Value, ports: &[PortConfig]) -> Value {
+    if !ports.is_empty() {
+        object["Ports"] = port::inspect(ports).into();
+    }
+    object
 }
 
 const fn endpoint_mode(mode: EndpointMode) -> &'static str {
@@ -67,7 +72,7 @@ fn spec(spec: &ServiceSpec) -> Value {
         "TaskTemplate": task_template(&spec.task),
         "Mode": mode,
         "UpdateConfig": update_config(&spec.update),
-        "EndpointSpec": { "Mode": endpoint_mode(spec.endpoint) },
+        "EndpointSpec": with_ports(json!({ "Mode": endpoint_mode(spec.endpoint) }), &spec.ports),
     });
     if let Some(rollback) = &spec.rollback {
         members["RollbackConfig"] = update_config(rollback);

@@ -1,9 +1,9 @@
 //! The JSON of a task, as `task inspect` prints it.
 
-use proto::model::{Health, Task};
+use proto::model::{Health, Task, TaskState};
 use serde_json::{Value, json};
 
-use super::{object, service};
+use super::{object, port, service};
 use crate::units;
 
 pub fn inspect(task: &Task) -> Value {
@@ -39,6 +39,10 @@ fn status(task: &Task) -> Value {
     });
     if !task.status.err.is_empty() {
         status["Err"] = task.status.err.clone().into();
+    }
+    let ports = port::inspect(task.host_ports().filter(|_| task.status.state == TaskState::Running));
+    if !ports.is_empty() {
+        status["PortStatus"] = json!({ "Ports": ports });
     }
     if let Some(container) = &task.status.container {
         status["ContainerStatus"] = json!({

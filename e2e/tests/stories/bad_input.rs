@@ -171,7 +171,7 @@ fn check_options_of_services(refusals: &mut Refusals<'_>, image: &str) {
     create(&["--name", "web", "--limit-memory", "much", image], &["limit-memory", "much"]);
     create(&["--name", "web", "--limit-memory", "1m", "--reserve-memory", "2m", image], &["memory"]);
     create(&["--name", "web", "--mount", "type=bind,target=/x", image], &["mount", "source"]);
-    create(&["--name", "web", "--publish", "80:80", image], &["publish"]);
+    create(&["--name", "web", "--publish", "2377:80", image], &["--publish", "2377", "7946"]);
     let check = ["--name", "web", "--health-cmd", "true"];
     let mut check =
         |arguments: &[&str], names: &[&str]| create(&[&check[..], arguments, &[image]].concat(), names);

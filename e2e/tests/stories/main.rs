@@ -30,6 +30,7 @@ mod many_networks;
 mod membership;
 mod names;
 mod placement;
+mod published_ports;
 mod quorum;
 mod reads;
 mod registry;

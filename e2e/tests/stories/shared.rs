@@ -5,11 +5,14 @@ use std::thread;
 
 use e2e::Lab;
 
+use crate::published_ports::{self, host_mode, mesh};
+use crate::{addresses, bad_input, commands, main_job, names, placement, registry, tasks};
+
 type Story = (&'static str, fn(&Lab));
 
 macro_rules! stories {
     ($($module:ident::$story:ident,)+) => {
-        [$((stringify!($story), crate::$module::$story as fn(&Lab))),+]
+        [$((stringify!($story), $module::$story as fn(&Lab))),+]
     };
 }
 
@@ -47,6 +50,24 @@ fn on_one_host() {
         tasks::waiting_ends_with_a_task_that_runs_once,
     ];
     run(&Lab::swarm("stories on one host", 1, 0), &stories);
+}
+
+#[test]
+fn with_published_ports() {
+    let stories = stories![
+        mesh::every_address_of_every_node_leads_to_the_task_which_sees_the_client,
+        mesh::a_task_is_the_client_of_its_own_port,
+        mesh::one_source_port_is_used_towards_all_nodes_and_again,
+        mesh::a_program_of_one_address_family_is_reached_in_the_other,
+        mesh::ports_are_added_moved_and_removed_without_a_new_task,
+        mesh::a_port_is_restricted_to_addresses_and_clients,
+        mesh::a_program_of_the_host_keeps_its_port,
+        mesh::tasks_do_not_reach_each_other_over_the_mesh,
+        host_mode::a_port_leads_to_the_task_of_the_node,
+        host_mode::services_share_a_port_on_different_nodes_or_addresses,
+        host_mode::a_task_is_rejected_if_a_program_has_its_port,
+    ];
+    run(&published_ports::lab("stories with published ports", 1, 2, &[]), &stories);
 }
 
 #[test]

@@ -93,7 +93,7 @@ fn services(image: &str) -> Vec<Case<ServiceSpec>> {
         ("no task", with(|spec| spec.task = None), "task"),
         ("no runtime", with(|spec| spec.task = Some(TaskSpec::default())), "container"),
         ("no image", Some(service(container(""))), "image"),
-        ("published ports", with(|spec| spec.endpoint = Some(published())), "ports"),
+        ("port 70000", with(|spec| spec.endpoint = Some(published())), "ports"),
         (
             "a mode that does not exist",
             with(|spec| spec.endpoint = Some(EndpointSpec { mode: 77, ports: vec![] })),
@@ -109,7 +109,10 @@ fn services(image: &str) -> Vec<Case<ServiceSpec>> {
 }
 
 fn published() -> EndpointSpec {
-    EndpointSpec { ports: vec![PortConfig { target_port: 80, ..Default::default() }], ..Default::default() }
+    EndpointSpec {
+        ports: vec![PortConfig { target_port: 70_000, ..Default::default() }],
+        ..Default::default()
+    }
 }
 
 fn attach(spec: &mut ServiceSpec, target: &str) {

@@ -52,7 +52,12 @@ impl<'a> NetworkAllocator<'a> {
         let mut subnets: Vec<Subnet> = network.spec.ipam.iter().map(subnet).collect();
         for family in families(network) {
             if subnets.iter().all(|subnet| Family::of_net(&subnet.net) != family) {
-                let net = self.subnet_from_pools(family).map_err(with_name)?;
+                let for_ingress =
+                    (network.spec.ingress && family == Family::V4).then(|| self.subnet_for_ingress());
+                let net = for_ingress
+                    .flatten()
+                    .map_or_else(|| self.subnet_from_pools(family), Ok)
+                    .map_err(with_name)?;
                 // IPv4 comes first: the bridge's MAC address is derived from the first subnet's gateway.
                 let position = if family == Family::V4 { 0 } else { subnets.len() };
                 subnets.insert(position, subnet(&default_config(net)));
@@ -99,6 +104,22 @@ impl<'a> NetworkAllocator<'a> {
         let has_routes = pools.iter().any(|pool| self.routes_in(pool).next().is_some());
         let note = if has_routes { ", beside what networks and the nodes' own routes use" } else { "" };
         Err(format!("no free subnet of size /{mask} in {}{note}", shown.join(", ")))
+    }
+
+    /// Takes a sixteenth of a pool, /16 at most, since the tasks of all services with ports share it. It is the highest free
+    /// one: each node gets a route to it, and the networks around a node mostly have the low addresses of a private range.
+    fn subnet_for_ingress(&self) -> Option<IpNet> {
+        let cluster = self.view.cluster()?;
+        let overlaps = |a: &IpNet, b: &IpNet| a.contains(b) || b.contains(a);
+        pools(cluster, Family::V4).iter().rev().find_map(|pool| {
+            let mask = (pool.prefix_len() + 4).max(16).min(cluster.subnet_size).max(pool.prefix_len());
+            let mut used = self.taken_subnets.clone();
+            used.extend(self.routes_in(pool));
+            let is_free = |net: &IpNet| {
+                self.view.overlapping_subnet(net).is_none() && !used.iter().any(|other| overlaps(net, other))
+            };
+            pool.subnets(mask).ok()?.filter(is_free).last()
+        })
     }
 
     /// The routes to a part of the pool.

@@ -11,7 +11,7 @@ use raft_store::Tables;
 
 use super::addresses::AddressAllocator;
 use super::networks::NetworkAllocator;
-use super::{Action, Item, is_waiting};
+use super::{Action, Item, is_waiting, mesh};
 use crate::reconcile::WorkItems;
 
 pub(super) fn plan(view: &Tables, items: &WorkItems<Item>) -> Vec<Action> {
@@ -33,6 +33,9 @@ pub(super) fn plan(view: &Tables, items: &WorkItems<Item>) -> Vec<Action> {
     tasks.sort_by_key(|task| (task.meta.created_at, &task.service, task.slot, &task.id));
     tasks.dedup_by_key(|task| &task.id);
     tasks.into_iter().for_each(|task| planner.task(task));
+    if worklist.has_mesh {
+        planner.actions.extend(mesh::plan(view));
+    }
     planner.actions
 }
 
@@ -42,6 +45,7 @@ struct Worklist<'a> {
     networks: BTreeSet<&'a NetworkId>,
     services: BTreeSet<&'a ServiceId>,
     tasks: Vec<&'a Task>,
+    has_mesh: bool,
 }
 
 impl<'a> Worklist<'a> {
@@ -50,6 +54,7 @@ impl<'a> Worklist<'a> {
             networks: view.networks().map(|network| &network.id).collect(),
             services: view.services().map(|service| &service.id).collect(),
             tasks: view.tasks().map(|task| &**task).filter(|task| is_waiting(task)).collect(),
+            has_mesh: true,
         }
     }
 
@@ -66,6 +71,7 @@ impl<'a> Worklist<'a> {
                     worklist.services.insert(id);
                     worklist.add_waiting(view.tasks_by_service(id).map(|task| &**task));
                 }
+                Item::Mesh => worklist.has_mesh = true,
                 Item::Task(id) => worklist.add_waiting(view.task(id).map(|task| &**task).into_iter()),
             }
         }
@@ -135,7 +141,8 @@ impl<'a> Planner<'a> {
         if let Some(endpoint) = self.endpoints.get(&service.id) {
             return endpoint.clone();
         }
-        let mut endpoint = Endpoint { mode: service.spec.endpoint, virtual_ips: Vec::new() };
+        let mut endpoint =
+            Endpoint { mode: service.spec.endpoint, virtual_ips: Vec::new(), ..service.endpoint.clone() };
         let mut first_failure = None;
         if service.spec.endpoint == EndpointMode::Vip {
             for config in &service.spec.task.networks {
@@ -186,7 +193,7 @@ impl<'a> Planner<'a> {
         // A task without its service is about to be removed.
         let Some(service) = self.view.service(&task.service) else { return };
         let endpoint = self.endpoint(service);
-        match endpoint.and_then(|endpoint| Ok((self.attachments(task)?, endpoint))) {
+        match endpoint.and_then(|endpoint| Ok((self.attachments(task, &endpoint)?, endpoint))) {
             Ok((attachments, endpoint)) => {
                 self.actions.push(Action::AttachTask { task: task.id.clone(), attachments, endpoint });
             }
@@ -197,11 +204,17 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Returns the task's attachments to all of its networks. If one fails, the addresses of the others are released.
-    fn attachments(&mut self, task: &Task) -> Result<Vec<Attachment>, String> {
+    /// Returns the task's attachments to all of its networks, and last to that of its ports. If one fails, the addresses of the others are released.
+    fn attachments(&mut self, task: &Task, endpoint: &Endpoint) -> Result<Vec<Attachment>, String> {
         let mut attachments = Vec::with_capacity(task.spec.networks.len());
         let holder = format!("task {}", task.annotations.name);
-        for config in &task.spec.networks {
+        let ingress = endpoint.ingress.clone().map(|network| AttachmentConfig {
+            network,
+            aliases: Vec::new(),
+            addresses: Vec::new(),
+            options: Default::default(),
+        });
+        for config in task.spec.networks.iter().chain(&ingress) {
             let addresses = self.network(&config.network);
             match addresses.and_then(|addresses| addresses.take(&config.addresses, &holder)) {
                 Ok(addresses) => attachments.push(attachment(config, addresses)),

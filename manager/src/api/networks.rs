@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::model::{Network, NetworkId, NetworkSpec, NodeId, NodeState, Task, TaskState, VXLAN_ID_LIST};
+use proto::model::{
+    Cluster, Network, NetworkId, NetworkSpec, NodeId, NodeState, Task, TaskState, VXLAN_ID_LIST,
+};
 use proto::wire::{
     CreateNetworkRequest, CreateNetworkResponse, GetNetworkRequest, GetNetworkResponse, ListNetworksRequest,
     ListNetworksResponse, RemoveNetworkRequest, RemoveNetworkResponse,
@@ -11,9 +13,9 @@ use proto::wire::{
 use raft_store::{Store, Tables, Transaction, UpdateError};
 use tonic::Status;
 
-use super::Control;
 use super::filter::common;
 use super::request_id::RequestId;
+use super::{Control, ingress};
 use crate::error::{Error, status};
 use crate::orphaned_task::orphan;
 use crate::validate;
@@ -52,6 +54,11 @@ pub(super) async fn create(
 ) -> Result<CreateNetworkResponse, Status> {
     let spec = validate::network(request.spec)?;
     let id = NetworkId::from_random(once);
+    if let Some(old) = api.store.view().ingress_network().filter(|old| spec.ingress && old.id != id) {
+        let old = RemoveNetworkRequest { network_id: old.id.to_string(), name: String::new() };
+        // The outcome does not matter: the update checks again whether the network is in use.
+        let _ = tokio::time::timeout(TASKS_END_TIMEOUT, wait_for_ending_tasks(&api.store, &old)).await;
+    }
     let created = api.store.update_once(once, |tx| {
         if tx.network(&id).is_some() {
             return Ok(());
@@ -59,6 +66,13 @@ pub(super) async fn create(
         let (id, mut spec) = (id.clone(), spec.clone());
         if let Some(name) = spec.config_from.clone() {
             copy_settings(tx, &mut spec, &name)?;
+        }
+        if spec.ingress {
+            ingress::check_new(tx, &spec)?;
+            if let Some(old) = tx.ingress_network() {
+                let old = RemoveNetworkRequest { network_id: old.id.to_string(), name: String::new() };
+                remove_from(tx, &old, usize::MAX)?;
+            }
         }
         check_conflicts(tx, &spec)?;
         tx.create(Network { id, meta: Default::default(), spec, state: None });
@@ -150,16 +164,20 @@ fn remove_from(tx: &mut Transaction, request: &RemoveNetworkRequest, limit: usiz
     }
     check_unused(tx, &network)?;
     tx.remove(&network.id);
+    if let Some(cluster) = tx.cluster().filter(|cluster| network.spec.ingress && !cluster.is_ingress_removed)
+    {
+        tx.update(Cluster { is_ingress_removed: true, ..Cluster::clone(cluster) });
+    }
     Ok(true)
 }
 
 /// Waits while the network is only used by tasks that are about to end, such as those of a service that was just
-/// removed, and some of their nodes can report it.
+/// removed, and some of their nodes can report it; or only by nodes, which the allocator is about to detach.
 async fn wait_for_ending_tasks(store: &Store, request: &RemoveNetworkRequest) {
     let mut watch = store.watch();
     let mut view = watch.view.clone();
     while find(&view, &request.network_id, &request.name)
-        .is_ok_and(|network| has_only_ending_tasks(&view, network) && is_end_awaited(&view, network))
+        .is_ok_and(|network| is_about_to_be_unused(&view, network))
     {
         view = match watch.next().await {
             Ok(commit) => commit.view.clone(),
@@ -169,6 +187,14 @@ async fn wait_for_ending_tasks(store: &Store, request: &RemoveNetworkRequest) {
             }
         };
     }
+}
+
+fn is_about_to_be_unused(tables: &Tables, network: &Network) -> bool {
+    let has_only_nodes = || {
+        tables.attached_nodes(&network.id).next().is_some()
+            && tables.services_by_network(&network.id).next().is_none()
+    };
+    has_only_ending_tasks(tables, network) && is_end_awaited(tables, network) || has_only_nodes()
 }
 
 fn has_only_ending_tasks(tables: &Tables, network: &Network) -> bool {
@@ -204,6 +230,11 @@ fn check_unused(tables: &Tables, network: &Network) -> Result<(), Error> {
     }
     let (kind, users, remedy) = match (services.is_empty(), tasks.is_empty()) {
         (true, true) => return Ok(()),
+        (false, _) if network.spec.ingress => (
+            "service",
+            services,
+            "remove the service, or its ports with \"swarmctl service update --publish-rm\"",
+        ),
         (false, _) => (
             "service",
             services,

@@ -1,6 +1,7 @@
 //! Creates, lists, changes and removes services.
 
 mod attachment;
+mod ports;
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -13,9 +14,10 @@ use proto::wire::{
     ListServiceStatusesRequest, ListServiceStatusesResponse, ListServicesRequest, ListServicesResponse,
     RemoveServiceRequest, RemoveServiceResponse, UpdateServiceRequest, UpdateServiceResponse,
 };
-use raft_store::{Tables, Transaction};
+use raft_store::{Kind, ObjectId, Store, Tables, Transaction, UpdateError, Violation};
 use tonic::Status;
 
+use self::ports::Attempt;
 use super::Control;
 use super::filter::{common, matches_any};
 use super::request_id::RequestId;
@@ -25,6 +27,9 @@ use crate::validate::{self, limits};
 
 /// The only runtime of tasks. Filters may ask for it.
 pub(super) const RUNTIME: &str = "container";
+
+/// The attempts to write a service while other requests take its ports, or create the ingress network, at the same time.
+const MAX_ATTEMPTS: u128 = 10;
 
 pub(super) async fn get(api: &Control, request: GetServiceRequest) -> Result<GetServiceResponse, Status> {
     let view = api.store.view();
@@ -53,7 +58,7 @@ pub(super) async fn create(
     let spec = validate::service(request.spec)?;
     validate::runnable(&spec, None)?;
     let id = ServiceId::from_random(once);
-    let created = api.store.update_once(once, |tx| {
+    let created = write(&api.store, once, |tx, attempt| {
         if tx.service(&id).is_some() {
             return Ok(());
         }
@@ -61,13 +66,14 @@ pub(super) async fn create(
             return Err(Error::Exists { kind: "service", name: spec.annotations.name.clone() });
         }
         let spec = attachment::resolve(tx, &id, &spec)?;
+        let endpoint = ports::publish(tx, &id, &spec, None, attempt)?;
         tx.create(Service {
             id: id.clone(),
             meta: Default::default(),
             spec: Arc::new(spec),
             spec_version: 1,
             previous_spec: None,
-            endpoint: Default::default(),
+            endpoint,
             update_status: None,
         });
         Ok(())
@@ -89,8 +95,8 @@ pub(super) async fn update(
         Rollback::None => Some(validate::service(request.spec)?),
         Rollback::Previous => None,
     };
-    let updated = api.store.update(|tx| {
-        let current = find(tx, id.as_str())?;
+    let updated = write(&api.store, rand::random(), |tx, attempt| {
+        let current = &Arc::clone(find(tx, id.as_str())?);
         if current.meta.version != version {
             return Err(Error::OutOfSequence { kind: "service", id: id.to_string() });
         }
@@ -98,11 +104,42 @@ pub(super) async fn update(
             Some(spec) => with_spec(tx, current, spec)?,
             None => with_previous_spec(current, tx.now())?,
         };
-        tx.update(service);
+        let endpoint = ports::publish(tx, &id, &service.spec, Some(current), attempt)?;
+        tx.update(Service { endpoint, ..service });
         Ok(())
     });
     updated.await.map_err(status)?;
     Ok(UpdateServiceResponse { service: current(api, &id) })
+}
+
+/// Makes the change of a request once. If the store refuses it because of another request that this manager did not
+/// know yet, the change is made anew, so that it chooses another port or names the service that has it.
+async fn write(
+    store: &Store,
+    request: u128,
+    mut change: impl FnMut(&mut Transaction, Attempt) -> Result<(), Error> + Send,
+) -> Result<(), UpdateError<Error>> {
+    let mut number = 0;
+    loop {
+        // The store counts the ids of its own attempts up from this one.
+        let attempt = Attempt { id: request.wrapping_add(number << 64), is_first: number == 0 };
+        number += 1;
+        match store.update_once(attempt.id, |tx| change(tx, attempt)).await {
+            Err(UpdateError::Violated(violation)) if is_race(&violation) && number < MAX_ATTEMPTS => {
+                store.linearize().await?;
+            }
+            result => return result,
+        }
+    }
+}
+
+fn is_race(violation: &Violation) -> bool {
+    matches!(
+        violation,
+        Violation::PortTaken { .. }
+            | Violation::NameTaken { kind: Kind::Network, .. }
+            | Violation::Exists { id: ObjectId::Network(_) }
+    )
 }
 
 /// The control loops then stop and remove the tasks of the service.
@@ -214,7 +251,5 @@ const fn mode_name(mode: Mode) -> &'static str {
 /// Returns whether the task runs as the current spec of its service says.
 pub(super) fn is_up_to_date(tables: &Tables, task: &Task) -> bool {
     let service = tables.service(&task.service);
-    service.is_some_and(|service| {
-        task.spec_version == service.spec_version || task.satisfies(&service.spec.task)
-    })
+    service.is_some_and(|service| task.is_current_for(service))
 }

@@ -81,6 +81,7 @@ pub fn admit(
         certificate: signed.certificate.clone(),
         role,
         attachments: Vec::new(),
+        taken_ports: Vec::new(),
     });
     Ok(true)
 }

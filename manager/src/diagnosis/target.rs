@@ -147,7 +147,9 @@ pub fn unready_reason(tables: &Tables, task: &Task) -> Option<String> {
 /// The networks of a task or service, in the order of the interfaces.
 pub fn networks(target: &Target) -> Vec<NetworkId> {
     match target {
-        Target::Task(task) => task.attachments.iter().map(|attachment| attachment.network.clone()).collect(),
+        Target::Task(task) => {
+            task.requested_attachments().map(|attachment| attachment.network.clone()).collect()
+        }
         Target::Service(service) => {
             service.spec.task.networks.iter().map(|config| config.network.clone()).collect()
         }

@@ -112,7 +112,7 @@ fn first_source(view: &View, source: &Target, steps: &mut Vec<TraceStep>) -> Opt
     } else if target::is_node_down(view, &task) {
         let fault = format!("{name} cannot be traced: its node {node} is down");
         step.wrong(fault, "check the node: `swarmctl node ls`");
-    } else if task.attachments.is_empty() {
+    } else if task.requested_attachments().next().is_none() {
         step.wrong(format!("{name} is attached to no network"), "`swarmctl service update --network-add …`");
     }
     let well = !step.is_wrong();

@@ -65,13 +65,13 @@ impl AffectedEntries {
                 self.add_task(after);
             }
             (Some(Object::Service(before)), Some(Object::Service(after)))
-                if virtual_ips(before) != virtual_ips(after) =>
+                if addresses(before) != addresses(after) =>
             {
-                self.add_service(before);
-                self.add_service(after);
+                self.add_service(before, tables);
+                self.add_service(after, tables);
             }
             (Some(Object::Service(service)), None) | (None, Some(Object::Service(service))) => {
-                self.add_service(service);
+                self.add_service(service, tables);
             }
             (Some(Object::Node(before)), Some(Object::Node(after)))
                 if placed_at(before) == placed_at(after) => {}
@@ -129,7 +129,18 @@ impl AffectedEntries {
         self.nodes.extend(task.node.clone());
     }
 
-    fn add_service(&mut self, service: &Service) {
+    fn add_service(&mut self, service: &Service, tables: &Tables) {
+        if let Some(ingress) = &service.endpoint.ingress {
+            let entries = self.networks.entry(ingress.clone()).or_default();
+            entries.services.insert(service.id.clone());
+            // The entry of a task names the ports for which it has another target than its service.
+            entries.tasks.extend(
+                tables
+                    .tasks_by_service(&service.id)
+                    .filter(|task| task.is_placed())
+                    .map(|task| task.id.clone()),
+            );
+        }
         for vip in &service.endpoint.virtual_ips {
             let entries = self.networks.entry(vip.network.clone()).or_default();
             entries.services.insert(service.id.clone());
@@ -185,8 +196,8 @@ fn properties(task: &Task) -> impl PartialEq + use<'_> {
     ))
 }
 
-fn virtual_ips(service: &Service) -> impl PartialEq + use<'_> {
-    (&service.endpoint.virtual_ips, &service.spec.task.networks, service.name())
+fn addresses(service: &Service) -> impl PartialEq + use<'_> {
+    (&service.endpoint, &service.spec.task.networks, service.name())
 }
 
 fn placed_at(node: &Node) -> impl PartialEq + use<'_> {

@@ -1,4 +1,5 @@
-//! Builds the entries of the directory from the store: endpoints of tasks and nodes, virtual addresses of services, and keys.
+//! Builds the entries of the directory from the store: endpoints of tasks and nodes, virtual addresses and ports of services, and
+//! keys.
 
 use ethernet::interface_mac;
 use ipnet::IpNet;
@@ -6,7 +7,9 @@ use proto::model::template::Context;
 use proto::model::{
     Attachment, HealthState, NetworkId, Node, NodeId, NodeState, Service, ServiceId, Task, TaskId, TaskState,
 };
-use proto::network::{Encryption, Endpoint, Member, NetworkDirectory, NetworkKey, NodeEndpoint, VirtualIp};
+use proto::network::{
+    Encryption, Endpoint, Member, NetworkDirectory, NetworkKey, NodeEndpoint, ServicePorts, VirtualIp,
+};
 use proto::wire;
 use raft_store::Tables;
 
@@ -22,6 +25,7 @@ pub fn complete(tables: &Tables, network: &NetworkId, recipient: &NodeId) -> Net
         encryption: encryption(tables, network, recipient),
         nodes: tables.attached_nodes(network).filter_map(|node| node_endpoint(network, node)).collect(),
         network: attached_network(tables, network, recipient),
+        ports: tables.services_by_network(network).filter_map(|service| ports(network, service)).collect(),
     }
 }
 
@@ -29,6 +33,13 @@ pub fn complete(tables: &Tables, network: &NetworkId, recipient: &NodeId) -> Net
 pub fn attached_network(tables: &Tables, network: &NetworkId, recipient: &NodeId) -> Option<wire::Network> {
     tables.node(recipient)?.attachment(network)?;
     tables.network(network).map(|network| wire::Network::from(&**network))
+}
+
+/// Returns the ports of the service that the network carries.
+pub fn ports(network: &NetworkId, service: &Service) -> Option<ServicePorts> {
+    let ports = || service.endpoint.mesh_ports().map(Into::into).collect();
+    (service.endpoint.ingress.as_ref() == Some(network))
+        .then(|| ServicePorts { service_id: service.id.to_string(), ports: ports() })
 }
 
 pub fn node_endpoint(network: &NetworkId, node: &Node) -> Option<NodeEndpoint> {
@@ -84,20 +95,32 @@ pub fn endpoint(tables: &Tables, network: &NetworkId, task: &Task) -> Option<End
     let attachment = attachment(task, network).filter(|_| task.is_placed())?;
     let node = tables.node(task.node.as_ref()?)?;
     let mac = mac(attachment)?;
-    Some(Endpoint {
+    let endpoint = Endpoint {
         task_id: task.id.to_string(),
         node_id: node.id.to_string(),
         vtep: node.vtep()?.to_string(),
         mac: mac.to_vec(),
         addresses: attachment.addresses.iter().map(|address| address.addr().to_string()).collect(),
         service_id: task.service.to_string(),
-        service_name: task.service_annotations.name.clone(),
-        task_name: task.annotations.name.clone(),
-        aliases: attachment.aliases.clone(),
         ready: is_ready(task) && node.status.state != NodeState::Down,
         starting: is_starting(task) && node.status.state != NodeState::Down,
         lost: node.status.state == NodeState::Down,
+        ..Endpoint::default()
+    };
+    // The ingress network is on all nodes, and has no names.
+    if let Some(own) = task.endpoint.as_ref().filter(|own| own.ingress.as_ref() == Some(network)) {
+        let earlier = tables.service(&task.service).map(|service| own.retargeted_in(&service.endpoint));
+        return Some(Endpoint {
+            earlier_ports: earlier.into_iter().flatten().map(Into::into).collect(),
+            ..endpoint
+        });
+    }
+    Some(Endpoint {
+        service_name: task.service_annotations.name.clone(),
+        task_name: task.annotations.name.clone(),
+        aliases: attachment.aliases.clone(),
         hostname: hostname(task, node),
+        ..endpoint
     })
 }
 

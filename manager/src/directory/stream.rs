@@ -147,6 +147,12 @@ fn difference(tables: &Tables, network: &NetworkId, entries: &Entries, node: &No
             Some(vip) => difference.set_virtual_ips.push(vip),
             None => difference.removed_virtual_ips.push(service.to_string()),
         }
+        if tables.ingress_network().is_some_and(|ingress| ingress.id == *network) {
+            match tables.service(service).and_then(|service| entry::ports(network, service)) {
+                Some(ports) => difference.set_ports.push(ports),
+                None => difference.removed_ports.push(service.to_string()),
+            }
+        }
     }
     for id in &entries.nodes {
         match tables.node(id).and_then(|node| entry::node_endpoint(network, node)) {

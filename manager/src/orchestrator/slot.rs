@@ -143,6 +143,5 @@ pub(super) fn is_same_spec(a: (u64, &Arc<TaskSpec>), b: (u64, &Arc<TaskSpec>)) -
 
 /// Returns whether the task runs as the service's current spec says.
 pub(super) fn is_up_to_date(service: &Service, task: &Task) -> bool {
-    let current = &service.spec.task;
-    task.spec_version == service.spec_version || Arc::ptr_eq(&task.spec, current) || task.satisfies(current)
+    task.is_current_for(service)
 }

@@ -187,6 +187,7 @@ mod tests {
             certificate: Certificate::default(),
             role: Role::Manager,
             attachments: Vec::new(),
+            taken_ports: Vec::new(),
         }
     }
 

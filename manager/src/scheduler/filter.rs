@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use proto::model::{ENCRYPTION_LABEL, EngineDescription, Node, OVERLAY_DRIVER, ServiceId, Task, TaskSpec};
+use proto::model::{EngineDescription, Node, OVERLAY_DRIVER, ServiceId, Task, TaskSpec};
 use raft_store::Tables;
 
 use super::node_set::{NodeInfo, NodeSet, TaskCount};
@@ -15,6 +15,9 @@ use crate::placement::{accepts_tasks, has_platform};
 pub struct Requirements<'a> {
     pub service: &'a ServiceId,
     pub spec: &'a TaskSpec,
+    /// One of the tasks, for its ports.
+    task: &'a Task,
+    view: &'a Tables,
     /// None for a constraint that cannot be parsed: no node meets it.
     constraints: Vec<Option<Constraint>>,
     network_drivers: Vec<&'a str>,
@@ -25,12 +28,22 @@ pub struct Requirements<'a> {
 impl<'a> Requirements<'a> {
     pub fn of(task: &'a Task, view: &'a Tables) -> Self {
         let constraints = task.spec.placement.constraints.iter().map(|text| constraint::parse(text).ok());
-        let networks = || task.spec.networks.iter().filter_map(|config| view.network(&config.network));
+        let ingress = task.endpoint.as_ref().and_then(|endpoint| endpoint.ingress.as_ref());
+        let networks = || {
+            task.spec
+                .networks
+                .iter()
+                .map(|config| &config.network)
+                .chain(ingress)
+                .filter_map(|id| view.network(id))
+        };
         let drivers = networks().map(|network| network.spec.driver.name.as_str());
         let drivers = drivers.map(|name| if name.is_empty() { OVERLAY_DRIVER } else { name });
         Self {
             service: &task.service,
             spec: &task.spec,
+            task,
+            view,
             constraints: constraints.collect(),
             network_drivers: drivers.collect(),
             is_encrypted: networks().any(|network| network.is_encrypted()),
@@ -46,7 +59,7 @@ struct Filter {
 
 /// The filters in the order in which they are checked. A node is counted at the first one that refuses it, so the most
 /// useful reasons come first.
-const FILTERS: [Filter; 8] = [
+const FILTERS: [Filter; 10] = [
     Filter {
         fits: |_, info, _| accepts_tasks(info.node),
         explain: |refused| format!("{} not available for new tasks", count_nodes(refused)),
@@ -64,11 +77,22 @@ const FILTERS: [Filter; 8] = [
         explain: |refused| format!("missing network plugin on {}", count_nodes(refused)),
     },
     Filter {
-        fits: |requirements, info, _| !requirements.is_encrypted || can_encrypt(info.node),
+        fits: |requirements, info, _| !requirements.is_encrypted || info.node.can_encrypt(),
         explain: |refused| {
             let missing = missing_for_encryption(refused);
             format!("the kernel lacks {missing} for encrypted networks on {}", count_nodes(refused))
         },
+    },
+    Filter {
+        fits: |requirements, info, _| {
+            info.node.can_publish_ports()
+                || requirements.task.endpoint.as_ref().is_none_or(|own| own.ports.is_empty())
+        },
+        explain: |refused| format!("a version without published ports on {}", count_nodes(refused)),
+    },
+    Filter {
+        fits: |requirements, info, _| info.ports.has_room(requirements.task, requirements.view),
+        explain: |refused| format!("host-mode port already in use on {}", count_nodes(refused)),
     },
     Filter {
         fits: |requirements, info, _| requirements.spec.reservations.nano_cpus <= info.free.nano_cpus,
@@ -126,18 +150,9 @@ fn meets_constraints(constraints: &[Option<Constraint>], node: &Node) -> bool {
     constraints.iter().all(|constraint| constraint.as_ref().is_some_and(|c| c.is_met_by(node)))
 }
 
-/// A node that does not report what its kernel lacks may lack nothing. If it does, the node itself rejects the task.
-fn can_encrypt(node: &Node) -> bool {
-    kernel_lacks(node).is_none_or(str::is_empty)
-}
-
-fn kernel_lacks(node: &Node) -> Option<&str> {
-    node.description.as_ref()?.engine.labels.get(ENCRYPTION_LABEL).map(String::as_str)
-}
-
 /// Lists what the kernel of at least one of the nodes lacks.
 fn missing_for_encryption(nodes: &[&Node]) -> String {
-    let parts = nodes.iter().filter_map(|node| kernel_lacks(node)).flat_map(|lacks| lacks.split(", "));
+    let parts = nodes.iter().flat_map(|node| node.missing_for_encryption().split(", "));
     parts.collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>().join(", ")
 }
 

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use proto::model::{Node, NodeId, Resources, ServiceId, Task, TaskState};
 use raft_store::Tables;
 
+use super::host_ports::HostPorts;
 use super::node_faults::NodeFaults;
 
 /// The time after which a failed task no longer counts against its node.
@@ -13,6 +14,7 @@ const FAILURES_COUNT_FOR: Duration = Duration::from_secs(5 * 60);
 
 /// Nodes are named by their index.
 pub struct NodeSet<'a> {
+    view: &'a Tables,
     nodes: Vec<NodeInfo<'a>>,
     by_id: HashMap<&'a NodeId, usize>,
     /// The tasks of each service that has waiting tasks, by node.
@@ -23,6 +25,7 @@ pub struct NodeInfo<'a> {
     pub node: &'a Node,
     /// The resources that no task has reserved.
     pub free: Resources,
+    pub ports: HostPorts<'a>,
     /// The number of live tasks of all services.
     pub live_tasks: u64,
     /// The node could not start tasks lately, and gets only those that fit on no other.
@@ -42,7 +45,7 @@ impl<'a> NodeSet<'a> {
         let nodes: Vec<NodeInfo<'a>> = view.nodes().map(|node| NodeInfo::new(node)).collect();
         let by_id = nodes.iter().enumerate().map(|(index, info)| (&info.node.id, index)).collect();
         let services = services.iter().map(|id| (*id, vec![TaskCount::default(); nodes.len()])).collect();
-        let mut set = Self { nodes, by_id, services };
+        let mut set = Self { view, nodes, by_id, services };
         let mut faults: Vec<NodeFaults> = set.nodes.iter().map(|_| NodeFaults::default()).collect();
         for task in view.tasks() {
             let Some(index) = task.node.as_ref().and_then(|node| set.index_of(node)) else { continue };
@@ -55,8 +58,9 @@ impl<'a> NodeSet<'a> {
         set
     }
 
-    fn count(&mut self, index: usize, task: &Task, now: SystemTime) {
+    fn count(&mut self, index: usize, task: &'a Task, now: SystemTime) {
         if occupies_node(task) {
+            self.nodes[index].ports.reserve(task);
             self.nodes[index].reserve(&task.spec.reservations);
         }
         let of_service = self.services.get_mut(&task.service).map(|counts| &mut counts[index]);
@@ -73,12 +77,18 @@ impl<'a> NodeSet<'a> {
     }
 
     /// Counts `task`, which the plan has placed on the node.
-    pub fn place(&mut self, index: usize, task: &Task) {
+    pub fn place(&mut self, index: usize, task: &'a Task) {
+        self.nodes[index].ports.reserve(task);
         self.nodes[index].reserve(&task.spec.reservations);
         self.nodes[index].live_tasks += 1;
         if let Some(counts) = self.services.get_mut(&task.service) {
             counts[index].live += 1;
         }
+    }
+
+    /// Chooses the ports in host mode that a placed task leaves open.
+    pub fn take_ports(&mut self, index: usize, task: &'a Task) -> Vec<u16> {
+        self.nodes[index].ports.choose(task, self.view)
     }
 
     pub fn index_of(&self, node: &NodeId) -> Option<usize> {
@@ -104,7 +114,7 @@ impl<'a> NodeInfo<'a> {
             nano_cpus: description.nano_cpus,
             memory_bytes: description.memory_bytes,
         });
-        Self { node, free, live_tasks: 0, is_avoided: false }
+        Self { node, free, ports: HostPorts::default(), live_tasks: 0, is_avoided: false }
     }
 
     fn reserve(&mut self, reservations: &Resources) {

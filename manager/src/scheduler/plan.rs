@@ -16,12 +16,11 @@ pub enum Action {
     Assign {
         task: TaskId,
         node: NodeId,
+        /// The published ports in host mode that the task has left open.
+        ports: Vec<u16>,
     },
     /// The task still waits, for another reason than its status says.
-    SetReason {
-        task: TaskId,
-        reason: String,
-    },
+    SetReason { task: TaskId, reason: String },
 }
 
 /// Places all waiting tasks. Takes O(tasks + groups × nodes + waiting tasks × log nodes) steps.
@@ -61,10 +60,10 @@ fn group_by_requirements(waiting: Vec<&Task>) -> Vec<Vec<&Task>> {
 }
 
 /// Assigns tasks of global services, which were created for a node.
-fn place_on_own_nodes(
-    group: &[&Task],
+fn place_on_own_nodes<'a>(
+    group: &[&'a Task],
     requirements: &Requirements<'_>,
-    nodes: &mut NodeSet<'_>,
+    nodes: &mut NodeSet<'a>,
     actions: &mut Vec<Action>,
 ) {
     for task in group {
@@ -73,17 +72,17 @@ fn place_on_own_nodes(
         let Some(index) = nodes.index_of(node) else { continue };
         if filter::fits(requirements, nodes, index) {
             nodes.place(index, task);
-            actions.push(Action::Assign { task: task.id.clone(), node: node.clone() });
+            actions.push(assign(task, index, nodes));
         } else {
             set_reason(task, &filter::explain(requirements, nodes, std::iter::once(index)), actions);
         }
     }
 }
 
-fn place_on_best_nodes(
-    group: &[&Task],
+fn place_on_best_nodes<'a>(
+    group: &[&'a Task],
     requirements: &Requirements<'_>,
-    nodes: &mut NodeSet<'_>,
+    nodes: &mut NodeSet<'a>,
     actions: &mut Vec<Action>,
 ) {
     let (mut sound, mut avoided) = (Ranking::new(requirements, nodes, |info| !info.is_avoided), None);
@@ -98,7 +97,15 @@ fn place_on_best_nodes(
             group[placed..].iter().for_each(|task| set_reason(task, &reason, actions));
             return;
         };
-        actions.push(Action::Assign { task: task.id.clone(), node: nodes.info(index).node.id.clone() });
+        actions.push(assign(task, index, nodes));
+    }
+}
+
+fn assign<'a>(task: &'a Task, index: usize, nodes: &mut NodeSet<'a>) -> Action {
+    Action::Assign {
+        task: task.id.clone(),
+        node: nodes.info(index).node.id.clone(),
+        ports: nodes.take_ports(index, task),
     }
 }
 

@@ -67,11 +67,11 @@ impl Ranking {
     }
 
     /// Places the task on the best node that still fits, and returns the node's index.
-    pub fn place(
+    pub fn place<'a>(
         &mut self,
         requirements: &Requirements<'_>,
-        nodes: &mut NodeSet<'_>,
-        task: &Task,
+        nodes: &mut NodeSet<'a>,
+        task: &'a Task,
     ) -> Option<usize> {
         let index = self.root.pop(requirements, nodes)?;
         nodes.place(index, task);

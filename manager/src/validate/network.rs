@@ -30,6 +30,7 @@ pub fn check(spec: Option<wire::NetworkSpec>) -> Result<NetworkSpec, Error> {
     labels("spec.annotations", &spec.annotations)?;
     check_driver(&mut spec)?;
     check_config_source(&spec)?;
+    check_ingress(&spec)?;
     limits::count("spec.ipam.configs", spec.ipam.len())?;
     for (i, config) in spec.ipam.iter().enumerate() {
         check_ipam(&format!("spec.ipam.configs[{i}]"), config)?;
@@ -62,6 +63,22 @@ fn check_config_source(spec: &NetworkSpec) -> Result<(), Error> {
         return refuse(&format!("spec.driver_config.options.{name}"), value, remedy());
     }
     if spec.ipv6 { refuse("spec.ipv6_enabled", "true", remedy()) } else { Ok(()) }
+}
+
+fn check_ingress(spec: &NetworkSpec) -> Result<(), Error> {
+    let excluded = [
+        ("attachable", spec.attachable),
+        ("internal", spec.internal),
+        ("config-only", spec.is_config_only()),
+    ];
+    match excluded.into_iter().find(|(_, is_set)| *is_set && spec.ingress) {
+        Some((what, _)) => Err(Error::invalid(
+            "spec.ingress",
+            true,
+            format!("an ingress network cannot be {what}: leave one out"),
+        )),
+        None => Ok(()),
+    }
 }
 
 fn check_driver(spec: &mut NetworkSpec) -> Result<(), Error> {

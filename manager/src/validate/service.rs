@@ -11,7 +11,7 @@ use proto::model::{
 };
 use proto::{units, wire};
 
-use super::{container, labels, limits, service_name};
+use super::{container, labels, limits, ports, service_name};
 use crate::error::Error;
 use crate::placement::constraint::{self, KEYS, Key};
 
@@ -41,6 +41,7 @@ pub fn check(spec: Option<wire::ServiceSpec>) -> Result<ServiceSpec, Error> {
     }
     check_task(&spec.task)?;
     check_chosen_addresses(&spec)?;
+    ports::check(&spec)?;
     Ok(spec)
 }
 

@@ -8,6 +8,7 @@ mod chain;
 mod driver;
 mod node_trouble;
 mod orchestrator;
+mod ports;
 mod properties;
 mod restart;
 mod rolemanager;

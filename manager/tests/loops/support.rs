@@ -134,6 +134,7 @@ pub fn cluster() -> Cluster {
         unlock_key: None,
         subnet_size: 24,
         vxlan_port: 4789,
+        is_ingress_removed: false,
     }
 }
 
@@ -155,6 +156,7 @@ pub fn node(id: &str) -> Node {
         certificate: Certificate::default(),
         role: Role::Worker,
         attachments: Vec::new(),
+        taken_ports: Vec::new(),
     }
 }
 
@@ -170,6 +172,7 @@ pub fn service(name: &str, replicas: u64) -> Service {
             update: UpdateConfig::default(),
             rollback: None,
             endpoint: EndpointMode::Vip,
+            ports: Vec::new(),
         }),
         spec_version: 1,
         previous_spec: None,

@@ -4,6 +4,7 @@ mod addresses;
 mod cluster;
 mod networks;
 mod nodes;
+mod ports;
 mod services;
 
 use proto::wire::control_client::ControlClient;

@@ -32,6 +32,8 @@ async fn a_node_receives_a_network_while_it_has_tasks_on_it() {
     assert_eq!(wrong.code(), Code::NotFound);
     let mut updates =
         client.watch(WatchRequest { session_id, index: 0, known: vec![] }).await.unwrap().into_inner();
+    // The first response tells a node that has restarted that it needs no network.
+    assert_eq!(updates.message().await.unwrap().unwrap().updates, []);
     let mut next = async || {
         let mut response = soon("an update", updates.message()).await.unwrap().unwrap();
         assert_eq!(response.updates.len(), 1);

@@ -72,9 +72,9 @@ impl FilterTable {
         tables
     }
 
-    /// Returns whether this is another program's table that decides on packets of the node. Only IPv4 is forwarded.
+    /// Returns whether this is another program's table that decides on packets of the node.
     pub fn decides_on(&self, hook: Hook) -> bool {
-        let is_of_family = matches!((self.family.as_str(), hook), ("ip" | "inet", _) | ("ip6", Hook::Input));
+        let is_of_family = matches!(self.family.as_str(), "ip" | "ip6" | "inet");
         is_of_family && self.base_chains(hook).next().is_some() && !self.name.starts_with("swarmd_")
     }
 

@@ -12,7 +12,7 @@ use super::filter_match::Packet;
 use super::filter_table::{BlockingFilter, Chain, FilterTable, Hook, Rule};
 
 /// The chains for exceptions. Docker and ufw leave the rules in them alone until they load their firewall again.
-const EXCEPTION_CHAINS: [&str; 2] = ["DOCKER-USER", "ufw-user-forward"];
+const EXCEPTION_CHAINS: [&str; 3] = ["DOCKER-USER", "ufw-user-forward", "ufw6-user-forward"];
 const FIREWALLD: &str = "firewalld";
 /// The chain in which firewalld decides on forwarded packets.
 pub const FIREWALLD_FORWARD_CHAIN: &str = "filter_FORWARD";
@@ -46,6 +46,8 @@ impl FilterTable {
         let (reached, rest) = chain.rules.split_at(end);
         let exceptions = exceptions(bridge);
         let reached = reached.iter().map(|rule| &rule.words);
+        // The exceptions for the driver's other devices may come before these or after them.
+        let reached = reached.filter(|words| exceptions.contains(words) || !is_exception(words));
         if reached.skip_while(|words| !exceptions.contains(words)).eq(&exceptions) {
             return None;
         }
@@ -88,6 +90,25 @@ impl FilterTable {
             }
         };
         Some(BlockingFilter { filter: self.locate(&rule, chain), remedy })
+    }
+
+    /// The rule that drops the connections to published ports after their first packet, if only the operator can allow them.
+    pub fn port_obstacle(&self, links: &str) -> Option<BlockingFilter> {
+        let is_for_connections =
+            |word: &String| ["established", "dnat", "DNAT"].iter().any(|part| word.contains(part));
+        let mut rules = self.forward_chains().into_iter().flat_map(|chain| &chain.rules);
+        if rules.any(|rule| rule.accepts() && rule.words.iter().any(is_for_connections)) {
+            return None;
+        }
+        let BlockingFilter { filter, .. } = self.obstacle(links)?;
+        let chain = &self.base_chains(Hook::Forward).find(|chain| chain.final_drop().is_some())?.name;
+        let remedy = match (self.family.as_str(), self.name.as_str(), chain.as_str()) {
+            (family @ ("ip" | "ip6"), "filter", "FORWARD") => {
+                format!("{family}tables -I FORWARD -m conntrack --ctstate DNAT -j ACCEPT")
+            }
+            (family, name, chain) => format!("nft insert rule {family} {name} {chain} ct status dnat accept"),
+        };
+        Some(BlockingFilter { filter, remedy })
     }
 
     /// The rule that drops the packets of `bridge` in firewalld's table: the operator has put the bridge into a zone that does not
@@ -171,6 +192,14 @@ fn exceptions(bridge: &str) -> [Vec<String>; 2] {
     let outwards = format!("iifname {bridge} oifname != {bridge} accept");
     let inwards = format!("iifname != {bridge} oifname {bridge} accept");
     [outwards, inwards].map(|rule| rule.split(' ').map(str::to_owned).collect())
+}
+
+/// Returns whether the rule is one of the [`exceptions`] of any device.
+fn is_exception(words: &Vec<String>) -> bool {
+    words
+        .iter()
+        .filter_map(|word| word.strip_prefix('"')?.strip_suffix('"'))
+        .any(|device| exceptions(device).contains(words))
 }
 
 /// `None` without any line.
@@ -348,7 +377,7 @@ RULES	}
         assert!(
             forward("ip", "filter", "drop", "iifname \"swarm_gwbridge\" accept").obstacle(BRIDGE).is_some()
         );
-        assert!(!forward("ip6", "filter", "drop", "").decides_on(Hook::Forward));
+        assert!(!forward("bridge", "filter", "drop", "").decides_on(Hook::Forward));
         assert!(!forward("ip", "swarmd_gateway", "accept", "").decides_on(Hook::Forward));
     }
 

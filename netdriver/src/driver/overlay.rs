@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use ethernet::mac_for;
+use ethernet::{Mac, mac_for};
 use ipnet::IpNet;
 
 use crate::desired::{Attachment, Overlay, Peer, PeerKey, SandboxKey, Subnet};
@@ -56,7 +56,7 @@ fn bridge(overlay: &Overlay, mtu: u32) -> Link {
         mtu: Some(mtu),
         no_ipv6_autoconf: true,
         up: true,
-        addresses: match overlay.internal {
+        addresses: match overlay.internal && !overlay.ingress {
             true => BTreeSet::new(),
             false => overlay.subnets.iter().filter_map(gateways).collect(),
         },
@@ -85,14 +85,18 @@ fn vxlan(overlay: &Overlay, mtu: u32) -> Link {
 /// The bridge port of a sandbox.
 pub fn port(attachment: &Attachment, sandbox: &SandboxKey, interface: String, mtu: u32) -> Link {
     let peer = LinkRef { netns: Netns::Sandbox(sandbox.clone()), name: interface };
+    Link { alias: Some(sandbox.to_string()), ..bridge_port(peer, attachment.mac, mtu) }
+}
+
+/// The bridge port that leads to the interface with this MAC address.
+pub fn bridge_port(peer: LinkRef, mac: Mac, mtu: u32) -> Link {
     Link {
         mtu: Some(mtu),
-        alias: Some(sandbox.to_string()),
         master: Some(name::BRIDGE.to_owned()),
         bridge_port: Some(BridgePort { learning: false, flood: false, isolated: false }),
         no_ipv6_autoconf: true,
         up: true,
-        bridge_fdb: BTreeSet::from([attachment.mac]),
+        bridge_fdb: BTreeSet::from([mac]),
         ..Link::new(LinkKind::Veth(Some(peer)))
     }
 }

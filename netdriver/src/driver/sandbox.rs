@@ -1,4 +1,5 @@
-//! The namespace of a task: loopback, an interface for each attachment, and last the one for outbound access.
+//! The namespace of a task: loopback, an interface for each attachment, the one for outbound access, and those
+//! for published ports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -12,12 +13,20 @@ use crate::desired::{NetworkKey, Sandbox, SandboxKey};
 use crate::error::Error;
 use crate::kernel_state::{DefaultRoute, KernelState, Link, LinkKind, LinkRef, Netns, NetnsState};
 use crate::name;
+use crate::ports::links;
+use crate::ports::task_tables::Inbound;
+
+/// The routing table of the first interface for published ports.
+const FIRST_INBOUND_TABLE: u32 = 100;
 
 /// The parts of the node that a sandbox is connected to.
 pub struct Context<'a> {
     pub mtus: &'a BTreeMap<NetworkKey, u32>,
     /// The gateway, and the sandbox's address on its bridge, if the sandbox has outbound access.
     pub outbound: Option<(Gateway<'a>, Ipv4Addr)>,
+    /// The number of the link to the host, if the sandbox has ports in host mode.
+    pub host_link: Option<u16>,
+    pub inbound: &'a Inbound,
 }
 
 /// The sandbox, with its bridge ports in the networks and in the host's namespace.
@@ -27,10 +36,12 @@ pub fn wanted(key: &SandboxKey, sandbox: &Sandbox, context: &Context<'_>) -> Ker
     let mut inside =
         NetnsState { links: BTreeMap::from([(name::LOOPBACK.to_owned(), lo)]), ..NetnsState::default() };
     let mut state = KernelState::from([(Netns::Host, NetnsState::default())]);
-    for (position, attachment) in sandbox.attachments.iter().enumerate() {
+    let numbered =
+        sandbox.attachments.iter().enumerate().map(|(position, of)| (name::interface(position), of));
+    let ingress = sandbox.ingress.iter().map(|attachment| (name::MESH_INTERFACE.to_owned(), attachment));
+    for (interface, attachment) in numbered.chain(ingress) {
         let netns = Netns::Network(attachment.network.clone());
         let Some(mtu) = context.mtus.get(&attachment.network).copied() else { continue };
-        let interface = name::interface(position);
         let peer = LinkRef { netns: netns.clone(), name: name::network_port(key) };
         let addresses = attachment.addresses.iter().copied().collect();
         let routes = attachment.subnets.iter().map(IpNet::trunc).collect();
@@ -49,6 +60,14 @@ pub fn wanted(key: &SandboxKey, sandbox: &Sandbox, context: &Context<'_>) -> Ker
         let port = gateway.port(key, address, interface);
         state.entry(Netns::Host).or_default().links.insert(name::gateway_port(key), port);
     }
+    if let Some(number) = context.host_link {
+        let (host, task) = links::host_link(key, number);
+        state.entry(Netns::Host).or_default().links.insert(name::host_link(number), host);
+        inside.links.insert(name::HOST_INTERFACE.to_owned(), task);
+    }
+    for (table, interface) in (FIRST_INBOUND_TABLE..).zip(&context.inbound.interfaces) {
+        interface.add_routes(table, &mut inside);
+    }
     state.insert(own, inside);
     state
 }
@@ -66,7 +85,7 @@ fn eth(peer: LinkRef, mac: Mac, mtu: Option<u32>, addresses: BTreeSet<IpNet>) ->
 
 pub fn validate(sandbox: &Sandbox) -> Result<(), Error> {
     let mut networks = BTreeSet::new();
-    for attachment in &sandbox.attachments {
+    for attachment in sandbox.all_attachments() {
         if !networks.insert(&attachment.network) {
             return Err(Error::Invalid {
                 field: "attachment",

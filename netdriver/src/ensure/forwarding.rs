@@ -9,13 +9,13 @@ use std::fs::{self, File};
 use std::process::Command;
 use std::time::Duration;
 
-use crate::driver::filter_table::{BlockingFilter, Hook};
-use crate::driver::forwarding::legacy_obstacle;
+use crate::driver::filter_table::{BlockingFilter, FilterTable, Hook};
+use crate::driver::forwarding::{is_firewalld, legacy_obstacle};
 use crate::error::Error;
 use crate::kernel_state::Netns;
 use crate::netdriver::Netdriver;
 use crate::plan::{Action, Change};
-use crate::{netns, nft};
+use crate::{name, netns, nft};
 
 /// The time limit for `firewall-cmd`. It is above the 25 s of D-Bus, so that on a slow machine no second call begins while
 /// the first one still runs.
@@ -24,30 +24,26 @@ const FIREWALLD_TIMEOUT: Duration = Duration::from_secs(30);
 impl Netdriver {
     /// Adds the exceptions that are missing, or removes them if they are not `wanted`.
     pub(super) async fn set_exceptions(&self, host: Option<&File>, wanted: bool) -> Vec<Action> {
-        let bridge = &self.config.gateway_bridge;
-        let mut changes = Vec::new();
-        for table in self.host_filters(host, Hook::Forward).await.iter() {
-            let script = if wanted { table.add_exceptions(bridge) } else { table.remove_exceptions(bridge) };
-            let result = match script {
-                Some(script) => nft::run(host, script).await.map_err(|error| error.to_string()),
-                None if table.must_change_zone(bridge, wanted) => {
-                    change_trusted_zone(host, wanted, bridge).await
-                }
-                None => continue,
-            };
-            let table = table.name.clone();
-            match result {
-                Ok(()) => changes.push(Action::new(&Netns::Host, Change::SetExceptions { table, wanted })),
-                Err(error) => {
-                    tracing::warn!(
-                        table,
-                        error,
-                        "cannot change the exceptions of this machine's packet filter"
-                    );
-                }
-            }
-        }
-        changes
+        let tables = self.host_filters(host, Hook::Forward).await;
+        change_exceptions(
+            host,
+            tables.iter().filter(|table| sees_ipv4(table)).collect(),
+            &self.config.gateway_bridge,
+            wanted,
+        )
+        .await
+    }
+
+    /// The same for published ports. firewalld needs none, since it accepts translated connections.
+    pub(super) async fn set_port_exceptions(&self, host: Option<&File>, wanted: bool) -> Vec<Action> {
+        let tables = self.host_filters(host, Hook::Forward).await;
+        change_exceptions(
+            host,
+            tables.iter().filter(|table| !is_firewalld(&table.name)).collect(),
+            &name::inbound_links(),
+            wanted,
+        )
+        .await
     }
 
     /// Returns one line for each packet filter that blocks the outbound traffic of tasks, with the commands that allow
@@ -61,11 +57,50 @@ impl Netdriver {
         let host = host.file.as_ref();
         let tables = self.host_filters(host, Hook::Forward).await;
         let legacy = netns::run_in(host, legacy_rules).await.unwrap_or_default();
-        let obstacles = tables.iter().filter_map(|table| table.obstacle(bridge));
+        let obstacles =
+            tables.iter().filter(|table| sees_ipv4(table)).filter_map(|table| table.obstacle(bridge));
         let zones = tables.iter().filter(|_| needs_zone).filter_map(|table| table.zone_obstacle(bridge));
         let obstacles = obstacles.chain(zones).chain(legacy_obstacle(&legacy, bridge));
-        Ok(obstacles.map(|obstacle| describe(&obstacle)).collect())
+        let has_ports = !self.served_ports.borrow().is_empty();
+        let ports = tables
+            .iter()
+            .filter(|_| has_ports)
+            .filter_map(|table| table.port_obstacle(&name::inbound_links()));
+        Ok(obstacles
+            .map(|obstacle| describe(&obstacle))
+            .chain(ports.map(|obstacle| describe_for_ports(&obstacle)))
+            .collect())
     }
+}
+
+/// Tasks reach the outside by IPv4 only.
+fn sees_ipv4(table: &FilterTable) -> bool {
+    table.family != "ip6"
+}
+
+async fn change_exceptions(
+    host: Option<&File>,
+    tables: Vec<&FilterTable>,
+    bridge: &str,
+    wanted: bool,
+) -> Vec<Action> {
+    let mut changes = Vec::new();
+    for table in tables {
+        let script = if wanted { table.add_exceptions(bridge) } else { table.remove_exceptions(bridge) };
+        let result = match script {
+            Some(script) => nft::run(host, script).await.map_err(|error| error.to_string()),
+            None if table.must_change_zone(bridge, wanted) => change_trusted_zone(host, wanted, bridge).await,
+            None => continue,
+        };
+        let table = table.name.clone();
+        match result {
+            Ok(()) => changes.push(Action::new(&Netns::Host, Change::SetExceptions { table, wanted })),
+            Err(error) => {
+                tracing::warn!(table, error, "cannot change the exceptions of this machine's packet filter");
+            }
+        }
+    }
+    changes
 }
 
 /// Adds the bridge to firewalld's zone whose packets are accepted, or removes it, until firewalld is loaded again.
@@ -93,6 +128,13 @@ fn legacy_rules() -> String {
 fn describe(BlockingFilter { filter, remedy }: &BlockingFilter) -> String {
     format!(
         "tasks of this node do not reach the outside, since this machine's packet filter drops their packets \
+         ({filter}); let them pass with: {remedy}"
+    )
+}
+
+fn describe_for_ports(BlockingFilter { filter, remedy }: &BlockingFilter) -> String {
+    format!(
+        "connections to published ports hang, since this machine's packet filter does not forward their packets \
          ({filter}); let them pass with: {remedy}"
     )
 }

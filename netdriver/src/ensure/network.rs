@@ -14,8 +14,10 @@ use crate::host::underlay;
 use crate::kernel_state::{KernelState, Link, Netns, NetnsState};
 use crate::netdriver::Netdriver;
 use crate::netns_handle::NetnsHandles;
+use crate::nft::OwnedTable;
 use crate::observe::{Extent, observe};
 use crate::plan::{Action, Change, LinkChange, plan};
+use crate::ports::{self, links};
 use crate::report::{Outcome, Report, Subject};
 use crate::sockets::program_on_udp_port;
 use crate::vxlan_tables::VxlanTables;
@@ -102,14 +104,13 @@ impl Netdriver {
         let mtu = overlay.mtu.map_or_else(inner_mtu, u32::from);
         let netns = Netns::Network(key.clone());
         let mut wanted = overlay::wanted(overlay, mtu, self.config.vxlan_checksum_offload);
-        if overlay.encryption.is_some() && self.marks_frames {
-            wanted.rules = Some(MARKS.script(&marks(overlay.vni)));
-        }
+        let table = self.bridge_table(overlay);
+        wanted.rules = table.as_ref().map(|(table, chains)| table.script(chains));
         let found = match observe(&mut handles, &netns, Extent::All).await? {
             Some(mut found) => {
                 self.keep_sandbox_ports(&found.state, &mut wanted)?;
-                if wanted.rules.is_some() {
-                    found.state.rules = find_marks(&mut handles, &netns, overlay.vni).await?;
+                if let Some((table, chains)) = &table {
+                    found.state.rules = find_table(&mut handles, &netns, table, chains).await?;
                 }
                 one(&netns, found.state)
             }
@@ -124,6 +125,16 @@ impl Netdriver {
         Ok(outcome)
     }
 
+    /// The table that sees the frames of the network's bridge, with its chains; most networks have none.
+    fn bridge_table(&self, overlay: &Overlay) -> Option<(OwnedTable, String)> {
+        let marks = (overlay.encryption.is_some() && self.marks_frames).then(|| marks(overlay.vni));
+        if !overlay.ingress {
+            return Some((MARKS, marks?));
+        }
+        let table = OwnedTable { family: "bridge", name: ports::TABLE };
+        Some((table, links::isolation_chain() + &marks.unwrap_or_default()))
+    }
+
     async fn ensure_ipsec(
         &self,
         handles: &mut NetnsHandles<'_>,
@@ -135,14 +146,16 @@ impl Netdriver {
         }
     }
 
-    /// Adds the bridge ports of all existing sandboxes to the wanted state as they are: `ensure_sandbox` takes care of
-    /// them.
+    /// Adds the bridge ports of all existing sandboxes to the wanted state as they are, and that of the host:
+    /// `ensure_sandbox` and `ensure_ports` take care of them.
     ///
     /// The directory is read after the ports were, so that the port of a sandbox that is just being created is kept.
     fn keep_sandbox_ports(&self, found: &NetnsState, wanted: &mut NetnsState) -> Result<(), Error> {
-        for netns in self.existing_netns()? {
-            let Netns::Sandbox(key) = netns else { continue };
-            let port = name::network_port(&key);
+        let sandboxes = self.existing_netns()?.into_iter().filter_map(|netns| match netns {
+            Netns::Sandbox(key) => Some(name::network_port(&key)),
+            Netns::Host | Netns::Network(_) => None,
+        });
+        for port in sandboxes.chain([name::HOST_PORT.to_owned()]) {
             if let Some(link) = found.links.get(&port) {
                 wanted.links.insert(port, link.clone());
             }
@@ -215,18 +228,18 @@ impl Netdriver {
     }
 }
 
-/// The script of the table that marks the network's frames, if the present table is the one of that script; otherwise
+/// The script of the table with these chains, if the present table is the one of that script; otherwise
 /// the present table, as `nft` prints it.
-async fn find_marks(
+async fn find_table(
     handles: &mut NetnsHandles<'_>,
     netns: &Netns,
-    vni: u32,
+    table: &OwnedTable,
+    chains: &str,
 ) -> Result<Option<String>, Error> {
     let Some(handle) = handles.open(netns).await? else { return Ok(None) };
-    let listing = nft::list(handle.file.as_ref(), &MARKS).await?;
-    let chains = marks(vni);
-    Ok(listing.map(|listing| match MARKS.is_current(&chains, &listing, None) {
-        true => MARKS.script(&chains),
+    let listing = nft::list(handle.file.as_ref(), table).await?;
+    Ok(listing.map(|listing| match table.is_current(chains, &listing, None) {
+        true => table.script(chains),
         false => listing,
     }))
 }

@@ -16,4 +16,9 @@ impl Netdriver {
         }
         report
     }
+
+    /// Restores the tables of published ports, and their exceptions. It may run at the same time as other calls.
+    pub async fn restore_ports(&self) -> Report {
+        Report::new(&Subject::Host, self.rewrite_ports().await)
+    }
 }

@@ -1,5 +1,5 @@
 //! Creates, repairs and removes one sandbox: its namespace, its ports on the bridges of its networks, and its port on
-//! the gateway bridge.
+//! the gateway bridge, and its part of published ports.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,11 +9,14 @@ use crate::driver::{gateway, sandbox};
 use crate::error::Error;
 use crate::kernel_state::{KernelState, LinkKind, LinkRef, Netns, NetnsState};
 use crate::load_balancer::WantedTable;
-use crate::name;
 use crate::netdriver::Netdriver;
 use crate::netns_handle::NetnsHandles;
-use crate::observe::{self, Extent, observe};
+use crate::observe::{self, Extent, Observed, observe};
+use crate::plan::{Action, Change};
+use crate::ports::links::InboundInterface;
+use crate::ports::task_tables::{self, Inbound};
 use crate::report::{Outcome, Report, Subject};
+use crate::{name, nf_tables};
 
 impl Netdriver {
     pub(super) async fn ensure_sandbox(
@@ -48,7 +51,7 @@ impl Netdriver {
     /// Clears the caches of the sandbox's networks and of the gateway. Returns whether there was anything in them.
     async fn clear_caches(&self, sandbox: &Sandbox) -> bool {
         let mut cleared = sandbox.outbound && std::mem::take(&mut self.gateway.lock().await.is_ready);
-        for attachment in &sandbox.attachments {
+        for attachment in sandbox.all_attachments() {
             cleared |= self.networks.get(&attachment.network).mtu.write().await.take().is_some();
         }
         cleared
@@ -62,18 +65,28 @@ impl Netdriver {
         desired: &Desired,
         report: &mut Report,
     ) -> Result<Outcome, Error> {
-        for attachment in &sandbox.attachments {
+        let mut inbound = Inbound::default();
+        for attachment in sandbox.all_attachments() {
             let network = &attachment.network;
             let overlay = desired.networks.get(network);
             let overlay = overlay.ok_or_else(|| Error::UnknownNetwork(network.clone()))?;
             self.require_network(network, overlay, report).await?;
+            if sandbox.ingress.as_ref() == Some(attachment) {
+                inbound.interfaces.push(InboundInterface::mesh(attachment, overlay));
+            }
         }
         let outbound = match sandbox.outbound {
             true => Some(self.reserve_gateway_address(key, desired, report).await?),
             false => None,
         };
+        let host_link = match sandbox.host_ports.is_empty() {
+            true => None,
+            false => Some(self.reserve_host_link(key)?),
+        };
+        inbound.interfaces.extend(host_link.map(InboundInterface::host_link));
+        inbound.outbound = outbound.map(|(_, address)| address);
         // In the order of keys, and only for reading: see `lock_map`.
-        let networks: BTreeSet<&NetworkKey> = sandbox.attachments.iter().map(|a| &a.network).collect();
+        let networks: BTreeSet<&NetworkKey> = sandbox.all_attachments().map(|a| &a.network).collect();
         let caches: Vec<_> = networks.iter().map(|network| self.networks.get(network)).collect();
         let (mut mtus, mut locks) = (BTreeMap::new(), Vec::new());
         for (network, cache) in networks.into_iter().zip(&caches) {
@@ -83,12 +96,15 @@ impl Netdriver {
             mtus.insert(network.clone(), mtu.ok_or_else(removed)?);
             locks.push(mtu);
         }
-        let context = sandbox::Context { mtus: &mtus, outbound };
+        let context = sandbox::Context { mtus: &mtus, outbound, host_link, inbound: &inbound };
         let wanted = sandbox::wanted(key, sandbox, &context);
         let mut handles = self.handles().await;
         let mut found = observe_sandbox(&mut handles, key, sandbox, &wanted).await?;
         separate_moved_port(key, &wanted, &mut found);
-        let outcome = plan_and_apply(&mut handles, &wanted, &found).await;
+        let mut outcome = plan_and_apply(&mut handles, &wanted, &found).await;
+        if outcome.errors.is_empty() && !inbound.interfaces.is_empty() {
+            outcome.changes.extend(ensure_inbound_tables(&mut handles, key, inbound).await?);
+        }
         drop((locks, handles));
         if !sandbox.outbound {
             report.append(self.release_gateway_address(key).await);
@@ -103,6 +119,7 @@ impl Netdriver {
         let result = self.try_remove_sandbox(key).await;
         let mut report = Report::new(&Subject::Sandbox(key.clone()), result);
         if report.errors.is_empty() {
+            self.host_links.lock().numbers.remove(key);
             report.append(self.release_gateway_address(key).await);
         }
         report
@@ -122,6 +139,21 @@ impl Netdriver {
     }
 }
 
+async fn ensure_inbound_tables(
+    handles: &mut NetnsHandles<'_>,
+    key: &SandboxKey,
+    inbound: Inbound,
+) -> Result<Option<Action>, Error> {
+    let netns = Netns::Sandbox(key.clone());
+    let Some(handle) = handles.open(&netns).await? else { return Ok(None) };
+    failpoint::reached(format_args!("sandbox {key}: write tables for published ports"));
+    let applied =
+        nf_tables::with_socket(handle.file.as_ref(), move |socket| task_tables::apply(socket, &inbound))
+            .await;
+    let has_changed = applied.map_err(|cause| Error::Ports { cause: cause.to_string() })?;
+    Ok(has_changed.then(|| Action::new(&netns, Change::UpdatePorts(1))))
+}
+
 /// Reads the sandbox and its ports. The cost does not depend on the size of its networks.
 async fn observe_sandbox(
     handles: &mut NetnsHandles<'_>,
@@ -134,17 +166,24 @@ async fn observe_sandbox(
         (Netns::Sandbox(key.clone()), Extent::All),
         (Netns::Host, Extent::BridgePort { name: &gateway_port, fdb_entry: None }),
     ];
-    for attachment in &sandbox.attachments {
+    let on_host = wanted.get(&Netns::Host).into_iter().flat_map(|host| host.links.keys());
+    let host_link: Vec<&str> =
+        on_host.map(String::as_str).filter(|link| name::is_inbound_link(link)).collect();
+    extents.extend((!host_link.is_empty()).then_some((Netns::Host, Extent::Links(&host_link))));
+    for attachment in sandbox.all_attachments() {
         let port = Extent::BridgePort { name: &network_port, fdb_entry: Some(attachment.mac) };
         extents.push((Netns::Network(attachment.network.clone()), port));
     }
-    let mut found = BTreeMap::new();
+    let mut found: BTreeMap<Netns, Observed> = BTreeMap::new();
     for (netns, extent) in extents {
         let Some(observed) = observe(handles, &netns, extent).await? else { continue };
         if let Some(name) = observed.foreign_links.first().filter(|_| sandbox.outbound) {
             return Err(Error::NameInUse { name: name.clone() });
         }
-        found.insert(netns, observed);
+        match found.get_mut(&netns) {
+            Some(earlier) => earlier.add_links(observed),
+            None => _ = found.insert(netns, observed),
+        }
     }
     Ok(observe::join(found, wanted))
 }

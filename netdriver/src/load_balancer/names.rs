@@ -1,38 +1,12 @@
 //! The names of the table and of its chains, maps and sets.
 
-use std::net::IpAddr;
+use crate::family::Family;
+use crate::nf_tables::{INET, TableName};
 
-pub const TABLE: &str = "swarmd";
+pub const TABLE: TableName = TableName { family: INET, name: "swarmd" };
 
-/// An address family. Each has its own chains, maps and set.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Family {
-    V4,
-    V6,
-}
-
+/// Each family has its own chains, maps and set.
 impl Family {
-    pub const ALL: [Self; 2] = [Self::V4, Self::V6];
-
-    pub fn of(address: &IpAddr) -> Self {
-        if address.is_ipv4() { Self::V4 } else { Self::V6 }
-    }
-
-    /// The prefix of all names, as `nft` calls the family.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::V4 => "ip",
-            Self::V6 => "ip6",
-        }
-    }
-
-    pub fn address_bytes(self) -> u32 {
-        match self {
-            Self::V4 => 4,
-            Self::V6 => 16,
-        }
-    }
-
     /// The map from virtual addresses to chains.
     pub fn services_map(self) -> String {
         format!("{}_services", self.name())

@@ -2,21 +2,16 @@
 
 use std::net::IpAddr;
 
-use netlink_packet_core::{NLM_F_APPEND, NLM_F_CREATE, NLM_F_EXCL};
-
-use super::names::{Family, TABLE};
-use super::nf_tables::{
-    INET, LIST_ENTRY, chain, data, element, element_list, hook, message, rule, set, table, verdict,
-};
-use super::rules::{self, Chain, Rule};
+use super::names::TABLE;
+use super::rules;
 use crate::address::octets;
+use crate::family::Family;
 use crate::netlink::attributes::Attributes;
+use crate::nf_tables::{Value, message, set};
 use crate::nfnetlink::Message;
 
 /// `NFT_SET_MAP`
 const IS_MAP: u32 = 8;
-/// `NFT_GOTO`
-const GOTO: u32 = -4_i32 as u32;
 /// `NFT_DATA_VERDICT`, the data type of maps to verdicts.
 const TYPE_VERDICT: u32 = 0xffff_ff00;
 /// Data types by which `nft` prints keys and data: `ipv4_addr`, `ipv6_addr` and `mark`.
@@ -52,42 +47,38 @@ pub enum Operation {
 impl Operation {
     pub fn messages(&self) -> Vec<Message> {
         match self {
-            Self::DeleteTable => {
-                vec![new_message(message::DELETE_TABLE, 0, Attributes::default().text(table::NAME, TABLE))]
-            }
-            Self::AddTable => {
-                vec![add(message::NEW_TABLE, Attributes::default().text(table::NAME, TABLE))]
-            }
-            Self::AddResolver => add_chain(&rules::resolver()),
+            Self::DeleteTable => vec![TABLE.delete()],
+            Self::AddTable => vec![TABLE.add()],
+            Self::AddResolver => TABLE.add_chain(&rules::resolver()),
             Self::AddFamily(family) => {
                 let sets = [services_map(*family), backends_map(*family), refused_set(*family)];
                 let chains = rules::service_chains(*family);
-                sets.into_iter().chain(chains.iter().flat_map(add_chain)).collect()
+                sets.into_iter().chain(chains.iter().flat_map(|chain| TABLE.add_chain(chain))).collect()
             }
-            Self::AddBalanceChain(family, backends) => add_chain(&rules::balance(*family, *backends)),
+            Self::AddBalanceChain(family, backends) => TABLE.add_chain(&rules::balance(*family, *backends)),
             Self::AddService(address, backends) => {
                 let family = Family::of(address);
-                let chain = family.balance_chain(*backends);
-                let goto = Attributes::default().be32(verdict::CODE, GOTO).text(verdict::CHAIN, &chain);
-                let data = Attributes::default().nest(data::VERDICT, &goto);
-                vec![add_element(&family.services_map(), &octets(address), Some(&data))]
+                let chain = Value::GoTo(family.balance_chain(*backends));
+                vec![TABLE.add_element(&family.services_map(), &octets(address), &chain)]
             }
             Self::DeleteService(address) => {
-                vec![delete_element(&Family::of(address).services_map(), &octets(address))]
+                vec![TABLE.delete_element(&Family::of(address).services_map(), &octets(address))]
             }
             Self::AddRefused(address) => {
-                vec![add_element(&Family::of(address).refused_set(), &octets(address), None)]
+                vec![TABLE.add_element(&Family::of(address).refused_set(), &octets(address), &Value::None)]
             }
             Self::DeleteRefused(address) => {
-                vec![delete_element(&Family::of(address).refused_set(), &octets(address))]
+                vec![TABLE.delete_element(&Family::of(address).refused_set(), &octets(address))]
             }
             Self::AddBackend(address, number, backend) => {
-                let data = Attributes::default().bytes(data::VALUE, &octets(backend));
+                let data = Value::Data(octets(backend));
                 let map = Family::of(address).backends_map();
-                vec![add_element(&map, &backend_key(address, *number), Some(&data))]
+                vec![TABLE.add_element(&map, &backend_key(address, *number), &data)]
             }
             Self::DeleteBackend(address, number) => {
-                vec![delete_element(&Family::of(address).backends_map(), &backend_key(address, *number))]
+                vec![
+                    TABLE.delete_element(&Family::of(address).backends_map(), &backend_key(address, *number)),
+                ]
             }
         }
     }
@@ -96,15 +87,6 @@ impl Operation {
 /// A key of the map of backends. `numgen` generates numbers in the processor's byte order.
 fn backend_key(address: &IpAddr, number: u32) -> Vec<u8> {
     [&octets(address)[..], &number.to_ne_bytes()].concat()
-}
-
-fn new_message(kind: u16, flags: u16, attributes: Attributes) -> Message {
-    Message { kind, flags, family: INET, attributes }
-}
-
-/// A message that fails if the object exists.
-fn add(kind: u16, attributes: Attributes) -> Message {
-    new_message(kind, NLM_F_CREATE | NLM_F_EXCL, attributes)
 }
 
 /// The data type of a family's addresses, and their length.
@@ -127,19 +109,19 @@ fn backends_map(family: Family) -> Message {
 fn refused_set(family: Family) -> Message {
     let (kind, bytes) = address_type(family);
     let attributes = Attributes::default()
-        .text(set::TABLE, TABLE)
+        .text(set::TABLE, TABLE.name)
         .text(set::NAME, &family.refused_set())
         .be32(set::FLAGS, 0)
         .be32(set::KEY_TYPE, kind)
         .be32(set::KEY_LENGTH, bytes)
         .be32(set::ID, 3);
-    add(message::NEW_SET, attributes)
+    TABLE.add_object(message::NEW_SET, attributes)
 }
 
 /// Key and data are each a type and a length. `id` must differ between the maps and sets of a transaction.
 fn add_map(name: &str, id: u32, key: (u32, u32), data: (u32, u32)) -> Message {
     let mut attributes = Attributes::default()
-        .text(set::TABLE, TABLE)
+        .text(set::TABLE, TABLE.name)
         .text(set::NAME, name)
         .be32(set::FLAGS, IS_MAP)
         .be32(set::KEY_TYPE, key.0)
@@ -149,45 +131,5 @@ fn add_map(name: &str, id: u32, key: (u32, u32), data: (u32, u32)) -> Message {
     if data.1 > 0 {
         attributes = attributes.be32(set::DATA_LENGTH, data.1);
     }
-    add(message::NEW_SET, attributes)
-}
-
-fn add_element(set: &str, key: &[u8], data: Option<&Attributes>) -> Message {
-    add(message::NEW_ELEMENT, element_attributes(set, key, data))
-}
-
-fn delete_element(set: &str, key: &[u8]) -> Message {
-    new_message(message::DELETE_ELEMENT, 0, element_attributes(set, key, None))
-}
-
-fn element_attributes(set: &str, key: &[u8], data: Option<&Attributes>) -> Attributes {
-    let key = Attributes::default().bytes(data::VALUE, key);
-    let mut element = Attributes::default().nest(element::KEY, &key);
-    if let Some(data) = data {
-        element = element.nest(element::DATA, data);
-    }
-    let list = Attributes::default().nest(LIST_ENTRY, &element);
-    let of_set = Attributes::default().text(element_list::TABLE, TABLE).text(element_list::SET, set);
-    of_set.nest(element_list::ELEMENTS, &list)
-}
-
-fn add_chain(chain: &Chain) -> Vec<Message> {
-    let mut attributes = Attributes::default().text(chain::TABLE, TABLE).text(chain::NAME, &chain.name);
-    if let Some(hook) = &chain.hook {
-        let number_and_priority = Attributes::default()
-            .be32(hook::NUMBER, hook.number)
-            .be32(hook::PRIORITY, hook.priority.cast_unsigned());
-        attributes = attributes.nest(chain::HOOK, &number_and_priority).text(chain::TYPE, hook.kind);
-    }
-    let rules = chain.rules.iter().map(|rule| add_rule(&chain.name, rule));
-    std::iter::once(add(message::NEW_CHAIN, attributes)).chain(rules).collect()
-}
-
-fn add_rule(chain: &str, rule: &Rule) -> Message {
-    let attributes = Attributes::default()
-        .text(rule::TABLE, TABLE)
-        .text(rule::CHAIN, chain)
-        .nest(rule::EXPRESSIONS, &rule.expressions())
-        .bytes(rule::USERDATA, &rule.comment());
-    new_message(message::NEW_RULE, NLM_F_CREATE | NLM_F_APPEND, attributes)
+    TABLE.add_object(message::NEW_SET, attributes)
 }

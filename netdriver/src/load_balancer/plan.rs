@@ -12,10 +12,10 @@ use std::sync::Arc;
 use imbl::ordset::DiffItem;
 
 use super::merged_services::Changes;
-use super::names::Family;
 use super::operation::Operation;
 use super::table::{Found, NumberedBackends, Table, WantedTable};
 use crate::desired::Service;
+use crate::family::Family;
 
 /// The operations, and the table after them; `None` if no table is wanted.
 pub fn plan(found: &Found, wanted: &WantedTable) -> (Vec<Operation>, Option<Table>) {

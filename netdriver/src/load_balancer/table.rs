@@ -7,8 +7,8 @@ use std::sync::Arc;
 use imbl::OrdMap;
 
 use super::merged_services::MergedServices;
-use super::names::Family;
 use crate::desired::{Desired, Sandbox};
+use crate::family::Family;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WantedTable {

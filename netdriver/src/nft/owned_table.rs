@@ -5,13 +5,16 @@
 //!
 //! Invariant: the same chains always give the same text. Otherwise each upgrade would replace the tables of all nodes.
 
+use crate::family::Family;
 use crate::name;
+use crate::nf_tables::{BRIDGE, INET, TableName};
 
 /// The text that stands in the chains for the comment with the hash.
 const MARK: &str = "MARK";
 
 #[derive(Debug)]
 pub struct OwnedTable {
+    /// `ip`, `inet` or `bridge`.
     pub family: &'static str,
     pub name: &'static str,
 }
@@ -40,6 +43,15 @@ impl OwnedTable {
                 count > 0 && count == chains.matches(MARK).count()
             }
         }
+    }
+
+    pub fn for_netlink(&self) -> TableName {
+        let family = match self.family {
+            "ip" => Family::V4.number(),
+            "bridge" => BRIDGE,
+            _ => INET,
+        };
+        TableName { family, name: self.name }
     }
 
     fn text(&self, chains: &str) -> String {

@@ -7,7 +7,8 @@ use std::net::IpAddr;
 use ethernet::Mac;
 use ipnet::IpNet;
 
-use crate::kernel_state::{BridgePort, DefaultRoute, Link, Netns};
+use crate::kernel_state::{BridgePort, DefaultRoute, GatewayRoute, Link, Netns, RoutingRule};
+use crate::sysctl::DeviceSysctl;
 use crate::xfrm::{Association, AssociationId, Policy};
 
 /// One change to the kernel.
@@ -30,6 +31,8 @@ pub enum Change {
     SetRules(String),
     RemoveRules,
     AddDefaultRoute(DefaultRoute),
+    AddGatewayRoute(GatewayRoute),
+    AddRoutingRule(RoutingRule),
     /// Adds exceptions to the nftables table of another program, which let the packets between tasks and the outside
     /// pass, or removes them.
     SetExceptions {
@@ -38,6 +41,8 @@ pub enum Change {
     },
     /// Updates the table of service addresses, by so many operations in one transaction.
     UpdateServices(usize),
+    /// Updates the tables of published ports, by so many changes.
+    UpdatePorts(usize),
     /// Deletes so many tracked connections to backends that are gone.
     DeleteConnections(usize),
     AddAssociation(Association),
@@ -64,6 +69,7 @@ pub enum LinkChange {
     SetBridgePort(BridgePort),
     SetChecksumOffload(bool),
     DisableIpv6Autoconf,
+    SetSysctls(&'static [DeviceSysctl]),
     AddAddress(IpNet),
     DeleteAddress(IpNet),
     AddBridgeFdb(Mac),
@@ -77,6 +83,8 @@ pub enum LinkChange {
     SetUp,
     /// Adds a route without a gateway. The device must be up.
     AddRoute(IpNet),
+    /// The same in the host's namespace, where the route is marked as the driver's.
+    AddHostRoute(IpNet),
 }
 
 impl Action {
@@ -104,12 +112,17 @@ impl fmt::Display for Action {
             Change::CreateNamespace => f.write_str("create namespace"),
             Change::RemoveNamespace => f.write_str("remove namespace"),
             Change::Link { name, change } => write!(f, "{name}: {change}"),
-            Change::EnableForwarding => f.write_str("enable IPv4 forwarding"),
+            Change::EnableForwarding => f.write_str("enable forwarding"),
             Change::SetRules(_) => f.write_str("set nftables table"),
             Change::RemoveRules => f.write_str("remove nftables table"),
             Change::AddDefaultRoute(route) => {
                 write!(f, "add default route via {} dev {}", route.via, route.link)
             }
+            Change::AddGatewayRoute(GatewayRoute { table, via, link }) => {
+                write!(f, "add default route via {via} dev {link} table {table}")
+            }
+            Change::AddRoutingRule(rule) => write!(f, "add routing rule for table {}", rule.table),
+            Change::UpdatePorts(count) => write!(f, "update published ports: {count} changes"),
             Change::SetExceptions { table, wanted: true } => {
                 write!(f, "add exceptions to nftables table {table}")
             }
@@ -156,7 +169,10 @@ impl fmt::Display for LinkChange {
             Self::SetNeighbour(address, mac) => write!(f, "put neighbour {address} lladdr {mac}"),
             Self::DeleteNeighbour(address) => write!(f, "remove neighbour {address}"),
             Self::SetUp => f.write_str("set up"),
-            Self::AddRoute(destination) => write!(f, "add route {destination}"),
+            Self::SetSysctls(_) => f.write_str("set kernel parameters"),
+            Self::AddRoute(destination) | Self::AddHostRoute(destination) => {
+                write!(f, "add route {destination}")
+            }
         }
     }
 }

@@ -10,6 +10,9 @@ use crate::kernel_state::{Link, Netns};
 /// Configures the device completely before it is set up.
 pub(super) fn plan_link(netns: &Netns, name: &str, wanted: &Link, current: &Link) -> Vec<Action> {
     let mut changes = attributes(wanted, current);
+    if !current.up && !wanted.sysctls.is_empty() {
+        changes.push(LinkChange::SetSysctls(wanted.sysctls));
+    }
     changes.extend(addresses(netns, wanted, current));
     changes.extend(table_entries(wanted, current));
     if wanted.up && !current.up {

@@ -91,7 +91,10 @@ fn apply_link(kernel: &mut KernelState, netns: &Netns, name: &str, change: &Link
         LinkChange::SetNeighbour(address, mac) => _ = link.neighbours.insert(*address, *mac),
         LinkChange::DeleteNeighbour(address) => assert!(link.neighbours.remove(address).is_some()),
         LinkChange::SetUp => link.up = true,
-        LinkChange::AddRoute(net) => assert!(link.up && link.routes.insert(*net), "{name}: {net}"),
+        LinkChange::SetSysctls(_) => assert!(!link.up, "{name} is up without its parameters"),
+        LinkChange::AddRoute(net) | LinkChange::AddHostRoute(net) => {
+            assert!(link.up && link.routes.insert(*net), "{name}: {net}");
+        }
         LinkChange::Delete | LinkChange::Create { .. } => unreachable!("handled above"),
     }
 }
@@ -137,6 +140,7 @@ fn network(vni: u32, peers: &[(u8, u8)]) -> Overlay {
         encryption: None,
         peers: peers.collect(),
         services: Default::default(),
+        ingress: false,
     }
 }
 
@@ -159,10 +163,17 @@ fn node(vnis: &[u32], peers: &[(u8, u8)], sandboxes: &[(u8, bool, bool)], mtu: u
             let subnets = if *both { vec!["10.0.1.0/24".parse().unwrap()] } else { Vec::new() };
             Attachment { network: (**name).into(), mac, addresses: vec![net], subnets }
         });
-        let sandbox = Sandbox { attachments: attachments.collect(), outbound: *outbound, resolver: false };
+        let sandbox = Sandbox {
+            attachments: attachments.collect(),
+            outbound: *outbound,
+            resolver: false,
+            host_ports: Vec::new(),
+            ingress: None,
+        };
         let mtus = names.iter().map(|(name, _)| ((**name).into(), mtu)).collect();
         let outbound = outbound.then_some((gateway, [172, 18, 0, *number].into()));
-        let context = sandbox::Context { mtus: &mtus, outbound };
+        let context =
+            sandbox::Context { mtus: &mtus, outbound, host_link: None, inbound: &Default::default() };
         for (netns, part) in sandbox::wanted(&key, &sandbox, &context) {
             let state = kernel.entry(netns).or_default();
             state.links.extend(part.links);

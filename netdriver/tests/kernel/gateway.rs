@@ -7,7 +7,13 @@ use crate::lab::*;
 use netdriver::{Config, Desired, Netdriver, Sandbox, Scope, SubnetPool};
 
 fn outbound(count: usize) -> Desired {
-    let sandbox = Sandbox { attachments: Vec::new(), outbound: true, resolver: false };
+    let sandbox = Sandbox {
+        attachments: Vec::new(),
+        outbound: true,
+        resolver: false,
+        host_ports: Vec::new(),
+        ingress: None,
+    };
     Desired {
         sandboxes: (0..count).map(|n| (format!("t{n}").into(), sandbox.clone())).collect(),
         ..Desired::default()

@@ -20,7 +20,13 @@ const STATE: &str = "ND_STATE";
 /// The desired state with this name.
 fn desired_state(name: &str) -> Desired {
     let vtep = "192.168.77.1".parse().unwrap();
-    let sandbox = |attachments| Sandbox { attachments, outbound: true, resolver: true };
+    let sandbox = |attachments| Sandbox {
+        attachments,
+        outbound: true,
+        resolver: true,
+        host_ports: Vec::new(),
+        ingress: None,
+    };
     let service = |backends: &[u16]| {
         let backends = backends.iter().map(|number| addresses(9, *number)[0].addr()).collect();
         let service = Arc::new(Service { backends, ..Service::default() });
@@ -34,6 +40,7 @@ fn desired_state(name: &str) -> Desired {
         "task" => Desired {
             networks: [("red".into(), red)].into(),
             sandboxes: [("t0".into(), sandbox(vec![attachment("red", 9, 10)]))].into(),
+            mesh: Default::default(),
         },
         // The VTEP is another one, one peer has moved, one was removed and one added; tasks were added and changed.
         "other" => {
@@ -45,6 +52,7 @@ fn desired_state(name: &str) -> Desired {
             Desired {
                 networks: [("red".into(), red), ("blue".into(), overlay(10, vtep))].into(),
                 sandboxes: [("t0".into(), sandbox(both)), ("t1".into(), sandbox(vec![]))].into(),
+                mesh: Default::default(),
             }
         }
         other => panic!("there is no desired state {other}"),

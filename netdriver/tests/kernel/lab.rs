@@ -146,8 +146,12 @@ impl Host {
 
     /// Binds a UDP socket of the test to an address of the host.
     pub fn bind_udp(&self, address: &'static str) -> UdpSocket {
-        let netns = format!("/run/netns/{}", self.netns);
-        spawn_in_netns(Path::new(&netns), move || UdpSocket::bind(address).unwrap()).join().unwrap()
+        self.run_inside(move || UdpSocket::bind(address).unwrap())
+    }
+
+    /// Runs `work` in the namespace of the host.
+    pub fn run_inside<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        spawn_in_netns(Path::new(&format!("/run/netns/{}", self.netns)), work).join().unwrap()
     }
 
     pub fn in_sandbox(&self, key: &str, line: &str) -> Output {
@@ -229,6 +233,7 @@ pub fn overlay(vni: u8, local: IpAddr) -> Overlay {
         encryption: None,
         peers: Default::default(),
         services: Default::default(),
+        ingress: false,
     }
 }
 
@@ -264,10 +269,13 @@ pub fn joined(hosts: &[Host], network: &str, vni: u8) -> Vec<Desired> {
             attachments: vec![attachment(network, vni, endpoint(i))],
             outbound: false,
             resolver: false,
+            host_ports: Vec::new(),
+            ingress: None,
         };
         all.push(Desired {
             networks: [(NetworkKey::new(network), overlay)].into(),
             sandboxes: [(SandboxKey::new(format!("t{i}")), sandbox)].into(),
+            mesh: Default::default(),
         });
     }
     all

@@ -249,8 +249,13 @@ async fn whole_tables_are_compared_where_updates_do_not_suffice() {
 async fn a_task_cannot_receive_the_traffic_of_another() {
     let (hosts, _switch) = hosts(2).await;
     let mut desired = joined(&hosts, "red", 9);
-    let thief =
-        netdriver::Sandbox { attachments: vec![attachment("red", 9, 200)], outbound: false, resolver: false };
+    let thief = netdriver::Sandbox {
+        attachments: vec![attachment("red", 9, 200)],
+        outbound: false,
+        resolver: false,
+        host_ports: Vec::new(),
+        ingress: None,
+    };
     desired[0].sandboxes.insert("thief".into(), thief);
     for (host, desired) in hosts.iter().zip(&desired) {
         ensure_all(host, desired).await;

@@ -109,7 +109,13 @@ async fn changes_are_reported_after_more_than_the_socket_has_room_for() {
 async fn a_damaged_network_is_repaired_for_a_new_sandbox() {
     let (hosts, _switch, mut desired) = pair().await;
     succeeded(&hosts[0].in_network("red", "ip link del br0"));
-    let late = Sandbox { attachments: vec![attachment("red", 9, 50)], outbound: false, resolver: false };
+    let late = Sandbox {
+        attachments: vec![attachment("red", 9, 50)],
+        outbound: false,
+        resolver: false,
+        host_ports: Vec::new(),
+        ingress: None,
+    };
     desired[0].sandboxes.insert("late".into(), late);
     ensure(&hosts[0], &desired[0], Scope::sandbox("late")).await;
     assert!(hosts[0].ping("late", "10.9.0.1"));
@@ -143,7 +149,16 @@ async fn twenty_sandboxes_are_created_concurrently() {
             // The networks come in both orders, so that a wrong order of locks would lead to a deadlock.
             let mut attachments = vec![attachment("red", 9, 100 + n), attachment("blue", 10, 100 + n)];
             attachments.rotate_left(usize::from(n) % 2);
-            (SandboxKey::new(format!("t{n}")), Sandbox { attachments, outbound: true, resolver: false })
+            (
+                SandboxKey::new(format!("t{n}")),
+                Sandbox {
+                    attachments,
+                    outbound: true,
+                    resolver: false,
+                    host_ports: Vec::new(),
+                    ingress: None,
+                },
+            )
         })
         .collect();
 
@@ -173,7 +188,13 @@ async fn undesired_networks_and_sandboxes_are_removed() {
     less.networks.insert(NetworkKey::new("blue"), overlay(10, hosts[0].vtep));
     less.sandboxes.insert(
         "t9".into(),
-        Sandbox { attachments: vec![attachment("blue", 10, 9)], outbound: false, resolver: false },
+        Sandbox {
+            attachments: vec![attachment("blue", 10, 9)],
+            outbound: false,
+            resolver: false,
+            host_ports: Vec::new(),
+            ingress: None,
+        },
     );
     ensure_all(&hosts[0], &less).await;
     ensure_all(&hosts[0], &desired[0]).await;

@@ -72,7 +72,13 @@ async fn a_failed_sandbox_does_not_affect_others() {
     let (hosts, _switch) = hosts(1).await;
     let host = &hosts[0];
     let mut desired = joined(&hosts, "red", 9).remove(0);
-    let lost = Sandbox { attachments: vec![attachment("nowhere", 9, 50)], outbound: false, resolver: false };
+    let lost = Sandbox {
+        attachments: vec![attachment("nowhere", 9, 50)],
+        outbound: false,
+        resolver: false,
+        host_ports: Vec::new(),
+        ingress: None,
+    };
     desired.sandboxes.insert("lost".into(), lost);
     let report = host.driver.ensure(&desired, Scope::All).await;
     let error = sandbox_error(&report, "lost").unwrap();

@@ -1,4 +1,4 @@
-//! Service addresses with SCTP, on a kernel that supports it.
+//! Service addresses and published ports with SCTP, on a kernel that supports it.
 //!
 //! The tests run in a virtual machine: see `guest`.
 
@@ -10,7 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::lab::*;
-use netdriver::{Desired, NetworkKey, Sandbox, SandboxKey, Service, Services};
+use netdriver::{
+    Desired, Frontend, HostPort, Mesh, MeshMember, MeshPorts, NetworkKey, Peer, PeerKey, Port, Sandbox,
+    SandboxKey, Service, Services, Transport,
+};
 use nix::sys::socket::{
     AddressFamily, Backlog, SockFlag, SockProtocol, SockType, SockaddrStorage, bind, connect, listen, socket,
 };
@@ -46,12 +49,12 @@ fn start_server(host: &Host, key: &str) {
 }
 
 /// Opens an association and returns the answer of its backend.
-fn ask(to: IpAddr) -> std::io::Result<String> {
+fn ask(to: IpAddr, port: u16) -> std::io::Result<String> {
     let family = if to.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
     let mut stream = TcpStream::from(sctp(family));
     stream.set_write_timeout(Some(BOUND))?;
     stream.set_read_timeout(Some(BOUND))?;
-    connect(stream.as_raw_fd(), &SockaddrStorage::from(SocketAddr::new(to, PORT)))?;
+    connect(stream.as_raw_fd(), &SockaddrStorage::from(SocketAddr::new(to, port)))?;
     let mut answer = [0; 128];
     let length = stream.read(&mut answer)?;
     Ok(String::from_utf8_lossy(&answer[..length]).into_owned())
@@ -79,12 +82,18 @@ fn desired(hosts: &[Host], own: usize) -> Desired {
     overlay.peers = places.iter().map(|(number, host)| peer(VNI, *number, hosts[*host].vtep)).collect();
     let services = [service(100, &[11, 12]), service(101, &[10])];
     overlay.services = services.into_iter().flatten().collect::<Services>();
-    let sandbox =
-        |n: u16| Sandbox { attachments: vec![attachment("red", VNI, n)], outbound: false, resolver: false };
+    let sandbox = |n: u16| Sandbox {
+        attachments: vec![attachment("red", VNI, n)],
+        outbound: false,
+        resolver: false,
+        host_ports: Vec::new(),
+        ingress: None,
+    };
     let here = places.iter().filter(|(_, host)| *host == own);
     Desired {
         networks: [(NetworkKey::new("red"), overlay)].into(),
         sandboxes: here.map(|(n, _)| (SandboxKey::new(format!("t{n}")), sandbox(*n))).collect(),
+        mesh: Default::default(),
     }
 }
 
@@ -106,12 +115,67 @@ async fn a_service_address_translates_sctp() {
     for family in [0, 1] {
         let [spread, own] = [100, 101].map(|number| endpoint(number)[family]);
         let answers: BTreeSet<String> =
-            first.run_in_sandbox("t10", move || (0..16).map(|_| ask(spread).unwrap()).collect());
+            first.run_in_sandbox("t10", move || (0..16).map(|_| ask(spread, PORT).unwrap()).collect());
         // One backend is on the other host. Both see the client's address.
         let client = endpoint(10)[family];
         let expected = ["t11", "t12"].map(|key| format!("{key} {client}"));
         assert_eq!(answers.into_iter().collect::<Vec<_>>(), expected, "{spread}");
-        let own = first.run_in_sandbox("t10", move || ask(own).unwrap());
+        let own = first.run_in_sandbox("t10", move || ask(own, PORT).unwrap());
         assert!(own.starts_with("t10 "), "a service reaches itself: {own}");
+    }
+}
+
+/// An ingress network with `t10` on the second host. Its port is 9000 in the mesh, and 9001 in host mode.
+fn with_published_ports(hosts: &[Host], own: usize) -> Desired {
+    let address = |host: usize| std::net::Ipv4Addr::new(169, 254, 192, 1 + host as u8);
+    let port = |number| Port { number, transport: Transport::Sctp };
+    let mut overlay = netdriver::Overlay { ingress: true, ..overlay(VNI, hosts[own].vtep) };
+    overlay.peers = [peer(VNI, 10, hosts[1].vtep)].into_iter().collect();
+    for (number, host) in hosts.iter().enumerate() {
+        let peer = Peer {
+            mac: ethernet::mac_for(address(number)),
+            addresses: vec![address(number).into()],
+            vtep: host.vtep,
+        };
+        overlay.peers.insert(PeerKey::new(format!("h{number}")), Arc::new(peer));
+    }
+    let backends = endpoint(10).into_iter().map(|address| SocketAddr::new(address, PORT)).collect();
+    let frontends =
+        [(port(9000), Arc::new(Frontend { backends, ..Frontend::default() }))].into_iter().collect();
+    let ports = MeshPorts { frontends, tasks: endpoint(10).into_iter().collect() };
+    let sandbox = Sandbox {
+        attachments: Vec::new(),
+        outbound: true,
+        resolver: false,
+        host_ports: vec![HostPort { port: port(9001), target: PORT, restriction: Default::default() }],
+        ingress: Some(attachment("mesh", VNI, 10)),
+    };
+    Desired {
+        networks: [(NetworkKey::new("mesh"), overlay)].into(),
+        sandboxes: (own == 1).then(|| (SandboxKey::new("t10"), sandbox)).into_iter().collect(),
+        mesh: Mesh::Member(MeshMember { network: NetworkKey::new("mesh"), address: address(own), ports }),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs a kernel with SCTP: see guest"]
+async fn a_published_port_takes_sctp() {
+    run("modprobe", &["sctp"]);
+    let (hosts, _switch) = hosts(3).await;
+    let (nodes, client) = (&hosts[..2], &hosts[2]);
+    for (own, host) in nodes.iter().enumerate() {
+        ensure_all(host, &with_published_ports(nodes, own)).await;
+    }
+    start_server(&nodes[1], "t10");
+    let local =
+        || succeeded(&nodes[1].in_sandbox("t10", "ip -6 route show table local")).contains("fd00:9::10");
+    wait_until("the address to be local", local).await;
+
+    for prefix in ["192.168.77.", "fd77::"] {
+        for (node, port) in [(1, 9000), (2, 9000), (2, 9001)] {
+            let to = format!("{prefix}{node}").parse().unwrap();
+            let answer = client.run_inside(move || ask(to, port)).map_err(|error| error.to_string());
+            assert_eq!(answer, Ok(format!("t10 {prefix}3")), "port {port} of {to}");
+        }
     }
 }

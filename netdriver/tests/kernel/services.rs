@@ -33,11 +33,17 @@ fn service(number: u16, backends: &[u16], leaving: &[u16]) -> [(IpAddr, Arc<Serv
 fn desired(host: &Host, tasks: std::ops::Range<u16>, services: Services) -> Desired {
     let mut overlay = overlay(9, host.vtep);
     overlay.services = services;
-    let sandbox =
-        |n: u16| Sandbox { attachments: vec![attachment("red", 9, n)], outbound: false, resolver: true };
+    let sandbox = |n: u16| Sandbox {
+        attachments: vec![attachment("red", 9, n)],
+        outbound: false,
+        resolver: true,
+        host_ports: Vec::new(),
+        ingress: None,
+    };
     Desired {
         networks: [(NetworkKey::new("red"), overlay)].into(),
         sandboxes: tasks.map(|n| (SandboxKey::new(format!("t{n}")), sandbox(n))).collect(),
+        mesh: Default::default(),
     }
 }
 

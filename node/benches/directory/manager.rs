@@ -169,6 +169,7 @@ fn node(number: usize) -> Node {
         certificate: Certificate::default(),
         role: Role::Worker,
         attachments: Vec::new(),
+        taken_ports: Vec::new(),
     }
 }
 
@@ -218,10 +219,16 @@ fn service(number: usize) -> Service {
             update: UpdateConfig::default(),
             rollback: None,
             endpoint: EndpointMode::Vip,
+            ports: Vec::new(),
         }),
         spec_version: 1,
         previous_spec: None,
-        endpoint: ServiceEndpoint { mode: EndpointMode::Vip, virtual_ips: vec![virtual_ip] },
+        endpoint: ServiceEndpoint {
+            mode: EndpointMode::Vip,
+            virtual_ips: vec![virtual_ip],
+            ingress: None,
+            ports: Vec::new(),
+        },
         update_status: None,
     }
 }

@@ -30,6 +30,7 @@ impl TryFrom<wire::Cluster> for Cluster {
             default_address_pools: pools,
             subnet_size: narrow("subnet_size", cluster.subnet_size, "a mask length")?,
             vxlan_port: narrow("vxlan_udp_port", cluster.vxlan_udp_port, "a port")?,
+            is_ingress_removed: cluster.ingress_removed,
         })
     }
 }
@@ -45,6 +46,7 @@ impl From<&Cluster> for wire::Cluster {
             default_address_pool: cluster.default_address_pools.iter().map(ToString::to_string).collect(),
             subnet_size: cluster.subnet_size.into(),
             vxlan_udp_port: cluster.vxlan_port.into(),
+            ingress_removed: cluster.is_ingress_removed,
             ..Default::default()
         }
     }

@@ -2,8 +2,8 @@
 
 use super::Error;
 use crate::model::{
-    Availability, EndpointMode, FailureAction, HealthState, IssuanceState, Membership, NodeState,
-    Reachability, RestartCondition, Role, TaskState, UpdateOrder, UpdateState,
+    Availability, EndpointMode, FailureAction, HealthState, IssuanceState, Membership, NodeState, Protocol,
+    PublishMode, Reachability, RestartCondition, Role, TaskState, UpdateOrder, UpdateState,
 };
 use crate::{health, wire};
 
@@ -64,3 +64,5 @@ same!(UpdateState, wire::update_status::UpdateState, {
     RollbackCompleted = RollbackCompleted,
 });
 same!(EndpointMode, wire::endpoint_spec::ResolutionMode, { Vip = Vip, DnsRoundRobin = Dnsrr });
+same!(Protocol, wire::port_config::Protocol, { Tcp = Tcp, Udp = Udp, Sctp = Sctp });
+same!(PublishMode, wire::port_config::PublishMode, { Ingress = Ingress, Host = Host });

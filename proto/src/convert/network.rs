@@ -46,15 +46,13 @@ impl TryFrom<wire::NetworkSpec> for NetworkSpec {
     type Error = Error;
 
     fn try_from(spec: wire::NetworkSpec) -> Result<Self, Error> {
-        if spec.ingress {
-            return Err(Error::unsupported("ingress", "ingress networks"));
-        }
         Ok(Self {
             annotations: annotations_in(spec.annotations),
             driver: spec.driver_config.unwrap_or_default().into(),
             ipv6: spec.ipv6_enabled,
             internal: spec.internal,
             attachable: spec.attachable,
+            ingress: spec.ingress,
             ipam: configs_in(spec.ipam).within("ipam")?,
             config_from: spec.config_from.map(|wire::network_spec::ConfigFrom::Network(name)| name),
         })
@@ -71,7 +69,7 @@ impl From<&NetworkSpec> for wire::NetworkSpec {
             ipam: Some(ipam_out(spec.ipam.iter().map(Into::into).collect())),
             attachable: spec.attachable,
             config_from: spec.config_from.clone().map(wire::network_spec::ConfigFrom::Network),
-            ..Default::default()
+            ingress: spec.ingress,
         }
     }
 }

@@ -7,7 +7,7 @@ use super::scalar::{
 use super::{Error, Within};
 use crate::model::{
     Attachment, Certificate, EngineDescription, ManagerStatus, Node, NodeDescription, NodeSpec, NodeStatus,
-    Platform, TlsInfo,
+    Platform, TakenPort, TlsInfo,
 };
 use crate::wire;
 
@@ -25,6 +25,7 @@ impl TryFrom<wire::Node> for Node {
             certificate: node.certificate.unwrap_or_default().try_into().within("certificate")?,
             role: enum_in::<wire::NodeRole, _>("role", node.role)?,
             attachments: each("attachments", node.attachments, Attachment::try_from)?,
+            taken_ports: each("taken_ports", node.taken_ports, TakenPort::try_from)?,
         })
     }
 }
@@ -41,6 +42,7 @@ impl From<&Node> for wire::Node {
             certificate: Some((&node.certificate).into()),
             role: wire::NodeRole::from(node.role).into(),
             attachments: node.attachments.iter().map(Into::into).collect(),
+            taken_ports: node.taken_ports.iter().map(Into::into).collect(),
             ..Default::default()
         }
     }

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use super::enums::enum_in;
 use super::scalar::{
     annotations_in, annotations_out, duration, duration_or_zero, duration_out, each, id, meta_in, meta_out,
-    parse, required, time_in, time_out, version_in, version_out,
+    optional_id, parse, required, time_in, time_out, version_in, version_out,
 };
 use super::{Error, Within};
 use crate::model::{
-    Endpoint, EndpointMode, Mode, Service, ServiceSpec, UpdateConfig, UpdateStatus, VirtualIp,
+    Endpoint, EndpointMode, Mode, PortConfig, Service, ServiceSpec, UpdateConfig, UpdateStatus, VirtualIp,
 };
 use crate::wire;
 
@@ -40,7 +40,10 @@ impl From<&Service> for wire::Service {
             spec: Some(service.spec.as_ref().into()),
             spec_version: version_out(service.spec_version),
             previous_spec: service.previous_spec.as_deref().map(Into::into),
-            endpoint: Some((&service.endpoint).into()),
+            endpoint: Some(wire::Endpoint {
+                spec: Some(endpoint_spec_out(service.endpoint.mode, &service.spec.ports)),
+                ..(&service.endpoint).into()
+            }),
             update_status: service.update_status.as_ref().map(Into::into),
             pending_delete: false,
         }
@@ -65,6 +68,7 @@ impl TryFrom<wire::ServiceSpec> for ServiceSpec {
             update: spec.update.map(UpdateConfig::try_from).transpose().within("update")?.unwrap_or_default(),
             rollback: spec.rollback.map(UpdateConfig::try_from).transpose().within("rollback")?,
             endpoint: endpoint_mode_in(&endpoint).within("endpoint")?,
+            ports: each("ports", endpoint.ports, PortConfig::try_from).within("endpoint")?,
         })
     }
 }
@@ -77,7 +81,7 @@ impl From<&ServiceSpec> for wire::ServiceSpec {
             mode: Some(spec.mode.into()),
             update: Some((&spec.update).into()),
             rollback: spec.rollback.as_ref().map(Into::into),
-            endpoint: Some(endpoint_spec_out(spec.endpoint)),
+            endpoint: Some(endpoint_spec_out(spec.endpoint, &spec.ports)),
             ..Default::default()
         }
     }
@@ -104,14 +108,14 @@ impl From<Mode> for wire::service_spec::Mode {
 }
 
 fn endpoint_mode_in(spec: &wire::EndpointSpec) -> Result<EndpointMode, Error> {
-    if !spec.ports.is_empty() {
-        return Err(Error::unsupported("ports", "published ports"));
-    }
     enum_in::<wire::endpoint_spec::ResolutionMode, _>("mode", spec.mode)
 }
 
-fn endpoint_spec_out(mode: EndpointMode) -> wire::EndpointSpec {
-    wire::EndpointSpec { mode: wire::endpoint_spec::ResolutionMode::from(mode).into(), ports: Vec::new() }
+fn endpoint_spec_out(mode: EndpointMode, ports: &[PortConfig]) -> wire::EndpointSpec {
+    wire::EndpointSpec {
+        mode: wire::endpoint_spec::ResolutionMode::from(mode).into(),
+        ports: ports.iter().map(Into::into).collect(),
+    }
 }
 
 impl TryFrom<wire::Endpoint> for Endpoint {
@@ -121,6 +125,8 @@ impl TryFrom<wire::Endpoint> for Endpoint {
         Ok(Self {
             mode: endpoint_mode_in(&endpoint.spec.unwrap_or_default()).within("spec")?,
             virtual_ips: each("virtual_ips", endpoint.virtual_ips, VirtualIp::try_from)?,
+            ports: each("ports", endpoint.ports, PortConfig::try_from)?,
+            ingress: optional_id(endpoint.ingress_network_id),
         })
     }
 }
@@ -128,8 +134,9 @@ impl TryFrom<wire::Endpoint> for Endpoint {
 impl From<&Endpoint> for wire::Endpoint {
     fn from(endpoint: &Endpoint) -> Self {
         Self {
-            spec: Some(endpoint_spec_out(endpoint.mode)),
-            ports: Vec::new(),
+            spec: Some(endpoint_spec_out(endpoint.mode, &[])),
+            ports: endpoint.ports.iter().map(Into::into).collect(),
+            ingress_network_id: endpoint.ingress.as_ref().map(ToString::to_string).unwrap_or_default(),
             virtual_ips: endpoint.virtual_ips.iter().map(Into::into).collect(),
         }
     }

@@ -9,7 +9,7 @@ use super::scalar::{
     time_out, version_in, version_out,
 };
 use super::{Error, Within};
-use crate::model::{Attachment, ContainerStatus, Endpoint, Health, Slot, Task, TaskStatus};
+use crate::model::{Attachment, ContainerStatus, Endpoint, Health, Slot, Task, TaskState, TaskStatus};
 use crate::wire;
 
 impl TryFrom<wire::Task> for Task {
@@ -48,13 +48,19 @@ impl From<&Task> for wire::Task {
             node_id: task.node.as_ref().map(ToString::to_string).unwrap_or_default(),
             annotations: annotations_out(&task.annotations),
             service_annotations: annotations_out(&task.service_annotations),
-            status: Some((&task.status).into()),
+            status: Some(wire::TaskStatus { port_status: port_status(task), ..(&task.status).into() }),
             desired_state: wire::TaskState::from(task.desired).into(),
             networks: task.attachments.iter().map(Into::into).collect(),
             endpoint: task.endpoint.as_ref().map(Into::into),
             log_driver: task.log_driver.as_ref().map(Into::into),
         }
     }
+}
+
+fn port_status(task: &Task) -> Option<wire::PortStatus> {
+    let ports: Vec<_> =
+        task.host_ports().filter(|_| task.status.state == TaskState::Running).map(Into::into).collect();
+    (!ports.is_empty()).then_some(wire::PortStatus { ports })
 }
 
 impl TryFrom<wire::TaskStatus> for TaskStatus {
@@ -108,6 +114,7 @@ impl From<&TaskStatus> for wire::TaskStatus {
             applied_by: status.applied_by.clone(),
             applied_at: status.applied_at.and_then(time_out),
             runtime_status: container,
+            port_status: None,
         }
     }
 }

@@ -20,6 +20,8 @@ pub struct Cluster {
     pub subnet_size: u8,
     /// UDP port for VXLAN (RFC 7348: 4789).
     pub vxlan_port: u16,
+    /// An operator has removed an ingress network, so none is created unasked.
+    pub is_ingress_removed: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

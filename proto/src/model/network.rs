@@ -62,6 +62,8 @@ pub struct NetworkSpec {
     pub internal: bool,
     /// Containers that do not belong to a task may be attached to the network.
     pub attachable: bool,
+    /// The network carries the mesh of published ports. A swarm has one such network at most.
+    pub ingress: bool,
     /// For an address family without a subnet, the allocator chooses one.
     pub ipam: Vec<IpamConfig>,
     /// Name of the network whose settings these are; none: its own.

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::{Annotations, Attachment, Meta, NetworkId, NodeId};
+use super::{Annotations, Attachment, INGRESS_LABEL, Meta, NetworkId, NodeId, TakenPort};
 
 /// Engine label by which a node names the address of its VXLAN tunnel end point, where it is not the address
 /// from which the node reaches the managers.
@@ -18,6 +18,9 @@ pub const ROUTES_LABEL: &str = "swarm.routes";
 
 /// Engine label that says what the node's kernel lacks for encrypted networks; empty if it lacks nothing.
 pub const ENCRYPTION_LABEL: &str = "swarm.encryption-lacks";
+
+/// Engine label that a node has, with the value `false`, if its kernel lacks IPv6.
+pub const IPV6_LABEL: &str = "swarm.ipv6";
 
 /// Engine label with a random id of the machine on which the node runs, for as long as the machine is up. A copy of the
 /// node on another machine has another id.
@@ -38,6 +41,8 @@ pub struct Node {
     pub role: Role,
     /// The networks on which the node itself is, with or without a task.
     pub attachments: Vec<Attachment>,
+    /// The published ports that programs of the node have, as it has reported them.
+    pub taken_ports: Vec<TakenPort>,
 }
 
 impl Node {
@@ -55,6 +60,41 @@ impl Node {
         let label = self.description.as_ref().and_then(|d| d.engine.labels.get(ROUTES_LABEL));
         let routes = label.into_iter().flat_map(|label| label.split(','));
         routes.filter_map(|route| route.parse().ok()).take(Self::MAX_ROUTES)
+    }
+
+    /// A route of the node that shows that it uses a part of the subnet. A route to much more than the subnet, such as all
+    /// private addresses, does not show that.
+    pub fn route_into(&self, subnet: &IpNet) -> Option<IpNet> {
+        let shortest = if subnet.addr().is_ipv4() { 16 } else { 48 };
+        self.routes()
+            .find(|route| subnet.contains(route) || route.contains(subnet) && route.prefix_len() >= shortest)
+    }
+
+    /// The features for encrypted networks that the node's kernel lacks. A node that has not said so may lack nothing.
+    pub fn missing_for_encryption(&self) -> &str {
+        self.engine_label(ENCRYPTION_LABEL).unwrap_or_default()
+    }
+
+    pub fn can_encrypt(&self) -> bool {
+        self.missing_for_encryption().is_empty()
+    }
+
+    pub fn has_ipv6(&self) -> bool {
+        self.engine_label(IPV6_LABEL) != Some("false")
+    }
+
+    /// Returns false if the node runs the first release.
+    pub fn can_publish_ports(&self) -> bool {
+        self.description.as_ref().is_none_or(|description| !description.engine.version.starts_with("0.1."))
+    }
+
+    pub fn stays_out_of_mesh(&self) -> bool {
+        let label = self.spec.annotations.labels.get(INGRESS_LABEL);
+        label.is_some_and(|value| ["false", "no", "off", "0"].iter().any(|no| value.eq_ignore_ascii_case(no)))
+    }
+
+    fn engine_label(&self, key: &str) -> Option<&str> {
+        self.description.as_ref()?.engine.labels.get(key).map(String::as_str)
     }
 
     pub fn attachment(&self, network: &NetworkId) -> Option<&Attachment> {

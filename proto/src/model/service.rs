@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use ipnet::IpNet;
 
-use super::{Annotations, Driver, Meta, NetworkId, Platform, ServiceId};
+use super::{Annotations, Driver, Meta, NetworkId, Platform, Port, PortConfig, ServiceId};
 use crate::wire;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -35,6 +35,7 @@ pub struct ServiceSpec {
     pub update: UpdateConfig,
     pub rollback: Option<UpdateConfig>,
     pub endpoint: EndpointMode,
+    pub ports: Vec<PortConfig>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -193,12 +194,39 @@ pub enum UpdateState {
     RollbackCompleted,
 }
 
-/// The addresses that the allocator has given to the service.
+/// The addresses and ports that the service was given.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Endpoint {
     /// The mode for which it was allocated.
     pub mode: EndpointMode,
     pub virtual_ips: Vec<VirtualIp>,
+    /// The ports of the spec in their order, with the published ports that were chosen: for the mesh in a service, and
+    /// for host mode in a task that has a node.
+    pub ports: Vec<PortConfig>,
+    /// The ingress network, if one of the ports is in the mesh.
+    pub ingress: Option<NetworkId>,
+}
+
+impl Endpoint {
+    pub fn mesh_ports(&self) -> impl Iterator<Item = &PortConfig> {
+        self.ports.iter().filter(|config| config.is_in_mesh())
+    }
+
+    pub fn host_ports(&self) -> impl Iterator<Item = &PortConfig> {
+        self.ports.iter().filter(|config| !config.is_in_mesh())
+    }
+
+    /// The ports of the mesh that `later` publishes too, but for another target.
+    pub fn retargeted_in<'a>(&'a self, later: &Self) -> Vec<&'a PortConfig> {
+        if self.ports == later.ports {
+            return Vec::new();
+        }
+        let targets: BTreeMap<Option<Port>, u16> =
+            later.mesh_ports().map(|config| (config.port(), config.target)).collect();
+        self.mesh_ports()
+            .filter(|config| targets.get(&config.port()).is_some_and(|target| *target != config.target))
+            .collect()
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

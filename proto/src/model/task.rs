@@ -7,7 +7,8 @@ use std::time::SystemTime;
 use ipnet::IpNet;
 
 use super::{
-    Annotations, Driver, Endpoint, Health, Meta, NetworkId, NodeId, ServiceId, TaskId, TaskSpec, TaskState,
+    Annotations, Driver, Endpoint, Health, Meta, NetworkId, NodeId, PortConfig, Service, ServiceId, TaskId,
+    TaskSpec, TaskState,
 };
 
 /// A task never changes its node; a replacement is another task in the same slot.
@@ -52,6 +53,33 @@ impl Task {
             own.container.pull_options.clone_from(login);
             own == *spec
         }
+    }
+
+    /// Returns whether a new task of the service would be like this one, so that an update need not replace it.
+    pub fn is_current_for(&self, service: &Service) -> bool {
+        let has_spec = || Arc::ptr_eq(&self.spec, &service.spec.task) || self.satisfies(&service.spec.task);
+        self.spec_version == service.spec_version || (has_spec() && self.has_ports_of(&service.endpoint))
+    }
+
+    /// Ports of the mesh come and go without the task noticing, as long as it is on the ingress network. A task that has
+    /// no endpoint yet will get the current one.
+    fn has_ports_of(&self, wanted: &Endpoint) -> bool {
+        let Some(own) = &self.endpoint else { return true };
+        own.ingress == wanted.ingress
+            && own.host_ports().count() == wanted.host_ports().count()
+            && own.host_ports().zip(wanted.host_ports()).all(|(own, wanted)| own.fulfils(wanted))
+            && own.retargeted_in(wanted).is_empty()
+    }
+
+    /// The ports that the task has on its node.
+    pub fn host_ports(&self) -> impl Iterator<Item = &PortConfig> {
+        self.endpoint.iter().flat_map(Endpoint::host_ports)
+    }
+
+    /// The attachments to the networks of the spec, which is all but that to the ingress network.
+    pub fn requested_attachments(&self) -> impl Iterator<Item = &Attachment> {
+        let ingress = self.endpoint.as_ref().and_then(|endpoint| endpoint.ingress.as_ref());
+        self.attachments.iter().filter(move |attachment| Some(&attachment.network) != ingress)
     }
 
     /// Returns the networks to which the task is attached, each with the task's node, as long as the task is placed.

@@ -67,10 +67,6 @@ fn a_wrong_field_is_named_by_its_path() {
 
 #[test]
 fn what_is_not_supported_is_refused_and_not_dropped() {
-    let refused =
-        service_refusal(|spec, _| spec.endpoint.as_mut().unwrap().ports.push(wire::PortConfig::default()));
-    assert_eq!(refused, "endpoint.ports: published ports are not supported by this version");
-
     let refused = service_refusal(|_, task| task.resources.as_mut().unwrap().swap_bytes = Some(-1));
     assert_eq!(refused, "task.resources.swap_bytes: limits of swap are not supported by this version");
 

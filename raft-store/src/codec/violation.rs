@@ -44,6 +44,9 @@ fn put(violation: &Violation) -> wire::Violation {
             address: address.to_string(),
             by: Some(put_owner(by)),
         }),
+        Violation::PortTaken { port, by } => {
+            Kind::PortTaken(wire::PortTaken { port: port.clone(), service_name: by.clone() })
+        }
         Violation::VniTaken { vni, by } => {
             Kind::VniTaken(wire::VniTaken { vni: *vni, network_id: by.to_string() })
         }
@@ -86,6 +89,7 @@ fn get(violation: wire::Violation) -> Result<Violation, Malformed> {
             address: taken.address.parse().map_err(Malformed::bad)?,
             by: get_owner(taken.by.ok_or(Malformed::Missing("address_taken.by"))?),
         },
+        Kind::PortTaken(taken) => Violation::PortTaken { port: taken.port, by: taken.service_name },
         Kind::VniTaken(taken) => Violation::VniTaken { vni: taken.vni, by: taken.network_id.into() },
         Kind::SubnetOverlap(overlap) => Violation::SubnetOverlap {
             subnet: overlap.subnet.parse().map_err(Malformed::bad)?,

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use proto::model::{Hosts, MAX_VNI, NetworkId, Subnet};
+use proto::model::{Hosts, MAX_VNI, MESH_NODE_ADDRESSES, NetworkId, Subnet};
 
 use super::addresses::HeldAddress;
 use super::{Tables, subnets};
@@ -84,6 +84,9 @@ impl Tables {
 
     /// Returns whether the address belongs to a subnet of its network, has its mask length, and can be that of a host.
     fn is_usable(&self, held: &HeldAddress) -> bool {
+        if matches!(held.owner, AddressOwner::Node(_)) && MESH_NODE_ADDRESSES.contains(&held.address) {
+            return true;
+        }
         let state = self.network(&held.network).and_then(|network| network.state.as_ref());
         let mut subnets = state.into_iter().flat_map(|state| &state.subnets);
         let fits = |subnet: &&Subnet| subnet.net.trunc() == held.address.trunc();

@@ -178,6 +178,7 @@ impl<'a> Session<'a> {
         let directory = directory::follow(networks, channel.clone(), &id, MESSAGE_BYTES);
         let confirmations = directory::confirm_updates(networks.applied_updates(), channel.clone(), &id);
         let keys = directory::report_keys(networks, channel.clone(), &id);
+        let ports = directory::report_ports(networks.taken_ports(), channel.clone(), &id);
         let drains = async { Ok(drain_requests::serve(&context.draining, channel.clone(), &id).await) };
         let questions = diagnosis::serve(networks, channel.clone(), &id).err_into();
         let logs = context.logs.serve(channel.clone()).err_into();
@@ -189,7 +190,8 @@ impl<'a> Session<'a> {
             }
             Err::<Infallible, _>(Error::CertificateRenewed)
         };
-        let network = async { tokio::try_join!(directory, confirmations, keys, drains, address_change) };
+        let network =
+            async { tokio::try_join!(directory, confirmations, keys, ports, drains, address_change) };
         let others =
             async { tokio::try_join!(questions, logs, renewal, routes.until_new(&context.route_reports)) };
         tokio::try_join!(messages, heartbeats, assignments, statuses, network, others)

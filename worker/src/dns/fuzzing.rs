@@ -37,6 +37,7 @@ fn decide(message: &[u8]) -> Decision {
         mtu: None,
         encrypted: false,
         internal: false,
+        ingress: false,
     };
     let zones = vec![Zone { network: &network, endpoints: ENDPOINTS.clone() }];
     reply::decide(message, &Lookup { task: &"t1".into(), zones }, Transport::Udp, 1)

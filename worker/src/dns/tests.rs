@@ -27,6 +27,7 @@ fn network(name: &str, octet: u8) -> OverlayNetwork {
         mtu: None,
         encrypted: false,
         internal: false,
+        ingress: false,
     }
 }
 
@@ -46,6 +47,7 @@ fn endpoint(service: &str, task: &str, address: [u8; 4], ready: bool) -> Endpoin
             addresses: vec![address.into()],
             vtep: [192, 0, 2, 2].into(),
         }),
+        earlier_targets: Default::default(),
     }
 }
 

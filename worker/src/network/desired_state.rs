@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 
-use netdriver::{Desired, Encryption, NetworkKey, Overlay, SandboxKey, Scope};
+use netdriver::{Desired, Encryption, Mesh, MeshMember, NetworkKey, Overlay, SandboxKey, Scope};
 use proto::model::{NetworkId, NodeId, TaskId};
 
 use super::directory::Directory;
@@ -46,13 +46,24 @@ pub(super) struct DesiredState {
     pub underlay: Option<Underlay>,
     pub directory: Directory,
     pub memberships: Memberships,
+    /// All tasks of this node are known, so whatever none of them uses can be removed.
+    pub is_adoption_finished: bool,
+    /// An earlier process has attached this node to a network, and no manager has said yet whether it still is.
+    pub has_unknown_attachment: bool,
     tasks: BTreeMap<TaskId, TaskNetwork>,
 }
 
 impl DesiredState {
     pub fn new(own: NodeId, underlay: Option<Underlay>) -> Self {
         let memberships = Memberships::new(own.clone());
-        Self { underlay, directory: Directory::new(own), memberships, tasks: BTreeMap::new() }
+        Self {
+            underlay,
+            directory: Directory::new(own),
+            memberships,
+            is_adoption_finished: false,
+            has_unknown_attachment: false,
+            tasks: BTreeMap::new(),
+        }
     }
 
     pub fn insert(&mut self, task: TaskId, network: TaskNetwork) {
@@ -66,6 +77,7 @@ impl DesiredState {
     pub fn remove_all(&mut self) {
         self.tasks.clear();
         self.directory.clear();
+        (self.is_adoption_finished, self.has_unknown_attachment) = (true, false);
     }
 
     pub fn tasks(&self) -> impl Iterator<Item = &TaskId> {
@@ -84,7 +96,7 @@ impl DesiredState {
     /// The network of each attachment.
     fn used_networks(&self) -> impl Iterator<Item = &OverlayNetwork> {
         let own = self.directory.attachments().map(|attachment| &*attachment.network);
-        let of_tasks = self.tasks.values().flat_map(|task| &task.attachments);
+        let of_tasks = self.tasks.values().flat_map(TaskNetwork::all_attachments);
         own.chain(of_tasks.map(|attachment| &*attachment.network))
     }
 
@@ -100,7 +112,7 @@ impl DesiredState {
     pub fn is_complete(&self) -> bool {
         let networks = self.networks();
         let are_known = networks.values().all(|network| self.is_known(network));
-        are_known && (self.underlay.is_some() || networks.is_empty())
+        are_known && !self.has_unknown_attachment && (self.underlay.is_some() || networks.is_empty())
     }
 
     /// Returns whether the managers have sent everything that is needed to create the network.
@@ -119,7 +131,10 @@ impl DesiredState {
 
     /// Returns whether the network can be configured in the kernel, or removed from it.
     pub fn can_apply_network(&self, network: &NetworkId) -> bool {
-        self.network(network).is_none_or(|used| self.is_known(used) && self.underlay.is_some())
+        match self.network(network) {
+            Some(used) => self.is_known(used) && self.underlay.is_some(),
+            None => !self.has_unknown_attachment,
+        }
     }
 
     /// Returns whether the task's sandbox can be created, or removed. It is created together with its networks.
@@ -129,15 +144,31 @@ impl DesiredState {
 
     pub fn to_netdriver(&self) -> Desired {
         let Some(underlay) = self.underlay else {
-            let unattached = self.tasks.iter().filter(|(_, task)| task.attachments.is_empty());
+            let unattached = self.tasks.iter().filter(|(_, task)| task.networks().next().is_none());
             let sandboxes = unattached.map(|(id, task)| (sandbox_key(id), task.to_sandbox())).collect();
-            return Desired { networks: BTreeMap::new(), sandboxes };
+            return Desired { networks: BTreeMap::new(), sandboxes, mesh: self.mesh() };
         };
         let networks = self.networks();
         let networks =
             networks.values().map(|network| (network_key(&network.id), self.overlay(network, underlay)));
         let sandboxes = self.tasks.iter().map(|(id, task)| (sandbox_key(id), task.to_sandbox()));
-        Desired { networks: networks.collect(), sandboxes: sandboxes.collect() }
+        Desired { networks: networks.collect(), sandboxes: sandboxes.collect(), mesh: self.mesh() }
+    }
+
+    fn mesh(&self) -> Mesh {
+        if self.has_unknown_attachment || !self.is_adoption_finished {
+            return Mesh::Unknown;
+        }
+        let Some((attachment, ports)) = self.directory.mesh() else { return Mesh::Absent };
+        match attachment.addresses[..] {
+            _ if !self.can_apply_network(&attachment.network.id) => Mesh::Unknown,
+            [IpAddr::V4(address), ..] => Mesh::Member(MeshMember {
+                network: network_key(&attachment.network.id),
+                address,
+                ports: ports.clone(),
+            }),
+            _ => Mesh::Absent,
+        }
     }
 
     fn overlay(&self, network: &OverlayNetwork, underlay: Underlay) -> Overlay {
@@ -152,6 +183,7 @@ impl DesiredState {
             subnets: network.subnets.clone(),
             mtu: network.mtu,
             internal: network.internal,
+            ingress: network.ingress,
             // A network without keys is not configured yet. If it were, it must not be created without encryption.
             encryption: network.encrypted.then(|| encryption().unwrap_or_else(Encryption::without_keys)),
             peers: self.directory.peers(&network.id),

@@ -9,13 +9,14 @@
 
 use std::collections::BTreeMap;
 
-use netdriver::{PeerKey, Peers, Services};
+use netdriver::{MeshPorts, PeerKey, Peers, Services};
 use proto::model::{NetworkId, NodeId};
 use proto::network::network_update::Kind;
 use proto::network::{self as wire, Known, Moment, NetworkDifference, NetworkUpdate};
 
 use super::attached_nodes::{AttachedNodes, NodeAttachment};
 use super::encryption::KeysAndMembers;
+use super::mesh_ports::MeshDirectory;
 use super::service_backends;
 use crate::endpoints::{Endpoint, EndpointChange, NetworkEndpoints, VirtualIp};
 
@@ -61,6 +62,7 @@ struct Entry {
     moment: Option<Moment>,
     endpoints: NetworkEndpoints,
     nodes: AttachedNodes,
+    mesh: MeshDirectory,
     /// The endpoints on other nodes, and those nodes themselves.
     peers: Peers,
     /// The virtual IPs with their backends.
@@ -121,12 +123,13 @@ impl Directory {
         self.moment = moment.or(self.moment);
     }
 
-    /// The entries to save. Keys and attached nodes are left out, so a manager has to send a network that has them
+    /// The entries to save. Keys, attached nodes and ports are left out, so a manager has to send a network that has them
     /// completely.
     pub fn to_save(&self) -> impl Iterator<Item = (&NetworkId, SavedEntry)> {
         self.networks.iter().map(|(network, entry)| {
-            let moment =
-                self.moment_of(entry).filter(|_| entry.encryption.is_none() && entry.nodes.is_empty());
+            let moment = self
+                .moment_of(entry)
+                .filter(|_| entry.encryption.is_none() && entry.nodes.is_empty() && entry.mesh.is_empty());
             (network, SavedEntry { index: entry.index, moment, endpoints: entry.endpoints.clone() })
         })
     }
@@ -147,11 +150,14 @@ impl Directory {
                     set_endpoints: directory.endpoints,
                     set_virtual_ips: directory.virtual_ips,
                     set_nodes: directory.nodes,
+                    set_ports: directory.ports,
                     network: directory.network,
                     ..NetworkDifference::default()
                 };
                 let entry = self.networks.entry(id.clone()).or_default();
                 entry.nodes.clear(&mut entry.peers);
+                entry.mesh = MeshDirectory::default();
+                entry.mesh.change(&everything);
                 entry.nodes.change(&everything, &self.own, &mut entry.peers);
                 let mut endpoints = NetworkEndpoints::default();
                 change(&mut endpoints, &id, everything);
@@ -170,6 +176,7 @@ impl Directory {
                 if let Some(wire) = difference.encryption.clone() {
                     entry.encryption = read_encryption(&id, wire);
                 }
+                entry.mesh.change(&difference);
                 entry.nodes.change(&difference, &self.own, &mut entry.peers);
                 let mut endpoints = entry.endpoints.clone();
                 change(&mut endpoints, &id, difference);
@@ -208,6 +215,13 @@ impl Directory {
     /// The attachments of this node itself.
     pub fn attachments(&self) -> impl Iterator<Item = &NodeAttachment> {
         self.networks.values().filter_map(|entry| entry.nodes.own())
+    }
+
+    /// The attachment of this node to the ingress network, with the ports of the mesh.
+    pub fn mesh(&self) -> Option<(&NodeAttachment, &MeshPorts)> {
+        let mut attached =
+            self.networks.values().filter_map(|entry| Some((entry.nodes.own()?, entry.mesh.ports())));
+        attached.find(|(attachment, _)| attachment.network.ingress)
     }
 
     /// The endpoints of a network, current or not.
@@ -251,6 +265,9 @@ impl Entry {
             }
         }
         service_backends::update(&mut self.services, &before, &self.endpoints);
+        if self.nodes.own().is_some() {
+            self.mesh.update(&self.endpoints);
+        }
     }
 }
 

@@ -205,6 +205,7 @@ mod tests {
             encryption: encrypted.then(|| keys(secret)),
             network: None,
             nodes: Vec::new(),
+            ports: Vec::new(),
         })
     }
 

@@ -88,8 +88,6 @@ pub(super) struct Reconciler {
     in_kernel: BTreeMap<NetworkId, NetworkEndpoints>,
     cache: CacheWriter,
     dirty: Dirty,
-    /// All tasks of this node are known, so whatever none of them uses can be removed.
-    is_adoption_finished: bool,
     mended: Arc<AtomicU64>,
     confirmations: Confirmations,
     key_reports: watch::Sender<BTreeMap<NetworkId, KeysReport>>,
@@ -132,7 +130,6 @@ impl Reconciler {
             in_kernel,
             cache,
             dirty: Dirty::default(),
-            is_adoption_finished: false,
             mended,
             confirmations: Confirmations::default(),
             key_reports,
@@ -164,6 +161,7 @@ impl Reconciler {
         lost_associations: &Notify,
         stop: CancellationToken,
     ) {
+        self.desired.has_unknown_attachment = self.kernel.is_in_mesh().await;
         let mut audit_timer = interval_at(Instant::now() + AUDIT_PERIOD, AUDIT_PERIOD);
         audit_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut is_audit_due = false;
@@ -190,7 +188,7 @@ impl Reconciler {
                 (reconciliation, outcome) = finished(&mut running) => self.finish(reconciliation, &outcome),
                 () = sleep_until(retry_at.unwrap_or_else(Instant::now)), if retry_at.is_some() => self.retry(),
                 () = lost_associations.notified() => self.check_encryption(),
-                _ = audit_timer.tick(), if self.is_adoption_finished => is_audit_due = true,
+                _ = audit_timer.tick(), if self.desired.is_adoption_finished => is_audit_due = true,
                 () = self.cache.until_due() => self.cache.start_write(&self.desired.directory),
             }
         }
@@ -208,11 +206,11 @@ impl Reconciler {
             Request::Attach(task, network, reply) => self.attach(task, network, reply),
             Request::Detach(task, network, reply) => self.detach(task, &network, reply),
             Request::FinishAdoption => {
-                self.is_adoption_finished = true;
+                self.desired.is_adoption_finished = true;
                 self.dirty.all = true;
             }
             // Otherwise the whole node is reconciled soon anyway.
-            Request::MoveGateway => self.dirty.all |= self.is_adoption_finished,
+            Request::MoveGateway => self.dirty.all |= self.desired.is_adoption_finished,
             Request::StartDirectory(underlay) => self.start_directory(underlay),
             Request::KnownDirectory(reply) => {
                 let directory = &self.desired.directory;
@@ -282,7 +280,11 @@ impl Reconciler {
     fn update(&mut self, response: WatchResponse) -> Result<(), directory::Error> {
         let result = response.updates.into_iter().try_for_each(|update| self.update_network(update));
         match &result {
-            Ok(()) => self.desired.directory.advance(response.moment),
+            Ok(()) => {
+                self.desired.directory.advance(response.moment);
+                // The first response of a stream has all networks that this node needs.
+                self.desired.has_unknown_attachment = false;
+            }
             Err(_) => self.desired.directory.require_complete(),
         }
         self.cache.schedule();
@@ -327,7 +329,7 @@ impl Reconciler {
 
     /// Joins the encrypted networks of a task, unless this node uses them already.
     fn join_encrypted(&mut self, network: &TaskNetwork) {
-        let networks = network.attachments.iter().map(|attachment| &attachment.network);
+        let networks = network.all_attachments().map(|attachment| &attachment.network);
         networks.filter(|network| network.encrypted).for_each(|network| self.join(&network.id));
     }
 
@@ -359,7 +361,7 @@ impl Reconciler {
     /// Returns whether an audit was requested and can start. As long as other changes are pending, it would count them
     /// as repairs.
     fn can_audit(&mut self) -> bool {
-        if self.audits.is_empty() || !self.is_adoption_finished {
+        if self.audits.is_empty() || !self.desired.is_adoption_finished {
             return false;
         }
         self.retry();
@@ -384,7 +386,7 @@ impl Reconciler {
         let is_complete = |task: &TaskId, network: &TaskNetwork| {
             sandboxes.contains(task)
                 && network.networks().all(is_current)
-                && network.attachments.iter().all(is_announced)
+                && network.all_attachments().all(is_announced)
         };
         for (_, (_, reply)) in self.attaching.extract_if(.., |task, (network, _)| is_complete(task, network))
         {

@@ -110,6 +110,7 @@ mod tests {
             ready,
             starting: false,
             lost,
+            earlier_targets: Default::default(),
         }
     }
 

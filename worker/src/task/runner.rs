@@ -250,7 +250,7 @@ impl Runner {
     }
 
     fn has_networks(&self) -> bool {
-        !self.assigned.network.attachments.is_empty()
+        self.assigned.network.networks().next().is_some()
     }
 
     async fn until_goal_changes(&self) {

@@ -14,8 +14,8 @@ use proto::network::questions_server::{Questions, QuestionsServer};
 use proto::network::{
     AnswerRequest, AnswerResponse, ConfirmRequest, ConfirmResponse, Confirmed, DrainRequest, DrainResponse,
     Encryption, Endpoint, KeysReport, Known, Member, Moment, NetworkDirectory, NetworkUpdate, Question,
-    QuestionsRequest, RelayRequest, RelayResponse, ReportKeysRequest, ReportKeysResponse, WatchRequest,
-    WatchResponse,
+    QuestionsRequest, RelayRequest, RelayResponse, ReportKeysRequest, ReportKeysResponse, ReportPortsRequest,
+    ReportPortsResponse, WatchRequest, WatchResponse,
 };
 use proto::wire;
 use proto::wire::assignments_message::Type;
@@ -343,6 +343,13 @@ impl Directory for ManagerState {
         self.drain_requests.send_modify(|requests| requests.push(request.into_inner().task_id));
         self.delays_drains.subscribe().wait_for(|delays| !delays).await.unwrap();
         Ok(Response::new(DrainResponse {}))
+    }
+
+    async fn report_ports(
+        &self,
+        _: Request<ReportPortsRequest>,
+    ) -> Result<Response<ReportPortsResponse>, Status> {
+        Ok(Response::new(ReportPortsResponse {}))
     }
 
     async fn report_keys(

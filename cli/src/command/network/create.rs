@@ -15,10 +15,6 @@ use crate::resolve::Named as _;
 use crate::units;
 use crate::warning::warn;
 
-/// Only routes to networks that are no larger than these count as used.
-const MIN_PREFIX_V4: u8 = 16;
-const MIN_PREFIX_V6: u8 = 48;
-
 #[derive(Debug, Args)]
 pub struct Create {
     /// Driver of the network
@@ -36,9 +32,9 @@ pub struct Create {
     /// Address that no task gets: <name>=<address>
     #[arg(long, value_name = "NAME=ADDR", value_parser = units::pair)]
     aux_address: Vec<(String, String)>,
-    /// Enable IPv6 in addition to IPv4
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value_t, hide_default_value = true, value_name = "BOOL")]
-    ipv6: bool,
+    /// Enable IPv6 in addition to IPv4 [default: only with --ingress]
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    ipv6: Option<bool>,
     /// Enable IPv4: it is always enabled
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", value_parser = only_true)]
     ipv4: Option<bool>,
@@ -54,6 +50,9 @@ pub struct Create {
     /// Allow containers that belong to no service to join the network
     #[arg(long)]
     attachable: bool,
+    /// Create the network of the mesh for published ports, and replace the present one if no service uses it
+    #[arg(long)]
+    ingress: bool,
     /// Scope of the network: only swarm is possible
     #[arg(long, value_name = "SCOPE", value_parser = ["swarm"], ignore_case = true)]
     scope: Option<String>,
@@ -86,12 +85,13 @@ impl Create {
             annotations: Some(Annotations { name: self.name, labels: units::map(&self.label) }),
             driver_config: Some(Driver { name: driver, options: units::map(&self.opt) }),
             // An IPv6 subnet enables IPv6 by itself.
-            ipv6_enabled: self.ipv6 || configs.iter().any(|config| config.subnet.contains(':')),
+            ipv6_enabled: self.ipv6.unwrap_or(self.ingress && self.config_from.is_none())
+                || configs.iter().any(|config| config.subnet.contains(':')),
             internal: self.internal,
             attachable: self.attachable,
             ipam: Some(IpamOptions { driver: Some(ipam_driver), configs }),
             config_from: self.config_from.map(ConfigFrom::Network),
-            ..Default::default()
+            ingress: self.ingress,
         };
         let request = CreateNetworkRequest { spec: Some(spec) };
         let answer =
@@ -144,14 +144,9 @@ async fn warn_of_routes(client: &Client, network: &Network) {
     chosen.iter().filter_map(|subnet| route_warning(subnet, &nodes)).for_each(warn);
 }
 
-/// `None` if no node uses a part of the subnet itself. A route to much more than the subnet, such as all private
-/// addresses, does not show that.
+/// `None` if no node uses a part of the subnet itself.
 fn route_warning(subnet: &IpNet, nodes: &[Node]) -> Option<String> {
-    let collides = |route: &IpNet| {
-        let shortest = if route.addr().is_ipv4() { MIN_PREFIX_V4 } else { MIN_PREFIX_V6 };
-        subnet.contains(route) || route.contains(subnet) && route.prefix_len() >= shortest
-    };
-    let mut users = nodes.iter().filter_map(|node| Some((node.hostname(), node.routes().find(collides)?)));
+    let mut users = nodes.iter().filter_map(|node| Some((node.hostname(), node.route_into(subnet)?)));
     let (first, route) = users.next()?;
     let others = match users.count() {
         0 => String::new(),
@@ -266,7 +261,7 @@ mod tests {
 
     #[test]
     fn scope_and_family_have_one_choice() {
-        assert!(create("--scope swarm --ipv4").is_ok() && create("--ipv6").unwrap().ipv6);
+        assert!(create("--scope swarm --ipv4").is_ok() && create("--ipv6").unwrap().ipv6 == Some(true));
         assert!(create("--scope local").err().unwrap().to_string().contains("local"));
         assert!(create("--ipv4=false").err().unwrap().to_string().contains("every network has IPv4"));
     }

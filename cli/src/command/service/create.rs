@@ -15,6 +15,7 @@ use crate::client::Client;
 use crate::idempotent;
 use crate::list_changes::change_environment;
 use crate::progress::WaitOptions;
+use crate::publish::{self, Publish};
 use crate::warning::warn;
 use crate::{settings, text_file, units};
 
@@ -32,6 +33,10 @@ pub struct Create {
     /// name=<network>,alias=<name>,ip=<address>,ip6=<address>,driver-opt=<key>=<value>
     #[arg(long, value_name = "NETWORK", value_parser = settings::network)]
     network: Vec<wire::NetworkAttachmentConfig>,
+    /// Publish a port: [[<address>:]<published>:]<target>[/<protocol>], or
+    /// published=<port>,target=<port>,protocol=tcp|udp|sctp,mode=ingress|host,host-ip=<address>,allow=<subnet>
+    #[arg(short, long, value_name = "PORT", value_parser = publish::parse)]
+    publish: Vec<Publish>,
     /// Environment variable
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = settings::environment)]
     env: Vec<String>,
@@ -124,6 +129,8 @@ impl Create {
             }),
             ..Default::default()
         };
+        let ports = self.publish.iter().flat_map(Publish::ports);
+        spec.endpoint.get_or_insert_default().ports = ports.map(|config| (&config).into()).collect();
         let options = self.options;
         let mut env = Vec::new();
         for path in &self.env_file {

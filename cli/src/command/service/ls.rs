@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use crate::client::{Answer as _, Client};
 use crate::consistency::ReadOptions;
+use crate::docker::port;
 use crate::format::ListFormat;
 use crate::image_name::without_digest;
 use crate::resolve::Named as _;
@@ -62,6 +63,6 @@ fn row(service: &Service, status: Option<&ServiceStatus>) -> Value {
         "Mode": mode,
         "Replicas": format!("{running}/{desired}"),
         "Image": without_digest(&service.spec.task.container.image),
-        "Ports": "",
+        "Ports": port::list(service.endpoint.mesh_ports()).join(", "),
     })
 }

@@ -126,8 +126,6 @@ pub struct Options {
 /// feature instead of an unknown flag.
 #[derive(Debug, Args)]
 struct Unsupported {
-    #[arg(short, long, alias = "publish-add", hide = true, value_parser = unsupported("published ports"))]
-    publish: Option<Infallible>,
     #[arg(long, alias = "secret-add", hide = true, value_parser = unsupported("secrets"))]
     secret: Option<Infallible>,
     #[arg(long, alias = "config-add", hide = true, value_parser = unsupported("configs"))]

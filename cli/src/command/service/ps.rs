@@ -1,13 +1,16 @@
 //! `service ps`: lists the tasks of services.
 
+use std::collections::BTreeSet;
+
 use anyhow::Result;
 use clap::Args;
-use proto::model::Service;
+use proto::model::{Node, NodeState, Port, PortConfig, Service};
 use proto::wire::list_tasks_request::Filters;
 
 use crate::client::Client;
-use crate::resolve;
+use crate::resolve::{self, Named as _};
 use crate::task_table::TaskTable;
+use crate::warning::warn;
 
 #[derive(Debug, Args)]
 pub struct Ps {
@@ -22,6 +25,22 @@ impl Ps {
         let client = &self.table.client(client);
         let services: Vec<Service> = resolve::find_all(client, &self.services).await?;
         let service_ids = services.iter().map(|service| service.id.to_string()).collect();
-        self.table.print(client, Filters { service_ids, ..Default::default() }).await
+        self.table.print(client, Filters { service_ids, ..Default::default() }).await?;
+        warn_of_taken_ports(client, &services).await
     }
+}
+
+/// Names the nodes on which a program has a port of the services, since their tasks look well all the same.
+async fn warn_of_taken_ports(client: &Client, services: &[Service]) -> Result<()> {
+    let ports: BTreeSet<Port> =
+        services.iter().flat_map(|service| &service.endpoint.ports).filter_map(PortConfig::port).collect();
+    if ports.is_empty() {
+        return Ok(());
+    }
+    let nodes = Node::list(client, vec![], vec![]).await?;
+    for node in nodes.iter().filter(|node| node.status.state != NodeState::Down) {
+        let taken = node.taken_ports.iter().filter(|taken| ports.contains(&taken.port));
+        taken.for_each(|taken| warn(taken.describe(node.hostname())));
+    }
+    Ok(())
 }

@@ -12,6 +12,7 @@ use super::{image, restart};
 use crate::client::Client;
 use crate::list_changes::{change_environment, change_list, change_map};
 use crate::progress::WaitOptions;
+use crate::publish::{self, Publish};
 use crate::save::save;
 use crate::warning::warn;
 use crate::{resolve, settings, units};
@@ -38,6 +39,12 @@ pub struct Update {
     /// Detach from a network
     #[arg(long, value_name = "NETWORK")]
     network_rm: Vec<String>,
+    /// Publish a port, or replace the one with the same published port; written as for "service create --publish"
+    #[arg(long, value_name = "PORT", value_parser = publish::parse)]
+    publish_add: Vec<Publish>,
+    /// Remove the ports with this target, or with <published>:<target> exactly one
+    #[arg(long, value_name = "PORT", value_parser = publish::parse_filter)]
+    publish_rm: Vec<Publish>,
     /// Add or change an environment variable
     #[arg(long, value_name = "KEY=VALUE", value_parser = settings::environment)]
     env_add: Vec<String>,
@@ -108,7 +115,7 @@ impl Update {
             let service: Service = resolve::find(client, &self.service).await?;
             let before = wire::ServiceSpec::from(service.spec.as_ref());
             let mut spec = before.clone();
-            self.change(client, &mut spec).await?;
+            self.change(client, &service, &mut spec).await?;
             if spec != before {
                 bail!("--rollback restores the previous settings: it cannot be combined with changes");
             }
@@ -118,7 +125,7 @@ impl Update {
         let answer = save(async || {
             let service: Service = resolve::find(client, &self.service).await?;
             let mut spec = wire::ServiceSpec::from(service.spec.as_ref());
-            self.change(client, &mut spec).await?;
+            self.change(client, &service, &mut spec).await?;
             if self.image.is_some() {
                 let container = container(spec.task.get_or_insert_default());
                 self.resolve_image(client, container, &service.spec.task.container.image, &mut resolved)
@@ -144,7 +151,8 @@ impl Update {
         self.wait_options.wait_for(client, &id).await
     }
 
-    async fn change(&self, client: &Client, spec: &mut wire::ServiceSpec) -> Result<()> {
+    async fn change(&self, client: &Client, service: &Service, spec: &mut wire::ServiceSpec) -> Result<()> {
+        self.change_ports(service, spec);
         let annotations = spec.annotations.get_or_insert_default();
         change_map(&mut annotations.labels, &self.label_add, &self.label_rm);
         let task = spec.task.get_or_insert_default();
@@ -156,6 +164,16 @@ impl Update {
         self.change_networks(client, &mut task.networks).await?;
         self.change_container(container(task));
         self.options.apply(spec)
+    }
+
+    /// Docker removes nothing if no port matches, and scripts rely on that.
+    fn change_ports(&self, service: &Service, spec: &mut wire::ServiceSpec) {
+        let chosen = &service.endpoint.ports;
+        if self.publish_rm.iter().any(|filter| !chosen.iter().any(|config| filter.matches(config))) {
+            warn("--publish-rm: the service has no such port; one number means the target port, and TCP");
+        }
+        let ports = publish::change(&service.spec.ports, chosen, &self.publish_add, &self.publish_rm);
+        spec.endpoint.get_or_insert_default().ports = ports.iter().map(Into::into).collect();
     }
 
     /// Adds the digest to the new image. The registry is asked only once, even if the change has to be repeated.

@@ -14,8 +14,10 @@ use super::{Swarm, attachment};
 use crate::docker::capitalized;
 
 pub fn services(network: &Network, swarm: &Swarm<'_>) -> Map<String, Value> {
-    let is_attached =
-        |service: &&Service| service.spec.task.networks.iter().any(|config| config.network == network.id);
+    let is_attached = |service: &&Service| {
+        let requested = service.spec.task.networks.iter().map(|config| &config.network);
+        requested.chain(&service.endpoint.ingress).any(|id| *id == network.id)
+    };
     let mut services: Vec<&Service> = swarm.services.iter().filter(is_attached).collect();
     services.sort_by(|a, b| a.name().cmp(b.name()));
     services
@@ -30,10 +32,14 @@ fn service(network: &Network, service: &Service, swarm: &Swarm<'_>) -> Value {
     let is_attached = |task: &&Task| task.service == service.id && attachment(network, task).is_some();
     let mut tasks: Vec<&Task> = swarm.tasks.iter().filter(is_attached).collect();
     tasks.sort_by(|a, b| (a.slot, &a.id).cmp(&(b.slot, &b.id)));
+    let ports = service.endpoint.mesh_ports().filter(|_| network.spec.ingress);
+    let ports = ports.map(|config| {
+        format!("Target: {}, Publish: {}", config.target, config.published.unwrap_or_default())
+    });
     json!({
         "VIP": vips.first().cloned().unwrap_or_default(),
         "VIPs": vips,
-        "Ports": [],
+        "Ports": ports.collect::<Vec<_>>(),
         "EndpointMode": match service.endpoint.mode {
             EndpointMode::Vip => "vip",
             EndpointMode::DnsRoundRobin => "dnsrr",

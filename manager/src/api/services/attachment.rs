@@ -62,6 +62,10 @@ fn check_network(field: &str, network: &Network) -> Result<(), Error> {
         let remedy = "it is config-only: create a network from it with --config-from and use that one";
         return Err(Error::invalid(field, network.name(), remedy));
     }
+    if network.spec.ingress {
+        let remedy = "it is the ingress network, which a service joins by publishing a port: use --publish";
+        return Err(Error::invalid(field, network.name(), remedy));
+    }
     Ok(())
 }
 

@@ -20,7 +20,7 @@ async fn bad_networks_are_refused() {
         driver_config: Some(wire::Driver { name: name.into(), ..Default::default() }),
         ..network_spec("other", "")
     };
-    let ingress = wire::NetworkSpec { ingress: true, ..network_spec("other", "") };
+    let ingress = wire::NetworkSpec { ingress: true, attachable: true, ..network_spec("other", "") };
     for (spec, code, says) in [
         (
             network_spec("other", "10.0.9"),
@@ -38,7 +38,7 @@ async fn bad_networks_are_refused() {
         (network_spec("a b", ""), Code::InvalidArgument, "spec.annotations.name has the value \"a b\""),
         (network_spec("", ""), Code::InvalidArgument, "a name is needed"),
         (driver("weave"), Code::InvalidArgument, "\"weave\": this driver is not supported: use overlay"),
-        (ingress, Code::InvalidArgument, "ingress"),
+        (ingress, Code::InvalidArgument, "an ingress network cannot be attachable"),
     ] {
         let result = create_network(&mut control, spec).await;
         refused(&swarm, index, result, code, says);

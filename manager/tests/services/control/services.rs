@@ -63,7 +63,7 @@ const BAD_SERVICES: [BadService; 17] = [
     ),
     (|s| s.mode = None, Code::InvalidArgument, "spec.mode is missing"),
     (|s| s.task = None, Code::InvalidArgument, "spec.task is missing"),
-    (publish_a_port, Code::InvalidArgument, "published ports are not supported"),
+    (publish_port_zero, Code::InvalidArgument, "spec.endpoint.ports[0].target_port has the value \"0\""),
     (
         |s| container(s).secrets.push(wire::SecretReference::default()),
         Code::InvalidArgument,
@@ -88,8 +88,8 @@ fn limit_memory(spec: &mut wire::ServiceSpec, memory_bytes: i64) {
     spec.task.as_mut().unwrap().resources = Some(wire::ResourceRequirements { limits, ..Default::default() });
 }
 
-fn publish_a_port(spec: &mut wire::ServiceSpec) {
-    let port = wire::PortConfig { target_port: 80, ..Default::default() };
+fn publish_port_zero(spec: &mut wire::ServiceSpec) {
+    let port = wire::PortConfig { published_port: 80, ..Default::default() };
     spec.endpoint = Some(wire::EndpointSpec { ports: vec![port], ..Default::default() });
 }
 

@@ -13,10 +13,10 @@ prop_compose! {
         unlock_key in option::of(few(any::<u8>())),
         default_address_pools in few(net()),
         subnet_size: u8,
-        vxlan_port: u16,
+        (vxlan_port, is_ingress_removed) in any::<(u16, bool)>(),
     ) -> Cluster {
         let unlock_key = unlock_key.map(Sensitive::new);
-        Cluster { id, meta, spec, root_ca, unlock_key, default_address_pools, subnet_size, vxlan_port }
+        Cluster { id, meta, spec, root_ca, unlock_key, default_address_pools, subnet_size, vxlan_port, is_ingress_removed }
     }
 }
 

@@ -19,11 +19,11 @@ prop_compose! {
     fn spec()(
         annotations in annotations(),
         driver in driver(),
-        (ipv6, internal, attachable) in any::<(bool, bool, bool)>(),
+        (ipv6, internal, attachable, ingress) in any::<(bool, bool, bool, bool)>(),
         ipam in few(config()),
         config_from in option::of(text()),
     ) -> NetworkSpec {
-        NetworkSpec { annotations, driver, ipv6, internal, attachable, ipam, config_from }
+        NetworkSpec { annotations, driver, ipv6, internal, attachable, ingress, ipam, config_from }
     }
 }
 

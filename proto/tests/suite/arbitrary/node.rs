@@ -16,9 +16,20 @@ prop_compose! {
         manager in option::of(manager()),
         certificate in certificate(),
         role in value::<wire::NodeRole, _>(),
-        attachments in few(attachment()),
+        (attachments, taken_ports) in (few(attachment()), few(taken_port())),
     ) -> Node {
-        Node { id, meta, spec, description, status, manager, certificate, role, attachments }
+        Node { id, meta, spec, description, status, manager, certificate, role, attachments, taken_ports }
+    }
+}
+
+prop_compose! {
+    fn taken_port()(
+        protocol in value::<wire::port_config::Protocol, _>(),
+        number in 1..=u16::MAX,
+        address: Option<std::net::IpAddr>,
+        program in text(),
+    ) -> TakenPort {
+        TakenPort { port: Port { protocol, number }, address, program }
     }
 }
 

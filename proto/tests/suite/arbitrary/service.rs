@@ -30,8 +30,9 @@ prop_compose! {
         update in update_config(),
         rollback in option::of(update_config()),
         endpoint in value::<wire::endpoint_spec::ResolutionMode, _>(),
+        ports in few(port()),
     ) -> Arc<ServiceSpec> {
-        Arc::new(ServiceSpec { annotations, task, mode, update, rollback, endpoint })
+        Arc::new(ServiceSpec { annotations, task, mode, update, rollback, endpoint, ports })
     }
 }
 
@@ -146,7 +147,25 @@ prop_compose! {
     pub fn endpoint()(
         mode in value::<wire::endpoint_spec::ResolutionMode, _>(),
         virtual_ips in few((id(), net()).prop_map(|(network, addr)| VirtualIp { network, addr })),
+        ports in few(port()),
+        ingress in option::of(id()),
     ) -> Endpoint {
-        Endpoint { mode, virtual_ips }
+        Endpoint { mode, virtual_ips, ports, ingress }
     }
+}
+
+prop_compose! {
+    fn port()(
+        name in text(),
+        protocol in value::<wire::port_config::Protocol, _>(),
+        (target, published) in (1..=u16::MAX, option::of(1..=u16::MAX)),
+        mode in value::<wire::port_config::PublishMode, _>(),
+        (host_ip, allow) in (option::of(subnet()), few(subnet())),
+    ) -> PortConfig {
+        PortConfig { name, protocol, target, published, mode, host_ip, allow }
+    }
+}
+
+fn subnet() -> impl Strategy<Value = ipnet::IpNet> {
+    net().prop_map(|net| parse_address_or_subnet(&net.to_string()).unwrap())
 }

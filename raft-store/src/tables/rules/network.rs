@@ -1,4 +1,5 @@
-//! Networks: their names, VXLAN network identifiers and subnets are unique, and one that is in use stays.
+//! Networks: their names, VXLAN network identifiers and subnets are unique, one at most is for ingress, and one that is in
+//! use stays.
 
 use std::net::IpAddr;
 
@@ -40,6 +41,9 @@ impl Rules for Network {
 
     fn add_to_indexes(&self, tables: &mut Tables) {
         tables.network_names.insert(self.name().into(), self.id.clone());
+        if self.spec.ingress {
+            tables.ingress = Some(self.id.clone());
+        }
         if let Some(state) = &self.state {
             tables.vnis.insert(state.vni, self.id.clone());
         }
@@ -49,6 +53,7 @@ impl Rules for Network {
     }
 
     fn remove_from_indexes(&self, tables: &mut Tables) {
+        tables.ingress.take_if(|id| *id == self.id);
         if tables.network_names.get(self.name()) == Some(&self.id) {
             tables.network_names.remove(self.name());
         }
@@ -71,6 +76,9 @@ impl Rules for Network {
             && let Some(by) = tables.vnis.get(&state.vni)
         {
             return Err(Violation::VniTaken { vni: state.vni, by: by.clone() });
+        }
+        if let Some(other) = tables.ingress.as_ref().filter(|_| self.spec.ingress) {
+            return Err(Violation::Exists { id: other.into() });
         }
         // The network's own subnets must not overlap either.
         let mut taken = tables.subnets.clone();

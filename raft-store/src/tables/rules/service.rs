@@ -1,6 +1,6 @@
-//! Services: their names are unique, and the networks that they name exist.
+//! Services: their names and their ports in the mesh are unique, and the networks that they name exist.
 
-use proto::model::{NetworkId, Service, VirtualIp};
+use proto::model::{NetworkId, Port, PublishMode, Service, VirtualIp};
 
 use super::{Check, Rules};
 use crate::object::{Kind, Object, ObjectId};
@@ -8,10 +8,16 @@ use crate::tables::Tables;
 use crate::tables::addresses::HeldAddress;
 use crate::violation::{AddressOwner, Violation};
 
-/// The networks in the spec of the service, and those on which it has a virtual address.
+/// The networks in the spec of the service, those on which it has a virtual address, and that of its ports.
 pub(in crate::tables) fn networks(service: &Service) -> impl Iterator<Item = &NetworkId> {
     let requested = service.spec.task.networks.iter().map(|config| &config.network);
-    requested.chain(service.endpoint.virtual_ips.iter().map(|vip| &vip.network))
+    requested
+        .chain(service.endpoint.virtual_ips.iter().map(|vip| &vip.network))
+        .chain(&service.endpoint.ingress)
+}
+
+fn ports(service: &Service) -> impl Iterator<Item = (Port, PublishMode)> {
+    service.endpoint.ports.iter().filter_map(|config| Some((config.port()?, config.mode)))
 }
 
 impl Rules for Service {
@@ -30,6 +36,9 @@ impl Rules for Service {
         for network in networks(self) {
             tables.services_by_network.insert(network, self.id.clone());
         }
+        for (port, mode) in ports(self) {
+            tables.ports.insert(&port, (mode, self.id.clone()));
+        }
     }
 
     fn remove_from_indexes(&self, tables: &mut Tables) {
@@ -39,15 +48,27 @@ impl Rules for Service {
         for network in networks(self) {
             tables.services_by_network.remove(network, &self.id);
         }
+        for (port, mode) in ports(self) {
+            tables.ports.remove(&port, &(mode, self.id.clone()));
+        }
     }
 
     fn check_unique(&self, tables: &Tables) -> Check {
-        match tables.service_names.get(self.name()) {
-            Some(by) => {
-                Err(Violation::NameTaken { kind: Kind::Service, name: self.name().into(), by: by.into() })
-            }
-            None => Ok(()),
+        if let Some(by) = tables.service_names.get(self.name()) {
+            return Err(Violation::NameTaken {
+                kind: Kind::Service,
+                name: self.name().into(),
+                by: by.into(),
+            });
         }
+        for (port, own) in ports(self) {
+            if let Some((mode, by)) = tables.port_holders(port).next()
+                && [own, mode].contains(&PublishMode::Ingress)
+            {
+                return Err(Violation::PortTaken { port: port.to_string(), by: by.name().into() });
+            }
+        }
+        Ok(())
     }
 
     fn check_references(&self, before: Option<&Object>, tables: &Tables) -> Check {

@@ -1,15 +1,15 @@
 //! Exchanges the state of this node's networks with the manager of a session.
 //!
 //! The manager sends the directory: endpoints, virtual IPs and encryption keys. The node answers with the updates that
-//! its kernel applies, and with the state of its own encryption keys.
+//! its kernel applies, with the state of its own encryption keys, and with the published ports that its programs have.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::pending;
 
-use proto::model::NetworkId;
+use proto::model::{NetworkId, TakenPort};
 use proto::network::directory_client::DirectoryClient;
-use proto::network::{ConfirmRequest, Confirmed, KeysReport, ReportKeysRequest};
+use proto::network::{ConfirmRequest, Confirmed, KeysReport, ReportKeysRequest, ReportPortsRequest};
 use tokio::sync::watch;
 use tonic::Code;
 use tonic::transport::Channel;
@@ -87,6 +87,31 @@ pub(super) async fn report_keys(
         }
         reported = latest;
         reports.changed().await.map_err(|_| Error::Stopped)?;
+    }
+}
+
+/// Reports the published ports that programs of this node have: at once, and after each change.
+pub(super) async fn report_ports(
+    mut taken: watch::Receiver<Vec<TakenPort>>,
+    channel: Channel,
+    session_id: &str,
+) -> Result<Infallible, Error> {
+    let mut directory = DirectoryClient::new(channel);
+    loop {
+        let request = ReportPortsRequest {
+            session_id: session_id.to_owned(),
+            taken: taken.borrow_and_update().iter().map(Into::into).collect(),
+        };
+        match directory.report_ports(request).await {
+            // A manager of the first release refuses the call.
+            Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {}
+            Err(status) => return Err(manager_call::Error::failed("Directory.ReportPorts", status).into()),
+            Ok(_) => {}
+        }
+        if taken.changed().await.is_err() {
+            // The worker stops, and with it this session.
+            return pending().await;
+        }
     }
 }
 

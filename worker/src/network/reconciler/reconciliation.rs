@@ -153,7 +153,7 @@ impl Reconciler {
         for (subject, error) in &outcome.errors {
             tracing::warn!(%subject, error, "cannot configure the node's network");
             match subject {
-                Subject::Host | Subject::Gateway => failed.all |= self.is_adoption_finished,
+                Subject::Host | Subject::Gateway => failed.all |= self.desired.is_adoption_finished,
                 Subject::Network(key) => {
                     let concerned = networks.iter().filter(|id| network_key(id) == *key);
                     failed.networks.extend(concerned.cloned());

@@ -31,15 +31,21 @@ pub(super) async fn monitor(
         if changes.contains(&HostChange::Associations) {
             lost_associations.notify_one();
         }
+        let mut outcomes = Vec::new();
         if changes.contains(&HostChange::Rules) {
-            let outcome = kernel.restore_rules().await;
-            count(&outcome.changes.iter().map(ToString::to_string).collect::<Vec<_>>(), &mended);
-            for (subject, error) in outcome.errors {
-                tracing::warn!(%subject, error, "cannot restore the rules of the node's network");
-            }
-            if !outcome.changes.is_empty() {
-                let _ = stop.run_until_cancelled(sleep(PAUSE)).await;
-            }
+            outcomes.push(kernel.restore_rules().await);
+        }
+        if changes.contains(&HostChange::Ports) {
+            outcomes.push(kernel.restore_ports().await);
+        }
+        for (subject, error) in outcomes.iter().flat_map(|outcome| &outcome.errors) {
+            tracing::warn!(%subject, error, "cannot restore the rules of the node's network");
+        }
+        let repairs: Vec<String> =
+            outcomes.iter().flat_map(|outcome| &outcome.changes).map(ToString::to_string).collect();
+        count(&repairs, &mended);
+        if !repairs.is_empty() {
+            let _ = stop.run_until_cancelled(sleep(PAUSE)).await;
         }
     }
 }

@@ -78,6 +78,9 @@ pub(super) async fn acquire_permit(context: &RunnerContext) -> Option<OwnedSemap
 }
 
 async fn attach(context: &RunnerContext, assigned: &AssignedTask) -> Result<(), Failure> {
+    if let Some(taken) = context.networks.find_taken_port(&assigned.network).await {
+        return Err(Failure::rejected(taken.describe(&context.node.description.hostname)));
+    }
     failpoint::reached("task: attach");
     let attached = context.networks.attach(assigned.id().clone(), assigned.network.clone()).await;
     failpoint::reached("task: attached");

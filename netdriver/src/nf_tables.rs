@@ -1,8 +1,43 @@
-//! Numbers of messages and attributes from linux/netfilter/nf_tables.h, grouped by object. They lack the header's
-//! prefixes: `chain::HOOK` is `NFTA_CHAIN_HOOK`.
+//! Writes and reads nftables over netlink.
+//!
+//! The numbers of messages and attributes are those of linux/netfilter/nf_tables.h, grouped by object. They lack the
+//! header's prefixes: `chain::HOOK` is `NFTA_CHAIN_HOOK`.
+
+pub mod builder;
+mod messages;
+
+pub use builder::{Rule, comment_for};
+pub use messages::{Chain, ChainSummary, Hook, TableName, Value, has_foreign_chain, read_generation};
+
+use std::fs::File;
+
+use crate::netlink::NetlinkError;
+use crate::netns;
+use crate::nfnetlink::BlockingSocket;
 
 /// `NFPROTO_INET`, the family of tables for IPv4 and IPv6.
 pub const INET: u8 = 1;
+/// `NFPROTO_NETDEV` and `NFPROTO_BRIDGE`, the families of tables for frames.
+pub const NETDEV: u8 = 5;
+pub const BRIDGE: u8 = 7;
+
+/// Runs `work` with a socket to the packet filter of `namespace` (`None`: the process's own).
+pub async fn with_socket<T: Send + 'static>(
+    namespace: Option<&File>,
+    work: impl FnOnce(&mut BlockingSocket) -> Result<T, NetlinkError> + Send + 'static,
+) -> Result<T, NetlinkError> {
+    netns::run_in(namespace, || work(&mut BlockingSocket::open_netfilter()?)).await?
+}
+
+/// The priorities of chains that `nft` has names for.
+pub mod priority {
+    /// Before connection tracking.
+    pub const RAW: i32 = -300;
+    pub const MANGLE: i32 = -150;
+    pub const DESTINATION_NAT: i32 = -100;
+    pub const FILTER: i32 = 0;
+    pub const SOURCE_NAT: i32 = 100;
+}
 
 pub mod message {
     use crate::nfnetlink::NF_TABLES;
@@ -12,6 +47,7 @@ pub mod message {
     pub const DELETE_TABLE: u16 = NF_TABLES | 2;
     pub const NEW_CHAIN: u16 = NF_TABLES | 3;
     pub const GET_CHAIN: u16 = NF_TABLES | 4;
+    pub const DELETE_CHAIN: u16 = NF_TABLES | 5;
     pub const NEW_RULE: u16 = NF_TABLES | 6;
     pub const GET_RULE: u16 = NF_TABLES | 7;
     pub const DELETE_RULE: u16 = NF_TABLES | 8;
@@ -41,6 +77,15 @@ pub mod chain {
 pub mod hook {
     pub const NUMBER: u16 = 1;
     pub const PRIORITY: u16 = 2;
+    pub const DEVICE: u16 = 3;
+
+    /// Values of [`NUMBER`]. The last one is of the family `netdev`.
+    pub const PREROUTING: u32 = 0;
+    pub const INPUT: u32 = 1;
+    pub const FORWARD: u32 = 2;
+    pub const OUTPUT: u32 = 3;
+    pub const POSTROUTING: u32 = 4;
+    pub const EGRESS: u32 = 1;
 }
 
 pub mod rule {
@@ -84,6 +129,10 @@ pub mod data {
 pub mod verdict {
     pub const CODE: u16 = 1;
     pub const CHAIN: u16 = 2;
+
+    /// Values of [`CODE`].
+    pub const ACCEPT: u32 = 1;
+    pub const GOTO: u32 = -4_i32 as u32;
 }
 
 pub mod expression {

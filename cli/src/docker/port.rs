@@ -1,0 +1,69 @@
+//! Published ports, as Docker shows them in JSON and in tables.
+
+use proto::model::{PortConfig, address_or_subnet};
+use serde_json::{Value, json};
+
+use super::without_empty;
+
+pub fn inspect<'a>(ports: impl IntoIterator<Item = &'a PortConfig>) -> Vec<Value> {
+    let port = |config: &PortConfig| {
+        without_empty(json!({
+            "Name": config.name,
+            "Protocol": config.protocol.name(),
+            "TargetPort": config.target,
+            "PublishedPort": config.published,
+            "PublishMode": config.mode.name(),
+            // Docker has no such fields.
+            "HostIP": config.host_ip.as_ref().map(address_or_subnet),
+            "Allow": config.allow.iter().map(address_or_subnet).collect::<Vec<_>>(),
+        }))
+    };
+    ports.into_iter().map(port).collect()
+}
+
+/// Writes each port as `*:8080->80/tcp`, and neighbours as one range.
+pub fn list<'a>(ports: impl Iterator<Item = &'a PortConfig>) -> Vec<String> {
+    let mut ports: Vec<(u16, &PortConfig)> =
+        ports.filter_map(|config| Some((config.published?, config))).collect();
+    ports.sort_by_key(|(published, config)| (config.protocol.name(), *published));
+    let follows = |(a, one): &(u16, &PortConfig), (b, other): &(u16, &PortConfig)| {
+        let is_next = |a: u16, b| a.checked_add(1) == Some(b);
+        is_next(*a, *b)
+            && is_next(one.target, other.target)
+            && (one.protocol, one.host_ip) == (other.protocol, other.host_ip)
+    };
+    let range = |ports: &[(u16, &PortConfig)]| {
+        let ((first, config), (last, end)) = (ports[0], ports[ports.len() - 1]);
+        let numbers =
+            |first, last| if first == last { format!("{first}") } else { format!("{first}-{last}") };
+        let address = match config.host_ip {
+            None => "*".to_owned(),
+            Some(net) if net.addr().is_ipv6() => format!("[{}]", address_or_subnet(&net)),
+            Some(net) => address_or_subnet(&net),
+        };
+        format!(
+            "{address}:{}->{}/{}",
+            numbers(first, last),
+            numbers(config.target, end.target),
+            config.protocol.name()
+        )
+    };
+    ports.chunk_by(follows).map(range).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::publish;
+
+    #[test]
+    fn neighbours_are_joined() {
+        let given = ["53:53/udp", "8001-8002:81-82", "8000:80", "8003:80", "[::1]:8004:81"];
+        let ports: Vec<PortConfig> =
+            given.iter().flat_map(|text| Vec::from_iter(publish::parse(text).unwrap().ports())).collect();
+        assert_eq!(
+            list(ports.iter()),
+            ["*:8000-8002->80-82/tcp", "*:8003->80/tcp", "[::1]:8004->81/tcp", "*:53->53/udp"]
+        );
+    }
+}

@@ -1,0 +1,68 @@
+//! Creates the ingress network when the first port needs it, and checks one that a user creates.
+
+use ipnet::IpNet;
+use proto::model::{Annotations, Driver, Network, NetworkId, NetworkSpec, OVERLAY_DRIVER, PortConfig};
+use raft_store::{Tables, Transaction};
+
+use crate::error::Error;
+use crate::validate::port_refusal;
+
+const DEFAULT_NAME: &str = "ingress";
+
+/// Returns the ingress network, which is created with the id `new` if there is none. `needed_by` is named in an error.
+pub(super) fn find_or_create(
+    tx: &mut Transaction,
+    new: NetworkId,
+    needed_by: &PortConfig,
+) -> Result<NetworkId, Error> {
+    if let Some(network) = tx.ingress_network() {
+        return Ok(network.id.clone());
+    }
+    if tx.cluster().is_some_and(|cluster| cluster.is_ingress_removed) {
+        let remedy = "the swarm's ingress network was removed: create one with \"swarmctl network create --ingress \
+                      ingress\", or publish the port with mode=host";
+        return Err(port_refusal(needed_by, remedy));
+    }
+    // The name was free for other networks before there were published ports.
+    let mut names = std::iter::once(DEFAULT_NAME.to_owned())
+        .chain((2..).map(|number| format!("{DEFAULT_NAME}-{number}")));
+    let name = names.find(|name| tx.network_by_name(name).is_none()).unwrap_or_default();
+    let spec = NetworkSpec {
+        annotations: Annotations { name, ..Annotations::default() },
+        driver: Driver { name: OVERLAY_DRIVER.into(), ..Driver::default() },
+        ipv6: tx.nodes().all(|node| node.has_ipv6()),
+        ingress: true,
+        ..NetworkSpec::default()
+    };
+    tx.create(Network { id: new.clone(), meta: Default::default(), spec, state: None });
+    Ok(new)
+}
+
+/// A manager of the first release could not read ports or an ingress network from the log. The error is the reason.
+pub(super) fn check_versions(tables: &Tables) -> Result<(), String> {
+    match tables.nodes().find(|node| node.manager.is_some() && !node.can_publish_ports()) {
+        Some(node) => Err(format!(
+            "manager {} runs a version without published ports: upgrade it first",
+            node.hostname()
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Each node gets routes to the subnets of the ingress network, so these must not be in use there.
+pub(super) fn check_new(tables: &Tables, spec: &NetworkSpec) -> Result<(), Error> {
+    check_versions(tables).map_err(|reason| Error::invalid("spec.ingress", true, reason))?;
+    for (i, subnet) in spec.ipam.iter().map(|config| config.subnet).enumerate() {
+        for node in tables.nodes() {
+            let addresses = node.vtep().into_iter().chain(node.status.addr.parse().ok()).map(IpNet::from);
+            if let Some(used) =
+                node.route_into(&subnet).or_else(|| addresses.into_iter().find(|own| subnet.contains(own)))
+            {
+                let remedy =
+                    format!("it overlaps {used}, which node {} uses: choose another subnet", node.hostname());
+                return Err(Error::invalid(format!("spec.ipam.configs[{i}].subnet"), subnet, remedy));
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,171 @@
+//! Gives a service its published ports, in the transaction that writes the service.
+//!
+//! So the answer to a request has the ports that were chosen, and a service with a port that is not free is never made.
+//! If two managers take the same port at once, the store refuses the second, which then sees the first.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto::model::{
+    DYNAMIC_HOST_PORTS, DYNAMIC_MESH_PORTS, Endpoint, Mode, NetworkId, Node, Port, PortConfig, Protocol,
+    PublishMode, Service, ServiceId, ServiceSpec, Task, TaskState,
+};
+use raft_store::{Tables, Transaction};
+
+use crate::api::ingress;
+use crate::error::Error;
+use crate::placement;
+use crate::validate::port_refusal as refusal;
+
+/// The choices of one attempt to write a service. They are the same on each manager that repeats the request.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Attempt {
+    pub id: u128,
+    pub is_first: bool,
+}
+
+/// Returns the service's endpoint for `spec`. `current` is the service before an update.
+pub(super) fn publish(
+    tx: &mut Transaction,
+    id: &ServiceId,
+    spec: &ServiceSpec,
+    current: Option<&Service>,
+    attempt: Attempt,
+) -> Result<Endpoint, Error> {
+    let endpoint = current.map(|service| service.endpoint.clone()).unwrap_or_default();
+    let are_same = current.map_or(spec.ports.is_empty(), |current| current.spec.ports == spec.ports);
+    if !are_same || current.is_some_and(|current| replicas(spec) > replicas(&current.spec)) {
+        check_room(tx, id, spec)?;
+    }
+    if are_same {
+        return Ok(endpoint);
+    }
+    check_managers(tx, spec)?;
+    spec.ports.iter().try_for_each(|config| check_free(tx, id, config))?;
+    let ports = choose_ports(tx, spec, current, attempt)?;
+    let first = spec.ports.iter().find(|config| config.is_in_mesh());
+    let ingress =
+        first.map(|config| ingress::find_or_create(tx, NetworkId::from_random(!attempt.id), config));
+    Ok(Endpoint { ports, ingress: ingress.transpose()?, ..endpoint })
+}
+
+/// The least number of nodes on which the service must find room.
+fn replicas(spec: &ServiceSpec) -> u64 {
+    match spec.mode {
+        Mode::Replicated { replicas } => replicas,
+        Mode::Global => 1,
+    }
+}
+
+/// A manager of the first release could not read the service from the log, and the ports of managers differ from the
+/// default if their operators have said so.
+fn check_managers(tables: &Tables, spec: &ServiceSpec) -> Result<(), Error> {
+    let managers: Vec<&Node> =
+        tables.nodes().filter(|node| node.manager.is_some()).map(|node| &**node).collect();
+    let listen_port = |node: &&Node| node.manager.as_ref()?.addr.rsplit_once(':')?.1.parse().ok();
+    let control =
+        managers.iter().filter_map(listen_port).map(|number| Port { protocol: Protocol::Tcp, number });
+    let tunnels =
+        tables.cluster().map(|cluster| Port { protocol: Protocol::Udp, number: cluster.vxlan_port });
+    let own: BTreeSet<Port> = control.chain(tunnels).collect();
+    if let Some(config) =
+        spec.ports.iter().find(|config| config.port().is_some_and(|port| own.contains(&port)))
+    {
+        return Err(refusal(config, "the swarm itself uses this port: choose another one"));
+    }
+    spec.ports
+        .first()
+        .map_or(Ok(()), |config| ingress::check_versions(tables).map_err(|why| refusal(config, why)))
+}
+
+/// Services can share a port only if both have it in host mode.
+fn check_free(tables: &Tables, id: &ServiceId, config: &PortConfig) -> Result<(), Error> {
+    let Some(port) = config.port() else { return Ok(()) };
+    let competes = |(mode, other): &(PublishMode, &Service)| {
+        other.id != *id && (config.is_in_mesh() || *mode == PublishMode::Ingress)
+    };
+    let service = tables.port_holders(port).find(competes).map(|(_, other)| other.name());
+    let was_chosen_for = |task: &&Task| {
+        task.service != *id && task.is_placed() && task.host_ports().any(|own| own.port() == Some(port))
+    };
+    let task = || {
+        let may_be_chosen = config.is_in_mesh() && DYNAMIC_HOST_PORTS.contains(&port.number);
+        let mut tasks = may_be_chosen.then(|| tables.tasks()).into_iter().flatten().map(|task| &**task);
+        tasks.find(was_chosen_for).map(|task| task.service_annotations.name.as_str())
+    };
+    match service.or_else(task) {
+        Some(other) => {
+            Err(refusal(config, format!("port {port} is in use by service {other:?}: choose another one")))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Each task needs a node of its own on which no other service has its ports. Nodes that are down count, since they may
+/// come back, and if no node meets the constraints, the labels may be set next.
+fn check_room(tables: &Tables, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Error> {
+    let fixed = spec.ports.iter().filter(|config| !config.is_in_mesh());
+    let fixed: BTreeMap<Port, &PortConfig> =
+        fixed.filter_map(|config| Some((config.port()?, config))).collect();
+    let Some(first) = fixed.values().next() else { return Ok(()) };
+    let has_port = |task: &&Task| {
+        let stays =
+            task.is_placed() && task.desired <= TaskState::Running && tables.service(&task.service).is_some();
+        let competes = |own: &PortConfig| {
+            own.port().and_then(|port| fixed.get(&port)).is_some_and(|config| config.shares_address(own))
+        };
+        stays && task.service != *id && task.host_ports().any(competes)
+    };
+    let eligible = tables.nodes().filter(|node| placement::is_eligible(&spec.task, node));
+    let holders: Vec<Option<&Task>> =
+        eligible.map(|node| tables.tasks_by_node(&node.id).map(|task| &**task).find(has_port)).collect();
+    let free = holders.iter().filter(|holder| holder.is_none()).count() as u64;
+    if holders.is_empty() || free >= replicas(spec) {
+        return Ok(());
+    }
+    let other = holders.iter().flatten().next().map(|task| &task.service_annotations.name);
+    let other = other.map(|name| format!(" (service {name:?} has it too)")).unwrap_or_default();
+    let remedy = format!(
+        "in host mode each task needs a node on which the port is free, and there is room for {free} of {}{other}: \
+         use fewer replicas, another port, or mode=ingress",
+        replicas(spec)
+    );
+    Err(refusal(first, remedy))
+}
+
+/// Returns the ports of the spec, each port of the mesh with a published port. One that was chosen earlier stays.
+fn choose_ports(
+    tables: &Tables,
+    spec: &ServiceSpec,
+    current: Option<&Service>,
+    attempt: Attempt,
+) -> Result<Vec<PortConfig>, Error> {
+    let mut taken: BTreeSet<Port> = spec.ports.iter().filter_map(PortConfig::port).collect();
+    let earlier =
+        current.into_iter().flat_map(|service| service.spec.ports.iter().zip(&service.endpoint.ports));
+    let earlier = earlier.filter(|(wanted, _)| wanted.published.is_none()).map(|(_, chosen)| chosen);
+    let earlier = earlier.filter_map(|chosen| {
+        Some(((chosen.protocol, chosen.target), chosen.port().filter(|port| !taken.contains(port))?))
+    });
+    let earlier: BTreeMap<(Protocol, u16), Port> = earlier.collect();
+    // Requests that have competed for the lowest free port do not meet again.
+    let skipped = if attempt.is_first { 0 } else { (attempt.id % DYNAMIC_MESH_PORTS.len() as u128) as usize };
+    let mut candidates =
+        Protocol::ALL.map(|_| DYNAMIC_MESH_PORTS.cycle().skip(skipped).take(DYNAMIC_MESH_PORTS.len()));
+    let mut ports = spec.ports.clone();
+    for config in ports.iter_mut().filter(|config| config.is_in_mesh() && config.published.is_none()) {
+        let protocol = config.protocol;
+        let is_free = |port: &Port| !taken.contains(port) && tables.port_holders(*port).next().is_none();
+        let free =
+            || candidates[protocol as usize].by_ref().map(|number| Port { protocol, number }).find(is_free);
+        let Some(port) = earlier.get(&(protocol, config.target)).copied().or_else(free) else {
+            let (first, last) = DYNAMIC_MESH_PORTS.into_inner();
+            return Err(refusal(
+                config,
+                format!("all ports from {first} to {last} are in use: name a published port"),
+            ));
+        };
+        taken.insert(port);
+        config.published = Some(port.number);
+    }
+    Ok(ports)
+}

@@ -1,0 +1,48 @@
+//! Deletes tracked connections to backends that are gone, so that their next packet is translated again.
+//!
+//! The next UDP packet then goes to a backend that exists. The next TCP packet is answered by a reset, so that the
+//! client notices at once. All other connections stay until the kernel deletes them.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use super::merged_services::MergedServices;
+use crate::conntrack;
+use crate::netlink::NetlinkError;
+use crate::nfnetlink::BlockingSocket;
+
+/// Deletes the connections to backends that `services` does not have, and returns how many. `pruned` are the services
+/// for which this was last done: then only the addresses are looked at that have lost a backend since.
+pub fn prune(
+    socket: &mut BlockingSocket,
+    pruned: Option<&MergedServices>,
+    services: &MergedServices,
+) -> Result<usize, NetlinkError> {
+    let changed = pruned.map(|pruned| addresses_that_lost_backends(pruned, services));
+    if changed.as_ref().map_or(services.is_empty(), BTreeSet::is_empty) {
+        return Ok(0);
+    }
+    let is_concerned = |address: &IpAddr| match &changed {
+        Some(changed) => changed.contains(address),
+        None => services.get(address).is_some(),
+    };
+    conntrack::delete_all(socket, |connection| {
+        let (destination, backend) = (connection.original.destination.ip(), connection.reply.source.ip());
+        is_concerned(&destination) && !has_backend(services, &destination, &backend)
+    })
+}
+
+fn addresses_that_lost_backends(before: &MergedServices, now: &MergedServices) -> BTreeSet<IpAddr> {
+    let changes = now.changes_since(before).into_iter();
+    let concerned = changes.filter(|(address, (before, _))| {
+        let mut backends = before.iter().flat_map(|before| before.backends.iter().chain(&before.leaving));
+        backends.any(|backend| !has_backend(now, address, backend))
+    });
+    concerned.map(|(address, _)| address).collect()
+}
+
+/// Returns whether connections to the backend may go on. Those to a leaving one may.
+fn has_backend(services: &MergedServices, address: &IpAddr, backend: &IpAddr) -> bool {
+    let service = services.get(address);
+    service.is_some_and(|service| service.backends.contains(backend) || service.leaving.contains(backend))
+}

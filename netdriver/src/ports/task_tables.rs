@@ -1,0 +1,161 @@
+//! The tables `inet swarmd_ports` and `netdev swarmd_ports` of a task with published ports.
+//!
+//! They remember through which host a connection came, and send the replies there. The last four bytes of that host's
+//! MAC address become the mark of the connection; on the way out, the mark selects the route and becomes the destination
+//! of the frame. So the rules depend neither on the hosts nor on the ports, and never change.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+
+use ipnet::IpNet;
+
+use super::links::{HOST_LINK_MARK, InboundInterface};
+use super::relay::RELAY_PORT;
+use super::{TABLE, Transport};
+use crate::family::Family;
+use crate::name;
+use crate::netlink::NetlinkError;
+use crate::nf_tables::builder::{FIRST_REGISTER, LINK_HEADER, META_MARK};
+use crate::nf_tables::{Chain, ChainSummary, Hook, INET, NETDEV, Rule, TableName, hook, priority};
+use crate::nfnetlink::BlockingSocket;
+
+/// The offsets in an Ethernet header of the last four bytes of its addresses.
+const DESTINATION_HOST: u32 = 2;
+const SOURCE_HOST: u32 = 8;
+const DELIVER: &str = "deliver";
+
+/// The ways into a task.
+#[derive(Debug, Clone, Default)]
+pub struct Inbound {
+    pub interfaces: Vec<InboundInterface>,
+    /// The task's address on the gateway bridge.
+    pub outbound: Option<Ipv4Addr>,
+}
+
+/// Replaces the tables that differ from the wanted ones, and returns whether there were any.
+pub fn apply(socket: &mut BlockingSocket, inbound: &Inbound) -> Result<bool, NetlinkError> {
+    let mut messages = Vec::new();
+    let has_mesh = inbound.interfaces.iter().any(|interface| interface.name == name::MESH_INTERFACE);
+    let tables = [Some((INET, inbound.chains())), has_mesh.then(|| (NETDEV, vec![address_to_host()]))];
+    for (family, chains) in tables.into_iter().flatten() {
+        let table = TableName { family, name: TABLE };
+        if table.exists(socket)? {
+            let wanted = chains.iter().map(|chain| (chain.name.clone(), ChainSummary::from(chain)));
+            if table.chains(socket)? == wanted.collect::<BTreeMap<_, _>>() {
+                continue;
+            }
+            messages.push(table.delete());
+        }
+        messages.push(table.add());
+        messages.extend(chains.iter().flat_map(|chain| table.add_chain(chain)));
+    }
+    if !messages.is_empty() {
+        socket.commit(None, &messages)?;
+    }
+    Ok(!messages.is_empty())
+}
+
+impl Inbound {
+    /// A chain comes before those that lead to it.
+    fn chains(&self) -> Vec<Chain> {
+        let chain = |name: &str, hook, rules| Chain { name: name.to_owned(), hook, rules };
+        let for_each =
+            |rules: &dyn Fn(&InboundInterface) -> Vec<Rule>| self.interfaces.iter().flat_map(rules).collect();
+        let base =
+            |name, kind, number, priority, rules| chain(name, Some(Hook::new(kind, number, priority)), rules);
+        let mut output: Vec<Rule> = for_each(&refuse_outbound);
+        // TCP has the right route from the start, by its source address.
+        output.extend([
+            Rule::default().when_protocol(Transport::Tcp.number()).accept(),
+            Rule::default().restore_mark(),
+        ]);
+        let mut chains = vec![
+            chain(DELIVER, None, for_each(&|interface| self.deliver(interface))),
+            base("arrive", "nat", hook::PREROUTING, priority::DESTINATION_NAT, for_each(&arrive)),
+            base("output", "route", hook::OUTPUT, priority::MANGLE, output),
+            base("relayed", "nat", hook::POSTROUTING, priority::SOURCE_NAT, for_each(&hide_relay)),
+        ];
+        if self.interfaces.iter().any(|interface| interface.name == name::MESH_INTERFACE) {
+            // A client may use the same port towards two hosts. With a zone for each host, the kernel tells these
+            // connections apart, and gives the second one another port.
+            let arriving = Rule::default().when_arriving_on(name::MESH_INTERFACE);
+            let zone =
+                arriving.load_payload(LINK_HEADER, SOURCE_HOST + 2, 2, FIRST_REGISTER).store_original_zone();
+            chains.push(base("zones", "filter", hook::PREROUTING, priority::RAW, vec![zone]));
+            chains.push(base(
+                "leave",
+                "filter",
+                hook::POSTROUTING,
+                priority::FILTER,
+                vec![Rule::default().restore_mark()],
+            ));
+        }
+        chains
+    }
+
+    /// UDP and SCTP sockets answer from the address of the default route, whichever address a packet was for. So packets
+    /// are delivered to that address, unless the sender is on the interface's own link.
+    fn deliver(&self, interface: &InboundInterface) -> Vec<Rule> {
+        let arriving = || Rule::default().when_arriving_on(interface.name);
+        let mut rules = vec![arriving().when_protocol(Transport::Tcp.number()).accept()];
+        rules.extend(interface.subnets.iter().map(|subnet| arriving().when_source_in(*subnet).accept()));
+        for address in interface.addresses.iter().map(IpNet::addr) {
+            let family = Family::of(&address);
+            let default = self.default_address(family).filter(|default| *default != address);
+            rules.extend(
+                default.map(|default| arriving().when_family(family).translate_destination_to(default, None)),
+            );
+        }
+        rules
+    }
+
+    fn default_address(&self, family: Family) -> Option<IpAddr> {
+        let inbound = self.interfaces.iter().flat_map(|interface| &interface.addresses).map(IpNet::addr);
+        self.outbound.map(IpAddr::V4).into_iter().chain(inbound).find(|address| Family::of(address) == family)
+    }
+}
+
+/// Marks a new connection, and sends it to the relay if the task has no socket for it.
+fn arrive(interface: &InboundInterface) -> Vec<Rule> {
+    let arriving = || Rule::default().when_arriving_on(interface.name);
+    let mark = match interface.name {
+        name::MESH_INTERFACE => arriving().load_payload(LINK_HEADER, SOURCE_HOST, 4, FIRST_REGISTER),
+        _ => arriving().load_value(FIRST_REGISTER, &HOST_LINK_MARK),
+    };
+    let mut rules = vec![mark.store_connection_mark(), arriving().when_socket_exists().go_to(DELIVER)];
+    for address in interface.addresses.iter().map(IpNet::addr) {
+        rules.extend([Transport::Tcp, Transport::Udp].map(|transport| {
+            let matching = arriving().when_family(Family::of(&address)).when_protocol(transport.number());
+            matching.translate_destination_to(address, Some(RELAY_PORT))
+        }));
+    }
+    rules.push(arriving().go_to(DELIVER));
+    rules
+}
+
+/// The interface may have a default route, but carries only replies. Without an answer, connections would hang.
+fn refuse_outbound(interface: &InboundInterface) -> Vec<Rule> {
+    let new = || Rule::default().when_new_connection().when_leaving_on(interface.name);
+    vec![
+        new().when_protocol(Transport::Tcp.number()).reject_with_reset(),
+        new().reject_with_port_unreachable(),
+    ]
+}
+
+/// Programs trust clients that have the task's own address, so the relay's connections get that of the gateway.
+fn hide_relay(interface: &InboundInterface) -> Vec<Rule> {
+    let rule = |(address, gateway): (&IpNet, &IpAddr)| {
+        let own = Rule::default().when_leaving_on(name::LOOPBACK).when_source_in(address.addr().into());
+        own.translate_source_to(*gateway)
+    };
+    interface.addresses.iter().zip(&interface.gateways).map(rule).collect()
+}
+
+/// Replaces the MAC address of the gateway by that of the host. Both begin with the same two bytes.
+fn address_to_host() -> Chain {
+    let marked = Rule::default().meta(META_MARK, FIRST_REGISTER).unless_zero();
+    let rule = marked.meta(META_MARK, FIRST_REGISTER).store_in_link_header(DESTINATION_HOST, 4);
+    let hook =
+        Hook { device: Some(name::MESH_INTERFACE), ..Hook::new("filter", hook::EGRESS, priority::FILTER) };
+    Chain { name: "egress".to_owned(), hook: Some(hook), rules: vec![rule] }
+}

@@ -1,0 +1,142 @@
+//! Keeps the backends of each port of the mesh in step with the directory of the ingress network.
+//!
+//! Pure. An update costs as much as the changed services have ports and tasks, however many others there are.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use netdriver::{Frontend, MeshPorts};
+use proto::model::{PortConfig, ServiceId};
+use proto::network::NetworkDifference;
+
+use crate::endpoints::{Endpoint, NetworkEndpoints};
+use crate::published_ports;
+
+#[derive(Debug, Default)]
+pub struct MeshDirectory {
+    services: BTreeMap<ServiceId, Vec<PortConfig>>,
+    /// The services whose ports have changed since `ports` was updated.
+    changed: BTreeSet<ServiceId>,
+    /// The endpoints for which `ports` was updated.
+    endpoints: NetworkEndpoints,
+    ports: MeshPorts,
+}
+
+impl MeshDirectory {
+    pub fn ports(&self) -> &MeshPorts {
+        &self.ports
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.services.is_empty()
+    }
+
+    /// Takes over the ports of services. A port that cannot be read is skipped and logged.
+    pub fn change(&mut self, difference: &NetworkDifference) {
+        // All removals come first, since a port that one service has lost may belong to another one now.
+        let set = difference.set_ports.iter().map(|ports| &ports.service_id);
+        for service in difference.removed_ports.iter().chain(set) {
+            let removed = self.services.remove(service.as_str()).unwrap_or_default();
+            for port in removed.iter().filter_map(PortConfig::port) {
+                self.ports.frontends.remove(&published_ports::port(port));
+            }
+        }
+        for wire in &difference.set_ports {
+            let service = ServiceId::from(wire.service_id.as_str());
+            let warn =
+                |error: &_| tracing::warn!(%service, %error, "skipped an invalid port of the directory");
+            let ports = wire
+                .ports
+                .iter()
+                .filter_map(|port| PortConfig::try_from(port.clone()).inspect_err(warn).ok());
+            self.services.insert(service.clone(), ports.collect());
+            self.changed.insert(service);
+        }
+    }
+
+    /// Brings [`ports`](Self::ports) up to date.
+    pub fn update(&mut self, endpoints: &NetworkEndpoints) {
+        let before = std::mem::replace(&mut self.endpoints, endpoints.clone());
+        for old in endpoints.changes_since(&before).filter_map(|change| change.old) {
+            self.changed.insert(old.service.clone());
+            old.peer.addresses.iter().for_each(|address| _ = self.ports.tasks.remove(address));
+        }
+        for new in endpoints.changes_since(&before).filter_map(|change| change.new) {
+            self.changed.insert(new.service.clone());
+            self.ports.tasks.extend(new.peer.addresses.iter().copied().filter(|_| !new.lost));
+        }
+        for service in std::mem::take(&mut self.changed) {
+            let ready: Vec<&Endpoint> =
+                endpoints.of_service(&service).map(|(_, task)| &**task).filter(|task| task.ready).collect();
+            for config in self.services.get(&service).into_iter().flatten() {
+                let Some(port) = config.port() else { continue };
+                self.ports.frontends.insert(published_ports::port(port), Arc::new(frontend(config, &ready)));
+            }
+        }
+    }
+}
+
+fn frontend(config: &PortConfig, tasks: &[&Endpoint]) -> Frontend {
+    let backends = tasks.iter().flat_map(|task| {
+        let earlier = config.port().and_then(|port| task.earlier_targets.get(&port));
+        let target = earlier.copied().unwrap_or(config.target);
+        task.peer.addresses.iter().map(move |address| SocketAddr::new(*address, target))
+    });
+    Frontend { restriction: published_ports::restriction(config), backends: backends.collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::network::{self as wire, ServicePorts};
+
+    use super::*;
+
+    fn config(published: u16, target: u16) -> proto::wire::PortConfig {
+        (&PortConfig { published: Some(published), target, ..PortConfig::default() }).into()
+    }
+
+    fn publish(mesh: &mut MeshDirectory, ports: &[(&str, u16)]) {
+        let of = |(service, port): &(&str, u16)| ServicePorts {
+            service_id: (*service).into(),
+            ports: vec![config(*port, 80)],
+        };
+        mesh.change(&NetworkDifference {
+            set_ports: ports.iter().map(of).collect(),
+            ..NetworkDifference::default()
+        });
+    }
+
+    fn add(endpoints: &mut NetworkEndpoints, host: u8, service: &str, state: wire::Endpoint) {
+        let (vtep, addresses) = ("192.0.2.1".into(), vec![format!("10.255.0.{host}")]);
+        let wire =
+            wire::Endpoint { service_id: service.into(), vtep, mac: vec![host; 6], addresses, ..state };
+        endpoints.insert(format!("t{host}").into(), Endpoint::from_wire(wire).unwrap());
+    }
+
+    fn backends(mesh: &MeshDirectory) -> Vec<String> {
+        let of_port = |(port, frontend): (&netdriver::Port, &Arc<Frontend>)| {
+            format!("{port} {:?}", Vec::from_iter(&frontend.backends))
+        };
+        mesh.ports().frontends.iter().map(of_port).collect()
+    }
+
+    #[test]
+    fn ports_lead_to_ready_tasks_and_can_change_hands() {
+        let (mut mesh, mut endpoints) = (MeshDirectory::default(), NetworkEndpoints::default());
+        let ready = || wire::Endpoint { ready: true, ..wire::Endpoint::default() };
+        add(&mut endpoints, 2, "a", wire::Endpoint { earlier_ports: vec![config(8080, 79)], ..ready() });
+        add(&mut endpoints, 3, "a", wire::Endpoint::default());
+        add(&mut endpoints, 4, "b", ready());
+        publish(&mut mesh, &[("a", 8080), ("b", 8081)]);
+        mesh.update(&endpoints);
+        assert_eq!(backends(&mesh), ["8080/tcp [10.255.0.2:79]", "8081/tcp [10.255.0.4:80]"]);
+        assert_eq!(mesh.ports().tasks.len(), 3);
+
+        publish(&mut mesh, &[("a", 8081), ("b", 8080)]);
+        add(&mut endpoints, 4, "b", wire::Endpoint { lost: true, ..wire::Endpoint::default() });
+        mesh.update(&endpoints);
+        assert_eq!(backends(&mesh), ["8080/tcp []", "8081/tcp [10.255.0.2:80]"]);
+        assert_eq!(mesh.ports().tasks.len(), 2, "connections to the lost task are cut");
+    }
+}
