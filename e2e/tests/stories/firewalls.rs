@@ -3,6 +3,7 @@
 //! These programs change the files of their machine, so each story has a guest of its own. All checks use TCP,
 //! because firewalls let pings pass.
 
+use std::io::{self, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
@@ -30,6 +31,7 @@ fn beside_docker() {
     init(&lab);
     join(&lab);
     let web = Web::create(&lab, "plain", 8, &[]);
+    publish(&lab);
     web.wait_working("Docker has started first");
     assert!(!gateway_subnet(h1).starts_with("172.18."));
 
@@ -132,6 +134,9 @@ fn form_behind_firewall<'a>(lab: &'a Lab, program: &str) -> Web<'a> {
     assert!(plain.connect_from_h2().is_err());
     lab.expect_repairs();
     follow_advice(h1, "4789/udp", program);
+    publish(lab);
+    assert!(get_published(lab).is_err());
+    follow_advice(h1, "8080/tcp", program);
     plain.wait_working("the ports are open");
 
     let sealed = Web::create(lab, "sealed", 9, &["--opt", "encrypted"]);
@@ -155,7 +160,7 @@ fn follow_advice(host: &Host, subject: &str, program: &str) {
         warnings.iter().find(|warning| warning.contains(subject)).cloned().ok_or(format!("{warnings:?}"))
     });
     println!("{warning}");
-    let (_, line) = warning.split_once("let them pass with: ").unwrap();
+    let (_, line) = warning.split_once(" with: ").unwrap();
     assert!(line.starts_with(program), "{warning}");
     host.sh(line).ok();
 }
@@ -169,9 +174,26 @@ fn connect(address: SocketAddr) -> Result<(), String> {
     stream.map(drop).map_err(|error| format!("{address}: {error}"))
 }
 
+/// Publishes port 8080 for a task on h2.
+fn publish(lab: &Lab) {
+    let create = ["service", "create", "--detach", "--constraint", "node.hostname==h2", "-p", "8080:80"];
+    lab.host(1).ctl(&[&create[..], &["--name", "published", &lab.web_image()]].concat()).ok();
+    lab.host(1).wait_running("published", 1);
+}
+
+/// Requests the page through h1. A connection alone would not show that the packets after the first one pass.
+fn get_published(lab: &Lab) -> io::Result<String> {
+    lab.host(2).in_netns(|| {
+        let mut stream = TcpStream::connect_timeout(&(lab.host(1).addr(), 8080).into(), CONNECT_TIMEOUT)?;
+        stream.set_read_timeout(Some(REPAIR_TIMEOUT))?;
+        stream.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
+        io::read_to_string(stream)
+    })
+}
+
 /// A web server on each of the two hosts, on a network of their own.
 struct Web<'a> {
-    h1: &'a Host,
+    lab: &'a Lab,
     on_h1: TaskProcess,
     on_h2: TaskProcess,
     address_on_h1: SocketAddr,
@@ -186,7 +208,7 @@ impl<'a> Web<'a> {
         let tasks = h1.create_web(lab, name, name, 2);
         let [one, two] = ["h1", "h2"].map(|node| tasks.iter().find(|task| task.node == node).unwrap());
         let address_on_h1 = (one.address(&prefix), 80).into();
-        Self { h1, on_h1: lab.enter(one), on_h2: lab.enter(two), address_on_h1 }
+        Self { lab, on_h1: lab.enter(one), on_h2: lab.enter(two), address_on_h1 }
     }
 
     fn connect_to_outside(&self) -> Result<(), String> {
@@ -197,13 +219,15 @@ impl<'a> Web<'a> {
         self.on_h2.in_netns(|| connect(self.address_on_h1))
     }
 
-    /// Waits until the task on h1 reaches the outside and is reached from h2, and h1 has no warning.
+    /// Waits until the task on h1 reaches the outside and is reached from h2, the published port of h1 answers, and h1 has
+    /// no warning.
     #[track_caller]
     fn wait_working(&self, after: &str) {
         wait(&format!("a way out after {after}"), REPAIR_TIMEOUT, || self.connect_to_outside());
         wait(&format!("the network to work after {after}"), TIMEOUT, || {
             self.connect_from_h2()?;
-            warnings(self.h1).pop().map_or(Ok(()), Err)
+            get_published(self.lab).map_err(|error| format!("the published port: {error}"))?;
+            warnings(self.lab.host(1)).pop().map_or(Ok(()), Err)
         });
         println!("the network works after {after}");
     }
