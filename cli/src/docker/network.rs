@@ -50,7 +50,7 @@ fn summary(network: &Network, swarm: &Swarm<'_>) -> Value {
         "Containers": attached.iter().map(|(task, addrs)| container(task, addrs)).collect::<Map<_, _>>(),
         "Options": options(network),
         "Labels": network.spec.annotations.labels,
-        "Peers": peers(&attached, swarm.nodes),
+        "Peers": peers(network, &attached, swarm.nodes),
         "Status": { "IPAM": { "Subnets": usage(network, swarm) } },
     })
 }
@@ -138,12 +138,13 @@ fn container(task: &Task, addresses: &[IpNet]) -> (String, Value) {
     (task.id.to_string(), members)
 }
 
-fn peers(attached: &[(&Task, &[IpNet])], nodes: &[Node]) -> Vec<Value> {
+fn peers(network: &Network, attached: &[(&Task, &[IpNet])], nodes: &[Node]) -> Vec<Value> {
     let mut ids: Vec<&NodeId> = attached.iter().filter_map(|(task, _)| task.node.as_ref()).collect();
     ids.sort();
     ids.dedup();
-    let peers = nodes.iter().filter(|node| ids.binary_search(&&node.id).is_ok());
-    let peers = peers.map(|node| {
+    let is_peer =
+        |node: &&Node| ids.binary_search(&&node.id).is_ok() || node.attachment(&network.id).is_some();
+    let peers = nodes.iter().filter(is_peer).map(|node| {
         json!({ "Name": node.id.as_str(), "IP": node.vtep().map(|addr| addr.to_string()).unwrap_or_default() })
     });
     peers.collect()

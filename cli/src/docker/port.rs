@@ -36,11 +36,12 @@ pub fn list<'a>(ports: impl Iterator<Item = &'a PortConfig>) -> Vec<String> {
         let ((first, config), (last, end)) = (ports[0], ports[ports.len() - 1]);
         let numbers =
             |first, last| if first == last { format!("{first}") } else { format!("{first}-{last}") };
-        let address = match config.host_ip {
-            None => "*".to_owned(),
-            Some(net) if net.addr().is_ipv6() => format!("[{}]", address_or_subnet(&net)),
-            Some(net) => address_or_subnet(&net),
-        };
+        let address =
+            match config.host_ip.map(|net| if net.prefix_len() == 0 { net.addr().into() } else { net }) {
+                None => "*".to_owned(),
+                Some(net) if net.addr().is_ipv6() => format!("[{}]", address_or_subnet(&net)),
+                Some(net) => address_or_subnet(&net),
+            };
         format!(
             "{address}:{}->{}/{}",
             numbers(first, last),

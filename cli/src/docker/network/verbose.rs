@@ -73,6 +73,9 @@ pub fn peers(network: &Network, swarm: &Swarm<'_>) -> Vec<Value> {
             tasks.entry(node).or_default().push(&task.annotations.name);
         }
     }
+    for node in swarm.nodes.iter().filter(|node| node.attachment(&network.id).is_some()) {
+        tasks.entry(&node.id).or_default();
+    }
     let peers = swarm.nodes.iter().filter_map(|node| Some((node, tasks.get(&node.id)?)));
     let peer = |(node, tasks): (&Node, &Vec<&str>)| {
         let mut tasks = tasks.clone();

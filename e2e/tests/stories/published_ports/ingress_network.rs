@@ -15,7 +15,8 @@ fn it_is_on_the_nodes_only_while_it_is_needed_and_can_be_replaced() {
     };
     assert_eq!(h1.networks().len(), 0);
     wait_page(client, at(h1, 8080), &create(&lab, "web", "-p 8080:80 -p mode=host,target=80"));
-    assert_eq!(h1.inspect("network", "ingress")["Ingress"], true);
+    let shown = h1.inspect("network", "ingress");
+    assert!(shown["Ingress"] == true && shown["Peers"].as_array().unwrap().len() == 2, "{shown:#}");
     assert!(h1.ctl(&["network", "rm", "ingress"]).refused().contains("web"));
     remove_service();
 
