@@ -91,7 +91,6 @@ fn print(paths: &[Path]) {
 
 /// Returns the paths to a task's address and to its service's virtual address.
 fn our_overlay(ours: &Swarmd<'_>) -> [Path; 2] {
-    let manager = ours.0.host(1);
     ours.create_network("net", "10.0.9.0/24");
     for (service, number) in [("client", 1), ("server", 2)] {
         ours.create_on_host(service, "net", number, 1);
@@ -99,10 +98,7 @@ fn our_overlay(ours: &Swarmd<'_>) -> [Path; 2] {
     }
     let (client, _) = ours.endpoints("client")[0];
     let (server, address) = ours.endpoints("server")[0];
-    let shown = manager.inspect("service", "server");
-    let shared = shown.pointer("/Endpoint/VirtualIPs/0/Addr").and_then(|address| address.as_str());
-    let shared = shared.and_then(|address| address.split('/').next()?.parse::<IpAddr>().ok());
-    let shared = shared.unwrap_or_else(|| panic!("no virtual address: {shown:#}"));
+    let shared = ours.virtual_address("server");
     [
         Path::new("our overlay", client.netns(), server.netns(), address),
         Path::new("our overlay, by virtual address", client.netns(), server.netns(), shared),

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use e2e::bench::{RUNS, Table, median};
 use e2e::iperf::gigabits;
-use e2e::{Lab, TaskProcess};
+use e2e::{Lab, Swarmd, TaskProcess};
 
 /// The number of requests behind each median.
 const REQUESTS: usize = 500;
@@ -24,10 +24,7 @@ fn main() {
     let server = &h1.wait_running("server", 1)[0];
     let [client, serving] = [&h1.wait_running("client", 1)[0], server].map(|task| lab.enter(task));
     let direct = IpAddr::V4(server.address("10.0.9."));
-    let shown = h1.inspect("service", "server");
-    let address = shown.pointer("/Endpoint/VirtualIPs/0/Addr").and_then(|address| address.as_str());
-    let address = address.and_then(|address| address.split('/').next()?.parse().ok());
-    let address: IpAddr = address.unwrap_or_else(|| panic!("no virtual address: {shown:#}"));
+    let address = Swarmd(&lab).virtual_address("server");
 
     let mut figures: [[Vec<f64>; 2]; 3] = Default::default();
     for _ in 0..RUNS {

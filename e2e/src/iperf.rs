@@ -1,20 +1,26 @@
 //! Measures TCP throughput between two network namespaces with `iperf3`.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use crate::command::netns_command;
 use crate::wait::wait;
 
+/// The port on which the server listens.
+pub const PORT: u16 = 5201;
 const SECONDS: &str = "4";
 
 /// Returns the Gbit/s of one stream from the namespace `client` to `address` in the namespace `server`.
 pub fn gigabits(client: &str, server: &str, address: impl Into<IpAddr>) -> f64 {
-    let address: IpAddr = address.into();
+    gigabits_through(client, server, SocketAddr::new(address.into(), PORT))
+}
+
+/// The same for an address and a port that lead to [`PORT`] in the namespace `server`.
+pub fn gigabits_through(client: &str, server: &str, to: SocketAddr) -> f64 {
     let mut server_process = Server::start(server);
     let report = wait("an iperf3 run", Duration::from_secs(30), || {
-        let arguments = ["-c", &address.to_string(), "-t", SECONDS, "-J"];
+        let arguments = ["-c", &to.ip().to_string(), "-p", &to.port().to_string(), "-t", SECONDS, "-J"];
         let output = iperf(client).args(arguments).output().map_err(|error| error.to_string())?;
         let report: serde_json::Value =
             serde_json::from_slice(&output.stdout).map_err(|error| error.to_string())?;

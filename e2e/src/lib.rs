@@ -38,6 +38,7 @@ mod swarm;
 mod task;
 mod wait;
 mod watch;
+pub mod web;
 
 pub use capture::Capture;
 pub use command::Output;

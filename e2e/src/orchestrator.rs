@@ -2,7 +2,7 @@
 //!
 //! Both print tasks in Docker's format, so the same code reads both.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use serde_json::Value;
 
@@ -108,6 +108,16 @@ fn endpoint(inspected: &str) -> Option<(TaskProcess, Ipv4Addr)> {
 /// A lab with a swarm of swarmd.
 #[derive(Debug)]
 pub struct Swarmd<'a>(pub &'a Lab);
+
+impl Swarmd<'_> {
+    /// Returns the first virtual address of a service.
+    pub fn virtual_address(&self, service: &str) -> IpAddr {
+        let shown = self.0.host(1).inspect("service", service);
+        let address = shown.pointer("/Endpoint/VirtualIPs/0/Addr").and_then(Value::as_str);
+        let address = address.and_then(|address| address.split('/').next()?.parse().ok());
+        address.unwrap_or_else(|| panic!("no virtual address: {shown:#}"))
+    }
+}
 
 impl Orchestrator for Swarmd<'_> {
     fn name(&self) -> &'static str {

@@ -10,6 +10,7 @@ use hickory_proto::op::Message;
 use hickory_proto::rr::{RData, RecordType};
 
 use crate::dns::{RESOLVER, encode_query};
+use crate::netns;
 use crate::task::TaskProcess;
 use crate::wait::wait_with_pauses;
 
@@ -31,6 +32,12 @@ pub fn until_answered(from: TaskProcess, name: &str) -> Instant {
         let to = addresses.first().ok_or(io::ErrorKind::NotFound)?;
         page(SocketAddr::new(*to, 80))
     })
+}
+
+/// Requests a page at an address from the network namespace at the path `netns`, and returns when the first one came.
+pub fn until_port_answers(netns: &str, to: SocketAddr) -> Instant {
+    netns::run_in(netns, || wait_with_pauses(&format!("a page of {to}"), TIMEOUT, |_| PAUSE, || page(to)));
+    Instant::now()
 }
 
 /// Queries the addresses of `name` until there are some and `gone` is not among them, and returns when that

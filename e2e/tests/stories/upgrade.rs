@@ -55,9 +55,12 @@ fn nodes_are_upgraded_one_by_one_while_tasks_serve_requests() {
     println!("{} requests were answered during the upgrade", tally.answered);
     assert_eq!(tally.failures, [""; 0], "of {} requests", tally.answered);
     // Everything can still be changed.
-    h1.ctl(&["service", "update", "--env-add", "A=1", "web"]).ok();
+    h1.ctl(&["service", "update", "--publish-add", "8080:80", "web"]).ok();
     h1.ctl(&["service", "scale", "web=5"]).ok();
     h1.wait_running("web", 5);
+    for host in lab.hosts() {
+        host.sh("busybox wget -qO- 127.0.0.1:8080").ok();
+    }
 }
 
 fn engine_version(manager: &Host, node: &str) -> String {

@@ -1,0 +1,118 @@
+//! Runs the machine's nginx and HAProxy in network namespaces, and measures them with `wrk`.
+
+use std::fmt::Write as _;
+use std::fs;
+use std::net::{SocketAddr, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::Child;
+
+use nix::sys::signal::Signal;
+
+use crate::command::{netns_command, run_in_netns, start_logged, stop};
+use crate::lab::Lab;
+use crate::{TIMEOUT, netns, wait};
+
+const CONNECTIONS: &str = "16";
+const DURATION: &str = "2s";
+/// Makes `wrk` end with a line of requests per second, two percentiles in microseconds, and errors.
+const REPORT: &str = "done = function(summary, latency)
+    local e = summary.errors
+    print(summary.requests / summary.duration * 1e6, latency:percentile(50), latency:percentile(99),
+        e.connect + e.read + e.write + e.status + e.timeout)
+end";
+
+/// A server with one thread, which ends when it is dropped.
+#[derive(Debug)]
+pub struct Server(Child);
+
+impl Server {
+    /// Starts an nginx that answers with two bytes.
+    pub fn web(lab: &Lab, netns: &str, port: u16) -> Self {
+        let server = format!("server {{ listen {port} backlog=4096; return 200 ok; }}");
+        Self::nginx(
+            lab,
+            netns,
+            port,
+            &format!("http {{ access_log off; keepalive_requests 1000000000; {server} }}"),
+        )
+    }
+
+    /// Starts an nginx whose stream module passes each port on to an address.
+    pub fn nginx_proxy(lab: &Lab, netns: &str, routes: &[(u16, SocketAddr)]) -> Self {
+        let mut servers = String::new();
+        for (port, to) in routes {
+            let _ = write!(servers, "server {{ listen {port} backlog=4096; proxy_pass {to}; }}");
+        }
+        Self::nginx(lab, netns, routes[0].0, &format!("stream {{ proxy_buffer_size 128k; {servers} }}"))
+    }
+
+    /// Starts an HAProxy in TCP mode that passes each port on to an address.
+    pub fn haproxy(lab: &Lab, netns: &str, routes: &[(u16, SocketAddr)]) -> Self {
+        let mut config =
+            "global\n nbthread 1\n maxconn 1000\ndefaults\n mode tcp\n option splice-auto\n".to_owned();
+        config += " timeout connect 5s\n timeout client 60s\n timeout server 60s\n";
+        for (port, to) in routes {
+            let _ = write!(config, "listen port{port}\n bind :{port}\n server one {to}\n");
+        }
+        let file = write(lab, &format!("haproxy-{}.cfg", routes[0].0), &config);
+        Self::start(netns, routes[0].0, "haproxy", &["-db", "-f"], &file)
+    }
+
+    fn nginx(lab: &Lab, netns: &str, port: u16, blocks: &str) -> Self {
+        let pid = lab.folder().join(format!("nginx-{port}.pid")).display().to_string();
+        let config = format!(
+            "load_module /usr/lib/nginx/modules/ngx_stream_module.so; daemon off; master_process off; pid {pid};
+             error_log stderr; events {{ worker_connections 1000; }} {blocks}"
+        );
+        let file = write(lab, &format!("nginx-{port}.conf"), &config);
+        Self::start(netns, port, "nginx", &["-e", "stderr", "-c"], &file)
+    }
+
+    fn start(netns: &str, port: u16, program: &str, arguments: &[&str], config: &Path) -> Self {
+        let mut command = netns_command(netns, program);
+        let server = Self(start_logged(command.args(arguments).arg(config), &config.with_extension("log")));
+        wait(&format!("{program} to listen"), TIMEOUT, || {
+            netns::run_in(netns, || TcpStream::connect(("127.0.0.1", port)))
+        });
+        server
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        stop(&mut self.0, Signal::SIGKILL);
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct Requests {
+    pub per_second: f64,
+    pub median_us: f64,
+    pub p99_us: f64,
+}
+
+/// Sends requests from the namespace `client`, on open connections or each on a new one.
+///
+/// # Panics
+///
+/// Panics if a request fails.
+pub fn requests(lab: &Lab, client: &str, to: SocketAddr, keep_alive: bool) -> Requests {
+    let (script, url) = (write(lab, "report.lua", REPORT).display().to_string(), format!("http://{to}/"));
+    let header = if keep_alive { "Connection: keep-alive" } else { "Connection: close" };
+    let arguments = ["-t1", "-c", CONNECTIONS, "-d", DURATION, "-H", header, "-s", &script, &url];
+    let output = run_in_netns(client, "wrk", &arguments).ok();
+    let figures = output
+        .lines()
+        .last()
+        .into_iter()
+        .flat_map(str::split_whitespace)
+        .filter_map(|word| word.parse().ok());
+    let [per_second, median_us, p99_us, 0.0] = Vec::<f64>::from_iter(figures)[..] else { panic!("{output}") };
+    Requests { per_second, median_us, p99_us }
+}
+
+fn write(lab: &Lab, name: &str, text: &str) -> PathBuf {
+    let file = lab.folder().join(name);
+    fs::write(&file, text).unwrap_or_else(|error| panic!("cannot write {}: {error}", file.display()));
+    file
+}
