@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use e2e::bench::{RUNS, Table, median};
 use e2e::poll::{until_answered, until_port_answers};
-use e2e::web::{Server, requests};
+use e2e::web::{Server, requests, skip_time_wait};
 use e2e::{Host, Lab, Orchestrator, Swarmd, TIMEOUT, iperf, wait};
 
 /// The ports of nginx: on the host, in the task, and published in host mode and in the mesh. Those of iperf3 are in
@@ -78,6 +78,8 @@ fn main() {
 
     let _servers = [(lab.host(2).netns(), ON_HOST), (swarm.endpoints("server")[0].0.netns(), IN_TASK)]
         .map(|(netns, port)| Server::web(&lab, &netns, port));
+    let tasks = ["client", "server"].map(|service| swarm.endpoints(service)[0].0.netns());
+    lab.hosts().iter().map(Host::netns).chain(tasks).for_each(|netns| skip_time_wait(&netns));
     compare_paths(&lab);
     many_services(&lab);
 }

@@ -84,6 +84,13 @@ impl Drop for Server {
     }
 }
 
+/// Makes a namespace forget closed connections at once. A benchmark uses up all ports of a client within seconds, and would
+/// then measure how long new connections wait for old ones in the state TIME-WAIT.
+pub fn skip_time_wait(netns: &str) {
+    let settings = ["net.ipv4.tcp_max_tw_buckets=0", "net.netfilter.nf_conntrack_tcp_timeout_time_wait=1"];
+    run_in_netns(netns, "sysctl", &settings).ok();
+}
+
 #[derive(Debug, Clone, Copy)]
 pub struct Requests {
     pub per_second: f64,
