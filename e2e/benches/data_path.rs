@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use e2e::baseline::{Baseline, Endpoint};
 use e2e::bench::{RUNS, median};
 use e2e::docker::DockerSwarm;
-use e2e::iperf::gigabits;
+use e2e::iperf::{self, Stream};
 use e2e::round_trips::{RoundTrips, round_trips};
 use e2e::{Lab, Orchestrator, Swarmd};
 
@@ -34,9 +34,8 @@ impl Path {
         Self::new(name, client.netns, server.netns, server.address)
     }
 
-    fn measure(&mut self) {
-        self.trips.push(round_trips(&self.client, &self.server, self.address));
-        self.gigabits.push(gigabits(&self.client, &self.server, self.address));
+    fn stream(&self) -> Stream<'_> {
+        Stream { client: &self.client, server: &self.server, to: (self.address, iperf::PORT).into() }
     }
 
     /// Returns Gbit/s, and the median and 99th percentile of a round trip in microseconds.
@@ -68,7 +67,11 @@ fn main() {
         Path::new("the underlay", hosts[0].netns(), hosts[1].netns(), hosts[1].addr()),
     ];
     for _ in 0..RUNS {
-        paths.iter_mut().for_each(Path::measure);
+        let gigabits = iperf::gigabits_in_turns(&paths.each_ref().map(Path::stream));
+        for (path, gigabits) in paths.iter_mut().zip(gigabits) {
+            path.gigabits.push(gigabits);
+            path.trips.push(round_trips(&path.client, &path.server, path.address));
+        }
     }
     print(&paths);
 }

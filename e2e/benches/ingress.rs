@@ -3,10 +3,11 @@
 //!
 //! Docker's mesh needs IPVS, which not every kernel has. The two proxies stand for what people run without it.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Instant;
 
 use e2e::bench::{RUNS, Table, median};
+use e2e::iperf::Stream;
 use e2e::poll::{until_answered, until_port_answers};
 use e2e::web::{Server, requests, skip_time_wait};
 use e2e::{Host, Lab, Orchestrator, Swarmd, TIMEOUT, iperf, wait};
@@ -38,10 +39,14 @@ struct Path {
 }
 
 impl Path {
-    fn measure(&mut self, lab: &Lab) {
+    fn stream(&self) -> Stream<'_> {
+        let to = SocketAddr::new(self.to.ip(), stream_port(self.to.port()));
+        Stream { client: &self.client, server: &self.server, to }
+    }
+
+    /// Adds a round with this result of the stream.
+    fn measure(&mut self, lab: &Lab, gigabits: f64) {
         let [open, new] = [true, false].map(|keep_alive| requests(lab, &self.client, self.to, keep_alive));
-        let stream = SocketAddr::new(self.to.ip(), stream_port(self.to.port()));
-        let gigabits = iperf::gigabits_through(&self.client, &self.server, stream);
         self.rounds.push([open.per_second, open.median_us, open.p99_us, new.per_second, gigabits]);
     }
 
@@ -61,7 +66,8 @@ impl Path {
 
 fn main() {
     let mut lab = Lab::swarm("bench ingress", 1, 2);
-    lab.add_host();
+    // A client, and the two hosts of `route_by_hand`.
+    (0..3).for_each(|_| lab.add_host());
     let swarm = Swarmd(&lab);
     swarm.create_network("net", "10.9.0.0/16");
     swarm.create_on_host("client", "net", 1, 1);
@@ -135,6 +141,9 @@ fn compare_paths(lab: &Lab) {
         ]
     });
     let (world, host, task) = (outside.netns(), h2.netns(), server.netns());
+    let (bare, (behind, routed)) = (lab.host(5), route_by_hand(lab));
+    let _servers = [(bare.netns(), ON_HOST), (behind.clone(), IN_TASK)]
+        .map(|(netns, port)| Server::web(lab, &netns, port));
     let mut paths = [
         ("the host's network", &world, &host, at(h2, ON_HOST), 0),
         ("  host mode", &world, &task, at(h2, HOST_MODE), 0),
@@ -146,6 +155,8 @@ fn compare_paths(lab: &Lab) {
         ("  mesh, through the other node", &world, &task, at(h1, MESH), 5),
         ("  nginx, through the other node", &world, &host, at(h1, NGINX + 1), 5),
         ("  HAProxy, through the other node", &world, &host, at(h1, HAPROXY + 1), 5),
+        ("a host without netfilter", &world, &bare.netns(), at(bare, ON_HOST), 10),
+        ("  routed into a namespace", &world, &behind, routed, 10),
     ]
     .map(|(name, client, server, to, reference)| Path {
         name,
@@ -157,12 +168,29 @@ fn compare_paths(lab: &Lab) {
     });
     for round in 1..=RUNS {
         eprintln!("round {round} of {RUNS}");
-        paths.iter_mut().for_each(|path| path.measure(lab));
+        let gigabits = iperf::gigabits_in_turns(&paths.each_ref().map(Path::stream));
+        paths.iter_mut().zip(gigabits).for_each(|(path, gigabits)| path.measure(lab, gigabits));
     }
     println!("\nmedians of {RUNS}; ratios of each round to the path above that is not indented\n");
     println!("| {:<36} |    requests/s |     p50 |     p99 | connections/s |       Gbit/s |", "path");
     println!("|{:-<38}|--------------:|--------:|--------:|--------------:|-------------:|", "");
     paths.iter().for_each(|path| path.print(&paths[path.reference]));
+}
+
+/// Routes from h4 through h5 and a veth pair to h6, without netfilter. No way into a network namespace costs less. Returns the
+/// namespace of h6 and its address.
+fn route_by_hand(lab: &Lab) -> (String, SocketAddr) {
+    let [client, router, server] = [4, 5, 6].map(|number| lab.host(number));
+    let (address, netns) = (Ipv4Addr::new(192, 168, 78, 2), server.netns());
+    let forward = format!(
+        "ip link add inner type veth peer name inner netns {netns}
+         ip address add 192.168.78.1/24 dev inner; ip link set inner up; sysctl net.ipv4.ip_forward=1"
+    );
+    router.sh(&forward).ok();
+    let answer = format!("ip route add {} via 192.168.78.1", client.addr());
+    server.sh(&format!("ip address add {address}/24 dev inner; ip link set inner up; {answer}")).ok();
+    client.sh(&format!("ip route add {address} via {}", router.addr())).ok();
+    (netns, (address, IN_TASK).into())
 }
 
 /// Measures new connections as a share of those that take the direct path in the same round.

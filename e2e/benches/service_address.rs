@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::time::Instant;
 
 use e2e::bench::{RUNS, Table, median};
-use e2e::iperf::gigabits;
+use e2e::iperf::{self, Stream};
 use e2e::{Lab, Swarmd, TaskProcess};
 
 /// The number of requests behind each median.
@@ -27,9 +27,16 @@ fn main() {
     let address = Swarmd(&lab).virtual_address("server");
 
     let mut figures: [[Vec<f64>; 2]; 3] = Default::default();
+    let ends = [client, serving].map(|task| task.netns());
+    let streams = [address, direct].map(|to| Stream {
+        client: &ends[0],
+        server: &ends[1],
+        to: (to, iperf::PORT).into(),
+    });
     for _ in 0..RUNS {
+        let gigabits = iperf::gigabits_in_turns(&streams);
         for (side, to) in [address, direct].into_iter().enumerate() {
-            figures[0][side].push(gigabits(&client.netns(), &serving.netns(), to));
+            figures[0][side].push(gigabits[side]);
             figures[1][side].push(microseconds(client, to, false));
             figures[2][side].push(microseconds(client, to, true));
         }

@@ -59,12 +59,13 @@ impl Server {
     }
 
     fn nginx(lab: &Lab, netns: &str, port: u16, blocks: &str) -> Self {
-        let pid = lab.folder().join(format!("nginx-{port}.pid")).display().to_string();
+        let name = format!("nginx-{}-{port}", netns.replace('/', "-"));
+        let pid = lab.folder().join(format!("{name}.pid")).display().to_string();
         let config = format!(
             "load_module /usr/lib/nginx/modules/ngx_stream_module.so; daemon off; master_process off; pid {pid};
              error_log stderr; events {{ worker_connections 1000; }} {blocks}"
         );
-        let file = write(lab, &format!("nginx-{port}.conf"), &config);
+        let file = write(lab, &format!("{name}.conf"), &config);
         Self::start(netns, port, "nginx", &["-e", "stderr", "-c"], &file)
     }
 
