@@ -60,7 +60,7 @@ fuzz: ## Fuzz the parsers (FUZZ_SECONDS=<for each target>, FUZZ_TARGETS="<name> 
 
 .PHONY: seccomp
 seccomp: ## Compare the seccomp profile of containers with Docker's newest (PROFILE=<its default.json>)
-	SWARMD_SECCOMP_PROFILE=$(abspath $(PROFILE)) cargo test --locked -p worker --lib -- \
+	SWARMD_SECCOMP_PROFILE=$(abspath $(PROFILE)) cargo test --locked -p engine --lib -- \
 		--exact runtime::spec::seccomp::tests::docker_allows_the_same --ignored
 
 .PHONY: firewalls

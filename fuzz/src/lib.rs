@@ -11,10 +11,10 @@ use fuzz_target::Target;
 /// Workers can read each name that managers accept. This target is here since neither crate imports the other.
 const IMAGE_AGREEMENT: Target = Target {
     name: "image-agreement",
-    seeds: worker::fuzzing::IMAGE_NAMES.seeds,
+    seeds: engine::fuzzing::IMAGE_NAMES.seeds,
     check: |input| {
         (manager::fuzzing::IMAGE_REFERENCES.check)(input)?;
-        assert!((worker::fuzzing::IMAGE_NAMES.check)(input).is_some(), "only managers accept the name");
+        assert!((engine::fuzzing::IMAGE_NAMES.check)(input).is_some(), "only managers accept the name");
         Some(())
     },
 };
@@ -24,7 +24,7 @@ const TARGETS: &[&[Target]] = &[
     identity::fuzzing::TARGETS,
     manager::fuzzing::TARGETS,
     netdriver::fuzzing::TARGETS,
-    worker::fuzzing::TARGETS,
+    engine::fuzzing::TARGETS,
     &[IMAGE_AGREEMENT],
 ];
 

@@ -6,6 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use engine::runtime::Runtime;
+use engine::runtime::containerd::{self, Containerd};
+use engine::{published_ports, unused_images};
 use identity::{CertificateDir, listener};
 use netdriver::Netdriver;
 use nix::errno::Errno;
@@ -18,9 +21,6 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
-use worker::runtime::Runtime;
-use worker::runtime::containerd::{self, Containerd};
-use worker::{published_ports, unused_images};
 
 use crate::config::{Settings, Switch};
 use crate::info::Machine;

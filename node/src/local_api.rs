@@ -6,6 +6,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use engine::runtime::{ImageSummary, RegistryAuth, Runtime};
+use engine::unused_images;
 use futures_util::TryStreamExt;
 use futures_util::future::try_join;
 use identity::UnlockKey;
@@ -22,8 +24,6 @@ use proto::wire::NodeRole;
 use proto::with_causes;
 use tokio_util::io::StreamReader;
 use tonic::{Request, Response, Status, Streaming};
-use worker::runtime::{ImageSummary, RegistryAuth, Runtime};
-use worker::unused_images;
 use zeroize::Zeroizing;
 
 use crate::error::Error;
@@ -217,6 +217,6 @@ fn to_wire(image: ImageSummary) -> Image {
     }
 }
 
-fn refused(error: worker::runtime::Error) -> Status {
+fn refused(error: engine::runtime::Error) -> Status {
     Status::internal(with_causes(&error))
 }

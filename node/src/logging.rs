@@ -13,7 +13,7 @@ pub fn start(level: LogLevel, format: LogFormat) {
         LogLevel::Warn => "warn",
         LogLevel::Error => "error",
     };
-    let crates = ["node", "proto", "identity", "raft_store", "manager", "netdriver", "worker"];
+    let crates = ["node", "proto", "identity", "raft_store", "manager", "netdriver", "engine", "worker"];
     let floor = if level == LogLevel::Error { "error" } else { "warn" };
     // openraft warns of each heartbeat that is not answered. The store logs once that a manager is unreachable.
     let raft = if level == LogLevel::Debug { "warn" } else { "error" };

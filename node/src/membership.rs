@@ -8,6 +8,7 @@
 
 use std::sync::Arc;
 
+use engine::network::Networks;
 use identity::UnlockKey;
 use proto::local::info_response::State;
 use proto::local::{InitRequest, JoinRequest};
@@ -18,7 +19,6 @@ use raft_store::backup::Backup;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use worker::Worker;
-use worker::network::Networks;
 
 use crate::error::Error;
 use crate::manager_availability::ManagerAvailability;

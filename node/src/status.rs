@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 use std::time::SystemTime;
 
+use engine::network::Networks;
 use proto::local::info_response::State;
 use proto::model::{ClusterId, Node, NodeId, NodeState};
 use raft_store::{Store, Tables};
-use worker::network::Networks;
 
 use crate::error::Error;
 

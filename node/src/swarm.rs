@@ -18,6 +18,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::runtime::Runtime;
 use identity::credentials::CurrentCredentials;
 use identity::renewal::Renewal;
 use identity::renewal::Trigger;
@@ -32,7 +33,6 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use worker::runtime::Runtime;
 use worker::{SessionView, TunnelAddress, Worker};
 
 use crate::config::Settings;
@@ -311,7 +311,7 @@ pub async fn discard(context: &Context) -> Result<(), Error> {
     Ok(ended?)
 }
 
-async fn end_containers(runtime: &dyn Runtime) -> Result<(), worker::runtime::Error> {
+async fn end_containers(runtime: &dyn Runtime) -> Result<(), engine::runtime::Error> {
     for container in runtime.list().await? {
         runtime.remove(&container.id).await?;
         runtime.remove_logs(&container.id).await?;

@@ -10,6 +10,7 @@ mod session;
 use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
+use engine::backoff;
 use proto::model::Node;
 use proto::wire::{SessionMessage, WeightedPeer};
 use proto::with_causes;
@@ -18,7 +19,6 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use session::SessionContext;
 
-use crate::backoff;
 use crate::database::Change;
 use managers::ManagerList;
 use session::Session;

@@ -19,6 +19,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
+use engine::backoff;
 use prost::Message;
 use proto::model::{TaskId, TaskStatus};
 use proto::wire;
@@ -26,7 +27,6 @@ use redb::{ReadTransaction, ReadableDatabase, ReadableTable, TableDefinition, Ta
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use crate::backoff;
 use unwritten::Unwritten;
 
 type Table = TableDefinition<'static, &'static str, &'static [u8]>;

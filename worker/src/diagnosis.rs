@@ -16,6 +16,8 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::network::{Networks, TaskState};
+use engine::task_network::{network_key, sandbox_key};
 use netdriver::{Capture, CaptureFilter, Probe, TunnelFilter};
 use parking_lot::Mutex;
 use proto::model::{NetworkId, TaskId};
@@ -28,8 +30,6 @@ use tonic::Code;
 use tonic::transport::Channel;
 
 use crate::manager_call::{Error, next_message};
-use crate::network::{Networks, TaskState};
-use crate::task_network::{network_key, sandbox_key};
 
 /// A trace asks about up to 16 tasks of a service at the same time. Further questions wait.
 const MAX_QUESTIONS: usize = 16;

@@ -4,30 +4,16 @@
 //! over a restart of this process; the next manager gets their statuses.
 
 mod agent;
-mod backoff;
 mod database;
 pub mod description;
 mod diagnosis;
-mod dns;
 mod draining;
-mod endpoints;
-#[cfg(any(test, feature = "fuzzing"))]
-pub mod fuzzing;
-mod kernel;
 pub mod local_address;
 mod log_publisher;
-pub mod logs;
 mod manager_call;
-pub mod network;
-pub mod published_ports;
-mod resolv_conf;
-pub mod runtime;
 mod task;
-mod task_network;
 mod task_statuses;
-mod timed;
 mod tunnel_address;
-pub mod unused_images;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -35,6 +21,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::network::{self, CacheWriter, Kernel, Networks, TaskNetwork, Underlay};
+use engine::runtime::Runtime;
 use proto::Dial;
 use proto::model::{NetworkId, NodeId, TaskState, TlsInfo};
 use proto::with_causes;
@@ -51,8 +39,6 @@ use database::{Change, Database, SavedState};
 use description::NodeInfo;
 use draining::DrainingTasks;
 use log_publisher::LogPublisher;
-use network::{CacheWriter, Kernel, Networks, TaskNetwork, Underlay};
-use runtime::Runtime;
 use task::{Instruction, LocalTasks, RunnerContext, Supervisor};
 use task_statuses::TaskStatuses;
 use tunnel_address::TunnelAddressMonitor;

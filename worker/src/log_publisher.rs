@@ -10,6 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use engine::logs::{LogLine, LogQuery, LogSource};
+use engine::runtime::Runtime;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use proto::log_order::{MAX_LINES, Merged};
@@ -25,9 +27,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
-use crate::logs::{LogLine, LogQuery, LogSource};
 use crate::manager_call::{Error, next_message};
-use crate::runtime::Runtime;
 use crate::task::LocalTasks;
 
 /// Each client that reads logs has a subscription. The limit bounds the memory for lines that wait to be sent.

@@ -13,9 +13,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::kernel::Kernel;
 use tokio::sync::watch;
 
-use crate::kernel::Kernel;
 use crate::local_address;
 use path::{mtu_problem, path_mtu, resolve};
 
@@ -147,7 +147,7 @@ mod tests {
     use tokio::net::{TcpSocket, UdpSocket};
 
     use super::*;
-    use crate::kernel::Outcome;
+    use engine::kernel::Outcome;
 
     /// A kernel with one device, whose MTU is too small.
     struct SmallMtu;

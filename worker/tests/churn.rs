@@ -11,6 +11,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Instant;
 
+use engine::network::{CacheWriter, Networks, TaskNetwork, Underlay};
 use futures_util::future::join_all;
 use netdriver::{Config, Netdriver, Netns};
 use proto::network::network_update::Kind;
@@ -19,7 +20,6 @@ use proto::wire;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-use worker::network::{CacheWriter, Networks, TaskNetwork, Underlay};
 
 /// The tests count resources of the whole process, so only one runs at a time.
 static ALONE: Mutex<()> = Mutex::const_new(());

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use engine::network::{CacheWriter, Kernel, Networks, Outcome, TaskNetwork, Underlay};
 use netdriver::{Config, Desired, Netdriver, ResolverSockets, SandboxKey, Scope, Subject};
 use parking_lot::Mutex;
 use proto::network::directory_client::DirectoryClient;
@@ -16,7 +17,6 @@ use proto::wire::dispatcher_client::DispatcherClient;
 use tokio::net::{TcpSocket, UdpSocket};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Endpoint;
-use worker::network::{CacheWriter, Kernel, Networks, Outcome, TaskNetwork, Underlay};
 
 use crate::parts::serve;
 

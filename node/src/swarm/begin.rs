@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use engine::runtime::Runtime;
 use identity::bootstrap::Join;
 use identity::{Credentials, Dialer, JoinToken, RootCa, Subject, UnlockKey, issuance};
 use manager::cluster::{FirstNode, Init, NetworkDefaults};
@@ -13,7 +14,6 @@ use proto::raft::raft_client::RaftClient;
 use proto::wire::node_spec;
 use proto::with_causes;
 use raft_store::Store;
-use worker::runtime::Runtime;
 
 use super::{Context, Swarm, end_containers, remove_swarm_data};
 use crate::addr::{self, NodeAddresses};
@@ -317,8 +317,8 @@ pub(super) fn availability(value: i32) -> Result<Availability, Error> {
 
 #[cfg(test)]
 mod tests {
-    use worker::runtime::fake::Fake;
-    use worker::runtime::{ContainerConfig, Status};
+    use engine::runtime::fake::Fake;
+    use engine::runtime::{ContainerConfig, Status};
 
     use super::*;
 

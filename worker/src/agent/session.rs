@@ -15,6 +15,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::network::{DirectoryError, Networks, Underlay};
 use futures_util::TryFutureExt;
 use proto::model::{DEFAULT_VXLAN_PORT, Node, TlsInfo};
 use proto::wire::dispatcher_client::DispatcherClient;
@@ -30,7 +31,6 @@ use crate::diagnosis;
 use crate::draining::DrainingTasks;
 use crate::log_publisher::LogPublisher;
 use crate::manager_call::{self, next_message};
-use crate::network::{DirectoryError, Networks, Underlay};
 use crate::task::Instruction;
 use crate::task_statuses::TaskStatuses;
 use crate::tunnel_address::{self, TunnelAddressMonitor};

@@ -3,13 +3,12 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use engine::dns;
+use engine::kernel::Kernel;
 use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, RecordType};
 use netdriver::SandboxKey;
 use tokio::time::timeout;
-
-use crate::dns;
-use crate::kernel::Kernel;
 
 const DNS_PORT: u16 = 53;
 /// A little more than the 4.5 s that the name server waits for others.

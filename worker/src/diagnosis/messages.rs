@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use engine::network::{NetworkState, TaskState};
+use engine::task_network::{Attachment, network_key, sandbox_key};
 use ethernet::interface_mac;
 use netdriver::{
     CapturedPackets, ConnectResult, IpsecState, Link, PathQuery, PathState, PingResult, ProbeResult,
@@ -9,9 +11,6 @@ use netdriver::{
 };
 use proto::model::{NetworkId, TaskId};
 use proto::network as wire;
-
-use crate::network::{NetworkState, TaskState};
-use crate::task_network::{Attachment, network_key, sandbox_key};
 
 /// Most backends of a service in one answer.
 const MAX_BACKENDS: usize = 4096;

@@ -9,13 +9,13 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
+use engine::runtime::ContainerState;
 use proto::model::{HealthState, TaskId, TaskState, TaskStatus};
 use proto::wire;
 
 use super::assigned::AssignedTask;
 use super::container::BOOT_LABEL;
 use super::step::{Container, ContainerHealth, Failure, Progress};
-use crate::runtime::ContainerState;
 
 /// The tasks and containers that a new process has found.
 #[derive(Debug, Default)]
@@ -121,8 +121,8 @@ fn is_of_earlier_boot(container: &ContainerState, boot_id: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::{Exit, Status};
     use crate::task::samples;
+    use engine::runtime::{Exit, Status};
 
     fn container(id: &str, status: Status) -> ContainerState {
         let labels = BTreeMap::from([(BOOT_LABEL.to_owned(), "boot2".to_owned())]);

@@ -1,10 +1,9 @@
 //! A task as a manager assigned it to this node, checked once.
 
+use engine::task_network::TaskNetwork;
 use proto::convert::{Error, Within};
 use proto::model::{Task, TaskId, TaskState};
 use proto::wire;
-
-use crate::task_network::TaskNetwork;
 
 #[derive(Debug, Clone)]
 pub struct AssignedTask {

@@ -7,14 +7,14 @@ mod unsupported;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 
+use engine::dns::SHORT_ID;
+use engine::runtime::{self, ContainerConfig, Dns, HealthSettings, HostEntry, Resources, Ulimit};
 use proto::model::template::{self, Context};
 use proto::model::{HOST_GATEWAY, Task, TaskId};
 use proto::wire;
 
 use super::assigned::AssignedTask;
 use crate::description::NodeInfo;
-use crate::dns::SHORT_ID;
-use crate::runtime::{self, ContainerConfig, Dns, HealthSettings, HostEntry, Resources, Ulimit};
 
 /// The label with the boot id during which a container was created: see `adopt`.
 pub const BOOT_LABEL: &str = "swarm.boot-id";

@@ -7,9 +7,8 @@
 
 use std::time::Duration;
 
+use engine::runtime::HealthCheck;
 use proto::model::{Health, HealthState, Probe};
-
-use crate::runtime::HealthCheck;
 
 /// The number of results that managers get, and the largest size of their output.
 const MAX_PROBES: usize = 3;

@@ -5,12 +5,12 @@
 
 use std::time::{Duration, SystemTime};
 
+use engine::runtime::{HealthCheck, Probed, Runtime};
 use proto::model::{Health, Probe};
 use proto::with_causes;
 use tokio::time::{Instant, sleep_until};
 
 use super::health::HealthMonitor;
-use crate::runtime::{HealthCheck, Probed, Runtime};
 
 pub struct HealthChecker {
     monitor: HealthMonitor,

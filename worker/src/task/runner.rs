@@ -11,6 +11,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
+use engine::backoff;
+use engine::network::Networks;
+use engine::runtime::{self, Exit, Runtime, Status, Verdict};
+use engine::timed::timed;
 use proto::model::{ContainerStatus, TaskId, TaskState, TaskStatus};
 use proto::with_causes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -18,14 +22,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use super::assigned::{AssignedTask, Goal};
 use super::health_check::HealthChecker;
 use super::step::{Cause, Container, ContainerHealth, Ending, Failure, Progress, TaskAction, step};
-use crate::backoff;
 use crate::database::{Change, Database};
 use crate::description::NodeInfo;
 use crate::draining::DrainingTasks;
-use crate::network::Networks;
-use crate::runtime::{self, Exit, Runtime, Status, Verdict};
 use crate::task_statuses::TaskStatuses;
-use crate::timed::timed;
 
 /// Docker's default for `--stop-grace-period`.
 const STOP_GRACE_PERIOD: Duration = Duration::from_secs(10);

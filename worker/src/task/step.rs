@@ -8,10 +8,10 @@
 
 use std::time::SystemTime;
 
+use engine::runtime::{self, Exit, Verdict};
 use proto::model::TaskState;
 
 use super::assigned::Goal;
-use crate::runtime::{self, Exit, Verdict};
 
 /// The state of the task's container, as far as this node knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -10,6 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
 use backon::{BackoffBuilder, ExponentialBuilder};
+use engine::backoff;
+use engine::runtime::ContainerState;
 use proto::model::{ServiceId, TaskId, TaskState, TaskStatus};
 use proto::wire;
 use proto::with_causes;
@@ -21,9 +23,7 @@ use super::adopt::{self, Adoption, ReportedStatus};
 use super::assigned::{AssignedTask, Goal};
 use super::runner::{Runner, RunnerContext};
 use super::step::{Container, Progress};
-use crate::backoff;
 use crate::database::Change;
-use crate::runtime::ContainerState;
 
 const RETRY: ExponentialBuilder = backoff::between(Duration::from_millis(100), Duration::from_millis(2500));
 /// Attempts to remove a container that belongs to no task.

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use engine::runtime::fake::Call;
 use proto::network::Endpoint;
 use proto::wire::task_status::RuntimeStatus;
 use proto::wire::{TaskState, TaskStatus};
-use worker::runtime::fake::Call;
 
 use super::manager::Manager;
 use super::node::{Node, desired, endpoint, task};

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
+use engine::runtime::fake::Call;
 use proto::network::{Encryption, Member, NetworkKey};
 use proto::wire::{self, TaskState};
-use worker::runtime::fake::Call;
 
 use super::manager::Manager;
 use super::node::{Node, endpoint, task};

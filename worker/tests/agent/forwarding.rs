@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use engine::network::TaskNetwork;
 use hickory_proto::op::ResponseCode;
 use proto::wire;
 use tokio::net::{TcpStream, UdpSocket};
-use worker::network::TaskNetwork;
 
 use super::dns::{Found, Manner, ask, ask_tcp, name_server, question};
 use super::names::{Names, task_network, web};

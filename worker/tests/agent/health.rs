@@ -2,10 +2,10 @@
 
 use std::time::{Duration, SystemTime};
 
+use engine::runtime::Error;
+use engine::runtime::fake::{Call, Fault};
 use proto::health::health::State;
 use proto::wire::{self, TaskState};
-use worker::runtime::Error;
-use worker::runtime::fake::{Call, Fault};
 
 use super::manager::Manager;
 use super::node::{Node, container, desired, task};

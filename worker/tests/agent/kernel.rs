@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use engine::network::{Kernel, Outcome};
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use ipnet::IpNet;
@@ -14,7 +15,6 @@ use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpSocket, UdpSocket};
 use tokio::sync::watch;
 use tokio_stream::wrappers::WatchStream;
-use worker::network::{Kernel, Outcome};
 
 use super::wait::wait_for;
 

@@ -1,9 +1,9 @@
 //! The life of a task, from its assignment until everything is removed.
 
+use engine::runtime::Error;
+use engine::runtime::fake::{Call, Fault};
 use netdriver::{PeerKey, SandboxKey};
 use proto::wire::TaskState;
-use worker::runtime::Error;
-use worker::runtime::fake::{Call, Fault};
 
 use super::manager::Manager;
 use super::node::{Node, container, desired, endpoint, task};

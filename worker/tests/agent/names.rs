@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::network::{CacheWriter, Networks, TaskNetwork, Underlay};
 use hickory_proto::op::ResponseCode;
 use netdriver::SandboxKey;
 use proto::model::TaskId;
@@ -14,7 +15,6 @@ use proto::network::{
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-use worker::network::{CacheWriter, Networks, TaskNetwork, Underlay};
 
 use super::dns::{Found, ask, ask_on, ask_tcp, question};
 use super::kernel::FakeKernel;

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use engine::network::{CacheWriter, Kernel, Networks, TaskNetwork, Underlay};
+use engine::runtime::fake::Call;
 use netdriver::{Desired, NetworkKey, SandboxKey, Scope, Subject};
 use proto::network::network_update::Kind;
 use proto::network::{NetworkDirectory, NetworkUpdate, WatchResponse};
 use proto::wire::TaskState;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-use worker::network::{CacheWriter, Kernel, Networks, TaskNetwork, Underlay};
-use worker::runtime::fake::Call;
 
 use super::kernel::FakeKernel;
 use super::manager::Manager;

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use engine::runtime::fake::Fake;
 use proto::Dial;
 use proto::network::Endpoint;
 use proto::wire;
 use tonic::transport::Channel;
-use worker::runtime::fake::Fake;
 use worker::{Config, Worker};
 
 use super::kernel::FakeKernel;

@@ -5,13 +5,13 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
+use engine::network::{CacheWriter, Networks, TaskNetwork, Underlay};
 use netdriver::{Config, Netdriver, Netns};
 use proto::network::network_update::Kind;
 use proto::network::{Endpoint, NetworkDirectory, NetworkUpdate, WatchResponse};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-use worker::network::{CacheWriter, Networks, TaskNetwork, Underlay};
 
 use super::dns::{Found, ask_on, ask_tcp};
 use super::node::{endpoint, task};

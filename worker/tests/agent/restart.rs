@@ -1,10 +1,10 @@
 //! A node that restarts adopts its tasks without disturbing them.
 
+use engine::runtime::fake::Call;
+use engine::runtime::{ContainerConfig, Runtime, Status};
 use netdriver::SandboxKey;
 use proto::network::Endpoint;
 use proto::wire::TaskState;
-use worker::runtime::fake::Call;
-use worker::runtime::{ContainerConfig, Runtime, Status};
 
 use super::dns::{Found, ask};
 use super::manager::Manager;

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use engine::runtime::fake::Call;
 use parking_lot::Mutex;
 use proto::Dial;
 use proto::wire::TaskState;
 use proto::wire::{LogSelector, SubscriptionMessage};
 use tokio::time::Instant;
 use tonic::transport::Channel;
-use worker::runtime::fake::Call;
 use worker::{Config, Worker};
 
 use super::manager::Manager;

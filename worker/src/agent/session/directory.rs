@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::pending;
 
+use engine::network::{self, AppliedUpdates, Networks};
 use proto::model::{NetworkId, TakenPort};
 use proto::network::directory_client::DirectoryClient;
 use proto::network::{ConfirmRequest, Confirmed, KeysReport, ReportKeysRequest, ReportPortsRequest};
@@ -16,7 +17,6 @@ use tonic::transport::Channel;
 
 use super::Error;
 use crate::manager_call::{self, next_message};
-use crate::network::{self, AppliedUpdates, Networks};
 
 /// Follows the directory. `message_bytes` bounds one message.
 pub(super) async fn follow(

@@ -8,13 +8,13 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
+use engine::backoff;
 use ipnet::IpNet;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use super::Error;
-use crate::backoff;
 use crate::description::has_new_route;
 
 /// With its jitter, the longest pause takes 1 to 2 minutes. If no new route comes for this time after a pause, the next

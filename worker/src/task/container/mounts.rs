@@ -2,12 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
+use engine::runtime::{Mount, MountKind, Propagation, TmpfsOptions};
 use proto::wire;
 use wire::mount::Type;
 use wire::mount::bind_options::Propagation as WirePropagation;
 
 use super::Error;
-use crate::runtime::{Mount, MountKind, Propagation, TmpfsOptions};
 
 pub(super) fn read(mounts: &[wire::Mount]) -> Result<Vec<Mount>, Error> {
     mounts.iter().enumerate().map(|(i, mount)| read_one(&format!("mounts[{i}]"), mount)).collect()
@@ -45,19 +45,21 @@ fn bind(field: &str, source: &str, options: Option<&wire::mount::BindOptions>) -
         let field = format!("{field}.bind_options.propagation");
         Error::invalid(field, options.propagation, "rprivate, private, rshared, shared, rslave or slave")
     })?;
-    Ok(MountKind::Bind { source, propagation: propagation.into(), recursive: !options.nonrecursive })
+    Ok(MountKind::Bind {
+        source,
+        propagation: convert_propagation(propagation),
+        recursive: !options.nonrecursive,
+    })
 }
 
-impl From<WirePropagation> for Propagation {
-    fn from(propagation: WirePropagation) -> Self {
-        match propagation {
-            WirePropagation::Rprivate => Self::RPrivate,
-            WirePropagation::Private => Self::Private,
-            WirePropagation::Rshared => Self::RShared,
-            WirePropagation::Shared => Self::Shared,
-            WirePropagation::Rslave => Self::RSlave,
-            WirePropagation::Slave => Self::Slave,
-        }
+fn convert_propagation(propagation: WirePropagation) -> Propagation {
+    match propagation {
+        WirePropagation::Rprivate => Propagation::RPrivate,
+        WirePropagation::Private => Propagation::Private,
+        WirePropagation::Rshared => Propagation::RShared,
+        WirePropagation::Shared => Propagation::Shared,
+        WirePropagation::Rslave => Propagation::RSlave,
+        WirePropagation::Slave => Propagation::Slave,
     }
 }
 

@@ -4,12 +4,12 @@
 use std::time::{Duration, SystemTime};
 
 use backon::BackoffBuilder;
+use engine::backoff;
+use engine::runtime;
 use proto::model::{HealthState, TaskState, TaskStatus};
 use proto::with_causes;
 
 use super::{RETRY, Runner};
-use crate::backoff;
-use crate::runtime;
 use crate::task::health::HealthMonitor;
 use crate::task::health_check::HealthChecker;
 use crate::task::step::{ContainerHealth, Failure};

@@ -4,18 +4,18 @@ use std::convert::Infallible;
 use std::time::{Duration, SystemTime};
 
 use backon::{BackoffBuilder, ExponentialBuilder};
+use engine::backoff;
+use engine::runtime::{self, ContainerConfig, HostEntry, PullPhase, PullProgress, RegistryAuth, Verdict};
+use engine::timed::timed;
 use proto::model::{TaskState, TaskStatus};
 use proto::with_causes;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Instant, sleep_until};
 
 use super::RunnerContext;
-use crate::backoff;
-use crate::runtime::{self, ContainerConfig, HostEntry, PullPhase, PullProgress, RegistryAuth, Verdict};
 use crate::task::assigned::AssignedTask;
 use crate::task::container;
 use crate::task::step::{Cause, Failure};
-use crate::timed::timed;
 
 /// Attempts to pull an image after errors that may pass. Then the task is rejected, and the managers try another node.
 const PULL_ATTEMPTS: u32 = 5;

@@ -42,7 +42,7 @@ pub use directory::Error as DirectoryError;
 pub use directory_cache::writer::CacheWriter;
 pub use encryption::KeysReport;
 pub use error::Error;
-pub(crate) use reconciler::{NetworkState, TaskState};
+pub use reconciler::{NetworkState, TaskState};
 
 use crate::dns::{Resolver, Zones};
 use crate::published_ports::taken_port;
@@ -212,15 +212,15 @@ impl Networks {
     }
 
     /// The state of a task of this node, and of one of its networks; none if there is no such task.
-    pub(crate) async fn task_state(&self, task: &TaskId, network: Option<&NetworkId>) -> Option<TaskState> {
+    pub async fn task_state(&self, task: &TaskId, network: Option<&NetworkId>) -> Option<TaskState> {
         self.request(|reply| Request::TaskState(task.clone(), network.cloned(), reply)).await.ok().flatten()
     }
 
-    pub(crate) fn kernel(&self) -> &Arc<dyn Kernel> {
+    pub fn kernel(&self) -> &Arc<dyn Kernel> {
         &self.kernel
     }
 
-    pub(crate) fn resolver(&self) -> &Resolver {
+    pub fn resolver(&self) -> &Resolver {
         &self.resolver
     }
 

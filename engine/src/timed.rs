@@ -3,7 +3,7 @@
 use tokio::time::Instant;
 
 /// Runs `work`, a stage in the life of the task, container or image `of`, and logs its duration.
-pub(crate) async fn timed<T>(of: &str, stage: &'static str, work: impl Future<Output = T>) -> T {
+pub async fn timed<T>(of: &str, stage: &'static str, work: impl Future<Output = T>) -> T {
     let started = Instant::now();
     let result = work.await;
     let took_ms = started.elapsed().as_secs_f64() * 1e3;

@@ -8,11 +8,11 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use engine::logs::{LogLine, LogQuery, LogSource};
+use engine::runtime::containerd::{Config, Containerd};
+use engine::runtime::{ContainerConfig, Error, Exit, ResolvedImage, Runtime};
 use futures_util::StreamExt;
 use tokio::sync::watch;
-use worker::logs::{LogLine, LogQuery, LogSource};
-use worker::runtime::containerd::{Config, Containerd};
-use worker::runtime::{ContainerConfig, Error, Exit, ResolvedImage, Runtime};
 
 use crate::image;
 

@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    worker::logs::program::main()
+    engine::logs::program::main()
 }

@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use worker::logs::LogSource;
-use worker::runtime::{ContainerConfig, Error, Runtime, Signal, Status};
-use worker::unused_images;
+use engine::logs::LogSource;
+use engine::runtime::{ContainerConfig, Error, Runtime, Signal, Status};
+use engine::unused_images;
 
 use crate::node::{Node, within_limit};
 

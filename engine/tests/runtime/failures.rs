@@ -1,14 +1,14 @@
 //! Errors of containers and images, with their texts.
 
+use engine::runtime::{Error, Mount, MountKind, Propagation, Runtime, Verdict};
 use proto::with_causes;
-use worker::runtime::{Error, Mount, MountKind, Propagation, Runtime, Verdict};
 
 use crate::node::Node;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_settings_are_refused_at_creation() {
     let node = Node::start().await;
-    let refused = async |adjust: &dyn Fn(&mut worker::runtime::ContainerConfig), message: &str| {
+    let refused = async |adjust: &dyn Fn(&mut engine::runtime::ContainerConfig), message: &str| {
         let mut config = node.script("refused", "true");
         adjust(&mut config);
         let error = node.runtime().create(&config).await.unwrap_err();
@@ -82,10 +82,10 @@ async fn programs_that_cannot_be_executed_fail_at_the_start() {
 #[tokio::test]
 async fn invalid_settings_of_the_runtime_are_refused() {
     let node = Node::stopped();
-    let fails = async |adjust: &dyn Fn(&mut worker::runtime::containerd::Config), part: &str| {
+    let fails = async |adjust: &dyn Fn(&mut engine::runtime::containerd::Config), part: &str| {
         let mut config = node.config.clone();
         adjust(&mut config);
-        let error = worker::runtime::containerd::Containerd::start(config).await.err();
+        let error = engine::runtime::containerd::Containerd::start(config).await.err();
         let error = with_causes(&error.unwrap());
         assert!(error.contains(part), "{error}");
     };

@@ -1,9 +1,9 @@
 //! The output of containers: both streams, rotation, and readers that follow it.
 
+use engine::logs::writer::Limits;
+use engine::logs::{LogQuery, LogSource};
+use engine::runtime::Runtime;
 use futures_util::StreamExt;
-use worker::logs::writer::Limits;
-use worker::logs::{LogQuery, LogSource};
-use worker::runtime::Runtime;
 
 use crate::node::{Node, within_limit};
 

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use worker::runtime::Runtime;
+use engine::runtime::Runtime;
 
 use crate::node::Node;
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use engine::runtime::containerd::Containerd;
+use engine::runtime::{Runtime, Status};
 use nix::sys::signal::{Signal as Kill, kill};
 use nix::unistd::Pid;
-use worker::runtime::containerd::Containerd;
-use worker::runtime::{Runtime, Status};
 
 use crate::node::{Node, until, within_limit};
 

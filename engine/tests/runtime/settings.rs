@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use worker::runtime::{
+use engine::runtime::{
     Dns, HostEntry, Mount, MountKind, Propagation, Resources, Runtime, TmpfsOptions, Ulimit,
 };
 
@@ -39,13 +39,13 @@ async fn settings_of_the_process_and_its_files_apply() {
 
     let default = node.script("default", "hostname");
     assert_eq!(node.stdout_of(&default).await, "default\n");
-    let replaced = worker::runtime::ContainerConfig {
+    let replaced = engine::runtime::ContainerConfig {
         command: vec!["echo".into()],
         args: vec!["a b".into(), "c".into()],
         ..node.script("entry", "")
     };
     assert_eq!(node.stdout_of(&replaced).await, "a b c\n");
-    let defaults = worker::runtime::ContainerConfig { args: Vec::new(), ..node.script("image", "") };
+    let defaults = engine::runtime::ContainerConfig { args: Vec::new(), ..node.script("image", "") };
     assert_eq!(node.stdout_of(&defaults).await, "default\n");
     node.runtime().shutdown().await;
 }

@@ -3,11 +3,11 @@
 use std::io::{Cursor, Write};
 use std::time::{Duration, Instant};
 
+use engine::runtime::{Error, PullPhase, PullProgress, RegistryAuth, Runtime, Verdict};
 use flate2::write::GzEncoder;
 use proto::with_causes;
 use serde_json::json;
 use tokio::sync::watch;
-use worker::runtime::{Error, PullPhase, PullProgress, RegistryAuth, Runtime, Verdict};
 
 use crate::busy_registry::BusyRegistry;
 use crate::image::{self, Image};
@@ -149,7 +149,7 @@ async fn insecure_registries_need_a_setting() {
     node.runtime().shutdown().await;
     std::fs::remove_file(&ca).unwrap();
     node.config.insecure_registries = vec![secure.host.clone()];
-    node.runtime = Some(worker::runtime::containerd::Containerd::start(node.config.clone()).await.unwrap());
+    node.runtime = Some(engine::runtime::containerd::Containerd::start(node.config.clone()).await.unwrap());
     node.pull(&name).await.unwrap();
     node.runtime().shutdown().await;
 }

@@ -4,11 +4,11 @@ use std::fs;
 use std::io::Cursor;
 use std::time::{Duration, Instant};
 
+use engine::runtime::containerd::Containerd;
+use engine::runtime::{ContainerConfig, Error, HealthCheck, HealthSettings, Probed, Runtime};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::json;
-use worker::runtime::containerd::Containerd;
-use worker::runtime::{ContainerConfig, Error, HealthCheck, HealthSettings, Probed, Runtime};
 
 use crate::image::Image;
 use crate::node::{Node, until, within_limit};
