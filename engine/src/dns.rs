@@ -28,7 +28,6 @@ use std::time::Duration;
 use backon::{BackoffBuilder, ExponentialBuilder};
 use netdriver::{ResolverSockets, SandboxKey};
 use parking_lot::Mutex;
-use proto::model::TaskId;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -44,7 +43,8 @@ use upstream::{NodeServers, Upstream};
 
 use crate::backoff;
 use crate::kernel::Kernel;
-use crate::task_network::{TaskNetwork, sandbox_key};
+use crate::network_config::NetworkConfig;
+use crate::owner::Owner;
 
 /// The address of the name server inside a task, the same as Docker's.
 pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
@@ -55,7 +55,7 @@ const RETRY: ExponentialBuilder = backoff::between(Duration::from_millis(50), Du
 #[derive(Clone)]
 pub struct Resolver {
     shared: Arc<Shared>,
-    servers: Arc<Mutex<BTreeMap<TaskId, RunningServer>>>,
+    servers: Arc<Mutex<BTreeMap<SandboxKey, RunningServer>>>,
     tracker: TaskTracker,
     stop: CancellationToken,
 }
@@ -76,22 +76,22 @@ impl Resolver {
     }
 
     /// Starts the name server of a task whose network namespace exists. Once this has returned, it receives queries.
-    pub async fn serve(&self, task: &TaskId, network: &TaskNetwork) -> io::Result<()> {
-        self.stop_serving(task).await;
-        let sockets = self.shared.kernel.resolver_sockets(&sandbox_key(task)).await?;
-        let server = self.task_server(task, network);
-        self.spawn(task, |stop| server::serve(server, sockets, stop));
+    pub async fn serve(&self, sandbox: &SandboxKey, network: &NetworkConfig) -> io::Result<()> {
+        self.stop_serving(sandbox).await;
+        let sockets = self.shared.kernel.resolver_sockets(sandbox).await?;
+        let server = self.task_server(sandbox, network);
+        self.spawn(sandbox, |stop| server::serve(server, sockets, stop));
         Ok(())
     }
 
     /// Starts the name server of a task that already runs, as soon as its sockets can be opened. Does nothing if the
     /// task has one.
-    pub fn serve_running_task(&self, task: &TaskId, network: &TaskNetwork) {
-        if self.servers.lock().contains_key(task) {
+    pub fn serve_running_task(&self, sandbox: &SandboxKey, network: &NetworkConfig) {
+        if self.servers.lock().contains_key(sandbox) {
             return;
         }
-        let server = self.task_server(task, network);
-        self.spawn(task, |stop| async move {
+        let server = self.task_server(sandbox, network);
+        self.spawn(sandbox, |stop| async move {
             let opening = open_sockets(&*server.shared.kernel, &server.sandbox);
             let sockets = stop.run_until_cancelled(opening).await;
             if let Some(sockets) = sockets {
@@ -102,14 +102,14 @@ impl Resolver {
 
     /// Returns whether one of the task's networks knows the name, or `None` if the directory of one of them was not
     /// received yet.
-    pub fn is_known(&self, task: &TaskId, network: &TaskNetwork, name: &str) -> Option<bool> {
+    pub fn is_known(&self, sandbox: &SandboxKey, network: &NetworkConfig, name: &str) -> Option<bool> {
         let networks = network.attachments.iter().map(|attachment| attachment.network.as_ref());
-        let lookup = Lookup { task, zones: self.shared.zones.get(networks)? };
+        let lookup = Lookup { task: &sandbox.as_str().into(), zones: self.shared.zones.get(networks)? };
         Some(lookup.addresses(&name.to_ascii_lowercase()).is_some())
     }
 
     /// The servers that get queries for names that no network of the task knows.
-    pub fn upstream_servers(&self, network: &TaskNetwork) -> Vec<SocketAddr> {
+    pub fn upstream_servers(&self, network: &NetworkConfig) -> Vec<SocketAddr> {
         match Upstream::of(network) {
             Upstream::None => vec![],
             Upstream::Node => self.shared.node_servers.get().to_vec(),
@@ -118,16 +118,16 @@ impl Resolver {
     }
 
     /// Stops the name server of a task, if it has one, and returns when its sockets are closed.
-    pub async fn stop_serving(&self, task: &TaskId) {
-        let server = self.servers.lock().remove(task);
+    pub async fn stop_serving(&self, sandbox: &SandboxKey) {
+        let server = self.servers.lock().remove(sandbox);
         if let Some(server) = server {
             server.stop().await;
         }
     }
 
-    pub async fn stop_serving_all(&self) {
-        let servers = std::mem::take(&mut *self.servers.lock());
-        for server in servers.into_values() {
+    pub async fn stop_serving_all(&self, owner: Owner) {
+        let servers = Vec::from_iter(self.servers.lock().extract_if(.., |key, _| owner.has(key.as_str())));
+        for (_, server) in servers {
             server.stop().await;
         }
     }
@@ -139,11 +139,11 @@ impl Resolver {
         self.tracker.wait().await;
     }
 
-    fn task_server(&self, task: &TaskId, network: &TaskNetwork) -> Arc<TaskServer> {
+    fn task_server(&self, sandbox: &SandboxKey, network: &NetworkConfig) -> Arc<TaskServer> {
         Arc::new(TaskServer {
             shared: self.shared.clone(),
-            task: task.clone(),
-            sandbox: sandbox_key(task),
+            task: sandbox.as_str().into(),
+            sandbox: sandbox.clone(),
             attachments: network.attachments.clone(),
             upstream: Upstream::of(network),
             silent_servers: SilentServers::default(),
@@ -152,13 +152,13 @@ impl Resolver {
         })
     }
 
-    fn spawn<F>(&self, task: &TaskId, serve: impl FnOnce(CancellationToken) -> F)
+    fn spawn<F>(&self, sandbox: &SandboxKey, serve: impl FnOnce(CancellationToken) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
     {
         let stop = self.stop.child_token();
         let handle = self.tracker.spawn(serve(stop.clone()));
-        self.servers.lock().insert(task.clone(), RunningServer { stop, handle });
+        self.servers.lock().insert(sandbox.clone(), RunningServer { stop, handle });
     }
 }
 

@@ -1,4 +1,4 @@
-//! The kernel's networking as the worker uses it: [`Netdriver`], or a fake in tests.
+//! The kernel's networking as the engine uses it: [`Netdriver`], or a fake in tests.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -10,8 +10,9 @@ use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use ipnet::IpNet;
 use netdriver::{
-    Action, Capture, CaptureFilter, ChecksumErrors, Desired, HostChange, HostPort, Netdriver, NetworkKey,
-    PathQuery, PathState, Probe, ProbeResult, Report, ResolverSockets, SandboxKey, Scope, Subject, TakenPort,
+    Action, Capture, CaptureFilter, ChecksumErrors, Desired, HostChange, HostPort, Netdriver, Netns,
+    NetworkKey, PathQuery, PathState, Probe, ProbeResult, Report, ResolverSockets, SandboxKey, Scope,
+    Subject, TakenPort,
 };
 use proto::with_causes;
 use tokio::net::{TcpSocket, UdpSocket};
@@ -30,6 +31,10 @@ pub struct Outcome {
 #[async_trait]
 pub trait Kernel: Send + Sync + 'static {
     async fn ensure(&self, desired: &Desired, scope: Scope) -> Outcome;
+
+    fn existing_netns(&self) -> Result<Vec<Netns>, String> {
+        Ok(Vec::new())
+    }
 
     async fn host_changes(&self) -> BoxStream<'static, HostChange> {
         stream::pending().boxed()
@@ -136,6 +141,10 @@ impl Kernel for Netdriver {
             _ => None,
         });
         Outcome { errors: errors.collect(), lost: lost.collect(), changes: report.changes }
+    }
+
+    fn existing_netns(&self) -> Result<Vec<Netns>, String> {
+        Self::existing_netns(self).map_err(|error| with_causes(&error))
     }
 
     async fn host_changes(&self) -> BoxStream<'static, HostChange> {

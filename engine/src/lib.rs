@@ -1,16 +1,63 @@
-//! What runs on one machine: containers with their images, volumes and logs, and their networks and name servers.
+//! What runs on one machine: containers with their images, volumes and logs, and their networks and name servers. See
+//! `docs/engine.md`.
+//!
+//! The engine works without a swarm. Each client gets handles for one [`Owner`], so none can remove what another has made.
 
 pub mod backoff;
+mod containers;
 pub mod dns;
 pub mod endpoints;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
+pub mod images;
 pub mod kernel;
 pub mod logs;
 pub mod network;
+pub mod network_config;
+mod owner;
 pub mod published_ports;
 mod resolv_conf;
 pub mod runtime;
-pub mod task_network;
 pub mod timed;
-pub mod unused_images;
+
+use std::sync::Arc;
+
+use tokio_util::sync::CancellationToken;
+
+pub use containers::Containers;
+pub use images::Images;
+pub use owner::{NotOwned, Owner};
+
+use kernel::Kernel;
+use network::Networks;
+use runtime::Runtime;
+
+#[derive(Clone)]
+pub struct Engine {
+    runtime: Arc<dyn Runtime>,
+    networks: Networks,
+}
+
+impl Engine {
+    /// Returns the engine, and a future that does its work until `stop`. Containers and networks outlive both.
+    pub fn new(
+        runtime: Arc<dyn Runtime>,
+        kernel: Arc<dyn Kernel>,
+        stop: CancellationToken,
+    ) -> (Self, impl Future<Output = ()> + Send) {
+        let (networks, work) = Networks::new(kernel, Owner::User, stop);
+        (Self { runtime, networks }, work)
+    }
+
+    pub fn containers(&self, owner: Owner) -> Containers {
+        Containers::new(owner, self.runtime.clone())
+    }
+
+    pub fn networks(&self, owner: Owner) -> Networks {
+        self.networks.of(owner)
+    }
+
+    pub fn images(&self) -> Images {
+        Images::new(self.runtime.clone())
+    }
+}

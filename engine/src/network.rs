@@ -1,9 +1,8 @@
-//! The networking of this node's tasks.
+//! The networking of this machine's containers.
 //!
-//! A network exists on this node exactly while a task or the node itself is attached to it.
-//! [`Networks`] takes requests from the tasks'
-//! runners and updates of the network directory from the session; the reconciler brings the kernel to the state that
-//! follows from them. How that is done in the kernel is decided by `netdriver`.
+//! A network exists exactly while a sandbox or the node itself is attached to it. [`Networks`] takes the sandboxes that
+//! clients want and updates of the network directory; the reconciler brings the kernel to the state that follows from
+//! them. How that is done in the kernel is decided by `netdriver`.
 //!
 //! Invariant: once [`Networks::detach`] has succeeded, the kernel has no address of the task any more.
 
@@ -29,24 +28,26 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ipnet::IpNet;
-use proto::model::{NetworkId, NodeId, TakenPort, TaskId};
+use netdriver::SandboxKey;
+use proto::model::{NetworkId, TakenPort};
 use proto::network::{WatchRequest, WatchResponse};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 pub use crate::kernel::{Kernel, Outcome};
-pub use crate::task_network::TaskNetwork;
+pub use crate::network_config::NetworkConfig;
 pub use confirmations::AppliedUpdates;
 pub use desired_state::Underlay;
 pub use directory::Error as DirectoryError;
 pub use directory_cache::writer::CacheWriter;
 pub use encryption::KeysReport;
 pub use error::Error;
-pub use reconciler::{NetworkState, TaskState};
+pub use reconciler::{Membership, NetworkState, SandboxState};
 
 use crate::dns::{Resolver, Zones};
+use crate::owner::Owner;
 use crate::published_ports::taken_port;
-use reconciler::{Reconciler, Request};
+use reconciler::{ClientChange, Reconciler, Request};
 use relays::Relays;
 
 /// The time that an audit waits for other changes to finish.
@@ -54,9 +55,10 @@ const AUDIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// The file that lists the node's own name servers.
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 
-/// A handle of the node's networking. All clones send their requests to the one reconciler.
+/// A handle of the node's networking, for the sandboxes of one owner. All handles send their requests to the one reconciler.
 #[derive(Clone)]
 pub struct Networks {
+    owner: Owner,
     requests: mpsc::UnboundedSender<Request>,
     kernel: Arc<dyn Kernel>,
     resolver: Resolver,
@@ -64,35 +66,31 @@ pub struct Networks {
     taken_ports: watch::Receiver<Vec<TakenPort>>,
     mended: Arc<AtomicU64>,
     underlay: watch::Sender<Option<Underlay>>,
-    routes: watch::Receiver<Option<BTreeSet<IpNet>>>,
+    routes: watch::Sender<Option<BTreeSet<IpNet>>>,
     checksum_warning: watch::Receiver<Option<String>>,
     applied_updates: watch::Receiver<AppliedUpdates>,
     key_reports: watch::Receiver<BTreeMap<NetworkId, KeysReport>>,
 }
 
 impl Networks {
-    /// The handle, and a future that does the work until `stop`. `own` is the id of this node, `underlay` that of the
-    /// last session, if there was one.
+    /// The handle, and a future that does the work until `stop`.
     pub fn new(
         kernel: Arc<dyn Kernel>,
-        own: NodeId,
-        underlay: Option<Underlay>,
-        cache: CacheWriter,
+        owner: Owner,
         stop: CancellationToken,
     ) -> (Self, impl Future<Output = ()> + Send) {
         let (requests, received) = mpsc::unbounded_channel();
         let mended = Arc::<AtomicU64>::default();
         let zones = Zones::default();
         let (reports, key_reports) = watch::channel(BTreeMap::new());
-        let reconciler =
-            Reconciler::new(kernel.clone(), own, underlay, zones.clone(), mended.clone(), reports, cache);
+        let reconciler = Reconciler::new(kernel.clone(), zones.clone(), mended.clone(), reports);
         let applied_updates = reconciler.applied_updates();
         let resolver = Resolver::new(kernel.clone(), zones, Path::new(RESOLV_CONF), stop.clone());
         let name_servers = resolver.clone();
         let (warnings, checksum_warning) = watch::channel(None);
         let checksum_errors = checksum_errors::monitor(kernel.clone(), warnings, stop.clone());
-        let (published, routes) = watch::channel(None);
-        let routing = routes::monitor(kernel.clone(), published, requests.clone(), stop.clone());
+        let routes = watch::Sender::new(None);
+        let routing = routes::monitor(kernel.clone(), routes.clone(), requests.clone(), stop.clone());
         let (relays, (programs, taken_ports)) = (Relays::new(kernel.clone()), watch::channel(Vec::new()));
         let ports = serve_ports(kernel.clone(), relays.clone(), programs, stop.clone());
         let run = async move {
@@ -100,13 +98,14 @@ impl Networks {
             tokio::join!(reconciliations, name_servers.until_stopped(), checksum_errors, routing, ports);
         };
         let networks = Self {
+            owner,
             requests,
             kernel,
             resolver,
             relays,
             taken_ports,
             mended,
-            underlay: watch::Sender::new(underlay),
+            underlay: watch::Sender::new(None),
             routes,
             checksum_warning,
             applied_updates,
@@ -115,9 +114,28 @@ impl Networks {
         (networks, run)
     }
 
+    pub(crate) fn of(&self, owner: Owner) -> Self {
+        Self { owner, ..self.clone() }
+    }
+
+    /// Makes overlay networks possible, until the client of the swarm's tasks calls [`release`](Self::release).
+    pub fn join(&self, membership: Membership) {
+        self.underlay.send_replace(membership.underlay);
+        // The managers choose subnets by the routes, so these must be the present ones.
+        self.routes.send_replace(None);
+        self.send(Request::Client(ClientChange::Join(Box::new(membership))));
+    }
+
+    /// The client stops. Its sandboxes and networks stay as they are, without name servers, until another one adopts them.
+    pub async fn release(&self) {
+        self.stop_servers().await;
+        // If the engine has stopped, there is nothing to release.
+        let _ = self.request(|reply| Request::Client(ClientChange::Release(self.owner, reply))).await;
+    }
+
     /// The path of a task's network namespace, whether it exists or not.
-    pub fn sandbox_path(&self, task: &TaskId) -> PathBuf {
-        self.kernel.sandbox_path(&crate::task_network::sandbox_key(task))
+    pub fn sandbox_path(&self, sandbox: &SandboxKey) -> PathBuf {
+        self.kernel.sandbox_path(sandbox)
     }
 
     /// The address at which tasks with outbound access reach this host; none as long as there is no such task.
@@ -127,7 +145,7 @@ impl Networks {
 
     /// The destinations of the host's own routes, without those of overlay networks; none until they are read.
     pub fn routes(&self) -> watch::Receiver<Option<BTreeSet<IpNet>>> {
-        self.routes.clone()
+        self.routes.subscribe()
     }
 
     /// The published ports that programs of the host have.
@@ -136,40 +154,47 @@ impl Networks {
     }
 
     /// One of the task's ports in host mode that a program of the host has.
-    pub async fn find_taken_port(&self, network: &TaskNetwork) -> Option<TakenPort> {
+    pub async fn find_taken_port(&self, network: &NetworkConfig) -> Option<TakenPort> {
         if network.host_ports.is_empty() {
             return None;
         }
         self.kernel.find_taken_port(&network.host_ports).await.map(taken_port)
     }
 
-    /// Takes over a task that runs already. Its sandbox stays as it is.
-    pub fn adopt(&self, task: TaskId, network: TaskNetwork) {
-        self.resolver.serve_running_task(&task, &network);
-        self.relays.start(&task, &network);
-        self.send(Request::Adopt(task, network));
+    /// Takes over the sandbox of a container that runs already, and leaves it as it is. That of another owner is ignored.
+    pub fn adopt(&self, sandbox: SandboxKey, network: NetworkConfig) {
+        if !self.owner.has(sandbox.as_str()) {
+            return;
+        }
+        self.resolver.serve_running_task(&sandbox, &network);
+        self.relays.start(&sandbox, &network);
+        self.send(Request::Adopt(sandbox, network));
     }
 
-    /// Call this when every task that was found at the start is adopted. Then whatever no task uses is removed, and the
+    /// Call this when all sandboxes that the owner still wants are adopted. Then its others are removed, and the
     /// node is audited periodically.
     pub fn finish_adoption(&self) {
-        self.send(Request::FinishAdoption);
+        self.send(Request::FinishAdoption(self.owner));
     }
 
     /// Creates the task's sandbox. Returns when the sandbox exists, its networks are configured by the present
     /// directory, and its name server runs. Waits for a session if there is none.
-    pub async fn attach(&self, task: TaskId, network: TaskNetwork) -> Result<(), Error> {
-        self.request(|reply| Request::Attach(task.clone(), network.clone(), reply)).await??;
-        self.relays.start(&task, &network);
-        self.resolver.serve(&task, &network).await.map_err(|error| Error::Resolver(error.to_string()))
+    pub async fn attach(&self, sandbox: SandboxKey, network: NetworkConfig) -> Result<(), Error> {
+        self.owner.check(sandbox.as_str())?;
+        self.request(|reply| Request::Attach(sandbox.clone(), network.clone(), reply)).await??;
+        self.relays.start(&sandbox, &network);
+        self.resolver.serve(&sandbox, &network).await.map_err(|error| Error::Resolver(error.to_string()))
     }
 
-    /// Removes the sandbox, and the networks that no other task of this node uses. Succeeds if there is no sandbox.
+    /// Removes the sandbox, and the networks that no other task of this node uses. Succeeds if the owner has no such sandbox.
     /// After an error something may be left, so the caller has to try again.
-    pub async fn detach(&self, task: TaskId, network: TaskNetwork) -> Result<(), Error> {
-        self.resolver.stop_serving(&task).await;
-        self.relays.stop(&task).await;
-        self.request(|reply| Request::Detach(task, network, reply)).await?
+    pub async fn detach(&self, sandbox: SandboxKey, network: NetworkConfig) -> Result<(), Error> {
+        if !self.owner.has(sandbox.as_str()) {
+            return Ok(());
+        }
+        self.resolver.stop_serving(&sandbox).await;
+        self.relays.stop(&sandbox).await;
+        self.request(|reply| Request::Detach(sandbox, network, reply)).await?
     }
 
     /// A session starts, and with it a new directory stream.
@@ -212,8 +237,15 @@ impl Networks {
     }
 
     /// The state of a task of this node, and of one of its networks; none if there is no such task.
-    pub async fn task_state(&self, task: &TaskId, network: Option<&NetworkId>) -> Option<TaskState> {
-        self.request(|reply| Request::TaskState(task.clone(), network.cloned(), reply)).await.ok().flatten()
+    pub async fn sandbox_state(
+        &self,
+        sandbox: &SandboxKey,
+        network: Option<&NetworkId>,
+    ) -> Option<SandboxState> {
+        self.request(|reply| Request::SandboxState(sandbox.clone(), network.cloned(), reply))
+            .await
+            .ok()
+            .flatten()
     }
 
     pub fn kernel(&self) -> &Arc<dyn Kernel> {
@@ -231,11 +263,15 @@ impl Networks {
         audited.map_err(|_| Error::Busy(AUDIT_TIMEOUT))??
     }
 
-    /// Removes everything.
+    /// Removes all sandboxes and networks of the owner.
     pub async fn clear(&self) -> Result<(), Error> {
-        self.resolver.stop_serving_all().await;
-        self.relays.stop_all().await;
-        self.request(Request::Clear).await?
+        self.stop_servers().await;
+        self.request(|reply| Request::Clear(self.owner, reply)).await?
+    }
+
+    async fn stop_servers(&self) {
+        self.resolver.stop_serving_all(self.owner).await;
+        self.relays.stop_all(self.owner).await;
     }
 
     /// The number of changes that audits have made so far. It is 0 unless other programs change the node's networking.
@@ -249,7 +285,7 @@ impl Networks {
     }
 
     fn send(&self, request: Request) {
-        // The reconciler ends only when the worker stops, and then nothing is left to do.
+        // The reconciler ends only when the engine stops, and then nothing is left to do.
         let _ = self.requests.send(request);
     }
 
@@ -272,5 +308,7 @@ async fn serve_ports(
     };
     stop.run_until_cancelled(kernel.follow_programs(&report)).await;
     stop.cancelled().await;
-    relays.stop_all().await;
+    for owner in Owner::ALL {
+        relays.stop_all(owner).await;
+    }
 }

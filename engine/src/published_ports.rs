@@ -17,7 +17,7 @@ pub(crate) fn restriction(config: &PortConfig) -> Restriction {
 }
 
 /// None for a port of the mesh, and for one that was not chosen.
-pub(crate) fn host_port(config: &PortConfig) -> Option<HostPort> {
+pub fn host_port(config: &PortConfig) -> Option<HostPort> {
     let published = config.port().filter(|_| !config.is_in_mesh())?;
     Some(HostPort { port: port(published), target: config.target, restriction: restriction(config) })
 }

@@ -13,6 +13,7 @@ use imbl::{OrdMap, OrdSet};
 use ipnet::IpNet;
 
 use crate::esp::Encryption;
+use crate::kernel_state::Netns;
 use crate::ports::{HostPort, Mesh};
 
 macro_rules! key {
@@ -167,6 +168,8 @@ pub struct Attachment {
 pub enum Scope {
     /// The whole node. What this driver owns and the [`Desired`] does not name is removed.
     All,
+    /// The whole node, but for these networks and sandboxes, whose desired state the caller does not know.
+    AllExcept(BTreeSet<Netns>),
     /// The named networks and sandboxes. Those that are not desired are removed.
     ///
     /// The networks that a sandbox is attached to are created if they are missing, and otherwise left alone. The

@@ -33,11 +33,14 @@ use crate::{apply, name};
 const CONCURRENCY: usize = 16;
 
 /// The networks and sandboxes that one call covers.
+#[derive(Default)]
 struct Covered {
     networks: BTreeSet<NetworkKey>,
     sandboxes: BTreeSet<SandboxKey>,
     /// True if the whole node is covered, so that leftovers can be recognised.
     all: bool,
+    /// True if there are networks that the call does not know, although it covers the whole node.
+    spares_networks: bool,
 }
 
 impl Netdriver {
@@ -59,20 +62,24 @@ impl Netdriver {
     }
 
     fn covered(&self, desired: &Desired, scope: Scope) -> Result<Covered, Error> {
-        let (mut networks, mut sandboxes) = match scope {
-            Scope::Only { networks, sandboxes } => return Ok(Covered { networks, sandboxes, all: false }),
-            Scope::All => (BTreeSet::new(), BTreeSet::new()),
+        let spared = match scope {
+            Scope::Only { networks, sandboxes } => {
+                return Ok(Covered { networks, sandboxes, ..Covered::default() });
+            }
+            Scope::All => BTreeSet::new(),
+            Scope::AllExcept(spared) => spared,
         };
-        networks.extend(desired.networks.keys().cloned());
-        sandboxes.extend(desired.sandboxes.keys().cloned());
-        for netns in self.existing_netns()? {
+        let mut networks = BTreeSet::from_iter(desired.networks.keys().cloned());
+        let mut sandboxes = BTreeSet::from_iter(desired.sandboxes.keys().cloned());
+        for netns in self.existing_netns()?.into_iter().filter(|netns| !spared.contains(netns)) {
             match netns {
                 Netns::Network(key) => _ = networks.insert(key),
                 Netns::Sandbox(key) => _ = sandboxes.insert(key),
                 Netns::Host => {}
             }
         }
-        Ok(Covered { networks, sandboxes, all: true })
+        let spares_networks = spared.iter().any(|netns| matches!(netns, Netns::Network(_)));
+        Ok(Covered { networks, sandboxes, all: true, spares_networks })
     }
 
     async fn ensure_covered(&self, desired: &Desired, covered: &Covered) -> Report {
@@ -105,7 +112,9 @@ impl Netdriver {
         if covered.all {
             let network_failed =
                 report.errors.iter().any(|(subject, _)| matches!(subject, Subject::Network(_)));
-            report.append(self.audit_encryption_filter(desired, network_failed).await);
+            report.append(
+                self.audit_encryption_filter(desired, network_failed || covered.spares_networks).await,
+            );
             report.append(self.audit_gateway(desired).await);
         }
         report

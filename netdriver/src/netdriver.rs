@@ -110,7 +110,7 @@ impl Netdriver {
     }
 
     /// The namespaces of networks and sandboxes that have a file, which may be a leftover.
-    pub(crate) fn existing_netns(&self) -> Result<Vec<Netns>, Error> {
+    pub fn existing_netns(&self) -> Result<Vec<Netns>, Error> {
         let dir = &self.config.netns_dir;
         netns::list(dir).map_err(|cause| Error::file("read", dir, cause))
     }

@@ -1,4 +1,4 @@
-//! Runs the daemon until SIGTERM: the container runtime, the node's part in a swarm, and the socket for clients.
+//! Runs the daemon until SIGTERM: the engine, the node's part in a swarm, and the socket for clients.
 
 use std::fs::{File, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -6,9 +6,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use engine::runtime::Runtime;
 use engine::runtime::containerd::{self, Containerd};
-use engine::{published_ports, unused_images};
+use engine::{Engine, Images, images, published_ports};
 use identity::{CertificateDir, listener};
 use netdriver::Netdriver;
 use nix::errno::Errno;
@@ -57,14 +56,17 @@ pub async fn run(settings: Settings) -> Result<()> {
     let netdriver = Arc::new(open_network(&settings).await?);
     let warnings = examine(&netdriver, &containerd).await?;
     let machine = Arc::new(machine(&settings, containerd.version(), warnings));
-    let runtime: Arc<dyn Runtime> = containerd.clone();
+    // The engine ends after its clients.
+    let stop_engine = CancellationToken::new();
+    let (engine, engine_work) = Engine::new(containerd.clone(), netdriver.clone(), stop_engine.clone());
+    let engine_work = JoinSet::from_iter([engine_work]);
     let (manager_availability, manager) = watch::channel(ManagerAvailability::Starting);
     let key_name = format!("swarmd:{}", crate::machine::id(&settings.exec_root));
     let certificates = CertificateDir::new(&settings.data_root).with_keyring(key_name);
     let context = Context {
         settings: settings.clone(),
         certificates,
-        runtime: runtime.clone(),
+        engine: engine.clone(),
         netdriver: netdriver.clone(),
         manager_availability,
     };
@@ -77,7 +79,7 @@ pub async fn run(settings: Settings) -> Result<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(actor.run(stop.clone()));
     if let Some(threshold) = settings.image_gc_threshold {
-        tasks.spawn(collect_images(&settings, threshold, runtime.clone(), stop.clone()));
+        tasks.spawn(collect_images(&settings, threshold, engine.images(), stop.clone()));
     }
     if let Some(listener) = port_status {
         let (netdriver, membership) = (netdriver.clone(), membership.clone());
@@ -85,7 +87,7 @@ pub async fn run(settings: Settings) -> Result<()> {
             move |port| netdriver.serves(published_ports::port(port)) && !membership.status().is_drained;
         tasks.spawn(port_status::serve(listener, serves, stop.clone()));
     }
-    let api = LocalApi::new(membership, runtime, netdriver, machine, snapshots.clone());
+    let api = LocalApi::new(membership, engine.images(), netdriver, machine, snapshots.clone());
     tasks.spawn(serve(socket, api, manager, stop.clone()));
     tracing::info!(socket = %settings.socket.display(), "swarmd is ready");
 
@@ -94,6 +96,8 @@ pub async fn run(settings: Settings) -> Result<()> {
     stop.cancel();
     while tasks.join_next().await.is_some() {}
     snapshots.wait().await;
+    stop_engine.cancel();
+    engine_work.join_all().await;
     containerd.shutdown().await;
     let _ = std::fs::remove_file(&settings.socket);
     Ok(())
@@ -142,13 +146,12 @@ async fn start_containerd(settings: &Settings) -> Result<Containerd> {
 fn collect_images(
     settings: &Settings,
     threshold: u8,
-    runtime: Arc<dyn Runtime>,
+    images: Images,
     stop: CancellationToken,
 ) -> impl Future<Output = ()> + Send + use<> {
     let data_root = settings.data_root.clone();
-    let collecting =
-        unused_images::collect_garbage(runtime, threshold, move || unused_images::disk_use(&data_root));
     async move {
+        let collecting = images.collect_garbage(threshold, move || images::disk_use(&data_root));
         let _ = stop.run_until_cancelled(collecting).await;
     }
 }

@@ -1,13 +1,13 @@
 //! Serves the node's own API on its unix socket: joining and leaving a swarm, snapshots and images.
 //!
-//! It only translates between messages and `membership`, `snapshot` and the container runtime.
+//! It only translates between messages and `membership`, `snapshot` and the engine.
 
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use engine::runtime::{ImageSummary, RegistryAuth, Runtime};
-use engine::unused_images;
+use engine::Images;
+use engine::runtime::{ImageSummary, RegistryAuth};
 use futures_util::TryStreamExt;
 use futures_util::future::try_join;
 use identity::UnlockKey;
@@ -40,7 +40,7 @@ const FILTERS_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Clone)]
 pub struct LocalApi {
     membership: Membership,
-    runtime: Arc<dyn Runtime>,
+    images: Images,
     netdriver: Arc<Netdriver>,
     machine: Arc<info::Machine>,
     snapshots: Snapshots,
@@ -49,12 +49,12 @@ pub struct LocalApi {
 impl LocalApi {
     pub const fn new(
         membership: Membership,
-        runtime: Arc<dyn Runtime>,
+        images: Images,
         netdriver: Arc<Netdriver>,
         machine: Arc<info::Machine>,
         snapshots: Snapshots,
     ) -> Self {
-        Self { membership, runtime, netdriver, machine, snapshots }
+        Self { membership, images, netdriver, machine, snapshots }
     }
 
     /// The obstacles that keep tasks from reaching the outside and other nodes from reaching this one, in one line each.
@@ -136,7 +136,7 @@ impl Node for LocalApi {
     ) -> Result<Response<LoadImageResponse>, Status> {
         let parts = request.into_inner().map_ok(|part| io::Cursor::new(part.data)).map_err(io::Error::other);
         let archive = StreamReader::new(Box::pin(parts));
-        let names = self.runtime.load_image(Box::new(archive)).await.map_err(refused)?;
+        let names = self.images.load(Box::new(archive)).await.map_err(refused)?;
         Ok(Response::new(LoadImageResponse { names }))
     }
 
@@ -175,7 +175,7 @@ impl Node for LocalApi {
         &self,
         _: Request<ListImagesRequest>,
     ) -> Result<Response<ListImagesResponse>, Status> {
-        let images = self.runtime.images().await.map_err(refused)?;
+        let images = self.images.list().await.map_err(refused)?;
         Ok(Response::new(ListImagesResponse { images: images.into_iter().map(to_wire).collect() }))
     }
 
@@ -184,7 +184,7 @@ impl Node for LocalApi {
         request: Request<RemoveImageRequest>,
     ) -> Result<Response<RemoveImageResponse>, Status> {
         let RemoveImageRequest { image, force } = request.into_inner();
-        unused_images::remove(&*self.runtime, &image, force).await.map_err(refused)?;
+        self.images.remove(&image, force).await.map_err(refused)?;
         Ok(Response::new(RemoveImageResponse {}))
     }
 
@@ -192,7 +192,7 @@ impl Node for LocalApi {
         &self,
         request: Request<PruneImagesRequest>,
     ) -> Result<Response<PruneImagesResponse>, Status> {
-        let removed = unused_images::prune(&*self.runtime, request.into_inner().all).await;
+        let removed = self.images.prune(request.into_inner().all).await;
         let removed = removed.map_err(refused)?.into_iter().map(to_wire).collect();
         Ok(Response::new(PruneImagesResponse { removed }))
     }
@@ -203,7 +203,7 @@ impl Node for LocalApi {
     ) -> Result<Response<ResolveImageResponse>, Status> {
         let request = request.into_inner();
         let auth = RegistryAuth::parse(&request.registry_auth).map_err(refused)?;
-        let digest = self.runtime.resolve_image(&request.image, auth.as_ref()).await.map_err(refused)?;
+        let digest = self.images.resolve(&request.image, auth.as_ref()).await.map_err(refused)?;
         Ok(Response::new(ResolveImageResponse { digest }))
     }
 }

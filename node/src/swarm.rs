@@ -18,12 +18,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::runtime::Runtime;
+use engine::{Engine, Owner};
 use identity::credentials::CurrentCredentials;
 use identity::renewal::Renewal;
 use identity::renewal::Trigger;
 use identity::{CertificateDir, Credentials, Dialer, issuance};
-use netdriver::{Desired, Netdriver, Scope};
+use netdriver::Netdriver;
 use proto::local::info_response::State;
 use proto::model::{Availability, MACHINE_LABEL, NodeId, Role, TlsInfo};
 use proto::{Clock, with_causes};
@@ -57,7 +57,7 @@ pub struct Context {
     pub settings: Settings,
     /// Also holds the unlock key with which the node's key is sealed.
     pub certificates: CertificateDir,
-    pub runtime: Arc<dyn Runtime>,
+    pub engine: Engine,
     pub netdriver: Arc<Netdriver>,
     /// Passes the manager's services to the node's own socket.
     pub manager_availability: watch::Sender<ManagerAvailability>,
@@ -302,21 +302,14 @@ impl Swarm {
 
 /// Ends the containers of a swarm in which this node takes no part, and removes its networks and its data.
 pub async fn discard(context: &Context) -> Result<(), Error> {
-    let ended = end_containers(&*context.runtime).await;
-    let removed = Box::pin(context.netdriver.ensure(&Desired::default(), Scope::All)).await;
-    for (subject, error) in &removed.errors {
-        tracing::warn!(%subject, error = with_causes(error), "cannot remove a part of this node's network");
+    let ended = context.engine.containers(Owner::SwarmTask).remove_all().await;
+    let networks = context.engine.networks(Owner::SwarmTask);
+    if let Err(error) = networks.clear().await {
+        tracing::warn!(%error, "cannot remove a part of this node's network");
     }
+    networks.release().await;
     remove_swarm_data(context)?;
     Ok(ended?)
-}
-
-async fn end_containers(runtime: &dyn Runtime) -> Result<(), engine::runtime::Error> {
-    for container in runtime.list().await? {
-        runtime.remove(&container.id).await?;
-        runtime.remove_logs(&container.id).await?;
-    }
-    Ok(())
 }
 
 /// Removes all data of the swarm from this node. Images stay.
@@ -351,8 +344,7 @@ fn worker_config(
         dial: Some(Arc::new(Dialer::new(credentials.clone()))),
         managers,
         tls,
-        runtime: context.runtime.clone(),
-        kernel: context.netdriver.clone(),
+        engine: context.engine.clone(),
         data_root: context.settings.data_root.clone(),
         data_path_addr: data_path(record, credentials.current().identity().subject().role),
         parallel_starts: worker::PARALLEL_STARTS,

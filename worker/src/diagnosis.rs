@@ -16,8 +16,9 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::network::{Networks, TaskState};
-use engine::task_network::{network_key, sandbox_key};
+use crate::task_network::sandbox_key;
+use engine::network::{Networks, SandboxState};
+use engine::network_config::network_key;
 use netdriver::{Capture, CaptureFilter, Probe, TunnelFilter};
 use parking_lot::Mutex;
 use proto::model::{NetworkId, TaskId};
@@ -124,8 +125,8 @@ impl Responder {
         }
     }
 
-    async fn state(&self, task: &TaskId, network: Option<&NetworkId>) -> Result<TaskState, String> {
-        let state = self.networks.task_state(task, network).await;
+    async fn state(&self, task: &TaskId, network: Option<&NetworkId>) -> Result<SandboxState, String> {
+        let state = self.networks.sandbox_state(&sandbox_key(task), network).await;
         state.ok_or_else(|| "it has no such task, or none with a network".to_owned())
     }
 
@@ -138,7 +139,7 @@ impl Responder {
         Ok(answer::Kind::Resolved(wire::Resolved {
             code: reply.code,
             addresses: reply.addresses.iter().map(ToString::to_string).collect(),
-            known: resolver.is_known(task, &state.network, name).unwrap_or_default(),
+            known: resolver.is_known(&sandbox_key(task), &state.network, name).unwrap_or_default(),
             forwarded_to: upstream.iter().map(|server| server.ip().to_string()).collect(),
         }))
     }

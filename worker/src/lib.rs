@@ -1,4 +1,4 @@
-//! The worker of a node: its session with a manager, its tasks, and their containers and networks.
+//! The worker of a node: its session with a manager, and its tasks, whose containers and networks the engine runs.
 //!
 //! Managers decide which tasks run here. The worker saves its assignments, so the tasks go on without any manager and
 //! over a restart of this process; the next manager gets their statuses.
@@ -12,6 +12,7 @@ pub mod local_address;
 mod log_publisher;
 mod manager_call;
 mod task;
+pub mod task_network;
 mod task_statuses;
 mod tunnel_address;
 
@@ -21,8 +22,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::network::{self, CacheWriter, Kernel, Networks, TaskNetwork, Underlay};
-use engine::runtime::Runtime;
+use engine::network::{self, CacheWriter, Membership, Networks, Underlay};
+use engine::{Engine, Owner};
 use proto::Dial;
 use proto::model::{NetworkId, NodeId, TaskState, TlsInfo};
 use proto::with_causes;
@@ -43,6 +44,7 @@ use task::{Instruction, LocalTasks, RunnerContext, Supervisor};
 use task_statuses::TaskStatuses;
 use tunnel_address::TunnelAddressMonitor;
 
+const OWNER: Owner = Owner::SwarmTask;
 /// Instructions that may wait for the supervisor of tasks.
 const MAX_INSTRUCTIONS: usize = 16;
 /// The time that a node that leaves the swarm waits for a manager to acknowledge that its tasks have ended.
@@ -59,8 +61,7 @@ pub struct Config {
     pub dial: Option<Arc<dyn Dial>>,
     /// `host:port` of managers, in addition to those that were saved in earlier sessions.
     pub managers: Vec<String>,
-    pub runtime: Arc<dyn Runtime>,
-    pub kernel: Arc<dyn Kernel>,
+    pub engine: Engine,
     /// The local database is `<data_root>/worker/tasks.db`.
     pub data_root: PathBuf,
     /// The address of this node's tunnels. If none is set, it is the address from which the node reaches its manager,
@@ -74,7 +75,7 @@ pub struct Config {
 
 impl Config {
     fn node_info(&self) -> Arc<NodeInfo> {
-        let missing = self.kernel.missing_for_encryption();
+        let missing = self.engine.networks(OWNER).kernel().missing_for_encryption();
         let description =
             description::describe(&self.hostname, self.labels.clone(), self.data_path_addr, missing);
         Arc::new(NodeInfo::new(self.node_id.clone(), description))
@@ -125,8 +126,8 @@ impl Worker {
         let stop = CancellationToken::new();
         let underlay = saved.underlay.as_deref().and_then(Underlay::parse);
         let cache = directory_cache(&database, &saved);
-        let (networks, networking) =
-            Networks::new(config.kernel.clone(), config.node_id.clone(), underlay, cache, stop.clone());
+        let networks = config.engine.networks(OWNER);
+        networks.join(Membership { node: config.node_id.clone(), underlay, cache });
         let (local_tasks_sender, local_tasks) = watch::channel(LocalTasks::new());
         let (instructions, instruction_receiver) = mpsc::channel(MAX_INSTRUCTIONS);
         let (session_sender, session) = watch::channel(SessionView::default());
@@ -148,7 +149,6 @@ impl Worker {
         let supervisor = Supervisor::new(worker.runner_context(&config, node.clone()), local_tasks_sender);
         let (adopted, is_adopted) = oneshot::channel();
         let supervision = supervisor.run(saved.tasks, instruction_receiver, adopted, worker.stop.clone());
-        worker.tracker.spawn(networking);
         worker.tracker.spawn(supervision);
         if let Some(dial) = &config.dial {
             let context = worker.session_context(&config, dial.clone(), node, address_sender);
@@ -160,7 +160,7 @@ impl Worker {
 
     fn runner_context(&self, config: &Config, node: Arc<NodeInfo>) -> RunnerContext {
         RunnerContext {
-            runtime: config.runtime.clone(),
+            containers: config.engine.containers(OWNER),
             networks: self.networks.clone(),
             draining: self.draining.clone(),
             statuses: self.statuses.clone(),
@@ -179,7 +179,7 @@ impl Worker {
     ) -> SessionContext {
         let logs = LogPublisher {
             node: config.node_id.clone(),
-            runtime: config.runtime.clone(),
+            containers: config.engine.containers(OWNER),
             local_tasks: self.local_tasks.clone(),
         };
         SessionContext {
@@ -187,7 +187,7 @@ impl Worker {
             node,
             tunnel_address: TunnelAddressMonitor::new(
                 config.data_path_addr,
-                config.kernel.clone(),
+                self.networks.kernel().clone(),
                 address_sender,
             ),
             statuses: self.statuses.clone(),
@@ -236,9 +236,10 @@ impl Worker {
         self.stop.cancel();
         self.tracker.close();
         self.tracker.wait().await;
-        let Self { database, instructions, networks, database_thread, .. } = self;
+        self.networks.release().await;
+        let Self { database, instructions, database_thread, .. } = self;
         // The thread ends when all handles of the database are dropped and everything is written.
-        drop((database, instructions, networks));
+        drop((database, instructions));
         let _ = database_thread.await;
     }
 
@@ -267,7 +268,7 @@ impl Worker {
 
 /// Connects the copy of the network directory with the database. It keeps the networks of the tasks that the node has.
 fn directory_cache(database: &Database, saved: &SavedState) -> CacheWriter {
-    let tasks = saved.tasks.iter().filter_map(|(task, _)| TaskNetwork::from_task(task).ok());
+    let tasks = saved.tasks.iter().filter_map(|(task, _)| task_network::from_task(task).ok());
     let used: BTreeSet<NetworkId> =
         tasks.flat_map(|network| network.networks().cloned().collect::<Vec<_>>()).collect();
     let database = database.clone();

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use engine::Containers;
 use engine::logs::{LogLine, LogQuery, LogSource};
-use engine::runtime::Runtime;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use proto::log_order::{MAX_LINES, Merged};
@@ -43,7 +43,7 @@ const MAX_MESSAGES: usize = 8;
 #[derive(Clone)]
 pub(crate) struct LogPublisher {
     pub node: NodeId,
-    pub runtime: Arc<dyn Runtime>,
+    pub containers: Containers,
     pub local_tasks: watch::Receiver<LocalTasks>,
 }
 
@@ -157,7 +157,7 @@ impl LogPublisher {
             node_id: self.node.to_string(),
             task_id: task.to_string(),
         };
-        let lines = self.runtime.logs(task.as_str(), query(options));
+        let lines = self.containers.logs(task.as_str(), query(options));
         let lines = lines.skip(usize::try_from(options.tail).unwrap_or(0));
         let messages = lines.filter_map(move |line| {
             let line = line.inspect_err(|error| {

@@ -11,7 +11,8 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Instant;
 
-use engine::network::{CacheWriter, Networks, TaskNetwork, Underlay};
+use engine::Owner;
+use engine::network::{CacheWriter, Membership, NetworkConfig, Networks, Underlay};
 use futures_util::future::join_all;
 use netdriver::{Config, Netdriver, Netns};
 use proto::network::network_update::Kind;
@@ -73,13 +74,12 @@ impl Wires {
         let config = Config { host_netns, ..Config::new(dir.path().join("netns")) };
         let driver = Arc::new(Netdriver::open(config).await.unwrap());
         let (id, vtep) = (format!("n{number}"), IpAddr::from([192, 0, 2, number]));
-        let (networks, run) = Networks::new(
-            driver.clone(),
-            id.as_str().into(),
-            None,
-            CacheWriter::disabled(),
-            CancellationToken::new(),
-        );
+        let (networks, run) = Networks::new(driver.clone(), Owner::SwarmTask, CancellationToken::new());
+        networks.join(Membership {
+            node: id.as_str().into(),
+            underlay: None,
+            cache: CacheWriter::disabled(),
+        });
         let mut running = JoinSet::new();
         running.spawn(run);
         networks.start_directory(Underlay { local: vtep, port: 4789 });
@@ -135,7 +135,7 @@ impl Member {
         format!("10.{}.0.{}", self.network, self.host)
     }
 
-    fn task_network(&self) -> TaskNetwork {
+    fn task_network(&self) -> NetworkConfig {
         let subnet = format!("10.{}.0.0/24", self.network);
         let gateway = format!("10.{}.0.1", self.network);
         let vni = (4096 + u32::from(self.network)).to_string();
@@ -158,7 +158,7 @@ impl Member {
             addresses: vec![format!("{}/24", self.address())],
             ..Default::default()
         };
-        TaskNetwork::from_task(&wire::Task {
+        worker::task_network::from_task(&wire::Task {
             id: self.id(),
             networks: vec![attachment],
             ..Default::default()

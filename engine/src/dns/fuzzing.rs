@@ -13,7 +13,7 @@ use super::reply::{self, Decision, HEADER_BYTES, Transport, max_reply_bytes};
 use super::search;
 use super::zones::Zone;
 use crate::endpoints::{NetworkEndpoints, VirtualIp};
-use crate::task_network::OverlayNetwork;
+use crate::network_config::OverlayNetwork;
 
 pub const QUERIES: Target = Target { name: "dns-queries", seeds: query_seeds, check: check_query };
 pub const REPLIES: Target = Target { name: "dns-replies", seeds: reply_seeds, check: check_reply };

@@ -27,8 +27,8 @@ use super::search;
 use super::upstream::{NodeServers, Upstream};
 use super::zones::Zones;
 use crate::kernel::Kernel;
+use crate::network_config::Attachment;
 use crate::resolv_conf::Dns;
-use crate::task_network::Attachment;
 
 /// Queries of one task that may wait at the same time.
 pub const MAX_WAITING_PER_TASK: usize = 64;

@@ -15,7 +15,7 @@ use super::lookup::{Lookup, ReverseName};
 use super::reply::{Decision, Transport, decide, failure};
 use super::zones::{Zone, resolvable};
 use crate::endpoints::{Endpoint, NetworkEndpoints, VirtualIp};
-use crate::task_network::OverlayNetwork;
+use crate::network_config::OverlayNetwork;
 
 fn network(name: &str, octet: u8) -> OverlayNetwork {
     let net = format!("10.0.{octet}.0/24").parse().unwrap();

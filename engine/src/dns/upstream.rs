@@ -9,8 +9,8 @@ use std::time::SystemTime;
 use nix::net::if_::if_nametoindex;
 use parking_lot::Mutex;
 
+use crate::network_config::NetworkConfig;
 use crate::resolv_conf::{Nameserver, ResolvConf};
-use crate::task_network::TaskNetwork;
 
 const DNS_PORT: u16 = 53;
 
@@ -25,7 +25,7 @@ pub enum Upstream {
 }
 
 impl Upstream {
-    pub fn of(network: &TaskNetwork) -> Self {
+    pub fn of(network: &NetworkConfig) -> Self {
         match &network.nameservers[..] {
             [] if network.has_outbound_access() => Self::Node,
             [] => Self::None,

@@ -9,7 +9,7 @@ use proto::model::NetworkId;
 use tokio::sync::watch;
 
 use crate::endpoints::{Endpoint, EndpointChange, NetworkEndpoints};
-use crate::task_network::OverlayNetwork;
+use crate::network_config::OverlayNetwork;
 
 #[derive(Debug, Clone, Default)]
 pub struct Zones {
@@ -30,6 +30,10 @@ impl Zones {
 
     pub fn remove(&self, network: &NetworkId) {
         self.published.send_if_modified(|published| published.remove(network).is_some());
+    }
+
+    pub fn clear(&self) {
+        self.published.send_modify(BTreeMap::clear);
     }
 
     /// The zones of `networks`; none if the directory of one of them was not received yet.

@@ -9,7 +9,7 @@ use proto::model::{Network, NodeId};
 use proto::network::{NetworkDifference, NodeEndpoint};
 
 use crate::endpoints::peer_from_wire;
-use crate::task_network::OverlayNetwork;
+use crate::network_config::OverlayNetwork;
 
 /// The attachment of this node to a network.
 #[derive(Debug, Clone, PartialEq, Eq)]

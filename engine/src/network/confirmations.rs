@@ -27,6 +27,11 @@ impl Confirmations {
         self.applied.subscribe()
     }
 
+    pub fn clear(&mut self) {
+        self.requested.clear();
+        self.applied.send_modify(BTreeMap::clear);
+    }
+
     /// A manager waits for the last update of the network.
     pub fn request(&mut self, network: NetworkId) {
         self.requested.insert(network);

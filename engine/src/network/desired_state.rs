@@ -1,4 +1,4 @@
-//! Derives the networking that the kernel should have from the tasks of this node and the network directory.
+//! Derives the networking that the kernel should have from the sandboxes that clients want and the network directory.
 //!
 //! Pure. Also decides which parts of the kernel may be changed. After a restart of this process, a network stays as the
 //! kernel has it until a manager has sent its directory: with an empty directory, its tasks would lose all connections.
@@ -8,11 +8,12 @@ use std::fmt;
 use std::net::IpAddr;
 
 use netdriver::{Desired, Encryption, Mesh, MeshMember, NetworkKey, Overlay, SandboxKey, Scope};
-use proto::model::{NetworkId, NodeId, TaskId};
+use proto::model::{NetworkId, NodeId};
 
 use super::directory::Directory;
 use super::encryption::Memberships;
-use crate::task_network::{OverlayNetwork, TaskNetwork, network_key, sandbox_key};
+use crate::network_config::{NetworkConfig, OverlayNetwork, network_key};
+use crate::owner::Owner;
 
 /// This node's end of all VXLAN tunnels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,46 +47,69 @@ pub(super) struct DesiredState {
     pub underlay: Option<Underlay>,
     pub directory: Directory,
     pub memberships: Memberships,
-    /// All tasks of this node are known, so whatever none of them uses can be removed.
-    pub is_adoption_finished: bool,
+    /// The owners whose sandboxes are all known, so that their others can be removed.
+    pub adopted: BTreeSet<Owner>,
     /// An earlier process has attached this node to a network, and no manager has said yet whether it still is.
     pub has_unknown_attachment: bool,
-    tasks: BTreeMap<TaskId, TaskNetwork>,
+    sandboxes: BTreeMap<SandboxKey, NetworkConfig>,
+}
+
+impl Default for DesiredState {
+    /// Without a swarm the node has no id, and no directory that would need one.
+    fn default() -> Self {
+        Self {
+            underlay: None,
+            directory: Directory::new("".into()),
+            memberships: Memberships::new("".into()),
+            adopted: BTreeSet::new(),
+            has_unknown_attachment: false,
+            sandboxes: BTreeMap::new(),
+        }
+    }
 }
 
 impl DesiredState {
-    pub fn new(own: NodeId, underlay: Option<Underlay>) -> Self {
-        let memberships = Memberships::new(own.clone());
-        Self {
-            underlay,
-            directory: Directory::new(own),
-            memberships,
-            is_adoption_finished: false,
-            has_unknown_attachment: false,
-            tasks: BTreeMap::new(),
+    /// Starts anew with all that the managers say, for the node `own`.
+    pub fn reset_overlays(&mut self, own: NodeId, underlay: Option<Underlay>) {
+        (self.directory, self.memberships) = (Directory::new(own.clone()), Memberships::new(own));
+        (self.underlay, self.has_unknown_attachment) = (underlay, false);
+    }
+
+    pub fn insert(&mut self, sandbox: SandboxKey, network: NetworkConfig) {
+        self.sandboxes.insert(sandbox, network);
+    }
+
+    pub fn remove(&mut self, sandbox: &SandboxKey) {
+        self.sandboxes.remove(sandbox);
+    }
+
+    /// The owner wants nothing any more.
+    pub fn remove_all(&mut self, owner: Owner) {
+        self.forget(owner);
+        self.adopted.insert(owner);
+        if owner == Owner::SwarmTask {
+            self.directory.clear();
+            self.has_unknown_attachment = false;
         }
     }
 
-    pub fn insert(&mut self, task: TaskId, network: TaskNetwork) {
-        self.tasks.insert(task, network);
+    /// It is not known any more what the owner wants.
+    pub fn forget(&mut self, owner: Owner) {
+        self.sandboxes.retain(|key, _| !owner.has(key.as_str()));
+        self.adopted.remove(&owner);
     }
 
-    pub fn remove(&mut self, task: &TaskId) {
-        self.tasks.remove(task);
+    /// Returns whether some owner's strays can be told, so that the whole node is worth an audit.
+    pub fn is_any_adopted(&self) -> bool {
+        !self.adopted.is_empty()
     }
 
-    pub fn remove_all(&mut self) {
-        self.tasks.clear();
-        self.directory.clear();
-        (self.is_adoption_finished, self.has_unknown_attachment) = (true, false);
+    pub fn sandboxes(&self) -> impl Iterator<Item = &SandboxKey> {
+        self.sandboxes.keys()
     }
 
-    pub fn tasks(&self) -> impl Iterator<Item = &TaskId> {
-        self.tasks.keys()
-    }
-
-    pub fn task(&self, task: &TaskId) -> Option<&TaskNetwork> {
-        self.tasks.get(task)
+    pub fn sandbox(&self, sandbox: &SandboxKey) -> Option<&NetworkConfig> {
+        self.sandboxes.get(sandbox)
     }
 
     /// The networks that this node and its tasks use.
@@ -96,7 +120,7 @@ impl DesiredState {
     /// The network of each attachment.
     fn used_networks(&self) -> impl Iterator<Item = &OverlayNetwork> {
         let own = self.directory.attachments().map(|attachment| &*attachment.network);
-        let of_tasks = self.tasks.values().flat_map(TaskNetwork::all_attachments);
+        let of_tasks = self.sandboxes.values().flat_map(NetworkConfig::all_attachments);
         own.chain(of_tasks.map(|attachment| &*attachment.network))
     }
 
@@ -138,25 +162,27 @@ impl DesiredState {
     }
 
     /// Returns whether the task's sandbox can be created, or removed. It is created together with its networks.
-    pub fn can_apply_sandbox(&self, task: &TaskId) -> bool {
-        self.tasks.get(task).is_none_or(|task| task.networks().all(|id| self.can_apply_network(id)))
+    pub fn can_apply_sandbox(&self, sandbox: &SandboxKey) -> bool {
+        self.sandboxes
+            .get(sandbox)
+            .is_none_or(|sandbox| sandbox.networks().all(|id| self.can_apply_network(id)))
     }
 
     pub fn to_netdriver(&self) -> Desired {
         let Some(underlay) = self.underlay else {
-            let unattached = self.tasks.iter().filter(|(_, task)| task.networks().next().is_none());
-            let sandboxes = unattached.map(|(id, task)| (sandbox_key(id), task.to_sandbox())).collect();
+            let unattached = self.sandboxes.iter().filter(|(_, sandbox)| sandbox.networks().next().is_none());
+            let sandboxes = unattached.map(|(id, sandbox)| (id.clone(), sandbox.to_sandbox())).collect();
             return Desired { networks: BTreeMap::new(), sandboxes, mesh: self.mesh() };
         };
         let networks = self.networks();
         let networks =
             networks.values().map(|network| (network_key(&network.id), self.overlay(network, underlay)));
-        let sandboxes = self.tasks.iter().map(|(id, task)| (sandbox_key(id), task.to_sandbox()));
+        let sandboxes = self.sandboxes.iter().map(|(id, sandbox)| (id.clone(), sandbox.to_sandbox()));
         Desired { networks: networks.collect(), sandboxes: sandboxes.collect(), mesh: self.mesh() }
     }
 
     fn mesh(&self) -> Mesh {
-        if self.has_unknown_attachment || !self.is_adoption_finished {
+        if self.has_unknown_attachment || !self.adopted.contains(&Owner::SwarmTask) {
             return Mesh::Unknown;
         }
         let Some((attachment, ports)) = self.directory.mesh() else { return Mesh::Absent };
@@ -199,7 +225,7 @@ pub(super) struct Dirty {
     pub all: bool,
     pub networks: BTreeSet<NetworkId>,
     /// Tasks whose sandboxes are to be created or removed.
-    pub tasks: BTreeSet<TaskId>,
+    pub sandboxes: BTreeSet<SandboxKey>,
 }
 
 impl Dirty {
@@ -211,8 +237,8 @@ impl Dirty {
         self.all || self.networks.contains(network)
     }
 
-    pub fn covers_task(&self, task: &TaskId) -> bool {
-        self.all || self.tasks.contains(task)
+    pub fn covers_sandbox(&self, sandbox: &SandboxKey) -> bool {
+        self.all || self.sandboxes.contains(sandbox)
     }
 
     /// Takes out the parts that can be applied now.
@@ -222,16 +248,19 @@ impl Dirty {
         }
         let networks: BTreeSet<_> =
             self.networks.extract_if(.., |id| desired.can_apply_network(id)).collect();
-        let tasks = self.tasks.extract_if(.., |task| desired.can_apply_sandbox(task));
-        Self { all: false, networks, tasks: tasks.take(MAX_SANDBOXES).collect() }
+        let sandboxes = self.sandboxes.extract_if(.., |sandbox| desired.can_apply_sandbox(sandbox));
+        Self { all: false, networks, sandboxes: sandboxes.take(MAX_SANDBOXES).collect() }
     }
 
+    pub fn append(&mut self, mut other: Self) {
+        self.all |= other.all;
+        self.networks.append(&mut other.networks);
+        self.sandboxes.append(&mut other.sandboxes);
+    }
+
+    /// The scope of the named networks and sandboxes.
     pub fn scope(&self) -> Scope {
-        if self.all {
-            return Scope::All;
-        }
         let networks: BTreeSet<NetworkKey> = self.networks.iter().map(network_key).collect();
-        let sandboxes: BTreeSet<SandboxKey> = self.tasks.iter().map(sandbox_key).collect();
-        Scope::Only { networks, sandboxes }
+        Scope::Only { networks, sandboxes: self.sandboxes.clone() }
     }
 }

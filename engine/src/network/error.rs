@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::owner::NotOwned;
+
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     #[error("network: {0}")]
@@ -12,6 +14,8 @@ pub enum Error {
     NoConfiguration,
     #[error("network: other changes did not finish within {0:?}")]
     Busy(Duration),
+    #[error(transparent)]
+    NotOwned(#[from] NotOwned),
     #[error("network: this node is stopping")]
     Stopped,
 }

@@ -5,6 +5,7 @@
 //! fails for the sandbox of a task, the request is answered with the error, since the task's runner decides what
 //! follows.
 
+mod clients;
 mod reconciliation;
 mod repairs;
 
@@ -15,8 +16,8 @@ use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use futures_util::future::BoxFuture;
-use netdriver::{Incarnation, Services};
-use proto::model::{NetworkId, NodeId, TaskId};
+use netdriver::{Incarnation, SandboxKey, Services};
+use proto::model::NetworkId;
 use proto::network::{self as wire, NetworkUpdate, WatchResponse};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
@@ -32,24 +33,30 @@ use crate::backoff;
 use crate::dns::{Zones, resolvable};
 use crate::endpoints::NetworkEndpoints;
 use crate::kernel::{Kernel, Outcome};
-use crate::task_network::{Attachment, TaskNetwork};
+use crate::network_config::{Attachment, NetworkConfig};
+use crate::owner::Owner;
+pub(super) use clients::ClientChange;
+pub use clients::Membership;
 use reconciliation::Reconciliation;
 
 /// The time between two audits of the whole node.
 const AUDIT_PERIOD: Duration = Duration::from_secs(60);
 const RETRY: ExponentialBuilder = backoff::between(Duration::from_millis(500), Duration::from_secs(15));
 
+/// The reconciliation that is under way, with its work.
+type Running = Option<(Reconciliation, BoxFuture<'static, Outcome>)>;
 type Reply = oneshot::Sender<Result<(), Error>>;
 /// The changes that an audit had to make, in one line each.
 type AuditReply = oneshot::Sender<Result<Vec<String>, Error>>;
 
 pub(super) enum Request {
     /// The task runs already, and its sandbox exists.
-    Adopt(TaskId, TaskNetwork),
-    Attach(TaskId, TaskNetwork, Reply),
-    Detach(TaskId, TaskNetwork, Reply),
-    /// All tasks that this process found are adopted.
-    FinishAdoption,
+    Adopt(SandboxKey, NetworkConfig),
+    Attach(SandboxKey, NetworkConfig, Reply),
+    Detach(SandboxKey, NetworkConfig, Reply),
+    /// All sandboxes that the owner still wants are adopted.
+    FinishAdoption(Owner),
+    Client(ClientChange),
     /// The host uses the subnet of the gateway for something else.
     MoveGateway,
     StartDirectory(Underlay),
@@ -57,16 +64,16 @@ pub(super) enum Request {
     KnownDirectory(oneshot::Sender<(u64, Vec<wire::Known>)>),
     Update(WatchResponse, oneshot::Sender<Result<(), directory::Error>>),
     /// The state of a task, and of the network if the task is on it; none if there is no such task.
-    TaskState(TaskId, Option<NetworkId>, oneshot::Sender<Option<TaskState>>),
+    SandboxState(SandboxKey, Option<NetworkId>, oneshot::Sender<Option<SandboxState>>),
     Audit(AuditReply),
-    /// Removes everything.
-    Clear(Reply),
+    /// Removes all that the owner has.
+    Clear(Owner, Reply),
 }
 
 /// The state that this node's networking has for one task.
 #[derive(Debug, Clone)]
-pub struct TaskState {
-    pub network: TaskNetwork,
+pub struct SandboxState {
+    pub network: NetworkConfig,
     pub underlay: Option<Underlay>,
     /// The directory of the requested network.
     pub directory: Option<NetworkState>,
@@ -94,10 +101,10 @@ pub(super) struct Reconciler {
     /// The networks that the kernel has as the present directory stream sent them.
     applied: BTreeSet<NetworkId>,
     /// The tasks whose sandbox exists.
-    sandboxes: BTreeSet<TaskId>,
-    attaching: BTreeMap<TaskId, (TaskNetwork, Reply)>,
-    detaching: BTreeMap<TaskId, Reply>,
-    clearing: Option<Reply>,
+    sandboxes: BTreeSet<SandboxKey>,
+    attaching: BTreeMap<SandboxKey, (NetworkConfig, Reply)>,
+    detaching: BTreeMap<SandboxKey, Reply>,
+    clearing: BTreeMap<Owner, Reply>,
     /// Requests for an audit, which starts when no other change is pending.
     audits: Vec<AuditReply>,
     pauses: ExponentialBackoff,
@@ -108,27 +115,16 @@ pub(super) struct Reconciler {
 impl Reconciler {
     pub fn new(
         kernel: Arc<dyn Kernel>,
-        own: NodeId,
-        underlay: Option<Underlay>,
         zones: Zones,
         mended: Arc<AtomicU64>,
         key_reports: watch::Sender<BTreeMap<NetworkId, KeysReport>>,
-        mut cache: CacheWriter,
     ) -> Self {
-        let mut desired = DesiredState::new(own, underlay);
-        let mut in_kernel = BTreeMap::new();
-        for (network, saved) in cache.take_saved() {
-            // The earlier process had configured the kernel at least by what it had saved.
-            zones.publish(&network, saved.endpoints.clone());
-            in_kernel.insert(network.clone(), saved.endpoints.clone());
-            desired.directory.restore(network, saved);
-        }
         Self {
             kernel,
-            desired,
+            desired: DesiredState::default(),
             zones,
-            in_kernel,
-            cache,
+            in_kernel: BTreeMap::new(),
+            cache: CacheWriter::disabled(),
             dirty: Dirty::default(),
             mended,
             confirmations: Confirmations::default(),
@@ -137,7 +133,7 @@ impl Reconciler {
             sandboxes: BTreeSet::new(),
             attaching: BTreeMap::new(),
             detaching: BTreeMap::new(),
-            clearing: None,
+            clearing: BTreeMap::new(),
             audits: Vec::new(),
             pauses: RETRY.build(),
             retry: None,
@@ -161,14 +157,13 @@ impl Reconciler {
         lost_associations: &Notify,
         stop: CancellationToken,
     ) {
-        self.desired.has_unknown_attachment = self.kernel.is_in_mesh().await;
         let mut audit_timer = interval_at(Instant::now() + AUDIT_PERIOD, AUDIT_PERIOD);
         audit_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut is_audit_due = false;
-        let mut running: Option<(Reconciliation, BoxFuture<'static, Outcome>)> = None;
+        let mut running: Running = None;
         loop {
             while let Ok(request) = requests.try_recv() {
-                self.handle(request);
+                self.handle(request, &mut running).await;
             }
             self.publish_key_reports();
             if running.is_none() {
@@ -182,13 +177,13 @@ impl Reconciler {
             tokio::select! {
                 () = stop.cancelled() => break,
                 request = requests.recv() => match request {
-                    Some(request) => self.handle(request),
+                    Some(request) => self.handle(request, &mut running).await,
                     None => break,
                 },
                 (reconciliation, outcome) = finished(&mut running) => self.finish(reconciliation, &outcome),
                 () = sleep_until(retry_at.unwrap_or_else(Instant::now)), if retry_at.is_some() => self.retry(),
                 () = lost_associations.notified() => self.check_encryption(),
-                _ = audit_timer.tick(), if self.desired.is_adoption_finished => is_audit_due = true,
+                _ = audit_timer.tick(), if self.desired.is_any_adopted() => is_audit_due = true,
                 () = self.cache.until_due() => self.cache.start_write(&self.desired.directory),
             }
         }
@@ -196,21 +191,22 @@ impl Reconciler {
     }
 
     /// The sender of a request may have been cancelled, so errors of replies are ignored.
-    fn handle(&mut self, request: Request) {
+    async fn handle(&mut self, request: Request, running: &mut Running) {
         match request {
-            Request::Adopt(task, network) => {
-                self.sandboxes.insert(task.clone());
+            Request::Adopt(sandbox, network) => {
+                self.sandboxes.insert(sandbox.clone());
                 self.join_encrypted(&network);
-                self.desired.insert(task, network);
+                self.desired.insert(sandbox, network);
             }
-            Request::Attach(task, network, reply) => self.attach(task, network, reply),
-            Request::Detach(task, network, reply) => self.detach(task, &network, reply),
-            Request::FinishAdoption => {
-                self.desired.is_adoption_finished = true;
+            Request::Attach(sandbox, network, reply) => self.attach(sandbox, network, reply),
+            Request::Detach(sandbox, network, reply) => self.detach(sandbox, &network, reply),
+            Request::FinishAdoption(owner) => {
+                self.desired.adopted.insert(owner);
                 self.dirty.all = true;
             }
+            Request::Client(change) => self.change_client(change, running).await,
             // Otherwise the whole node is reconciled soon anyway.
-            Request::MoveGateway => self.dirty.all |= self.desired.is_adoption_finished,
+            Request::MoveGateway => self.dirty.all |= self.desired.is_any_adopted(),
             Request::StartDirectory(underlay) => self.start_directory(underlay),
             Request::KnownDirectory(reply) => {
                 let directory = &self.desired.directory;
@@ -220,45 +216,47 @@ impl Reconciler {
                 let _ = reply.send(self.update(response));
                 self.answer_attached();
             }
-            Request::TaskState(task, network, reply) => {
-                let _ = reply.send(self.task_state(&task, network.as_ref()));
+            Request::SandboxState(sandbox, network, reply) => {
+                let _ = reply.send(self.sandbox_state(&sandbox, network.as_ref()));
             }
             Request::Audit(reply) => self.audits.push(reply),
-            Request::Clear(reply) => {
-                self.desired.remove_all();
-                self.cache.stop();
+            Request::Clear(owner, reply) => {
+                self.desired.remove_all(owner);
+                if owner == Owner::SwarmTask {
+                    self.cache.stop();
+                }
                 self.dirty.all = true;
-                self.clearing = Some(reply);
+                self.clearing.insert(owner, reply);
             }
         }
     }
 
-    fn task_state(&self, task: &TaskId, network: Option<&NetworkId>) -> Option<TaskState> {
-        let (attached, directory) = (self.desired.task(task)?.clone(), &self.desired.directory);
+    fn sandbox_state(&self, sandbox: &SandboxKey, network: Option<&NetworkId>) -> Option<SandboxState> {
+        let (attached, directory) = (self.desired.sandbox(sandbox)?.clone(), &self.desired.directory);
         let state = network.and_then(|id| {
             let (index, endpoints) = (directory.index(id)?, directory.endpoints(id)?.clone());
             Some(NetworkState { index, endpoints, services: directory.services(id) })
         });
-        Some(TaskState { network: attached, underlay: self.desired.underlay, directory: state })
+        Some(SandboxState { network: attached, underlay: self.desired.underlay, directory: state })
     }
 
-    fn attach(&mut self, task: TaskId, network: TaskNetwork, reply: Reply) {
+    fn attach(&mut self, sandbox: SandboxKey, network: NetworkConfig, reply: Reply) {
         self.join_encrypted(&network);
-        self.desired.insert(task.clone(), network.clone());
-        self.sandboxes.remove(&task);
+        self.desired.insert(sandbox.clone(), network.clone());
+        self.sandboxes.remove(&sandbox);
         let outdated = network.networks().filter(|id| !self.applied.contains(*id)).cloned();
         self.dirty.networks.extend(outdated);
-        self.dirty.tasks.insert(task.clone());
-        self.attaching.insert(task, (network, reply));
+        self.dirty.sandboxes.insert(sandbox.clone());
+        self.attaching.insert(sandbox, (network, reply));
     }
 
-    fn detach(&mut self, task: TaskId, network: &TaskNetwork, reply: Reply) {
-        self.desired.remove(&task);
-        self.sandboxes.remove(&task);
-        self.attaching.remove(&task);
+    fn detach(&mut self, sandbox: SandboxKey, network: &NetworkConfig, reply: Reply) {
+        self.desired.remove(&sandbox);
+        self.sandboxes.remove(&sandbox);
+        self.attaching.remove(&sandbox);
         network.networks().for_each(|network| self.leave_if_unused(network));
-        self.dirty.tasks.insert(task.clone());
-        self.detaching.insert(task, reply);
+        self.dirty.sandboxes.insert(sandbox.clone());
+        self.detaching.insert(sandbox, reply);
     }
 
     fn leave_if_unused(&mut self, network: &NetworkId) {
@@ -328,7 +326,7 @@ impl Reconciler {
     }
 
     /// Joins the encrypted networks of a task, unless this node uses them already.
-    fn join_encrypted(&mut self, network: &TaskNetwork) {
+    fn join_encrypted(&mut self, network: &NetworkConfig) {
         let networks = network.all_attachments().map(|attachment| &attachment.network);
         networks.filter(|network| network.encrypted).for_each(|network| self.join(&network.id));
     }
@@ -361,7 +359,7 @@ impl Reconciler {
     /// Returns whether an audit was requested and can start. As long as other changes are pending, it would count them
     /// as repairs.
     fn can_audit(&mut self) -> bool {
-        if self.audits.is_empty() || !self.desired.is_adoption_finished {
+        if self.audits.is_empty() || !self.desired.is_any_adopted() {
             return false;
         }
         self.retry();
@@ -372,9 +370,8 @@ impl Reconciler {
     }
 
     fn retry(&mut self) {
-        if let Some((_, mut failed)) = self.retry.take() {
-            self.dirty.all |= failed.all;
-            self.dirty.networks.append(&mut failed.networks);
+        if let Some((_, failed)) = self.retry.take() {
+            self.dirty.append(failed);
         }
     }
 
@@ -383,21 +380,20 @@ impl Reconciler {
         let (sandboxes, applied, desired) = (&self.sandboxes, &self.applied, &self.desired);
         let is_current = |id: &NetworkId| applied.contains(id) && desired.directory.is_current(id);
         let is_announced = |attachment: &Attachment| desired.is_announced(&attachment.network);
-        let is_complete = |task: &TaskId, network: &TaskNetwork| {
-            sandboxes.contains(task)
+        let is_complete = |sandbox: &SandboxKey, network: &NetworkConfig| {
+            sandboxes.contains(sandbox)
                 && network.networks().all(is_current)
                 && network.all_attachments().all(is_announced)
         };
-        for (_, (_, reply)) in self.attaching.extract_if(.., |task, (network, _)| is_complete(task, network))
+        for (_, (_, reply)) in
+            self.attaching.extract_if(.., |sandbox, (network, _)| is_complete(sandbox, network))
         {
             let _ = reply.send(Ok(()));
         }
     }
 }
 
-async fn finished(
-    running: &mut Option<(Reconciliation, BoxFuture<'static, Outcome>)>,
-) -> (Reconciliation, Outcome) {
+async fn finished(running: &mut Running) -> (Reconciliation, Outcome) {
     let Some((_, work)) = running else { return std::future::pending().await };
     let outcome = work.await;
     let (reconciliation, _) = running.take().expect("it was there before the await");

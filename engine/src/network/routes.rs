@@ -23,7 +23,7 @@ const PERIOD: Duration = Duration::from_secs(60);
 /// Changes within a pause are handled together. Pauses grow while routes keep changing, since all are read each time.
 const PAUSE: ExponentialBuilder = backoff::between(Duration::from_millis(50), Duration::from_secs(10));
 
-/// Keeps `published` up to date until `stop`.
+/// Keeps `published` up to date until `stop`. If another part sets it to `None`, the routes are read at once.
 pub(super) async fn monitor(
     kernel: Arc<dyn Kernel>,
     published: watch::Sender<Option<BTreeSet<IpNet>>>,
@@ -31,7 +31,7 @@ pub(super) async fn monitor(
     stop: CancellationToken,
 ) {
     let mut changes = kernel.route_changes().await;
-    let mut pauses = PAUSE.build();
+    let (mut pauses, mut reader) = (PAUSE.build(), published.subscribe());
     loop {
         let routes = Some(kernel.routes().await);
         published.send_if_modified(|known| {
@@ -40,7 +40,7 @@ pub(super) async fn monitor(
             has_changed
         });
         if kernel.must_move_gateway().await {
-            // The reconciler ends only when the worker stops.
+            // The reconciler ends only when the engine stops.
             let _ = requests.send(Request::MoveGateway);
         }
         let next = async {
@@ -51,8 +51,10 @@ pub(super) async fn monitor(
             let others = changes.by_ref().for_each(|()| std::future::ready(()));
             let _ = timeout(backoff::next(&mut pauses), others).await;
         };
-        if stop.run_until_cancelled(next).await.is_none() {
-            return;
+        tokio::select! {
+            () = stop.cancelled() => return,
+            () = next => {}
+            _ = reader.wait_for(Option::is_none) => {}
         }
     }
 }

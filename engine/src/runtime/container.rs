@@ -11,7 +11,7 @@ use crate::resolv_conf::Dns;
 /// Settings of one container. For an empty or absent field the image's value applies, and then Docker's default.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ContainerConfig {
-    /// The id of the task.
+    /// It determines the [owner](crate::Owner). The container of a task has the id of the task.
     pub id: String,
     /// A reference such as [`ResolvedImage::reference`](super::ResolvedImage), or a shorter name.
     pub image: String,

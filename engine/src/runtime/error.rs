@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::owner::NotOwned;
+
 /// Messages are one line for the user, in the status of the task. The error can be cloned, since all callers that wait
 /// for a pull get its result.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -45,6 +47,8 @@ pub enum Error {
     Start { reason: String },
     #[error("No such container: {id}")]
     NoSuchContainer { id: String },
+    #[error(transparent)]
+    NotOwned(#[from] NotOwned),
     #[error("container {id} exists already")]
     Exists { id: String },
     #[error("container {id} is not running")]
@@ -111,6 +115,7 @@ impl Error {
             | Self::Config { .. }
             | Self::NotInstalled { .. }
             | Self::NoInit
+            | Self::NotOwned(_)
             | Self::BindSource(_)
             | Self::Pull { retry: false, .. } => Verdict::Reject,
             Self::Pull { retry: true, .. } | Self::Unavailable { .. } => Verdict::Retry,

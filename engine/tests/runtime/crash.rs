@@ -85,7 +85,7 @@ async fn shims_that_containerd_has_lost_are_killed() {
     assert_eq!(shims(&node).len(), 1, "the shim of the container that no call has concerned");
 
     node.runtime().shutdown().await;
-    node.runtime = Some(Containerd::start(node.config.clone()).await.unwrap());
+    node.runtime = Some(Containerd::start(node.config.clone()).await.unwrap().into());
     wait_until_only_containerd_runs(&node).await;
     node.runtime().shutdown().await;
 }
@@ -121,7 +121,7 @@ fn another_process_adopts_containerd_and_containers() {
     let (first, config) = (start(), node.config.clone());
     let (old, pid) = first.block_on(async {
         let archive = crate::image::plain().oci_archive(crate::node::IMAGE);
-        node.runtime = Some(Containerd::start(config).await.unwrap());
+        node.runtime = Some(Containerd::start(config).await.unwrap().into());
         node.runtime().load_image(Box::new(std::io::Cursor::new(archive))).await.unwrap();
         let pid = node.start_container(&node.script("adopted", COUNTING)).await;
         node.start_container(&node.script("ended", "exit 9")).await;
@@ -132,7 +132,7 @@ fn another_process_adopts_containerd_and_containers() {
     node.runtime = None;
 
     start().block_on(async {
-        node.runtime = Some(Containerd::start(node.config.clone()).await.unwrap());
+        node.runtime = Some(Containerd::start(node.config.clone()).await.unwrap().into());
         let runtime = node.runtime();
         assert_eq!(runtime.containerd_pid(), Some(old));
         let mut states = runtime.list().await.unwrap();

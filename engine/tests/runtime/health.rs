@@ -197,7 +197,7 @@ async fn settings_override_the_images_check_and_are_saved() {
 
     // The next process finds the same health check.
     node.runtime().shutdown().await;
-    node.runtime = Some(Containerd::start(node.config.clone()).await.unwrap());
+    node.runtime = Some(Containerd::start(node.config.clone()).await.unwrap().into());
     let check = node.runtime().health_check("own").await.unwrap().unwrap();
     assert_eq!(check.command, ["/bin/sh", "-ec", "false; true"]);
     assert_eq!((check.interval, check.timeout), (Duration::from_secs(2), Duration::from_secs(9)));

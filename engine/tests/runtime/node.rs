@@ -5,9 +5,11 @@ use std::fs;
 use std::io::Cursor;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use engine::Images;
 use engine::logs::{LogLine, LogQuery, LogSource};
 use engine::runtime::containerd::{Config, Containerd};
 use engine::runtime::{ContainerConfig, Error, Exit, ResolvedImage, Runtime};
@@ -21,7 +23,7 @@ pub const IMAGE: &str = "test/plain:v1";
 pub const LIMIT: Duration = Duration::from_secs(60);
 
 pub struct Node {
-    pub runtime: Option<Containerd>,
+    pub runtime: Option<Arc<Containerd>>,
     pub config: Config,
     pub netns: Netns,
     /// The last field, since it must be dropped after everything that uses it.
@@ -45,7 +47,7 @@ impl Node {
     pub async fn start_with(adjust: impl FnOnce(&mut Config)) -> Self {
         let mut node = Self::stopped();
         adjust(&mut node.config);
-        node.runtime = Some(Containerd::start(node.config.clone()).await.unwrap());
+        node.runtime = Some(Arc::new(Containerd::start(node.config.clone()).await.unwrap()));
         let archive = image::plain().oci_archive(IMAGE);
         let names = node.runtime().load_image(Box::new(Cursor::new(archive))).await.unwrap();
         assert_eq!(names, [format!("docker.io/{IMAGE}")]);
@@ -65,6 +67,10 @@ impl Node {
 
     pub fn runtime(&self) -> &Containerd {
         self.runtime.as_ref().expect("the node was started")
+    }
+
+    pub fn images(&self) -> Images {
+        Images::new(self.runtime.clone().expect("the node was started"))
     }
 
     /// A container that runs a shell script.

@@ -149,7 +149,8 @@ async fn insecure_registries_need_a_setting() {
     node.runtime().shutdown().await;
     std::fs::remove_file(&ca).unwrap();
     node.config.insecure_registries = vec![secure.host.clone()];
-    node.runtime = Some(engine::runtime::containerd::Containerd::start(node.config.clone()).await.unwrap());
+    node.runtime =
+        Some(engine::runtime::containerd::Containerd::start(node.config.clone()).await.unwrap().into());
     node.pull(&name).await.unwrap();
     node.runtime().shutdown().await;
 }

@@ -76,17 +76,13 @@ impl Netdriver {
         Ok(outcome)
     }
 
-    /// Compares the table with the kernel, and removes what belongs to no network. If a network could not be created or
-    /// removed (`network_failed`), all networks stay in the table.
-    pub(super) async fn audit_encryption_filter(&self, desired: &Desired, network_failed: bool) -> Report {
-        Report::new(&Subject::Host, self.try_audit_encryption_filter(desired, network_failed).await)
+    /// Compares the table with the kernel, and removes what belongs to no network. With `keep_all`, all networks stay in
+    /// the table, since `desired` may lack some that exist.
+    pub(super) async fn audit_encryption_filter(&self, desired: &Desired, keep_all: bool) -> Report {
+        Report::new(&Subject::Host, self.try_audit_encryption_filter(desired, keep_all).await)
     }
 
-    async fn try_audit_encryption_filter(
-        &self,
-        desired: &Desired,
-        network_failed: bool,
-    ) -> Result<Outcome, Error> {
+    async fn try_audit_encryption_filter(&self, desired: &Desired, keep_all: bool) -> Result<Outcome, Error> {
         // A kernel that cannot encrypt has no encrypted network.
         let can_encrypt = self.missing_for_encryption.is_empty();
         let encrypted = desired.networks.values().filter(|net| can_encrypt && net.encryption.is_some());
@@ -101,7 +97,7 @@ impl Netdriver {
             }
             return Ok(Outcome::default());
         }
-        if network_failed {
+        if keep_all {
             wanted.extend(current);
         }
         let owners: BTreeSet<u32> = wanted.keys().copied().collect();

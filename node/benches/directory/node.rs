@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use engine::network::{CacheWriter, Kernel, Networks, Outcome, TaskNetwork, Underlay};
+use engine::Owner;
+use engine::network::{CacheWriter, Kernel, Membership, Networks, Outcome, Underlay};
 use netdriver::{Config, Desired, Netdriver, ResolverSockets, SandboxKey, Scope, Subject};
 use parking_lot::Mutex;
 use proto::network::directory_client::DirectoryClient;
@@ -84,8 +85,8 @@ pub fn run() {
         spent: Mutex::default(),
     });
     let stop = CancellationToken::new();
-    let (networks, running) =
-        Networks::new(kernel.clone(), "node0".into(), None, CacheWriter::disabled(), stop.clone());
+    let (networks, running) = Networks::new(kernel.clone(), Owner::SwarmTask, stop.clone());
+    networks.join(Membership { node: "node0".into(), underlay: None, cache: CacheWriter::disabled() });
     runtime.spawn(running);
     serve(|words| match words {
         ["attach"] => {
@@ -135,7 +136,7 @@ async fn attach(runtime: &tokio::runtime::Runtime, networks: &Networks) {
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
     });
-    networks.attach("own".into(), TaskNetwork::from_task(&own()).unwrap()).await.unwrap();
+    networks.attach("own".into(), worker::task_network::from_task(&own()).unwrap()).await.unwrap();
 }
 
 /// The task of the measured node, as the manager would assign it.

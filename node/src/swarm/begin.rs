@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use engine::runtime::Runtime;
+use engine::{Containers, Owner};
 use identity::bootstrap::Join;
 use identity::{Credentials, Dialer, JoinToken, RootCa, Subject, UnlockKey, issuance};
 use manager::cluster::{FirstNode, Init, NetworkDefaults};
@@ -15,7 +15,7 @@ use proto::wire::node_spec;
 use proto::with_causes;
 use raft_store::Store;
 
-use super::{Context, Swarm, end_containers, remove_swarm_data};
+use super::{Context, Swarm, remove_swarm_data};
 use crate::addr::{self, NodeAddresses};
 use crate::error::Error;
 use crate::manager_availability::ManagerAvailability;
@@ -67,7 +67,11 @@ impl Swarm {
         let path = record::path(&context.settings.data_root);
         let record = record.ok_or(Error::NoRecord { path })?;
         if record.is_copy {
-            return Err(refuse_copy(&*context.runtime, identity.subject().node.clone()).await);
+            return Err(refuse_copy(
+                &context.engine.containers(Owner::SwarmTask),
+                identity.subject().node.clone(),
+            )
+            .await);
         }
         let credentials = Credentials::new(identity, root)?;
         let (manager, problem) = resume_manager(context, &record, &credentials).await?;
@@ -76,8 +80,8 @@ impl Swarm {
 }
 
 /// Ends the tasks that this machine still has if it was interrupted after it was turned away as a copy of `node`.
-async fn refuse_copy(runtime: &dyn Runtime, node: NodeId) -> Error {
-    if let Err(error) = end_containers(runtime).await {
+async fn refuse_copy(containers: &Containers, node: NodeId) -> Error {
+    if let Err(error) = containers.remove_all().await {
         tracing::error!(
             error = with_causes(&error),
             "cannot stop the tasks on this machine, which is a copy of another node"
@@ -324,11 +328,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_copy_ends_the_tasks_that_an_interruption_has_left() {
-        let runtime = Fake::new();
+        let runtime = Arc::new(Fake::new());
         let task = ContainerConfig { id: "t1".into(), ..ContainerConfig::default() };
         runtime.put(task, Status::Running { pid: 1 });
-        let refused = refuse_copy(&runtime, "n1".into()).await;
+        let containers = Containers::new(Owner::SwarmTask, runtime);
+        let refused = refuse_copy(&containers, "n1".into()).await;
         assert!(matches!(refused, Error::Copy(_)), "{refused}");
-        assert!(runtime.list().await.unwrap().is_empty());
+        assert!(containers.list().await.unwrap().is_empty());
     }
 }

@@ -2,8 +2,9 @@
 
 use std::net::IpAddr;
 
-use engine::network::{NetworkState, TaskState};
-use engine::task_network::{Attachment, network_key, sandbox_key};
+use crate::task_network::sandbox_key;
+use engine::network::{NetworkState, SandboxState};
+use engine::network_config::{Attachment, network_key};
 use ethernet::interface_mac;
 use netdriver::{
     CapturedPackets, ConnectResult, IpsecState, Link, PathQuery, PathState, PingResult, ProbeResult,
@@ -17,7 +18,10 @@ const MAX_BACKENDS: usize = 4096;
 pub const NO_TUNNEL_ADDRESS: &str = "it has no address for its tunnels yet";
 
 /// The task's attachment to the network, and the number of its interface.
-pub fn attachment<'a>(state: &'a TaskState, network: &NetworkId) -> Result<(usize, &'a Attachment), String> {
+pub fn attachment<'a>(
+    state: &'a SandboxState,
+    network: &NetworkId,
+) -> Result<(usize, &'a Attachment), String> {
     let mut attachments = state.network.attachments.iter().enumerate();
     let found = attachments.find(|(_, attachment)| attachment.network.id == *network);
     found.ok_or_else(|| "it has the task, but not on that network".to_owned())
@@ -31,7 +35,7 @@ pub fn parse_address(text: &str) -> Result<IpAddr, String> {
 pub fn path_query(
     task: &TaskId,
     network: &NetworkId,
-    state: &TaskState,
+    state: &SandboxState,
     look: &wire::Look,
 ) -> Result<PathQuery, String> {
     let (interface, attachment) = attachment(state, network)?;
@@ -59,7 +63,7 @@ pub fn path_query(
     })
 }
 
-pub fn facts(state: &TaskState, look: &wire::Look, query: &PathQuery, path: &PathState) -> wire::Facts {
+pub fn facts(state: &SandboxState, look: &wire::Look, query: &PathQuery, path: &PathState) -> wire::Facts {
     let vxlan = path.vxlan.as_ref().and_then(|(_, link)| link.vxlan());
     let (table, backends) = table(path.service.as_ref());
     let directory = state.directory.as_ref();

@@ -1,6 +1,8 @@
 //! A task as a manager assigned it to this node, checked once.
 
-use engine::task_network::TaskNetwork;
+use crate::task_network;
+use engine::Owner;
+use engine::network_config::NetworkConfig;
 use proto::convert::{Error, Within};
 use proto::model::{Task, TaskId, TaskState};
 use proto::wire;
@@ -8,7 +10,7 @@ use proto::wire;
 #[derive(Debug, Clone)]
 pub struct AssignedTask {
     pub task: Task,
-    pub network: TaskNetwork,
+    pub network: NetworkConfig,
 }
 
 impl AssignedTask {
@@ -25,7 +27,10 @@ impl TryFrom<wire::Task> for AssignedTask {
     type Error = Error;
 
     fn try_from(task: wire::Task) -> Result<Self, Error> {
-        let network = TaskNetwork::from_task(&task)?;
+        if !Owner::SwarmTask.has(&task.id) {
+            return Err(Error::invalid("task.id", &task.id, "an id that no container of a user can have"));
+        }
+        let network = task_network::from_task(&task)?;
         let task = Task::try_from(task).within("task")?;
         Ok(Self { task, network })
     }

@@ -5,7 +5,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use engine::runtime::{HealthCheck, Probed, Runtime};
+use engine::Containers;
+use engine::runtime::{HealthCheck, Probed};
 use proto::model::{Health, Probe};
 use proto::with_causes;
 use tokio::time::{Instant, sleep_until};
@@ -38,11 +39,11 @@ impl HealthChecker {
     }
 
     /// Returns when the state has changed. `report` gets results that should be reported before that.
-    pub async fn run(&mut self, runtime: &dyn Runtime, id: &str, report: impl Fn(&HealthMonitor)) {
+    pub async fn run(&mut self, containers: &Containers, id: &str, report: impl Fn(&HealthMonitor)) {
         loop {
             sleep_until(self.next).await;
             let (age, started) = (self.started.elapsed(), SystemTime::now());
-            let has_changed = match runtime.probe(id, self.monitor.check()).await {
+            let has_changed = match containers.probe(id, self.monitor.check()).await {
                 Ok(probed) => self.monitor.record(to_model(probed, started), age),
                 Err(error) => {
                     tracing::debug!(task = id, error = with_causes(&error), "cannot run the health check");

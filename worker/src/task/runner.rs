@@ -10,10 +10,12 @@ mod prepare;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use crate::task_network::sandbox_key;
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
+use engine::Containers;
 use engine::backoff;
 use engine::network::Networks;
-use engine::runtime::{self, Exit, Runtime, Status, Verdict};
+use engine::runtime::{self, Exit, Status, Verdict};
 use engine::timed::timed;
 use proto::model::{ContainerStatus, TaskId, TaskState, TaskStatus};
 use proto::with_causes;
@@ -34,7 +36,7 @@ const RETRY: ExponentialBuilder = backoff::between(Duration::from_millis(250), D
 /// The parts of the worker that all runners use.
 #[derive(Clone)]
 pub struct RunnerContext {
-    pub runtime: Arc<dyn Runtime>,
+    pub containers: Containers,
     pub networks: Networks,
     pub draining: DrainingTasks,
     pub statuses: TaskStatuses,
@@ -151,7 +153,7 @@ impl Runner {
         let unknown = ContainerHealth::Unknown { was_running: false, started: Some(self.since) };
         let mut pauses = RETRY.build();
         loop {
-            match self.context.runtime.start(self.id().as_str()).await {
+            match self.context.containers.start(self.id().as_str()).await {
                 Ok(started) => {
                     let health = if started.is_checked { unknown } else { ContainerHealth::Healthy };
                     return Ok((Container::Running { pid: started.pid }, health));
@@ -190,7 +192,7 @@ impl Runner {
     async fn inspect(&self) -> Container {
         let mut pauses = RETRY.build();
         loop {
-            match self.context.runtime.inspect(self.id().as_str()).await {
+            match self.context.containers.inspect(self.id().as_str()).await {
                 Ok(None) => return Container::Absent,
                 Ok(Some(container)) => return container.status.into(),
                 Err(error) => {
@@ -222,7 +224,7 @@ impl Runner {
         let mut pauses = RETRY.build();
         loop {
             let on_exit = |exit: &Exit| self.report_exit(exit);
-            match self.context.runtime.watch(self.id().as_str(), &on_exit).await {
+            match self.context.containers.watch(self.id().as_str(), &on_exit).await {
                 Ok(exit) => return Ok(exit),
                 Err(runtime::Error::NoSuchContainer { .. }) => {
                     return Err(Failure::failed("task: its container was removed by another program"));
@@ -269,7 +271,7 @@ impl Runner {
         }
         let mut pauses = RETRY.build();
         while let Err(error) =
-            self.context.runtime.stop(self.id().as_str(), None, self.stop_grace_period()).await
+            self.context.containers.stop(self.id().as_str(), None, self.stop_grace_period()).await
         {
             if matches!(error, runtime::Error::NoSuchContainer { .. }) {
                 break;
@@ -298,7 +300,7 @@ impl Runner {
 
     async fn detach(&mut self) {
         let mut pauses = RETRY.build();
-        let (task, network) = (self.id().clone(), self.assigned.network.clone());
+        let (task, network) = (sandbox_key(self.id()), self.assigned.network.clone());
         while let Err(error) = self.context.networks.detach(task.clone(), network.clone()).await {
             tracing::warn!(%task, %error, "cannot remove the task's network");
             backoff::sleep(&mut pauses).await;
@@ -317,7 +319,7 @@ impl Runner {
 
     async fn clean(&mut self) {
         let mut pauses = RETRY.build();
-        while let Err(error) = self.context.runtime.remove(self.id().as_str()).await {
+        while let Err(error) = self.context.containers.remove(self.id().as_str()).await {
             tracing::warn!(task = %self.id(), error = with_causes(&error), "cannot remove the container");
             backoff::sleep(&mut pauses).await;
         }
@@ -325,7 +327,7 @@ impl Runner {
     }
 
     async fn forget(&self) {
-        if let Err(error) = self.context.runtime.remove_logs(self.id().as_str()).await {
+        if let Err(error) = self.context.containers.remove_logs(self.id().as_str()).await {
             tracing::warn!(task = %self.id(), error = with_causes(&error), "cannot remove the output of the task");
         }
         if let Err(error) = self.context.database.write(vec![Change::Remove(self.id().clone())]).await {

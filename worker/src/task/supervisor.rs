@@ -24,6 +24,7 @@ use super::assigned::{AssignedTask, Goal};
 use super::runner::{Runner, RunnerContext};
 use super::step::{Container, Progress};
 use crate::database::Change;
+use crate::task_network::sandbox_key;
 
 const RETRY: ExponentialBuilder = backoff::between(Duration::from_millis(100), Duration::from_millis(2500));
 /// Attempts to remove a container that belongs to no task.
@@ -145,7 +146,7 @@ impl Supervisor {
     async fn list_containers(&self) -> Vec<ContainerState> {
         let mut pauses = RETRY.build();
         loop {
-            match self.context.runtime.list().await {
+            match self.context.containers.list().await {
                 Ok(containers) => return containers,
                 Err(error) => {
                     tracing::warn!(error = with_causes(&error), "cannot list containers");
@@ -263,7 +264,7 @@ impl Supervisor {
 
     fn adopt_network(&self, assigned: &AssignedTask, progress: &Progress) {
         if matches!(progress.container, Container::Running { .. }) {
-            self.context.networks.adopt(assigned.id().clone(), assigned.network.clone());
+            self.context.networks.adopt(sandbox_key(assigned.id()), assigned.network.clone());
         }
     }
 
@@ -339,8 +340,8 @@ fn set_goal(goal: &watch::Sender<Goal>, new: Goal) -> bool {
 async fn remove_stray(context: &RunnerContext, id: &str) {
     let mut pauses = RETRY.build();
     for _ in 0..STRAY_ATTEMPTS {
-        let removed = match context.runtime.remove(id).await {
-            Ok(()) => context.runtime.remove_logs(id).await,
+        let removed = match context.containers.remove(id).await {
+            Ok(()) => context.containers.remove_logs(id).await,
             failed => failed,
         };
         let Err(error) = removed else { return };

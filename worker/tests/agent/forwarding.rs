@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use engine::network::TaskNetwork;
+use engine::network::NetworkConfig;
 use hickory_proto::op::ResponseCode;
 use proto::wire;
 use tokio::net::{TcpStream, UdpSocket};
@@ -13,7 +13,7 @@ use super::names::{Names, task_network, web};
 use super::node::{container, task};
 
 /// A task on `net1` with its own name servers and search domains.
-fn task_network_with(servers: &[&str], search: &[&str]) -> TaskNetwork {
+fn task_network_with(servers: &[&str], search: &[&str]) -> NetworkConfig {
     let mut task = task("t1", 3);
     let owned = |texts: &[&str]| texts.iter().map(|&text| text.to_owned()).collect();
     container(&mut task).dns_config = Some(wire::container_spec::DnsConfig {
@@ -22,7 +22,7 @@ fn task_network_with(servers: &[&str], search: &[&str]) -> TaskNetwork {
         // Without any, those of this machine would apply.
         options: owned(&["timeout:1"]),
     });
-    TaskNetwork::from_task(&task).unwrap()
+    worker::task_network::from_task(&task).unwrap()
 }
 
 async fn resolver(servers: &[&str]) -> (Names, SocketAddr) {
@@ -124,7 +124,7 @@ async fn pending_queries_are_limited_and_names_of_the_swarm_still_resolve() {
 #[tokio::test]
 async fn a_task_on_internal_networks_only_uses_only_its_own_servers() {
     let _server = name_server("127.77.7.1", Manner::Answers([192, 0, 2, 7])).await;
-    let internal = |mut network: TaskNetwork| {
+    let internal = |mut network: NetworkConfig| {
         for attachment in &mut network.attachments {
             std::sync::Arc::make_mut(&mut attachment.network).internal = true;
         }
@@ -143,6 +143,6 @@ fn the_error_names_an_invalid_server() {
     let mut task = task("t1", 3);
     let dns_config = wire::container_spec::DnsConfig { nameservers: vec!["ns".into()], ..Default::default() };
     container(&mut task).dns_config = Some(dns_config);
-    let error = TaskNetwork::from_task(&task).unwrap_err().to_string();
+    let error = worker::task_network::from_task(&task).unwrap_err().to_string();
     assert!(error.contains("dns_config.nameservers") && error.contains("\"ns\""), "{error}");
 }

@@ -78,14 +78,22 @@ impl Kernel for FakeKernel {
     async fn ensure(&self, desired: &Desired, scope: Scope) -> Outcome {
         self.reconciliations.send_modify(|scopes| scopes.push(scope.clone()));
         let before = self.state();
+        let all_except = |spared: &BTreeSet<Netns>| {
+            let networks =
+                before.networks.keys().filter(|key| !spared.contains(&Netns::Network((*key).clone())));
+            let sandboxes =
+                before.sandboxes.keys().filter(|key| !spared.contains(&Netns::Sandbox((*key).clone())));
+            (
+                networks.chain(desired.networks.keys()).cloned().collect(),
+                sandboxes.chain(desired.sandboxes.keys()).cloned().collect(),
+            )
+        };
         let (networks, sandboxes) = match scope {
             Scope::Only { networks, sandboxes } => {
                 (networks.into_iter().collect::<Vec<_>>(), sandboxes.into_iter().collect::<Vec<_>>())
             }
-            Scope::All => (
-                before.networks.keys().chain(desired.networks.keys()).cloned().collect(),
-                before.sandboxes.keys().chain(desired.sandboxes.keys()).cloned().collect(),
-            ),
+            Scope::All => all_except(&BTreeSet::new()),
+            Scope::AllExcept(spared) => all_except(&spared),
         };
         if sandboxes.iter().any(|key| !desired.sandboxes.contains_key(key)) {
             let mut delays = self.delays_removals.subscribe();
@@ -98,6 +106,15 @@ impl Kernel for FakeKernel {
         let change = Action { netns: Netns::Host, change: Change::RemoveRules };
         let changes = if self.state() == before { vec![] } else { vec![change] };
         Outcome { changes, errors, ..Outcome::default() }
+    }
+
+    fn existing_netns(&self) -> Result<Vec<Netns>, String> {
+        let Desired { networks, sandboxes, .. } = self.state();
+        Ok(networks
+            .into_keys()
+            .map(Netns::Network)
+            .chain(sandboxes.into_keys().map(Netns::Sandbox))
+            .collect())
     }
 
     fn sandbox_path(&self, key: &SandboxKey) -> PathBuf {

@@ -15,6 +15,7 @@ mod manager;
 mod names;
 mod network;
 mod node;
+mod owners;
 mod real_kernel;
 mod restart;
 mod sessions;

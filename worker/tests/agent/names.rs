@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::network::{CacheWriter, Networks, TaskNetwork, Underlay};
+use engine::Owner;
+use engine::network::{CacheWriter, Membership, NetworkConfig, Networks, Underlay};
 use hickory_proto::op::ResponseCode;
 use netdriver::SandboxKey;
-use proto::model::TaskId;
 use proto::network::network_update::Kind;
 use proto::network::{
     Endpoint, NetworkDifference, NetworkDirectory, NetworkUpdate, VirtualIp, WatchResponse,
@@ -32,13 +32,8 @@ impl Names {
     pub fn new() -> Self {
         let kernel = FakeKernel::new();
         let underlay = Underlay::parse("192.0.2.1 4789");
-        let (networks, run) = Networks::new(
-            kernel.clone(),
-            "n1".into(),
-            underlay,
-            CacheWriter::disabled(),
-            CancellationToken::new(),
-        );
+        let (networks, run) = Networks::new(kernel.clone(), Owner::SwarmTask, CancellationToken::new());
+        networks.join(Membership { node: "n1".into(), underlay, cache: CacheWriter::disabled() });
         let mut running = JoinSet::new();
         running.spawn(run);
         Self { kernel, networks, _running: running }
@@ -57,7 +52,7 @@ impl Names {
     }
 
     /// A node with one attached task that has received the directory of its network.
-    pub async fn with_task(task_network: TaskNetwork, endpoints: Vec<Endpoint>) -> (Self, SocketAddr) {
+    pub async fn with_task(task_network: NetworkConfig, endpoints: Vec<Endpoint>) -> (Self, SocketAddr) {
         let node = Self::new();
         node.networks.start_directory(Underlay::parse("192.0.2.1 4789").unwrap());
         node.send_update(1, complete(endpoints)).await;
@@ -67,8 +62,8 @@ impl Names {
     }
 }
 
-pub fn task_network() -> TaskNetwork {
-    TaskNetwork::from_task(&task("t1", 3)).unwrap()
+pub fn task_network() -> NetworkConfig {
+    worker::task_network::from_task(&task("t1", 3)).unwrap()
 }
 
 pub fn web(id: &str, host: u8, ready: bool) -> Endpoint {
@@ -173,8 +168,7 @@ async fn detaching_a_task_closes_its_name_server() {
 
     // It is no error to detach a task again, or one that was never attached.
     node.networks.detach("t1".into(), task_network()).await.unwrap();
-    let other: TaskId = "t2".into();
-    node.networks.detach(other, TaskNetwork::default()).await.unwrap();
+    node.networks.detach("t2".into(), NetworkConfig::default()).await.unwrap();
 }
 
 #[tokio::test]

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use engine::network::{CacheWriter, Kernel, Networks, TaskNetwork, Underlay};
+use engine::Owner;
+use engine::network::{CacheWriter, Kernel, Membership, NetworkConfig, Networks, Underlay};
 use engine::runtime::fake::Call;
 use netdriver::{Desired, NetworkKey, SandboxKey, Scope, Subject};
 use proto::network::network_update::Kind;
@@ -26,15 +27,15 @@ struct Actor {
 }
 
 fn actor(kernel: Arc<dyn Kernel>, underlay: Option<Underlay>) -> Actor {
-    let (networks, run) =
-        Networks::new(kernel, "n1".into(), underlay, CacheWriter::disabled(), CancellationToken::new());
+    let (networks, run) = Networks::new(kernel, Owner::SwarmTask, CancellationToken::new());
+    networks.join(Membership { node: "n1".into(), underlay, cache: CacheWriter::disabled() });
     let mut running = JoinSet::new();
     running.spawn(run);
     Actor { networks, _running: running }
 }
 
-fn task_network(id: &str, host: u8) -> TaskNetwork {
-    TaskNetwork::from_task(&task(id, host)).unwrap()
+fn task_network(id: &str, host: u8) -> NetworkConfig {
+    worker::task_network::from_task(&task(id, host)).unwrap()
 }
 
 fn complete(peers: &[(&str, u8)]) -> WatchResponse {
@@ -96,7 +97,7 @@ async fn the_kernel_is_not_changed_before_the_directory_is_received() {
     let mut attaching = JoinSet::new();
     attaching.spawn(async move { networks.attach("t2".into(), attached).await });
     // A request that needs no directory is completed, which shows that the other one waits.
-    after.networks.detach("gone".into(), TaskNetwork::default()).await.unwrap();
+    after.networks.detach("gone".into(), NetworkConfig::default()).await.unwrap();
     assert_eq!(peers(&kernel.state()), ["t9"]);
     assert!(kernel.state().sandboxes.contains_key(&SandboxKey::new("stray")));
     assert!(!kernel.state().sandboxes.contains_key(&SandboxKey::new("t2")));

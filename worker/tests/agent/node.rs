@@ -4,10 +4,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use engine::Engine;
 use engine::runtime::fake::Fake;
 use proto::Dial;
 use proto::network::Endpoint;
 use proto::wire;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 use worker::{Config, Worker};
 
@@ -26,11 +29,21 @@ pub struct Node {
     pub dir: tempfile::TempDir,
     pub runtime: Arc<Fake>,
     pub kernel: Arc<FakeKernel>,
+    pub engine: Engine,
+    _engine_work: JoinSet<()>,
 }
 
 impl Node {
     pub fn new() -> Self {
-        Self { dir: tempfile::tempdir().unwrap(), runtime: Arc::new(Fake::new()), kernel: FakeKernel::new() }
+        let (runtime, kernel) = (Arc::new(Fake::new()), FakeKernel::new());
+        let (engine, work) = Engine::new(runtime.clone(), kernel.clone(), CancellationToken::new());
+        Self {
+            dir: tempfile::tempdir().unwrap(),
+            runtime,
+            kernel,
+            engine,
+            _engine_work: JoinSet::from_iter([work]),
+        }
     }
 
     pub fn start(&self, managers: &[&Manager]) -> Worker {
@@ -40,8 +53,7 @@ impl Node {
             labels: BTreeMap::new(),
             dial: Some(Arc::new(Plain)),
             managers: managers.iter().map(|manager| manager.addr.to_string()).collect(),
-            runtime: self.runtime.clone(),
-            kernel: self.kernel.clone(),
+            engine: self.engine.clone(),
             data_root: self.dir.path().to_owned(),
             data_path_addr: None,
             tls: tokio::sync::watch::channel(Default::default()).1,

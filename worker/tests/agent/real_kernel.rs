@@ -5,7 +5,8 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
-use engine::network::{CacheWriter, Networks, TaskNetwork, Underlay};
+use engine::Owner;
+use engine::network::{CacheWriter, Membership, NetworkConfig, Networks, Underlay};
 use netdriver::{Config, Netdriver, Netns};
 use proto::network::network_update::Kind;
 use proto::network::{Endpoint, NetworkDirectory, NetworkUpdate, WatchResponse};
@@ -57,8 +58,8 @@ struct Actor {
 }
 
 fn actor(driver: Arc<Netdriver>, underlay: Option<Underlay>) -> Actor {
-    let (networks, run) =
-        Networks::new(driver, "n1".into(), underlay, CacheWriter::disabled(), CancellationToken::new());
+    let (networks, run) = Networks::new(driver, Owner::SwarmTask, CancellationToken::new());
+    networks.join(Membership { node: "n1".into(), underlay, cache: CacheWriter::disabled() });
     let mut running = JoinSet::new();
     running.spawn(run);
     Actor { networks, running }
@@ -73,8 +74,8 @@ fn directory() -> WatchResponse {
     WatchResponse { updates: vec![update], moment: None }
 }
 
-fn task_network(id: &str, host: u8) -> TaskNetwork {
-    TaskNetwork::from_task(&task(id, host)).unwrap()
+fn task_network(id: &str, host: u8) -> NetworkConfig {
+    worker::task_network::from_task(&task(id, host)).unwrap()
 }
 
 /// Sends a query to port 53 from a sandbox.
@@ -152,7 +153,7 @@ async fn the_gateway_moves_as_soon_as_the_host_needs_its_subnet() {
     let driver = host.driver(dir.path()).await;
     let mut node = actor(driver.clone(), None);
     node.networks.finish_adoption();
-    node.networks.attach("t1".into(), TaskNetwork::default()).await.unwrap();
+    node.networks.attach("t1".into(), NetworkConfig::default()).await.unwrap();
     let gateway = || host.ip(&["-n", &host.0, "-4", "addr", "show", "dev", "swarm_gwbridge"]);
     assert!(gateway().contains("172.18.0.1/16"));
     host.ip(&["-n", &host.0, "link", "add", "lan0", "type", "bridge"]);

@@ -6,12 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use backon::BackoffBuilder;
-use futures_util::future::BoxFuture;
-use netdriver::{Incarnation, NetworkKey, Subject};
-use proto::model::{NetworkId, TaskId};
+use netdriver::{Incarnation, Netns, NetworkKey, SandboxKey, Scope, Subject};
+use proto::model::NetworkId;
 use tokio::time::Instant;
 
-use super::{RETRY, Reconciler, repairs};
+use super::{RETRY, Reconciler, Running, repairs};
 use crate::backoff;
 use crate::endpoints::NetworkEndpoints;
 use crate::kernel::Outcome;
@@ -19,26 +18,28 @@ use crate::network::confirmations::AppliedUpdates;
 use crate::network::desired_state::Dirty;
 use crate::network::encryption::AppliedKeys;
 use crate::network::error::Error;
-use crate::task_network::{network_key, sandbox_key};
+use crate::network_config::network_key;
+use crate::owner::Owner;
 
 /// The state in which a reconciliation started.
 pub(super) struct Reconciliation {
-    covered: Dirty,
+    pub covered: Dirty,
     /// Nothing was pending, so every change repairs what another program has changed.
     is_audit: bool,
-    created: BTreeSet<TaskId>,
-    removed: BTreeSet<TaskId>,
+    created: BTreeSet<SandboxKey>,
+    removed: BTreeSet<SandboxKey>,
     /// The endpoints of the networks that are current.
     endpoints: BTreeMap<NetworkId, NetworkEndpoints>,
     keys: BTreeMap<NetworkId, AppliedKeys>,
     updates: AppliedUpdates,
-    clears: bool,
+    /// The owners that have asked for the removal of all that they have.
+    cleared: Vec<Owner>,
 }
 
 impl Reconciler {
     /// Starts to reconcile everything that is pending and can be applied now, or the whole node for an audit. None if
     /// there is nothing to do.
-    pub(super) fn start(&mut self, is_audit: bool) -> Option<(Reconciliation, BoxFuture<'static, Outcome>)> {
+    pub(super) fn start(&mut self, is_audit: bool) -> Running {
         let nothing_pending = self.dirty.is_empty();
         self.dirty.all |= is_audit;
         let covered = self.dirty.take_applicable(&self.desired);
@@ -57,17 +58,46 @@ impl Reconciler {
         });
         let reconciliation = Reconciliation {
             is_audit: is_audit && nothing_pending && covered.all,
-            created: self.desired.tasks().filter(|task| covered.covers_task(task)).cloned().collect(),
-            removed: self.detaching.keys().filter(|task| covered.covers_task(task)).cloned().collect(),
+            created: self
+                .desired
+                .sandboxes()
+                .filter(|sandbox| covered.covers_sandbox(sandbox))
+                .cloned()
+                .collect(),
+            removed: self
+                .detaching
+                .keys()
+                .filter(|sandbox| covered.covers_sandbox(sandbox))
+                .cloned()
+                .collect(),
             endpoints,
             keys: keys.collect(),
             updates: self.confirmations.start(directory, |id| covered.covers_network(id)),
-            clears: covered.all && self.clearing.is_some(),
+            cleared: self.clearing.keys().copied().filter(|_| covered.all).collect(),
             covered,
         };
         let (kernel, desired) = (self.kernel.clone(), self.desired.to_netdriver());
-        let scope = reconciliation.covered.scope();
-        Some((reconciliation, Box::pin(async move { kernel.ensure(&desired, scope).await })))
+        let scope =
+            if reconciliation.covered.all { self.whole_node() } else { Ok(reconciliation.covered.scope()) };
+        let work = async move {
+            match scope {
+                Ok(scope) => kernel.ensure(&desired, scope).await,
+                Err(error) => Outcome { errors: vec![(Subject::Host, error)], ..Outcome::default() },
+            }
+        };
+        Some((reconciliation, Box::pin(work)))
+    }
+
+    /// The whole node, but for what belongs to owners whose strays cannot be told yet.
+    fn whole_node(&self) -> Result<Scope, String> {
+        let is_unknown = |id: &str| !self.desired.adopted.contains(&Owner::of(id));
+        let spared = self.kernel.existing_netns()?.into_iter().filter(|netns| match netns {
+            Netns::Network(key) => is_unknown(key.as_str()),
+            Netns::Sandbox(key) => is_unknown(key.as_str()),
+            Netns::Host => false,
+        });
+        let spared = BTreeSet::from_iter(spared);
+        Ok(if spared.is_empty() { Scope::All } else { Scope::AllExcept(spared) })
     }
 
     pub(super) fn finish(&mut self, mut reconciliation: Reconciliation, outcome: &Outcome) {
@@ -77,20 +107,18 @@ impl Reconciler {
         if reconciliation.is_audit {
             self.finish_audit(outcome);
         }
-        for task in &reconciliation.created {
-            self.finish_sandbox(task, outcome);
+        for sandbox in &reconciliation.created {
+            self.finish_sandbox(sandbox, outcome);
         }
-        for task in &reconciliation.removed {
-            if let Some(reply) = self.detaching.remove(task) {
-                let _ = reply.send(sandbox_result(task, outcome));
+        for sandbox in &reconciliation.removed {
+            if let Some(reply) = self.detaching.remove(sandbox) {
+                let _ = reply.send(sandbox_result(sandbox, outcome));
             }
         }
         for (network, endpoints) in std::mem::take(&mut reconciliation.endpoints) {
             self.finish_network(network, endpoints, outcome);
         }
-        if reconciliation.clears
-            && let Some(reply) = self.clearing.take()
-        {
+        for reply in reconciliation.cleared.iter().filter_map(|owner| self.clearing.remove(owner)) {
             let _ = reply.send(first_error(outcome).map_or(Ok(()), Err));
         }
         self.finish_encryption(std::mem::take(&mut reconciliation.keys), outcome);
@@ -105,15 +133,15 @@ impl Reconciler {
         self.audits.drain(..).for_each(|reply| drop(reply.send(result.clone())));
     }
 
-    fn finish_sandbox(&mut self, task: &TaskId, outcome: &Outcome) {
-        match sandbox_result(task, outcome) {
+    fn finish_sandbox(&mut self, sandbox: &SandboxKey, outcome: &Outcome) {
+        match sandbox_result(sandbox, outcome) {
             // The task was detached or attached again meanwhile, so the next reconciliation decides.
-            _ if self.detaching.contains_key(task) || self.dirty.tasks.contains(task) => {}
+            _ if self.detaching.contains_key(sandbox) || self.dirty.sandboxes.contains(sandbox) => {}
             Ok(()) => {
-                self.sandboxes.insert(task.clone());
+                self.sandboxes.insert(sandbox.clone());
             }
             Err(error) => {
-                if let Some((_, reply)) = self.attaching.remove(task) {
+                if let Some((_, reply)) = self.attaching.remove(sandbox) {
                     let _ = reply.send(Err(error));
                 }
             }
@@ -153,7 +181,7 @@ impl Reconciler {
         for (subject, error) in &outcome.errors {
             tracing::warn!(%subject, error, "cannot configure the node's network");
             match subject {
-                Subject::Host | Subject::Gateway => failed.all |= self.desired.is_adoption_finished,
+                Subject::Host | Subject::Gateway => failed.all |= self.desired.is_any_adopted(),
                 Subject::Network(key) => {
                     let concerned = networks.iter().filter(|id| network_key(id) == *key);
                     failed.networks.extend(concerned.cloned());
@@ -166,8 +194,7 @@ impl Reconciler {
             return;
         }
         let (_, mut waiting) = self.retry.take().unwrap_or_else(|| (Instant::now(), Dirty::default()));
-        waiting.all |= failed.all;
-        waiting.networks.append(&mut failed.networks);
+        waiting.append(failed);
         self.retry = Some((Instant::now() + backoff::next(&mut self.pauses), waiting));
     }
 }
@@ -185,9 +212,8 @@ fn first_error(outcome: &Outcome) -> Option<Error> {
     outcome.errors.first().map(|(subject, text)| Error::Kernel(format!("{subject}: {text}")))
 }
 
-fn sandbox_result(task: &TaskId, outcome: &Outcome) -> Result<(), Error> {
-    let key = sandbox_key(task);
-    let concerns = |subject: &Subject| matches!(subject, Subject::Sandbox(k) if *k == key);
+fn sandbox_result(sandbox: &SandboxKey, outcome: &Outcome) -> Result<(), Error> {
+    let concerns = |subject: &Subject| matches!(subject, Subject::Sandbox(k) if k == sandbox);
     match outcome.errors.iter().find(|(subject, _)| concerns(subject)) {
         Some((_, text)) => Err(Error::Kernel(text.clone())),
         None => Ok(()),

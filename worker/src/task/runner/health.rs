@@ -23,7 +23,7 @@ impl Runner {
         let ContainerHealth::Unknown { was_running, started } = self.progress.health else { return };
         let mut pauses = RETRY.build();
         let check = loop {
-            match self.context.runtime.health_check(self.id().as_str()).await {
+            match self.context.containers.health_check(self.id().as_str()).await {
                 Ok(check) => break check,
                 Err(runtime::Error::NoSuchContainer { .. }) => break None,
                 Err(error) => {
@@ -56,7 +56,7 @@ impl Runner {
             }
             self.context.statuses.report(self.id(), status);
         };
-        checker.run(&*self.context.runtime, self.id().as_str(), report).await;
+        checker.run(&self.context.containers, self.id().as_str(), report).await;
     }
 
     /// Takes over the result of the health check. An unhealthy task fails.

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::time::{Duration, SystemTime};
 
+use crate::task_network::sandbox_key;
 use backon::{BackoffBuilder, ExponentialBuilder};
 use engine::backoff;
 use engine::runtime::{self, ContainerConfig, HostEntry, PullPhase, PullProgress, RegistryAuth, Verdict};
@@ -30,7 +31,7 @@ pub(super) async fn prepare(
     assigned: &AssignedTask,
 ) -> Result<Option<OwnedSemaphorePermit>, Failure> {
     let id = assigned.id().as_str();
-    let netns = context.networks.sandbox_path(assigned.id());
+    let netns = context.networks.sandbox_path(&sandbox_key(assigned.id()));
     let config = container::config(assigned, &context.node, netns);
     // The spec is checked before anything is pulled.
     let config = config.map_err(|error| Failure::rejected(error.to_string()))?;
@@ -82,7 +83,7 @@ async fn attach(context: &RunnerContext, assigned: &AssignedTask) -> Result<(), 
         return Err(Failure::rejected(taken.describe(&context.node.description.hostname)));
     }
     failpoint::reached("task: attach");
-    let attached = context.networks.attach(assigned.id().clone(), assigned.network.clone()).await;
+    let attached = context.networks.attach(sandbox_key(assigned.id()), assigned.network.clone()).await;
     failpoint::reached("task: attached");
     attached.map_err(|error| Failure { cause: Cause::Node, ..Failure::rejected(error.to_string()) })
 }
@@ -109,7 +110,7 @@ async fn pull_with_retries(
     let mut pauses = RETRY.build();
     let mut left = PULL_ATTEMPTS;
     loop {
-        let error = match context.runtime.pull(image, auth, progress).await {
+        let error = match context.containers.pull(image, auth, progress).await {
             Ok(resolved) => return Ok(resolved.reference),
             Err(error) => error,
         };
@@ -148,7 +149,7 @@ async fn report_progress(
 async fn create(context: &RunnerContext, config: &ContainerConfig) -> Result<bool, Failure> {
     let mut pauses = RETRY.build();
     loop {
-        let error = match context.runtime.create(config).await {
+        let error = match context.containers.create(config).await {
             // An earlier attempt has created the container, and its answer was lost.
             Ok(()) | Err(runtime::Error::Exists { .. }) => return Ok(true),
             Err(runtime::Error::NoSuchImage { .. }) => return Ok(false),

@@ -1,4 +1,4 @@
-//! Removes images of this node: when a user wants it, and unused ones when the disk is fuller than the operator has set.
+//! Lists, loads and removes images. Unused ones are also removed when the disk is fuller than the operator has set.
 //!
 //! An image may be removed between its pull and the creation of a container. The runner of the task then pulls it
 //! again.
@@ -11,9 +11,10 @@ use std::time::Duration;
 
 use nix::sys::statvfs::statvfs;
 use proto::with_causes;
+use tokio::io::AsyncRead;
 use tokio::time::{Instant, sleep};
 
-use crate::runtime::{Error, ImageName, ImageSummary, Runtime};
+use crate::runtime::{Error, ImageName, ImageSummary, RegistryAuth, Runtime};
 
 /// The fewest digits by which users name a digest: as many as Docker shows.
 const MIN_DIGITS: usize = 12;
@@ -22,55 +23,81 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5 * 60);
 /// An image is not removed automatically until no container has used it for this time.
 const UNUSED_FOR: Duration = Duration::from_secs(30 * 60);
 
-/// Removes an image, which the user names by an image name or the beginning of a digest.
-///
-/// # Errors
-/// If there is no such image, or if a container uses it and `force` is not set.
-pub async fn remove(runtime: &dyn Runtime, image: &str, force: bool) -> Result<(), Error> {
-    let images = runtime.images().await?;
-    let mut meant: Vec<_> = images.iter().filter(|present| has_name(present, image)).collect();
-    if meant.is_empty() {
-        meant = images.iter().filter(|present| has_digest(present, image)).collect();
-    }
-    if meant.is_empty() {
-        return Err(Error::NoSuchImage { image: image.to_owned() });
-    }
-    if let Some(used) = meant.iter().find(|image| image.is_used && !force) {
-        return Err(Error::ImageInUse { image: used.name().to_owned() });
-    }
-    for image in meant {
-        runtime.remove_image(&image.reference).await?;
-    }
-    Ok(())
-}
-
-/// Removes the images that no container uses, and returns them. Those with a tag, and those that did not come from a
-/// registry, are only removed with `all`.
-pub async fn prune(runtime: &dyn Runtime, all: bool) -> Result<Vec<ImageSummary>, Error> {
-    let mut removed = Vec::new();
-    for image in runtime.images().await? {
-        // A name without a tag has a digest.
-        let is_wanted = all || (image.is_pulled && image.name().contains('@'));
-        if !image.is_used && is_wanted && remove_present(runtime, &image).await? {
-            removed.push(image);
-        }
-    }
-    Ok(removed)
-}
-
-/// Removes unused images while `disk_use`, in percent, is above `threshold`: the longest unused ones first, and only
-/// those that came from a registry.
-pub async fn collect_garbage(
+/// The images of this machine, which all owners share.
+#[derive(Clone)]
+pub struct Images {
     runtime: Arc<dyn Runtime>,
-    threshold: u8,
-    disk_use: impl Fn() -> Result<u8, Error> + Send + Sync,
-) -> Infallible {
-    let mut unused_since = HashMap::new();
-    loop {
-        if let Err(error) = collect(&*runtime, threshold, &disk_use, &mut unused_since).await {
-            tracing::warn!(error = with_causes(&error), "cannot look for unused images");
+}
+
+impl Images {
+    pub fn new(runtime: Arc<dyn Runtime>) -> Self {
+        Self { runtime }
+    }
+
+    pub async fn list(&self) -> Result<Vec<ImageSummary>, Error> {
+        self.runtime.images().await
+    }
+
+    /// Imports an OCI or Docker archive, and returns the names of its images.
+    pub async fn load(&self, archive: Box<dyn AsyncRead + Send + Unpin>) -> Result<Vec<String>, Error> {
+        self.runtime.load_image(archive).await
+    }
+
+    /// Asks the registry for the digest to which the name leads now.
+    pub async fn resolve(&self, image: &str, auth: Option<&RegistryAuth>) -> Result<String, Error> {
+        self.runtime.resolve_image(image, auth).await
+    }
+
+    /// Removes an image, which the user names by an image name or the beginning of a digest.
+    ///
+    /// # Errors
+    /// If there is no such image, or if a container uses it and `force` is not set.
+    pub async fn remove(&self, image: &str, force: bool) -> Result<(), Error> {
+        let images = self.list().await?;
+        let mut meant: Vec<_> = images.iter().filter(|present| has_name(present, image)).collect();
+        if meant.is_empty() {
+            meant = images.iter().filter(|present| has_digest(present, image)).collect();
         }
-        sleep(CHECK_INTERVAL).await;
+        if meant.is_empty() {
+            return Err(Error::NoSuchImage { image: image.to_owned() });
+        }
+        if let Some(used) = meant.iter().find(|image| image.is_used && !force) {
+            return Err(Error::ImageInUse { image: used.name().to_owned() });
+        }
+        for image in meant {
+            self.runtime.remove_image(&image.reference).await?;
+        }
+        Ok(())
+    }
+
+    /// Removes the images that no container uses, and returns them. Those with a tag, and those that did not come from a
+    /// registry, are only removed with `all`.
+    pub async fn prune(&self, all: bool) -> Result<Vec<ImageSummary>, Error> {
+        let mut removed = Vec::new();
+        for image in self.list().await? {
+            // A name without a tag has a digest.
+            let is_wanted = all || (image.is_pulled && image.name().contains('@'));
+            if !image.is_used && is_wanted && remove_present(&*self.runtime, &image).await? {
+                removed.push(image);
+            }
+        }
+        Ok(removed)
+    }
+
+    /// Removes unused images while `disk_use`, in percent, is above `threshold`: the longest unused ones first, and only
+    /// those that came from a registry.
+    pub async fn collect_garbage(
+        &self,
+        threshold: u8,
+        disk_use: impl Fn() -> Result<u8, Error> + Send + Sync,
+    ) -> Infallible {
+        let mut unused_since = HashMap::new();
+        loop {
+            if let Err(error) = collect(&*self.runtime, threshold, &disk_use, &mut unused_since).await {
+                tracing::warn!(error = with_causes(&error), "cannot look for unused images");
+            }
+            sleep(CHECK_INTERVAL).await;
+        }
     }
 }
 
@@ -168,15 +195,21 @@ mod tests {
     async fn an_image_is_removed_by_any_of_its_names_unless_it_is_used() {
         let used = ImageSummary { is_used: true, ..image("a:1") };
         let node = node([used, image("b"), image("c:1"), image("c:2"), image("registry.example/d:1")]);
-        let refused = remove(&*node, "a:1", false).await.unwrap_err();
+        let refused = Images::new(node.clone()).remove("a:1", false).await.unwrap_err();
         assert!(matches!(refused, Error::ImageInUse { .. }), "{refused:?}");
         for name in ["docker.io/library/b:latest", &"C".repeat(12), "registry.example/d:1"] {
-            remove(&*node, name, false).await.unwrap();
+            Images::new(node.clone()).remove(name, false).await.unwrap();
         }
         assert_eq!(names(&node).await, ["a:1"]);
-        remove(&*node, "a:1", true).await.unwrap();
+        Images::new(node.clone()).remove("a:1", true).await.unwrap();
         for absent in ["a:1", "aaaaaa", ""] {
-            assert!(matches!(remove(&*node, absent, true).await, Err(Error::NoSuchImage { .. })), "{absent}");
+            assert!(
+                matches!(
+                    Images::new(node.clone()).remove(absent, true).await,
+                    Err(Error::NoSuchImage { .. })
+                ),
+                "{absent}"
+            );
         }
     }
 
@@ -187,9 +220,9 @@ mod tests {
         let loaded = ImageSummary { is_pulled: false, ..by_digest("d") };
         let newest = ImageSummary { tag: Some("docker.io/library/e:1".into()), ..by_digest("e") };
         let node = node([used, by_digest("b"), image("c:1"), loaded.clone(), newest]);
-        assert_eq!(prune(&*node, false).await.unwrap(), [by_digest("b")]);
-        remove(&*node, "e:1", false).await.unwrap();
-        assert_eq!(prune(&*node, true).await.unwrap(), [image("c:1"), loaded]);
+        assert_eq!(Images::new(node.clone()).prune(false).await.unwrap(), [by_digest("b")]);
+        Images::new(node.clone()).remove("e:1", false).await.unwrap();
+        assert_eq!(Images::new(node.clone()).prune(true).await.unwrap(), [image("c:1"), loaded]);
         assert_eq!(names(&node).await, ["a:1"]);
     }
 
@@ -205,7 +238,8 @@ mod tests {
             let images = fake.images().now_or_never().expect("the fake does not wait")?;
             Ok(u8::try_from(images.len() * 25).unwrap())
         };
-        let mut collector = Box::pin(collect_garbage(node.clone(), 80, disk_use));
+        let images = Images::new(node.clone());
+        let mut collector = Box::pin(images.collect_garbage(80, disk_use));
         let _ = tokio::time::timeout(UNUSED_FOR - CHECK_INTERVAL / 2, &mut collector).await;
         assert_eq!(names(&node).await.len(), 4);
         let _ = tokio::time::timeout(2 * UNUSED_FOR, &mut collector).await;

@@ -1,0 +1,97 @@
+//! The containers of one owner.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use tokio::sync::watch;
+
+use crate::logs::{LogQuery, LogStream};
+use crate::owner::Owner;
+use crate::runtime::{
+    ContainerConfig, ContainerState, Error, Exit, HealthCheck, OnExit, Probed, PullProgress, RegistryAuth,
+    ResolvedImage, Runtime, Signal, Started,
+};
+
+/// The methods are those of [`Runtime`]. They fail with [`Error::NotOwned`] for a container of another owner.
+#[derive(Clone)]
+pub struct Containers {
+    owner: Owner,
+    runtime: Arc<dyn Runtime>,
+}
+
+impl Containers {
+    pub fn new(owner: Owner, runtime: Arc<dyn Runtime>) -> Self {
+        Self { owner, runtime }
+    }
+
+    pub async fn pull(
+        &self,
+        image: &str,
+        auth: Option<&RegistryAuth>,
+        progress: &watch::Sender<PullProgress>,
+    ) -> Result<ResolvedImage, Error> {
+        self.runtime.pull(image, auth, progress).await
+    }
+
+    pub async fn create(&self, config: &ContainerConfig) -> Result<(), Error> {
+        self.runtime_for(&config.id)?.create(config).await
+    }
+
+    pub async fn start(&self, id: &str) -> Result<Started, Error> {
+        self.runtime_for(id)?.start(id).await
+    }
+
+    pub async fn watch(&self, id: &str, on_exit: &OnExit<'_>) -> Result<Exit, Error> {
+        self.runtime_for(id)?.watch(id, on_exit).await
+    }
+
+    pub async fn stop(&self, id: &str, signal: Option<Signal>, grace: Duration) -> Result<(), Error> {
+        self.runtime_for(id)?.stop(id, signal, grace).await
+    }
+
+    pub async fn health_check(&self, id: &str) -> Result<Option<HealthCheck>, Error> {
+        self.runtime_for(id)?.health_check(id).await
+    }
+
+    pub async fn probe(&self, id: &str, check: &HealthCheck) -> Result<Probed, Error> {
+        self.runtime_for(id)?.probe(id, check).await
+    }
+
+    pub async fn inspect(&self, id: &str) -> Result<Option<ContainerState>, Error> {
+        self.runtime_for(id)?.inspect(id).await
+    }
+
+    pub async fn remove(&self, id: &str) -> Result<(), Error> {
+        self.runtime_for(id)?.remove(id).await
+    }
+
+    pub async fn remove_logs(&self, id: &str) -> Result<(), Error> {
+        self.runtime_for(id)?.remove_logs(id).await
+    }
+
+    /// For a container of another owner, the stream ends at once.
+    pub fn logs(&self, id: &str, query: LogQuery) -> LogStream {
+        self.runtime_for(id).map_or_else(|_| stream::empty().boxed(), |runtime| runtime.logs(id, query))
+    }
+
+    pub async fn list(&self) -> Result<Vec<ContainerState>, Error> {
+        let mut containers = self.runtime.list().await?;
+        containers.retain(|container| self.owner.has(&container.id));
+        Ok(containers)
+    }
+
+    /// Removes all containers of the owner, with their logs.
+    pub async fn remove_all(&self) -> Result<(), Error> {
+        for container in self.list().await? {
+            self.remove(&container.id).await?;
+            self.remove_logs(&container.id).await?;
+        }
+        Ok(())
+    }
+
+    fn runtime_for(&self, id: &str) -> Result<&dyn Runtime, Error> {
+        self.owner.check(id)?;
+        Ok(&*self.runtime)
+    }
+}

@@ -1,0 +1,70 @@
+//! Turns the networks, ports and name servers of an assigned task into settings for the engine.
+//!
+//! The manager's objects are checked here; an error names the field that is wrong.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use engine::network_config::{Attachment, NetworkConfig, OverlayNetwork};
+use engine::published_ports;
+use engine::runtime::Dns;
+use ipnet::IpNet;
+use netdriver::{HostPort, SandboxKey};
+use proto::convert::{Error, Within};
+use proto::model::{PortConfig, TaskId};
+use proto::wire;
+
+pub fn from_task(task: &wire::Task) -> Result<NetworkConfig, Error> {
+    let numbered = task.networks.iter().enumerate();
+    let attachments = numbered.map(|(i, wire)| attachment(wire).within(&format!("networks[{i}]")));
+    let mut attachments = attachments.collect::<Result<Vec<_>, _>>()?;
+    let mut seen = BTreeSet::new();
+    if let Some(repeated) = attachments.iter().find(|attachment| !seen.insert(&attachment.network.id)) {
+        return Err(Error::invalid("networks", &repeated.network.id, "each network once"));
+    }
+    let ingress = attachments.extract_if(.., |attachment| attachment.network.ingress).last();
+    let (nameservers, host_ports) = (nameservers(task)?, host_ports(task)?);
+    Ok(NetworkConfig { attachments, ingress, host_ports, nameservers, resolver: resolver(task) })
+}
+
+fn attachment(wire: &wire::NetworkAttachment) -> Result<Attachment, Error> {
+    let network = wire.network.clone().ok_or_else(|| Error::missing("network"))?;
+    let network = OverlayNetwork::from_model(network.try_into().within("network")?).within("network")?;
+    let addresses = wire.addresses.iter().map(|text| {
+        text.parse().map_err(|_| Error::invalid("addresses", text, "an IP address with mask length"))
+    });
+    let addresses = addresses.collect::<Result<Vec<IpNet>, _>>()?;
+    if addresses.is_empty() {
+        return Err(Error::missing("addresses"));
+    }
+    Ok(Attachment { network: Arc::new(network), addresses })
+}
+
+/// The name of a task's network namespace in `netdriver`.
+pub fn sandbox_key(task: &TaskId) -> SandboxKey {
+    SandboxKey::new(task.as_str())
+}
+
+fn host_ports(task: &wire::Task) -> Result<Vec<HostPort>, Error> {
+    let ports = task.endpoint.iter().flat_map(|endpoint| &endpoint.ports).cloned().map(PortConfig::try_from);
+    let ports = ports.collect::<Result<Vec<_>, _>>().within("endpoint.ports")?;
+    Ok(ports.iter().filter_map(published_ports::host_port).collect())
+}
+
+fn dns_config(task: &wire::Task) -> Option<&wire::container_spec::DnsConfig> {
+    let runtime = task.spec.as_ref()?.runtime.as_ref();
+    let Some(wire::task_spec::Runtime::Container(container)) = runtime else { return None };
+    container.dns_config.as_ref()
+}
+
+fn nameservers(task: &wire::Task) -> Result<Vec<IpAddr>, Error> {
+    let servers = dns_config(task).into_iter().flat_map(|config| &config.nameservers);
+    let field = "spec.container.dns_config.nameservers";
+    servers.map(|text| text.parse().map_err(|_| Error::invalid(field, text, "an IP address"))).collect()
+}
+
+fn resolver(task: &wire::Task) -> Dns {
+    let config = dns_config(task).cloned().unwrap_or_default();
+    Dns { search: config.search, options: config.options }
+}
