@@ -29,8 +29,11 @@ pub enum Operation {
     AddTable,
     /// Adds the chain that redirects to the resolver.
     AddResolver,
-    /// Adds the chains, maps and the set of a family.
+    /// Adds the maps and the set of a family, and the chain that looks up its services.
     AddFamily(Family),
+    /// Adds the chain that refuses connections to virtual addresses without backends.
+    AddRefuseChain(Family),
+    DeleteRefuseChain(Family),
     /// Adds the chain that chooses one of so many backends, at least one.
     AddBalanceChain(Family, u32),
     /// Adds a virtual address with so many backends, at least one.
@@ -52,9 +55,10 @@ impl Operation {
             Self::AddResolver => TABLE.add_chain(&rules::resolver()),
             Self::AddFamily(family) => {
                 let sets = [services_map(*family), backends_map(*family), refused_set(*family)];
-                let chains = rules::service_chains(*family);
-                sets.into_iter().chain(chains.iter().flat_map(|chain| TABLE.add_chain(chain))).collect()
+                sets.into_iter().chain(TABLE.add_chain(&rules::translate(*family))).collect()
             }
+            Self::AddRefuseChain(family) => TABLE.add_chain(&rules::refuse(*family)),
+            Self::DeleteRefuseChain(family) => vec![TABLE.delete_chain(&rules::refuse(*family).name)],
             Self::AddBalanceChain(family, backends) => TABLE.add_chain(&rules::balance(*family, *backends)),
             Self::AddService(address, backends) => {
                 let family = Family::of(address);

@@ -48,7 +48,23 @@ fn update(table: &Table, wanted: &WantedTable, operations: &mut Vec<Operation>) 
     let changes = wanted.services.changes_since(&before);
     add_chains(&mut table.balance_chains, &changes, operations);
     update_services(&mut table.backends, &changes, operations);
+    update_refuse_chains(&mut table, &changes, operations);
     table
+}
+
+fn update_refuse_chains(table: &mut Table, changes: &Changes<'_>, operations: &mut Vec<Operation>) {
+    for (address, (_, after)) in changes {
+        match after.is_some_and(|service| service.backends.is_empty()) {
+            true => table.refused.insert(*address),
+            false => table.refused.remove(address),
+        };
+    }
+    // IPv4 addresses sort before those of IPv6, so the two ends have all families.
+    let ends = [table.refused.get_min(), table.refused.get_max()];
+    let needed: BTreeSet<Family> = ends.into_iter().flatten().map(Family::of).collect();
+    operations.extend(needed.difference(&table.refuse_chains).copied().map(Operation::AddRefuseChain));
+    operations.extend(table.refuse_chains.difference(&needed).copied().map(Operation::DeleteRefuseChain));
+    table.refuse_chains = needed;
 }
 
 /// Adds the chains that the services need. Chains that are no longer needed stay: there are at most as many as a
@@ -175,6 +191,7 @@ mod tests {
         table: bool,
         resolver: bool,
         balance_chains: BTreeMap<Family, BTreeSet<u32>>,
+        refuse_chains: BTreeSet<Family>,
         addresses: BTreeMap<IpAddr, u32>,
         backends: BTreeMap<(IpAddr, u32), IpAddr>,
     }
@@ -192,6 +209,10 @@ mod tests {
                 AddBalanceChain(family, n) => {
                     assert!(self.balance_chains.get_mut(family).unwrap().insert(*n));
                 }
+                AddRefuseChain(family) => {
+                    assert!(self.balance_chains.contains_key(family) && self.refuse_chains.insert(*family));
+                }
+                DeleteRefuseChain(family) => assert!(self.refuse_chains.remove(family)),
                 AddRefused(address) => {
                     assert!(self.balance_chains.contains_key(&family(address)));
                     assert!(self.addresses.insert(*address, 0).is_none());
@@ -219,6 +240,8 @@ mod tests {
                     (0..self.addresses[address]).map(|n| self.backends[&(*address, n)]).collect();
                 assert_eq!(reached, service.backends);
             }
+            let refused = self.addresses.iter().filter(|(_, backends)| **backends == 0);
+            assert_eq!(self.refuse_chains, refused.map(|(address, _)| Family::of(address)).collect());
             let backends: usize = wanted.services.iter().map(|(_, service)| service.backends.len()).sum();
             assert_eq!(self.backends.len(), backends);
         }

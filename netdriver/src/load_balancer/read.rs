@@ -25,9 +25,10 @@ pub fn table(socket: &mut BlockingSocket) -> Result<Found, NetlinkError> {
     let mut table = Table { resolver: chains.contains_key("resolver"), ..Table::default() };
     let mut backends = OrdMap::new();
     for family in Family::ALL {
-        if !rules::service_chains(family).iter().any(|chain| chains.contains_key(&chain.name)) {
+        if !chains.contains_key(&rules::translate(family).name) {
             continue;
         }
+        table.refuse_chains.extend(chains.contains_key(&rules::refuse(family).name).then_some(family));
         let sizes = chains.keys().filter_map(|name| family.parse_balance_chain(name));
         table.balance_chains.insert(family, sizes.collect());
         let needed = [family.services_map(), family.backends_map(), family.refused_set()];
@@ -38,6 +39,7 @@ pub fn table(socket: &mut BlockingSocket) -> Result<Found, NetlinkError> {
         backends.extend(of_family);
     }
     table.services = std::iter::once(services(&backends)).collect();
+    table.refused = backends.iter().filter(|(_, of)| of.is_empty()).map(|(address, _)| *address).collect();
     table.backends = backends;
     Ok(if chains == expected_chains(&table) { Found::Table(table) } else { Found::Foreign })
 }
@@ -46,9 +48,10 @@ fn expected_chains(table: &Table) -> BTreeMap<String, ChainSummary> {
     let resolver = table.resolver.then(rules::resolver);
     let families = table.balance_chains.iter().flat_map(|(family, sizes)| {
         let balance_chains = sizes.iter().map(|backends| rules::balance(*family, *backends));
-        rules::service_chains(*family).into_iter().chain(balance_chains)
+        std::iter::once(rules::translate(*family)).chain(balance_chains)
     });
-    let chains = resolver.into_iter().chain(families);
+    let chains =
+        resolver.into_iter().chain(families).chain(table.refuse_chains.iter().copied().map(rules::refuse));
     chains.map(|chain| (chain.name.clone(), ChainSummary::from(&chain))).collect()
 }
 

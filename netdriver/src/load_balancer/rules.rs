@@ -51,13 +51,8 @@ fn rewrite_port(
         .store_payload(TRANSPORT_HEADER, port, 2, FIRST_REGISTER, checksum)
 }
 
-/// The chains for all services of a family.
-pub fn service_chains(family: Family) -> [Chain; 2] {
-    [translate(family), refuse(family)]
-}
-
 /// The chain that looks up the service of a new connection. A chain for NAT sees only the first packet of each.
-fn translate(family: Family) -> Chain {
+pub fn translate(family: Family) -> Chain {
     let rule = Rule::default().load_destination(family).look_up(
         &family.services_map(),
         FIRST_REGISTER,
@@ -71,8 +66,8 @@ fn translate(family: Family) -> Chain {
 }
 
 /// The chain that refuses connections to services without backends, like a host without a listener on the port. It is a
-/// chain of its own, since a chain for NAT cannot send replies.
-fn refuse(family: Family) -> Chain {
+/// chain of its own, since a chain for NAT cannot send replies. Each packet passes it, so it exists only while needed.
+pub fn refuse(family: Family) -> Chain {
     let refused = || {
         let new = Rule::default().when_new_connection().load_destination(family);
         new.when_in_set(&family.refused_set(), FIRST_REGISTER)

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 
 use super::merged_services::MergedServices;
 use crate::desired::{Desired, Sandbox};
@@ -34,6 +34,9 @@ pub struct Table {
     pub resolver: bool,
     /// The families that have their chains and maps, and for which numbers of backends each has a chain.
     pub balance_chains: BTreeMap<Family, BTreeSet<u32>>,
+    pub refuse_chains: BTreeSet<Family>,
+    /// The virtual addresses without backends.
+    pub refused: OrdSet<IpAddr>,
     pub services: MergedServices,
     pub backends: NumberedBackends,
 }

@@ -115,20 +115,10 @@ impl Relay<'_> {
     async fn relay_connection(&self, mut client: TcpStream, peer: SocketAddr) {
         let (reply, destination) = (Tuple { source: self.listen, destination: peer }, self.destination);
         let prepare = move || {
-            let found = conntrack::find_by_reply(
-                &mut BlockingSocket::open_netfilter()?,
-                Transport::Tcp.number(),
-                reply,
-            );
-            io::Result::Ok((
-                found
-                    .map_err(|error| io::Error::other(error.to_string()))?
-                    .connection
-                    .original
-                    .destination
-                    .port(),
-                tcp_socket(destination)?,
-            ))
+            let mut netfilter = BlockingSocket::open_netfilter()?;
+            let entry = conntrack::find_by_reply(&mut netfilter, Transport::Tcp.number(), reply);
+            let entry = entry.map_err(|error| io::Error::other(error.to_string()))?;
+            io::Result::Ok((entry.connection.original.destination.port(), tcp_socket(destination)?))
         };
         let relayed = async {
             let (port, socket) = netns::run_in(Some(self.namespace), prepare).await??;
