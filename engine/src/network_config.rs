@@ -7,7 +7,7 @@ use ethernet::interface_mac;
 use ipnet::IpNet;
 use netdriver::{HostPort, NetworkKey, Subnet};
 use proto::convert::Error;
-use proto::model::{Network, NetworkId, OVERLAY_DRIVER};
+use proto::model::{DriverState, Network, NetworkId, OVERLAY_DRIVER};
 
 use crate::resolv_conf::Dns;
 
@@ -102,7 +102,8 @@ impl OverlayNetwork {
         }
         let encrypted = network.is_encrypted();
         let state = network.state.ok_or_else(|| Error::missing("driver_state"))?;
-        if state.vni == 0 {
+        let DriverState::Overlay { vni } = state.driver;
+        if vni == 0 {
             return Err(Error::invalid("driver_state.options.vxlanid_list", 0, "1 to 16777215"));
         }
         if state.subnets.is_empty() {
@@ -116,7 +117,7 @@ impl OverlayNetwork {
         Ok(Self {
             id: network.id,
             name: network.spec.annotations.name,
-            vni: state.vni,
+            vni,
             subnets: state.subnets.iter().map(|s| Subnet { net: s.net, gateway: s.gateway }).collect(),
             mtu: mtu.transpose()?,
             internal: network.spec.internal,

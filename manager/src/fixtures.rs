@@ -135,7 +135,7 @@ pub fn network(number: u8) -> Network {
             ..NetworkSpec::default()
         },
         state: Some(NetworkState {
-            vni: 4096 + u32::from(number),
+            driver: DriverState::Overlay { vni: 4096 + u32::from(number) },
             subnets: vec![Subnet {
                 net: format!("10.0.{number}.0/24").parse().unwrap(),
                 range: None,

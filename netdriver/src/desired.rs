@@ -62,9 +62,42 @@ key! {
 /// Everything that is to exist on the node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Desired {
-    pub networks: BTreeMap<NetworkKey, Overlay>,
+    pub networks: BTreeMap<NetworkKey, Network>,
     pub sandboxes: BTreeMap<SandboxKey, Sandbox>,
     pub mesh: Mesh,
+}
+
+impl Desired {
+    pub fn overlay(&self, key: &NetworkKey) -> Option<&Overlay> {
+        self.networks.get(key)?.as_overlay()
+    }
+
+    pub fn overlays(&self) -> impl Iterator<Item = &Overlay> {
+        self.networks.values().filter_map(Network::as_overlay)
+    }
+}
+
+/// A network, with the state of its driver.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[allow(clippy::large_enum_variant, reason = "most networks are overlays")]
+pub enum Network {
+    Overlay(Overlay),
+    /// The host's own network. A container on it has no sandbox.
+    Host,
+    /// A sandbox gets no interface.
+    None,
+}
+
+impl Network {
+    pub fn as_overlay(&self) -> Option<&Overlay> {
+        if let Self::Overlay(overlay) = self { Some(overlay) } else { None }
+    }
+}
+
+impl From<Overlay> for Network {
+    fn from(overlay: Overlay) -> Self {
+        Self::Overlay(overlay)
+    }
 }
 
 /// One VXLAN network (RFC 7348) as this node sees it.

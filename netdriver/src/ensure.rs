@@ -89,7 +89,7 @@ impl Netdriver {
 
         report.append(self.complete_encryption_filter(desired).await);
         let networks = covered.networks.iter().filter_map(|key| Some((key, desired.networks.get(key)?)));
-        let networks = networks.map(|(key, overlay)| self.ensure_network(key, overlay, covered.all).boxed());
+        let networks = networks.map(|(key, network)| self.ensure_network(key, network, covered.all).boxed());
         run_all(&mut report, networks).await;
 
         let sandboxes = covered.sandboxes.iter().filter_map(|key| Some((key, desired.sandboxes.get(key)?)));

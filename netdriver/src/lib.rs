@@ -60,8 +60,8 @@ pub use check::MissingFeature;
 pub use checksum_errors::ChecksumErrors;
 pub use config::Config;
 pub use desired::{
-    Attachment, Desired, NetworkKey, Overlay, Peer, PeerKey, Peers, RESOLVER_PORT, Sandbox, SandboxKey,
-    Scope, Service, Services, Subnet,
+    Attachment, Desired, Network, NetworkKey, Overlay, Peer, PeerKey, Peers, RESOLVER_PORT, Sandbox,
+    SandboxKey, Scope, Service, Services, Subnet,
 };
 pub use driver::gateway_subnet::SubnetPool;
 pub use error::Error;

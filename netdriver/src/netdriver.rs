@@ -87,7 +87,7 @@ impl Netdriver {
     }
 
     /// The network namespace of a sandbox, for the OCI spec. It exists once [`ensure`](Self::ensure) has created the
-    /// sandbox.
+    /// sandbox, unless that is on the host's network.
     pub fn sandbox_path(&self, key: &SandboxKey) -> PathBuf {
         self.config.netns_dir.join(name::sandbox_file(key))
     }

@@ -34,8 +34,9 @@ pub use kernel::{CAPABILITIES, MIN_LIMIT_MEMORY_BYTES, MIN_LIMIT_NANO_CPUS, ULIM
 pub use keyring::{INCARNATION_BYTES, Keyring, KeyringMember, NetworkKey, SECRET_BYTES};
 pub use meta::{Annotations, Driver, Meta};
 pub use network::{
-    CONFIG_ONLY_DRIVER, DEFAULT_VXLAN_PORT, ENCRYPTED, HOST_GATEWAY, IPV6_SUBNET_SIZE, IpamConfig,
-    MAX_IPV4_MASK, MAX_VNI, Network, NetworkSpec, NetworkState, OVERLAY_DRIVER, Subnet, VXLAN_ID_LIST,
+    CONFIG_ONLY_DRIVER, DEFAULT_VXLAN_PORT, DriverState, ENCRYPTED, HOST_GATEWAY, IPV6_SUBNET_SIZE,
+    IpamConfig, MAX_IPV4_MASK, MAX_VNI, Network, NetworkSpec, NetworkState, OVERLAY_DRIVER, Subnet,
+    VXLAN_ID_LIST,
 };
 pub use node::{
     Availability, Certificate, ENCRYPTION_LABEL, EngineDescription, IPV6_LABEL, IssuanceState, MACHINE_LABEL,

@@ -119,7 +119,7 @@ fn config(
 fn options(network: &Network) -> BTreeMap<String, String> {
     let mut options = network.spec.driver.options.clone();
     if let Some(state) = &network.state {
-        options.insert(VXLAN_ID_LIST.into(), state.vni.to_string());
+        options.extend(state.vni().map(|vni| (VXLAN_ID_LIST.into(), vni.to_string())));
     }
     options
 }

@@ -175,8 +175,9 @@ impl DesiredState {
             return Desired { networks: BTreeMap::new(), sandboxes, mesh: self.mesh() };
         };
         let networks = self.networks();
-        let networks =
-            networks.values().map(|network| (network_key(&network.id), self.overlay(network, underlay)));
+        let networks = networks
+            .values()
+            .map(|network| (network_key(&network.id), self.overlay(network, underlay).into()));
         let sandboxes = self.sandboxes.iter().map(|(id, sandbox)| (id.clone(), sandbox.to_sandbox()));
         Desired { networks: networks.collect(), sandboxes: sandboxes.collect(), mesh: self.mesh() }
     }

@@ -10,8 +10,8 @@ use std::net::{IpAddr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv6Net};
 use proto::model::{
-    Cluster, ClusterId, Family, Hosts, IPV6_SUBNET_SIZE, IpamConfig, MAX_IPV4_MASK, MAX_VNI, Network,
-    NetworkState, Subnet, VXLAN_ID_LIST, number,
+    Cluster, ClusterId, DriverState, Family, Hosts, IPV6_SUBNET_SIZE, IpamConfig, MAX_IPV4_MASK, MAX_VNI,
+    Network, NetworkState, Subnet, VXLAN_ID_LIST, number,
 };
 use raft_store::Tables;
 
@@ -68,7 +68,11 @@ impl<'a> NetworkAllocator<'a> {
             self.last_vni = vni;
         }
         self.taken_subnets.extend(subnets.iter().map(|subnet| subnet.net));
-        Ok(NetworkState { vni, subnets, options: network.spec.driver.options.clone() })
+        Ok(NetworkState {
+            driver: DriverState::Overlay { vni },
+            subnets,
+            options: network.spec.driver.options.clone(),
+        })
     }
 
     /// Returns the identifier that the user has chosen. Without one, identifiers are allocated in turn, so that a

@@ -225,7 +225,7 @@ impl Trace<'_> {
             return Err(steps);
         };
         let mut step = StepBuilder::new("network");
-        let vni = network.state.as_ref().map(|state| state.vni).unwrap_or_default();
+        let vni = network.vni().unwrap_or_default();
         let encrypted = if network.is_encrypted() { ", encrypted" } else { "" };
         step.saw("", format!("both are on {} (VNI {vni}{encrypted})", network.name()));
         steps.push(step.done());

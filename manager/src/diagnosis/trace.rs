@@ -165,7 +165,7 @@ impl Trace<'_> {
         let udp_port = self.view.cluster().map(|cluster| cluster.vxlan_port).filter(|port| *port > 0);
         let mut evidence = Evidence {
             network: destination.network.name().to_owned(),
-            vni: destination.network.state.as_ref().map(|state| state.vni).unwrap_or_default(),
+            vni: destination.network.vni().unwrap_or_default(),
             udp_port: udp_port.unwrap_or(DEFAULT_VXLAN_PORT).into(),
             encrypted: destination.network.is_encrypted(),
             service: destination.service.clone(),

@@ -38,7 +38,7 @@ async fn networks_get_identifiers_in_turn_and_free_subnets() {
         let state = state(&world, name);
         let subnets =
             state.subnets.iter().map(|s| format!("{} via {}", s.net, s.gateway)).collect::<Vec<_>>();
-        (state.vni, subnets.join(", "))
+        (state.vni().unwrap(), subnets.join(", "))
     });
     assert_eq!(
         seen,
@@ -62,7 +62,7 @@ async fn users_can_choose_an_identifier_and_the_highest_is_followed_by_the_lowes
         world.put(network).await;
     }
     world.settle(&Allocator).await;
-    assert_eq!(["a", "b", "c"].map(|name| state(&world, name).vni), [16_777_215, 4097, 4098]);
+    assert_eq!(["a", "b", "c"].map(|name| state(&world, name).vni().unwrap()), [16_777_215, 4097, 4098]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -71,7 +71,7 @@ async fn a_released_identifier_is_reused_last() {
     for (name, vni) in [("a", 4097), ("b", 4098), ("c", 4099)] {
         world.put(network(name, &[])).await;
         world.settle(&Allocator).await;
-        assert_eq!(state(&world, name).vni, vni);
+        assert_eq!(state(&world, name).vni().unwrap(), vni);
         world.write(|tx| tx.remove(proto::model::NetworkId::from(name))).await;
     }
 }

@@ -14,7 +14,8 @@ use std::net::IpAddr;
 use ethernet::{Mac, mac_for};
 use ipnet::IpNet;
 
-use crate::desired::{Attachment, Overlay, Peer, PeerKey, SandboxKey, Subnet};
+use super::{Devices, Driver, Port, PortRequest, VethPair, eth};
+use crate::desired::{Overlay, Peer, PeerKey, Subnet};
 use crate::error::Error;
 use crate::esp;
 use crate::kernel_state::{BridgePort, Link, LinkKind, LinkRef, Netns, NetnsState, Vxlan};
@@ -29,6 +30,28 @@ const IPV6: u32 = 40;
 
 /// The smallest MTU of IPv4 (RFC 791). The kernel switches IPv6 off on a device below 1280 (RFC 8200).
 const MTU_MIN: u16 = 68;
+
+impl Driver for Overlay {
+    fn validate(&self) -> Result<(), Error> {
+        validate(self)
+    }
+
+    fn wanted(&self, Devices { mtu, checksum_offload }: Devices) -> Option<NetnsState> {
+        Some(wanted(self, mtu, checksum_offload))
+    }
+
+    fn port(&self, &PortRequest { sandbox, attachment, interface, mtu }: &PortRequest<'_>) -> Port {
+        let Some(mtu) = mtu else { return Port::None };
+        let port =
+            LinkRef { netns: Netns::Network(attachment.network.clone()), name: name::network_port(sandbox) };
+        let addresses = attachment.addresses.iter().copied().collect();
+        let routes = attachment.subnets.iter().map(IpNet::trunc).collect();
+        let inside = Link { routes, ..eth(port.clone(), attachment.mac, Some(mtu), addresses) };
+        let peer = LinkRef { netns: Netns::Sandbox(sandbox.clone()), name: interface.to_owned() };
+        let outside = Link { alias: Some(sandbox.to_string()), ..bridge_port(peer, attachment.mac, mtu) };
+        Port::Own(Box::new(VethPair { inside, outside: (port, outside) }))
+    }
+}
 
 /// The namespace without the ports of sandboxes.
 pub fn wanted(overlay: &Overlay, mtu: u32, checksum_offload: bool) -> NetnsState {
@@ -82,12 +105,6 @@ fn vxlan(overlay: &Overlay, mtu: u32) -> Link {
     }
 }
 
-/// The bridge port of a sandbox.
-pub fn port(attachment: &Attachment, sandbox: &SandboxKey, interface: String, mtu: u32) -> Link {
-    let peer = LinkRef { netns: Netns::Sandbox(sandbox.clone()), name: interface };
-    Link { alias: Some(sandbox.to_string()), ..bridge_port(peer, attachment.mac, mtu) }
-}
-
 /// The bridge port that leads to the interface with this MAC address.
 pub fn bridge_port(peer: LinkRef, mac: Mac, mtu: u32) -> Link {
     Link {
@@ -109,7 +126,7 @@ pub fn inner_mtu(underlay: u32, local: IpAddr, encrypted: bool) -> u32 {
     payload.saturating_sub(UDP + VXLAN + ETHERNET)
 }
 
-pub fn validate(overlay: &Overlay) -> Result<(), Error> {
+fn validate(overlay: &Overlay) -> Result<(), Error> {
     let refuse = |field, value: String, allowed| Err(Error::Invalid { field, value, allowed });
     if !(1..1 << 24).contains(&overlay.vni) {
         return refuse("vni", overlay.vni.to_string(), "1 to 16777215 is allowed");

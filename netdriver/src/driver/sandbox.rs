@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use ethernet::{Mac, mac_for};
+use ethernet::mac_for;
 use ipnet::{IpNet, Ipv4Net};
 
 use super::gateway::Gateway;
-use super::overlay;
-use crate::desired::{NetworkKey, Sandbox, SandboxKey};
+use super::{Port, PortRequest, VethPair, eth};
+use crate::desired::{Desired, Network, NetworkKey, Sandbox, SandboxKey};
 use crate::error::Error;
 use crate::kernel_state::{DefaultRoute, KernelState, Link, LinkKind, LinkRef, Netns, NetnsState};
 use crate::name;
@@ -21,6 +21,8 @@ const FIRST_INBOUND_TABLE: u32 = 100;
 
 /// The parts of the node that a sandbox is connected to.
 pub struct Context<'a> {
+    pub networks: &'a BTreeMap<NetworkKey, Network>,
+    /// Of the networks that have devices.
     pub mtus: &'a BTreeMap<NetworkKey, u32>,
     /// The gateway, and the sandbox's address on its bridge, if the sandbox has outbound access.
     pub outbound: Option<(Gateway<'a>, Ipv4Addr)>,
@@ -40,15 +42,14 @@ pub fn wanted(key: &SandboxKey, sandbox: &Sandbox, context: &Context<'_>) -> Ker
         sandbox.attachments.iter().enumerate().map(|(position, of)| (name::interface(position), of));
     let ingress = sandbox.ingress.iter().map(|attachment| (name::MESH_INTERFACE.to_owned(), attachment));
     for (interface, attachment) in numbered.chain(ingress) {
-        let netns = Netns::Network(attachment.network.clone());
-        let Some(mtu) = context.mtus.get(&attachment.network).copied() else { continue };
-        let peer = LinkRef { netns: netns.clone(), name: name::network_port(key) };
-        let addresses = attachment.addresses.iter().copied().collect();
-        let routes = attachment.subnets.iter().map(IpNet::trunc).collect();
-        let eth = Link { routes, ..eth(peer, attachment.mac, Some(mtu), addresses) };
-        inside.links.insert(interface.clone(), eth);
-        let port = overlay::port(attachment, key, interface, mtu);
-        state.entry(netns).or_default().links.insert(name::network_port(key), port);
+        let Some(network) = context.networks.get(&attachment.network) else { continue };
+        let mtu = context.mtus.get(&attachment.network).copied();
+        let request = PortRequest { sandbox: key, attachment, interface: &interface, mtu };
+        if let Port::Own(pair) = network.driver().port(&request) {
+            let VethPair { inside: link, outside: (place, port) } = *pair;
+            inside.links.insert(interface, link);
+            state.entry(place.netns).or_default().links.insert(place.name, port);
+        }
     }
     if let Some((gateway, address)) = context.outbound {
         let interface = name::interface(sandbox.attachments.len());
@@ -72,18 +73,25 @@ pub fn wanted(key: &SandboxKey, sandbox: &Sandbox, context: &Context<'_>) -> Ker
     state
 }
 
-fn eth(peer: LinkRef, mac: Mac, mtu: Option<u32>, addresses: BTreeSet<IpNet>) -> Link {
-    Link {
-        mac: Some(mac),
-        mtu,
-        no_ipv6_autoconf: true,
-        up: true,
-        addresses,
-        ..Link::new(LinkKind::Veth(Some(peer)))
-    }
+/// Returns whether the container uses the host's namespace instead of a sandbox.
+pub fn is_on_host(key: &SandboxKey, sandbox: &Sandbox, desired: &Desired) -> bool {
+    sandbox.attachments.iter().any(|attachment| {
+        let request = PortRequest { sandbox: key, attachment, interface: "", mtu: None };
+        let network = desired.networks.get(&attachment.network);
+        network.is_some_and(|network| matches!(network.driver().port(&request), Port::Host))
+    })
 }
 
-pub fn validate(sandbox: &Sandbox) -> Result<(), Error> {
+pub fn validate(key: &SandboxKey, sandbox: &Sandbox, desired: &Desired) -> Result<(), Error> {
+    let needs_namespace = sandbox.all_attachments().count() > 1
+        || sandbox.outbound
+        || sandbox.resolver
+        || !sandbox.host_ports.is_empty();
+    if needs_namespace && is_on_host(key, sandbox, desired) {
+        let allowed =
+            "on the host's network it can have no other network, no name server and no published port";
+        return Err(Error::Invalid { field: "sandbox", value: key.to_string(), allowed });
+    }
     let mut networks = BTreeSet::new();
     for attachment in sandbox.all_attachments() {
         if !networks.insert(&attachment.network) {

@@ -40,7 +40,11 @@ impl Netdriver {
     async fn try_complete_encryption_filter(&self, desired: &Desired) -> Result<Outcome, Error> {
         let mut cache = self.encryption_filter.lock().await;
         let mut networks = self.encrypted_networks(&mut cache).await?;
-        let encrypted = desired.networks.iter().filter(|(_, overlay)| overlay.encryption.is_some());
+        let encrypted = desired
+            .networks
+            .keys()
+            .filter_map(|key| Some((key, desired.overlay(key)?)))
+            .filter(|(_, overlay)| overlay.encryption.is_some());
         let missing = encrypted.filter(|(key, overlay)| {
             let file = || self.config.netns_path(&Netns::Network((*key).clone()));
             !networks.contains_key(&overlay.vni) && file().is_some_and(|file| file.exists())
@@ -85,7 +89,7 @@ impl Netdriver {
     async fn try_audit_encryption_filter(&self, desired: &Desired, keep_all: bool) -> Result<Outcome, Error> {
         // A kernel that cannot encrypt has no encrypted network.
         let can_encrypt = self.missing_for_encryption.is_empty();
-        let encrypted = desired.networks.values().filter(|net| can_encrypt && net.encryption.is_some());
+        let encrypted = desired.overlays().filter(|net| can_encrypt && net.encryption.is_some());
         let mut wanted: EncryptedNetworks = encrypted.map(|overlay| (overlay.vni, overlay.port)).collect();
         let mut cache = self.encryption_filter.lock().await;
         let current = self.encrypted_networks(&mut cache).await?;

@@ -71,7 +71,7 @@ impl Netdriver {
         desired: &Desired,
     ) -> Result<Ipv4Net, Error> {
         let mut others = self.other_networks().await?;
-        let overlays = desired.networks.values().flat_map(|overlay| &overlay.subnets);
+        let overlays = desired.overlays().flat_map(|overlay| &overlay.subnets);
         let overlays = overlays.filter_map(|subnet| ipv4(&subnet.net));
         // In a task, the route of a smaller network comes before that of the gateway, so a gateway that exists can stay.
         let matters = |net: &Ipv4Net| current.is_none_or(|current| net.prefix_len() < current.prefix_len());

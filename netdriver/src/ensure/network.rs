@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use nix::errno::Errno;
 
 use super::{ipsec, plan_and_apply, validate_key};
-use crate::desired::{NetworkKey, Overlay, PeerKey};
+use crate::desired::{Network, NetworkKey, Overlay, PeerKey};
 use crate::driver::encryption_filter::{MARKS, marks};
-use crate::driver::overlay;
+use crate::driver::{Devices, Driver, overlay};
 use crate::error::Error;
 use crate::host::underlay;
 use crate::kernel_state::{KernelState, Link, Netns, NetnsState};
@@ -25,9 +25,16 @@ use crate::{apply, name, nft};
 
 impl Netdriver {
     /// With `thorough`, the network's ports are checked as well, and those that lead to no sandbox are removed.
-    pub(super) async fn ensure_network(&self, key: &NetworkKey, overlay: &Overlay, thorough: bool) -> Report {
+    pub(super) async fn ensure_network(&self, key: &NetworkKey, network: &Network, thorough: bool) -> Report {
+        match network {
+            Network::Overlay(overlay) => self.ensure_overlay(key, overlay, thorough).await,
+            Network::Host | Network::None => Report::default(),
+        }
+    }
+
+    async fn ensure_overlay(&self, key: &NetworkKey, overlay: &Overlay, thorough: bool) -> Report {
         let subject = Subject::Network(key.clone());
-        let valid = validate_key("network", key.as_str()).and_then(|()| overlay::validate(overlay));
+        let valid = validate_key("network", key.as_str()).and_then(|()| overlay.validate());
         if let Err(error) = valid {
             return Report::new(&subject, Err(error));
         }
@@ -103,7 +110,8 @@ impl Netdriver {
         let inner_mtu = || overlay::inner_mtu(underlay_mtu, overlay.local, overlay.encryption.is_some());
         let mtu = overlay.mtu.map_or_else(inner_mtu, u32::from);
         let netns = Netns::Network(key.clone());
-        let mut wanted = overlay::wanted(overlay, mtu, self.config.vxlan_checksum_offload);
+        let devices = Devices { mtu, checksum_offload: self.config.vxlan_checksum_offload };
+        let mut wanted = overlay.wanted(devices).unwrap_or_default();
         let table = self.bridge_table(overlay);
         wanted.rules = table.as_ref().map(|(table, chains)| table.script(chains));
         let found = match observe(&mut handles, &netns, Extent::All).await? {
@@ -173,7 +181,7 @@ impl Netdriver {
         if self.networks.get(key).mtu.read().await.is_some() {
             return Ok(());
         }
-        let created = self.ensure_network(key, overlay, false).await;
+        let created = self.ensure_overlay(key, overlay, false).await;
         let cause = created.errors.iter().find(|(_, error)| !is_about_one_peer(error));
         let cause = cause.map(|(_, error)| error.to_string());
         report.append(created);

@@ -123,7 +123,7 @@ impl Netdriver {
         if is_linked && !thorough {
             return Ok(Outcome::default());
         }
-        let overlay = desired.networks.get(key).ok_or_else(|| Error::UnknownNetwork(key.clone()))?;
+        let overlay = desired.overlay(key).ok_or_else(|| Error::UnknownNetwork(key.clone()))?;
         self.require_network(key, overlay, report).await?;
         let network = self.networks.get(key);
         let locked = network.mtu.read().await;
@@ -161,7 +161,7 @@ impl Netdriver {
         let mut wanted = ServedPorts::default();
         if let Some((member, (network, _, mtu))) = member.zip(cache.mesh_link.as_ref()) {
             wanted.mesh = member.ports.clone();
-            wanted.ingress = desired.networks.get(network).map(|overlay| (overlay.subnets.clone(), *mtu));
+            wanted.ingress = desired.overlay(network).map(|overlay| (overlay.subnets.clone(), *mtu));
         }
         for (key, number) in &self.host_links.lock().numbers {
             desired.sandboxes.get(key).into_iter().for_each(|sandbox| wanted.add_sandbox(sandbox, *number));

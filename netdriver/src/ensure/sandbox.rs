@@ -26,9 +26,13 @@ impl Netdriver {
         desired: &Desired,
     ) -> Report {
         let subject = Subject::Sandbox(key.clone());
-        let valid = validate_key("sandbox", key.as_str()).and_then(|()| sandbox::validate(sandbox));
+        let valid =
+            validate_key("sandbox", key.as_str()).and_then(|()| sandbox::validate(key, sandbox, desired));
         if let Err(error) = valid {
             return Report::new(&subject, Err(error));
+        }
+        if sandbox::is_on_host(key, sandbox, desired) {
+            return self.remove_sandbox(key).await;
         }
         let cache = self.sandboxes.get(key);
         let mut applied_table = cache.lock().await;
@@ -68,8 +72,9 @@ impl Netdriver {
         let mut inbound = Inbound::default();
         for attachment in sandbox.all_attachments() {
             let network = &attachment.network;
-            let overlay = desired.networks.get(network);
-            let overlay = overlay.ok_or_else(|| Error::UnknownNetwork(network.clone()))?;
+            let known =
+                desired.networks.get(network).ok_or_else(|| Error::UnknownNetwork(network.clone()))?;
+            let Some(overlay) = known.as_overlay() else { continue };
             self.require_network(network, overlay, report).await?;
             if sandbox.ingress.as_ref() == Some(attachment) {
                 inbound.interfaces.push(InboundInterface::mesh(attachment, overlay));
@@ -86,7 +91,8 @@ impl Netdriver {
         inbound.interfaces.extend(host_link.map(InboundInterface::host_link));
         inbound.outbound = outbound.map(|(_, address)| address);
         // In the order of keys, and only for reading: see `lock_map`.
-        let networks: BTreeSet<&NetworkKey> = sandbox.all_attachments().map(|a| &a.network).collect();
+        let networks = sandbox.all_attachments().map(|attachment| &attachment.network);
+        let networks: BTreeSet<&NetworkKey> = networks.filter(|key| desired.overlay(key).is_some()).collect();
         let caches: Vec<_> = networks.iter().map(|network| self.networks.get(network)).collect();
         let (mut mtus, mut locks) = (BTreeMap::new(), Vec::new());
         for (network, cache) in networks.into_iter().zip(&caches) {
@@ -96,7 +102,13 @@ impl Netdriver {
             mtus.insert(network.clone(), mtu.ok_or_else(removed)?);
             locks.push(mtu);
         }
-        let context = sandbox::Context { mtus: &mtus, outbound, host_link, inbound: &inbound };
+        let context = sandbox::Context {
+            networks: &desired.networks,
+            mtus: &mtus,
+            outbound,
+            host_link,
+            inbound: &inbound,
+        };
         let wanted = sandbox::wanted(key, sandbox, &context);
         let mut handles = self.handles().await;
         let mut found = observe_sandbox(&mut handles, key, sandbox, &wanted).await?;

@@ -18,7 +18,7 @@ pub struct WantedTable {
 
 impl WantedTable {
     pub fn new(sandbox: &Sandbox, desired: &Desired) -> Self {
-        let networks = sandbox.attachments.iter().filter_map(|a| desired.networks.get(&a.network));
+        let networks = sandbox.attachments.iter().filter_map(|a| desired.overlay(&a.network));
         let services = networks.map(|network| network.services.clone()).collect();
         Self { resolver: sandbox.resolver, services }
     }

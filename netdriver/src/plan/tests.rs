@@ -171,9 +171,16 @@ fn node(vnis: &[u32], peers: &[(u8, u8)], sandboxes: &[(u8, bool, bool)], mtu: u
             ingress: None,
         };
         let mtus = names.iter().map(|(name, _)| ((**name).into(), mtu)).collect();
+        let networks =
+            names.iter().map(|(name, vni)| ((**name).into(), network(**vni, peers).into())).collect();
         let outbound = outbound.then_some((gateway, [172, 18, 0, *number].into()));
-        let context =
-            sandbox::Context { mtus: &mtus, outbound, host_link: None, inbound: &Default::default() };
+        let context = sandbox::Context {
+            networks: &networks,
+            mtus: &mtus,
+            outbound,
+            host_link: None,
+            inbound: &Default::default(),
+        };
         for (netns, part) in sandbox::wanted(&key, &sandbox, &context) {
             let state = kernel.entry(netns).or_default();
             state.links.extend(part.links);

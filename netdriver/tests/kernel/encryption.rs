@@ -37,11 +37,11 @@ fn settled(incarnation: Incarnation) -> EncryptionPeer {
 }
 
 fn encrypt(desired: &mut Desired, encryption: &Encryption) {
-    desired.networks.values_mut().for_each(|overlay| overlay.encryption = Some(encryption.clone()));
+    overlays(desired).for_each(|overlay| overlay.encryption = Some(encryption.clone()));
 }
 
 fn encryption_of(desired: &mut Desired) -> &mut Encryption {
-    desired.networks.values_mut().next().unwrap().encryption.as_mut().unwrap()
+    overlays(desired).next().unwrap().encryption.as_mut().unwrap()
 }
 
 /// One encrypted network with one sandbox on each host.
@@ -394,10 +394,10 @@ async fn no_packet_is_accepted_from_another_networks_association() {
     // The third host shares another encrypted network with the first.
     let mut blue = overlay(10, one.vtep);
     blue.encryption = Some(encryption(&hosts, one.vtep, &[5], 5));
-    desired[0].networks.insert("blue".into(), blue.clone());
+    desired[0].networks.insert("blue".into(), blue.clone().into());
     blue.local = intruder.vtep;
     blue.encryption = Some(encryption(&hosts, intruder.vtep, &[5], 5));
-    let theirs = Desired { networks: [("blue".into(), blue)].into(), ..Desired::default() };
+    let theirs = Desired { networks: [("blue".into(), blue.into())].into(), ..Desired::default() };
     ensure_each(&hosts[..2], &desired).await;
     ensure_all(intruder, &theirs).await;
 

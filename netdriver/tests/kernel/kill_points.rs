@@ -38,7 +38,7 @@ fn desired_state(name: &str) -> Desired {
     match name {
         "nothing" => Desired::default(),
         "task" => Desired {
-            networks: [("red".into(), red)].into(),
+            networks: [("red".into(), red.into())].into(),
             sandboxes: [("t0".into(), sandbox(vec![attachment("red", 9, 10)]))].into(),
             mesh: Default::default(),
         },
@@ -50,7 +50,7 @@ fn desired_state(name: &str) -> Desired {
             red.services = service(&[11, 13]);
             let both = vec![attachment("red", 9, 10), attachment("blue", 10, 10)];
             Desired {
-                networks: [("red".into(), red), ("blue".into(), overlay(10, vtep))].into(),
+                networks: [("red".into(), red.into()), ("blue".into(), overlay(10, vtep).into())].into(),
                 sandboxes: [("t0".into(), sandbox(both)), ("t1".into(), sandbox(vec![]))].into(),
                 mesh: Default::default(),
             }

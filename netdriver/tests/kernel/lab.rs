@@ -273,7 +273,7 @@ pub fn joined(hosts: &[Host], network: &str, vni: u8) -> Vec<Desired> {
             ingress: None,
         };
         all.push(Desired {
-            networks: [(NetworkKey::new(network), overlay)].into(),
+            networks: [(NetworkKey::new(network), overlay.into())].into(),
             sandboxes: [(SandboxKey::new(format!("t{i}")), sandbox)].into(),
             mesh: Default::default(),
         });
@@ -324,4 +324,16 @@ pub async fn wait_until(what: &str, condition: impl Fn() -> bool) {
         assert!(Instant::now() < deadline, "not within ten seconds: {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
+}
+
+pub fn overlays(desired: &mut Desired) -> impl Iterator<Item = &mut Overlay> {
+    desired.networks.values_mut().filter_map(as_overlay)
+}
+
+pub fn overlay_mut<'a>(desired: &'a mut Desired, key: &str) -> &'a mut Overlay {
+    desired.networks.get_mut(&key.into()).and_then(as_overlay).unwrap()
+}
+
+fn as_overlay(network: &mut netdriver::Network) -> Option<&mut Overlay> {
+    if let netdriver::Network::Overlay(overlay) = network { Some(overlay) } else { None }
 }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod diagnosis;
+mod drivers;
 mod encryption;
 mod gateway;
 mod guest;

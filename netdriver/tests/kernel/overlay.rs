@@ -51,7 +51,7 @@ async fn the_subnets_of_a_network_reach_each_other() {
     let (first, second) = (overlay(9, hosts[0].vtep).subnets, overlay(10, hosts[0].vtep).subnets);
     let far = peer(10, 11, hosts[1].vtep);
     for (number, desired) in desired.iter_mut().enumerate() {
-        let red = desired.networks.values_mut().next().unwrap();
+        let red = overlays(desired).next().unwrap();
         red.subnets.extend(second.clone());
         let near = red.peers.clone().into_iter().filter(|(_, peer)| peer.vtep == hosts[0].vtep);
         red.peers = near.chain([far.clone()]).collect();
@@ -97,7 +97,7 @@ async fn networks_are_isolated_from_each_other() {
     // A second network on both hosts has the same subnet and another VNI.
     let mut blue = joined(&hosts, "blue", 9);
     for desired in &mut blue {
-        desired.networks.values_mut().for_each(|overlay| overlay.vni = 77);
+        overlays(desired).for_each(|overlay| overlay.vni = 77);
     }
     ensure_all(&hosts[0], &red[0]).await;
     ensure_all(&hosts[1], &blue[1]).await;
@@ -110,7 +110,7 @@ async fn networks_are_isolated_from_each_other() {
 async fn packets_to_unknown_peers_are_not_sent() {
     let (hosts, _switch) = hosts(2).await;
     let mut desired = joined(&hosts, "red", 9);
-    desired[0].networks.values_mut().for_each(|overlay| overlay.peers = Peers::new());
+    overlays(&mut desired[0]).for_each(|overlay| overlay.peers = Peers::new());
     ensure_all(&hosts[0], &desired[0]).await;
     ensure_all(&hosts[1], &desired[1]).await;
     assert!(!hosts[0].ping("t0", "10.9.0.11") && !hosts[0].ping("t0", "fd00:9::11"));
@@ -123,9 +123,7 @@ async fn packets_to_unknown_peers_are_not_sent() {
 async fn a_second_ensure_changes_nothing() {
     let (mut hosts, _switch) = hosts(1).await;
     let mut desired = joined(&hosts, "red", 9).remove(0);
-    desired
-        .networks
-        .values_mut()
+    overlays(&mut desired)
         .for_each(|overlay| overlay.peers.extend([peer(9, 500, "192.168.77.9".parse().unwrap())]));
     desired.sandboxes.values_mut().for_each(|sandbox| sandbox.outbound = true);
     let first = ensure_all(&hosts[0], &desired).await;
@@ -167,7 +165,7 @@ async fn only_changed_peers_are_updated() {
     let host = &hosts[0];
     let mut desired = joined(&hosts, "red", 9).remove(0);
     let vtep = "192.168.77.9".parse().unwrap();
-    let red = desired.networks.values_mut().next().unwrap();
+    let red = overlays(&mut desired).next().unwrap();
     red.peers = (0..1000).map(|n| peer(9, 1000 + n, vtep)).collect();
     ensure_all(host, &desired).await;
     let count = |what: &str| {
@@ -178,7 +176,7 @@ async fn only_changed_peers_are_updated() {
     assert_eq!(count("ip -6 neigh show dev vx0 nud permanent"), 1000);
 
     // One peer is removed, one moves, and one is added.
-    let red = desired.networks.values_mut().next().unwrap();
+    let red = overlays(&mut desired).next().unwrap();
     red.peers.remove(&PeerKey::new("e1000"));
     red.peers.extend([peer(9, 1001, "192.168.77.8".parse().unwrap()), peer(9, 5000, vtep)]);
     let changes = ensure(host, &desired, Scope::network("red")).await;
@@ -198,7 +196,7 @@ async fn whole_tables_are_compared_where_updates_do_not_suffice() {
     let [near, far]: [IpAddr; 2] = ["192.168.77.8", "192.168.77.9"].map(|vtep| vtep.parse().unwrap());
     let red = NetworkKey::new("red");
     let peers = |desired: &mut Desired, peers: &[(PeerKey, Arc<Peer>)]| {
-        desired.networks.get_mut(&red).unwrap().peers = peers.iter().cloned().collect();
+        overlay_mut(desired, "red").peers = peers.iter().cloned().collect();
     };
     let tunnels = || -> Vec<String> {
         let fdb = succeeded(&host.in_network("red", "bridge fdb show dev vx0"));
@@ -234,7 +232,7 @@ async fn whole_tables_are_compared_where_updates_do_not_suffice() {
     let strange =
         Peer { vtep: far, mac: Mac([1, 2, 3, 4, 5, 6]), addresses: vec!["10.9.0.77".parse().unwrap()] };
     let multicast = (PeerKey::new("e7"), Arc::new(strange));
-    let before: Vec<_> = desired.networks[&red].peers.clone().into_iter().collect();
+    let before: Vec<_> = desired.overlay(&red).unwrap().peers.clone().into_iter().collect();
     peers(&mut desired, &[before.clone(), vec![multicast]].concat());
     for _ in 0..2 {
         let report = host.driver.ensure(&desired, Scope::network("red")).await;

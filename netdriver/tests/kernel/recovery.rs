@@ -143,7 +143,7 @@ async fn twenty_sandboxes_are_created_concurrently() {
     let host = &hosts[0];
     let before = host.traces();
     let mut desired = joined(&hosts, "red", 9).remove(0);
-    desired.networks.insert("blue".into(), overlay(10, host.vtep));
+    desired.networks.insert("blue".into(), overlay(10, host.vtep).into());
     desired.sandboxes = (0..20)
         .map(|n| {
             // The networks come in both orders, so that a wrong order of locks would lead to a deadlock.
@@ -185,7 +185,7 @@ async fn twenty_sandboxes_are_created_concurrently() {
 async fn undesired_networks_and_sandboxes_are_removed() {
     let (hosts, _switch, desired) = pair().await;
     let mut less = desired[0].clone();
-    less.networks.insert(NetworkKey::new("blue"), overlay(10, hosts[0].vtep));
+    less.networks.insert(NetworkKey::new("blue"), overlay(10, hosts[0].vtep).into());
     less.sandboxes.insert(
         "t9".into(),
         Sandbox {

@@ -11,7 +11,7 @@ async fn ensure_errors(host: &Host, desired: &Desired) -> Vec<String> {
 fn single_network(host: &Host, change: impl Fn(&mut netdriver::Overlay)) -> Desired {
     let mut overlay = overlay(9, host.vtep);
     change(&mut overlay);
-    Desired { networks: [("red".into(), overlay)].into(), ..Desired::default() }
+    Desired { networks: [("red".into(), overlay.into())].into(), ..Desired::default() }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -56,7 +56,10 @@ async fn invalid_networks_are_refused_without_any_change() {
             "gateway \"10.8.0.1\"",
         ),
         (
-            Desired { networks: [("../red".into(), overlay(9, host.vtep))].into(), ..Desired::default() },
+            Desired {
+                networks: [("../red".into(), overlay(9, host.vtep).into())].into(),
+                ..Desired::default()
+            },
             "network \"../red\"",
         ),
     ];
@@ -94,7 +97,7 @@ async fn a_failed_sandbox_does_not_affect_others() {
 async fn only_a_peer_with_a_vtep_of_the_other_family_is_skipped() {
     let (hosts, _switch) = hosts(2).await;
     let mut desired = joined(&hosts, "red", 9);
-    let red = desired[0].networks.values_mut().next().unwrap();
+    let red = overlays(&mut desired[0]).next().unwrap();
     red.peers.extend([peer(9, 99, "fd77::9".parse().unwrap())]);
     ensure_all(&hosts[1], &desired[1]).await;
     let report = hosts[0].driver.ensure(&desired[0], Scope::All).await;
@@ -109,7 +112,7 @@ async fn only_a_peer_with_a_vtep_of_the_other_family_is_skipped() {
 async fn a_sandbox_reports_the_error_of_its_network() {
     let (hosts, _switch) = hosts(1).await;
     let mut desired = joined(&hosts, "red", 9).remove(0);
-    desired.networks.values_mut().for_each(|overlay| overlay.local = "192.168.77.200".parse().unwrap());
+    overlays(&mut desired).for_each(|overlay| overlay.local = "192.168.77.200".parse().unwrap());
     let report = hosts[0].driver.ensure(&desired, Scope::sandbox("t0")).await;
     let error = sandbox_error(&report, "t0").unwrap().to_string();
     assert!(error.starts_with("network red: no device of this host has"), "{error}");

@@ -91,7 +91,7 @@ fn desired(hosts: &[Host], own: usize) -> Desired {
     };
     let here = places.iter().filter(|(_, host)| *host == own);
     Desired {
-        networks: [(NetworkKey::new("red"), overlay)].into(),
+        networks: [(NetworkKey::new("red"), overlay.into())].into(),
         sandboxes: here.map(|(n, _)| (SandboxKey::new(format!("t{n}")), sandbox(*n))).collect(),
         mesh: Default::default(),
     }
@@ -151,7 +151,7 @@ fn with_published_ports(hosts: &[Host], own: usize) -> Desired {
         ingress: Some(attachment("mesh", VNI, 10)),
     };
     Desired {
-        networks: [(NetworkKey::new("mesh"), overlay)].into(),
+        networks: [(NetworkKey::new("mesh"), overlay.into())].into(),
         sandboxes: (own == 1).then(|| (SandboxKey::new("t10"), sandbox)).into_iter().collect(),
         mesh: Mesh::Member(MeshMember { network: NetworkKey::new("mesh"), address: address(own), ports }),
     }

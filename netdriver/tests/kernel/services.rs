@@ -41,7 +41,7 @@ fn desired(host: &Host, tasks: std::ops::Range<u16>, services: Services) -> Desi
         ingress: None,
     };
     Desired {
-        networks: [(NetworkKey::new("red"), overlay)].into(),
+        networks: [(NetworkKey::new("red"), overlay.into())].into(),
         sandboxes: tasks.map(|n| (SandboxKey::new(format!("t{n}")), sandbox(n))).collect(),
         mesh: Default::default(),
     }
@@ -52,7 +52,7 @@ async fn serve(
     desired: &mut Desired,
     services: impl IntoIterator<Item = (IpAddr, Arc<Service>)>,
 ) -> usize {
-    let overlay = desired.networks.get_mut(&"red".into()).unwrap();
+    let overlay = overlay_mut(desired, "red");
     overlay.services = services.into_iter().collect();
     ensure(host, desired, Scope::network("red")).await.len()
 }
@@ -370,7 +370,7 @@ async fn a_sandbox_has_the_services_of_all_its_networks() {
     let blue_vip: IpAddr = "10.10.0.100".parse().unwrap();
     let of_blue = Service { backends: OrdSet::unit("10.10.0.10".parse().unwrap()), ..Service::default() };
     blue.services = Services::unit(blue_vip, Arc::new(of_blue));
-    desired.networks.insert("blue".into(), blue);
+    desired.networks.insert("blue".into(), blue.into());
     let both = desired.sandboxes.get_mut(&"t10".into()).unwrap();
     both.attachments.push(attachment("blue", 10, 10));
     ensure_all(host, &desired).await;
@@ -380,7 +380,7 @@ async fn a_sandbox_has_the_services_of_all_its_networks() {
     let answers = host.run_in_sandbox("t10", move || [ask(vip).unwrap(), ask(blue_vip).unwrap()]);
     assert_eq!(answers, ["t11", "t10"]);
 
-    desired.networks.get_mut(&"red".into()).unwrap().services = Services::new();
+    overlay_mut(&mut desired, "red").services = Services::new();
     desired.sandboxes.values_mut().for_each(|sandbox| sandbox.resolver = false);
     ensure_all(host, &desired).await;
     assert_eq!(host.run_in_sandbox("t10", move || ask(blue_vip).unwrap()), "t10");

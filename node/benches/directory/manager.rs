@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use identity::{Connection, Peer, Signers};
-use proto::model::{Endpoint as ServiceEndpoint, *};
+use proto::model::{DriverState, Endpoint as ServiceEndpoint, *};
 use proto::raft::liveness_server::{Liveness, LivenessServer};
 use proto::raft::{BeatRequest, BeatResponse};
 use proto::wire;
@@ -183,7 +183,7 @@ fn network() -> Network {
             ..NetworkSpec::default()
         },
         state: Some(NetworkState {
-            vni: 4097,
+            driver: DriverState::Overlay { vni: 4097 },
             subnets: vec![Subnet {
                 net: "10.0.0.0/16".parse().unwrap(),
                 range: None,

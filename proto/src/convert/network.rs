@@ -10,7 +10,9 @@ use super::scalar::{
     annotations_in, annotations_out, each, id, meta_in, meta_out, parse, parse_optional, required,
 };
 use super::{Error, Within};
-use crate::model::{IpamConfig, MAX_VNI, Network, NetworkSpec, NetworkState, Subnet, VXLAN_ID_LIST};
+use crate::model::{
+    DriverState, IpamConfig, MAX_VNI, Network, NetworkSpec, NetworkState, Subnet, VXLAN_ID_LIST,
+};
 use crate::wire::{self, ipam_config::AddressFamily};
 
 impl TryFrom<wire::Network> for Network {
@@ -168,11 +170,11 @@ fn state_in(driver: wire::Driver, ipam: Option<wire::IpamOptions>) -> Result<Net
         return Err(Error::invalid(FIELD, vni, "at most 16777215"));
     }
     let subnets = each("ipam.configs", ipam.unwrap_or_default().configs, Subnet::try_from)?;
-    Ok(NetworkState { vni, subnets, options })
+    Ok(NetworkState { driver: DriverState::Overlay { vni }, subnets, options })
 }
 
 fn driver_out(name: &str, state: &NetworkState) -> wire::Driver {
     let mut options = state.options.clone();
-    options.insert(VXLAN_ID_LIST.into(), state.vni.to_string());
+    options.extend(state.vni().map(|vni| (VXLAN_ID_LIST.into(), vni.to_string())));
     wire::Driver { name: name.into(), options }
 }

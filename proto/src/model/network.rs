@@ -48,6 +48,10 @@ impl Network {
         &self.spec.annotations.name
     }
 
+    pub fn vni(&self) -> Option<u32> {
+        self.state.as_ref()?.vni()
+    }
+
     pub fn is_encrypted(&self) -> bool {
         self.spec.driver.options.get(ENCRYPTED).is_some_and(|value| value != "false" && value != "0")
     }
@@ -89,11 +93,26 @@ pub struct IpamConfig {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NetworkState {
-    /// VXLAN network identifier, 24 bits (RFC 7348); unique in the swarm.
-    pub vni: u32,
+    pub driver: DriverState,
     pub subnets: Vec<Subnet>,
-    /// Options that nodes need beside the identifier.
+    /// Options that nodes need beside the state of the driver.
     pub options: BTreeMap<String, String>,
+}
+
+impl NetworkState {
+    /// The VXLAN network identifier, if the network has one.
+    pub fn vni(&self) -> Option<u32> {
+        match self.driver {
+            DriverState::Overlay { vni } => Some(vni),
+        }
+    }
+}
+
+/// The part of a network's state that only its driver needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DriverState {
+    /// The VXLAN network identifier has 24 bits (RFC 7348), and is unique in the swarm.
+    Overlay { vni: u32 },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

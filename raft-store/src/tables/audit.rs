@@ -112,7 +112,7 @@ impl Tables {
     fn audit_vnis(&self, errors: &mut Vec<AllocationError>) {
         let mut seen: BTreeMap<u32, &NetworkId> = BTreeMap::new();
         for network in self.networks() {
-            let Some(vni) = network.state.as_ref().map(|state| state.vni) else { continue };
+            let Some(vni) = network.vni() else { continue };
             let network = &network.id;
             if !(1..=MAX_VNI).contains(&vni) {
                 errors.push(AllocationError::InvalidVni { vni, network: network.clone() });

@@ -138,7 +138,7 @@ fn assert_invariants(tables: &Tables) {
         let overlaps = |other: &&IpNet| subnet.contains(*other) || other.contains(subnet);
         assert_eq!(subnets[position + 1..].iter().find(overlaps), None);
     }
-    let vnis: Vec<_> = tables.networks().filter_map(|n| n.state.as_ref()).map(|state| state.vni).collect();
+    let vnis: Vec<_> = tables.networks().filter_map(|n| n.vni()).collect();
     assert_eq!(vnis.len(), tables.vnis.len());
     assert_eq!(tables.service_names.len(), tables.objects.services.len());
     assert_eq!(tables.network_names.len(), tables.objects.networks.len());

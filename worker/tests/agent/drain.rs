@@ -84,8 +84,6 @@ async fn applied_updates_are_confirmed_on_request() {
     };
     wait_for(&manager.state.confirmed, "confirmation", confirmed).await;
     let kernel_state = node.kernel.state();
-    assert!(
-        kernel_state.networks.values().any(|overlay| overlay.peers.keys().any(|key| key.to_string() == "t9"))
-    );
+    assert!(kernel_state.overlays().any(|overlay| overlay.peers.keys().any(|key| key.to_string() == "t9")));
     worker.stop().await;
 }

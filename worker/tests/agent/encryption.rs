@@ -64,7 +64,7 @@ async fn a_task_waits_for_keys_and_for_the_announcement_of_its_node() {
     manager.encryption(keys(5));
     manager.reported("t1", TaskState::Running).await;
     let kernel_state = node.kernel.state();
-    let overlay = kernel_state.networks.values().next().unwrap();
+    let overlay = kernel_state.overlays().next().unwrap();
     let encryption = overlay.encryption.as_ref().unwrap();
     assert_eq!((encryption.sending, encryption.peers.len()), (1, 1), "the node is not its own peer");
     let reports = manager.state.key_reports.borrow().clone();
@@ -93,14 +93,12 @@ async fn each_start_and_each_return_to_a_network_has_a_new_incarnation() {
         manager.reported("t1", TaskState::Running).await;
         node.kernel
             .until("a network with keys", |kernel_state| {
-                kernel_state.networks.values().any(|overlay| {
+                kernel_state.overlays().any(|overlay| {
                     overlay.encryption.as_ref().is_some_and(|e| !drawn.contains(&e.incarnation))
                 })
             })
             .await;
-        drawn.extend(
-            node.kernel.state().networks.values().map(|o| o.encryption.as_ref().unwrap().incarnation),
-        );
+        drawn.extend(node.kernel.state().overlays().map(|o| o.encryption.as_ref().unwrap().incarnation));
         worker.stop().await;
     }
     let worker = node.start(&[&manager]);
@@ -109,9 +107,7 @@ async fn each_start_and_each_return_to_a_network_has_a_new_incarnation() {
     manager.assign(vec![encrypted("t2", 4)]);
     manager.reported("t2", TaskState::Running).await;
     let kernel_state = node.kernel.state();
-    drawn.extend(
-        kernel_state.networks.values().map(|overlay| overlay.encryption.as_ref().unwrap().incarnation),
-    );
+    drawn.extend(kernel_state.overlays().map(|overlay| overlay.encryption.as_ref().unwrap().incarnation));
     assert_eq!(drawn.len(), 3);
     drawn.sort();
     drawn.dedup();

@@ -24,7 +24,7 @@ async fn a_task_runs_and_is_removed_completely() {
     assert_eq!(config.netns.to_str().unwrap(), "/netns/s-t1");
     assert_eq!(config.hosts[0].names, ["t1"]);
     let kernel_state = node.kernel.state();
-    let overlay = kernel_state.networks.values().next().unwrap();
+    let overlay = kernel_state.overlays().next().unwrap();
     assert_eq!(overlay.vni, 4097);
     assert_eq!(overlay.local.to_string(), "127.0.0.1", "the address from which the node reaches the manager");
     assert_eq!(

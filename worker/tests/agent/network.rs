@@ -47,7 +47,7 @@ fn complete(peers: &[(&str, u8)]) -> WatchResponse {
 }
 
 fn peers(kernel_state: &Desired) -> Vec<String> {
-    kernel_state.networks.values().flat_map(|overlay| overlay.peers.keys()).map(ToString::to_string).collect()
+    kernel_state.overlays().flat_map(|overlay| overlay.peers.keys()).map(ToString::to_string).collect()
 }
 
 #[tokio::test]

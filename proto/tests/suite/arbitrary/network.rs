@@ -40,7 +40,7 @@ prop_compose! {
 
 prop_compose! {
     fn state()(vni in 0..1u32 << 24, subnets in few(subnet()), options in map(text())) -> NetworkState {
-        NetworkState { vni, subnets, options }
+        NetworkState { driver: DriverState::Overlay { vni }, subnets, options }
     }
 }
 

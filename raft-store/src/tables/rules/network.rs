@@ -16,7 +16,7 @@ use crate::violation::{AddressOwner, Violation};
 pub(crate) fn allocated_vni(object: &Object) -> Option<u32> {
     let Object::Network(network) = object else { return None };
     let is_chosen = network.spec.driver.options.contains_key(VXLAN_ID_LIST);
-    network.state.as_ref().filter(|_| !is_chosen).map(|state| state.vni)
+    network.vni().filter(|_| !is_chosen)
 }
 
 impl Rules for Network {
@@ -44,8 +44,8 @@ impl Rules for Network {
         if self.spec.ingress {
             tables.ingress = Some(self.id.clone());
         }
-        if let Some(state) = &self.state {
-            tables.vnis.insert(state.vni, self.id.clone());
+        if let Some(vni) = self.vni() {
+            tables.vnis.insert(vni, self.id.clone());
         }
         for subnet in subnets::of(self) {
             tables.subnets.insert(subnet, &self.id);
@@ -57,10 +57,10 @@ impl Rules for Network {
         if tables.network_names.get(self.name()) == Some(&self.id) {
             tables.network_names.remove(self.name());
         }
-        if let Some(state) = &self.state
-            && tables.vnis.get(&state.vni) == Some(&self.id)
+        if let Some(vni) = self.vni()
+            && tables.vnis.get(&vni) == Some(&self.id)
         {
-            tables.vnis.remove(&state.vni);
+            tables.vnis.remove(&vni);
         }
         for subnet in subnets::of(self) {
             tables.subnets.remove(&subnet, &self.id);
@@ -72,10 +72,10 @@ impl Rules for Network {
             let name = self.name().into();
             return Err(Violation::NameTaken { kind: Kind::Network, name, by: by.into() });
         }
-        if let Some(state) = &self.state
-            && let Some(by) = tables.vnis.get(&state.vni)
+        if let Some(vni) = self.vni()
+            && let Some(by) = tables.vnis.get(&vni)
         {
-            return Err(Violation::VniTaken { vni: state.vni, by: by.clone() });
+            return Err(Violation::VniTaken { vni, by: by.clone() });
         }
         if let Some(other) = tables.ingress.as_ref().filter(|_| self.spec.ingress) {
             return Err(Violation::Exists { id: other.into() });

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use proto::model::{
-    Annotations, Attachment, AttachmentConfig, Certificate, Cluster, ClusterSpec, Driver, Endpoint,
-    EndpointMode, IpamConfig, Meta, Mode, Network, NetworkSpec, NetworkState, Node, NodeSpec, NodeStatus,
-    RaftConfig, Role, RootCa, Service, ServiceSpec, Slot, Subnet, Task, TaskSpec, TaskState, TaskStatus,
-    UpdateConfig, VirtualIp,
+    Annotations, Attachment, AttachmentConfig, Certificate, Cluster, ClusterSpec, Driver, DriverState,
+    Endpoint, EndpointMode, IpamConfig, Meta, Mode, Network, NetworkSpec, NetworkState, Node, NodeSpec,
+    NodeStatus, RaftConfig, Role, RootCa, Service, ServiceSpec, Slot, Subnet, Task, TaskSpec, TaskState,
+    TaskStatus, UpdateConfig, VirtualIp,
 };
 
 fn named(name: &str) -> Annotations {
@@ -115,7 +115,11 @@ pub fn allocated(id: &str, subnet: &str, vni: u32) -> Network {
     let net: ipnet::IpNet = subnet.parse().unwrap();
     let gateway = net.hosts().next().unwrap();
     let subnet = Subnet { net, range: None, gateway, reserved: Default::default() };
-    let state = NetworkState { vni, subnets: vec![subnet], options: Default::default() };
+    let state = NetworkState {
+        driver: DriverState::Overlay { vni },
+        subnets: vec![subnet],
+        options: Default::default(),
+    };
     Network { state: Some(state), ..network(id, &net.to_string()) }
 }
 
