@@ -13,7 +13,6 @@ mod client;
 mod command;
 mod consistency;
 mod csv;
-mod docker;
 mod format;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;

@@ -274,4 +274,15 @@ mod tests {
             prop_assert_eq!(change(&ports, &ports, &[], &[publish]), []);
         }
     }
+
+    #[test]
+    fn neighbours_are_shown_as_one_range() {
+        let given = ["53:53/udp", "8001-8002:81-82", "8000:80", "8003:80", "[::1]:8004:81"];
+        let ports: Vec<PortConfig> =
+            given.iter().flat_map(|text| Vec::from_iter(parse(text).unwrap().ports())).collect();
+        assert_eq!(
+            docker_json::port::list(ports.iter()),
+            ["*:8000-8002->80-82/tcp", "*:8003->80/tcp", "[::1]:8004->81/tcp", "*:53->53/udp"]
+        );
+    }
 }

@@ -5,13 +5,13 @@ use std::time::SystemTime;
 
 use anyhow::Result;
 use clap::Args;
+use docker_json::{capitalized, port};
 use proto::model::{Node, Service, Slot, Task, TaskState, TaskStatus};
 use proto::wire::list_tasks_request::Filters;
 use serde_json::{Value, json};
 
 use crate::client::Client;
 use crate::consistency::ReadOptions;
-use crate::docker::{capitalized, port};
 use crate::format::{Column, ListFormat};
 use crate::image_name::without_digest;
 use crate::resolve::{self, Named as _};

@@ -5,6 +5,8 @@ use std::time::{Duration, SystemTime};
 
 pub use proto::units::duration as exact;
 
+pub use docker_json::timestamp;
+
 /// Parses a size such as `512m`, in bytes. The suffixes k, m, g and t are powers of 1024, in upper or lower
 /// case, also as `kb` or `KiB`.
 pub fn bytes(text: &str) -> Result<u64, String> {
@@ -104,11 +106,6 @@ pub fn age(duration: Duration) -> String {
 
 pub fn ago(time: SystemTime, now: SystemTime) -> String {
     format!("{} ago", age(now.duration_since(time).unwrap_or_default()))
-}
-
-/// Prints a time in UTC as RFC 3339 defines it.
-pub fn timestamp(time: SystemTime) -> String {
-    humantime::format_rfc3339_nanos(time).to_string()
 }
 
 /// Prints a size such as `12.3MB`, in powers of 1000 as Docker does for images.

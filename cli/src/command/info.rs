@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::client::{Answer as _, Client};
 use crate::format::TextFormat;
-use crate::{docker, resolve, units};
+use crate::{resolve, units};
 
 #[derive(Debug, Args)]
 pub struct Info {
@@ -37,7 +37,7 @@ fn state(info: &InfoResponse) -> &'static str {
 }
 
 fn as_json(info: &InfoResponse, cluster: Option<&Cluster>) -> Value {
-    let cluster = cluster.map_or_else(|| json!({ "ID": info.cluster_id }), docker::cluster::info);
+    let cluster = cluster.map_or_else(|| json!({ "ID": info.cluster_id }), docker_json::cluster::info);
     let managers: Vec<Value> = info.manager_addrs.iter().map(|addr| json!({ "Addr": addr })).collect();
     json!({
         "Name": info.hostname,
@@ -155,7 +155,7 @@ mod tests {
             is_ingress_removed: false,
         };
         let text = settings(&cluster).join("\n");
-        let json = docker::cluster::info(&cluster).to_string();
+        let json = docker_json::cluster::info(&cluster).to_string();
         for (in_text, in_json) in [
             ("history limit: 7", r#""TaskHistoryRetentionLimit":7"#),
             ("heartbeat: 30s", r#""HeartbeatPeriod":30000000000"#),

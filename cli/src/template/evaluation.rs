@@ -8,7 +8,6 @@ use serde_json::{Map, Value as Json};
 use super::functions::{self, is_true};
 use super::node::{Block, Node, Operand, Pipeline};
 use super::text;
-use crate::docker;
 
 /// Enough for a list of some 100,000 objects.
 const MAX_STEPS: usize = 1_000_000;
@@ -273,7 +272,7 @@ fn find_field<'a>(object: &'a Json, parent: &str, name: &str) -> Result<Option<&
     }
     let similar = || fields.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value);
     let found = fields.get(name).or_else(similar);
-    if found.is_none() && !docker::OMITTED_IF_EMPTY.contains(&name) {
+    if found.is_none() && !docker_json::OMITTED_IF_EMPTY.contains(&name) {
         let known: Vec<&str> = fields.keys().take(MAX_LISTED_FIELDS).map(String::as_str).collect();
         bail!("there is no field {name:?}; there are {}", known.join(", "));
     }

@@ -7,7 +7,6 @@ use proto::wire::list_tasks_request::Filters;
 
 use crate::client::Client;
 use crate::consistency::ReadOptions;
-use crate::docker;
 use crate::format::InspectFormat;
 use crate::resolve::{self, Named as _};
 
@@ -31,9 +30,11 @@ impl Inspect {
         let tasks: Vec<Task> = resolve::tasks(client, Filters::default()).await?;
         let nodes: Vec<Node> = Node::list(client, vec![], vec![]).await?;
         let services: Vec<Service> = Service::list(client, vec![], vec![]).await?;
-        let swarm = docker::network::Swarm { tasks: &tasks, services: &services, nodes: &nodes };
-        let objects: Vec<_> =
-            networks.iter().map(|network| docker::network::inspect(network, &swarm, self.verbose)).collect();
+        let swarm = docker_json::network::Swarm { tasks: &tasks, services: &services, nodes: &nodes };
+        let objects: Vec<_> = networks
+            .iter()
+            .map(|network| docker_json::network::inspect(network, &swarm, self.verbose))
+            .collect();
         self.format.print(&objects)
     }
 }

@@ -6,7 +6,7 @@ use clap::Args;
 use crate::client::Client;
 use crate::consistency::ReadOptions;
 use crate::format::InspectFormat;
-use crate::{docker, resolve};
+use crate::resolve;
 
 #[derive(Debug, Args)]
 pub struct Inspect {
@@ -24,7 +24,7 @@ impl Inspect {
         let client = &client.for_reads(self.read_options);
         let mut objects = Vec::new();
         for name in &self.nodes {
-            objects.push(docker::node::inspect(&resolve::node(client, name).await?));
+            objects.push(docker_json::node::inspect(&resolve::node(client, name).await?));
         }
         self.format.print(&objects)
     }

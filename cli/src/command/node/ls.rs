@@ -8,7 +8,6 @@ use serde_json::{Value, json};
 
 use crate::client::{Answer as _, Client};
 use crate::consistency::ReadOptions;
-use crate::docker;
 use crate::format::ListFormat;
 use crate::resolve::Named as _;
 
@@ -61,8 +60,8 @@ fn row(node: &Node, is_self: bool) -> Value {
     json!({
         "ID": node.id.as_str(),
         "Hostname": node.hostname(),
-        "Status": docker::capitalized(docker::node::state(node.status.state)),
-        "Availability": docker::capitalized(docker::node::availability(node.spec.availability)),
+        "Status": docker_json::capitalized(docker_json::node::state(node.status.state)),
+        "Availability": docker_json::capitalized(docker_json::node::availability(node.spec.availability)),
         "ManagerStatus": manager,
         // Log entries that a manager lacks. Empty for workers, and if the leader does not know it.
         "Lag": lag.map(|lag| lag.to_string()).unwrap_or_default(),

@@ -7,7 +7,7 @@ use proto::model::Service;
 use crate::client::Client;
 use crate::consistency::ReadOptions;
 use crate::format::InspectFormat;
-use crate::{docker, resolve};
+use crate::resolve;
 
 #[derive(Debug, Args)]
 pub struct Inspect {
@@ -23,6 +23,6 @@ impl Inspect {
     pub async fn run(self, client: &Client) -> Result<()> {
         let client = &client.for_reads(self.read_options);
         let services: Vec<Service> = resolve::find_all(client, &self.services).await?;
-        self.format.print(&services.iter().map(docker::service::inspect).collect::<Vec<_>>())
+        self.format.print(&services.iter().map(docker_json::service::inspect).collect::<Vec<_>>())
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use clap::Args;
+use docker_json::port;
 use proto::model::{Mode, Service};
 use proto::wire::ListServiceStatusesRequest;
 use proto::wire::list_service_statuses_response::ServiceStatus;
@@ -11,7 +12,6 @@ use serde_json::{Value, json};
 
 use crate::client::{Answer as _, Client};
 use crate::consistency::ReadOptions;
-use crate::docker::port;
 use crate::format::ListFormat;
 use crate::image_name::without_digest;
 use crate::resolve::Named as _;

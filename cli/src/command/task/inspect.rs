@@ -7,7 +7,7 @@ use proto::model::Task;
 use crate::client::Client;
 use crate::consistency::ReadOptions;
 use crate::format::InspectFormat;
-use crate::{docker, resolve};
+use crate::resolve;
 
 #[derive(Debug, Args)]
 pub struct Inspect {
@@ -23,6 +23,6 @@ impl Inspect {
     pub async fn run(self, client: &Client) -> Result<()> {
         let client = &client.for_reads(self.read_options);
         let tasks: Vec<Task> = resolve::find_all(client, &self.tasks).await?;
-        self.format.print(&tasks.iter().map(docker::task::inspect).collect::<Vec<_>>())
+        self.format.print(&tasks.iter().map(docker_json::task::inspect).collect::<Vec<_>>())
     }
 }

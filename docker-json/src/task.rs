@@ -4,7 +4,7 @@ use proto::model::{Health, Task, TaskState};
 use serde_json::{Value, json};
 
 use super::{object, port, service};
-use crate::units;
+use crate::timestamp;
 
 pub fn inspect(task: &Task) -> Value {
     let mut members = object(task.id.as_str(), &task.meta);
@@ -33,7 +33,7 @@ pub fn inspect(task: &Task) -> Value {
 
 fn status(task: &Task) -> Value {
     let mut status = json!({
-        "Timestamp": units::timestamp(task.status.timestamp),
+        "Timestamp": timestamp(task.status.timestamp),
         "State": task.status.state.name(),
         "Message": task.status.message,
     });
@@ -59,8 +59,8 @@ fn status(task: &Task) -> Value {
 fn health(health: &Health) -> Value {
     let log = health.probes.iter().map(|probe| {
         json!({
-            "Start": units::timestamp(probe.started),
-            "End": units::timestamp(probe.ended),
+            "Start": timestamp(probe.started),
+            "End": timestamp(probe.ended),
             "ExitCode": probe.exit_code,
             "Output": probe.output,
         })

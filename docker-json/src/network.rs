@@ -10,7 +10,7 @@ use ipnet::IpNet;
 use proto::model::{Network, Node, NodeId, Service, Task, Usage, VXLAN_ID_LIST};
 use serde_json::{Map, Value, json};
 
-use crate::units;
+use crate::timestamp;
 
 /// All tasks, services and nodes of the swarm. Docker lists only the containers of its own node; here the
 /// output has the containers of all nodes, and all nodes with containers on the network.
@@ -36,7 +36,7 @@ fn summary(network: &Network, swarm: &Swarm<'_>) -> Value {
     json!({
         "Name": network.name(),
         "Id": network.id.as_str(),
-        "Created": units::timestamp(network.meta.created_at),
+        "Created": timestamp(network.meta.created_at),
         "Scope": "swarm",
         "Driver": network.spec.driver.name,
         "EnableIPv4": true,

@@ -51,20 +51,3 @@ pub fn list<'a>(ports: impl Iterator<Item = &'a PortConfig>) -> Vec<String> {
     };
     ports.chunk_by(follows).map(range).collect()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::publish;
-
-    #[test]
-    fn neighbours_are_joined() {
-        let given = ["53:53/udp", "8001-8002:81-82", "8000:80", "8003:80", "[::1]:8004:81"];
-        let ports: Vec<PortConfig> =
-            given.iter().flat_map(|text| Vec::from_iter(publish::parse(text).unwrap().ports())).collect();
-        assert_eq!(
-            list(ports.iter()),
-            ["*:8000-8002->80-82/tcp", "*:8003->80/tcp", "[::1]:8004->81/tcp", "*:53->53/udp"]
-        );
-    }
-}

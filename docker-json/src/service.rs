@@ -8,7 +8,7 @@ use proto::wire;
 use serde_json::{Value, json};
 
 use super::{annotated, nanos, object, port, without_empty};
-use crate::units;
+use crate::timestamp;
 
 pub fn inspect(service: &Service) -> Value {
     let mut members = object(service.id.as_str(), &service.meta);
@@ -18,7 +18,7 @@ pub fn inspect(service: &Service) -> Value {
     }
     members.insert("Endpoint".into(), endpoint(service));
     if let Some(status) = &service.update_status {
-        let time = |time: Option<std::time::SystemTime>| time.map(units::timestamp);
+        let time = |time: Option<std::time::SystemTime>| time.map(timestamp);
         let status = json!({
             "State": update_state(status.state),
             "StartedAt": time(status.started_at),

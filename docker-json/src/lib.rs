@@ -7,10 +7,10 @@ pub mod port;
 pub mod service;
 pub mod task;
 
+use std::time::SystemTime;
+
 use proto::model::{Annotations, Meta};
 use serde_json::{Map, Value, json};
-
-use crate::units;
 
 /// Fields that objects lack if they are empty, and fields of Docker whose features this version does not have.
 /// Templates read them as empty.
@@ -84,6 +84,11 @@ pub const OMITTED_IF_EMPTY: [&str; 67] = [
     "User",
 ];
 
+/// Prints a time in UTC as RFC 3339 defines it.
+pub fn timestamp(time: SystemTime) -> String {
+    humantime::format_rfc3339_nanos(time).to_string()
+}
+
 /// Turns `ready` into `Ready`.
 pub fn capitalized(word: &str) -> String {
     let mut chars = word.chars();
@@ -95,8 +100,8 @@ fn object(id: &str, meta: &Meta) -> Map<String, Value> {
     let members = json!({
         "ID": id,
         "Version": { "Index": meta.version },
-        "CreatedAt": units::timestamp(meta.created_at),
-        "UpdatedAt": units::timestamp(meta.updated_at),
+        "CreatedAt": timestamp(meta.created_at),
+        "UpdatedAt": timestamp(meta.updated_at),
     });
     match members {
         Value::Object(members) => members,

@@ -11,7 +11,7 @@ use proto::model::{EndpointMode, Network, Node, NodeId, Service, Task};
 use serde_json::{Map, Value, json};
 
 use super::{Swarm, attachment};
-use crate::docker::capitalized;
+use crate::capitalized;
 
 pub fn services(network: &Network, swarm: &Swarm<'_>) -> Map<String, Value> {
     let is_attached = |service: &&Service| {
