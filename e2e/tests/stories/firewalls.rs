@@ -41,10 +41,8 @@ fn beside_docker() {
     docker.wait_ready();
     web.wait_working("Docker has restarted");
 
-    h1.sh(
-        "ufw allow 2377/tcp; ufw allow from 192.168.77.0/24 to any port 4789 proto udp; ufw --force enable",
-    )
-    .ok();
+    h1.sh("ufw allow 2377,8080/tcp; ufw allow from 192.168.77.0/24 to any port 4789 proto udp").ok();
+    h1.sh("ufw --force enable").ok();
     web.wait_working("ufw has started last");
 }
 
