@@ -1,10 +1,26 @@
-//! The JSON of the swarm's settings, as `info` prints it. It has no tokens and no keys.
+//! The JSON of the swarm's settings.
 
 use proto::model::Cluster;
 use serde_json::{Value, json};
 
-use super::nanos;
+use super::{annotated, driver, nanos, object};
 
+/// With the join tokens and all settings, as `GET /swarm` has it.
+pub fn inspect(cluster: &Cluster) -> Value {
+    let (spec, tokens) = (&cluster.spec, &cluster.root_ca.join_tokens);
+    let mut json = info(cluster);
+    object(cluster.id.as_str(), &cluster.meta).into_iter().for_each(|(name, value)| json[name] = value);
+    json["Spec"] = annotated(&spec.annotations, json["Spec"].take());
+    json["Spec"]["Raft"]["HeartbeatTick"] = spec.raft.heartbeat_tick.into();
+    json["Spec"]["Raft"]["ElectionTick"] = spec.raft.election_tick.into();
+    json["Spec"]["CAConfig"]["ForceRotate"] = spec.ca.force_rotate.into();
+    let log_driver = spec.default_log_driver.as_ref().map(|log| driver(&log.name, &log.options));
+    json["Spec"]["TaskDefaults"] = json!({ "LogDriver": log_driver });
+    json["JoinTokens"] = json!({ "Worker": tokens.worker.expose(), "Manager": tokens.manager.expose() });
+    json
+}
+
+/// Without tokens and keys, as `info` prints it.
 pub fn info(cluster: &Cluster) -> Value {
     let spec = &cluster.spec;
     let external =

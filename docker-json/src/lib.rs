@@ -1,12 +1,17 @@
-//! Converts objects to the JSON of Docker's API, so that scripts written for Docker can read it.
+//! Converts objects to the JSON of Docker's API, and [reads](read) requests in it.
 
 pub mod cluster;
+mod container;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
 pub mod network;
 pub mod node;
 pub mod port;
+pub mod read;
 pub mod service;
 pub mod task;
 
+use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use proto::model::{Annotations, Meta};
@@ -14,16 +19,18 @@ use serde_json::{Map, Value, json};
 
 /// Fields that objects lack if they are empty, and fields of Docker whose features this version does not have.
 /// Templates read them as empty.
-pub const OMITTED_IF_EMPTY: [&str; 67] = [
+pub const OMITTED_IF_EMPTY: [&str; 70] = [
     "Addresses",
     "Aliases",
     "Args",
     "AuxiliaryAddresses",
+    "BindOptions",
     "CapabilityAdd",
     "CapabilityDrop",
     "Command",
     "CompletedAt",
     "Configs",
+    "Consistency",
     "Constraints",
     "ContainerStatus",
     "DNSConfig",
@@ -82,6 +89,7 @@ pub const OMITTED_IF_EMPTY: [&str; 67] = [
     "Ulimits",
     "UpdateStatus",
     "User",
+    "VolumeOptions",
 ];
 
 /// Prints a time in UTC as RFC 3339 defines it.
@@ -116,17 +124,22 @@ fn annotated(annotations: &Annotations, mut members: Value) -> Value {
     members
 }
 
+fn driver(name: &str, options: &BTreeMap<String, String>) -> Value {
+    without_empty(json!({ "Name": name, "Options": options }))
+}
+
 /// Converts a duration to nanoseconds, as Docker's API has it.
 fn nanos(duration: std::time::Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Removes fields that are empty, zero or false, as Docker does. Labels with an empty
-/// value stay, since they still mean something.
+/// Removes fields that are empty, zero or false, as Docker does. The entries of a user's maps
+/// stay, since an empty value still means something.
 fn without_empty(value: Value) -> Value {
     let Value::Object(members) = value else { return value };
+    let is_map = |name: &str| matches!(name, "Labels" | "Sysctls" | "Options" | "DriverOpts");
     let clean =
-        |name: String, value| if name == "Labels" { (name, value) } else { (name, without_empty(value)) };
+        |name: String, value| if is_map(&name) { (name, value) } else { (name, without_empty(value)) };
     let kept = members.into_iter().map(|(name, value)| clean(name, value)).filter(|(_, value)| match value {
         Value::Null => false,
         Value::String(text) => !text.is_empty(),

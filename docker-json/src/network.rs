@@ -10,7 +10,7 @@ use ipnet::IpNet;
 use proto::model::{Network, Node, NodeId, Service, Task, Usage, VXLAN_ID_LIST};
 use serde_json::{Map, Value, json};
 
-use crate::timestamp;
+use crate::{annotated, driver, object, timestamp};
 
 /// All tasks, services and nodes of the swarm. Docker lists only the containers of its own node; here the
 /// output has the containers of all nodes, and all nodes with containers on the network.
@@ -28,6 +28,34 @@ pub fn inspect(network: &Network, swarm: &Swarm<'_>, verbose: bool) -> Value {
         object["Peers"] = verbose::peers(network, swarm).into();
     }
     object
+}
+
+/// Without the fields that depend on tasks, as in a list.
+pub fn listed(network: &Network) -> Value {
+    let mut object = summary(network, &Swarm { tasks: &[], services: &[], nodes: &[] });
+    object
+        .as_object_mut()
+        .into_iter()
+        .for_each(|members| members.retain(|name, _| name != "Status" && name != "Peers"));
+    object
+}
+
+/// The network within the attachment of a task, where Docker has other fields.
+pub fn of_task(network: &Network) -> Value {
+    let spec = &network.spec;
+    let settings = json!({
+        "DriverConfiguration": driver(&spec.driver.name, &spec.driver.options),
+        "IPv6Enabled": spec.ipv6,
+        "Internal": spec.internal,
+        "Attachable": spec.attachable,
+        "Ingress": spec.ingress,
+        "Scope": "swarm",
+    });
+    let mut json = Value::Object(object(network.id.as_str(), &network.meta));
+    json["Spec"] = annotated(&spec.annotations, settings);
+    json["DriverState"] = driver(&spec.driver.name, &options(network));
+    json["IPAMOptions"] = json!({ "Driver": { "Name": "default" }, "Configs": configs(network) });
+    json
 }
 
 fn summary(network: &Network, swarm: &Swarm<'_>) -> Value {

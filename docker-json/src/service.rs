@@ -4,10 +4,9 @@ use proto::model::{
     EndpointMode, FailureAction, Mode, PortConfig, Resources, RestartCondition, Service, ServiceSpec,
     TaskSpec, UpdateConfig, UpdateOrder, UpdateState,
 };
-use proto::wire;
 use serde_json::{Value, json};
 
-use super::{annotated, nanos, object, port, without_empty};
+use super::{annotated, container, driver, nanos, object, port, without_empty};
 use crate::timestamp;
 
 pub fn inspect(service: &Service) -> Value {
@@ -63,7 +62,7 @@ const fn endpoint_mode(mode: EndpointMode) -> &'static str {
     }
 }
 
-fn spec(spec: &ServiceSpec) -> Value {
+pub fn spec(spec: &ServiceSpec) -> Value {
     let mode = match spec.mode {
         Mode::Replicated { replicas } => json!({ "Replicated": { "Replicas": replicas } }),
         Mode::Global => json!({ "Global": {} }),
@@ -90,7 +89,8 @@ fn update_config(config: &UpdateConfig) -> Value {
             FailureAction::Rollback => "rollback",
         },
         "Monitor": nanos(config.monitor),
-        "MaxFailureRatio": config.max_failure_ratio,
+        // Widening 0.1 to 64 bits would show it as 0.10000000149.
+        "MaxFailureRatio": config.max_failure_ratio.to_string().parse::<f64>().unwrap_or_default(),
         "Order": match config.order {
             UpdateOrder::StopFirst => "stop-first",
             UpdateOrder::StartFirst => "start-first",
@@ -114,8 +114,8 @@ pub fn task_template(spec: &TaskSpec) -> Value {
         "MemoryBytes": spec.limits.memory_bytes,
         "Pids": spec.container.pids_limit,
     });
-    json!({
-        "ContainerSpec": container(&spec.container),
+    let mut template = json!({
+        "ContainerSpec": container::inspect(&spec.container),
         "Resources": { "Limits": without_empty(limits), "Reservations": reservations(spec.reservations) },
         "RestartPolicy": {
             "Condition": match spec.restart.condition {
@@ -131,7 +131,11 @@ pub fn task_template(spec: &TaskSpec) -> Value {
         "Networks": networks.collect::<Vec<_>>(),
         "ForceUpdate": spec.force_update,
         "Runtime": "container",
-    })
+    });
+    if let Some(log) = &spec.log_driver {
+        template["LogDriver"] = driver(&log.name, &log.options);
+    }
+    template
 }
 
 fn reservations(resources: Resources) -> Value {
@@ -151,71 +155,5 @@ fn placement(spec: &TaskSpec) -> Value {
         "Preferences": preferences.collect::<Vec<_>>(),
         "Platforms": platforms.collect::<Vec<_>>(),
         "MaxReplicas": spec.placement.max_replicas,
-    }))
-}
-
-/// Leaves out the registry credentials that the spec may contain.
-fn container(spec: &wire::ContainerSpec) -> Value {
-    let grace = spec.stop_grace_period.and_then(|period| std::time::Duration::try_from(period).ok());
-    let dns = spec
-        .dns_config
-        .as_ref()
-        .map(|dns| json!({ "Nameservers": dns.nameservers, "Search": dns.search, "Options": dns.options }));
-    without_empty(json!({
-        "Image": spec.image,
-        "Labels": spec.labels,
-        "Command": spec.command,
-        "Args": spec.args,
-        "Hostname": spec.hostname,
-        "Env": spec.env,
-        "Dir": spec.dir,
-        "User": spec.user,
-        "Groups": spec.groups,
-        "TTY": spec.tty,
-        "Init": spec.init,
-        "ReadOnly": spec.read_only,
-        "StopSignal": spec.stop_signal,
-        "StopGracePeriod": grace.map(nanos),
-        "Healthcheck": spec.healthcheck.as_ref().map(healthcheck),
-        "Mounts": spec.mounts.iter().map(mount).collect::<Vec<_>>(),
-        "Hosts": spec.hosts,
-        "DNSConfig": dns,
-        "Sysctls": spec.sysctls,
-        "CapabilityAdd": spec.capability_add,
-        "CapabilityDrop": spec.capability_drop,
-        "OomScoreAdj": spec.oom_score_adj,
-    }))
-}
-
-fn healthcheck(health: &wire::HealthConfig) -> Value {
-    let time = |time: Option<prost_types::Duration>| {
-        time.and_then(|time| std::time::Duration::try_from(time).ok()).map(nanos)
-    };
-    without_empty(json!({
-        "Test": health.test,
-        "Interval": time(health.interval),
-        "Timeout": time(health.timeout),
-        "Retries": health.retries,
-        "StartPeriod": time(health.start_period),
-        "StartInterval": time(health.start_interval),
-    }))
-}
-
-fn mount(mount: &wire::Mount) -> Value {
-    let kind = match mount.r#type() {
-        wire::mount::Type::Bind => "bind",
-        wire::mount::Type::Volume => "volume",
-        wire::mount::Type::Tmpfs => "tmpfs",
-        wire::mount::Type::Npipe => "npipe",
-        wire::mount::Type::Cluster => "cluster",
-    };
-    let tmpfs = mount.tmpfs_options.as_ref();
-    let tmpfs = tmpfs.map(|options| json!({ "SizeBytes": options.size_bytes, "Mode": options.mode }));
-    without_empty(json!({
-        "Type": kind,
-        "Source": mount.source,
-        "Target": mount.target,
-        "ReadOnly": mount.readonly,
-        "TmpfsOptions": tmpfs,
     }))
 }

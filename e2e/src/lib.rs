@@ -15,6 +15,7 @@ pub mod clean;
 mod command;
 pub mod dns;
 pub mod docker;
+pub mod engine_api;
 pub mod etcd;
 pub mod firewalld;
 pub mod guest;

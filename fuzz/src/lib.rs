@@ -21,6 +21,7 @@ const IMAGE_AGREEMENT: Target = Target {
 
 const TARGETS: &[&[Target]] = &[
     cli::fuzzing::TARGETS,
+    docker_json::fuzzing::TARGETS,
     identity::fuzzing::TARGETS,
     manager::fuzzing::TARGETS,
     netdriver::fuzzing::TARGETS,

@@ -22,8 +22,8 @@ pub enum Error {
     Parse { path: PathBuf, reason: String },
     #[error("the configuration file {path} is not in UTF-8: save it in that encoding")]
     Encoding { path: PathBuf },
-    #[error("--host {value:?}: expected unix://<absolute path>")]
-    Host { value: String },
+    #[error("--{flag} {value:?}: expected unix://<absolute path>")]
+    Host { flag: &'static str, value: String },
     #[error("--{flag} {value:?}: expected an absolute path")]
     Relative { flag: &'static str, value: PathBuf },
     #[error(
@@ -58,6 +58,10 @@ pub struct Options {
     /// Socket for clients on this machine [default: unix://<exec-root>/swarmd.sock]
     #[arg(short = 'H', long, value_name = "unix://PATH")]
     host: Option<String>,
+
+    /// Socket for Docker's clients [default: docker.sock beside the socket of --host]
+    #[arg(long, value_name = "unix://PATH")]
+    docker_host: Option<String>,
 
     /// Socket of a running containerd; without it swarmd runs its own
     #[arg(long, value_name = "SOCKET")]
@@ -155,6 +159,8 @@ pub struct Settings {
     pub data_root: PathBuf,
     pub exec_root: PathBuf,
     pub socket: PathBuf,
+    /// None: the default place, if it is free.
+    pub docker_socket: Option<PathBuf>,
     pub containerd: Option<PathBuf>,
     pub oci_runtime: Option<PathBuf>,
     pub insecure_registries: Vec<String>,
@@ -191,7 +197,12 @@ impl Options {
                 self.data_root.or(file.data_root).unwrap_or_else(|| DATA_ROOT.into()),
             )?,
             exec_root: absolute("exec-root", exec_root)?,
-            socket: socket(&host)?,
+            socket: socket("host", &host)?,
+            docker_socket: self
+                .docker_host
+                .or(file.docker_host)
+                .map(|host| socket("docker-host", &host))
+                .transpose()?,
             containerd: self.containerd.or(file.containerd),
             oci_runtime: self.oci_runtime.or(file.oci_runtime),
             insecure_registries,
@@ -248,9 +259,9 @@ fn address_pool(value: String) -> Result<SubnetPool, Error> {
     SubnetPool::parse(&value).ok_or(Error::AddressPool { value })
 }
 
-fn socket(host: &str) -> Result<PathBuf, Error> {
+fn socket(flag: &'static str, host: &str) -> Result<PathBuf, Error> {
     let path = host.strip_prefix("unix://").map(PathBuf::from).filter(|path| path.is_absolute());
-    path.ok_or_else(|| Error::Host { value: host.into() })
+    path.ok_or_else(|| Error::Host { flag, value: host.into() })
 }
 
 fn machine_name() -> Result<String, Error> {

@@ -2,7 +2,7 @@
 
 use std::fs::{File, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow, bail};
@@ -14,7 +14,7 @@ use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use proto::local::node_server::NodeServer;
 use proto::with_causes;
-use tokio::net::{TcpListener, UnixListener, UnixStream};
+use tokio::net::{TcpListener, UnixListener};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -26,13 +26,12 @@ use crate::info::Machine;
 use crate::local_api::LocalApi;
 use crate::local_router::LocalRouter;
 use crate::manager_availability::ManagerAvailability;
-use crate::membership::Actor;
+use crate::membership::{Actor, Membership};
 use crate::port_status;
 use crate::snapshot::Snapshots;
+use crate::sockets;
 use crate::swarm::Context;
 
-/// Root and the members of the socket's group may use it.
-const SOCKET_MODE: u32 = 0o660;
 /// Clients send archives in parts of less than this size.
 const LARGEST_REQUEST_BYTES: usize = 4 << 20;
 
@@ -47,7 +46,8 @@ pub async fn run(settings: Settings) -> Result<()> {
     private_dir(&settings.data_root)?;
     private_dir(&settings.exec_root)?;
     let _locks = [lock("data-root", &settings.data_root)?, lock("exec-root", &settings.exec_root)?];
-    let socket = listen(&settings.socket).await?;
+    let socket = sockets::listen(&settings.socket).await?;
+    let docker_socket = sockets::listen_for_docker(&settings).await?;
     let port_status = listen_for_port_status(&settings).await?;
     let Some(containerd) = terminated.run_until_cancelled(Box::pin(start_containerd(&settings))).await else {
         return Ok(());
@@ -82,13 +82,11 @@ pub async fn run(settings: Settings) -> Result<()> {
         tasks.spawn(collect_images(&settings, threshold, engine.images(), stop.clone()));
     }
     if let Some(listener) = port_status {
-        let (netdriver, membership) = (netdriver.clone(), membership.clone());
-        let serves =
-            move |port| netdriver.serves(published_ports::port(port)) && !membership.status().is_drained;
-        tasks.spawn(port_status::serve(listener, serves, stop.clone()));
+        tasks.spawn(serve_port_status(listener, netdriver.clone(), membership.clone(), stop.clone()));
     }
     let api = LocalApi::new(membership, engine.images(), netdriver, machine, snapshots.clone());
     tasks.spawn(serve(socket, api, manager, stop.clone()));
+    tasks.extend(docker_socket.map(|socket| serve_docker(socket, settings.socket.clone(), stop.clone())));
     tracing::info!(socket = %settings.socket.display(), "swarmd is ready");
 
     terminated.cancelled().await;
@@ -110,6 +108,16 @@ async fn listen_for_port_status(settings: &Settings) -> Result<Option<TcpListene
             .await
             .with_context(|| format!("cannot listen on --port-status-addr {addr}"))?,
     ))
+}
+
+async fn serve_port_status(
+    listener: TcpListener,
+    netdriver: Arc<Netdriver>,
+    membership: Membership,
+    stop: CancellationToken,
+) {
+    let serves = move |port| netdriver.serves(published_ports::port(port)) && !membership.status().is_drained;
+    port_status::serve(listener, serves, stop).await;
 }
 
 fn await_signal(terminated: CancellationToken) -> Result<impl Future<Output = ()>> {
@@ -230,25 +238,9 @@ fn lock(flag: &str, dir: &Path) -> Result<Flock<File>> {
     })
 }
 
-/// Replaces a socket that was left by a daemon that was killed, but not one that is in use.
-async fn listen(path: &Path) -> Result<UnixListener> {
-    let shown = path.display();
-    if UnixStream::connect(path).await.is_ok() {
-        bail!("another daemon serves {shown}; give this one its own --host, --exec-root and --data-root");
-    }
-    if let Some(dir) = path.parent() {
-        std::fs::create_dir_all(dir).with_context(|| format!("cannot make directory {}", dir.display()))?;
-    }
-    match std::fs::remove_file(path) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            return Err(error).with_context(|| format!("cannot remove the old socket {shown}"));
-        }
-        _ => {}
-    }
-    let socket = UnixListener::bind(path).with_context(|| format!("cannot listen on {shown}"))?;
-    std::fs::set_permissions(path, Permissions::from_mode(SOCKET_MODE))
-        .with_context(|| format!("cannot set the mode of {shown}"))?;
-    Ok(socket)
+async fn serve_docker((listener, path): (UnixListener, PathBuf), daemon: PathBuf, stop: CancellationToken) {
+    engine_api::serve(listener, daemon, stop).await;
+    let _ = std::fs::remove_file(path);
 }
 
 async fn serve(

@@ -38,9 +38,7 @@ pub enum Error {
          manager; demote it first with \"swarmctl node demote\", or use --force"
     )]
     ManagerLeaves,
-    #[error(
-        "Swarm is encrypted and needs to be unlocked before it can be used: use \"swarmctl swarm unlock\" to unlock it"
-    )]
+    #[error("{}: use \"swarmctl swarm unlock\" to unlock it", proto::LOCKED)]
     Locked,
     #[error("this node is not locked")]
     NotLocked,

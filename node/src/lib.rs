@@ -18,6 +18,7 @@ mod removed_nodes;
 mod running_manager;
 mod sealing;
 mod snapshot;
+mod sockets;
 mod status;
 mod swarm;
 

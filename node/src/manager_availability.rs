@@ -4,14 +4,15 @@
 
 use std::time::Duration;
 
+use proto::NOT_A_MANAGER;
 use tokio::sync::watch;
 use tonic::Status;
 use tonic::service::Routes;
 
 use crate::error::Error;
 
-const NOT_A_MANAGER: &str = "this node is not a swarm manager: ask a manager, or make this node one with \
-                             \"swarmctl swarm init\", \"swarmctl swarm join\" or, on a manager, \"swarmctl node promote\"";
+const FIND_A_MANAGER: &str = "ask a manager, or make this node one with \"swarmctl swarm init\", \
+                              \"swarmctl swarm join\" or, on a manager, \"swarmctl node promote\"";
 
 /// A manager that has not started after this time is unlikely to start soon.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
@@ -38,7 +39,9 @@ impl ManagerAvailability {
         let settled = tokio::time::timeout(START_TIMEOUT, settled).await;
         match settled.map(|manager| manager.map(|manager| manager.clone())) {
             Ok(Ok(Self::Running(routes))) => Ok(routes),
-            Ok(Ok(Self::Absent)) => Err(Status::failed_precondition(NOT_A_MANAGER)),
+            Ok(Ok(Self::Absent)) => {
+                Err(Status::failed_precondition(format!("{NOT_A_MANAGER}: {FIND_A_MANAGER}")))
+            }
             Ok(Ok(Self::Locked)) => Err(Error::Locked.into()),
             Ok(Ok(Self::Failed(reason))) => {
                 Err(Status::unavailable(format!("the manager on this node does not run: {reason}")))

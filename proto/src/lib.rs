@@ -37,3 +37,7 @@ pub mod units;
 pub use causes::{causes, root_cause, with_causes};
 pub use clock::Clock;
 pub use dial::Dial;
+
+/// The beginnings of the refusals of a node that serves no manager. Docker's clients look for these words.
+pub const NOT_A_MANAGER: &str = "this node is not a swarm manager";
+pub const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used";

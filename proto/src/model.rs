@@ -18,6 +18,7 @@ mod port;
 mod registry;
 mod secret;
 mod service;
+mod service_name;
 mod signal;
 mod state;
 mod task;
@@ -54,6 +55,7 @@ pub use service::{
     RestartCondition, RestartPolicy, Service, ServiceSpec, TaskSpec, UpdateConfig, UpdateOrder, UpdateState,
     UpdateStatus, VirtualIp,
 };
+pub use service_name::default_service_name;
 pub use signal::{Signal, UnknownSignal};
 pub use state::TaskState;
 pub use task::{Attachment, ContainerStatus, Slot, Task, TaskStatus};

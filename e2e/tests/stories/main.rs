@@ -11,6 +11,7 @@ mod demo;
 mod dumps;
 mod encryption;
 mod endurance;
+mod engine_api;
 mod expired_certificates;
 mod external_ca;
 mod firewalls;

@@ -6,7 +6,7 @@ use std::thread;
 use e2e::Lab;
 
 use crate::published_ports::{self, host_mode, mesh};
-use crate::{addresses, bad_input, commands, main_job, names, placement, registry, tasks};
+use crate::{addresses, bad_input, commands, engine_api, main_job, names, placement, registry, tasks};
 
 type Story = (&'static str, fn(&Lab));
 
@@ -37,6 +37,7 @@ fn on_one_host() {
         commands::completions_exist_for_bash_zsh_and_fish,
         commands::objects_are_found_by_name_id_or_unique_prefix,
         commands::tables_have_dockers_columns,
+        engine_api::wrong_requests_get_dockers_codes_and_name_the_cause,
         names::long_dns_answers_are_sent_over_tcp,
         placement::a_task_that_exits_is_replaced_in_its_slot_after_the_restart_delay,
         placement::force_replaces_tasks_one_by_one,

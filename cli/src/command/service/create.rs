@@ -4,10 +4,9 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, anyhow};
 use clap::{Args, ValueEnum};
+use proto::model::default_service_name;
 use proto::wire;
 use proto::wire::service_spec::Mode;
-use rand::Rng as _;
-use rand::distr::Alphanumeric;
 
 use super::options::{Options, container};
 use super::restart;
@@ -120,7 +119,7 @@ impl Create {
     fn spec(self) -> Result<wire::ServiceSpec> {
         let mut args = self.image.into_iter();
         let image = args.next().unwrap_or_default();
-        let name = self.name.unwrap_or_else(|| default_name(&image));
+        let name = self.name.unwrap_or_else(|| default_service_name(&image, rand::random()));
         let mut spec = wire::ServiceSpec {
             annotations: Some(wire::Annotations { name, labels: units::map(&self.label) }),
             mode: Some(match self.mode {
@@ -170,40 +169,5 @@ impl Create {
         };
         options.apply(&mut spec)?;
         Ok(spec)
-    }
-}
-
-/// Makes a name from that of the image: `registry.example:5000/team/web.site:1.2` gives for example
-/// `web-site-k3x9p`.
-fn default_name(image: &str) -> String {
-    /// A DNS label has at most 63 characters, so there is room for the suffix.
-    const MAX_LENGTH: usize = 40;
-    let last = image.rsplit('/').next().unwrap_or_default();
-    let name = last.split([':', '@']).next().unwrap_or_default();
-    // The managers shall refuse an invalid image, and not a name that the user has not given.
-    let is_usable = name.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
-    let name = if is_usable { name } else { "service" };
-    let prefix = name.chars().map(|c| if c == '.' { '-' } else { c }).take(MAX_LENGTH);
-    let suffix =
-        rand::rng().sample_iter(Alphanumeric).take(5).map(|byte| char::from(byte.to_ascii_lowercase()));
-    prefix.chain(['-']).chain(suffix).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_default_name_is_that_of_the_image_with_a_suffix() {
-        for (image, begins) in [
-            ("nginx", "nginx-"),
-            ("registry.example:5000/team/web.site:1.2", "web-site-"),
-            ("web@sha256:0123", "web-"),
-        ] {
-            let (one, other) = (default_name(image), default_name(image));
-            assert!(one.starts_with(begins) && one.len() == begins.len() + 5, "{one}");
-            assert_ne!(one, other);
-        }
     }
 }

@@ -1,0 +1,71 @@
+//! The property of the reader of services. See `docs/fuzzing.md`.
+
+use fuzz_target::{Target, texts};
+use proto::model::ServiceSpec;
+use proto::wire;
+use serde_json::Value;
+
+use crate::read::{self, Object};
+use crate::service;
+
+pub const TARGETS: &[Target] =
+    &[Target { name: "service-json", seeds: || texts(&[EVERY_FIELD]), check: round_trip }];
+
+const EVERY_FIELD: &str = r#"{
+"Name":"web","Labels":{"a":""},"Mode":{"Replicated":{"Replicas":0}},
+"UpdateConfig":{"Parallelism":2,"Delay":5,"FailureAction":"rollback","Monitor":0,"MaxFailureRatio":0.1,"Order":"start-first"},
+"RollbackConfig":{"Parallelism":0},
+"EndpointSpec":{"Mode":"dnsrr","Ports":[{"Name":"p","Protocol":"udp","TargetPort":53,"PublishedPort":54,"PublishMode":"host",
+  "HostIP":"192.0.2.1","Allow":["192.0.2.0/24"]}]},
+"TaskTemplate":{"ForceUpdate":3,"LogDriver":{"Name":"json-file","Options":{"a":""}},
+ "Resources":{"Limits":{"NanoCPUs":1,"MemoryBytes":2,"Pids":3},"Reservations":{"NanoCPUs":4,"MemoryBytes":5}},
+ "RestartPolicy":{"Condition":"none","Delay":0,"MaxAttempts":2,"Window":7},
+ "Placement":{"Constraints":["a==b"],"Preferences":[{"Spread":{"SpreadDescriptor":"c"}}],"MaxReplicas":1,
+  "Platforms":[{"Architecture":"arm64","OS":"linux"}]},
+ "Networks":[{"Target":"net","Aliases":["db"],"DriverOpts":{"a":""},"Addresses":["10.0.0.9"]}],
+ "ContainerSpec":{"Image":"i","Labels":{"b":""},"Command":["c"],"Args":[""],"Hostname":"h","Env":["A="],"Dir":"/","User":"u",
+  "Groups":["g"],"Privileges":{"SELinuxContext":{"Disable":true},"AppArmor":{"Mode":"disabled"}},"Init":false,"TTY":true,
+  "ReadOnly":true,"StopSignal":"INT","StopGracePeriod":0,"Hosts":["::1 h"],"Sysctls":{"net.a":""},"OomScoreAdj":-1,
+  "DNSConfig":{"Nameservers":["::1"],"Search":["s"],"Options":["o"]},"CapabilityAdd":["A"],"CapabilityDrop":["B"],
+  "Healthcheck":{"Test":["NONE"],"Interval":1,"Timeout":2,"Retries":3,"StartPeriod":4,"StartInterval":5},
+  "Ulimits":[{"Name":"nofile","Soft":0,"Hard":-1}],
+  "Mounts":[{"Type":"bind","Source":"/a","Target":"/b","ReadOnly":true,"Consistency":"cached",
+    "BindOptions":{"Propagation":"rslave","NonRecursive":true}},
+   {"Type":"volume","VolumeOptions":{"NoCopy":true,"Labels":{"l":""},"Subpath":"s","DriverConfig":{"Name":"local","Options":{"o":""}}}},
+   {"Type":"tmpfs","TmpfsOptions":{"SizeBytes":1,"Mode":511,"Options":[["exec"],["uid","1"]]}}]}}}"#;
+
+/// A spec is the same after it was inspected and sent again.
+fn round_trip(input: &[u8]) -> Option<()> {
+    let spec = parse(&serde_json::from_slice(input).ok()?)?;
+    assert_eq!(parse(&service::spec(&spec)), Some(spec));
+    Some(())
+}
+
+fn parse(json: &Value) -> Option<ServiceSpec> {
+    read::service_spec(&Object::new(json).ok()?, &wire::ServiceSpec::default()).ok()?.try_into().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn properties_hold_for_edited_seeds() {
+        TARGETS.iter().for_each(Target::test);
+    }
+
+    #[test]
+    fn no_field_is_lost() {
+        let sent: Value = serde_json::from_str(EVERY_FIELD).unwrap();
+        let shown = service::spec(&parse(&sent).unwrap());
+        let mut members = vec![(String::new(), &sent)];
+        while let Some((path, value)) = members.pop() {
+            match value.as_object() {
+                Some(object) => {
+                    members.extend(object.iter().map(|(name, value)| (format!("{path}/{name}"), value)));
+                }
+                None => assert_eq!(shown.pointer(&path), Some(value), "{path}"),
+            }
+        }
+    }
+}

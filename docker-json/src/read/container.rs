@@ -1,0 +1,110 @@
+//! Reads the container of a service.
+
+use proto::wire::container_spec::{DnsConfig, Isolation, Ulimit};
+use proto::wire::mount::{BindOptions, TmpfsOptions, VolumeOptions};
+use proto::wire::privileges::{AppArmorOpts, SeLinuxContext};
+use proto::wire::{self, privileges};
+
+use super::{Error, Object, driver, unless_default};
+use crate::container::{APP_ARMOR_MODES, CONSISTENCIES, MOUNT_TYPES, PROPAGATIONS};
+
+pub(super) fn container(json: &Object<'_>) -> Result<wire::ContainerSpec, Error> {
+    json.refuse(&["Secrets", "Configs", "OpenStdin"])?;
+    json.choice("Isolation", &[("default", Isolation::IsolationDefault)])?;
+    let dns = json.object("DNSConfig")?;
+    let ulimit = |json: &Object<'_>| {
+        Ok(Ulimit { name: json.get("Name")?, soft: json.get("Soft")?, hard: json.get("Hard")? })
+    };
+    Ok(wire::ContainerSpec {
+        image: json.get("Image")?,
+        labels: json.get("Labels")?,
+        command: json.get("Command")?,
+        args: json.get("Args")?,
+        hostname: json.get("Hostname")?,
+        env: json.get("Env")?,
+        dir: json.get("Dir")?,
+        user: json.get("User")?,
+        groups: json.get("Groups")?,
+        privileges: unless_default(privileges(&json.object("Privileges")?)?),
+        init: json.optional("Init")?,
+        tty: json.get("TTY")?,
+        read_only: json.get("ReadOnly")?,
+        stop_signal: json.get("StopSignal")?,
+        mounts: json.each("Mounts", mount)?,
+        stop_grace_period: json.duration("StopGracePeriod")?,
+        hosts: json.get("Hosts")?,
+        // swarmctl sets this too when it is empty, and a difference would replace the tasks.
+        dns_config: Some(DnsConfig {
+            nameservers: dns.get("Nameservers")?,
+            search: dns.get("Search")?,
+            options: dns.get("Options")?,
+        }),
+        healthcheck: unless_default(healthcheck(&json.object("Healthcheck")?)?),
+        sysctls: json.get("Sysctls")?,
+        capability_add: json.get("CapabilityAdd")?,
+        capability_drop: json.get("CapabilityDrop")?,
+        ulimits: json.each("Ulimits", ulimit)?,
+        oom_score_adj: json.get("OomScoreAdj")?,
+        ..wire::ContainerSpec::default()
+    })
+}
+
+/// Only settings that switch off what swarmd does not have can be obeyed.
+fn privileges(json: &Object<'_>) -> Result<wire::Privileges, Error> {
+    json.refuse(&["CredentialSpec", "NoNewPrivileges"])?;
+    let (selinux, seccomp) = (json.object("SELinuxContext")?, json.object("Seccomp")?);
+    selinux.refuse(&["User", "Role", "Type", "Level"])?;
+    seccomp.choice("Mode", &[("default", privileges::seccomp_opts::SeccompMode::Default)])?;
+    let app_armor = json.object("AppArmor")?.choice("Mode", &APP_ARMOR_MODES)?.unwrap_or_default();
+    Ok(wire::Privileges {
+        selinux_context: unless_default(SeLinuxContext {
+            disable: selinux.get("Disable")?,
+            ..SeLinuxContext::default()
+        }),
+        apparmor: unless_default(AppArmorOpts { mode: app_armor }),
+        ..wire::Privileges::default()
+    })
+}
+
+/// In Docker, a time of 0 is that of the image.
+fn healthcheck(json: &Object<'_>) -> Result<wire::HealthConfig, Error> {
+    let time = |name| Ok(json.duration(name)?.and_then(unless_default));
+    Ok(wire::HealthConfig {
+        test: json.get("Test")?,
+        interval: time("Interval")?,
+        timeout: time("Timeout")?,
+        retries: json.get("Retries")?,
+        start_period: time("StartPeriod")?,
+        start_interval: time("StartInterval")?,
+    })
+}
+
+fn mount(json: &Object<'_>) -> Result<wire::Mount, Error> {
+    let (bind, volume, tmpfs) =
+        (json.object("BindOptions")?, json.object("VolumeOptions")?, json.object("TmpfsOptions")?);
+    bind.refuse(&["CreateMountpoint", "ReadOnlyNonRecursive", "ReadOnlyForceRecursive"])?;
+    let tmpfs_options: Vec<Vec<String>> = tmpfs.get("Options")?;
+    Ok(wire::Mount {
+        r#type: json.choice("Type", &MOUNT_TYPES)?.unwrap_or_default(),
+        source: json.get("Source")?,
+        target: json.get("Target")?,
+        readonly: json.get("ReadOnly")?,
+        consistency: json.choice("Consistency", &CONSISTENCIES)?.unwrap_or_default(),
+        bind_options: unless_default(BindOptions {
+            propagation: bind.choice("Propagation", &PROPAGATIONS)?.unwrap_or_default(),
+            nonrecursive: bind.get("NonRecursive")?,
+            ..BindOptions::default()
+        }),
+        volume_options: unless_default(VolumeOptions {
+            nocopy: volume.get("NoCopy")?,
+            labels: volume.get("Labels")?,
+            driver_config: driver(&volume.object("DriverConfig")?)?,
+            subpath: volume.get("Subpath")?,
+        }),
+        tmpfs_options: unless_default(TmpfsOptions {
+            size_bytes: tmpfs.get("SizeBytes")?,
+            mode: tmpfs.get("Mode")?,
+            options: Vec::from_iter(tmpfs_options.iter().map(|option| option.join("="))).join(","),
+        }),
+    })
+}

@@ -1,0 +1,244 @@
+//! Reads the spec of a service.
+
+use std::collections::BTreeMap;
+
+use proto::wire::endpoint_spec::ResolutionMode;
+use proto::wire::placement_preference::Preference;
+use proto::wire::port_config::{Protocol, PublishMode};
+use proto::wire::restart_policy::RestartCondition;
+use proto::wire::service_spec::Mode;
+use proto::wire::update_config::{FailureAction, UpdateOrder};
+use proto::wire::{self, NetworkAttachmentConfig, PortConfig};
+
+use super::container::container;
+use super::{Error, Object, annotations, driver};
+
+const CONDITIONS: [(&str, RestartCondition); 3] = [
+    ("none", RestartCondition::None),
+    ("on-failure", RestartCondition::OnFailure),
+    ("any", RestartCondition::Any),
+];
+const FAILURE_ACTIONS: [(&str, FailureAction); 3] = [
+    ("pause", FailureAction::Pause),
+    ("continue", FailureAction::Continue),
+    ("rollback", FailureAction::Rollback),
+];
+const ORDERS: [(&str, UpdateOrder); 2] =
+    [("stop-first", UpdateOrder::StopFirst), ("start-first", UpdateOrder::StartFirst)];
+const ENDPOINT_MODES: [(&str, ResolutionMode); 2] =
+    [("vip", ResolutionMode::Vip), ("dnsrr", ResolutionMode::Dnsrr)];
+const PROTOCOLS: [(&str, Protocol); 3] =
+    [("tcp", Protocol::Tcp), ("udp", Protocol::Udp), ("sctp", Protocol::Sctp)];
+const PUBLISH_MODES: [(&str, PublishMode); 2] =
+    [("ingress", PublishMode::Ingress), ("host", PublishMode::Host)];
+
+/// `current` is the spec that this one replaces, or an empty one. Fields that Docker lacks keep its values if they are
+/// missing, since Docker's clients drop them: a port must not lose its list of allowed clients that way.
+pub fn service_spec(json: &Object<'_>, current: &wire::ServiceSpec) -> Result<wire::ServiceSpec, Error> {
+    let template = json.object("TaskTemplate")?;
+    let attached = current.task.as_ref().map_or(&[][..], |task| &task.networks);
+    let mut networks = template.each("Networks", |json| attachment(json, attached))?;
+    // Clients before version 1.44 may name the networks beside the task.
+    if networks.is_empty() {
+        networks = json.each("Networks", |json| attachment(json, attached))?;
+    }
+    let ports = current.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
+    let ports = ports.map(|config| (identity(config), config)).collect();
+    let endpoint = json.object("EndpointSpec")?;
+    Ok(wire::ServiceSpec {
+        annotations: Some(annotations(json)?),
+        task: Some(wire::TaskSpec { networks, ..task(&template)? }),
+        mode: Some(mode(&json.object("Mode")?)?),
+        update: json.nested("UpdateConfig", update_config)?,
+        rollback: json.nested("RollbackConfig", update_config)?,
+        endpoint: Some(wire::EndpointSpec {
+            mode: endpoint.choice("Mode", &ENDPOINT_MODES)?.unwrap_or_default(),
+            ports: endpoint.each("Ports", |json| port(json, &ports))?,
+        }),
+        ..wire::ServiceSpec::default()
+    })
+}
+
+fn mode(json: &Object<'_>) -> Result<Mode, Error> {
+    for job in ["ReplicatedJob", "GlobalJob"] {
+        json.nested(job, |_| Err::<(), _>(json.unsupported(job)))?;
+    }
+    let replicated = json.object("Replicated")?;
+    match (replicated.is_present(), json.object("Global")?.is_present()) {
+        (true, true) => Err(json.error("Global", "a service is either replicated or global")),
+        (false, true) => Ok(Mode::Global(wire::GlobalService {})),
+        (_, false) => {
+            let replicas = replicated.optional("Replicas")?.unwrap_or(1);
+            Ok(Mode::Replicated(wire::ReplicatedService { replicas }))
+        }
+    }
+}
+
+fn task(json: &Object<'_>) -> Result<wire::TaskSpec, Error> {
+    json.refuse(&["PluginSpec", "NetworkAttachmentSpec"])?;
+    json.choice("Runtime", &[("container", 0)])?;
+    let needs = json.object("Resources")?;
+    needs.refuse(&["SwapBytes", "MemorySwappiness"])?;
+    let limits = needs.object("Limits")?;
+    let missing = || json.error("ContainerSpec", "it is missing");
+    let container = json.nested("ContainerSpec", container)?.ok_or_else(missing)?;
+    let container = wire::ContainerSpec { pids_limit: limits.get("Pids")?, ..container };
+    Ok(wire::TaskSpec {
+        runtime: Some(wire::task_spec::Runtime::Container(container)),
+        resources: Some(wire::ResourceRequirements {
+            limits: Some(resources(&limits)?),
+            reservations: Some(resources(&needs.object("Reservations")?)?),
+            ..wire::ResourceRequirements::default()
+        }),
+        restart: json.nested("RestartPolicy", restart_policy)?,
+        placement: json.nested("Placement", placement)?,
+        log_driver: driver(&json.object("LogDriver")?)?,
+        networks: Vec::new(),
+        force_update: json.get("ForceUpdate")?,
+    })
+}
+
+fn resources(json: &Object<'_>) -> Result<wire::Resources, Error> {
+    json.refuse(&["GenericResources"])?;
+    Ok(wire::Resources {
+        nano_cpus: json.get("NanoCPUs")?,
+        memory_bytes: json.get("MemoryBytes")?,
+        generic: Vec::new(),
+    })
+}
+
+fn restart_policy(json: &Object<'_>) -> Result<wire::RestartPolicy, Error> {
+    Ok(wire::RestartPolicy {
+        condition: json.choice("Condition", &CONDITIONS)?.unwrap_or(RestartCondition::Any.into()),
+        delay: json.duration("Delay")?,
+        max_attempts: json.get("MaxAttempts")?,
+        window: json.duration("Window")?,
+    })
+}
+
+fn placement(json: &Object<'_>) -> Result<wire::Placement, Error> {
+    let preference = |json: &Object<'_>| {
+        let spread = wire::SpreadOver { spread_descriptor: json.object("Spread")?.get("SpreadDescriptor")? };
+        Ok(wire::PlacementPreference { preference: Some(Preference::Spread(spread)) })
+    };
+    let platform = |json: &Object<'_>| {
+        Ok(wire::Platform { architecture: json.get("Architecture")?, os: json.get("OS")? })
+    };
+    Ok(wire::Placement {
+        constraints: json.get("Constraints")?,
+        preferences: json.each("Preferences", preference)?,
+        platforms: json.each("Platforms", platform)?,
+        max_replicas: json.get("MaxReplicas")?,
+    })
+}
+
+fn update_config(json: &Object<'_>) -> Result<wire::UpdateConfig, Error> {
+    Ok(wire::UpdateConfig {
+        parallelism: json.get("Parallelism")?,
+        delay: json.duration("Delay")?,
+        failure_action: json.choice("FailureAction", &FAILURE_ACTIONS)?.unwrap_or_default(),
+        monitor: json.duration("Monitor")?,
+        max_failure_ratio: json.get("MaxFailureRatio")?,
+        order: json.choice("Order", &ORDERS)?.unwrap_or_default(),
+    })
+}
+
+fn attachment(
+    json: &Object<'_>,
+    current: &[NetworkAttachmentConfig],
+) -> Result<NetworkAttachmentConfig, Error> {
+    let target: String = json.get("Target")?;
+    let earlier = || Some(current.iter().find(|attachment| attachment.target == target)?.addresses.clone());
+    Ok(NetworkAttachmentConfig {
+        aliases: json.get("Aliases")?,
+        addresses: json.optional("Addresses")?.or_else(earlier).unwrap_or_default(),
+        driver_attachment_opts: json.get("DriverOpts")?,
+        target,
+    })
+}
+
+/// Protocol and published port, or the target if the managers choose the published port.
+type PortIdentity = (i32, u32, Option<u32>);
+
+fn identity(config: &PortConfig) -> PortIdentity {
+    (config.protocol, config.published_port, (config.published_port == 0).then_some(config.target_port))
+}
+
+fn port(json: &Object<'_>, current: &BTreeMap<PortIdentity, &PortConfig>) -> Result<PortConfig, Error> {
+    let config = PortConfig {
+        name: json.get("Name")?,
+        protocol: json.choice("Protocol", &PROTOCOLS)?.unwrap_or_default(),
+        target_port: json.get("TargetPort")?,
+        published_port: json.get("PublishedPort")?,
+        publish_mode: json.choice("PublishMode", &PUBLISH_MODES)?.unwrap_or_default(),
+        ..PortConfig::default()
+    };
+    let earlier = current.get(&identity(&config)).copied().cloned().unwrap_or_default();
+    Ok(PortConfig {
+        host_ip: json.optional("HostIP")?.unwrap_or(earlier.host_ip),
+        allow: json.optional("Allow")?.unwrap_or(earlier.allow),
+        ..config
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn read(json: &Value, current: &wire::ServiceSpec) -> Result<wire::ServiceSpec, String> {
+        service_spec(&Object::new(json).unwrap(), current).map_err(|error| error.to_string())
+    }
+
+    fn with_container(container: Value) -> Result<wire::ServiceSpec, String> {
+        read(&json!({ "TaskTemplate": { "ContainerSpec": container } }), &wire::ServiceSpec::default())
+    }
+
+    #[test]
+    fn letter_case_nulls_and_empty_objects_make_no_difference() {
+        let plain = with_container(json!({ "Image": "web", "Mounts": [{ "Type": "tmpfs" }] }));
+        let other = json!({
+            "image": "web", "IMAGE": "web", "mounts": [{ "type": "TMPFS", "TmpfsOptions": {} }], "Env": null, "Secrets": [],
+            "Privileges": { "CredentialSpec": null, "NoNewPrivileges": false }, "Isolation": "default", "Unknown": 1,
+        });
+        assert!(plain.is_ok());
+        assert_eq!(with_container(other), plain);
+    }
+
+    #[test]
+    fn errors_name_the_field() {
+        for (container, expected) in [
+            (json!({ "Env": "A=1" }), "Env: invalid type: string \"A=1\", expected a sequence"),
+            (json!({ "Image": "a", "image": "b" }), "Image: Image and image differ: send only one"),
+            (json!({ "StopGracePeriod": -1 }), "StopGracePeriod: expected nanoseconds, 0 or more"),
+            (
+                json!({ "Mounts": [{}, { "Type": "npipe" }] }),
+                "Mounts[1].Type: \"npipe\" is not one of bind, volume, tmpfs",
+            ),
+            (json!({ "Secrets": [{}] }), "Secrets: this version of swarmd does not support it"),
+        ] {
+            assert_eq!(
+                with_container(container),
+                Err(format!("invalid TaskTemplate.ContainerSpec.{expected}"))
+            );
+        }
+    }
+
+    #[test]
+    fn fields_that_docker_lacks_stay_unless_they_are_emptied() {
+        let spec = |port: Value, network: Value| json!({ "TaskTemplate": { "ContainerSpec": {}, "Networks": [network] }, "EndpointSpec": { "Ports": [port] } });
+        let full = spec(
+            json!({ "PublishedPort": 80, "Allow": ["192.0.2.0/24"], "HostIP": "192.0.2.1" }),
+            json!({ "Target": "net", "Addresses": ["10.0.0.9"] }),
+        );
+        let bare = spec(json!({ "PublishedPort": 80 }), json!({ "Target": "net" }));
+        let emptied = spec(
+            json!({ "PublishedPort": 80, "Allow": [], "HostIP": "" }),
+            json!({ "Target": "net", "Addresses": [] }),
+        );
+        let current = read(&full, &wire::ServiceSpec::default()).unwrap();
+        assert_eq!(read(&bare, &current).unwrap(), current);
+        assert_eq!(read(&emptied, &current), read(&bare, &wire::ServiceSpec::default()));
+    }
+}

@@ -1,0 +1,59 @@
+//! Drives the Engine API of a `swarmd`, with Docker's clients or with plain requests.
+
+use std::collections::BTreeSet;
+use std::io::{self, Write};
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+
+use serde_json::Value;
+
+use crate::TIMEOUT;
+use crate::command::{Output, run};
+use crate::host::Host;
+
+/// All of Docker's clients on the `PATH`, such as Debian's and a newer one.
+///
+/// # Panics
+///
+/// Panics if there is none.
+pub fn clients() -> Vec<String> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let found = std::env::split_paths(&path).filter_map(|folder| folder.join("docker").canonicalize().ok());
+    let found = BTreeSet::from_iter(found.map(|client| client.display().to_string()));
+    assert!(!found.is_empty(), "Docker's client is needed: install docker.io");
+    found.into_iter().collect()
+}
+
+impl Host {
+    /// Runs one of [`clients`] with the words of `line`.
+    pub fn docker(&self, client: &str, line: &str) -> Output {
+        let (socket, config) = (self.docker_socket(), self.folder().join("docker-config"));
+        let options = format!("--host unix://{} --config {}", socket.display(), config.display());
+        run(client, &Vec::from_iter(options.split(' ').chain(line.split_whitespace())))
+    }
+
+    /// Sends a request such as `GET /nodes`. Returns the status and the JSON of the answer, or `null` if it is something else.
+    pub fn request(&self, request: &str, body: &str) -> (u16, Value) {
+        let text = format!("{request} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        let answer =
+            io::read_to_string(self.send_to_api(&text)).unwrap_or_else(|error| panic!("{request}: {error}"));
+        let status = answer.split(' ').nth(1).and_then(|status| status.parse().ok());
+        let json = answer.split_once("\r\n\r\n").and_then(|(_, body)| serde_json::from_str(body).ok());
+        (status.unwrap_or_else(|| panic!("{request}: {answer}")), json.unwrap_or_default())
+    }
+
+    /// Opens a connection and sends the text.
+    pub fn send_to_api(&self, text: &str) -> UnixStream {
+        let send = || {
+            let mut stream = UnixStream::connect(self.docker_socket())?;
+            stream.set_read_timeout(Some(TIMEOUT))?;
+            stream.write_all(text.as_bytes())?;
+            io::Result::Ok(stream)
+        };
+        send().unwrap_or_else(|error| panic!("cannot reach the API of {}: {error}", self.name()))
+    }
+
+    fn docker_socket(&self) -> PathBuf {
+        self.folder().join("docker.sock")
+    }
+}

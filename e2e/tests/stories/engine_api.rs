@@ -1,0 +1,196 @@
+//! People drive a swarm with Docker's own client, and programs with its API.
+
+use std::io::Read;
+use std::thread;
+
+use e2e::engine_api::clients;
+use e2e::{Host, Lab, TIMEOUT, open_files, wait};
+use serde_json::{Value, json};
+
+#[test]
+fn dockers_clients_run_a_swarm() {
+    let lab = Lab::new("docker's clients", 2);
+    lab.hosts().iter().for_each(Host::launch);
+    lab.hosts().iter().for_each(Host::wait_ready);
+    let (clients, [h1, h2]) = (clients(), [1, 2].map(|number| lab.host(number)));
+    let (one, other) = (&clients[0], &clients[clients.len() - 1]);
+
+    assert!(h1.docker(one, "node ls").refused().contains("This node is not a swarm manager"));
+    let said = h1.docker(one, &format!("swarm init --advertise-addr {}", h1.addr())).ok();
+    let join = said.lines().find_map(|line| line.trim().strip_prefix("docker ")).unwrap();
+    assert_eq!(h2.docker(other, join).ok().trim(), "This node joined a swarm as a worker.");
+    h1.wait_nodes(2);
+
+    thread::scope(|scope| {
+        for (number, client) in clients.iter().enumerate() {
+            let lab = &lab;
+            scope.spawn(move || a_service_is_created_updated_and_removed(lab, client, number));
+            scope.spawn(move || a_stack_is_deployed_twice_and_removed(lab, client, number));
+        }
+    });
+    for client in &clients {
+        the_swarm_and_its_nodes_are_changed(&lab, client);
+    }
+
+    h2.docker(one, "swarm leave").ok();
+    h1.docker(one, "node rm --force h2").ok();
+    assert!(h1.docker(one, "swarm leave").refused().contains("--force"));
+}
+
+fn a_service_is_created_updated_and_removed(lab: &Lab, client: &str, number: usize) {
+    let (h1, web, port) = (lab.host(1), format!("web{number}"), 8080 + number);
+    let docker = |line: &str| h1.docker(client, line).ok().trim().to_owned();
+    docker(&format!("network create --driver overlay --subnet 10.0.{}.0/24 net{number}", 9 + number));
+    let said = docker(&format!(
+        "service create --name {web} --replicas 2 --network net{number} -p {port}:80 --update-monitor 1s \
+         --stop-grace-period 0s {} sh -c echo${{IFS}}hello;exec${{IFS}}serve",
+        lab.web_image()
+    ));
+    assert!(said.contains("converged"), "{said}");
+    let listed = docker(&format!("service ls --filter name={web} --format {{{{.Replicas}}}},{{{{.Ports}}}}"));
+    assert_eq!(listed, format!("2/2,*:{port}->80/tcp"));
+    wait("the page", TIMEOUT, || {
+        let page = lab.bridge_sh(&format!("timeout 2 busybox wget -qO- http://{}:{port}/", h1.addr()));
+        if page.succeeded() { Ok(()) } else { Err(page) }
+    });
+    wait("a line of each task", TIMEOUT, || {
+        let logs = docker(&format!("service logs --timestamps --tail 5 {web}"));
+        let has_line = |slot| {
+            logs.lines().any(|line| line.contains(&format!("{web}.{slot}.")) && line.ends_with("| hello"))
+        };
+        if has_line(1) && has_line(2) { Ok(()) } else { Err(logs) }
+    });
+    assert!(docker(&format!("network inspect net{number}")).contains(&format!("{web}.2.")));
+
+    // Neither client replaces tasks that the other has made, and Docker's keeps what it does not know.
+    let tasks = || docker(&format!("service ps --quiet {web}"));
+    let before = tasks();
+    h1.ctl(&[
+        "service",
+        "update",
+        "-d",
+        "--publish-add",
+        &format!("published={port},target=80,allow=192.0.2.0/24"),
+        &web,
+    ])
+    .ok();
+    docker(&format!("service update --label-add tier=front {web}"));
+    assert_eq!(tasks(), before);
+    assert_eq!(h1.inspect("service", &web)["Endpoint"]["Ports"][0]["Allow"], json!(["192.0.2.0/24"]));
+
+    let environment = || h1.inspect("service", &web)["Spec"]["TaskTemplate"]["ContainerSpec"]["Env"].take();
+    docker(&format!("service update --env-add A=1 --update-parallelism 0 {web}"));
+    assert_eq!(environment(), json!(["A=1"]));
+    docker(&format!("service rollback --detach {web}"));
+    assert_eq!(environment(), Value::Null);
+    assert!(h1.docker(client, &format!("network rm net{number}")).stderr.contains(&web));
+    docker(&format!("service rm {web}"));
+}
+
+fn a_stack_is_deployed_twice_and_removed(lab: &Lab, client: &str, number: usize) {
+    let (h1, stack, file) =
+        (lab.host(1), format!("shop{number}"), lab.folder().join(format!("{number}.yml")));
+    let docker = |line: &str| h1.docker(client, line).ok().trim().to_owned();
+    let service =
+        json!({ "image": lab.web_image(), "stop_grace_period": "0s", "deploy": { "mode": "global" } });
+    std::fs::write(&file, json!({ "version": "3.8", "services": { "web": service } }).to_string()).unwrap();
+    let deploy = format!("stack deploy --compose-file {} {stack}", file.display());
+    docker(&deploy);
+    let name = format!("{stack}_web");
+    h1.wait_running(&name, 2);
+    let template = || h1.inspect("service", &name)["Spec"]["TaskTemplate"].take();
+    let before = template();
+    docker(&deploy);
+    assert_eq!(template(), before);
+    assert_eq!(docker(&format!("stack ps --quiet {stack}")).lines().count(), 2);
+    assert_eq!(docker(&format!("stack services --format {{{{.Replicas}}}} {stack}")), "2/2");
+    docker(&format!("stack rm {stack}"));
+    wait("the network of the stack to go", TIMEOUT, || {
+        let networks = docker(&format!("network ls --quiet --filter name=^{stack}_"));
+        if networks.is_empty() { Ok(()) } else { Err(networks) }
+    });
+}
+
+fn the_swarm_and_its_nodes_are_changed(lab: &Lab, client: &str) {
+    let h1 = lab.host(1);
+    let docker = |line: &str| h1.docker(client, line).ok().trim().to_owned();
+    assert!(docker("version").contains("swarmd") && docker("info").contains("Is Manager: true"));
+    docker("node update --label-add disk=ssd --availability pause h2");
+    assert_eq!(
+        docker("node ls --filter node.label=disk=ssd --format {{.Hostname}},{{.Availability}}"),
+        "h2,Pause"
+    );
+    assert!(docker("node inspect --pretty self").contains("Issuer Public Key"));
+
+    let before = h1.token("worker");
+    let token = docker("swarm join-token --rotate --quiet worker");
+    assert!(token != before && token == h1.token("worker"));
+    assert!(docker("swarm update --autolock --task-history-limit 2").contains("SWMKEY-1-"));
+    assert_eq!(docker("swarm unlock-key --quiet"), h1.ctl(&["swarm", "unlock-key", "--quiet"]).ok().trim());
+    docker("swarm update --autolock=false");
+    assert!(h1.docker(client, "ps").refused().contains("GET /containers/json is not supported"));
+}
+
+pub fn wrong_requests_get_dockers_codes_and_name_the_cause(lab: &Lab) {
+    let h1 = lab.host(1);
+    let spec = |name: &str| {
+        json!({ "Name": name, "Mode": { "Replicated": { "Replicas": 0 } }, "TaskTemplate": { "ContainerSpec": { "Image": "web" } } }).to_string()
+    };
+    assert_eq!(h1.request("POST /v1.24/services/create", &spec("api-codes")).0, 201);
+    for (request, body, status, cause) in [
+        ("GET /v1.99/services", "", 400, "Maximum supported API version is 1.50"),
+        ("GET /v1.12/services", "", 400, "Minimum supported API version is 1.24"),
+        ("GET /services/api-none", "", 404, "service api-none not found"),
+        ("GET /services?filters={%22colour%22:[]}", "", 400, "invalid filter 'colour'"),
+        ("GET /nothing", "", 404, "page not found"),
+        ("POST /build", "", 501, "POST /build"),
+        ("POST /services/create", "{", 400, "invalid JSON"),
+        ("POST /services/create", &"[".repeat(100_000), 400, "recursion limit"),
+        ("POST /services/create", r#"{"Labels":[]}"#, 400, "invalid Labels"),
+        ("POST /services/create", &spec("api-codes"), 409, "exists already"),
+        ("POST /services/api-codes/update", &spec("api-codes"), 400, "invalid version"),
+        ("POST /services/api-codes/update?version=1", &spec("api-codes"), 500, "update out of sequence"),
+        ("POST /networks/create", r#"{"Name":"api-bridge"}"#, 501, "--driver overlay"),
+        ("POST /swarm/init", "{}", 503, "This node is already part of a swarm"),
+    ] {
+        let (answered, json) = h1.request(request, body);
+        assert!(
+            answered == status && json["message"].as_str().unwrap().contains(cause),
+            "{request}: {answered} {json}"
+        );
+    }
+    let huge = h1.send_to_api("POST /services/create HTTP/1.0\r\nContent-Length: 5000000\r\n\r\n");
+    assert!(std::io::read_to_string(huge).unwrap().contains("more than 4 MiB"));
+    assert_eq!(h1.request("DELETE /services/api-codes", "").0, 200);
+}
+
+#[test]
+fn clients_that_stall_or_vanish_hold_up_nobody_and_leave_nothing() {
+    let lab = Lab::swarm("stalling clients", 1, 0);
+    let h1 = lab.host(1);
+    let chatty = "yes 0123456789012345678901234567890123456789 | head -n 100000; exec serve";
+    h1.ctl(&["service", "create", "--detach", "--name", "chatty", &lab.web_image(), "sh", "-c", chatty]).ok();
+    h1.wait_running("chatty", 1);
+    assert_eq!(h1.request("GET /services", "").0, 200);
+    let before = open_files(h1.pid());
+
+    let follow = |tail| {
+        let mut reader = h1.send_to_api(&format!(
+            "GET /services/chatty/logs?stdout=1&follow=1&tail={tail} HTTP/1.1\r\n\r\n"
+        ));
+        let mut status = [0; 12];
+        reader.read_exact(&mut status).unwrap();
+        assert_eq!(&status, b"HTTP/1.1 200");
+        reader
+    };
+    let readers = Vec::from_iter(["all", "all", "all"].into_iter().chain(["0"; 20]).map(follow));
+    let slow = ["GET /serv", "POST /services/create HTTP/1.1\r\nContent-Length: 9\r\n\r\n{"];
+    let slow = Vec::from_iter(slow.iter().cycle().take(200).map(|text| h1.send_to_api(text)));
+    assert_eq!(h1.request("GET /tasks", "").1.as_array().unwrap().len(), 1);
+
+    drop((readers, slow));
+    wait("the daemon to close their connections", TIMEOUT, || {
+        let now = open_files(h1.pid());
+        if now <= before { Ok(()) } else { Err(format!("{now} open files instead of {before}")) }
+    });
+}

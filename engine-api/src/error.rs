@@ -1,0 +1,78 @@
+//! Errors, with the status codes that Docker has for them.
+
+use http::StatusCode;
+use proto::NOT_A_MANAGER;
+use tonic::{Code, Status};
+
+#[derive(Debug)]
+pub struct Error {
+    pub status: StatusCode,
+    pub message: String,
+}
+
+impl Error {
+    pub fn new(status: StatusCode, message: impl Into<String>) -> Self {
+        Self { status, message: message.into() }
+    }
+
+    pub fn invalid(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, message)
+    }
+
+    pub fn not_found(kind: &str, name: &str) -> Self {
+        Self::new(StatusCode::NOT_FOUND, format!("{kind} {name} not found"))
+    }
+
+    pub fn unsupported(what: &str) -> Self {
+        Self::new(StatusCode::NOT_IMPLEMENTED, format!("{what} is not supported by this version of swarmd"))
+    }
+
+    /// For calls that the node answers itself. Docker has 503 if the node's part in a swarm rules a request out.
+    pub fn of_node(status: Status) -> Self {
+        match status.code() {
+            Code::FailedPrecondition => Self::unavailable(status.message()),
+            _ => status.into(),
+        }
+    }
+
+    /// Clients compare the beginning, such as "This node is not a swarm manager", with that of Docker's messages.
+    fn unavailable(message: &str) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, docker_json::capitalized(message))
+    }
+}
+
+impl From<Status> for Error {
+    fn from(status: Status) -> Self {
+        let code = match status.code() {
+            Code::FailedPrecondition
+                if status.message().starts_with(NOT_A_MANAGER)
+                    || status.message().starts_with(proto::LOCKED) =>
+            {
+                return Self::unavailable(status.message());
+            }
+            Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => StatusCode::BAD_REQUEST,
+            Code::NotFound => StatusCode::NOT_FOUND,
+            Code::AlreadyExists => StatusCode::CONFLICT,
+            Code::PermissionDenied => StatusCode::FORBIDDEN,
+            Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+            // In Docker, this includes "update out of sequence".
+            _ => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        Self::new(code, status.message())
+    }
+}
+
+impl From<docker_json::read::Error> for Error {
+    fn from(error: docker_json::read::Error) -> Self {
+        Self::invalid(error.to_string())
+    }
+}
+
+impl From<proto::convert::Error> for Error {
+    fn from(error: proto::convert::Error) -> Self {
+        Self::new(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            format!("cannot read the answer of the manager: {error}"),
+        )
+    }
+}

@@ -1,0 +1,92 @@
+//! Reads the parameter `filters` of lists. An object is listed if it matches one value of each filter, and all labels.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use crate::error::Error;
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Filters(BTreeMap<String, Vec<String>>);
+
+impl Filters {
+    /// Clients write `{"name":["web"]}` or `{"name":{"web":true}}`.
+    pub fn parse(text: &str, known: &[&str]) -> Result<Self, Error> {
+        let malformed = || Error::invalid(r#"invalid filter: expected JSON such as {"name":["web"]}"#);
+        let given: Option<BTreeMap<String, Value>> =
+            if text.is_empty() { None } else { serde_json::from_str(text).map_err(|_| malformed())? };
+        let mut filters = Self::default();
+        for (name, values) in given.into_iter().flatten() {
+            let name = name.to_ascii_lowercase();
+            if !known.contains(&name.as_str()) {
+                return Err(Error::invalid(format!(
+                    "invalid filter '{name}': there are {}",
+                    known.join(", ")
+                )));
+            }
+            let values: Vec<String> = match values {
+                Value::Object(values) => values.into_iter().map(|(value, _)| value).collect(),
+                list => serde_json::from_value(list).map_err(|_| malformed())?,
+            };
+            filters.0.entry(name).or_default().extend(values);
+        }
+        Ok(filters)
+    }
+
+    pub fn values(&self, name: &str) -> &[String] {
+        self.0.get(name).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns whether the filter is not set, or has a value that `fits`.
+    pub fn any(&self, name: &str, fits: impl Fn(&str) -> bool) -> bool {
+        self.values(name).is_empty() || self.values(name).iter().any(|value| fits(value))
+    }
+
+    /// Returns whether the labels have all of `key` and `key=value` that the filter names.
+    pub fn has_labels(&self, name: &str, labels: &BTreeMap<String, String>) -> bool {
+        self.values(name).iter().all(|wanted| match wanted.split_once('=') {
+            Some((key, value)) => labels.get(key).is_some_and(|found| found == value),
+            None => labels.contains_key(wanted),
+        })
+    }
+
+    /// The values of a filter that takes only these words.
+    pub fn choices<T: Copy>(&self, name: &str, choices: &[(&str, T)]) -> Result<Vec<T>, Error> {
+        let choose = |given: &String| {
+            let found = choices.iter().find(|(word, _)| word.eq_ignore_ascii_case(given));
+            found.map(|(_, value)| *value).ok_or_else(|| {
+                let words = Vec::from_iter(choices.iter().map(|(word, _)| *word)).join(", ");
+                Error::invalid(format!("invalid filter '{name}={given}': expected one of {words}"))
+            })
+        };
+        self.values(name).iter().map(choose).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(text: &str) -> Result<Filters, String> {
+        Filters::parse(text, &["label"]).map_err(|error| error.message)
+    }
+
+    #[test]
+    fn both_notations_mean_the_same() {
+        let filters = parse(r#"{"label":["a","b="]}"#).unwrap();
+        assert_eq!(parse(r#"{"Label":{"a":true,"b=":true}}"#).unwrap(), filters);
+        let labels = |b: &str| [("a".to_owned(), "1".to_owned()), ("b".to_owned(), b.to_owned())].into();
+        assert!(filters.has_labels("label", &labels("")) && !filters.has_labels("label", &labels("2")));
+        assert_eq!(parse(""), parse("null"));
+    }
+
+    #[test]
+    fn wrong_filters_are_named() {
+        assert_eq!(parse(r#"{"colour":[]}"#).unwrap_err(), "invalid filter 'colour': there are label");
+        assert!(
+            [r#"{"label":1}"#, "[]", "{"]
+                .iter()
+                .all(|text| parse(text).unwrap_err().contains("expected JSON"))
+        );
+    }
+}

@@ -1,0 +1,88 @@
+//! Finds the handler of a request.
+
+use http::{HeaderValue, StatusCode};
+use hyper::body::Incoming;
+use percent_encoding::percent_decode_str;
+
+use crate::daemon::Daemon;
+use crate::error::Error;
+use crate::request::Request;
+use crate::response::{self, Answer, Response};
+use crate::{logs, networks, nodes, services, swarm, system, tasks, version};
+
+/// The first segments of Docker's paths of which some or all are not served.
+const UNSUPPORTED: [&str; 15] = [
+    "auth",
+    "build",
+    "commit",
+    "configs",
+    "containers",
+    "events",
+    "exec",
+    "grpc",
+    "images",
+    "networks",
+    "plugins",
+    "secrets",
+    "session",
+    "system",
+    "volumes",
+];
+
+pub async fn answer(daemon: &Daemon, request: http::Request<Incoming>) -> Response {
+    let (method, path) = (request.method().clone(), request.uri().path().to_owned());
+    let mut response = route(daemon, method.as_str(), &path, request).await.unwrap_or_else(response::error);
+    tracing::debug!(%method, path, status = response.status().as_u16(), "answered a request of Docker's API");
+    let headers = response.headers_mut();
+    // Clients negotiate the version by this header, also after an error.
+    headers
+        .insert("api-version", HeaderValue::try_from(version::NEWEST.to_string()).expect("digits and a dot"));
+    headers.insert("docker-experimental", HeaderValue::from_static("false"));
+    headers.insert("ostype", HeaderValue::from_static("linux"));
+    response
+}
+
+async fn route(daemon: &Daemon, method: &str, path: &str, request: http::Request<Incoming>) -> Answer {
+    let path = percent_decode_str(path).decode_utf8_lossy();
+    let segments = Vec::from_iter(path.split('/').filter(|segment| !segment.is_empty()));
+    let (version, segments) = version::split(&segments)?;
+    let request = Request::new(version, request);
+    match (method, segments) {
+        ("GET" | "HEAD", ["_ping"]) => Ok(response::text("OK")),
+        ("GET", ["version"]) => system::version(daemon).await,
+        ("GET", ["info"]) => system::info(daemon).await,
+        ("GET", ["distribution", image @ .., "json"]) => {
+            system::distribution(daemon, &image.join("/"), request).await
+        }
+        ("GET", ["swarm"]) => swarm::inspect(daemon).await,
+        ("POST", ["swarm", "init"]) => swarm::init(daemon, request).await,
+        ("POST", ["swarm", "join"]) => swarm::join(daemon, request).await,
+        ("POST", ["swarm", "leave"]) => swarm::leave(daemon, request).await,
+        ("POST", ["swarm", "update"]) => swarm::update(daemon, request).await,
+        ("GET", ["swarm", "unlockkey"]) => swarm::unlock_key(daemon).await,
+        ("POST", ["swarm", "unlock"]) => swarm::unlock(daemon, request).await,
+        ("GET", ["nodes"]) => nodes::list(daemon, request).await,
+        ("GET", ["nodes", name]) => nodes::inspect(daemon, name).await,
+        ("DELETE", ["nodes", name]) => nodes::remove(daemon, name, request).await,
+        ("POST", ["nodes", name, "update"]) => nodes::update(daemon, name, request).await,
+        ("GET", ["services"]) => services::list(daemon, request).await,
+        ("POST", ["services", "create"]) => services::create(daemon, request).await,
+        ("GET", ["services", name]) => services::inspect(daemon, name).await,
+        ("DELETE", ["services", name]) => services::remove(daemon, name).await,
+        ("POST", ["services", name, "update"]) => services::update(daemon, name, request).await,
+        ("GET", ["services", name, "logs"]) => logs::of_service(daemon, name, request).await,
+        ("GET", ["tasks"]) => tasks::list(daemon, request).await,
+        ("GET", ["tasks", name]) => tasks::inspect(daemon, name).await,
+        ("GET", ["tasks", name, "logs"]) => logs::of_task(daemon, name, request).await,
+        ("GET", ["networks"]) => networks::list(daemon, request).await,
+        ("POST", ["networks", "create"]) => networks::create(daemon, request).await,
+        ("GET", ["networks", name]) => networks::inspect(daemon, name, request).await,
+        ("DELETE", ["networks", name]) => networks::remove(daemon, name).await,
+        // `docker stack` lists them for each stack.
+        ("GET", ["secrets" | "configs"]) => daemon.cluster().await.map(|_| response::list([])),
+        (_, [first, ..]) if UNSUPPORTED.contains(first) => {
+            Err(Error::unsupported(&format!("{method} /{}", segments.join("/"))))
+        }
+        _ => Err(Error::new(StatusCode::NOT_FOUND, "page not found")),
+    }
+}

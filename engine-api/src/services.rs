@@ -1,0 +1,143 @@
+//! Lists, creates, changes and removes services.
+
+use std::collections::BTreeMap;
+
+use docker_json::read;
+use docker_json::service::task_template;
+use http::StatusCode;
+use proto::model::{Mode, Service, ServiceSpec, TaskSpec, default_service_name};
+use proto::wire::container_spec::PullOptions;
+use proto::wire::update_service_request::Rollback;
+use proto::wire::{self, list_services_request};
+use serde_json::{Value, json};
+
+use crate::daemon::{Daemon, Object};
+use crate::error::Error;
+use crate::filters::Filters;
+use crate::request::Request;
+use crate::response::{self, Answer};
+
+const FILTERS: [&str; 5] = ["id", "name", "label", "mode", "runtime"];
+/// The managers count the tasks of so many services in one call.
+const STATUSES_PER_CALL: usize = 1000;
+
+pub async fn list(daemon: &Daemon, request: Request) -> Answer {
+    let filters = Filters::parse(request.parameter("filters"), &FILTERS)?;
+    let wanted = list_services_request::Filters {
+        id_prefixes: filters.values("id").to_vec(),
+        name_prefixes: filters.values("name").to_vec(),
+        runtimes: filters.values("runtime").to_vec(),
+        ..Default::default()
+    };
+    let mut services = Service::list(daemon, wanted).await?;
+    services.retain(|service| {
+        let mode = if service.spec.mode == Mode::Global { "global" } else { "replicated" };
+        filters.has_labels("label", &service.spec.annotations.labels)
+            && filters.any("mode", |wanted| wanted.eq_ignore_ascii_case(mode))
+    });
+    let mut statuses =
+        if request.flag("status") { statuses(daemon, &services).await? } else { BTreeMap::new() };
+    Ok(response::list(services.iter().map(|service| {
+        let mut json = docker_json::service::inspect(service);
+        if let Some(status) = statuses.remove(service.id.as_str()) {
+            json["ServiceStatus"] = status;
+        }
+        json
+    })))
+}
+
+async fn statuses(daemon: &Daemon, services: &[Service]) -> Result<BTreeMap<String, Value>, Error> {
+    let mut statuses = BTreeMap::new();
+    for some in services.chunks(STATUSES_PER_CALL) {
+        let request = wire::ListServiceStatusesRequest {
+            services: some.iter().map(|service| service.id.to_string()).collect(),
+        };
+        for status in daemon.control().list_service_statuses(request).await?.into_inner().statuses {
+            let counts = json!({
+                "RunningTasks": status.running_tasks,
+                "DesiredTasks": status.desired_tasks,
+                "CompletedTasks": status.completed_tasks,
+            });
+            statuses.insert(status.service_id, counts);
+        }
+    }
+    Ok(statuses)
+}
+
+pub async fn inspect(daemon: &Daemon, name: &str) -> Answer {
+    Ok(response::json(&docker_json::service::inspect(&daemon.find(name).await?)))
+}
+
+pub async fn create(daemon: &Daemon, mut request: Request) -> Answer {
+    let mut spec = read::service_spec(&read::Object::new(&request.json().await?)?, &Default::default())?;
+    let image = container(&mut spec).image.clone();
+    let name = &mut spec.annotations.get_or_insert_default().name;
+    if name.is_empty() {
+        *name = default_service_name(&image, rand::random());
+    }
+    container(&mut spec).pull_options = login(&request);
+    let created = daemon.control().create_service(wire::CreateServiceRequest { spec: Some(spec) }).await?;
+    Ok(response::created(
+        &json!({ "ID": created.into_inner().service.unwrap_or_default().id, "Warnings": [] }),
+    ))
+}
+
+pub async fn update(daemon: &Daemon, name: &str, mut request: Request) -> Answer {
+    let (json, service) = (request.json().await?, daemon.find::<Service>(name).await?);
+    let (rollback, spec) = match request.parameter("rollback") {
+        "previous" => (Rollback::Previous, None),
+        "" | "none" => (Rollback::None, Some(new_spec(&json, &service, &request)?)),
+        other => {
+            return Err(Error::invalid(format!("invalid rollback {other:?}: expected previous or none")));
+        }
+    };
+    let update = wire::UpdateServiceRequest {
+        service_id: service.id.into(),
+        service_version: Some(request.object_version()?),
+        spec,
+        rollback: rollback.into(),
+    };
+    daemon.control().update_service(update).await?;
+    Ok(response::json(&json!({ "Warnings": [] })))
+}
+
+fn new_spec(json: &Value, service: &Service, request: &Request) -> Result<wire::ServiceSpec, Error> {
+    let current = wire::ServiceSpec::from(&*service.spec);
+    let mut spec = read::service_spec(&read::Object::new(json)?, &current)?;
+    // The protocol has several forms for one setting, such as none and an empty one. A change between them would replace the
+    // tasks.
+    let sent = spec.task.clone().and_then(|task| TaskSpec::try_from(task).ok());
+    if sent.is_some_and(|sent| task_template(&sent) == task_template(&service.spec.task)) {
+        spec.task = current.task;
+    }
+    let earlier: Option<&ServiceSpec> = match request.parameter("registryAuthFrom") {
+        "" | "spec" => Some(&service.spec),
+        "previous-spec" => service.previous_spec.as_deref(),
+        other => {
+            return Err(Error::invalid(format!(
+                "invalid registryAuthFrom {other:?}: expected spec or previous-spec"
+            )));
+        }
+    };
+    container(&mut spec).pull_options =
+        login(request).or_else(|| earlier?.task.container.pull_options.clone());
+    Ok(spec)
+}
+
+fn login(request: &Request) -> Option<PullOptions> {
+    let login = request.registry_auth();
+    (!login.is_empty()).then(|| PullOptions { registry_auth: login.to_owned() })
+}
+
+fn container(spec: &mut wire::ServiceSpec) -> &mut wire::ContainerSpec {
+    let runtime = &mut spec.task.get_or_insert_default().runtime;
+    let wire::task_spec::Runtime::Container(container) =
+        runtime.get_or_insert_with(|| wire::task_spec::Runtime::Container(Default::default()));
+    container
+}
+
+pub async fn remove(daemon: &Daemon, name: &str) -> Answer {
+    let service: Service = daemon.find(name).await?;
+    daemon.control().remove_service(wire::RemoveServiceRequest { service_id: service.id.into() }).await?;
+    Ok(response::empty(StatusCode::OK))
+}

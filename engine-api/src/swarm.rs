@@ -1,0 +1,88 @@
+//! Creates, joins, changes and leaves a swarm.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use docker_json::read::{self, Object};
+use http::StatusCode;
+use identity::certificate::Issuer;
+use proto::local::{LeaveRequest, UnlockRequest};
+use proto::model::{Cluster, TlsInfo};
+use proto::wire::{ClusterSpec, GetUnlockKeyRequest, KeyRotation, UpdateClusterRequest};
+use serde_json::{Value, json};
+
+use crate::daemon::Daemon;
+use crate::error::Error;
+use crate::request::Request;
+use crate::response::{self, Answer};
+
+pub async fn inspect(daemon: &Daemon) -> Answer {
+    Ok(response::json(&describe(&daemon.cluster().await?)))
+}
+
+pub fn describe(cluster: &Cluster) -> Value {
+    let root = &cluster.root_ca;
+    // During a rotation the new root signs. Clients follow it by comparing the issuers of the nodes with this one.
+    let signing = root.rotation.as_ref().map_or(&root.cert, |rotation| &rotation.cert);
+    let issuer = Issuer::of_root(&String::from_utf8_lossy(signing));
+    let (issuer_subject, issuer_public_key) =
+        issuer.map(|issuer| (issuer.subject, issuer.public_key)).unwrap_or_default();
+    let mut json = docker_json::cluster::inspect(cluster);
+    json["TLSInfo"] = tls_info(&TlsInfo { trust_root: root.cert.clone(), issuer_subject, issuer_public_key });
+    json
+}
+
+pub fn tls_info(tls: &TlsInfo) -> Value {
+    json!({
+        "TrustRoot": String::from_utf8_lossy(&tls.trust_root),
+        "CertIssuerSubject": STANDARD.encode(&tls.issuer_subject),
+        "CertIssuerPublicKey": STANDARD.encode(&tls.issuer_public_key),
+    })
+}
+
+pub async fn init(daemon: &Daemon, mut request: Request) -> Answer {
+    let init = read::init(&Object::new(&request.json().await?)?)?;
+    let node = daemon.node().init(init).await.map_err(Error::of_node)?.into_inner().node_id;
+    Ok(response::json(&node.into()))
+}
+
+pub async fn join(daemon: &Daemon, mut request: Request) -> Answer {
+    let join = read::join(&Object::new(&request.json().await?)?)?;
+    daemon.node().join(join).await.map_err(Error::of_node)?;
+    Ok(response::empty(StatusCode::OK))
+}
+
+pub async fn leave(daemon: &Daemon, request: Request) -> Answer {
+    daemon.node().leave(LeaveRequest { force: request.flag("force") }).await.map_err(Error::of_node)?;
+    Ok(response::empty(StatusCode::OK))
+}
+
+pub async fn update(daemon: &Daemon, mut request: Request) -> Answer {
+    let (json, cluster) = (request.json().await?, daemon.cluster().await?);
+    let mut spec = ClusterSpec::from(&cluster.spec);
+    read::change_cluster(&Object::new(&json)?, &mut spec)?;
+    let update = UpdateClusterRequest {
+        cluster_id: cluster.id.into(),
+        cluster_version: Some(request.object_version()?),
+        spec: Some(spec),
+        rotation: Some(KeyRotation {
+            worker_join_token: request.flag("rotateWorkerToken"),
+            manager_join_token: request.flag("rotateManagerToken"),
+            manager_unlock_key: request.flag("rotateManagerUnlockKey"),
+        }),
+    };
+    daemon.control().update_cluster(update).await?;
+    Ok(response::empty(StatusCode::OK))
+}
+
+pub async fn unlock_key(daemon: &Daemon) -> Answer {
+    let key = daemon.ca().get_unlock_key(GetUnlockKeyRequest {}).await?.into_inner().unlock_key;
+    let key =
+        if key.is_empty() { String::new() } else { format!("SWMKEY-1-{}", STANDARD_NO_PAD.encode(key)) };
+    Ok(response::json(&json!({ "UnlockKey": key })))
+}
+
+pub async fn unlock(daemon: &Daemon, mut request: Request) -> Answer {
+    let unlock_key = Object::new(&request.json().await?)?.get("UnlockKey")?;
+    daemon.node().unlock(UnlockRequest { unlock_key }).await.map_err(Error::of_node)?;
+    Ok(response::empty(StatusCode::OK))
+}

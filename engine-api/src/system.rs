@@ -1,0 +1,104 @@
+//! Describes the daemon and its machine, and looks images up in their registries.
+
+use std::time::SystemTime;
+
+use proto::local::info_response::State;
+use proto::local::{InfoRequest, InfoResponse, ListImagesRequest, ResolveImageRequest};
+use proto::model::Node;
+use serde_json::{Value, json};
+
+use crate::daemon::{Daemon, Object};
+use crate::error::Error;
+use crate::request::Request;
+use crate::response::{self, Answer};
+use crate::{swarm, version};
+
+pub async fn version(daemon: &Daemon) -> Answer {
+    let info = daemon.node().info(InfoRequest {}).await?.into_inner();
+    // Docker has the names of the Go language for these.
+    let architecture = match info.architecture.as_str() {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    };
+    let mut details = json!({
+        "ApiVersion": version::NEWEST.to_string(),
+        "MinAPIVersion": version::OLDEST.to_string(),
+        "Os": info.os,
+        "Arch": architecture,
+        "KernelVersion": info.kernel_version,
+        "GitCommit": "",
+        "GoVersion": "",
+        "BuildTime": "",
+    });
+    details["Components"] = json!([
+        { "Name": "swarmd", "Version": info.version },
+        { "Name": "containerd", "Version": info.containerd_version },
+    ]);
+    details["Platform"] = json!({ "Name": "swarmd" });
+    details["Version"] = info.version.into();
+    Ok(response::json(&details))
+}
+
+pub async fn info(daemon: &Daemon) -> Answer {
+    let info = daemon.node().info(InfoRequest {}).await?.into_inner();
+    let images = daemon.node().list_images(ListImagesRequest {}).await?.into_inner().images;
+    Ok(response::json(&json!({
+        "Name": info.hostname,
+        "ServerVersion": info.version,
+        "OSType": info.os,
+        "Architecture": info.architecture,
+        "KernelVersion": info.kernel_version,
+        "NCPU": info.nano_cpus / 1_000_000_000,
+        "MemTotal": info.memory_bytes,
+        "DockerRootDir": info.data_root,
+        "Containers": info.tasks_running,
+        "ContainersRunning": info.tasks_running,
+        "Images": images.len(),
+        "Labels": [],
+        // Older clients look their login for Docker Hub up under this name.
+        "IndexServerAddress": "https://index.docker.io/v1/",
+        "SystemTime": docker_json::timestamp(SystemTime::now()),
+        "Warnings": Vec::from_iter(info.warnings.iter().map(|warning| format!("WARNING: {warning}"))),
+        "Swarm": membership(daemon, &info).await?,
+    })))
+}
+
+async fn membership(daemon: &Daemon, info: &InfoResponse) -> Result<Value, Error> {
+    let state = match info.state() {
+        State::Inactive => "inactive",
+        State::Pending => "pending",
+        State::Active => "active",
+        State::Error => "error",
+        State::Locked => "locked",
+    };
+    let mut json = json!({
+        "NodeID": info.node_id,
+        "NodeAddr": info.node_addr,
+        "LocalNodeState": state,
+        "ControlAvailable": info.control_available,
+        "Error": info.error,
+    });
+    let mut nodes = Vec::new();
+    if info.control_available {
+        nodes = Node::list(daemon, Default::default()).await?;
+        json["Cluster"] = swarm::describe(&daemon.cluster().await?);
+        json["Cluster"].as_object_mut().map(|cluster| cluster.remove("JoinTokens"));
+        (json["Nodes"], json["Managers"]) = (info.nodes.into(), info.managers.into());
+    }
+    // A worker knows only the addresses of the managers.
+    let manager = |addr: &String| {
+        let node =
+            nodes.iter().find(|node| node.manager.as_ref().is_some_and(|manager| manager.addr == *addr));
+        json!({ "NodeID": node.map_or("", |node| node.id.as_str()), "Addr": addr })
+    };
+    json["RemoteManagers"] = info.manager_addrs.iter().map(manager).collect();
+    Ok(json)
+}
+
+pub async fn distribution(daemon: &Daemon, image: &str, request: Request) -> Answer {
+    let request =
+        ResolveImageRequest { image: image.to_owned(), registry_auth: request.registry_auth().to_owned() };
+    let digest = daemon.node().resolve_image(request).await?.into_inner().digest;
+    Ok(response::json(&json!({ "Descriptor": { "digest": digest }, "Platforms": [] })))
+}

@@ -1,0 +1,74 @@
+//! Lists the tasks of the swarm.
+
+use std::collections::BTreeMap;
+
+use proto::model::{Network, NetworkId, Node, Service, Task};
+use proto::wire::{TaskState, list_tasks_request};
+use serde_json::Value;
+
+use crate::daemon::{Daemon, Object};
+use crate::error::Error;
+use crate::filters::Filters;
+use crate::request::Request;
+use crate::response::{self, Answer};
+
+const FILTERS: [&str; 8] =
+    ["id", "name", "label", "service", "node", "desired-state", "runtime", "_up-to-date"];
+const DESIRED_STATES: [(&str, TaskState); 6] = [
+    ("accepted", TaskState::Accepted),
+    ("ready", TaskState::Ready),
+    ("running", TaskState::Running),
+    ("complete", TaskState::Complete),
+    ("shutdown", TaskState::Shutdown),
+    ("remove", TaskState::Remove),
+];
+
+pub async fn list(daemon: &Daemon, request: Request) -> Answer {
+    let filters = Filters::parse(request.parameter("filters"), &FILTERS)?;
+    let mut wanted = list_tasks_request::Filters {
+        id_prefixes: filters.values("id").to_vec(),
+        name_prefixes: filters.values("name").to_vec(),
+        runtimes: filters.values("runtime").to_vec(),
+        desired_states: filters
+            .choices("desired-state", &DESIRED_STATES)?
+            .into_iter()
+            .map(Into::into)
+            .collect(),
+        up_to_date: !filters.values("_up-to-date").is_empty(),
+        ..Default::default()
+    };
+    for name in filters.values("service") {
+        wanted.service_ids.push(daemon.find::<Service>(name).await?.id.into());
+    }
+    for name in filters.values("node") {
+        wanted.node_ids.push(daemon.find::<Node>(name).await?.id.into());
+    }
+    let mut tasks = Task::list(daemon, wanted).await?;
+    // `docker stack ps` finds the tasks by a label of their services.
+    tasks.retain(|task| {
+        [&task.annotations, &task.service_annotations]
+            .iter()
+            .any(|of| filters.has_labels("label", &of.labels))
+    });
+    let networks = networks(daemon).await?;
+    Ok(response::list(tasks.iter().map(|task| describe(task, &networks))))
+}
+
+pub async fn inspect(daemon: &Daemon, name: &str) -> Answer {
+    Ok(response::json(&describe(&daemon.find(name).await?, &networks(daemon).await?)))
+}
+
+async fn networks(daemon: &Daemon) -> Result<BTreeMap<NetworkId, Value>, Error> {
+    let networks = Network::list(daemon, Default::default()).await?;
+    Ok(networks.iter().map(|network| (network.id.clone(), docker_json::network::of_task(network))).collect())
+}
+
+fn describe(task: &Task, networks: &BTreeMap<NetworkId, Value>) -> Value {
+    let mut json = docker_json::task::inspect(task);
+    for (position, attachment) in task.attachments.iter().enumerate() {
+        if let Some(network) = networks.get(&attachment.network) {
+            json["NetworksAttachments"][position]["Network"] = network.clone();
+        }
+    }
+    json
+}
