@@ -81,12 +81,12 @@ impl<'a> Daemon<'a> {
     }
 
     fn socket(host: &Host) -> String {
-        format!("unix://{}/docker.sock", host.folder().display())
+        format!("unix://{}/dockerd.sock", host.folder().display())
     }
 
     /// Returns the path of the socket of the daemon's API.
     pub fn socket_path(&self) -> String {
-        format!("{}/docker.sock", self.host.folder().display())
+        format!("{}/dockerd.sock", self.host.folder().display())
     }
 
     pub fn pid(&self) -> i32 {
