@@ -50,7 +50,7 @@ type Reply = oneshot::Sender<Result<(), Error>>;
 type AuditReply = oneshot::Sender<Result<Vec<String>, Error>>;
 
 pub(super) enum Request {
-    /// The task runs already, and its sandbox exists.
+    /// The container runs already, and its sandbox exists.
     Adopt(SandboxKey, NetworkConfig),
     Attach(SandboxKey, NetworkConfig, Reply),
     Detach(SandboxKey, NetworkConfig, Reply),

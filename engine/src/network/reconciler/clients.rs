@@ -31,7 +31,7 @@ impl Reconciler {
     /// makes up for it.
     pub(super) async fn change_client(&mut self, change: ClientChange, running: &mut Running) {
         if let Some((cancelled, _)) = running.take() {
-            self.dirty.append(cancelled.covered);
+            self.cancel(cancelled);
         }
         match change {
             ClientChange::Join(membership) => {

@@ -23,7 +23,7 @@ use crate::owner::Owner;
 
 /// The state in which a reconciliation started.
 pub(super) struct Reconciliation {
-    pub covered: Dirty,
+    covered: Dirty,
     /// Nothing was pending, so every change repairs what another program has changed.
     is_audit: bool,
     created: BTreeSet<SandboxKey>,
@@ -98,6 +98,12 @@ impl Reconciler {
         });
         let spared = BTreeSet::from_iter(spared);
         Ok(if spared.is_empty() { Scope::All } else { Scope::AllExcept(spared) })
+    }
+
+    /// Leaves all that the reconciliation covered to the next one.
+    pub(super) fn cancel(&mut self, reconciliation: Reconciliation) {
+        self.confirmations.finish(reconciliation.updates, &self.desired.directory, |_| true);
+        self.dirty.append(reconciliation.covered);
     }
 
     pub(super) fn finish(&mut self, mut reconciliation: Reconciliation, outcome: &Outcome) {
