@@ -217,6 +217,20 @@ fn assert_old_keys_are_useless(lab: &Lab, kept: &str, inside: TaskProcess, task:
     assert_eq!((capture.count(&to), capture.count(&from)), (0, 5));
 }
 
+fn assert_the_mesh_sends_no_cleartext(lab: &Lab) {
+    let h1 = lab.host(1);
+    let capture = Capture::start(lab);
+    h1.ctl(&["network", "create", "--ingress", "--opt", "encrypted", "mesh"]).ok();
+    let create = ["service", "create", "--detach", "--constraint", "node.hostname==h2", "-p", "8080:80"];
+    h1.ctl(&[&create[..], &["--name", "published", &lab.web_image()]].concat()).ok();
+    wait("the page through a node without a task", GUEST_TIMEOUT, || {
+        let page = lab.bridge_sh(&format!("timeout 5 busybox wget -qO- http://{}:8080/", h1.addr()));
+        if page.stdout.contains("client=192.168.77.1\n") { Ok(()) } else { Err(page) }
+    });
+    assert!(capture.count("ip proto 50") >= 2);
+    assert_eq!(capture.count("udp port 4789"), 0);
+}
+
 #[test]
 #[ignore = "needs a kernel with ESP: see in_a_guest"]
 fn an_encrypted_network_sends_no_cleartext_and_loses_no_packet() {
@@ -267,23 +281,10 @@ fn an_encrypted_network_sends_no_cleartext_and_loses_no_packet() {
     // A network on a single node needs no keys.
     h1.ctl(&["service", "scale", "--detach", "web=1"]).ok();
     [h1, h2].iter().for_each(|host| _ = wait_associations(host, 0, &BTreeSet::new()));
-}
 
-#[test]
-#[ignore = "needs a kernel with ESP: see in_a_guest"]
-fn an_encrypted_mesh_sends_no_cleartext_between_nodes() {
-    let lab = Lab::swarm_with("an encrypted mesh", 1, 1, &["--dispatcher-heartbeat", "60s"]);
-    let h1 = lab.host(1);
-    let capture = Capture::start(&lab);
-    h1.ctl(&["network", "create", "--ingress", "--opt", "encrypted", "mesh"]).ok();
-    let create = ["service", "create", "--detach", "--constraint", "node.hostname==h2", "-p", "8080:80"];
-    h1.ctl(&[&create[..], &["--name", "web", &lab.web_image()]].concat()).ok();
-    wait("the page through a node without a task", GUEST_TIMEOUT, || {
-        let page = lab.bridge_sh(&format!("timeout 5 busybox wget -qO- http://{}:8080/", h1.addr()));
-        if page.stdout.contains("client=192.168.77.1\n") { Ok(()) } else { Err(page) }
-    });
-    assert!(capture.count("ip proto 50") >= 2);
-    assert_eq!(capture.count("udp port 4789"), 0);
+    // Two nodes are enough for a mesh, and a guest is slow.
+    h1.ctl(&["node", "update", "--label-add", "swarm.ingress=false", "h3"]).ok();
+    assert_the_mesh_sends_no_cleartext(&lab);
 }
 
 /// On this machine's own kernel, either the network works or the task says what the kernel lacks.
