@@ -1,5 +1,4 @@
-//! What runs on one machine: containers with their images, volumes and logs, and their networks and name servers. See
-//! `docs/engine.md`.
+//! Runs the containers of one machine, with their images, volumes, logs, networks and name servers. See `docs/engine.md`.
 //!
 //! The engine works without a swarm. Each client gets handles for one [`Owner`], so none can remove what another has made.
 

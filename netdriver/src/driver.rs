@@ -50,7 +50,7 @@ pub struct PortRequest<'a> {
     pub attachment: &'a Attachment,
     /// The name of the sandbox's interface, if it gets one.
     pub interface: &'a str,
-    /// That of the network's devices, if it has any.
+    /// The MTU of the network's devices, if it has any.
     pub mtu: Option<u32>,
 }
 

@@ -69,7 +69,7 @@ impl Default for DesiredState {
 }
 
 impl DesiredState {
-    /// Starts anew with all that the managers say, for the node `own`.
+    /// Empties the directory and the memberships in encrypted networks. `own` is the id of this node.
     pub fn reset_overlays(&mut self, own: NodeId, underlay: Option<Underlay>) {
         (self.directory, self.memberships) = (Directory::new(own.clone()), Memberships::new(own));
         (self.underlay, self.has_unknown_attachment) = (underlay, false);
@@ -83,7 +83,7 @@ impl DesiredState {
         self.sandboxes.remove(sandbox);
     }
 
-    /// The owner wants nothing any more.
+    /// Makes all sandboxes and networks of the owner strays, which the next reconciliation removes.
     pub fn remove_all(&mut self, owner: Owner) {
         self.forget(owner);
         self.adopted.insert(owner);
@@ -93,13 +93,13 @@ impl DesiredState {
         }
     }
 
-    /// It is not known any more what the owner wants.
+    /// Forgets the owner's sandboxes. The kernel keeps them until the owner's next adoption.
     pub fn forget(&mut self, owner: Owner) {
         self.sandboxes.retain(|key, _| !owner.has(key.as_str()));
         self.adopted.remove(&owner);
     }
 
-    /// Returns whether some owner's strays can be told, so that the whole node is worth an audit.
+    /// Returns whether an owner has finished its adoption. Before that, the whole node is not audited.
     pub fn is_any_adopted(&self) -> bool {
         !self.adopted.is_empty()
     }

@@ -22,7 +22,7 @@ const FIRST_INBOUND_TABLE: u32 = 100;
 /// The parts of the node that a sandbox is connected to.
 pub struct Context<'a> {
     pub networks: &'a BTreeMap<NetworkKey, Network>,
-    /// Of the networks that have devices.
+    /// The MTUs of the networks that have devices.
     pub mtus: &'a BTreeMap<NetworkKey, u32>,
     /// The gateway, and the sandbox's address on its bridge, if the sandbox has outbound access.
     pub outbound: Option<(Gateway<'a>, Ipv4Addr)>,

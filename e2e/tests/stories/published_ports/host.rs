@@ -1,4 +1,4 @@
-//! What the administrator of a node controls: its firewall, and whether it takes connections.
+//! The administrator of a node controls its firewall, and whether it takes connections.
 
 use super::*;
 

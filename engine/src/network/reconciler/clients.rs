@@ -15,7 +15,7 @@ use crate::owner::Owner;
 /// The node's part in a swarm, which overlay networks need.
 pub struct Membership {
     pub node: NodeId,
-    /// That of the last session, if there was one.
+    /// The underlay of the last session, if there was one.
     pub underlay: Option<Underlay>,
     pub cache: CacheWriter,
 }

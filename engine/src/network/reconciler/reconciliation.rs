@@ -88,7 +88,7 @@ impl Reconciler {
         Some((reconciliation, Box::pin(work)))
     }
 
-    /// The whole node, but for what belongs to owners whose strays cannot be told yet.
+    /// The scope of the whole node, without the namespaces of owners that have not finished their adoption.
     fn whole_node(&self) -> Result<Scope, String> {
         let is_unknown = |id: &str| !self.desired.adopted.contains(&Owner::of(id));
         let spared = self.kernel.existing_netns()?.into_iter().filter(|netns| match netns {
