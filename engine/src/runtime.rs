@@ -15,6 +15,7 @@ pub mod containerd;
 mod error;
 pub mod fake;
 mod files;
+mod garbage;
 mod health;
 mod image;
 pub(crate) mod images;

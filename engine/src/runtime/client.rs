@@ -2,6 +2,7 @@
 
 use std::error::Error as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use containerd_client::services::v1::containers_client::ContainersClient;
 use containerd_client::services::v1::content_client::ContentClient;
@@ -15,6 +16,7 @@ use containerd_client::services::v1::tasks_client::TasksClient;
 use containerd_client::services::v1::version_client::VersionClient;
 use proto::root_cause;
 use tokio::net::UnixStream;
+use tokio::sync::Notify;
 use tonic::metadata::MetadataValue;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -33,6 +35,7 @@ pub(super) type Service = InterceptedService<Channel, Headers>;
 pub(super) struct Client {
     channel: Channel,
     headers: Headers,
+    garbage: Arc<Notify>,
 }
 
 /// Adds headers to each request: the namespace, and the lease that protects the objects that the request creates.
@@ -66,13 +69,22 @@ impl Client {
         let socket: PathBuf = socket.to_owned();
         let endpoint = Endpoint::from_static("http://containerd.invalid");
         let channel = endpoint.connect_with_connector_lazy(tower_connector(socket));
-        Self { channel, headers: Headers::default() }
+        Self { channel, headers: Headers::default(), garbage: Arc::default() }
     }
 
     /// The same connection; `lease` protects everything that is created through it.
     pub(super) fn leased(&self, lease: &str) -> Self {
         let lease = lease.parse().expect("our lease names are plain ASCII");
-        Self { channel: self.channel.clone(), headers: Headers { lease: Some(lease) } }
+        Self { headers: Headers { lease: Some(lease) }, ..self.clone() }
+    }
+
+    /// Call this after the removal of a snapshot or a lease. See [`garbage`](super::garbage).
+    pub(super) fn request_collection(&self) {
+        self.garbage.notify_one();
+    }
+
+    pub(super) async fn collection_requested(&self) {
+        self.garbage.notified().await;
     }
 
     services! {

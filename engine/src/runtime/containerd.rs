@@ -13,14 +13,17 @@ mod shims;
 mod task_error;
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use containerd_client::services::v1::{CreateNamespaceRequest, Namespace, PluginsRequest};
+use parking_lot::Mutex;
 use tokio::io::AsyncRead;
 use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinSet;
 use tonic::Code;
 
 use super::cgroup::Cgroups;
@@ -117,6 +120,8 @@ pub struct Containerd {
     /// Limits how many health checks are started at the same time.
     probe_starts: Semaphore,
     supervisor: Option<Supervisor>,
+    /// Dropping it ends the collection of garbage.
+    collector: Mutex<JoinSet<Infallible>>,
 }
 
 impl Containerd {
@@ -157,6 +162,8 @@ impl Containerd {
         let images = Images::open(client.clone(), snapshotter.clone(), insecure, certs, scratch).await?;
         let cgroups = Cgroups::detect(&config.cgroup_parent);
         let shims = Shims::open(client.clone(), socket, &config, cgroups.clone()).await?;
+        let mut collector = JoinSet::new();
+        collector.spawn(super::garbage::collect(client.clone()));
         Ok(Self {
             config,
             client,
@@ -168,11 +175,13 @@ impl Containerd {
             shims,
             probe_starts: Semaphore::new(probe::STARTS),
             supervisor: None,
+            collector: Mutex::new(collector),
         })
     }
 
     /// Cancels pulls, and stops containerd if this process has started it. Containers go on.
     pub async fn shutdown(&self) {
+        self.collector.lock().abort_all();
         self.images.shutdown().await;
         self.shims.shutdown().await;
         if let Some(supervisor) = &self.supervisor {

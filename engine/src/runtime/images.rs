@@ -46,7 +46,7 @@ pub(super) use pull::holds_snapshot;
 use super::client::{Client, failed, or_absent};
 use super::{Error, ImageSummary, PullPhase, PullProgress, RegistryAuth, ResolvedImage};
 use crate::timed::timed;
-use lease::Lease;
+pub(super) use lease::Lease;
 use pull::Pull;
 use registry::{Fetched, Registries, Session};
 use retry::Retry;

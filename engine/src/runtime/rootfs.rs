@@ -87,6 +87,7 @@ impl RootFs {
         });
         let outcome = looked.await.expect("looking into an image does not panic");
         let _ = self.client.snapshots().remove(RemoveSnapshotRequest { snapshotter, key }).await;
+        self.client.request_collection();
         outcome
     }
 }

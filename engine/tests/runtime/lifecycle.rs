@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use engine::logs::LogSource;
 use engine::runtime::{ContainerConfig, Error, Runtime, Signal, Status};
 
-use crate::node::{Node, within_limit};
+use crate::node::{Node, until, within_limit};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_container_runs_and_is_removed_completely() {
@@ -125,5 +125,25 @@ async fn a_created_container_keeps_its_image() {
     node.images().remove(&config.image, true).await.unwrap();
     node.runtime().start("waiting").await.unwrap();
     assert_eq!(within_limit(node.runtime().wait("waiting")).await.unwrap().code, 0);
+    node.runtime().shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_container_that_is_removed_during_a_garbage_collection_leaves_no_files() {
+    let node = Node::start().await;
+    let snapshots = node.config.data_root.join("containerd/io.containerd.snapshotter.v1.overlayfs/snapshots");
+    let list =
+        || -> Vec<_> { std::fs::read_dir(&snapshots).unwrap().flatten().map(|entry| entry.path()).collect() };
+    node.run(&node.script("large", "echo >/marker")).await;
+    let large = list().into_iter().find(|snapshot| snapshot.join("fs/marker").exists()).unwrap().join("fs");
+    node.run(&node.script("small", "true")).await;
+    // To delete so many files keeps the collection busy. Links are made faster than files.
+    let links = Vec::from_iter((0..30_000).map(|number| large.join(number.to_string())));
+    links.iter().for_each(|link| std::fs::hard_link(large.join("marker"), link).unwrap());
+
+    node.runtime().remove("large").await.unwrap();
+    until("the collection has begun", || links[..100].iter().any(|link| !link.exists())).await;
+    node.runtime().remove("small").await.unwrap();
+    until("only the two layers of the image are left", || list().len() == 2).await;
     node.runtime().shutdown().await;
 }

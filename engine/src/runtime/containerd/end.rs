@@ -168,6 +168,7 @@ impl Containerd {
         };
         failpoint::reached("container: remove");
         let (container, snapshot) = tokio::join!(container, snapshot);
+        self.client.request_collection();
         container.map_err(failed("remove the container"))?;
         snapshot.map_err(failed("remove the container's file system"))?;
         self.cgroups.remove(id).await?;

@@ -15,13 +15,13 @@ const PREFIX: &str = "swarm-import-";
 const EXPIRY: Duration = Duration::from_secs(24 * 3600);
 
 /// The owner must call [`release`](Self::release).
-pub(super) struct Lease {
+pub(in crate::runtime) struct Lease {
     client: Client,
     id: String,
 }
 
 impl Lease {
-    pub(super) async fn take(client: &Client) -> Result<Self, Error> {
+    pub(in crate::runtime) async fn take(client: &Client) -> Result<Self, Error> {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
         let started = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -45,6 +45,13 @@ impl Lease {
             let error = failed("release a lease")(status);
             tracing::warn!(%error, "containerd keeps an unused lease until it expires");
         }
+        self.client.request_collection();
+    }
+
+    /// Returns when containerd has collected its garbage.
+    pub(in crate::runtime) async fn release_and_collect(self) -> Result<(), Error> {
+        let request = DeleteRequest { id: self.id, sync: true };
+        self.client.leases().delete(request).await.map(drop).map_err(failed("collect its garbage"))
     }
 }
 
