@@ -1,5 +1,6 @@
 //! Errors, with the status codes that Docker has for them.
 
+use engine::runtime;
 use http::StatusCode;
 use proto::NOT_A_MANAGER;
 use tonic::{Code, Status};
@@ -25,6 +26,10 @@ impl Error {
 
     pub fn unsupported(what: &str) -> Self {
         Self::new(StatusCode::NOT_IMPLEMENTED, format!("{what} is not supported by this version of swarmd"))
+    }
+
+    pub fn unsupported_endpoint(method: &str, path: &[&str]) -> Self {
+        Self::unsupported(&format!("{method} /{}", path.join("/")))
     }
 
     /// For calls that the node answers itself. Docker has 503 if the node's part in a swarm rules a request out.
@@ -59,6 +64,25 @@ impl From<Status> for Error {
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
         Self::new(code, status.message())
+    }
+}
+
+impl From<runtime::Error> for Error {
+    fn from(error: runtime::Error) -> Self {
+        use runtime::Error::*;
+        let status = match error {
+            NoSuchImage { .. } | NoSuchContainer { .. } | Denied { .. } | Platform { .. } => {
+                StatusCode::NOT_FOUND
+            }
+            Reference { .. } | Archive { .. } | Config { .. } | BindSource(_) | Start { .. } => {
+                StatusCode::BAD_REQUEST
+            }
+            ImageInUse { .. } | Exists { .. } | NotRunning { .. } => StatusCode::CONFLICT,
+            NotOwned(_) => StatusCode::FORBIDDEN,
+            Unavailable { .. } => StatusCode::SERVICE_UNAVAILABLE,
+            _ => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        Self::new(status, proto::with_causes(&error))
     }
 }
 

@@ -1,13 +1,16 @@
 //! Docker's Engine API. See `docs/engine-api.md`.
 //!
-//! Each request becomes calls on the daemon's own socket, so the rules are those of `swarmctl`. Nothing is kept here.
+//! A request about the swarm becomes calls on the daemon's own socket, so the rules are those of `swarmctl`. All others go to the
+//! engine. Nothing is kept here.
 
 mod daemon;
 mod error;
 mod filters;
+mod images;
 mod logs;
 mod networks;
 mod nodes;
+mod processes;
 mod request;
 mod response;
 mod router;
@@ -16,11 +19,13 @@ mod swarm;
 mod system;
 mod tasks;
 mod version;
+mod volumes;
 
 use std::convert::Infallible;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use engine::local::Local;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -39,7 +44,7 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(300);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Answers until `stop`. `daemon` is the socket that `swarmctl` uses.
-pub async fn serve(listener: UnixListener, daemon: PathBuf, stop: CancellationToken) {
+pub async fn serve(listener: UnixListener, daemon: PathBuf, local: Local, stop: CancellationToken) {
     let (daemon, mut connections) = (Daemon::new(daemon), JoinSet::new());
     let mut server = http1::Builder::new();
     server
@@ -57,10 +62,10 @@ pub async fn serve(listener: UnixListener, daemon: PathBuf, stop: CancellationTo
             tokio::time::sleep(ACCEPT_PAUSE).await;
             continue;
         };
-        let daemon = daemon.clone();
+        let (daemon, local) = (daemon.clone(), local.clone());
         let service = service_fn(move |request| {
-            let daemon = daemon.clone();
-            Box::pin(async move { Ok::<_, Infallible>(router::answer(&daemon, request).await) })
+            let (daemon, local) = (daemon.clone(), local.clone());
+            Box::pin(async move { Ok::<_, Infallible>(router::answer(&daemon, &local, request).await) })
         });
         connections.spawn(server.serve_connection(TokioIo::new(stream), service));
     }

@@ -2,6 +2,7 @@
 
 use docker_json::network::Swarm;
 use docker_json::read;
+use engine::local::Local;
 use http::StatusCode;
 use proto::local::InfoRequest;
 use proto::model::{Network, Node, OVERLAY_DRIVER, Service, Task};
@@ -16,7 +17,17 @@ use crate::response::{self, Answer};
 
 const FILTERS: [&str; 6] = ["id", "name", "label", "driver", "scope", "type"];
 
-pub async fn list(daemon: &Daemon, request: Request) -> Answer {
+pub async fn route(daemon: &Daemon, _: &Local, method: &str, path: &[&str], request: Request) -> Answer {
+    match (method, path) {
+        ("GET", ["networks"]) => list(daemon, request).await,
+        ("POST", ["networks", "create"]) => create(daemon, request).await,
+        ("GET", ["networks", name]) => inspect(daemon, name, request).await,
+        ("DELETE", ["networks", name]) => remove(daemon, name).await,
+        _ => Err(Error::unsupported_endpoint(method, path)),
+    }
+}
+
+async fn list(daemon: &Daemon, request: Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &FILTERS)?;
     filters.choices("type", &[("custom", ()), ("builtin", ())])?;
     let wanted =
@@ -47,7 +58,7 @@ fn has_name(name: &str, pattern: &str) -> bool {
     }
 }
 
-pub async fn inspect(daemon: &Daemon, name: &str, request: Request) -> Answer {
+async fn inspect(daemon: &Daemon, name: &str, request: Request) -> Answer {
     if !["", "swarm"].contains(&request.parameter("scope")) {
         return Err(Error::not_found(Network::KIND, name));
     }
@@ -61,7 +72,7 @@ pub async fn inspect(daemon: &Daemon, name: &str, request: Request) -> Answer {
     Ok(response::json(&docker_json::network::inspect(&network, &swarm, request.flag("verbose"))))
 }
 
-pub async fn create(daemon: &Daemon, mut request: Request) -> Answer {
+async fn create(daemon: &Daemon, mut request: Request) -> Answer {
     let json = request.json().await?;
     let json = read::Object::new(&json)?;
     let (driver, scope): (String, String) = (json.get("Driver")?, json.get("Scope")?);
@@ -74,7 +85,7 @@ pub async fn create(daemon: &Daemon, mut request: Request) -> Answer {
     Ok(response::created(&json!({ "Id": network.id, "Warning": "" })))
 }
 
-pub async fn remove(daemon: &Daemon, name: &str) -> Answer {
+async fn remove(daemon: &Daemon, name: &str) -> Answer {
     let network: Network = daemon.find(name).await?;
     daemon
         .control()

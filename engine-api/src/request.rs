@@ -1,6 +1,5 @@
 //! The parameters and the body of a request.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,9 +18,10 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Request {
     pub api_version: Version,
-    query: BTreeMap<String, String>,
-    headers: HeaderMap,
-    body: Option<Incoming>,
+    /// A name may be there several times.
+    pub query: Vec<(String, String)>,
+    pub headers: HeaderMap,
+    pub body: Option<Incoming>,
 }
 
 impl Request {
@@ -33,7 +33,7 @@ impl Request {
 
     /// A missing parameter is empty.
     pub fn parameter(&self, name: &str) -> &str {
-        self.query.get(name).map_or("", |value| value.trim())
+        self.query.iter().find(|(key, _)| key == name).map_or("", |(_, value)| value.trim())
     }
 
     /// As in Docker, all values are true but a few.

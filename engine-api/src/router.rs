@@ -1,5 +1,6 @@
 //! Finds the handler of a request.
 
+use engine::local::Local;
 use http::{HeaderValue, StatusCode};
 use hyper::body::Incoming;
 use percent_encoding::percent_decode_str;
@@ -8,30 +9,16 @@ use crate::daemon::Daemon;
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{self, Answer, Response};
-use crate::{logs, networks, nodes, services, swarm, system, tasks, version};
+use crate::{images, logs, networks, nodes, processes, services, swarm, system, tasks, version, volumes};
 
 /// The first segments of Docker's paths of which some or all are not served.
-const UNSUPPORTED: [&str; 15] = [
-    "auth",
-    "build",
-    "commit",
-    "configs",
-    "containers",
-    "events",
-    "exec",
-    "grpc",
-    "images",
-    "networks",
-    "plugins",
-    "secrets",
-    "session",
-    "system",
-    "volumes",
-];
+const UNSUPPORTED: [&str; 10] =
+    ["build", "commit", "configs", "containers", "events", "grpc", "plugins", "secrets", "session", "system"];
 
-pub async fn answer(daemon: &Daemon, request: http::Request<Incoming>) -> Response {
+pub async fn answer(daemon: &Daemon, local: &Local, request: http::Request<Incoming>) -> Response {
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
-    let mut response = route(daemon, method.as_str(), &path, request).await.unwrap_or_else(response::error);
+    let mut response =
+        route(daemon, local, method.as_str(), &path, request).await.unwrap_or_else(response::error);
     tracing::debug!(%method, path, status = response.status().as_u16(), "answered a request of Docker's API");
     let headers = response.headers_mut();
     // Clients negotiate the version by this header, also after an error.
@@ -42,7 +29,13 @@ pub async fn answer(daemon: &Daemon, request: http::Request<Incoming>) -> Respon
     response
 }
 
-async fn route(daemon: &Daemon, method: &str, path: &str, request: http::Request<Incoming>) -> Answer {
+async fn route(
+    daemon: &Daemon,
+    local: &Local,
+    method: &str,
+    path: &str,
+    request: http::Request<Incoming>,
+) -> Answer {
     let path = percent_decode_str(path).decode_utf8_lossy();
     let segments = Vec::from_iter(path.split('/').filter(|segment| !segment.is_empty()));
     let (version, segments) = version::split(&segments)?;
@@ -74,15 +67,13 @@ async fn route(daemon: &Daemon, method: &str, path: &str, request: http::Request
         ("GET", ["tasks"]) => tasks::list(daemon, request).await,
         ("GET", ["tasks", name]) => tasks::inspect(daemon, name).await,
         ("GET", ["tasks", name, "logs"]) => logs::of_task(daemon, name, request).await,
-        ("GET", ["networks"]) => networks::list(daemon, request).await,
-        ("POST", ["networks", "create"]) => networks::create(daemon, request).await,
-        ("GET", ["networks", name]) => networks::inspect(daemon, name, request).await,
-        ("DELETE", ["networks", name]) => networks::remove(daemon, name).await,
+        (_, ["networks", ..]) => networks::route(daemon, local, method, segments, request).await,
+        (_, ["images" | "auth", ..]) => images::route(local, method, segments, request).await,
+        (_, ["volumes", ..]) => volumes::route(local, method, segments, request).await,
+        (_, ["exec", ..]) => processes::route(local, method, segments, request).await,
         // `docker stack` lists them for each stack.
         ("GET", ["secrets" | "configs"]) => daemon.cluster().await.map(|_| response::list([])),
-        (_, [first, ..]) if UNSUPPORTED.contains(first) => {
-            Err(Error::unsupported(&format!("{method} /{}", segments.join("/"))))
-        }
+        (_, [first, ..]) if UNSUPPORTED.contains(first) => Err(Error::unsupported_endpoint(method, segments)),
         _ => Err(Error::new(StatusCode::NOT_FOUND, "page not found")),
     }
 }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use engine::local::Local;
 use engine::runtime::containerd::{self, Containerd};
 use engine::{Engine, Images, images, published_ports};
 use identity::{CertificateDir, listener};
@@ -60,6 +61,7 @@ pub async fn run(settings: Settings) -> Result<()> {
     let stop_engine = CancellationToken::new();
     let (engine, engine_work) = Engine::new(containerd.clone(), netdriver.clone(), stop_engine.clone());
     let engine_work = JoinSet::from_iter([engine_work]);
+    let local = Local::open(&engine, containerd.clone(), &settings.data_root).await?;
     let (manager_availability, manager) = watch::channel(ManagerAvailability::Starting);
     let key_name = format!("swarmd:{}", crate::machine::id(&settings.exec_root));
     let certificates = CertificateDir::new(&settings.data_root).with_keyring(key_name);
@@ -86,7 +88,9 @@ pub async fn run(settings: Settings) -> Result<()> {
     }
     let api = LocalApi::new(membership, engine.images(), netdriver, machine, snapshots.clone());
     tasks.spawn(serve(socket, api, manager, stop.clone()));
-    tasks.extend(docker_socket.map(|socket| serve_docker(socket, settings.socket.clone(), stop.clone())));
+    tasks.extend(
+        docker_socket.map(|socket| serve_docker(socket, settings.socket.clone(), local, stop.clone())),
+    );
     tracing::info!(socket = %settings.socket.display(), "swarmd is ready");
 
     terminated.cancelled().await;
@@ -238,8 +242,13 @@ fn lock(flag: &str, dir: &Path) -> Result<Flock<File>> {
     })
 }
 
-async fn serve_docker((listener, path): (UnixListener, PathBuf), daemon: PathBuf, stop: CancellationToken) {
-    engine_api::serve(listener, daemon, stop).await;
+async fn serve_docker(
+    (listener, path): (UnixListener, PathBuf),
+    daemon: PathBuf,
+    local: Local,
+    stop: CancellationToken,
+) {
+    engine_api::serve(listener, daemon, local, stop).await;
     let _ = std::fs::remove_file(path);
 }
 

@@ -113,7 +113,7 @@ pub struct Containerd {
     client: Client,
     version: String,
     snapshotter: String,
-    images: Images,
+    pub(super) images: Images,
     rootfs: RootFs,
     cgroups: Cgroups,
     shims: Shims,

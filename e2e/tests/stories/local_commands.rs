@@ -1,0 +1,1 @@
+//! `swarmctl` drives the containers of one machine without Docker's client.

@@ -1,0 +1,1 @@
+//! Users run containers on one machine, as the guide to container networks shows it.

@@ -1,0 +1,1 @@
+//! Users pull, tag, save and remove the images and volumes of one machine.

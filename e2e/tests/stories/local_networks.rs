@@ -1,0 +1,1 @@
+//! Containers of one machine meet on its networks.

@@ -1,0 +1,1 @@
+//! Users attach to containers, execute commands in them and copy their files.

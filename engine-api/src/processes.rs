@@ -1,0 +1,11 @@
+//! Reaches into containers: attach, exec, their processes and their files.
+
+use engine::local::Local;
+
+use crate::error::Error;
+use crate::request::Request;
+use crate::response::Answer;
+
+pub async fn route(_: &Local, method: &str, path: &[&str], _: Request) -> Answer {
+    Err(Error::unsupported_endpoint(method, path))
+}
