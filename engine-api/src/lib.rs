@@ -3,8 +3,10 @@
 //! A request about the swarm becomes calls on the daemon's own socket, so the rules are those of `swarmctl`. All others go to the
 //! engine. Nothing is kept here.
 
+mod containers;
 mod daemon;
 mod error;
+mod events;
 mod filters;
 mod images;
 mod logs;

@@ -4,6 +4,7 @@ pub mod events;
 pub mod images;
 pub mod networks;
 pub mod processes;
+pub mod records;
 pub mod volumes;
 
 use std::path::Path;

@@ -1,0 +1,1 @@
+//! Creates, lists, runs and removes containers.

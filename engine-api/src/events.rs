@@ -1,0 +1,1 @@
+//! Streams the changes to the objects of this machine.
