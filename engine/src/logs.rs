@@ -48,6 +48,8 @@ pub struct LogQuery {
     pub tail: Option<u64>,
     /// Selects lines that were written at this time or later.
     pub since: Option<SystemTime>,
+    /// Selects lines that were written at this time or earlier. A follower ends then.
+    pub until: Option<SystemTime>,
     /// Continues with later lines, until the container has ended.
     pub follow: bool,
     pub stdout: bool,
@@ -56,7 +58,7 @@ pub struct LogQuery {
 
 impl Default for LogQuery {
     fn default() -> Self {
-        Self { tail: None, since: None, follow: false, stdout: true, stderr: true }
+        Self { tail: None, since: None, until: None, follow: false, stdout: true, stderr: true }
     }
 }
 
@@ -66,7 +68,9 @@ impl LogQuery {
             LogSource::Stdout => self.stdout,
             LogSource::Stderr => self.stderr,
         };
-        source && self.since.is_none_or(|since| line.time >= since)
+        source
+            && self.since.is_none_or(|since| line.time >= since)
+            && self.until.is_none_or(|until| line.time <= until)
     }
 }
 
@@ -77,9 +81,10 @@ pub fn read(
     expected: impl Fn() -> bool + Send + Sync + 'static,
 ) -> LogStream {
     async_stream::try_stream! {
-        let is_follower = query.follow;
+        let (is_follower, until) = (query.follow, query.until);
         let mut reader = Reader::new(directory, query);
         loop {
+            let is_over = until.is_some_and(|until| until < SystemTime::now());
             let result;
             (reader, result) = blocking(reader).await?;
             match result {
@@ -88,6 +93,7 @@ pub fn read(
                         yield line;
                     }
                 }
+                ReadResult::Idle | ReadResult::Absent if is_over => break,
                 ReadResult::Idle => tokio::time::sleep(POLL).await,
                 ReadResult::Absent if is_follower && expected() => tokio::time::sleep(POLL).await,
                 ReadResult::Absent | ReadResult::End => break,

@@ -34,7 +34,7 @@ use tokio::sync::watch;
 
 pub use auth::RegistryAuth;
 pub use container::{
-    ContainerConfig, HostEntry, Mount, MountKind, Propagation, Resources, TmpfsOptions, Ulimit,
+    ContainerConfig, Device, HostEntry, Mount, MountKind, Propagation, Resources, TmpfsOptions, Ulimit,
 };
 pub use error::{Error, Verdict};
 pub use health::{HealthCheck, HealthSettings, Probed};

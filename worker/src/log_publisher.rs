@@ -202,6 +202,7 @@ fn query(options: &LogSubscriptionOptions) -> LogQuery {
     LogQuery {
         tail: (options.tail < 0).then(|| options.tail.unsigned_abs() - 1),
         since: options.since.and_then(|since| since.try_into().ok()),
+        until: None,
         follow: options.follow,
         stdout: wants(LogStream::Stdout),
         stderr: wants(LogStream::Stderr),

@@ -6,10 +6,12 @@
 
 use std::fs::File;
 use std::io::{self, Read, Write};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 
 use super::{LogSource, files, record};
 
@@ -18,7 +20,7 @@ const LINE_BYTES: usize = 16 << 10;
 const READ_BYTES: usize = 32 << 10;
 
 /// Limits how much output is kept.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limits {
     /// A file is rotated before it exceeds this size.
     pub max_bytes: u64,
@@ -51,7 +53,10 @@ impl Writer {
         lock.lock()?;
         let file = append(&files::current(directory))?;
         let bytes = file.metadata()?.len();
-        Ok(Self { directory: directory.to_owned(), limits, file, bytes, is_cut: false, _lock: lock })
+        // The machine may have failed while an earlier run of the container wrote a record.
+        let mut last = [0];
+        let is_cut = bytes > 0 && file.read_exact_at(&mut last, bytes - 1).is_ok() && last != *b"\n";
+        Ok(Self { directory: directory.to_owned(), limits, file, bytes, is_cut, _lock: lock })
     }
 
     /// Appends complete records, and rotates the file when no more fit.
@@ -118,7 +123,7 @@ fn first(records: &[u8]) -> usize {
 }
 
 fn append(path: &Path) -> io::Result<File> {
-    File::options().create(true).append(true).open(path)
+    File::options().create(true).read(true).append(true).open(path)
 }
 
 /// Writes everything from `input` until it ends.

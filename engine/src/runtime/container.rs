@@ -5,11 +5,15 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use super::{HealthSettings, Signal};
+use crate::logs::writer::Limits;
 use crate::resolv_conf::Dns;
 
 /// Settings of one container. For an empty or absent field the image's value applies, and then Docker's default.
-#[derive(Debug, Clone, Default, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct ContainerConfig {
     /// It determines the [owner](crate::Owner). The container of a task has the id of the task.
     pub id: String,
@@ -17,6 +21,8 @@ pub struct ContainerConfig {
     pub image: String,
     /// Replaces the image's entrypoint. The image's command is then ignored.
     pub command: Vec<String>,
+    /// Ignores the image's entrypoint and command, although `command` is empty.
+    pub clear_entrypoint: bool,
     /// Replaces the image's command.
     pub args: Vec<String>,
     /// `NAME=value`; `NAME` alone removes the variable.
@@ -28,29 +34,64 @@ pub struct ContainerConfig {
     pub groups: Vec<String>,
     /// If it is empty, the host name is the first 12 characters of the id.
     pub hostname: String,
+    pub domainname: String,
     pub labels: BTreeMap<String, String>,
     pub read_only: bool,
     /// Runs a small init as process 1 that forwards signals and reaps orphans.
     pub init: bool,
     pub tty: bool,
+    /// The process has a standard input, to which attached clients write. It needs `attachable`.
+    pub open_stdin: bool,
+    /// The standard input ends with that of the first client.
+    pub stdin_once: bool,
+    /// Attached clients get the output as it is written. Otherwise they get the lines of the log.
+    pub attachable: bool,
+    /// `None`: those of the node.
+    pub log_limits: Option<Limits>,
     pub mounts: Vec<Mount>,
+    #[serde(with = "signal_number")]
     pub stop_signal: Option<Signal>,
     pub stop_grace: Option<Duration>,
     pub health: HealthSettings,
     pub resources: Resources,
     pub cap_add: Vec<String>,
     pub cap_drop: Vec<String>,
+    /// Grants all capabilities and devices, and lifts the restrictions of system calls and kernel files.
+    pub privileged: bool,
+    pub no_new_privileges: bool,
+    /// Runs without the seccomp profile.
+    pub unconfined: bool,
+    pub devices: Vec<Device>,
+    /// The size of `/dev/shm`. `None`: 64 MiB.
+    pub shm_bytes: Option<u64>,
     pub sysctls: BTreeMap<String, String>,
     pub ulimits: Vec<Ulimit>,
     pub oom_score_adj: Option<i32>,
     /// Lines of `/etc/hosts` in addition to those for localhost.
     pub hosts: Vec<HostEntry>,
+    #[serde(with = "StoredDns")]
     pub dns: Dns,
+    /// `None`: the node's own name server, at 127.0.0.11.
+    pub nameservers: Option<Vec<IpAddr>>,
     /// The network namespace that the container starts in.
     pub netns: PathBuf,
+    /// The container shares this namespace with the node. `netns` is then ignored.
+    pub host_network: bool,
+    pub host_pid: bool,
+    pub host_ipc: bool,
+    pub host_uts: bool,
 }
 
-#[derive(Debug, Clone, PartialEq)]
+/// A device of the node, or a directory of devices, that the container may use.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Device {
+    pub host: PathBuf,
+    pub container: PathBuf,
+    /// Some of the letters `rwm`: read, write and mknod.
+    pub permissions: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Mount {
     /// An absolute path in the container.
     pub target: PathBuf,
@@ -58,7 +99,7 @@ pub struct Mount {
     pub kind: MountKind,
 }
 
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum MountKind {
     /// `source` must exist on this node.
     Bind {
@@ -76,7 +117,7 @@ pub enum MountKind {
 }
 
 /// Docker's default is `rprivate`.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Propagation {
     #[default]
     RPrivate,
@@ -101,7 +142,8 @@ impl Propagation {
     }
 }
 
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct TmpfsOptions {
     /// `None`: half of the machine's memory.
     pub size_bytes: Option<u64>,
@@ -112,7 +154,8 @@ pub struct TmpfsOptions {
 }
 
 /// Limits and reservations; absent means none.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Resources {
     /// Billionths of a CPU.
     pub nano_cpus: Option<u64>,
@@ -122,9 +165,18 @@ pub struct Resources {
     pub reserved_nano_cpus: Option<u64>,
     /// The kernel takes this much memory from the container only as a last resort.
     pub reserved_memory_bytes: Option<u64>,
+    /// The weight when all CPUs are busy. It takes precedence over `reserved_nano_cpus`.
+    pub cpu_shares: Option<u64>,
+    /// Microseconds of each `cpu_period`. `nano_cpus` takes precedence over both.
+    pub cpu_quota: Option<u64>,
+    pub cpu_period: Option<u64>,
+    /// The CPUs to run on, such as `0-2,5`.
+    pub cpuset_cpus: String,
+    /// The limit of memory and swap together; -1 is unlimited. `None`: twice `memory_bytes`.
+    pub memory_swap_bytes: Option<i64>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ulimit {
     /// The name of the resource in `setrlimit`, without its prefix and in lower case, such as `nofile`.
     pub name: String,
@@ -133,8 +185,31 @@ pub struct Ulimit {
     pub hard: i64,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostEntry {
     pub address: IpAddr,
     pub names: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Dns")]
+struct StoredDns {
+    search: Vec<String>,
+    options: Vec<String>,
+}
+
+mod signal_number {
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    use super::Signal;
+
+    pub(super) fn serialize<S: Serializer>(signal: &Option<Signal>, to: S) -> Result<S::Ok, S::Error> {
+        signal.map(Signal::number).serialize(to)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Signal>, D::Error> {
+        let number = Option::<u8>::deserialize(from)?;
+        number.map(|number| number.to_string().parse().map_err(D::Error::custom)).transpose()
+    }
 }

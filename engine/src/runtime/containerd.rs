@@ -3,6 +3,7 @@
 //! containerd has the state of all containers; this module keeps only copies that it can read again. Each container is
 //! a container, a snapshot and a task in containerd, all with the same id.
 
+mod control;
 mod end;
 mod lifecycle;
 mod list;

@@ -24,13 +24,13 @@ pub(super) fn directory(container: &Path) -> PathBuf {
     container.join("etc")
 }
 
-/// Writes the files and returns their mounts.
+/// Writes the files and returns their mounts. Existing files are overwritten, since a mount does not follow a rename.
 pub(super) fn generate(container: &Path, config: &ContainerConfig) -> Result<Vec<BindMount>, Error> {
     let directory = directory(container);
     std::fs::create_dir_all(&directory).map_err(Error::io("create", &directory))?;
     let files = [
         ("hosts", hosts(config)),
-        ("resolv.conf", config.dns.resolv_conf(dns::ADDRESS.into(), &node_resolv_conf()).to_string()),
+        ("resolv.conf", resolv_conf(config, &node_resolv_conf()).to_string()),
         ("hostname", format!("{}\n", spec::hostname(config))),
     ];
     let access = if config.read_only { "ro" } else { "rw" };
@@ -60,6 +60,21 @@ fn hosts(config: &ContainerConfig) -> String {
         let _ = writeln!(text, "{}\t{}", entry.address, entry.names.join(" "));
     }
     text
+}
+
+fn resolv_conf(config: &ContainerConfig, node: &ResolvConf) -> ResolvConf {
+    let own = dns::ADDRESS.into();
+    let mut conf = config.dns.resolv_conf(own, node);
+    if let Some(nameservers) = config.nameservers.as_ref().filter(|nameservers| **nameservers != [own]) {
+        conf.nameservers = nameservers.iter().map(|address| (*address).into()).collect();
+        // Only the node's own name server adds search domains in place of the client.
+        conf.options.clone_from(if config.dns.options.is_empty() {
+            &node.options
+        } else {
+            &config.dns.options
+        });
+    }
+    conf
 }
 
 fn node_resolv_conf() -> ResolvConf {

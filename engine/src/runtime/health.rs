@@ -14,7 +14,8 @@ const RETRIES: u32 = 3;
 const SHELL: [&str; 2] = ["/bin/sh", "-c"];
 
 /// The settings of a health check. For an empty or zero field the image's value applies, and then Docker's default.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct HealthSettings {
     /// `NONE`, or `CMD` and a program with its arguments, or `CMD-SHELL` and a line for the image's shell.
     pub test: Vec<String>,

@@ -1,9 +1,10 @@
 //! Writes the OCI runtime specification of a container, with Docker's defaults.
 //!
-//! Pure, except that it checks whether the sources of bind mounts and some kernel files exist. The specification is
+//! Pure, except that it checks the sources of bind mounts, devices and some kernel files. The specification is
 //! built as JSON. `files` and `volumes` have determined the paths of generated files and volumes before.
 
 mod capabilities;
+mod devices;
 mod mounts;
 mod process;
 mod resources;
@@ -16,6 +17,7 @@ use std::sync::LazyLock;
 use serde_json::{Map, Value, json};
 
 pub(super) use mounts::BindMount;
+pub(super) use resources::changed as changed_resources;
 pub(super) use user::{Accounts, resolve as resolve_user};
 
 use super::images::ImageConfig;
@@ -71,23 +73,35 @@ pub(super) struct Input<'a> {
 pub(super) fn write(input: Input<'_>) -> Result<Value, Error> {
     let Input { config, image, user, node, .. } = input;
     let capabilities = capabilities::effective(&config.cap_add, &config.cap_drop)?;
-    let mounts = mounts::all(&config.mounts, input.volumes, input.generated, input.init)?;
-    Ok(json!({
+    let capabilities = if config.privileged { capabilities::available() } else { capabilities };
+    let mounts = mounts::all(config, input.volumes, input.generated, input.init)?;
+    let devices = devices::all(config)?;
+    let mut resources = resources::resources(&config.resources, &node)?;
+    resources["devices"] = devices.rules.into();
+    let mut spec = json!({
         "ociVersion": "1.0.2",
         "process": process::process(config, image, &user, &capabilities, node.open_files)?,
         "root": {"path": "rootfs", "readonly": config.read_only},
-        "hostname": hostname(config),
         "mounts": mounts,
         "linux": {
-            "resources": resources::resources(&config.resources, &node)?,
+            "resources": resources,
+            "devices": devices.nodes,
             "cgroupsPath": input.cgroup,
             "namespaces": namespaces(config, &node),
             "sysctl": sysctls(config),
-            "seccomp": seccomp::profile(&capabilities),
-            "maskedPaths": masked_paths(),
-            "readonlyPaths": READ_ONLY,
         },
-    }))
+    });
+    if !config.host_uts {
+        spec["hostname"] = hostname(config).into();
+    }
+    if !config.privileged {
+        spec["linux"]["maskedPaths"] = json!(masked_paths());
+        spec["linux"]["readonlyPaths"] = json!(READ_ONLY);
+    }
+    if !config.privileged && !config.unconfined {
+        spec["linux"]["seccomp"] = seccomp::profile(&capabilities);
+    }
+    Ok(spec)
 }
 
 fn masked_paths() -> Vec<PathBuf> {
@@ -108,20 +122,27 @@ pub(super) fn hostname(config: &ContainerConfig) -> &str {
 }
 
 fn namespaces(config: &ContainerConfig, node: &Node) -> Vec<Value> {
-    let mut namespaces: Vec<Value> =
-        ["pid", "ipc", "uts", "mount"].map(|kind| json!({ "type": kind })).into();
-    namespaces.push(json!({"type": "network", "path": config.netns}));
+    let kinds =
+        [("pid", config.host_pid), ("ipc", config.host_ipc), ("uts", config.host_uts), ("mount", false)];
+    let own = kinds.into_iter().filter(|(_, is_shared)| !is_shared);
+    let mut namespaces: Vec<Value> = own.map(|(kind, _)| json!({ "type": kind })).collect();
+    if !config.host_network {
+        namespaces.push(json!({"type": "network", "path": config.netns}));
+    }
     if node.unified {
         namespaces.push(json!({"type": "cgroup"}));
     }
     namespaces
 }
 
-/// Every user may bind low ports and use ping, as in Docker, since the container has its own network namespace.
+/// Every user may bind low ports and use ping, as in Docker, if the container has its own network namespace.
 fn sysctls(config: &ContainerConfig) -> Map<String, Value> {
     let defaults =
         [("net.ipv4.ip_unprivileged_port_start", "0"), ("net.ipv4.ping_group_range", "0 2147483647")];
+    let domain = Some(("kernel.domainname", &*config.domainname))
+        .filter(|(_, name)| !name.is_empty() && !config.host_uts);
+    let defaults = defaults.into_iter().filter(|_| !config.host_network).chain(domain);
     let defaults = defaults.map(|(name, value)| (name.to_owned(), value.into()));
     let own = config.sysctls.iter().map(|(name, value)| (name.clone(), value.clone().into()));
-    defaults.into_iter().chain(own).collect()
+    defaults.chain(own).collect()
 }

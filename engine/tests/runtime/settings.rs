@@ -120,6 +120,7 @@ async fn limits_and_isolation_apply() {
         pids: Some(50),
         reserved_nano_cpus: Some(250_000_000),
         reserved_memory_bytes: Some(32 << 20),
+        ..Resources::default()
     };
     let pid = node.start_container(&config).await;
     node.wait_for_output("limits", "ready").await;

@@ -82,6 +82,7 @@ pub fn config(assigned: &AssignedTask, node: &NodeInfo, netns: PathBuf) -> Resul
         dns: dns(spec.dns_config.as_ref()),
         hostname: hostname.to_owned(),
         netns,
+        ..ContainerConfig::default()
     })
 }
 
@@ -158,6 +159,7 @@ fn resources(task: &Task) -> Result<Resources, Error> {
         pids: u64::try_from(pids).ok().and_then(given),
         reserved_nano_cpus: given(reservations.nano_cpus),
         reserved_memory_bytes: given(reservations.memory_bytes),
+        ..Resources::default()
     })
 }
 

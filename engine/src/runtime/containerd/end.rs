@@ -182,7 +182,7 @@ impl Containerd {
     }
 
     /// Removes the task, and kills it if it runs. Returns false if there was none.
-    async fn delete_task(&self, id: &str) -> Result<bool, Error> {
+    pub(super) async fn delete_task(&self, id: &str) -> Result<bool, Error> {
         const ACTION: &str = "remove the container's task";
         let delete = || async {
             let request = DeleteTaskRequest { container_id: id.to_owned() };

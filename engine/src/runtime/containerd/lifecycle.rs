@@ -10,17 +10,20 @@ use containerd_client::services::v1::container::Runtime as Shim;
 use containerd_client::services::v1::snapshots::{MountsRequest, PrepareSnapshotRequest};
 use containerd_client::services::v1::{
     Container, CreateContainerRequest, CreateTaskRequest, DeleteTaskRequest, GetContainerRequest,
-    StartRequest,
+    StartRequest, UpdateContainerRequest,
 };
 use containerd_client::types::Mount;
-use prost_types::Any;
+use prost_types::{Any, FieldMask};
+use serde::Deserialize;
+use serde_json::{Value, json};
 use tonic::Code;
 
 use super::record::Record;
 use super::task_error::not_started;
 use super::{Containerd, options, percent_encode};
+use crate::Owner;
 use crate::runtime::client::{failed, or_absent};
-use crate::runtime::images::{ImageInfo, Name, holds_snapshot};
+use crate::runtime::images::{ImageConfig, ImageInfo, Name, holds_snapshot};
 use crate::runtime::spec::{self, BindMount, Input};
 use crate::runtime::supervisor::find_program;
 use crate::runtime::{ContainerConfig, Error, Signal, Started, Status, files, volumes};
@@ -35,20 +38,19 @@ impl Containerd {
     pub(super) async fn create_container(&self, config: &ContainerConfig) -> Result<(), Error> {
         check_id(&config.id)?;
         let image = self.images.info(&config.image).await?;
-        let spec = self.spec(config, &image).await?;
+        let spec = self.spec(config, &image.config, &image.snapshot).await?;
         let record = Record {
-            labels: config.labels.clone(),
             snapshot: image.snapshot.clone(),
             stop_signal: stop_signal(config, &image).map(Signal::number),
-            tty: config.tty,
             health: image.config.health_check(&config.health),
-            exit: None,
+            image: Owner::User.has(&config.id).then(|| saved_settings(&image.config)),
+            ..Record::default().with(config)
         };
         let container = Container {
             id: config.id.clone(),
             image: Name::parse(&config.image)?.full(),
             runtime: Some(self.shim()),
-            spec: Some(Any { type_url: SPEC_TYPE.to_owned(), value: spec.to_string().into_bytes() }),
+            spec: Some(spec),
             snapshotter: self.snapshotter.clone(),
             snapshot_key: config.id.clone(),
             extensions: record.extensions(),
@@ -65,6 +67,41 @@ impl Containerd {
         }
     }
 
+    /// Lets a container that does not run be started again, with its file system, volumes and log. The specification is
+    /// written anew, so it follows changes of the settings and of the node.
+    ///
+    /// # Errors
+    /// [`Error::Exists`] if the container runs.
+    pub async fn reset(&self, config: &ContainerConfig) -> Result<(), Error> {
+        let id = &config.id;
+        let old = self.container(id).await?.ok_or_else(|| Error::NoSuchContainer { id: id.clone() })?;
+        match self.status(id).await? {
+            Some((Status::Running { .. }, _)) => return Err(Error::Exists { id: id.clone() }),
+            Some(_) => drop(self.delete_task(id).await?),
+            None => {}
+        }
+        let record = Record::of(&old).with(config);
+        let image = match record.image.as_ref().and_then(|saved| ImageConfig::deserialize(saved).ok()) {
+            Some(image) => image,
+            None => self.images.info(&config.image).await?.config.clone(),
+        };
+        let spec = Some(self.spec(config, &image, &record.snapshot).await?);
+        let extensions = record.extensions();
+        if spec == old.spec && extensions == old.extensions {
+            return Ok(());
+        }
+        let container = Container { id: id.clone(), spec, extensions, ..Container::default() };
+        let mask = FieldMask { paths: vec!["spec".to_owned(), "extensions".to_owned()] };
+        let request = UpdateContainerRequest { container: Some(container), update_mask: Some(mask) };
+        self.client.containers().update(request).await.map_err(failed("reset the container")).map(drop)
+    }
+
+    /// Rewrites `/etc/hosts`, `/etc/resolv.conf` and `/etc/hostname`, also while the container runs.
+    pub fn write_files(&self, config: &ContainerConfig) -> Result<(), Error> {
+        check_id(&config.id)?;
+        files::generate(&self.config.container_dir(&config.id), config).map(drop)
+    }
+
     /// Labels that protect the image's snapshot until the container starts, since the image may lose its name
     /// meanwhile.
     fn held(&self, snapshot: &str) -> HashMap<String, String> {
@@ -73,26 +110,31 @@ impl Containerd {
     }
 
     /// Determines the user, prepares volumes and files, and writes the specification.
-    async fn spec(&self, config: &ContainerConfig, image: &ImageInfo) -> Result<serde_json::Value, Error> {
+    async fn spec(
+        &self,
+        config: &ContainerConfig,
+        image: &ImageConfig,
+        snapshot: &str,
+    ) -> Result<Any, Error> {
         let directory = self.config.container_dir(&config.id);
-        let accounts = self.rootfs.accounts(&image.snapshot).await?;
-        let wanted = if config.user.is_empty() { image.config.user.as_deref() } else { Some(&*config.user) };
+        let accounts = self.rootfs.accounts(snapshot).await?;
+        let wanted = if config.user.is_empty() { image.user.as_deref() } else { Some(&*config.user) };
         let user = spec::resolve_user(wanted.unwrap_or_default(), &config.groups, &accounts)?;
         let init = || init_program(self.config.init_binary.as_deref(), find_program);
         let init = config.init.then(init).transpose()?;
-        let declared: Vec<_> =
-            image.config.volumes.iter().flat_map(|volumes| volumes.keys().cloned()).collect();
+        let declared: Vec<_> = image.volumes.iter().flat_map(|volumes| volumes.keys().cloned()).collect();
         let volumes = volumes::place(&self.config.data_root, &directory, &config.mounts, &declared)?;
-        spec::write(Input {
+        let spec = spec::write(Input {
             config,
-            image: &image.config,
+            image,
             user,
-            volumes: self.volumes(&image.snapshot, volumes).await?,
+            volumes: self.volumes(snapshot, volumes).await?,
             generated: files::generate(&directory, config)?,
             init,
             cgroup: self.cgroups.group(&config.id),
             node: self.cgroups.node(),
-        })
+        })?;
+        Ok(Any { type_url: SPEC_TYPE.to_owned(), value: spec.to_string().into_bytes() })
     }
 
     async fn volumes(&self, snapshot: &str, volumes: Vec<volumes::Volume>) -> Result<Vec<BindMount>, Error> {
@@ -112,10 +154,14 @@ impl Containerd {
     }
 
     pub(super) async fn record(&self, id: &str) -> Result<Option<Record>, Error> {
+        Ok(self.container(id).await?.map(|container| Record::of(&container)))
+    }
+
+    pub(super) async fn container(&self, id: &str) -> Result<Option<Container>, Error> {
         let request = GetContainerRequest { id: id.to_owned() };
         let found = or_absent(self.client.containers().get(request).await);
         let found = found.map_err(failed("find the container"))?;
-        Ok(found.and_then(|found| found.into_inner().container).map(|container| Record::of(&container)))
+        Ok(found.and_then(|found| found.into_inner().container))
     }
 
     pub(super) async fn start_container(&self, id: &str) -> Result<Started, Error> {
@@ -126,7 +172,7 @@ impl Containerd {
         let _starting = self.shims.starting(id);
         failpoint::reached("container: make file system");
         let rootfs = timed(id, "snapshot", self.snapshot(id, &record.snapshot)).await?;
-        let output = self.output(id);
+        let output = self.output(id, &record);
         let request = CreateTaskRequest {
             container_id: id.to_owned(),
             rootfs,
@@ -180,8 +226,8 @@ impl Containerd {
     }
 
     /// The address by which the shim starts `swarm-logger`.
-    fn output(&self, id: &str) -> String {
-        let limits = self.config.log_limits;
+    fn output(&self, id: &str, record: &Record) -> String {
+        let limits = record.log_limits.unwrap_or(self.config.log_limits);
         let (logger, directory) =
             (percent_encode(&self.config.logger), percent_encode(&self.config.log_dir(id)));
         let (bytes, files) = (limits.max_bytes, limits.max_files);
@@ -204,6 +250,18 @@ fn check_id(id: &str) -> Result<(), Error> {
             Err(Error::config("container id", format!("{id:?}: letters, digits, '_' and '-' are allowed")))
         }
     }
+}
+
+/// The settings that the specification depends on, in the format of an image.
+fn saved_settings(image: &ImageConfig) -> Value {
+    json!({
+        "User": image.user,
+        "Env": image.env,
+        "Entrypoint": image.entrypoint,
+        "Cmd": image.cmd,
+        "WorkingDir": image.working_dir,
+        "Volumes": image.volumes,
+    })
 }
 
 fn stop_signal(config: &ContainerConfig, image: &ImageInfo) -> Option<Signal> {

@@ -2,9 +2,7 @@
 
 use std::collections::HashMap;
 
-use containerd_client::services::v1::{
-    Container, GetContainerRequest, GetRequest, ListContainersRequest, ListTasksRequest,
-};
+use containerd_client::services::v1::{Container, GetRequest, ListContainersRequest, ListTasksRequest};
 use containerd_client::types::v1::{Process, Status as TaskStatus};
 
 use super::Containerd;
@@ -33,9 +31,7 @@ impl Containerd {
     }
 
     pub(super) async fn inspect_container(&self, id: &str) -> Result<Option<ContainerState>, Error> {
-        let request = GetContainerRequest { id: id.to_owned() };
-        let found = or_absent(self.client.containers().get(request).await).map_err(failed(ACTION))?;
-        match found.and_then(|found| found.into_inner().container) {
+        match self.container(id).await? {
             Some(container) => Ok(Some(self.state(container, self.task(id).await?))),
             None => Ok(None),
         }
@@ -47,7 +43,7 @@ impl Containerd {
         Ok(task.map(|task| (self.status_of(id, &task), task.pid)))
     }
 
-    async fn task(&self, id: &str) -> Result<Option<Process>, Error> {
+    pub(super) async fn task(&self, id: &str) -> Result<Option<Process>, Error> {
         let request = GetRequest { container_id: id.to_owned(), ..GetRequest::default() };
         let found = or_absent(self.client.tasks().get(request).await).map_err(failed(ACTION))?;
         Ok(found.and_then(|found| found.into_inner().process))

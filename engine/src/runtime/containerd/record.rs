@@ -8,9 +8,11 @@ use std::time::SystemTime;
 use containerd_client::services::v1::Container;
 use prost_types::Any;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::logs::timestamp;
-use crate::runtime::{Exit, HealthCheck};
+use crate::logs::writer::Limits;
+use crate::runtime::{ContainerConfig, Exit, HealthCheck};
 
 const EXTENSION: &str = "swarm.container";
 
@@ -23,6 +25,11 @@ pub(super) struct Record {
     /// The number of the signal.
     pub stop_signal: Option<u8>,
     pub tty: bool,
+    pub open_stdin: bool,
+    pub attachable: bool,
+    pub log_limits: Option<Limits>,
+    /// The settings of the image, for a user's container: it may be started again after the image was removed.
+    pub image: Option<Value>,
     pub health: Option<HealthCheck>,
     /// The end of the container. The task in containerd has this as well, but it is removed then.
     pub exit: Option<RecordedExit>,
@@ -49,6 +56,19 @@ impl From<RecordedExit> for Exit {
 }
 
 impl Record {
+    /// Takes over the settings that may change between two runs.
+    pub(super) fn with(self, config: &ContainerConfig) -> Self {
+        Self {
+            labels: config.labels.clone(),
+            tty: config.tty,
+            open_stdin: config.open_stdin && config.attachable,
+            attachable: config.attachable,
+            log_limits: config.log_limits,
+            exit: None,
+            ..self
+        }
+    }
+
     pub(super) fn extensions(&self) -> std::collections::HashMap<String, Any> {
         let value = serde_json::to_vec(self).expect("a record is plain JSON");
         let any = Any { type_url: EXTENSION.to_owned(), value };

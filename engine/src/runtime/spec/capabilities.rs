@@ -24,6 +24,22 @@ const DEFAULT: [&str; 14] = [
     "AUDIT_WRITE",
 ];
 
+/// All capabilities, in the order of their numbers in the kernel.
+const BY_NUMBER: &str = "CHOWN DAC_OVERRIDE DAC_READ_SEARCH FOWNER FSETID KILL SETGID SETUID SETPCAP LINUX_IMMUTABLE \
+    NET_BIND_SERVICE NET_BROADCAST NET_ADMIN NET_RAW IPC_LOCK IPC_OWNER SYS_MODULE SYS_RAWIO SYS_CHROOT SYS_PTRACE \
+    SYS_PACCT SYS_ADMIN SYS_BOOT SYS_NICE SYS_RESOURCE SYS_TIME SYS_TTY_CONFIG MKNOD LEASE AUDIT_WRITE AUDIT_CONTROL \
+    SETFCAP MAC_OVERRIDE MAC_ADMIN SYSLOG WAKE_ALARM BLOCK_SUSPEND AUDIT_READ PERFMON BPF CHECKPOINT_RESTORE";
+
+/// The capabilities of a privileged process. The OCI runtime cannot grant one that this process lacks.
+pub(super) fn available() -> BTreeSet<String> {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask =
+        status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("CapBnd:")?.trim(), 16).ok());
+    let names =
+        BY_NUMBER.split(' ').enumerate().filter(|(bit, _)| mask.is_none_or(|mask| mask >> bit & 1 == 1));
+    names.map(|(_, name)| format!("CAP_{name}")).collect()
+}
+
 /// Returns full names (`CAP_…`). As in Docker, `ALL` in one list makes the other one a list of exceptions.
 pub(super) fn effective(add: &[String], drop: &[String]) -> Result<BTreeSet<String>, Error> {
     let (add, drop) = (names("added capability", add)?, names("dropped capability", drop)?);
@@ -50,6 +66,11 @@ mod tests {
     fn sets(add: &[&str], drop: &[&str]) -> BTreeSet<String> {
         let owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
         effective(&owned(add), &owned(drop)).unwrap()
+    }
+
+    #[test]
+    fn each_capability_has_a_number() {
+        assert_eq!(BTreeSet::from_iter(BY_NUMBER.split(' ')), BTreeSet::from(CAPABILITIES));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::path::{Component, Path, PathBuf};
 use serde_json::{Value, json};
 
 use super::process::INIT_PATH;
-use crate::runtime::{Error, Mount, MountKind, TmpfsOptions};
+use crate::runtime::{ContainerConfig, Error, Mount, MountKind, TmpfsOptions};
 
 /// A mount with a known source: that of a volume or a generated file.
 #[derive(Debug, Clone, PartialEq)]
@@ -16,9 +16,22 @@ pub(crate) struct BindMount {
 }
 
 /// The file systems of the kernel and tmpfs. Parents come before their children.
-fn defaults() -> Vec<Value> {
+fn defaults(config: &ContainerConfig) -> Vec<Value> {
     let mount = |target: &str, kind: &str, source: &str, options: &[&str]| json!({"destination": target, "type": kind, "source": source, "options": options});
-    vec![
+    let access = if config.privileged { "rw" } else { "ro" };
+    let size = config.shm_bytes.map_or("size=65536k".to_owned(), |bytes| format!("size={bytes}"));
+    let ipc = match config.host_ipc {
+        true => ["/dev/mqueue", "/dev/shm"]
+            .into_iter()
+            .filter(|path| Path::new(path).exists())
+            .map(|path| mount(path, "bind", path, &["rbind", "rprivate"]))
+            .collect(),
+        false => vec![
+            mount("/dev/mqueue", "mqueue", "mqueue", &["nosuid", "noexec", "nodev"]),
+            mount("/dev/shm", "tmpfs", "shm", &["nosuid", "noexec", "nodev", "mode=1777", &size]),
+        ],
+    };
+    let mut mounts = vec![
         mount("/proc", "proc", "proc", &["nosuid", "noexec", "nodev"]),
         mount("/dev", "tmpfs", "tmpfs", &["nosuid", "strictatime", "mode=755", "size=65536k"]),
         mount(
@@ -27,21 +40,22 @@ fn defaults() -> Vec<Value> {
             "devpts",
             &["nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"],
         ),
-        mount("/sys", "sysfs", "sysfs", &["nosuid", "noexec", "nodev", "ro"]),
+        mount("/sys", "sysfs", "sysfs", &["nosuid", "noexec", "nodev", access]),
         // OCI runtimes use "cgroup" for both versions.
-        mount("/sys/fs/cgroup", "cgroup", "cgroup", &["ro", "nosuid", "noexec", "nodev"]),
-        mount("/dev/mqueue", "mqueue", "mqueue", &["nosuid", "noexec", "nodev"]),
-        mount("/dev/shm", "tmpfs", "shm", &["nosuid", "noexec", "nodev", "mode=1777", "size=65536k"]),
-    ]
+        mount("/sys/fs/cgroup", "cgroup", "cgroup", &[access, "nosuid", "noexec", "nodev"]),
+    ];
+    mounts.extend(ipc);
+    mounts
 }
 
 /// All mounts of a container. A mount of the user replaces a `generated` one with the same target.
 pub(super) fn all(
-    wanted: &[Mount],
+    config: &ContainerConfig,
     volumes: Vec<BindMount>,
     generated: Vec<BindMount>,
     init: Option<PathBuf>,
 ) -> Result<Vec<Value>, Error> {
+    let wanted = &config.mounts;
     check(wanted)?;
     let taken = |target: &Path| wanted.iter().any(|mount| mount.target == target);
     let mut own: Vec<(PathBuf, Value)> = Vec::new();
@@ -58,7 +72,7 @@ pub(super) fn all(
         own.push((bound.target.clone(), bound.value()));
     }
     own.sort_by_key(|(target, _)| target.components().count());
-    let defaults = defaults().into_iter();
+    let defaults = defaults(config).into_iter();
     let defaults =
         defaults.filter(|mount| !mount["destination"].as_str().is_some_and(|at| taken(Path::new(at))));
     Ok(defaults.chain(own.into_iter().map(|(_, value)| value)).collect())
@@ -138,9 +152,13 @@ mod tests {
         }
     }
 
+    fn with(mounts: &[Mount]) -> ContainerConfig {
+        ContainerConfig { mounts: mounts.to_vec(), ..ContainerConfig::default() }
+    }
+
     fn targets(wanted: &[Mount]) -> Vec<String> {
         let hosts = BindMount { target: "/etc/hosts".into(), source: "/x".into(), options: vec!["bind"] };
-        let mounts = all(wanted, Vec::new(), vec![hosts], None).unwrap();
+        let mounts = all(&with(wanted), Vec::new(), vec![hosts], None).unwrap();
         mounts.iter().map(|mount| mount["destination"].as_str().unwrap().to_owned()).collect()
     }
 
@@ -156,7 +174,7 @@ mod tests {
 
     #[test]
     fn invalid_mounts_are_refused() {
-        let all = |wanted: &[Mount]| all(wanted, Vec::new(), Vec::new(), None);
+        let all = |wanted: &[Mount]| all(&with(wanted), Vec::new(), Vec::new(), None);
         for target in ["a", "/", "/a/../b"] {
             assert!(all(&[tmpfs_at(target)]).is_err(), "{target}");
         }

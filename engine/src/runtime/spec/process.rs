@@ -6,6 +6,7 @@ use proto::model::ULIMITS;
 use serde_json::{Value, json};
 
 use super::user::User;
+use crate::Owner;
 use crate::runtime::images::ImageConfig;
 use crate::runtime::{ContainerConfig, Error, Ulimit};
 
@@ -35,7 +36,7 @@ pub(super) fn process(
         },
         "rlimits": rlimits(&config.ulimits, open_files)?,
         "oomScoreAdj": config.oom_score_adj.unwrap_or(0),
-        "noNewPrivileges": false,
+        "noNewPrivileges": config.no_new_privileges,
     }))
 }
 
@@ -46,16 +47,15 @@ fn root_only(user: &User, capabilities: &BTreeSet<String>) -> BTreeSet<String> {
 
 fn arguments(config: &ContainerConfig, image: &ImageConfig) -> Result<Vec<String>, Error> {
     let own = |list: &Option<Vec<String>>| list.clone().unwrap_or_default();
-    let mut arguments = match config.command.is_empty() {
+    let mut arguments = match config.command.is_empty() && !config.clear_entrypoint {
         false => [config.command.clone(), config.args.clone()].concat(),
         true if config.args.is_empty() => [own(&image.entrypoint), own(&image.cmd)].concat(),
         true => [own(&image.entrypoint), config.args.clone()].concat(),
     };
     if arguments.first().is_none_or(String::is_empty) {
-        return Err(Error::config(
-            "command",
-            "the image names none and the service gives none; add one after the image",
-        ));
+        let owner = if Owner::User.has(&config.id) { "container" } else { "service" };
+        let reason = format!("the image names none and the {owner} gives none; add one after the image");
+        return Err(Error::config("command", reason));
     }
     if config.init {
         arguments.splice(0..0, [INIT_PATH.to_owned(), "--".to_owned()]);

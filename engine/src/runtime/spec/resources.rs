@@ -1,4 +1,4 @@
-//! Determines the limits of a container for memory, CPU and processes, and the devices that it may use.
+//! Determines the limits of a container for memory, CPU and processes.
 
 use proto::model::{MIN_LIMIT_MEMORY_BYTES, MIN_LIMIT_NANO_CPUS};
 use serde_json::{Map, Value, json};
@@ -15,13 +15,23 @@ const SHARES: std::ops::RangeInclusive<u64> = 2..=262_144;
 
 pub(super) fn resources(given: &Resources, node: &Node) -> Result<Value, Error> {
     let mut resources = Map::new();
-    resources.insert("devices".into(), devices());
     resources.insert("memory".into(), memory(given, node)?);
     resources.insert("cpu".into(), cpu(given, node)?);
     if let Some(limit) = given.pids.filter(|limit| *limit > 0) {
         resources.insert("pids".into(), json!({"limit": limit}));
     }
     Ok(resources.into())
+}
+
+/// The limits for a container that runs. The OCI runtime keeps those that are left out, so some are lifted by name.
+pub(crate) fn changed(given: &Resources, node: &Node) -> Result<Value, Error> {
+    let mut resources = resources(given, node)?;
+    for (controller, name) in [("pids", "limit"), ("cpu", "quota")] {
+        if resources[controller][name].is_null() {
+            resources[controller][name] = json!(-1);
+        }
+    }
+    Ok(resources)
 }
 
 fn memory(given: &Resources, node: &Node) -> Result<Value, Error> {
@@ -34,9 +44,19 @@ fn memory(given: &Resources, node: &Node) -> Result<Value, Error> {
             ));
         }
         memory.insert("limit".into(), limit.into());
-        // The container may use as much swap as memory, if the kernel accounts swap.
+        let with_swap: Value = match given.memory_swap_bytes {
+            None | Some(0) => limit.saturating_mul(2).into(),
+            Some(..0) => (-1).into(),
+            Some(bytes) if bytes.unsigned_abs() >= limit => bytes.into(),
+            Some(_) => {
+                return Err(Error::config(
+                    "swap limit",
+                    "it includes the memory, so it cannot be below the memory limit",
+                ));
+            }
+        };
         if node.swap_accounting {
-            memory.insert("swap".into(), limit.saturating_mul(2).into());
+            memory.insert("swap".into(), with_swap);
         }
     }
     if let Some(bytes) = given.reserved_memory_bytes.filter(|bytes| *bytes > 0) {
@@ -47,6 +67,12 @@ fn memory(given: &Resources, node: &Node) -> Result<Value, Error> {
 
 fn cpu(given: &Resources, node: &Node) -> Result<Value, Error> {
     let mut cpu = Map::new();
+    for (name, microseconds) in [("period", given.cpu_period), ("quota", given.cpu_quota)] {
+        cpu.extend(microseconds.filter(|time| *time > 0).map(|time| (name.into(), time.into())));
+    }
+    if !given.cpuset_cpus.is_empty() {
+        cpu.insert("cpus".into(), given.cpuset_cpus.clone().into());
+    }
     if let Some(nano) = given.nano_cpus.filter(|nano| *nano > 0) {
         if nano < MIN_LIMIT_NANO_CPUS {
             let reason = format!("{:.3} is too little; use 0.01 or more", nano as f64 / 1e9);
@@ -57,24 +83,12 @@ fn cpu(given: &Resources, node: &Node) -> Result<Value, Error> {
         cpu.insert("period".into(), CPU_PERIOD_US.into());
         cpu.insert("quota".into(), quota.into());
     }
-    if let Some(nano) = given.reserved_nano_cpus.filter(|nano| *nano > 0) {
-        let shares = nano.saturating_mul(SHARES_PER_CPU) / NANO;
+    let reserved = given.reserved_nano_cpus.filter(|nano| *nano > 0);
+    let reserved = reserved.map(|nano| nano.saturating_mul(SHARES_PER_CPU) / NANO);
+    if let Some(shares) = given.cpu_shares.filter(|shares| *shares > 0).or(reserved) {
         cpu.insert("shares".into(), shares.clamp(*SHARES.start(), *SHARES.end()).into());
     }
     Ok(cpu.into())
-}
-
-/// Allows only the devices in the container's `/dev`. The OCI runtime adds those for terminals.
-fn devices() -> Value {
-    let allowed = [(1, 3), (1, 5), (1, 7), (1, 8), (1, 9), (5, 0), (5, 1), (5, 2)];
-    let mut rules = vec![json!({"allow": false, "access": "rwm"})];
-    // A container may create device nodes, but it cannot open them.
-    rules.extend(["c", "b"].map(|kind| json!({"allow": true, "type": kind, "access": "m"})));
-    rules.extend(allowed.map(
-        |(major, minor)| json!({"allow": true, "type": "c", "major": major, "minor": minor, "access": "rwm"}),
-    ));
-    rules.push(json!({"allow": true, "type": "c", "major": 136, "access": "rwm"}));
-    rules.into()
 }
 
 #[cfg(test)]
@@ -91,6 +105,7 @@ mod tests {
             pids: Some(100),
             reserved_nano_cpus: Some(250_000_000),
             reserved_memory_bytes: Some(32 << 20),
+            ..Resources::default()
         };
         let spec = resources(&given, &NODE).unwrap();
         assert_eq!(spec["cpu"], json!({"period": 100_000, "quota": 50_000, "shares": 256}));
