@@ -41,7 +41,7 @@ pub use health::{HealthCheck, HealthSettings, Probed};
 pub use image::{ImageSummary, PullPhase, PullProgress, ResolvedImage};
 pub(crate) use images::Name as ImageName;
 pub use proto::model::Signal;
-pub use state::{ContainerState, Exit, Started, Status};
+pub use state::{ContainerDetails, ContainerState, Exit, Started, Status};
 
 pub use crate::resolv_conf::Dns;
 

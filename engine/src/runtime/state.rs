@@ -11,6 +11,17 @@ pub struct ContainerState {
     pub status: Status,
 }
 
+/// The state of a container, with the settings that users see of it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ContainerDetails {
+    pub state: ContainerState,
+    pub created: SystemTime,
+    /// The program and its arguments.
+    pub args: Vec<String>,
+    pub env: Vec<String>,
+    pub tty: bool,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Status {
     /// The container was never started, or the machine was restarted since.

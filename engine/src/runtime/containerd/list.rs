@@ -1,19 +1,48 @@
 //! Lists the containers of this node with their states.
 
 use std::collections::HashMap;
+use std::time::UNIX_EPOCH;
 
 use containerd_client::services::v1::{Container, GetRequest, ListContainersRequest, ListTasksRequest};
 use containerd_client::types::v1::{Process, Status as TaskStatus};
+use serde::Deserialize;
 
 use super::Containerd;
-use super::record::Record;
+use super::record::{Record, saved_spec};
 use crate::runtime::client::{failed, or_absent};
-use crate::runtime::{ContainerState, Error, Status};
+use crate::runtime::{ContainerDetails, ContainerState, Error, Status};
 
 const ACTION: &str = "list the containers";
 
+/// The part of a specification that is shown to users.
+#[derive(Default, Deserialize)]
+struct Spec {
+    process: ProcessSpec,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ProcessSpec {
+    args: Vec<String>,
+    env: Vec<String>,
+    terminal: bool,
+}
+
 impl Containerd {
     pub(super) async fn list_containers(&self) -> Result<Vec<ContainerState>, Error> {
+        self.list_as(Self::state).await
+    }
+
+    pub async fn list_details(&self) -> Result<Vec<ContainerDetails>, Error> {
+        self.list_as(Self::details_of).await
+    }
+
+    pub async fn details(&self, id: &str) -> Result<Option<ContainerDetails>, Error> {
+        let Some(container) = self.container(id).await? else { return Ok(None) };
+        Ok(Some(self.details_of(container, self.task(id).await?)))
+    }
+
+    async fn list_as<T>(&self, convert: fn(&Self, Container, Option<Process>) -> T) -> Result<Vec<T>, Error> {
         let tasks = self.client.tasks().list(ListTasksRequest::default()).await.map_err(failed(ACTION))?;
         let tasks = tasks.into_inner().tasks.into_iter().map(|task| (task.id.clone(), task));
         let mut tasks: HashMap<String, Process> = tasks.collect();
@@ -24,7 +53,7 @@ impl Containerd {
         while let Some(message) = containers.message().await.map_err(failed(ACTION))? {
             if let Some(container) = message.container {
                 let task = tasks.remove(&container.id);
-                states.push(self.state(container, task));
+                states.push(convert(self, container, task));
             }
         }
         Ok(states)
@@ -47,6 +76,12 @@ impl Containerd {
         let request = GetRequest { container_id: id.to_owned(), ..GetRequest::default() };
         let found = or_absent(self.client.tasks().get(request).await).map_err(failed(ACTION))?;
         Ok(found.and_then(|found| found.into_inner().process))
+    }
+
+    fn details_of(&self, container: Container, task: Option<Process>) -> ContainerDetails {
+        let ProcessSpec { args, env, terminal } = saved_spec::<Spec>(&container).process;
+        let created = container.created_at.and_then(|time| time.try_into().ok()).unwrap_or(UNIX_EPOCH);
+        ContainerDetails { state: self.state(container, task), created, args, env, tty: terminal }
     }
 
     fn state(&self, container: Container, task: Option<Process>) -> ContainerState {

@@ -7,6 +7,7 @@ use std::time::SystemTime;
 
 use containerd_client::services::v1::Container;
 use prost_types::Any;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -80,4 +81,9 @@ impl Record {
         let found = container.extensions.get(EXTENSION);
         found.and_then(|any| serde_json::from_slice(&any.value).ok()).unwrap_or_default()
     }
+}
+
+/// The OCI specification of a container, or the parts of it that `T` has.
+pub(super) fn saved_spec<T: DeserializeOwned + Default>(container: &Container) -> T {
+    container.spec.as_ref().and_then(|spec| serde_json::from_slice(&spec.value).ok()).unwrap_or_default()
 }
