@@ -1,6 +1,7 @@
 //! The networking of this machine's containers.
 //!
-//! A network exists exactly while a sandbox or the node itself is attached to it. [`Networks`] takes the sandboxes that
+//! A network exists exactly while a sandbox or the node itself is attached to it, or a user keeps it.
+//! [`Networks`] takes the sandboxes that
 //! clients want and updates of the network directory; the reconciler brings the kernel to the state that follows from
 //! them. How that is done in the kernel is decided by `netdriver`.
 //!
@@ -45,6 +46,7 @@ pub use error::Error;
 pub use reconciler::{Membership, NetworkState, SandboxState};
 
 use crate::dns::{Resolver, Zones};
+use crate::network_config::LocalNetwork;
 use crate::owner::Owner;
 use crate::published_ports::taken_port;
 use reconciler::{ClientChange, Reconciler, Request};
@@ -166,7 +168,9 @@ impl Networks {
         if !self.owner.has(sandbox.as_str()) {
             return;
         }
-        self.resolver.serve_running_task(&sandbox, &network);
+        if network.has_resolver() {
+            self.resolver.serve_running_task(&sandbox, &network);
+        }
         self.relays.start(&sandbox, &network);
         self.send(Request::Adopt(sandbox, network));
     }
@@ -178,12 +182,24 @@ impl Networks {
     }
 
     /// Creates the task's sandbox. Returns when the sandbox exists, its networks are configured by the present
-    /// directory, and its name server runs. Waits for a session if there is none.
+    /// directory, and its name server runs. Waits for a session if an overlay network needs one.
+    ///
+    /// A sandbox that exists is changed in place. After an error, the caller has to attach or detach it again.
     pub async fn attach(&self, sandbox: SandboxKey, network: NetworkConfig) -> Result<(), Error> {
         self.owner.check(sandbox.as_str())?;
         self.request(|reply| Request::Attach(sandbox.clone(), network.clone(), reply)).await??;
         self.relays.start(&sandbox, &network);
+        if !network.has_resolver() {
+            self.resolver.stop_serving(&sandbox).await;
+            return Ok(());
+        }
         self.resolver.serve(&sandbox, &network).await.map_err(|error| Error::Resolver(error.to_string()))
+    }
+
+    /// Sets the local networks that exist in the kernel also without a sandbox. Fails if one that the previous call did
+    /// not name cannot be created. Others are removed only after the users' [adoption](Self::finish_adoption).
+    pub async fn keep(&self, networks: Vec<Arc<LocalNetwork>>) -> Result<(), Error> {
+        self.request(|reply| Request::Keep(networks, reply)).await?
     }
 
     /// Removes the sandbox, and the networks that no other task of this node uses. Succeeds if the owner has no such sandbox.

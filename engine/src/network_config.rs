@@ -9,6 +9,8 @@ use netdriver::{HostPort, NetworkKey, Subnet};
 use proto::convert::Error;
 use proto::model::{DriverState, Network, NetworkId, OVERLAY_DRIVER};
 
+pub use netdriver::{IpvlanMode, LocalAttachment, LocalDriver, LocalNetwork, MacvlanMode, PortForward};
+
 use crate::resolv_conf::Dns;
 
 /// The driver option that sets the MTU of a network, with the name that Docker's drivers give it.
@@ -24,6 +26,16 @@ pub struct NetworkConfig {
     /// Servers for names that the task's networks do not know; if empty, the node's own servers are used.
     pub nameservers: Vec<IpAddr>,
     pub resolver: Dns,
+    /// The sandbox of a user has this instead of the swarm's networks, ports and gateway.
+    pub local: Option<LocalSandbox>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LocalSandbox {
+    /// Without any, the sandbox has only its loopback device.
+    pub attachments: Vec<LocalAttachment>,
+    /// True if a name server answers at 127.0.0.11.
+    pub has_resolver: bool,
 }
 
 /// The attachment of a task to one network.
@@ -57,25 +69,38 @@ impl NetworkConfig {
         self.attachments.iter().chain(&self.ingress)
     }
 
+    pub fn local_attachments(&self) -> impl Iterator<Item = &LocalAttachment> {
+        self.local.iter().flat_map(|local| &local.attachments)
+    }
+
+    pub fn has_resolver(&self) -> bool {
+        self.local.as_ref().is_none_or(|local| local.has_resolver)
+    }
+
     /// Returns whether the task may reach addresses outside its networks: every task may, except one that has internal
     /// networks only.
     pub fn has_outbound_access(&self) -> bool {
+        if self.local.is_some() {
+            return self.local_attachments().any(|attachment| !attachment.network.internal);
+        }
         self.attachments.is_empty() || self.attachments.iter().any(|attachment| !attachment.network.internal)
     }
 
     /// The task's own addresses on its networks.
     pub fn addresses(&self) -> impl Iterator<Item = IpAddr> {
-        self.attachments.iter().flat_map(|attachment| &attachment.addresses).map(IpNet::addr)
+        let local = self.local_attachments().flat_map(|attachment| &attachment.addresses);
+        self.attachments.iter().flat_map(|attachment| &attachment.addresses).chain(local).map(IpNet::addr)
     }
 
     pub fn to_sandbox(&self) -> netdriver::Sandbox {
         let attachments = self.attachments.iter().map(Attachment::to_netdriver).collect();
         netdriver::Sandbox {
             attachments,
-            outbound: self.has_outbound_access(),
-            resolver: true,
+            outbound: self.local.is_none() && self.has_outbound_access(),
+            resolver: self.has_resolver(),
             ingress: self.ingress.as_ref().map(Attachment::to_netdriver),
             host_ports: self.host_ports.clone(),
+            local: self.local.as_ref().map(|local| local.attachments.clone()),
         }
     }
 }

@@ -14,6 +14,7 @@ use ipnet::IpNet;
 
 use crate::esp::Encryption;
 use crate::kernel_state::Netns;
+use crate::local::{LocalAttachment, LocalNetworks};
 use crate::ports::{HostPort, Mesh};
 
 macro_rules! key {
@@ -65,6 +66,7 @@ pub struct Desired {
     pub networks: BTreeMap<NetworkKey, Network>,
     pub sandboxes: BTreeMap<SandboxKey, Sandbox>,
     pub mesh: Mesh,
+    pub local: LocalNetworks,
 }
 
 impl Desired {
@@ -170,6 +172,8 @@ pub struct Sandbox {
     /// The interface on the ingress network, over which the connections of the mesh arrive.
     pub ingress: Option<Attachment>,
     pub host_ports: Vec<HostPort>,
+    /// The interfaces of a sandbox on local networks. Of the other fields, such a sandbox can have only the resolver.
+    pub local: Option<Vec<LocalAttachment>>,
 }
 
 impl Sandbox {

@@ -29,6 +29,7 @@ mod host_filters;
 mod kernel_state;
 mod link;
 mod load_balancer;
+mod local;
 mod lock_map;
 mod monitor;
 mod name;
@@ -72,6 +73,9 @@ pub use kernel_state::{
     BridgePort, DefaultRoute, KernelState, Link, LinkKind, LinkRef, Netns, NetnsState, Vxlan,
 };
 pub use load_balancer::ServiceEntry;
+pub use local::{
+    IpvlanMode, LocalAttachment, LocalDriver, LocalNetwork, LocalNetworks, MacvlanMode, PortForward,
+};
 pub use monitor::HostChange;
 pub use netdriver::Netdriver;
 pub use netlink::NetlinkError;

@@ -25,7 +25,7 @@ pub fn from_task(task: &wire::Task) -> Result<NetworkConfig, Error> {
     }
     let ingress = attachments.extract_if(.., |attachment| attachment.network.ingress).last();
     let (nameservers, host_ports) = (nameservers(task)?, host_ports(task)?);
-    Ok(NetworkConfig { attachments, ingress, host_ports, nameservers, resolver: resolver(task) })
+    Ok(NetworkConfig { attachments, ingress, host_ports, nameservers, resolver: resolver(task), local: None })
 }
 
 fn attachment(wire: &wire::NetworkAttachment) -> Result<Attachment, Error> {

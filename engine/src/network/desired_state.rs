@@ -6,8 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
+use std::sync::Arc;
 
-use netdriver::{Desired, Encryption, Mesh, MeshMember, NetworkKey, Overlay, SandboxKey, Scope};
+use netdriver::{
+    Desired, Encryption, LocalNetwork, LocalNetworks, Mesh, MeshMember, NetworkKey, Overlay, SandboxKey,
+};
 use proto::model::{NetworkId, NodeId};
 
 use super::directory::Directory;
@@ -51,6 +54,8 @@ pub(super) struct DesiredState {
     pub adopted: BTreeSet<Owner>,
     /// An earlier process has attached this node to a network, and no manager has said yet whether it still is.
     pub has_unknown_attachment: bool,
+    /// The local networks that exist also without a sandbox.
+    pub kept: BTreeMap<NetworkKey, Arc<LocalNetwork>>,
     sandboxes: BTreeMap<SandboxKey, NetworkConfig>,
 }
 
@@ -63,6 +68,7 @@ impl Default for DesiredState {
             memberships: Memberships::new("".into()),
             adopted: BTreeSet::new(),
             has_unknown_attachment: false,
+            kept: BTreeMap::new(),
             sandboxes: BTreeMap::new(),
         }
     }
@@ -96,6 +102,7 @@ impl DesiredState {
     /// Forgets the owner's sandboxes. The kernel keeps them until the owner's next adoption.
     pub fn forget(&mut self, owner: Owner) {
         self.sandboxes.retain(|key, _| !owner.has(key.as_str()));
+        self.kept.retain(|key, _| !owner.has(key.as_str()));
         self.adopted.remove(&owner);
     }
 
@@ -172,14 +179,26 @@ impl DesiredState {
         let Some(underlay) = self.underlay else {
             let unattached = self.sandboxes.iter().filter(|(_, sandbox)| sandbox.networks().next().is_none());
             let sandboxes = unattached.map(|(id, sandbox)| (id.clone(), sandbox.to_sandbox())).collect();
-            return Desired { networks: BTreeMap::new(), sandboxes, mesh: self.mesh() };
+            return Desired { networks: BTreeMap::new(), sandboxes, mesh: self.mesh(), local: self.local() };
         };
         let networks = self.networks();
         let networks = networks
             .values()
             .map(|network| (network_key(&network.id), self.overlay(network, underlay).into()));
         let sandboxes = self.sandboxes.iter().map(|(id, sandbox)| (id.clone(), sandbox.to_sandbox()));
-        Desired { networks: networks.collect(), sandboxes: sandboxes.collect(), mesh: self.mesh() }
+        Desired {
+            networks: networks.collect(),
+            sandboxes: sandboxes.collect(),
+            mesh: self.mesh(),
+            local: self.local(),
+        }
+    }
+
+    fn local(&self) -> LocalNetworks {
+        let mut networks = self.kept.clone();
+        let attachments = self.sandboxes.values().flat_map(NetworkConfig::local_attachments);
+        networks.extend(attachments.map(|attachment| (attachment.network.key(), attachment.network.clone())));
+        LocalNetworks { networks, is_complete: self.adopted.contains(&Owner::User) }
     }
 
     fn mesh(&self) -> Mesh {
@@ -227,6 +246,8 @@ pub(super) struct Dirty {
     pub networks: BTreeSet<NetworkId>,
     /// Tasks whose sandboxes are to be created or removed.
     pub sandboxes: BTreeSet<SandboxKey>,
+    /// The set of local networks has changed.
+    pub local_networks: bool,
 }
 
 impl Dirty {
@@ -250,18 +271,14 @@ impl Dirty {
         let networks: BTreeSet<_> =
             self.networks.extract_if(.., |id| desired.can_apply_network(id)).collect();
         let sandboxes = self.sandboxes.extract_if(.., |sandbox| desired.can_apply_sandbox(sandbox));
-        Self { all: false, networks, sandboxes: sandboxes.take(MAX_SANDBOXES).collect() }
+        let sandboxes = sandboxes.take(MAX_SANDBOXES).collect();
+        Self { all: false, networks, sandboxes, local_networks: std::mem::take(&mut self.local_networks) }
     }
 
     pub fn append(&mut self, mut other: Self) {
         self.all |= other.all;
+        self.local_networks |= other.local_networks;
         self.networks.append(&mut other.networks);
         self.sandboxes.append(&mut other.sandboxes);
-    }
-
-    /// The scope of the named networks and sandboxes.
-    pub fn scope(&self) -> Scope {
-        let networks: BTreeSet<NetworkKey> = self.networks.iter().map(network_key).collect();
-        Scope::Only { networks, sandboxes: self.sandboxes.clone() }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::network_config::PortForward;
 use crate::owner::NotOwned;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -10,6 +11,9 @@ pub enum Error {
     Kernel(String),
     #[error("network: cannot start the name server of the task: {0}")]
     Resolver(String),
+    /// Clients of Docker look for "port is already allocated" and "address already in use".
+    #[error("Bind for {port} failed: port is already allocated, address already in use by {holder}")]
+    PortInUse { port: PortForward, holder: String },
     #[error("network: no network configuration received from a manager yet")]
     NoConfiguration,
     #[error("network: other changes did not finish within {0:?}")]

@@ -6,6 +6,7 @@
 //! follows.
 
 mod clients;
+mod local_networks;
 mod reconciliation;
 mod repairs;
 
@@ -33,10 +34,11 @@ use crate::backoff;
 use crate::dns::{Zones, resolvable};
 use crate::endpoints::NetworkEndpoints;
 use crate::kernel::{Kernel, Outcome};
-use crate::network_config::{Attachment, NetworkConfig};
+use crate::network_config::{Attachment, LocalNetwork, NetworkConfig};
 use crate::owner::Owner;
 pub(super) use clients::ClientChange;
 pub use clients::Membership;
+use local_networks::Keeping;
 use reconciliation::Reconciliation;
 
 /// The time between two audits of the whole node.
@@ -54,6 +56,7 @@ pub(super) enum Request {
     Adopt(SandboxKey, NetworkConfig),
     Attach(SandboxKey, NetworkConfig, Reply),
     Detach(SandboxKey, NetworkConfig, Reply),
+    Keep(Vec<Arc<LocalNetwork>>, Reply),
     /// All sandboxes that the owner still wants are adopted.
     FinishAdoption(Owner),
     Client(ClientChange),
@@ -105,6 +108,7 @@ pub(super) struct Reconciler {
     attaching: BTreeMap<SandboxKey, (NetworkConfig, Reply)>,
     detaching: BTreeMap<SandboxKey, Reply>,
     clearing: BTreeMap<Owner, Reply>,
+    keeping: Vec<Keeping>,
     /// Requests for an audit, which starts when no other change is pending.
     audits: Vec<AuditReply>,
     pauses: ExponentialBackoff,
@@ -134,6 +138,7 @@ impl Reconciler {
             attaching: BTreeMap::new(),
             detaching: BTreeMap::new(),
             clearing: BTreeMap::new(),
+            keeping: Vec::new(),
             audits: Vec::new(),
             pauses: RETRY.build(),
             retry: None,
@@ -200,10 +205,8 @@ impl Reconciler {
             }
             Request::Attach(sandbox, network, reply) => self.attach(sandbox, network, reply),
             Request::Detach(sandbox, network, reply) => self.detach(sandbox, &network, reply),
-            Request::FinishAdoption(owner) => {
-                self.desired.adopted.insert(owner);
-                self.dirty.all = true;
-            }
+            Request::Keep(networks, reply) => self.keep(networks, reply),
+            Request::FinishAdoption(owner) => self.finish_adoption(owner),
             Request::Client(change) => self.change_client(change, running).await,
             // Otherwise the whole node is reconciled soon anyway.
             Request::MoveGateway => self.dirty.all |= self.desired.is_any_adopted(),

@@ -169,6 +169,7 @@ fn node(vnis: &[u32], peers: &[(u8, u8)], sandboxes: &[(u8, bool, bool)], mtu: u
             resolver: false,
             host_ports: Vec::new(),
             ingress: None,
+            local: None,
         };
         let mtus = names.iter().map(|(name, _)| ((**name).into(), mtu)).collect();
         let networks =

@@ -13,6 +13,7 @@ fn outbound(count: usize) -> Desired {
         resolver: false,
         host_ports: Vec::new(),
         ingress: None,
+        local: None,
     };
     Desired {
         sandboxes: (0..count).map(|n| (format!("t{n}").into(), sandbox.clone())).collect(),

@@ -26,6 +26,7 @@ fn desired_state(name: &str) -> Desired {
         resolver: true,
         host_ports: Vec::new(),
         ingress: None,
+        local: None,
     };
     let service = |backends: &[u16]| {
         let backends = backends.iter().map(|number| addresses(9, *number)[0].addr()).collect();
@@ -41,6 +42,7 @@ fn desired_state(name: &str) -> Desired {
             networks: [("red".into(), red.into())].into(),
             sandboxes: [("t0".into(), sandbox(vec![attachment("red", 9, 10)]))].into(),
             mesh: Default::default(),
+            local: Default::default(),
         },
         // The VTEP is another one, one peer has moved, one was removed and one added; tasks were added and changed.
         "other" => {
@@ -53,6 +55,7 @@ fn desired_state(name: &str) -> Desired {
                 networks: [("red".into(), red.into()), ("blue".into(), overlay(10, vtep).into())].into(),
                 sandboxes: [("t0".into(), sandbox(both)), ("t1".into(), sandbox(vec![]))].into(),
                 mesh: Default::default(),
+                local: Default::default(),
             }
         }
         other => panic!("there is no desired state {other}"),

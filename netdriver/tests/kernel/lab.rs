@@ -271,11 +271,13 @@ pub fn joined(hosts: &[Host], network: &str, vni: u8) -> Vec<Desired> {
             resolver: false,
             host_ports: Vec::new(),
             ingress: None,
+            local: None,
         };
         all.push(Desired {
             networks: [(NetworkKey::new(network), overlay.into())].into(),
             sandboxes: [(SandboxKey::new(format!("t{i}")), sandbox)].into(),
             mesh: Default::default(),
+            local: Default::default(),
         });
     }
     all

@@ -253,6 +253,7 @@ async fn a_task_cannot_receive_the_traffic_of_another() {
         resolver: false,
         host_ports: Vec::new(),
         ingress: None,
+        local: None,
     };
     desired[0].sandboxes.insert("thief".into(), thief);
     for (host, desired) in hosts.iter().zip(&desired) {

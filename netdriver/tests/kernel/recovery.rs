@@ -115,6 +115,7 @@ async fn a_damaged_network_is_repaired_for_a_new_sandbox() {
         resolver: false,
         host_ports: Vec::new(),
         ingress: None,
+        local: None,
     };
     desired[0].sandboxes.insert("late".into(), late);
     ensure(&hosts[0], &desired[0], Scope::sandbox("late")).await;
@@ -157,6 +158,7 @@ async fn twenty_sandboxes_are_created_concurrently() {
                     resolver: false,
                     host_ports: Vec::new(),
                     ingress: None,
+                    local: None,
                 },
             )
         })
@@ -194,6 +196,7 @@ async fn undesired_networks_and_sandboxes_are_removed() {
             resolver: false,
             host_ports: Vec::new(),
             ingress: None,
+            local: None,
         },
     );
     ensure_all(&hosts[0], &less).await;

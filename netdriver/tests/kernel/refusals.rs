@@ -81,6 +81,7 @@ async fn a_failed_sandbox_does_not_affect_others() {
         resolver: false,
         host_ports: Vec::new(),
         ingress: None,
+        local: None,
     };
     desired.sandboxes.insert("lost".into(), lost);
     let report = host.driver.ensure(&desired, Scope::All).await;

@@ -88,12 +88,14 @@ fn desired(hosts: &[Host], own: usize) -> Desired {
         resolver: false,
         host_ports: Vec::new(),
         ingress: None,
+        local: None,
     };
     let here = places.iter().filter(|(_, host)| *host == own);
     Desired {
         networks: [(NetworkKey::new("red"), overlay.into())].into(),
         sandboxes: here.map(|(n, _)| (SandboxKey::new(format!("t{n}")), sandbox(*n))).collect(),
         mesh: Default::default(),
+        local: Default::default(),
     }
 }
 
@@ -149,11 +151,13 @@ fn with_published_ports(hosts: &[Host], own: usize) -> Desired {
         resolver: false,
         host_ports: vec![HostPort { port: port(9001), target: PORT, restriction: Default::default() }],
         ingress: Some(attachment("mesh", VNI, 10)),
+        local: None,
     };
     Desired {
         networks: [(NetworkKey::new("mesh"), overlay.into())].into(),
         sandboxes: (own == 1).then(|| (SandboxKey::new("t10"), sandbox)).into_iter().collect(),
         mesh: Mesh::Member(MeshMember { network: NetworkKey::new("mesh"), address: address(own), ports }),
+        local: Default::default(),
     }
 }
 

@@ -39,11 +39,13 @@ fn desired(host: &Host, tasks: std::ops::Range<u16>, services: Services) -> Desi
         resolver: true,
         host_ports: Vec::new(),
         ingress: None,
+        local: None,
     };
     Desired {
         networks: [(NetworkKey::new("red"), overlay.into())].into(),
         sandboxes: tasks.map(|n| (SandboxKey::new(format!("t{n}")), sandbox(n))).collect(),
         mesh: Default::default(),
+        local: Default::default(),
     }
 }
 

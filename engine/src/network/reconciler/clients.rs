@@ -45,6 +45,14 @@ impl Reconciler {
         }
     }
 
+    pub(super) fn finish_adoption(&mut self, owner: Owner) {
+        self.desired.adopted.insert(owner);
+        self.dirty.all = true;
+        if owner == Owner::User {
+            self.cover_users();
+        }
+    }
+
     async fn release(&mut self, owner: Owner) {
         self.retry();
         self.desired.forget(owner);

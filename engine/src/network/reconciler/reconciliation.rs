@@ -10,6 +10,7 @@ use netdriver::{Incarnation, Netns, NetworkKey, SandboxKey, Scope, Subject};
 use proto::model::NetworkId;
 use tokio::time::Instant;
 
+use super::local_networks::Keeping;
 use super::{RETRY, Reconciler, Running, repairs};
 use crate::backoff;
 use crate::endpoints::NetworkEndpoints;
@@ -34,6 +35,7 @@ pub(super) struct Reconciliation {
     updates: AppliedUpdates,
     /// The owners that have asked for the removal of all that they have.
     cleared: Vec<Owner>,
+    keeping: Vec<Keeping>,
 }
 
 impl Reconciler {
@@ -74,11 +76,11 @@ impl Reconciler {
             keys: keys.collect(),
             updates: self.confirmations.start(directory, |id| covered.covers_network(id)),
             cleared: self.clearing.keys().copied().filter(|_| covered.all).collect(),
+            keeping: std::mem::take(&mut self.keeping),
             covered,
         };
         let (kernel, desired) = (self.kernel.clone(), self.desired.to_netdriver());
-        let scope =
-            if reconciliation.covered.all { self.whole_node() } else { Ok(reconciliation.covered.scope()) };
+        let scope = self.scope(&reconciliation);
         let work = async move {
             match scope {
                 Ok(scope) => kernel.ensure(&desired, scope).await,
@@ -86,6 +88,15 @@ impl Reconciler {
             }
         };
         Some((reconciliation, Box::pin(work)))
+    }
+
+    fn scope(&self, Reconciliation { covered, keeping, .. }: &Reconciliation) -> Result<Scope, String> {
+        if covered.all {
+            return self.whole_node();
+        }
+        let local = keeping.iter().flat_map(|keeping| &keeping.added).cloned();
+        let networks = covered.networks.iter().map(network_key).chain(local).collect();
+        Ok(Scope::Only { networks, sandboxes: covered.sandboxes.clone() })
     }
 
     /// The scope of the whole node, without the namespaces of owners that have not finished their adoption.
@@ -104,6 +115,7 @@ impl Reconciler {
     pub(super) fn cancel(&mut self, reconciliation: Reconciliation) {
         self.confirmations.finish(reconciliation.updates, &self.desired.directory, |_| true);
         self.dirty.append(reconciliation.covered);
+        self.keeping.extend(reconciliation.keeping);
     }
 
     pub(super) fn finish(&mut self, mut reconciliation: Reconciliation, outcome: &Outcome) {
@@ -124,9 +136,13 @@ impl Reconciler {
         for (network, endpoints) in std::mem::take(&mut reconciliation.endpoints) {
             self.finish_network(network, endpoints, outcome);
         }
-        for reply in reconciliation.cleared.iter().filter_map(|owner| self.clearing.remove(owner)) {
-            let _ = reply.send(first_error(outcome).map_or(Ok(()), Err));
+        for owner in &reconciliation.cleared {
+            if let Some(reply) = self.clearing.remove(owner) {
+                let errors = outcome.errors.iter().filter(|(subject, _)| concerns_owner(subject, *owner));
+                let _ = reply.send(first_error(errors).map_or(Ok(()), Err));
+            }
         }
+        reconciliation.keeping.drain(..).for_each(|keeping| keeping.finish(outcome));
         self.finish_encryption(std::mem::take(&mut reconciliation.keys), outcome);
         self.schedule_retry(&reconciliation.covered, outcome);
         self.answer_attached();
@@ -135,7 +151,7 @@ impl Reconciler {
     fn finish_audit(&mut self, outcome: &Outcome) {
         let mended: Vec<String> = outcome.changes.iter().map(ToString::to_string).collect();
         repairs::count(&mended, &self.mended);
-        let result = first_error(outcome).map_or(Ok(mended), Err);
+        let result = first_error(outcome.errors.iter()).map_or(Ok(mended), Err);
         self.audits.drain(..).for_each(|reply| drop(reply.send(result.clone())));
     }
 
@@ -214,8 +230,16 @@ fn concerns_network(outcome: &Outcome, key: &NetworkKey) -> bool {
     outcome.errors.iter().any(|(subject, _)| concerns(subject))
 }
 
-fn first_error(outcome: &Outcome) -> Option<Error> {
-    outcome.errors.first().map(|(subject, text)| Error::Kernel(format!("{subject}: {text}")))
+fn concerns_owner(subject: &Subject, owner: Owner) -> bool {
+    match subject {
+        Subject::Network(key) => owner.has(key.as_str()),
+        Subject::Sandbox(key) => owner.has(key.as_str()),
+        Subject::Host | Subject::Gateway => true,
+    }
+}
+
+fn first_error<'a>(mut errors: impl Iterator<Item = &'a (Subject, String)>) -> Option<Error> {
+    errors.next().map(|(subject, text)| Error::Kernel(format!("{subject}: {text}")))
 }
 
 fn sandbox_result(sandbox: &SandboxKey, outcome: &Outcome) -> Result<(), Error> {
