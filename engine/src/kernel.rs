@@ -11,8 +11,8 @@ use futures_util::stream::{self, BoxStream};
 use ipnet::IpNet;
 use netdriver::{
     Action, Capture, CaptureFilter, ChecksumErrors, Desired, HostChange, HostPort, Netdriver, Netns,
-    NetworkKey, PathQuery, PathState, Probe, ProbeResult, Report, ResolverSockets, SandboxKey, Scope,
-    Subject, TakenPort,
+    NetworkKey, PathQuery, PathState, PortForward, PortSocket, Probe, ProbeResult, Report, ResolverSockets,
+    SandboxKey, Scope, Subject, TakenPort,
 };
 use proto::with_causes;
 use tokio::net::{TcpSocket, UdpSocket};
@@ -57,6 +57,14 @@ pub trait Kernel: Send + Sync + 'static {
     /// None also if the host's sockets cannot be read.
     async fn find_taken_port(&self, _: &[HostPort]) -> Option<TakenPort> {
         None
+    }
+
+    async fn bind_port(&self, _: PortForward) -> Result<PortSocket, netdriver::Error> {
+        Err(netdriver::Error::Ports { cause: "its networking has no bridges".to_owned() })
+    }
+
+    fn is_published_for_tasks(&self, _: PortForward) -> bool {
+        false
     }
 
     async fn relay(&self, _: &SandboxKey) -> io::Result<()> {
@@ -177,6 +185,14 @@ impl Kernel for Netdriver {
     async fn find_taken_port(&self, ports: &[HostPort]) -> Option<TakenPort> {
         // `ensure` reports the same error.
         Self::find_taken_port(self, ports).await.ok().flatten()
+    }
+
+    async fn bind_port(&self, port: PortForward) -> Result<PortSocket, netdriver::Error> {
+        Self::bind_port(self, port).await
+    }
+
+    fn is_published_for_tasks(&self, port: PortForward) -> bool {
+        Self::is_published_for_tasks(self, port)
     }
 
     async fn relay(&self, key: &SandboxKey) -> io::Result<()> {

@@ -16,6 +16,7 @@ mod directory_cache;
 mod encryption;
 mod error;
 mod mesh_ports;
+mod port_sockets;
 mod reconciler;
 mod relays;
 mod routes;
@@ -49,6 +50,7 @@ use crate::dns::{Resolver, Zones};
 use crate::network_config::LocalNetwork;
 use crate::owner::Owner;
 use crate::published_ports::taken_port;
+use port_sockets::PortSockets;
 use reconciler::{ClientChange, Reconciler, Request};
 use relays::Relays;
 
@@ -65,6 +67,7 @@ pub struct Networks {
     kernel: Arc<dyn Kernel>,
     resolver: Resolver,
     relays: Relays,
+    port_sockets: Arc<PortSockets>,
     taken_ports: watch::Receiver<Vec<TakenPort>>,
     mended: Arc<AtomicU64>,
     underlay: watch::Sender<Option<Underlay>>,
@@ -94,7 +97,8 @@ impl Networks {
         let routes = watch::Sender::new(None);
         let routing = routes::monitor(kernel.clone(), routes.clone(), requests.clone(), stop.clone());
         let (relays, (programs, taken_ports)) = (Relays::new(kernel.clone()), watch::channel(Vec::new()));
-        let ports = serve_ports(kernel.clone(), relays.clone(), programs, stop.clone());
+        let port_sockets = Arc::new(PortSockets::new(kernel.clone()));
+        let ports = serve_ports(kernel.clone(), relays.clone(), port_sockets.clone(), programs, stop.clone());
         let run = async move {
             let reconciliations = reconciler.run(received, stop);
             tokio::join!(reconciliations, name_servers.until_stopped(), checksum_errors, routing, ports);
@@ -105,6 +109,7 @@ impl Networks {
             kernel,
             resolver,
             relays,
+            port_sockets,
             taken_ports,
             mended,
             underlay: watch::Sender::new(None),
@@ -168,10 +173,9 @@ impl Networks {
         if !self.owner.has(sandbox.as_str()) {
             return;
         }
-        if network.has_resolver() {
-            self.resolver.serve_running_task(&sandbox, &network);
-        }
+        self.resolver.serve_running_task(&sandbox, &network);
         self.relays.start(&sandbox, &network);
+        self.port_sockets.adopt(&sandbox, &network);
         self.send(Request::Adopt(sandbox, network));
     }
 
@@ -184,15 +188,13 @@ impl Networks {
     /// Creates the task's sandbox. Returns when the sandbox exists, its networks are configured by the present
     /// directory, and its name server runs. Waits for a session if an overlay network needs one.
     ///
-    /// A sandbox that exists is changed in place. After an error, the caller has to attach or detach it again.
+    /// A sandbox that exists is changed in place. After [`Error::PortInUse`] nothing has changed. After another error, the
+    /// caller has to attach or detach it again.
     pub async fn attach(&self, sandbox: SandboxKey, network: NetworkConfig) -> Result<(), Error> {
         self.owner.check(sandbox.as_str())?;
+        self.port_sockets.hold(&sandbox, &network).await?;
         self.request(|reply| Request::Attach(sandbox.clone(), network.clone(), reply)).await??;
         self.relays.start(&sandbox, &network);
-        if !network.has_resolver() {
-            self.resolver.stop_serving(&sandbox).await;
-            return Ok(());
-        }
         self.resolver.serve(&sandbox, &network).await.map_err(|error| Error::Resolver(error.to_string()))
     }
 
@@ -210,6 +212,7 @@ impl Networks {
         }
         self.resolver.stop_serving(&sandbox).await;
         self.relays.stop(&sandbox).await;
+        self.port_sockets.release(&sandbox).await;
         self.request(|reply| Request::Detach(sandbox, network, reply)).await?
     }
 
@@ -288,6 +291,7 @@ impl Networks {
     async fn stop_servers(&self) {
         self.resolver.stop_serving_all(self.owner).await;
         self.relays.stop_all(self.owner).await;
+        self.port_sockets.release_all(self.owner).await;
     }
 
     /// The number of changes that audits have made so far. It is 0 unless other programs change the node's networking.
@@ -316,6 +320,7 @@ impl Networks {
 async fn serve_ports(
     kernel: Arc<dyn Kernel>,
     relays: Relays,
+    port_sockets: Arc<PortSockets>,
     programs: watch::Sender<Vec<TakenPort>>,
     stop: CancellationToken,
 ) {
@@ -326,5 +331,6 @@ async fn serve_ports(
     stop.cancelled().await;
     for owner in Owner::ALL {
         relays.stop_all(owner).await;
+        port_sockets.release_all(owner).await;
     }
 }

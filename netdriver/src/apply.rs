@@ -4,6 +4,7 @@
 //! at the first action that fails, since later ones depend on it. Entries of a VXLAN device's tables depend on nothing:
 //! they are sent many at a time, and each can fail alone.
 
+use std::fs::File;
 use std::os::fd::{AsFd, OwnedFd};
 
 use netlink_packet_route::RouteNetlinkMessage;
@@ -12,7 +13,7 @@ use nix::errno::Errno;
 use crate::driver::gateway;
 use crate::error::Error;
 use crate::ethtool::Ethtool;
-use crate::kernel_state::{Link, LinkKind, Netns};
+use crate::kernel_state::{DUMMY, Link, LinkKind, Netns, StaticRoute};
 use crate::netlink::{Mode, NetlinkError, batch, ignore};
 use crate::netns_handle::{NetnsHandle, NetnsHandles};
 use crate::plan::{Action, Change, LinkChange};
@@ -87,6 +88,7 @@ async fn apply_one(handles: &mut NetnsHandles<'_>, action: &Action) -> Result<()
     match &action.change {
         Change::CreateNamespace => return create_namespace(handles, netns).await,
         Change::RemoveNamespace => return remove_namespace(handles, action).await,
+        Change::ReturnDevice { name, device } => return return_device(handles, action, name, device).await,
         _ => {}
     }
     let failed = |cause| Error::Action { action: Box::new(action.clone()), cause };
@@ -121,9 +123,13 @@ async fn apply_one(handles: &mut NetnsHandles<'_>, action: &Action) -> Result<()
             ignore(handle.netlink.apply(routing_rule::add(rule), Mode::Create).await, &[Errno::EEXIST])
                 .map_err(failed)
         }
+        Change::AddRoute(route) => change_route(handle, route, true).await.map_err(failed),
+        Change::DeleteRoute(route) => change_route(handle, route, false).await.map_err(failed),
         // No plan of namespaces contains these: `ensure` applies them by other means, and only reports them as actions.
         Change::CreateNamespace
         | Change::RemoveNamespace
+        | Change::ReturnDevice { .. }
+        | Change::UpdateBridges(_)
         | Change::SetExceptions { .. }
         | Change::UpdateServices(_)
         | Change::UpdatePorts(_)
@@ -157,6 +163,33 @@ async fn remove_namespace(handles: &mut NetnsHandles<'_>, action: &Action) -> Re
     failpoint::reached(format_args!("{netns}: unmount namespace"));
     let path = handles.path(netns);
     netns::remove(&path).await.map_err(|cause| Error::file("remove namespace", path, cause))
+}
+
+/// Succeeds if the sandbox or its interface is gone.
+async fn return_device(
+    handles: &mut NetnsHandles<'_>,
+    action: &Action,
+    name: &str,
+    device: &str,
+) -> Result<(), Error> {
+    let failed = |cause| Error::Action { action: Box::new(action.clone()), cause };
+    let path = handles.path(&Netns::Host);
+    let host = File::open(&path).map_err(|cause| Error::file("open namespace", path, cause))?;
+    let Some(handle) = handles.open(&action.netns).await? else { return Ok(()) };
+    let Some(found) = handle.link(name).await.map_err(failed)? else { return Ok(()) };
+    handle.forget_index(name);
+    let request = link::move_to(found.index, host.as_fd(), device, &Link::new(found.link.kind));
+    handle.netlink.apply(request, Mode::Change).await.map_err(failed)
+}
+
+async fn change_route(
+    handle: &NetnsHandle,
+    route: &StaticRoute,
+    is_wanted: bool,
+) -> Result<(), NetlinkError> {
+    let request = route::change(index(handle, &route.link).await?, route, is_wanted);
+    let (mode, errno) = if is_wanted { (Mode::Create, Errno::EEXIST) } else { (Mode::Change, Errno::ESRCH) };
+    ignore(handle.netlink.apply(request, mode).await, &[errno])
 }
 
 async fn enable_forwarding(handle: &NetnsHandle) -> Result<(), NetlinkError> {
@@ -193,6 +226,21 @@ async fn create_link(
                 namespace: target.as_fd(),
             };
             handle.netlink.apply(link::veth(name, link, master, &peer), Mode::Create).await
+        }
+        (LinkKind::Stacked(stacked), _) => {
+            let (host, target) = (handle_of(&Netns::Host)?, handle.file.as_ref().map(File::as_fd));
+            let target = target.filter(|_| *netns != Netns::Host);
+            let request =
+                link::stacked(name, link, stacked.kind, index(host, &stacked.parent).await?, target);
+            host.netlink.apply(request, Mode::Create).await
+        }
+        (LinkKind::Moved(device), _) => {
+            let (host, target) = (handle_of(&Netns::Host)?, descriptor(handle)?);
+            let request = link::move_to(index(host, device).await?, target.as_fd(), name, link);
+            host.netlink.apply(request, Mode::Change).await
+        }
+        (LinkKind::Other(kind), _) if kind == DUMMY => {
+            handle.netlink.apply(link::dummy(name, link), Mode::Create).await
         }
         _ => Err(Errno::EOPNOTSUPP.into()),
     }

@@ -3,7 +3,7 @@
 //! A new process starts with empty caches and reads the kernel. After an error, the cache of the network or sandbox is
 //! cleared.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
@@ -14,6 +14,7 @@ use crate::desired::{NetworkKey, SandboxKey};
 use crate::driver::encryption_filter::EncryptedNetworks;
 use crate::driver::filter_table::{FilterTable, Hook};
 use crate::load_balancer::AppliedTable;
+use crate::local::{LocalAttachment, transaction};
 use crate::lock_map::LockMapValue;
 use crate::ports::programs::KnownPrograms;
 use crate::ports::transaction::AppliedTables;
@@ -66,6 +67,28 @@ pub struct PortsCache {
     pub mesh_link: Option<(NetworkKey, Ipv4Addr, u32)>,
     pub tables: Option<AppliedTables>,
     pub programs: KnownPrograms,
+}
+
+/// The host's part of local networks.
+#[derive(Debug, Default)]
+pub struct LocalCache {
+    /// The devices that the driver has created, or has begun to.
+    pub devices: BTreeSet<String>,
+    /// True if `devices` includes those of earlier processes.
+    pub knows_all_devices: bool,
+    /// The bridges and the table that the last call has wanted.
+    pub bridges: BTreeSet<String>,
+    pub wanted: transaction::WantedTable,
+    pub table: Option<transaction::AppliedTable>,
+    /// The bridges whose exceptions in other packet filters were in order when `table` was.
+    pub with_exceptions: BTreeSet<String>,
+}
+
+/// The attachments that a sandbox on local networks was last given.
+#[derive(Debug, Default)]
+pub struct LocalSandboxCache {
+    pub attachments: Vec<LocalAttachment>,
+    pub is_complete: bool,
 }
 
 /// The numbers of the links to sandboxes with ports in host mode.

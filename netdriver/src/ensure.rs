@@ -9,6 +9,8 @@ mod forwarding;
 mod gateway;
 mod ipsec;
 mod load_balancer;
+mod local_networks;
+mod local_sandbox;
 mod network;
 mod ports;
 mod restore;
@@ -18,13 +20,14 @@ use std::collections::BTreeSet;
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
+use nix::errno::Errno;
 
 use crate::desired::{Desired, NetworkKey, SandboxKey, Scope};
 use crate::error::Error;
 use crate::kernel_state::{KernelState, Netns};
 use crate::netdriver::Netdriver;
 use crate::netns_handle::NetnsHandles;
-use crate::plan::plan;
+use crate::plan::{Change, LinkChange, plan};
 use crate::report::{Outcome, Report, Subject};
 use crate::{apply, name};
 
@@ -87,13 +90,17 @@ impl Netdriver {
         let unwanted = covered.sandboxes.iter().filter(|key| !desired.sandboxes.contains_key(key));
         run_all(&mut report, unwanted.map(|key| self.remove_sandbox(key).boxed())).await;
 
+        let (local, failures) = self.ensure_local_networks(desired, covered).await;
+        report.append(local);
+
         report.append(self.complete_encryption_filter(desired).await);
         let networks = covered.networks.iter().filter_map(|key| Some((key, desired.networks.get(key)?)));
         let networks = networks.map(|(key, network)| self.ensure_network(key, network, covered.all).boxed());
         run_all(&mut report, networks).await;
 
         let sandboxes = covered.sandboxes.iter().filter_map(|key| Some((key, desired.sandboxes.get(key)?)));
-        let sandboxes = sandboxes.map(|(key, sandbox)| self.ensure_sandbox(key, sandbox, desired).boxed());
+        let sandboxes =
+            sandboxes.map(|(key, sandbox)| self.ensure_sandbox(key, sandbox, desired, &failures).boxed());
         run_all(&mut report, sandboxes).await;
 
         let attached = desired.sandboxes.iter().filter_map(|(key, sandbox)| {
@@ -107,11 +114,13 @@ impl Netdriver {
         report.append(self.ensure_ports(desired, covered).await);
 
         let unwanted = covered.networks.iter().filter(|key| !desired.networks.contains_key(key));
+        let unwanted = unwanted.filter(|key| !desired.local.networks.contains_key(key));
         run_all(&mut report, unwanted.map(|key| self.remove_network(key).boxed())).await;
 
         if covered.all {
-            let network_failed =
-                report.errors.iter().any(|(subject, _)| matches!(subject, Subject::Network(_)));
+            let is_overlay =
+                |subject: &Subject| matches!(subject, Subject::Network(key) if !failures.contains_key(key));
+            let network_failed = report.errors.iter().any(|(subject, _)| is_overlay(subject));
             report.append(
                 self.audit_encryption_filter(desired, network_failed || covered.spares_networks).await,
             );
@@ -138,6 +147,20 @@ fn validate_key(field: &'static str, key: &str) -> Result<(), Error> {
     }
     let allowed = "1 to 64 characters of a-z A-Z 0-9 . _ - are allowed, the first no dot";
     Err(Error::Invalid { field, value: key.to_owned(), allowed })
+}
+
+/// Replaces the kernel's "operation not supported" for a new device by an error that names the kind that it lacks.
+fn name_missing_kind(mut outcome: Outcome) -> Outcome {
+    for error in &mut outcome.errors {
+        if let Error::Action { action, cause } = error
+            && cause.errno() == Some(Errno::EOPNOTSUPP)
+            && let Change::Link { name, change: LinkChange::Create { link, .. } } = &action.change
+            && !link.kind.name().is_empty()
+        {
+            *error = Error::KindUnsupported { name: name.clone(), kind: link.kind.name().to_owned() };
+        }
+    }
+    outcome
 }
 
 async fn plan_and_apply(

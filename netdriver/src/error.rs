@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use ipnet::Ipv4Net;
 
 use crate::desired::{NetworkKey, PeerKey, SandboxKey};
+use crate::local::PortForward;
 use crate::netlink::NetlinkError;
 use crate::nft;
 use crate::plan::Action;
@@ -84,6 +85,20 @@ pub enum Error {
 
     #[error("cannot publish ports: {cause}")]
     Ports { cause: String },
+
+    #[error("port {port} is in use by {holder}")]
+    PortTaken { port: PortForward, holder: String },
+
+    #[error("cannot set up the packet filter of the bridges: {cause}")]
+    BridgeTable { cause: NetlinkError },
+
+    #[error("this host has no device {name}, the parent of the network; \"ip link\" lists its devices")]
+    NoParent { name: String },
+
+    #[error(
+        "cannot create {name}: this host's kernel has no {kind} devices; load their module, or use another driver"
+    )]
+    KindUnsupported { name: String, kind: String },
 
     #[error(transparent)]
     Nft(#[from] nft::Error),

@@ -12,7 +12,12 @@ use ipnet::IpNet;
 
 use crate::desired::{NetworkKey, SandboxKey};
 use crate::family::Family;
+use crate::local::{IpvlanMode, MacvlanMode};
 use crate::sysctl::DeviceSysctl;
+
+/// The kernel's names for kinds of devices.
+pub const DUMMY: &str = "dummy";
+pub const VLAN: &str = "vlan";
 
 /// A network namespace. The order is the order in which they are built: a veth pair is created from the end that
 /// comes first.
@@ -53,6 +58,21 @@ pub struct NetnsState {
 pub struct DefaultRoute {
     pub via: Ipv4Addr,
     pub link: String,
+}
+
+/// A route of a sandbox on local networks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StaticRoute {
+    pub destination: IpNet,
+    pub via: Option<IpAddr>,
+    pub link: String,
+}
+
+impl fmt::Display for StaticRoute {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let via = self.via.map(|via| format!(" via {via}")).unwrap_or_default();
+        write!(f, "{}{via} dev {}", self.destination, self.link)
+    }
 }
 
 /// A default route of either family, in any table.
@@ -115,7 +135,43 @@ pub enum LinkKind {
     Vxlan(Vxlan),
     /// One end of a veth pair, and where the other end is. `None`: the other end is not the one that is wanted.
     Veth(Option<LinkRef>),
+    /// Only wanted. Such a device is read as `Other`.
+    Stacked(Stacked),
+    /// Only wanted: the host's device of this name, moved into a sandbox.
+    Moved(String),
     Other(String),
+}
+
+impl LinkKind {
+    /// The kernel's name for the kind; empty if it is not known.
+    pub(crate) fn name(&self) -> &str {
+        match self {
+            Self::Loopback | Self::Moved(_) => "",
+            Self::Bridge => "bridge",
+            Self::Vxlan(_) => "vxlan",
+            Self::Veth(_) => "veth",
+            Self::Stacked(stacked) => match stacked.kind {
+                StackedKind::Vlan(_) => VLAN,
+                StackedKind::Macvlan(_) => "macvlan",
+                StackedKind::Ipvlan(_) => "ipvlan",
+            },
+            Self::Other(kind) => kind,
+        }
+    }
+}
+
+/// A device on top of one of the host.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Stacked {
+    pub parent: String,
+    pub kind: StackedKind,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StackedKind {
+    Vlan(u16),
+    Macvlan(MacvlanMode),
+    Ipvlan(IpvlanMode),
 }
 
 /// Attributes of a VXLAN device that the kernel does not change: other attributes need another device.
@@ -144,11 +200,13 @@ pub struct BridgePort {
     pub flood: bool,
     /// The port cannot reach other isolated ports.
     pub isolated: bool,
+    /// Frames may leave by the port by which they came.
+    pub hairpin: bool,
 }
 
 impl BridgePort {
     /// The settings of a port that was just added to its bridge.
-    pub const KERNEL_DEFAULT: Self = Self { learning: true, flood: true, isolated: false };
+    pub const KERNEL_DEFAULT: Self = Self { learning: true, flood: true, isolated: false, hairpin: false };
 }
 
 impl Link {

@@ -70,9 +70,11 @@ pub use esp::{Encryption, EncryptionPeer, Handover, Incarnation, Secret};
 pub use family::has_ipv6;
 pub use host_addresses::{HostAddress, Reach};
 pub use kernel_state::{
-    BridgePort, DefaultRoute, KernelState, Link, LinkKind, LinkRef, Netns, NetnsState, Vxlan,
+    BridgePort, DefaultRoute, KernelState, Link, LinkKind, LinkRef, Netns, NetnsState, Stacked, StackedKind,
+    StaticRoute, Vxlan,
 };
 pub use load_balancer::ServiceEntry;
+pub use local::port_socket::PortSocket;
 pub use local::{
     IpvlanMode, LocalAttachment, LocalDriver, LocalNetwork, LocalNetworks, MacvlanMode, PortForward,
 };

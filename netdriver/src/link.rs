@@ -7,11 +7,15 @@ use ethernet::Mac;
 use netlink_packet_route::RouteNetlinkMessage;
 use netlink_packet_route::link::{
     AfSpecInet6, AfSpecUnspec, In6AddrGenMode, InfoBridgePort, InfoData, InfoKind, InfoPortData, InfoVeth,
-    InfoVxlan, LinkAttribute, LinkExtentMask, LinkFlags, LinkInfo, LinkMessage,
+    InfoVxlan, IpVlanMode, LinkAttribute, LinkExtentMask, LinkFlags, LinkInfo, LinkMessage, MacVlanMode,
 };
-use rtnetlink::{LinkBridge, LinkBridgePort, LinkMessageBuilder, LinkUnspec, LinkVeth, LinkVxlan};
+use rtnetlink::{
+    LinkBridge, LinkBridgePort, LinkDummy, LinkIpVlan, LinkMacVlan, LinkMessageBuilder, LinkUnspec, LinkVeth,
+    LinkVlan, LinkVxlan,
+};
 
-use crate::kernel_state::{BridgePort, Link, LinkKind, Vxlan};
+use crate::kernel_state::{BridgePort, Link, LinkKind, StackedKind, Vxlan};
+use crate::local::{IpvlanMode, MacvlanMode};
 
 /// The device group (`IFLA_GROUP`) by which this driver recognises the devices that it created: "swrm" in ASCII.
 const GROUP: u32 = 0x7377_726d;
@@ -122,8 +126,52 @@ pub fn veth(name: &str, link: &Link, master: Option<u32>, peer: &VethPeer<'_>) -
     new_link(attributes(builder, link, master))
 }
 
-fn attributes<T>(mut builder: LinkMessageBuilder<T>, link: &Link, master: Option<u32>) -> LinkMessage {
-    builder = builder.link_group(GROUP);
+pub fn dummy(name: &str, link: &Link) -> RouteNetlinkMessage {
+    new_link(attributes(LinkDummy::new(name), link, None))
+}
+
+/// Creates a device on `parent`, which is in the namespace of the request. The device is there too, or in `namespace`.
+pub fn stacked(
+    name: &str,
+    link: &Link,
+    kind: StackedKind,
+    parent: u32,
+    namespace: Option<BorrowedFd<'_>>,
+) -> RouteNetlinkMessage {
+    let mut message = match kind {
+        StackedKind::Vlan(id) => attributes(LinkVlan::new(name, parent, id), link, None),
+        StackedKind::Macvlan(mode) => {
+            let mode = match mode {
+                MacvlanMode::Bridge => MacVlanMode::Bridge,
+                MacvlanMode::Private => MacVlanMode::Private,
+                MacvlanMode::Vepa => MacVlanMode::Vepa,
+                MacvlanMode::Passthru => MacVlanMode::Passthrough,
+            };
+            attributes(LinkMacVlan::new(name, parent, mode), link, None)
+        }
+        StackedKind::Ipvlan(mode) => {
+            let mode = match mode {
+                IpvlanMode::L2 => IpVlanMode::L2,
+                IpvlanMode::L3 => IpVlanMode::L3,
+                IpvlanMode::L3s => IpVlanMode::L3S,
+            };
+            attributes(LinkIpVlan::new(name, parent, mode), link, None)
+        }
+    };
+    message.attributes.extend(namespace.map(|namespace| LinkAttribute::NetNsFd(namespace.as_raw_fd())));
+    new_link(message)
+}
+
+/// Moves a device of somebody else to another namespace and renames it. It stays out of the driver's group.
+pub fn move_to(index: u32, namespace: BorrowedFd<'_>, name: &str, link: &Link) -> RouteNetlinkMessage {
+    new_link(settings(existing(index).setns_by_fd(namespace.as_raw_fd()).name(name), link, None))
+}
+
+fn attributes<T>(builder: LinkMessageBuilder<T>, link: &Link, master: Option<u32>) -> LinkMessage {
+    settings(builder.link_group(GROUP), link, master)
+}
+
+fn settings<T>(mut builder: LinkMessageBuilder<T>, link: &Link, master: Option<u32>) -> LinkMessage {
     if let Some(Mac(octets)) = link.mac {
         builder = builder.address(octets.to_vec());
     }
@@ -168,7 +216,8 @@ pub fn set_bridge_port(index: u32, port: BridgePort) -> RouteNetlinkMessage {
     let builder = LinkBridgePort::new(index)
         .append_info_data(InfoBridgePort::Learning(port.learning))
         .append_info_data(InfoBridgePort::UnicastFlood(port.flood))
-        .append_info_data(InfoBridgePort::Isolated(port.isolated));
+        .append_info_data(InfoBridgePort::Isolated(port.isolated))
+        .append_info_data(InfoBridgePort::HairpinMode(port.hairpin));
     new_link(builder.build())
 }
 
@@ -265,6 +314,7 @@ fn read_port(data: &[InfoBridgePort]) -> BridgePort {
             InfoBridgePort::Learning(on) => port.learning = *on,
             InfoBridgePort::UnicastFlood(on) => port.flood = *on,
             InfoBridgePort::Isolated(on) => port.isolated = *on,
+            InfoBridgePort::HairpinMode(on) => port.hairpin = *on,
             _ => {}
         }
     }

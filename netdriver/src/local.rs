@@ -2,6 +2,12 @@
 //!
 //! The caller chooses all names, addresses and ports, and keeps them apart.
 
+pub mod devices;
+pub mod interfaces;
+pub mod port_socket;
+pub mod table;
+pub mod transaction;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};

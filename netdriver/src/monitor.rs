@@ -20,6 +20,7 @@ use nix::libc::MSG_DONTWAIT;
 use crate::driver::{encryption_filter, forwarding, gateway};
 use crate::error::Error;
 use crate::kernel_state::Netns;
+use crate::local;
 use crate::netdriver::Netdriver;
 use crate::netlink::attributes;
 use crate::netlink::blocking::{self, RECEIVE_BYTES, Reply};
@@ -49,7 +50,8 @@ pub enum HostChange {
     /// up its packet filter or changed it, so that exceptions for tasks may be missing or in the wrong place. The remedy
     /// is [`Netdriver::restore_rules`].
     Rules,
-    /// The tables of published ports or their exceptions may have changed. The remedy is [`Netdriver::restore_ports`].
+    /// The tables of published ports and of bridges, or their exceptions, may have changed. The remedy is
+    /// [`Netdriver::restore_ports`].
     Ports,
     /// Another program has deleted all IPsec associations or policies. The remedy is [`Netdriver::ensure`] for the
     /// encrypted networks.
@@ -112,7 +114,10 @@ impl Source {
                 has_gateway_changed.fetch_or(is_about_gateway, Ordering::Relaxed);
                 is_about_gateway || table == Some(encryption_filter::TABLE.name)
             }
-            Self::Ports => text(message, table::NAME) == Some(ports::TABLE) || may_lack_exceptions(message),
+            Self::Ports => {
+                let is_own = |table| [ports::TABLE, local::table::TABLE.name].contains(&table);
+                text(message, table::NAME).is_some_and(is_own) || may_lack_exceptions(message)
+            }
             Self::Ipsec => matches!(message.kind, FLUSH_ASSOCIATIONS | FLUSH_POLICIES),
             Self::Devices(known) => match message.kind {
                 NEW_LINK => way_out(message).is_some_and(|index| known.insert(index)),

@@ -9,8 +9,11 @@
 //! | a network's namespace | `br0`, `vx0`, and a bridge port `v<hash>` for each sandbox; `host` for the host |
 //! | a sandbox | `eth0`, `eth1`, …; `ingress` and `published` for published ports |
 //! | the host's namespace | the gateway bridge, and a port `swg<hash>` of it for each sandbox; `swarm_in_…` for published ports |
+//! | the same, for local networks | bridges and VLAN devices as the caller names them; `dm-<network>`; `veth<hash>` for each attachment |
 //!
 //! A hash is 48 bits of the sandbox's key as 12 hex digits, since a device name has at most 15 bytes.
+
+use ethernet::Mac;
 
 use crate::desired::{NetworkKey, SandboxKey};
 use crate::kernel_state::Netns;
@@ -66,6 +69,22 @@ pub fn gateway_port(sandbox: &SandboxKey) -> String {
 
 pub fn is_gateway_port(device: &str) -> bool {
     device.strip_prefix(GATEWAY_PORT_PREFIX).is_some_and(is_hash)
+}
+
+/// The port of a local network's bridge that leads to a sandbox. Monitoring tools know the prefix from Docker.
+pub fn local_port(sandbox: &SandboxKey, network: &str) -> String {
+    format!("veth{:.11}", hash(&format!("{sandbox}/{network}")))
+}
+
+/// The parent of a macvlan or ipvlan network that names none.
+pub fn dummy_parent(network: &str) -> String {
+    format!("dm-{network:.12}")
+}
+
+/// A locally administered address, with another prefix than those of sandboxes.
+pub fn bridge_mac(network: &str) -> Mac {
+    let [a, b, c, d, ..] = fnv(network.as_bytes()).to_be_bytes();
+    Mac([0x02, 0x44, a, b, c, d])
 }
 
 /// The host's end of the link to a sandbox with ports in host mode.

@@ -1,6 +1,6 @@
 //! The driver's settings, locks and caches. `ensure` and the modules for diagnosis implement its other methods.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -8,7 +8,8 @@ use std::sync::atomic::AtomicBool;
 use tokio::sync::{Mutex, Semaphore, watch};
 
 use crate::cache::{
-    EncryptionFilterCache, GatewayCache, HostFilterCache, HostLinks, NetworkCache, PortsCache, SandboxCache,
+    EncryptionFilterCache, GatewayCache, HostFilterCache, HostLinks, LocalCache, LocalSandboxCache,
+    NetworkCache, PortsCache, SandboxCache,
 };
 use crate::config::Config;
 use crate::desired::{NetworkKey, SandboxKey};
@@ -35,6 +36,8 @@ pub struct Netdriver {
     /// The ports that the host's tables were last written for. They change only under the lock of `ports`.
     pub(crate) served_ports: watch::Sender<ServedPorts>,
     pub(crate) host_links: parking_lot::Mutex<HostLinks>,
+    pub(crate) local: Mutex<LocalCache>,
+    pub(crate) local_sandboxes: parking_lot::Mutex<BTreeMap<SandboxKey, LocalSandboxCache>>,
     pub(crate) encryption_filter: Mutex<EncryptionFilterCache>,
     pub(crate) host_filters: parking_lot::Mutex<HostFilterCache>,
     /// The outgoing IPsec associations that this process has created. Their keys must not be used again.
@@ -63,6 +66,8 @@ impl Netdriver {
             ports: Mutex::default(),
             served_ports: watch::Sender::default(),
             host_links: parking_lot::Mutex::default(),
+            local: Mutex::default(),
+            local_sandboxes: parking_lot::Mutex::default(),
             encryption_filter: Mutex::default(),
             host_filters: parking_lot::Mutex::default(),
             used_associations: parking_lot::Mutex::default(),

@@ -135,6 +135,7 @@ fn is_managed(netns: &Netns, link: &ParsedLink) -> bool {
         Netns::Network(_) => link.link.kind != LinkKind::Loopback,
         Netns::Sandbox(_) => match link.link.kind {
             LinkKind::Loopback => true,
+            _ if link.is_ours => true,
             LinkKind::Veth(_) => name::is_interface(&link.name) || name::is_inbound_interface(&link.name),
             _ => false,
         },

@@ -99,7 +99,7 @@ fn links(netns: &Netns, wanted: &KernelState, found: &KernelState) -> Vec<Action
 fn creation_order(link: &Link) -> u8 {
     match link.kind {
         LinkKind::Loopback | LinkKind::Bridge => 0,
-        LinkKind::Vxlan(_) | LinkKind::Other(_) => 1,
+        LinkKind::Vxlan(_) | LinkKind::Stacked(_) | LinkKind::Moved(_) | LinkKind::Other(_) => 1,
         LinkKind::Veth(_) => 2,
     }
 }

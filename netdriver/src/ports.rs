@@ -6,7 +6,7 @@
 pub mod host_table;
 pub mod links;
 pub mod programs;
-mod relay;
+pub mod relay;
 pub mod served;
 pub mod stale_connections;
 pub mod task_tables;

@@ -13,6 +13,8 @@ use netlink_packet_route::route::{
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 use rtnetlink::RouteMessageBuilder;
 
+use crate::kernel_state::StaticRoute;
+
 pub const MAIN_TABLE: u32 = 254;
 const LOCAL_TABLE: u8 = 255;
 /// The protocol by which the driver's routes on the host differ from the host's own: "S" in ASCII.
@@ -86,7 +88,11 @@ pub fn add_default(index: u32, via: Ipv4Addr) -> RouteNetlinkMessage {
 
 /// Adds a route without a gateway.
 pub fn add_link_route(index: u32, destination: IpNet) -> RouteNetlinkMessage {
-    RouteNetlinkMessage::NewRoute(match destination {
+    RouteNetlinkMessage::NewRoute(link_route(index, destination))
+}
+
+fn link_route(index: u32, destination: IpNet) -> RouteMessage {
+    match destination {
         IpNet::V4(net) => RouteMessageBuilder::<Ipv4Addr>::new()
             .destination_prefix(net.network(), net.prefix_len())
             .output_interface(index)
@@ -96,7 +102,7 @@ pub fn add_link_route(index: u32, destination: IpNet) -> RouteNetlinkMessage {
             .destination_prefix(net.network(), net.prefix_len())
             .output_interface(index)
             .build(),
-    })
+    }
 }
 
 pub fn add_default_to_table(index: u32, via: IpAddr, table: u32) -> RouteNetlinkMessage {
@@ -112,6 +118,22 @@ pub fn add_default_to_table(index: u32, via: IpAddr, table: u32) -> RouteNetlink
             .table_id(table)
             .build(),
     })
+}
+
+/// Adds a route of a sandbox, or deletes it.
+pub fn change(index: u32, route: &StaticRoute, is_wanted: bool) -> RouteNetlinkMessage {
+    let mut message = link_route(index, route.destination);
+    if let Some(via) = route.via {
+        message.header.scope = RouteScope::Universe;
+        message.attributes.push(RouteAttribute::Gateway(via.into()));
+    }
+    // The protocol of `ip route add`, which `ip route` does not print.
+    message.header.protocol = RouteProtocol::Boot;
+    if is_wanted {
+        return RouteNetlinkMessage::NewRoute(message);
+    }
+    message.header.protocol = RouteProtocol::Unspec;
+    RouteNetlinkMessage::DelRoute(message)
 }
 
 /// Adds a route of the host without a gateway. One to the loopback address lets packets for that arrive on the device.

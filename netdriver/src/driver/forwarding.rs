@@ -40,15 +40,24 @@ impl FilterTable {
     /// those of the operator, which may restrict what all containers reach. `None` if they are there, or if the table has
     /// no chain for them.
     pub fn add_exceptions(&self, bridge: &str) -> Option<String> {
+        self.add_rules(&exceptions(bridge))
+    }
+
+    /// The script that adds the exceptions of a local network's bridge, or removes them.
+    pub fn set_local_exceptions(&self, bridge: &str, are_wanted: bool) -> Option<String> {
+        let exceptions = local_exceptions(bridge);
+        if are_wanted { self.add_rules(&exceptions) } else { self.remove_rules(&exceptions) }
+    }
+
+    fn add_rules(&self, exceptions: &[Vec<String>]) -> Option<String> {
         let chain = self.exception_chain()?;
         let is_return = |rule: &Rule| rule.words.first().is_some_and(|word| word == "return");
         let end = chain.rules.iter().position(is_return).unwrap_or(chain.rules.len());
         let (reached, rest) = chain.rules.split_at(end);
-        let exceptions = exceptions(bridge);
         let reached = reached.iter().map(|rule| &rule.words);
         // The exceptions for the driver's other devices may come before these or after them.
         let reached = reached.filter(|words| exceptions.contains(words) || !is_exception(words));
-        if reached.skip_while(|words| !exceptions.contains(words)).eq(&exceptions) {
+        if reached.skip_while(|words| !exceptions.contains(words)).eq(exceptions) {
             return None;
         }
         let place = format!("{} {} {}", self.family, self.name, chain.name);
@@ -57,13 +66,17 @@ impl FilterTable {
             None => format!("add rule {place}"),
         };
         // They are in the wrong place if the operator has added rules since.
-        let removal = self.remove_exceptions(bridge).into_iter();
-        script(removal.chain(exceptions.map(|words| format!("{command} {}\n", words.join(" ")))))
+        let removal = self.remove_rules(exceptions).into_iter();
+        script(removal.chain(exceptions.iter().map(|words| format!("{command} {}\n", words.join(" ")))))
     }
 
     /// The script that removes what [`add_exceptions`](Self::add_exceptions) adds. `None` if there is nothing of it.
     pub fn remove_exceptions(&self, bridge: &str) -> Option<String> {
-        let (Self { family, name, .. }, exceptions) = (self, &exceptions(bridge));
+        self.remove_rules(&exceptions(bridge))
+    }
+
+    fn remove_rules(&self, exceptions: &[Vec<String>]) -> Option<String> {
+        let Self { family, name, .. } = self;
         script(self.chains.iter().filter(|chain| is_exception_chain(&chain.name)).flat_map(|chain| {
             let ours = chain.rules.iter().filter(|rule| exceptions.contains(&rule.words));
             ours.map(move |rule| {
@@ -194,12 +207,19 @@ fn exceptions(bridge: &str) -> [Vec<String>; 2] {
     [outwards, inwards].map(|rule| rule.split(' ').map(str::to_owned).collect())
 }
 
-/// Returns whether the rule is one of the [`exceptions`] of any device.
+/// Sandboxes on a local bridge also reach each other, and with br_netfilter the packet filter sees that.
+fn local_exceptions(bridge: &str) -> [Vec<String>; 3] {
+    let [outwards, inwards] = exceptions(bridge);
+    let within = format!("iifname {0} oifname {0} accept", quoted(bridge));
+    [outwards, inwards, within.split(' ').map(str::to_owned).collect()]
+}
+
+/// Returns whether the rule is one of the [`local_exceptions`] of any device.
 fn is_exception(words: &Vec<String>) -> bool {
     words
         .iter()
         .filter_map(|word| word.strip_prefix('"')?.strip_suffix('"'))
-        .any(|device| exceptions(device).contains(words))
+        .any(|device| local_exceptions(device).contains(words))
 }
 
 /// `None` without any line.

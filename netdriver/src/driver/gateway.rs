@@ -65,7 +65,7 @@ impl Gateway<'_> {
             mac: Some(port_mac(address)),
             alias: Some(sandbox.to_string()),
             master: Some(self.bridge.to_owned()),
-            bridge_port: Some(BridgePort { learning: true, flood: true, isolated: true }),
+            bridge_port: Some(BridgePort { isolated: true, ..BridgePort::KERNEL_DEFAULT }),
             no_ipv6_autoconf: true,
             up: true,
             ..Link::new(LinkKind::Veth(Some(peer)))

@@ -98,7 +98,7 @@ fn vxlan(overlay: &Overlay, mtu: u32) -> Link {
     Link {
         mtu: Some(mtu),
         master: Some(name::BRIDGE.to_owned()),
-        bridge_port: Some(BridgePort { learning: false, flood: true, isolated: false }),
+        bridge_port: Some(BridgePort { learning: false, ..BridgePort::KERNEL_DEFAULT }),
         no_ipv6_autoconf: true,
         up: true,
         ..Link::new(LinkKind::Vxlan(device))
@@ -110,7 +110,7 @@ pub fn bridge_port(peer: LinkRef, mac: Mac, mtu: u32) -> Link {
     Link {
         mtu: Some(mtu),
         master: Some(name::BRIDGE.to_owned()),
-        bridge_port: Some(BridgePort { learning: false, flood: false, isolated: false }),
+        bridge_port: Some(BridgePort { learning: false, flood: false, ..BridgePort::KERNEL_DEFAULT }),
         no_ipv6_autoconf: true,
         up: true,
         bridge_fdb: BTreeSet::from([mac]),

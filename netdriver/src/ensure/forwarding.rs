@@ -46,6 +46,39 @@ impl Netdriver {
         .await
     }
 
+    /// The same for the bridges of local networks, with one transaction for each table.
+    pub(super) async fn set_bridge_exceptions(
+        &self,
+        host: Option<&File>,
+        bridges: &[&str],
+        wanted: bool,
+    ) -> Vec<Action> {
+        let mut changes = Vec::new();
+        for table in self.host_filters(host, Hook::Forward).await.iter() {
+            let script: String =
+                bridges.iter().filter_map(|bridge| table.set_local_exceptions(bridge, wanted)).collect();
+            if !script.is_empty() {
+                let result = nft::run(host, script).await.map_err(|error| error.to_string());
+                changes.extend(log_failure(table, wanted, result));
+            }
+            for bridge in bridges.iter().filter(|bridge| table.must_change_zone(bridge, wanted)) {
+                changes.extend(log_failure(table, wanted, change_trusted_zone(host, wanted, bridge).await));
+            }
+            let mut obstacles = bridges.iter().filter_map(|bridge| table.obstacle(bridge));
+            if wanted
+                && sees_ipv4(table)
+                && let Some(BlockingFilter { filter, remedy }) = obstacles.next()
+            {
+                tracing::warn!(
+                    filter,
+                    remedy,
+                    "this machine's packet filter drops the packets of containers"
+                );
+            }
+        }
+        changes
+    }
+
     /// Returns one line for each packet filter that blocks the outbound traffic of tasks, with the commands that allow
     /// the traffic.
     pub async fn forwarding_obstacles(&self) -> Result<Vec<String>, Error> {
@@ -92,15 +125,19 @@ async fn change_exceptions(
             None if table.must_change_zone(bridge, wanted) => change_trusted_zone(host, wanted, bridge).await,
             None => continue,
         };
-        let table = table.name.clone();
-        match result {
-            Ok(()) => changes.push(Action::new(&Netns::Host, Change::SetExceptions { table, wanted })),
-            Err(error) => {
-                tracing::warn!(table, error, "cannot change the exceptions of this machine's packet filter");
-            }
-        }
+        changes.extend(log_failure(table, wanted, result));
     }
     changes
+}
+
+/// Returns the action if the exceptions were changed.
+fn log_failure(table: &FilterTable, wanted: bool, result: Result<(), String>) -> Option<Action> {
+    let table = table.name.clone();
+    if let Err(error) = result {
+        tracing::warn!(table, error, "cannot change the exceptions of this machine's packet filter");
+        return None;
+    }
+    Some(Action::new(&Netns::Host, Change::SetExceptions { table, wanted }))
 }
 
 /// Adds the bridge to firewalld's zone whose packets are accepted, or removes it, until firewalld is loaded again.

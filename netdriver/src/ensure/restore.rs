@@ -17,8 +17,11 @@ impl Netdriver {
         report
     }
 
-    /// Restores the tables of published ports, and their exceptions. It may run at the same time as other calls.
+    /// Restores the tables of published ports and of bridges, and their exceptions. It may run at the same time as other
+    /// calls.
     pub async fn restore_ports(&self) -> Report {
-        Report::new(&Subject::Host, self.rewrite_ports().await)
+        let mut report = Report::new(&Subject::Host, self.rewrite_ports().await);
+        report.append(Report::new(&Subject::Host, self.restore_bridge_rules().await));
+        report
     }
 }

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::local_networks::Failures;
 use super::{plan_and_apply, validate_key};
 use crate::desired::{Desired, NetworkKey, Sandbox, SandboxKey};
 use crate::driver::{gateway, sandbox};
@@ -24,6 +25,7 @@ impl Netdriver {
         key: &SandboxKey,
         sandbox: &Sandbox,
         desired: &Desired,
+        failures: &Failures,
     ) -> Report {
         let subject = Subject::Sandbox(key.clone());
         let valid =
@@ -37,9 +39,12 @@ impl Netdriver {
         let cache = self.sandboxes.get(key);
         let mut applied_table = cache.lock().await;
         let mut report = Report::default();
-        let mut result = self.create_sandbox(key, sandbox, desired, &mut report).await;
+        let mut result = match &sandbox.local {
+            Some(attachments) => self.create_local_sandbox(key, sandbox, attachments, failures).await,
+            None => self.create_sandbox(key, sandbox, desired, &mut report).await,
+        };
         let is_complete = |result: &Result<Outcome, Error>| matches!(result, Ok(o) if o.errors.is_empty());
-        if !is_complete(&result) && self.clear_caches(sandbox).await {
+        if !is_complete(&result) && sandbox.local.is_none() && self.clear_caches(sandbox).await {
             // The caches may have been wrong. The second attempt reads the kernel.
             result = self.create_sandbox(key, sandbox, desired, &mut report).await;
         }
@@ -132,6 +137,7 @@ impl Netdriver {
         let mut report = Report::new(&Subject::Sandbox(key.clone()), result);
         if report.errors.is_empty() {
             self.host_links.lock().numbers.remove(key);
+            self.local_sandboxes.lock().remove(key);
             report.append(self.release_gateway_address(key).await);
         }
         report
@@ -140,6 +146,7 @@ impl Netdriver {
     async fn try_remove_sandbox(&self, key: &SandboxKey) -> Result<Outcome, Error> {
         validate_key("sandbox", key.as_str())?;
         let mut handles = self.handles().await;
+        let mut outcome = self.return_devices(&mut handles, key, &[]).await;
         let netns = Netns::Sandbox(key.clone());
         let wanted = KernelState::from([(Netns::Host, NetnsState::default())]);
         let mut found = observe_sandbox(&mut handles, key, &Sandbox::default(), &wanted).await?;
@@ -147,7 +154,8 @@ impl Netdriver {
         if !found.contains_key(&netns) && handles.path(&netns).exists() {
             found.insert(netns, NetnsState::default());
         }
-        Ok(plan_and_apply(&mut handles, &wanted, &found).await)
+        outcome.append(plan_and_apply(&mut handles, &wanted, &found).await);
+        Ok(outcome)
     }
 }
 

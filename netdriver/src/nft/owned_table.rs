@@ -7,7 +7,7 @@
 
 use crate::family::Family;
 use crate::name;
-use crate::nf_tables::{BRIDGE, INET, TableName};
+use crate::nf_tables::{BRIDGE, INET, TableName, comment_for};
 
 /// The text that stands in the chains for the comment with the hash.
 const MARK: &str = "MARK";
@@ -43,6 +43,12 @@ impl OwnedTable {
                 count > 0 && count == chains.matches(MARK).count()
             }
         }
+    }
+
+    /// Returns whether rules with these comments are exactly those of `chains`, all of which must have a `MARK`.
+    pub fn has_rules(&self, chains: &str, comments: &[Vec<u8>]) -> bool {
+        let own = comment_for(self.text(chains).as_bytes());
+        comments.len() == chains.matches(MARK).count() && comments.iter().all(|comment| *comment == own)
     }
 
     pub fn for_netlink(&self) -> TableName {

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use ethernet::Mac;
 use ipnet::IpNet;
 
-use crate::kernel_state::{BridgePort, DefaultRoute, GatewayRoute, Link, Netns, RoutingRule};
+use crate::kernel_state::{BridgePort, DefaultRoute, GatewayRoute, Link, Netns, RoutingRule, StaticRoute};
 use crate::sysctl::DeviceSysctl;
 use crate::xfrm::{Association, AssociationId, Policy};
 
@@ -33,6 +33,15 @@ pub enum Change {
     AddDefaultRoute(DefaultRoute),
     AddGatewayRoute(GatewayRoute),
     AddRoutingRule(RoutingRule),
+    AddRoute(StaticRoute),
+    DeleteRoute(StaticRoute),
+    /// Moves an interface of a sandbox back to the host, where it is called `device`.
+    ReturnDevice {
+        name: String,
+        device: String,
+    },
+    /// Updates the table of the bridges, by so many changes.
+    UpdateBridges(usize),
     /// Adds exceptions to the nftables table of another program, which let the packets between tasks and the outside
     /// pass, or removes them.
     SetExceptions {
@@ -122,6 +131,10 @@ impl fmt::Display for Action {
                 write!(f, "add default route via {via} dev {link} table {table}")
             }
             Change::AddRoutingRule(rule) => write!(f, "add routing rule for table {}", rule.table),
+            Change::AddRoute(route) => write!(f, "add route {route}"),
+            Change::DeleteRoute(route) => write!(f, "delete route {route}"),
+            Change::ReturnDevice { name, device } => write!(f, "{name}: move to the host as {device}"),
+            Change::UpdateBridges(count) => write!(f, "update the rules of bridges: {count} changes"),
             Change::UpdatePorts(count) => write!(f, "update published ports: {count} changes"),
             Change::SetExceptions { table, wanted: true } => {
                 write!(f, "add exceptions to nftables table {table}")
@@ -155,8 +168,11 @@ impl fmt::Display for LinkChange {
             Self::SetAlias(alias) => write!(f, "set alias {alias}"),
             Self::SetBridgePort(port) => write!(
                 f,
-                "set bridge port: learning {}, flood {}, isolated {}",
-                port.learning, port.flood, port.isolated
+                "set bridge port: learning {}, flood {}, isolated {}{}",
+                port.learning,
+                port.flood,
+                port.isolated,
+                if port.hairpin { ", hairpin" } else { "" }
             ),
             Self::SetChecksumOffload(on) => write!(f, "set checksum offload {on}"),
             Self::DisableIpv6Autoconf => f.write_str("disable IPv6 autoconfiguration"),

@@ -256,11 +256,11 @@ fn padded(port: u16) -> [u8; 4] {
     [high, low, 0, 0]
 }
 
-fn port_key(port: Port) -> Vec<u8> {
+pub fn port_key(port: Port) -> Vec<u8> {
     [[port.transport.number(), 0, 0, 0], padded(port.number)].concat()
 }
 
-fn backend_value(backend: &SocketAddr) -> Value {
+pub fn backend_value(backend: &SocketAddr) -> Value {
     Value::Data([&octets(&backend.ip())[..], &padded(backend.port())].concat())
 }
 

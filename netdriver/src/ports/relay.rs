@@ -27,11 +27,11 @@ use crate::{name, netns, sockets};
 /// The port is outside of the range from which Linux gives ports to clients, like that of the resolver.
 pub const RELAY_PORT: u16 = 61054;
 /// The most connections, and the most UDP flows, on one address. Each takes file descriptors of this process.
-const MAX_CONNECTIONS: usize = 1024;
+pub const MAX_CONNECTIONS: usize = 1024;
 /// The time without a reply after which a UDP flow gives up its socket, as connection tracking does by default.
 const FLOW_TIMEOUT: Duration = Duration::from_secs(120);
 /// The pause after a client that could not be served. It limits the work that a flood causes.
-const PAUSE: Duration = Duration::from_millis(10);
+pub const PAUSE: Duration = Duration::from_millis(10);
 /// The longest time between two looks at a task that does not listen yet.
 const MAX_LISTEN_POLL: Duration = Duration::from_secs(30);
 const MAX_DATAGRAM_BYTES: usize = 1 << 16;
@@ -190,7 +190,7 @@ impl Relay<'_> {
 }
 
 /// Sends the replies of a program to its client, whose address it returns when the flow has ended.
-async fn relay_replies(flow: Arc<UdpSocket>, socket: &UdpSocket, peer: SocketAddr) -> SocketAddr {
+pub async fn relay_replies(flow: Arc<UdpSocket>, socket: &UdpSocket, peer: SocketAddr) -> SocketAddr {
     while let Ok(Ok((datagram, _))) = timeout(FLOW_TIMEOUT, receive(&flow)).await {
         let _ = socket.send_to(&datagram, peer).await;
     }
@@ -198,18 +198,18 @@ async fn relay_replies(flow: Arc<UdpSocket>, socket: &UdpSocket, peer: SocketAdd
 }
 
 /// Allocates the buffer only when there is a datagram, since most sockets never get one.
-async fn receive(socket: &UdpSocket) -> io::Result<(Vec<u8>, SocketAddr)> {
+pub async fn receive(socket: &UdpSocket) -> io::Result<(Vec<u8>, SocketAddr)> {
     socket.peek_sender().await?;
     let mut datagram = Vec::with_capacity(MAX_DATAGRAM_BYTES);
     let (_, sender) = socket.try_recv_buf_from(&mut datagram)?;
     Ok((datagram, sender))
 }
 
-fn tcp_socket(address: IpAddr) -> io::Result<TcpSocket> {
+pub fn tcp_socket(address: IpAddr) -> io::Result<TcpSocket> {
     if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }
 }
 
-fn udp_socket(local: SocketAddr, remote: Option<SocketAddr>) -> io::Result<UdpSocket> {
+pub fn udp_socket(local: SocketAddr, remote: Option<SocketAddr>) -> io::Result<UdpSocket> {
     let socket = std::net::UdpSocket::bind(local)?;
     remote.map(|remote| socket.connect(remote)).transpose()?;
     socket.set_nonblocking(true)?;

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod bridges;
 mod diagnosis;
 mod drivers;
 mod encryption;
@@ -10,6 +11,8 @@ mod guest;
 mod kill_points;
 mod lab;
 mod leaks;
+mod local_lab;
+mod local_ports;
 mod machine;
 mod overlay;
 mod pings;

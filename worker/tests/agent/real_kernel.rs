@@ -5,9 +5,11 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
-use engine::Owner;
-use engine::network::{CacheWriter, Membership, NetworkConfig, Networks, Underlay};
-use netdriver::{Config, Netdriver, Netns};
+use engine::network::{CacheWriter, Error, Membership, NetworkConfig, Networks, Underlay};
+use engine::network_config::{LocalAttachment, LocalDriver, LocalNetwork, LocalSandbox, PortForward};
+use engine::runtime::fake::Fake;
+use engine::{Engine, Owner};
+use netdriver::{Config, HostPort, Netdriver, Netns, Port, SandboxKey, Subnet, Transport};
 use proto::network::network_update::Kind;
 use proto::network::{Endpoint, NetworkDirectory, NetworkUpdate, WatchResponse};
 use tokio::net::{TcpListener, TcpStream};
@@ -54,15 +56,17 @@ impl Drop for Host {
 
 struct Actor {
     networks: Networks,
+    of_users: Networks,
     running: JoinSet<()>,
 }
 
 fn actor(driver: Arc<Netdriver>, underlay: Option<Underlay>) -> Actor {
-    let (networks, run) = Networks::new(driver, Owner::SwarmTask, CancellationToken::new());
+    let (engine, run) = Engine::new(Arc::new(Fake::new()), driver, CancellationToken::new());
+    let networks = engine.networks(Owner::SwarmTask);
     networks.join(Membership { node: "n1".into(), underlay, cache: CacheWriter::disabled() });
     let mut running = JoinSet::new();
     running.spawn(run);
-    Actor { networks, running }
+    Actor { networks, of_users: engine.networks(Owner::User), running }
 }
 
 fn directory() -> WatchResponse {
@@ -163,5 +167,90 @@ async fn the_gateway_moves_as_soon_as_the_host_needs_its_subnet() {
     node.networks.clear().await.unwrap();
     node.running.shutdown().await;
     drop(node);
+    Arc::into_inner(driver).unwrap().remove_netns_dir().unwrap();
+}
+
+fn bridge(number: u8, device: &str) -> Arc<LocalNetwork> {
+    let subnet =
+        Subnet { net: format!("10.{number}.0.0/24").parse().unwrap(), gateway: [10, number, 0, 1].into() };
+    Arc::new(LocalNetwork {
+        id: format!("{number:064x}"),
+        name: format!("net{number}"),
+        driver: LocalDriver::Bridge { device: device.to_owned(), masquerade: true, icc: true },
+        subnets: vec![subnet],
+        mtu: None,
+        internal: false,
+    })
+}
+
+/// A user's container on the first bridge, with one published port.
+fn container(number: u8, host_port: u16) -> (SandboxKey, NetworkConfig) {
+    let address = IpAddr::from([10, 1, 0, number]);
+    let attachment = LocalAttachment {
+        network: bridge(1, "br-1"),
+        interface: "eth0".to_owned(),
+        mac: ethernet::mac_for(address),
+        addresses: vec![ipnet::IpNet::new(address, 24).unwrap()],
+        gateways: vec![[10, 1, 0, 1].into()],
+        ports: vec![PortForward {
+            protocol: Transport::Tcp,
+            host_address: [0; 4].into(),
+            host_port,
+            container_port: 80,
+        }],
+        device: None,
+        routes: Vec::new(),
+    };
+    let local = LocalSandbox { attachments: vec![attachment], has_resolver: true };
+    (format!("{number:064x}").into(), NetworkConfig { local: Some(local), ..NetworkConfig::default() })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn users_keep_their_bridges_and_ports_beside_a_swarm_that_reaches_no_manager() {
+    let (host, dir) = (Host::new("users"), tempfile::Builder::new().prefix("ag-").tempdir().unwrap());
+    let has_device = |name: &str| host.ip(&["-n", &host.0, "-br", "link"]).contains(name);
+    let attach = async |node: &Actor, (key, network)| node.of_users.attach(key, network).await;
+    let holder = |result| {
+        if let Err(Error::PortInUse { holder, .. }) = result { holder } else { panic!("{result:?}") }
+    };
+    let port = Port { number: 8080, transport: Transport::Tcp };
+    let host_ports = vec![HostPort { port, target: 80, restriction: Default::default() }];
+    let mut before = actor(host.driver(dir.path()).await, None);
+    before.networks.finish_adoption();
+    before
+        .networks
+        .attach("t2".into(), NetworkConfig { host_ports, ..NetworkConfig::default() })
+        .await
+        .unwrap();
+    before.of_users.keep(vec![bridge(2, "br-2")]).await.unwrap();
+    assert!(before.of_users.keep(vec![bridge(2, "br-2"), bridge(3, "up0")]).await.is_err());
+    assert_eq!(holder(attach(&before, container(2, 8080)).await), "a service of the swarm");
+    attach(&before, container(2, 8081)).await.unwrap();
+    attach(&before, container(3, 8082)).await.unwrap();
+    assert!(holder(attach(&before, container(4, 8081)).await).contains("PID"));
+    before.of_users.release().await;
+    before.running.shutdown().await;
+    drop(before);
+
+    let driver = host.driver(dir.path()).await;
+    let mut after = actor(driver.clone(), None);
+    after.networks.adopt("t1".into(), task_network("t1", 3));
+    let ((kept, network), (stray, _)) = (container(2, 8081), container(3, 8082));
+    after.of_users.adopt(kept.clone(), network.clone());
+    after.of_users.finish_adoption();
+    wait_until("the strays are gone", || {
+        !has_device("br-2") && !after.of_users.sandbox_path(&stray).exists()
+    })
+    .await;
+    assert!(has_device("br-1") && after.networks.sandbox_path(&"t2".into()).exists());
+    after.of_users.detach(kept, network).await.unwrap();
+    attach(&after, container(4, 8081)).await.unwrap();
+
+    after.networks.clear().await.unwrap();
+    assert!(has_device("br-1") && !has_device("swarm_gwbridge"));
+    after.of_users.clear().await.unwrap();
+    assert!(!has_device("br-1"));
+    after.running.shutdown().await;
+    drop(after);
     Arc::into_inner(driver).unwrap().remove_netns_dir().unwrap();
 }

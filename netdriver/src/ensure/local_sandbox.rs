@@ -1,0 +1,151 @@
+//! Creates and changes a sandbox on local networks, also while its container runs.
+//!
+//! Once a sandbox is complete, its inside belongs to the container, which may be a VPN client that removes the default
+//! route on purpose. Later calls repair only the host's side, until the attachments change or a device is missing.
+
+use std::collections::BTreeMap;
+
+use super::local_networks::Failures;
+use super::name_missing_kind;
+use crate::apply::apply;
+use crate::cache::LocalSandboxCache;
+use crate::desired::{Sandbox, SandboxKey};
+use crate::error::Error;
+use crate::kernel_state::{KernelState, LinkKind, Netns, StaticRoute};
+use crate::local::{LocalAttachment, interfaces};
+use crate::netdriver::Netdriver;
+use crate::netlink::NetlinkError;
+use crate::netns_handle::{NetnsHandle, NetnsHandles};
+use crate::observe::{self, Extent, Observed, observe};
+use crate::plan::{Action, Change, LinkChange, plan};
+use crate::report::Outcome;
+use crate::route;
+
+impl Netdriver {
+    /// The caller holds the lock of the sandbox.
+    pub(super) async fn create_local_sandbox(
+        &self,
+        key: &SandboxKey,
+        sandbox: &Sandbox,
+        attachments: &[LocalAttachment],
+        failures: &Failures,
+    ) -> Result<Outcome, Error> {
+        interfaces::validate(key, sandbox, attachments)?;
+        for network in attachments.iter().map(|attachment| &attachment.network) {
+            if let Some(cause) = failures.get(&network.key()) {
+                return Err(Error::Network { network: network.name.as_str().into(), cause: cause.clone() });
+            }
+        }
+        let mut handles = self.handles().await;
+        let mut outcome = self.return_devices(&mut handles, key, attachments).await;
+        if !outcome.errors.is_empty() {
+            return Ok(outcome);
+        }
+        let started = LocalSandboxCache { attachments: attachments.to_vec(), is_complete: false };
+        let wanted = interfaces::wanted(key, attachments);
+        let mut found = observe_sandbox(&mut handles, key, &wanted).await?;
+        let before = self.local_sandboxes.lock().insert(key.clone(), started).unwrap_or_default();
+        interfaces::recognise(key, &wanted, &before.attachments, &mut found);
+        let mut actions = plan(&wanted, &found);
+        let is_settled =
+            before.is_complete && before.attachments == attachments && !actions.iter().any(is_creation);
+        actions.retain(|action| !is_settled || action.netns == Netns::Host);
+        outcome.append(name_missing_kind(apply(&mut handles, actions).await));
+        if outcome.errors.is_empty() && !is_settled {
+            outcome.append(ensure_routes(&mut handles, key, attachments, &before.attachments).await?);
+        }
+        if let Some(cache) = self.local_sandboxes.lock().get_mut(key) {
+            cache.is_complete = outcome.errors.is_empty();
+        }
+        Ok(outcome)
+    }
+
+    /// Moves the devices of plugins back to the host, except for those of `kept`. The driver goes by its own records, since a
+    /// container may be able to make any device look like one of them.
+    pub(super) async fn return_devices(
+        &self,
+        handles: &mut NetnsHandles<'_>,
+        key: &SandboxKey,
+        kept: &[LocalAttachment],
+    ) -> Outcome {
+        let moved = |of: &LocalAttachment| Some((of.interface.clone(), of.device.clone()?));
+        let before: Vec<(String, String)> = self
+            .local_sandboxes
+            .lock()
+            .get(key)
+            .iter()
+            .flat_map(|of| &of.attachments)
+            .filter_map(moved)
+            .collect();
+        let unwanted =
+            before.into_iter().filter(|device| !kept.iter().filter_map(moved).any(|kept| kept == *device));
+        let netns = Netns::Sandbox(key.clone());
+        let actions =
+            unwanted.map(|(name, device)| Action::new(&netns, Change::ReturnDevice { name, device }));
+        apply(handles, actions.collect()).await
+    }
+}
+
+fn is_creation(action: &Action) -> bool {
+    matches!(action.change, Change::CreateNamespace | Change::Link { change: LinkChange::Create { .. }, .. })
+}
+
+/// Reads the sandbox and its bridge ports. The cost does not depend on the size of its networks.
+async fn observe_sandbox(
+    handles: &mut NetnsHandles<'_>,
+    key: &SandboxKey,
+    wanted: &KernelState,
+) -> Result<KernelState, Error> {
+    let own = Netns::Sandbox(key.clone());
+    let links = |netns| wanted.get(netns).into_iter().flat_map(|state| &state.links);
+    let moved = links(&own).filter(|(_, link)| matches!(link.kind, LinkKind::Moved(_)));
+    let moved: Vec<&str> = moved.map(|(name, _)| name.as_str()).collect();
+    let mut extents = vec![(own.clone(), Extent::All)];
+    extents.extend((!moved.is_empty()).then(|| (own.clone(), Extent::Links(&moved))));
+    extents.extend(
+        links(&Netns::Host).map(|(name, _)| (Netns::Host, Extent::BridgePort { name, fdb_entry: None })),
+    );
+    let mut found: BTreeMap<Netns, Observed> = BTreeMap::new();
+    for (netns, extent) in extents {
+        let Some(observed) = observe(handles, &netns, extent).await? else { continue };
+        if let Some(name) = observed.foreign_links.first() {
+            return Err(Error::NameInUse { name: name.clone() });
+        }
+        match found.get_mut(&netns) {
+            Some(earlier) => earlier.add_links(observed),
+            None => _ = found.insert(netns, observed),
+        }
+    }
+    let mut found = observe::join(found, wanted);
+    found.entry(Netns::Host).or_default();
+    Ok(found)
+}
+
+async fn ensure_routes(
+    handles: &mut NetnsHandles<'_>,
+    key: &SandboxKey,
+    attachments: &[LocalAttachment],
+    before: &[LocalAttachment],
+) -> Result<Outcome, Error> {
+    let netns = Netns::Sandbox(key.clone());
+    let Some(handle) = handles.open(&netns).await? else { return Ok(Outcome::default()) };
+    let found = read_routes(handle).await.map_err(Error::read(format!("the routes of {netns}")))?;
+    let changes = interfaces::plan_routes(attachments, before, found);
+    Ok(apply(handles, changes.into_iter().map(|change| Action::new(&netns, change)).collect()).await)
+}
+
+async fn read_routes(handle: &NetnsHandle) -> Result<Vec<StaticRoute>, NetlinkError> {
+    let mut routes = Vec::new();
+    for found in handle.netlink.dump(route::dump()).await?.iter().filter_map(route::parse) {
+        let link = match found.index {
+            Some(index) => handle.name(index).await?,
+            None => None,
+        };
+        routes.push(StaticRoute {
+            destination: found.destination,
+            via: found.via,
+            link: link.unwrap_or_default(),
+        });
+    }
+    Ok(routes)
+}
