@@ -28,13 +28,19 @@ pub struct Error {
 #[derive(Debug, Clone)]
 pub struct Records {
     directory: PathBuf,
+    is_synced: bool,
 }
 
 impl Records {
     pub fn open(directory: PathBuf) -> Result<Self, Error> {
         let created = DirBuilder::new().recursive(true).mode(0o700).create(&directory);
         created.map_err(failed("create", &directory))?;
-        Ok(Self { directory })
+        Ok(Self { directory, is_synced: true })
+    }
+
+    /// For records that mean nothing after a reboot. They are written faster, and a loss of power may damage them.
+    pub fn without_sync(self) -> Self {
+        Self { is_synced: false, ..self }
     }
 
     /// All keys, each with its record or the reason why that cannot be read. It blocks, and is meant for the start.
@@ -54,11 +60,14 @@ impl Records {
 
     pub async fn save<T: Serialize>(&self, key: &str, record: &T) -> Result<(), Error> {
         let text = serde_json::to_vec(&Versioned { format: FORMAT, record }).map_err(io::Error::from);
+        let is_synced = self.is_synced;
         self.change("write", key, move |path| {
             let new = path.with_extension("new");
             let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
             file.write_all(&text?)?;
-            file.sync_data()?;
+            if is_synced {
+                file.sync_data()?;
+            }
             fs::rename(new, path)
         })
         .await
@@ -80,10 +89,10 @@ impl Records {
         change: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
     ) -> Result<(), Error> {
         let path = self.directory.join(format!("{key}.json"));
-        let (directory, error) = (self.directory.clone(), failed(action, &path));
+        let (directory, error) = (self.is_synced.then(|| self.directory.clone()), failed(action, &path));
         let changed = tokio::task::spawn_blocking(move || {
             change(&path)?;
-            File::open(directory)?.sync_all()
+            directory.map_or(Ok(()), |directory| File::open(directory)?.sync_all())
         });
         changed.await.unwrap_or_else(|panic| Err(panic.into())).map_err(error)
     }
