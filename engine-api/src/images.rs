@@ -1,11 +1,128 @@
 //! Lists, pulls, loads and removes images, and checks logins.
 
+mod describe;
+mod progress;
+mod pull;
+pub mod selection;
+
 use engine::local::Local;
+use engine::local::images::{ImageDetails, Removal, RemoveError};
+use http::StatusCode;
+use serde_json::{Value, json};
 
 use crate::error::Error;
+use crate::filters::Filters;
 use crate::request::Request;
-use crate::response::Answer;
+use crate::response::{self, Answer};
+use describe::SharedLayers;
+use selection::{Selection, has_prune_labels, switch, until};
 
-pub async fn route(_: &Local, method: &str, path: &[&str], _: Request) -> Answer {
-    Err(Error::unsupported_endpoint(method, path))
+/// The name of an image has slashes, so the action is the last segment.
+pub async fn route(local: &Local, method: &str, path: &[&str], request: Request) -> Answer {
+    match (method, path) {
+        ("GET", ["images", "json"]) => list(local, request).await,
+        ("POST", ["images", "create"]) => pull::pull(local, request).await,
+        ("POST", ["images", "prune"]) => prune(local, request).await,
+        ("DELETE", ["images", name @ ..]) => remove(local, &name.join("/"), request).await,
+        ("GET", ["images", name @ .., "json"]) => {
+            check_platform(&request)?;
+            Ok(response::json(&describe::inspected(&local.images.inspect(&name.join("/")).await?)))
+        }
+        ("GET", ["images", name @ .., "history"]) => {
+            check_platform(&request)?;
+            Ok(response::list(describe::history(&local.images.inspect(&name.join("/")).await?)))
+        }
+        ("POST", ["images", name @ .., "tag"]) => {
+            local.images.tag(&name.join("/"), &with_tag(request.parameter("repo"), &request)).await?;
+            Ok(response::empty(StatusCode::CREATED))
+        }
+        _ => Err(Error::unsupported_endpoint(method, path)),
+    }
+}
+
+/// The images in `GET /system/df`.
+#[allow(dead_code)]
+pub async fn disk_usage(local: &Local) -> Result<Vec<Value>, Error> {
+    let (images, containers) = (local.images.list().await?, local.images.count_containers().await?);
+    let shared = SharedLayers::of(&images);
+    let listed = |image: &ImageDetails| {
+        let mut json = describe::listed(image, Some(&shared));
+        json["Containers"] = containers.get(&image.id).copied().unwrap_or(0).into();
+        json
+    };
+    Ok(images.iter().map(listed).collect())
+}
+
+/// `LayersSize` in `GET /system/df`: the bytes of all images, with each layer counted once.
+#[allow(dead_code)]
+pub async fn layers_size(local: &Local) -> Result<u64, Error> {
+    Ok(SharedLayers::of(&local.images.list().await?).total_bytes())
+}
+
+async fn list(local: &Local, request: Request) -> Answer {
+    let selection = Selection::read(local, &request).await?;
+    let images = local.images.list().await?;
+    let shared = request.flag("shared-size").then(|| SharedLayers::of(&images));
+    let selected = images.iter().filter_map(|image| selection.apply(image));
+    Ok(response::list(selected.map(|image| describe::listed(&image, shared.as_ref()))))
+}
+
+async fn remove(local: &Local, name: &str, request: Request) -> Answer {
+    if !request.parameter("platforms").is_empty() {
+        return Err(Error::unsupported("removing single platforms of an image"));
+    }
+    match local.images.remove(name, request.flag("force")).await {
+        Ok(removals) => Ok(response::list(removals.iter().map(removed))),
+        Err(RemoveError::Runtime(error)) => Err(error.into()),
+        Err(conflict) => Err(Error::new(StatusCode::CONFLICT, conflict.to_string())),
+    }
+}
+
+async fn prune(local: &Local, request: Request) -> Answer {
+    let filters = Filters::parse(request.parameter("filters"), &["dangling", "label", "label!", "until"])?;
+    let (only_dangling, until) = (switch(&filters, "dangling")?.unwrap_or(true), until(&filters)?);
+    let chosen = |image: &ImageDetails| {
+        (image.tags.is_empty() || !only_dangling)
+            && until.is_none_or(|until| image.description.created.is_some_and(|created| created < until))
+            && has_prune_labels(&filters, &image.description.labels)
+    };
+    let (removals, reclaimed_bytes) = local.images.prune(chosen).await?;
+    let removals = Vec::from_iter(removals.iter().map(removed));
+    Ok(response::json(&json!({ "ImagesDeleted": removals, "SpaceReclaimed": reclaimed_bytes })))
+}
+
+fn removed(removal: &Removal) -> Value {
+    match removal {
+        Removal::Untagged(name) => json!({ "Untagged": name }),
+        Removal::Deleted(id) => json!({ "Deleted": id }),
+    }
+}
+
+/// The parameter `tag`, which may be a digest, replaces the tag or digest in `name`.
+fn with_tag(name: &str, request: &Request) -> String {
+    let repository = engine::local::images::repository_of(name);
+    match request.parameter("tag") {
+        "" => name.to_owned(),
+        digest if digest.contains(':') => format!("{repository}@{digest}"),
+        tag => format!("{repository}:{tag}"),
+    }
+}
+
+/// Refuses a request for another platform than the machine's. Clients write `linux/amd64`, or the same as a JSON object.
+fn check_platform(request: &Request) -> Result<(), Error> {
+    for (_, given) in request.query.iter().filter(|(key, value)| key == "platform" && !value.is_empty()) {
+        let platform = match serde_json::from_str::<Value>(given) {
+            Ok(json) => {
+                ["os", "architecture", "variant"].map(|key| json[key].as_str().unwrap_or_default()).join("/")
+            }
+            Err(_) => given.clone(),
+        };
+        let platform = platform.trim_end_matches('/');
+        if !engine::local::images::is_own_platform(platform) {
+            return Err(Error::unsupported(&format!(
+                "platform {platform}, which is not that of this machine,"
+            )));
+        }
+    }
+    Ok(())
 }

@@ -1,11 +1,114 @@
 //! Lists, creates and removes volumes.
 
+use docker_json::read::Object;
 use engine::local::Local;
+use engine::local::volumes::{self, Volume, VolumeSpec};
+use http::StatusCode;
+use serde_json::{Value, json};
 
 use crate::error::Error;
+use crate::filters::Filters;
+use crate::images::selection::{has_prune_labels, switch};
 use crate::request::Request;
-use crate::response::Answer;
+use crate::response::{self, Answer};
+use crate::version::Version;
 
-pub async fn route(_: &Local, method: &str, path: &[&str], _: Request) -> Answer {
-    Err(Error::unsupported_endpoint(method, path))
+/// From this version on, a prune keeps named volumes unless it has the filter `all`.
+const PRUNES_ONLY_ANONYMOUS: Version = Version(1, 42);
+
+pub async fn route(local: &Local, method: &str, path: &[&str], request: Request) -> Answer {
+    match (method, &path[1..]) {
+        ("GET", []) => list(local, request).await,
+        ("POST", ["create"]) => create(local, request).await,
+        ("POST", ["prune"]) => prune(local, request).await,
+        ("GET", [name]) => Ok(response::json(&describe(&local.volumes.inspect(name).await?))),
+        ("DELETE", [name]) => remove(local, name, request).await,
+        _ => Err(Error::unsupported_endpoint(method, path)),
+    }
+}
+
+/// The volumes in `GET /system/df`.
+#[allow(dead_code)]
+pub async fn disk_usage(local: &Local) -> Result<Vec<Value>, Error> {
+    let mut described = Vec::new();
+    for volume in local.volumes.list().await?.0 {
+        let size = local.volumes.size_bytes(&volume).await.map_or(json!(-1), Value::from);
+        let mut json = describe(&volume);
+        json["UsageData"] = json!({ "Size": size, "RefCount": local.volumes.users(&volume.name).len() });
+        described.push(json);
+    }
+    Ok(described)
+}
+
+async fn list(local: &Local, request: Request) -> Answer {
+    let filters = Filters::parse(request.parameter("filters"), &["dangling", "driver", "label", "name"])?;
+    let dangling = switch(&filters, "dangling")?;
+    let (volumes, warnings) = local.volumes.list().await?;
+    let listed = volumes.iter().filter(|volume| {
+        filters.any("name", |pattern| has_name(&volume.name, pattern))
+            && filters.any("driver", |driver| driver == volume.driver)
+            && filters.has_labels("label", &volume.labels)
+            && dangling.is_none_or(|dangling| dangling == local.volumes.users(&volume.name).is_empty())
+    });
+    Ok(response::json(&json!({ "Volumes": Vec::from_iter(listed.map(describe)), "Warnings": warnings })))
+}
+
+/// The pattern is a part of the name. Scripts anchor it with `^` and `$`.
+fn has_name(name: &str, pattern: &str) -> bool {
+    format!("^{name}$").contains(pattern)
+}
+
+async fn create(local: &Local, mut request: Request) -> Answer {
+    let body = request.json().await?;
+    let json = Object::new(&body)?;
+    json.refuse(&["ClusterVolumeSpec"])?;
+    let spec = VolumeSpec {
+        name: json.optional::<String>("Name")?.filter(|name| !name.is_empty()),
+        driver: json.get("Driver")?,
+        options: json.get("DriverOpts")?,
+        labels: json.get("Labels")?,
+    };
+    Ok(response::created(&describe(&local.volumes.create(spec, None).await?)))
+}
+
+async fn remove(local: &Local, name: &str, request: Request) -> Answer {
+    match local.volumes.remove(name).await {
+        Err(volumes::Error::NotFound { .. }) if request.flag("force") => {}
+        removed => removed?,
+    }
+    Ok(response::empty(StatusCode::NO_CONTENT))
+}
+
+async fn prune(local: &Local, request: Request) -> Answer {
+    let filters = Filters::parse(request.parameter("filters"), &["all", "label", "label!"])?;
+    let all = switch(&filters, "all")?.unwrap_or(request.api_version < PRUNES_ONLY_ANONYMOUS);
+    let chosen = |volume: &Volume| (all || volume.is_anonymous) && has_prune_labels(&filters, &volume.labels);
+    let (removed, reclaimed_bytes) = local.volumes.prune(chosen).await?;
+    Ok(response::json(&json!({ "VolumesDeleted": removed, "SpaceReclaimed": reclaimed_bytes })))
+}
+
+fn describe(volume: &Volume) -> Value {
+    json!({
+        "Name": volume.name,
+        "Driver": volume.driver,
+        "Mountpoint": volume.mountpoint.to_string_lossy(),
+        "CreatedAt": humantime::format_rfc3339_seconds(volume.created).to_string(),
+        "Labels": (!volume.labels.is_empty()).then_some(&volume.labels),
+        "Options": (!volume.options.is_empty()).then_some(&volume.options),
+        "Scope": "local",
+    })
+}
+
+impl From<volumes::Error> for Error {
+    fn from(error: volumes::Error) -> Self {
+        use volumes::Error::*;
+        let status = match error {
+            NotFound { .. } => StatusCode::NOT_FOUND,
+            Name { .. } | Option { .. } => StatusCode::BAD_REQUEST,
+            Driver { .. } => StatusCode::NOT_IMPLEMENTED,
+            OtherOptions { .. } | InUse { .. } | Mounted { .. } => StatusCode::CONFLICT,
+            Mount { .. } | Io { .. } => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        Self::new(status, proto::with_causes(&error))
+    }
 }

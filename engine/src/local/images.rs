@@ -1,15 +1,161 @@
-//! The images of this machine as Docker's API knows them.
+//! The images of this machine as Docker's API knows them. See `docs/images.md`.
+//!
+//! containerd has the images. This module finds them by what users call them, decides what may be removed, and publishes the events.
 
+mod lookup;
+mod removal;
+
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::SystemTime;
 
-use super::events::Events;
+use proto::with_causes;
+use serde_json::Value;
+use tokio::sync::watch;
+
+use super::events::{Events, Kind};
 use crate::runtime::containerd::Containerd;
+use crate::runtime::images::{CatalogEntry, Images, Name};
+pub use crate::runtime::images::{
+    Description, Layer, LayerProgress, Step, is_own_platform, repository_of, short_name,
+};
+use crate::runtime::{Error, PullProgress, RegistryAuth};
+pub use removal::{Removal, RemoveError};
 
+/// A handle; all clones share the same images.
 #[derive(Clone)]
-pub struct ImageStore;
+pub struct ImageStore {
+    runtime: Arc<Containerd>,
+    events: Events,
+    /// Lets one user at a time tag or remove, since both decide by all names of an image.
+    naming: Arc<tokio::sync::Mutex<()>>,
+}
+
+#[derive(Debug, Clone)]
+pub struct ImageDetails {
+    /// `sha256:…`
+    pub id: String,
+    /// A name for [`ContainerConfig::image`](crate::runtime::ContainerConfig::image) that always means this image.
+    pub reference: String,
+    /// The object `config` of the image's configuration.
+    pub config: Value,
+    /// Short names, such as `nginx:latest`.
+    pub tags: Vec<String>,
+    /// Short names, such as `nginx@sha256:…`.
+    pub digests: Vec<String>,
+    pub last_tagged: Option<SystemTime>,
+    pub description: Arc<Description>,
+}
+
+/// The result of a pull.
+#[derive(Debug)]
+pub struct Pulled {
+    /// The short name.
+    pub name: String,
+    pub digest: String,
+    /// The name has led to another image before, or to none.
+    pub is_new: bool,
+}
 
 impl ImageStore {
-    pub(super) fn new(_: Arc<Containerd>, _: Events) -> Self {
-        Self
+    pub(super) fn new(runtime: Arc<Containerd>, events: Events) -> Self {
+        Self { runtime, events, naming: Arc::default() }
+    }
+
+    /// The newest image first.
+    pub async fn list(&self) -> Result<Vec<ImageDetails>, Error> {
+        let mut images = Vec::new();
+        for entry in self.images().catalog().await? {
+            images.push(self.details(&entry).await?);
+        }
+        images.sort_by_key(|image| std::cmp::Reverse(image.description.created));
+        Ok(images)
+    }
+
+    /// Finds an image by a name with a tag or digest, by its id, or by the beginning of that.
+    pub async fn inspect(&self, name_or_id: &str) -> Result<ImageDetails, Error> {
+        let catalog = self.images().catalog().await?;
+        self.details(lookup::find(&catalog, name_or_id)?.image).await
+    }
+
+    /// Users are not saved: the owner of the containers adds them again after a restart.
+    pub fn add_user(&self, image_id: &str, container_id: &str) {
+        self.images().add_user(image_id, container_id);
+    }
+
+    pub fn remove_user(&self, container_id: &str) {
+        self.images().remove_user(container_id);
+    }
+
+    /// The number of containers of all owners, by the id of their image.
+    pub async fn count_containers(&self) -> Result<HashMap<String, usize>, Error> {
+        let containers = self.containers(&self.images().catalog().await?).await?;
+        Ok(containers.into_iter().map(|(id, containers)| (id, containers.len())).collect())
+    }
+
+    /// Asks the registry in any case, and fails if it does not answer.
+    pub async fn pull(
+        &self,
+        name: &str,
+        auth: Option<&RegistryAuth>,
+        progress: &watch::Sender<PullProgress>,
+    ) -> Result<Pulled, Error> {
+        let full = Name::parse(name)?.full();
+        let catalog = self.images().catalog().await?;
+        let digest = self.images().pull_for_user(name, auth, progress).await?.digest;
+        let is_new = !lookup::find(&catalog, &full).is_ok_and(|before| before.image.id() == digest);
+        let name = short_name(&full).to_owned();
+        self.publish("pull", &name, repository_of(&name));
+        Ok(Pulled { name, digest, is_new })
+    }
+
+    /// Gives an image another name. The image that had this name stays without it.
+    pub async fn tag(&self, name_or_id: &str, new_name: &str) -> Result<(), Error> {
+        let name = Name::parse(new_name)?;
+        let full = name.full();
+        if full.contains('@') || short_name(&full).starts_with("sha256:") {
+            let reason = "a tag must not look like a digest".to_owned();
+            return Err(Error::Reference { reference: new_name.to_owned(), reason });
+        }
+        let _naming = self.naming.lock().await;
+        let catalog = self.images().catalog().await?;
+        let image = lookup::find(&catalog, name_or_id)?.image;
+        self.images().tag(image, &name).await?;
+        self.publish("tag", image.id(), short_name(&full));
+        Ok(())
+    }
+
+    async fn details(&self, image: &CatalogEntry) -> Result<ImageDetails, Error> {
+        let id = image.id();
+        // An image that another tool has stored incompletely is shown too, so that it can be removed.
+        let description = match self.images().describe(id).await {
+            Err(error @ (Error::Pull { .. } | Error::Platform { .. })) => {
+                tracing::debug!(error = with_causes(&error), "cannot read an image");
+                Arc::default()
+            }
+            description => description?.unwrap_or_default(),
+        };
+        let config = description.file["config"].as_object().cloned().unwrap_or_default();
+        Ok(ImageDetails {
+            id: id.to_owned(),
+            reference: Name::of_id(id),
+            config: config.into(),
+            tags: image.tags().into_iter().map(|tag| short_name(tag).to_owned()).collect(),
+            digests: image
+                .repositories()
+                .into_iter()
+                .map(|name| format!("{}@{id}", short_name(name)))
+                .collect(),
+            last_tagged: image.named,
+            description,
+        })
+    }
+
+    fn images(&self) -> &Images {
+        self.runtime.image_service()
+    }
+
+    fn publish(&self, action: &str, id: &str, name: &str) {
+        self.events.publish(Kind::Image, action, id, BTreeMap::from([("name".to_owned(), name.to_owned())]));
     }
 }

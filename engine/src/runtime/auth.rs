@@ -3,9 +3,10 @@
 use std::fmt;
 
 use base64::Engine;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE};
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use proto::model::Registry;
 use serde::Deserialize;
+use serde_json::{Map, Value};
 
 use super::Error;
 
@@ -32,7 +33,7 @@ impl RegistryAuth {
         Self { username: username.into(), password: password.into(), ..Self::default() }
     }
 
-    /// Reads JSON, or base64 of JSON (URL-safe or not). `None`: the text has no credentials.
+    /// Reads JSON, or base64 of JSON (URL-safe or not, padded or not). `None`: the text has no credentials.
     pub fn parse(text: &str) -> Result<Option<Self>, Error> {
         let text = text.trim();
         if text.is_empty() {
@@ -42,9 +43,16 @@ impl RegistryAuth {
             || Error::config("registry credentials", "no base64 of JSON with username and password");
         let json = match text.starts_with('{') {
             true => text.as_bytes().to_vec(),
-            false => URL_SAFE.decode(text).or_else(|_| STANDARD.decode(text)).map_err(|_| invalid())?,
+            false => {
+                let text = text.trim_end_matches('=').replace('+', "-").replace('/', "_");
+                URL_SAFE_NO_PAD.decode(text).map_err(|_| invalid())?
+            }
         };
-        let mut auth: Self = serde_json::from_slice(&json).map_err(|_| invalid())?;
+        let fields: Option<Map<String, Value>> = serde_json::from_slice(&json).map_err(|_| invalid())?;
+        // docker-py writes `Username` for a login from a credential helper, and `null` for what it lacks.
+        let fields = fields.into_iter().flatten().filter(|(_, value)| !value.is_null());
+        let fields = Value::from_iter(fields.map(|(name, value)| (name.to_ascii_lowercase(), value)));
+        let mut auth = Self::deserialize(fields).map_err(|_| invalid())?;
         auth.split_auth().ok_or_else(invalid)?;
         Ok((auth != Self::default()).then_some(auth))
     }
@@ -77,8 +85,8 @@ mod tests {
 
     #[test]
     fn credentials_are_parsed_as_docker_sends_them() {
-        let json = r#"{"username":"u","password":"p","serveraddress":"r:5000"}"#;
-        for text in [json.to_owned(), STANDARD.encode(json), URL_SAFE.encode(json)] {
+        let json = r#"{"Username":"u","password":"p","serveraddress":"r:5000","auth":null}"#;
+        for text in [json.to_owned(), STANDARD.encode(json), URL_SAFE_NO_PAD.encode(json)] {
             let auth = RegistryAuth::parse(&text).unwrap().unwrap();
             assert_eq!((auth.username.as_str(), auth.password.as_str()), ("u", "p"));
             assert!(!format!("{auth:?}").contains("\"p\""));

@@ -44,6 +44,18 @@ pub struct PullProgress {
     pub done_bytes: u64,
     /// The reason why the pull waits at the moment.
     pub waits_for: Option<String>,
+    /// The lowest layer first.
+    pub by_layer: Vec<LayerProgress>,
+}
+
+/// The progress of one layer on its way from or to a registry.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LayerProgress {
+    pub digest: String,
+    pub size_bytes: u64,
+    pub done_bytes: u64,
+    /// The destination had the layer already.
+    pub existed: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -6,7 +6,9 @@
 //! Invariant: an image that has a name is complete, since its name is created last.
 
 mod archive;
+mod catalog;
 mod content;
+mod description;
 mod distribution;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
@@ -17,6 +19,7 @@ mod lease;
 mod manifest;
 mod name;
 mod pull;
+mod pull_policy;
 mod registry;
 mod retry;
 mod shared_pulls;
@@ -27,37 +30,44 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use containerd_client::services::v1::{
-    CreateImageRequest, DeleteImageRequest, GetImageRequest, Image, ListImagesRequest, UpdateImageRequest,
-};
+use containerd_client::services::v1::{DeleteImageRequest, GetImageRequest};
 use containerd_client::types::Descriptor;
 use parking_lot::{Mutex, MutexGuard};
 use proto::model::Registry;
 use proto::with_causes;
 use tokio::io::AsyncRead;
 use tokio::sync::watch;
-use tonic::Code;
 
+pub use super::image::LayerProgress;
+pub(crate) use catalog::{CatalogEntry, StoredName};
+pub use description::{Description, Layer, Step};
 pub(super) use info::ImageInfo;
 pub(super) use manifest::ImageConfig;
+pub use manifest::is_own_platform;
 pub(crate) use name::Name;
+pub use name::{repository_of, short_name};
 pub(super) use pull::holds_snapshot;
 
 use super::client::{Client, failed, or_absent};
-use super::{Error, ImageSummary, PullPhase, PullProgress, RegistryAuth, ResolvedImage};
-use crate::timed::timed;
+use super::{Error, ImageSummary, PullProgress, RegistryAuth, ResolvedImage};
 pub(super) use lease::Lease;
-use pull::Pull;
-use registry::{Fetched, Registries, Session};
+use registry::Registries;
 use retry::Retry;
-use shared_pulls::{PullHandle, SharedPulls};
+use shared_pulls::SharedPulls;
 
 /// The number of image configurations in memory, each with a few KiB.
 const MAX_CACHED_INFOS: usize = 256;
 /// The time limit for a digest for which a user waits, with all that is repeated.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(4);
 
-pub(super) struct Images {
+/// The rules for pulls and names differ between the swarm and the users of Docker's API.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+enum Requester {
+    Swarm,
+    User,
+}
+
+pub(crate) struct Images {
     shared: Arc<Shared>,
     pulls: SharedPulls,
 }
@@ -68,6 +78,9 @@ struct Shared {
     registries: Registries,
     /// Images that are present and unpacked, by their digest.
     infos: Mutex<HashMap<String, Arc<ImageInfo>>>,
+    descriptions: Mutex<HashMap<String, Arc<Description>>>,
+    /// The digests of the images of users' containers, by container.
+    users: Mutex<HashMap<String, String>>,
     /// The directory for archives while they are read.
     scratch: PathBuf,
 }
@@ -82,8 +95,8 @@ impl Images {
     ) -> Result<Self, Error> {
         lease::release_stale(&client).await?;
         let registries = Registries::new(insecure, certs_dir)?;
-        let infos = Mutex::default();
-        let shared = Shared { client, snapshotter, registries, infos, scratch };
+        let (infos, descriptions, users) = Default::default();
+        let shared = Shared { client, snapshotter, registries, infos, descriptions, users, scratch };
         Ok(Self { shared: Arc::new(shared), pulls: SharedPulls::default() })
     }
 
@@ -95,9 +108,22 @@ impl Images {
     ) -> Result<ResolvedImage, Error> {
         let name = Name::parse(image)?;
         let auth = login_for(&name, auth);
-        let key = (name.full(), auth.cloned());
+        let key = (name.full(), auth.cloned(), Requester::Swarm);
         let (shared, auth) = (self.shared.clone(), auth.cloned());
         self.pulls.join(key, progress, |handle| shared.pull(name, auth, handle)).await
+    }
+
+    /// Like [`pull`](Self::pull), but a local image is no substitute for the registry's answer.
+    pub(crate) async fn pull_for_user(
+        &self,
+        image: &str,
+        auth: Option<&RegistryAuth>,
+        progress: &watch::Sender<PullProgress>,
+    ) -> Result<ResolvedImage, Error> {
+        let name = Name::parse(image)?;
+        let (shared, auth) = (self.shared.clone(), login_for(&name, auth).cloned());
+        let key = (name.full(), auth.clone(), Requester::User);
+        self.pulls.join(key, progress, |handle| shared.pull_for_user(name, auth, handle)).await
     }
 
     /// The digest to which the image's name leads in its registry. A user waits for it, and can go on without it.
@@ -140,8 +166,8 @@ impl Images {
 
     /// `used`: the names of the containers' images.
     pub(super) async fn list(&self, used: &BTreeSet<String>) -> Result<Vec<ImageSummary>, Error> {
-        let answer = self.shared.client.images().list(ListImagesRequest::default()).await;
-        let images = answer.map_err(failed("list images"))?.into_inner().images;
+        let images = self.shared.list(Vec::new()).await?;
+        let used_by_id: BTreeSet<String> = self.users().into_values().collect();
         let (mut tags, mut summaries) = (labels::tags(&images), Vec::new());
         for image in images {
             let digest = image.target.as_ref().map(|target| target.digest.clone()).unwrap_or_default();
@@ -151,7 +177,7 @@ impl Images {
                 is_pulled: labels::is_pulled(&image),
                 created: labels::created(&image),
                 tag: tags.remove(&image.name),
-                is_used: used.contains(&image.name),
+                is_used: used.contains(&image.name) || used_by_id.contains(&digest),
                 reference: image.name,
                 digest,
                 size_bytes: info.map_or(0, |info| info.size_bytes),
@@ -178,95 +204,6 @@ impl Images {
 }
 
 impl Shared {
-    async fn pull(
-        self: Arc<Self>,
-        name: Name,
-        auth: Option<RegistryAuth>,
-        handle: PullHandle,
-    ) -> Result<ResolvedImage, Error> {
-        let present = self.digest_of(&name).await?;
-        if let (Some(digest), Some(_)) = (&present, name.digest())
-            && self.info(&name, digest).await?.is_some()
-        {
-            return Ok(done(&name, digest, &handle));
-        }
-        match self.pull_from_registry(&name, auth.as_ref(), present.as_deref(), &handle).await {
-            Ok(digest) => Ok(done(&name, &digest, &handle)),
-            Err(error) => match present {
-                // If the pull fails, the image of this node is used, as in Docker.
-                Some(digest) if self.info(&name, &digest).await?.is_some() => {
-                    tracing::warn!(
-                        image = name.full(),
-                        error = with_causes(&error),
-                        "cannot pull the image: using the local one"
-                    );
-                    Ok(done(&name, &digest, &handle))
-                }
-                _ => Err(error),
-            },
-        }
-    }
-
-    async fn pull_from_registry(
-        &self,
-        name: &Name,
-        auth: Option<&RegistryAuth>,
-        present: Option<&str>,
-        handle: &PullHandle,
-    ) -> Result<String, Error> {
-        if let Some(digest) = present
-            && self.info(name, digest).await?.is_some()
-            && timed(&name.full(), "compare", self.registries.has_digest(name, auth, digest)).await
-        {
-            return Ok(digest.to_owned());
-        }
-        let image = name.full();
-        let resolving = timed(&image, "resolve", self.resolve(name, auth, present.is_some(), handle));
-        let (session, top) = tokio::select! {
-            resolved = resolving => resolved?,
-            () = handle.until_cancelled() => return Err(cancelled(name)),
-        };
-        let digest = top.digest.clone();
-        if present == Some(&*digest) && self.info(name, &digest).await?.is_some() {
-            return Ok(digest);
-        }
-        let lease = Lease::take(&self.client).await?;
-        let progress = handle.progress();
-        let (client, snapshotter) = (lease.client(), &*self.snapshotter);
-        let pull = Pull { client, snapshotter, session, name, progress };
-        let outcome = tokio::select! {
-            outcome = self.fetch_and_name(pull, top) => outcome,
-            () = handle.until_cancelled() => Err(cancelled(name)),
-        };
-        lease.release().await;
-        outcome.map(|()| digest)
-    }
-
-    /// Asks the registry for the image's document. Waits for the registry only if there is no local image to use
-    /// instead.
-    async fn resolve(
-        &self,
-        name: &Name,
-        auth: Option<&RegistryAuth>,
-        fallback: bool,
-        handle: &PullHandle,
-    ) -> Result<(Session, Fetched), Error> {
-        let request = || self.registries.resolve(name, auth, fallback);
-        match (fallback, name.digest()) {
-            (true, _) => request().await,
-            // The registry has told this digest once, so it exists.
-            (false, Some(_)) => Retry::new(handle.progress()).repeat(request).await,
-            (false, None) => Retry::first_contact(handle.progress()).repeat(request).await,
-        }
-    }
-
-    async fn fetch_and_name(&self, pull: Pull<'_>, top: Fetched) -> Result<(), Error> {
-        let target = target(&top.document, &top.digest);
-        let info = pull.fetch(top).await?;
-        self.lock().insert(target.digest.clone(), Arc::new(info));
-        self.set_name(pull.name.full(), target, labels::new(pull.name, true)).await
-    }
-
     /// The digest to which the name leads on this node. An image with another name may have its digest or its tag; it
     /// then gets this name as well.
     async fn digest_of(&self, name: &Name) -> Result<Option<String>, Error> {
@@ -280,15 +217,16 @@ impl Shared {
             Some(digest) => format!("target.digest==\"{digest}\""),
             None => labels::tag_filter(&name.full()),
         }];
-        let found = self.client.images().list(ListImagesRequest { filters }).await.map_err(failed(ACTION))?;
-        let newest = found.into_inner().images.into_iter().max_by_key(labels::created);
+        let newest = self.list(filters).await?.into_iter().max_by_key(labels::created);
         let Some((is_pulled, target)) =
             newest.and_then(|image| Some((labels::is_pulled(&image), image.target?)))
         else {
             return Ok(None);
         };
         let digest = target.digest.clone();
-        self.set_name(name.full(), target, labels::new(name, is_pulled)).await?;
+        if !Name::is_of_id(&name.full()) {
+            self.write_name(name.full(), target, labels::new(name, is_pulled)).await?;
+        }
         Ok(Some(digest))
     }
 
@@ -327,39 +265,16 @@ impl Shared {
         let mut names = Vec::new();
         for image in images {
             for name in image.names {
-                self.set_name(name.clone(), image.target.clone(), HashMap::new()).await?;
+                self.set_name(name.clone(), image.target.clone(), HashMap::new(), Requester::Swarm).await?;
                 names.push(name);
             }
         }
         Ok(names)
     }
 
-    async fn set_name(
-        &self,
-        name: String,
-        target: Descriptor,
-        labels: HashMap<String, String>,
-    ) -> Result<(), Error> {
-        let image = Image { name, labels, target: Some(target), ..Image::default() };
-        let request = CreateImageRequest { image: Some(image.clone()), ..CreateImageRequest::default() };
-        let created = self.client.images().create(request).await.map(drop);
-        let outcome = match created {
-            Err(status) if status.code() == Code::AlreadyExists => {
-                let request = UpdateImageRequest { image: Some(image), ..UpdateImageRequest::default() };
-                self.client.images().update(request).await.map(drop)
-            }
-            created => created,
-        };
-        outcome.map_err(failed("name an image"))
-    }
-
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Arc<ImageInfo>>> {
         self.infos.lock()
     }
-}
-
-fn cancelled(name: &Name) -> Error {
-    Error::Pull { image: name.full(), reason: "it was cancelled".to_owned(), retry: true }
 }
 
 /// Returns the login if it is for the image's registry. No other registry gets it.
@@ -371,11 +286,6 @@ fn login_for<'a>(name: &Name, auth: Option<&'a RegistryAuth>) -> Option<&'a Regi
         tracing::warn!(image, registry, "the credentials are for another registry: not using them");
     }
     is_usable.then_some(auth)
-}
-
-fn done(name: &Name, digest: &str, handle: &PullHandle) -> ResolvedImage {
-    handle.progress().send_modify(|progress| progress.phase = PullPhase::Done);
-    ResolvedImage { reference: name.full(), digest: digest.to_owned() }
 }
 
 /// Describes the document to which an image's name leads.

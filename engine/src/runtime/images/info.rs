@@ -2,6 +2,7 @@
 
 use super::content;
 use super::manifest::{self, ConfigFile, Descriptor, Document, ImageConfig, Manifest, chain_ids};
+use super::registry::Fetched;
 use crate::runtime::Error;
 use crate::runtime::client::Client;
 
@@ -16,26 +17,46 @@ pub(crate) struct ImageInfo {
     pub(super) size_bytes: u64,
 }
 
+/// The documents of an image for this node's platform.
+pub(super) struct Documents {
+    #[allow(dead_code)]
+    pub index: Option<Fetched>,
+    pub manifest: Fetched,
+    pub parsed: Manifest,
+    pub config: Vec<u8>,
+}
+
 /// Reads the image with this digest from the content store. `None` if a part of it is missing.
 pub(super) async fn read(client: &Client, image: &str, digest: &str) -> Result<Option<ImageInfo>, Error> {
-    let Some(mut document) = content::get(client, digest).await? else {
+    let Some(Documents { manifest, parsed, config, .. }) = documents(client, image, digest).await? else {
         return Ok(None);
     };
-    if let Document::Index(manifests) = parse(image, &document)? {
-        let chosen = choose(image, &manifests)?;
-        match content::get(client, &chosen.digest).await? {
-            Some(found) => document = found,
-            None => return Ok(None),
+    from_documents(image, parsed, &config, manifest.document.len() as u64).map(Some)
+}
+
+/// `None` if one of them is missing.
+pub(super) async fn documents(
+    client: &Client,
+    image: &str,
+    digest: &str,
+) -> Result<Option<Documents>, Error> {
+    let Some(top) = document(client, digest).await? else { return Ok(None) };
+    let (index, manifest) = match parse(image, &top.document)? {
+        Document::Manifest(_) => (None, Some(top)),
+        Document::Index(manifests) => {
+            (Some(top), document(client, &choose(image, &manifests)?.digest).await?)
         }
-    }
-    let Document::Manifest(manifest) = parse(image, &document)? else {
+    };
+    let Some(manifest) = manifest else { return Ok(None) };
+    let Document::Manifest(parsed) = parse(image, &manifest.document)? else {
         return Err(damaged(image, "an index within an index".to_owned()));
     };
-    let Some(config) = content::get(client, &manifest.config.digest).await? else {
-        return Ok(None);
-    };
-    let size_bytes = document.len() as u64;
-    from_documents(image, manifest, &config, size_bytes).map(Some)
+    let config = content::get(client, &parsed.config.digest).await?;
+    Ok(config.map(|config| Documents { index, manifest, parsed, config }))
+}
+
+async fn document(client: &Client, digest: &str) -> Result<Option<Fetched>, Error> {
+    Ok(content::get(client, digest).await?.map(|document| Fetched { document, digest: digest.to_owned() }))
 }
 
 pub(super) fn from_documents(

@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256, Sha512};
 
+use super::LayerProgress;
 use crate::runtime::{HealthCheck, HealthSettings};
 
 pub(super) const MANIFEST_TYPES: [&str; 4] = [OCI_INDEX, DOCKER_INDEX, OCI_MANIFEST, DOCKER_MANIFEST];
@@ -61,6 +62,16 @@ impl Manifest {
     pub(super) fn is_image(&self) -> bool {
         let has_files = |layer: &Descriptor| LAYERS.iter().any(|kind| layer.media_type.starts_with(kind));
         self.config.media_type != "application/vnd.oci.empty.v1+json" && self.layers.iter().all(has_files)
+    }
+
+    /// The progress of a transfer that has not begun.
+    pub(super) fn progress(&self) -> Vec<LayerProgress> {
+        let progress = |layer: &Descriptor| LayerProgress {
+            digest: layer.digest.clone(),
+            size_bytes: layer.size,
+            ..LayerProgress::default()
+        };
+        self.layers.iter().map(progress).collect()
     }
 
     /// Checks that the sum of the sizes fits the i64 that containerd has for sizes.
@@ -183,6 +194,18 @@ pub(super) fn platform() -> (&'static str, &'static str) {
         other => other,
     };
     ("linux", architecture)
+}
+
+/// Returns whether a platform such as `linux`, `linux/amd64` or `linux/arm64/v8` is that of this node.
+pub fn is_own_platform(text: &str) -> bool {
+    let (os, architecture) = platform();
+    let is_own = |given: &str| given == architecture || given == std::env::consts::ARCH;
+    match Vec::from_iter(text.to_ascii_lowercase().split('/'))[..] {
+        [only] => only == os || is_own(only),
+        [given_os, given] => given_os == os && is_own(given),
+        [given_os, given, variant] => given_os == os && is_own(given) && runs(Some(variant)),
+        _ => false,
+    }
 }
 
 pub(super) fn digest(bytes: &[u8]) -> String {

@@ -6,6 +6,9 @@ use oci_client::{ParseError, Reference};
 
 use crate::runtime::Error;
 
+/// The repository of [`Name::of_id`]. Its domain cannot exist (RFC 2606).
+const BY_ID: &str = "untagged.invalid/image";
+
 #[derive(Debug, Clone)]
 pub(crate) struct Name {
     reference: Reference,
@@ -19,6 +22,15 @@ impl Name {
         }
         let reference = parse_reference(text).map_err(|error| invalid(error.to_string()))?;
         Ok(Self { reference })
+    }
+
+    /// A full name that means the image with this digest, whatever names it has.
+    pub(crate) fn of_id(digest: &str) -> String {
+        format!("{BY_ID}@{digest}")
+    }
+
+    pub(crate) fn is_of_id(full: &str) -> bool {
+        full.split_once('@').is_some_and(|(repository, _)| repository == BY_ID)
     }
 
     /// The name of the image in containerd. If there is a digest, a tag is ignored.
@@ -52,6 +64,18 @@ impl Name {
     }
 }
 
+/// The name as Docker shows it: without `docker.io/` and `library/`.
+pub fn short_name(full: &str) -> &str {
+    let Some(path) = full.strip_prefix("docker.io/") else { return full };
+    path.strip_prefix("library/").filter(|name| !name.contains('/')).unwrap_or(path)
+}
+
+/// The name without its tag and digest.
+pub fn repository_of(name: &str) -> &str {
+    let name = name.split_once('@').map_or(name, |(name, _)| name);
+    name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(repository, _)| repository)
+}
+
 fn parse_reference(text: &str) -> Result<Reference, ParseError> {
     let reference = match text.strip_prefix('[').and_then(|text| text.split_once(']')) {
         Some((address, rest)) => at_ipv6_address(address, rest)?,
@@ -83,6 +107,17 @@ fn at_ipv6_address(address: &str, rest: &str) -> Result<Reference, ParseError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn names_are_shortened_as_in_docker() {
+        for (full, short, repository) in [
+            ("docker.io/library/nginx:1", "nginx:1", "nginx"),
+            ("docker.io/library/a/b:1@sha256:0", "library/a/b:1@sha256:0", "library/a/b"),
+            ("r:5000/library/a", "r:5000/library/a", "r:5000/library/a"),
+        ] {
+            assert_eq!((short_name(full), repository_of(short)), (short, repository));
+        }
+    }
 
     #[test]
     fn names_are_completed_as_in_docker() {

@@ -67,28 +67,34 @@ impl Pull<'_> {
             progress.phase = PullPhase::Downloading;
             progress.layers = manifest.layers.len();
             progress.total_bytes = manifest.layers.iter().map(|layer| layer.size).sum();
+            progress.by_layer = manifest.progress();
         });
         // The configuration gets its labels when the layers are known. Until then, the lease protects it.
-        let config = std::iter::once((&manifest.config, false));
-        let layers = manifest.layers.iter().map(|layer| (layer, true));
+        let config = std::iter::once((&manifest.config, None));
+        let layers = manifest.layers.iter().zip((0..).map(Some));
         futures_util::stream::iter(config.chain(layers).map(Ok))
             .try_for_each_concurrent(MAX_DOWNLOADS, |(blob, layer)| self.blob(blob, layer))
             .await
     }
 
-    async fn blob(&self, blob: &Descriptor, layer: bool) -> Result<(), Error> {
+    /// `layer`: the index of the layer; `None` for the configuration, which the progress does not count.
+    async fn blob(&self, blob: &Descriptor, layer: Option<usize>) -> Result<(), Error> {
+        let ingest = Ingest::open(&self.client, &blob.digest, blob.size).await?;
+        let existed = ingest.is_none();
         let advance = |bytes: u64, layers: usize| {
+            let Some(index) = layer else { return };
             self.progress.send_modify(|progress| {
                 progress.done_bytes += bytes;
                 progress.layers_done += layers;
+                progress.by_layer[index].done_bytes += bytes;
+                progress.by_layer[index].existed = existed;
             });
         };
-        let Some(ingest) = Ingest::open(&self.client, &blob.digest, blob.size).await? else {
-            advance(if layer { blob.size } else { 0 }, usize::from(layer));
-            return Ok(());
-        };
-        self.download(ingest, blob, |bytes| advance(if layer { bytes } else { 0 }, 0)).await?;
-        advance(0, usize::from(layer));
+        match ingest {
+            Some(ingest) => self.download(ingest, blob, |bytes| advance(bytes, 0)).await?,
+            None => advance(blob.size, 0),
+        }
+        advance(0, 1);
         Ok(())
     }
 

@@ -10,10 +10,11 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::Requester;
 use crate::runtime::{Error, PullProgress, RegistryAuth, ResolvedImage};
 
-/// Callers share a pull if they want the same image with the same credentials.
-pub(super) type Key = (String, Option<RegistryAuth>);
+/// Callers share a pull if they want the same image with the same credentials, for the same requester.
+pub(super) type Key = (String, Option<RegistryAuth>, Requester);
 type PullResult = Result<ResolvedImage, Error>;
 
 #[derive(Default)]
@@ -146,7 +147,7 @@ mod tests {
     use crate::runtime::PullPhase;
 
     fn key() -> Key {
-        ("image".to_owned(), None)
+        ("image".to_owned(), None, Requester::Swarm)
     }
 
     fn image() -> ResolvedImage {

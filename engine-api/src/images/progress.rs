@@ -1,0 +1,95 @@
+//! Answers with Docker's stream of JSON messages while a transfer runs.
+//!
+//! The answer begins with the first message, so an error before it has its own status code. The transfer ends when the client leaves.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use async_stream::stream;
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt};
+use serde_json::{Value, json};
+use tokio::sync::watch;
+
+use crate::error::Error;
+use crate::response::{self, Answer};
+
+/// The shortest time between two reports of the progress.
+const INTERVAL: Duration = Duration::from_millis(100);
+
+/// Runs `work`, which returns the last messages. `report` turns its progress into the messages before them.
+pub async fn answer<P: Send + Sync + 'static>(
+    mut progress: watch::Receiver<P>,
+    mut report: impl FnMut(&P) -> Vec<Value> + Send + 'static,
+    work: impl Future<Output = Result<Vec<Value>, Error>> + Send + 'static,
+) -> Answer {
+    let work = Box::pin(work);
+    let messages = stream! {
+        let (mut work, mut pause) = (work, pin!(tokio::time::sleep(Duration::ZERO)));
+        let outcome = loop {
+            let changed = async {
+                pause.as_mut().await;
+                progress.changed().await
+            };
+            tokio::select! {
+                outcome = &mut work => break outcome,
+                Ok(()) = changed => {}
+            }
+            pause.as_mut().reset(tokio::time::Instant::now() + INTERVAL);
+            let messages = report(&progress.borrow_and_update());
+            for message in messages {
+                yield Ok(message);
+            }
+        };
+        match outcome {
+            Ok(last) => {
+                let messages = report(&progress.borrow());
+                for message in messages.into_iter().chain(last) {
+                    yield Ok(message);
+                }
+            }
+            Err(error) => yield Err(error),
+        }
+    };
+    begin(messages).await
+}
+
+async fn begin(messages: impl Stream<Item = Result<Value, Error>> + Send + 'static) -> Answer {
+    let mut messages = Box::pin(messages);
+    let first = messages.next().await.transpose()?;
+    let failure =
+        |error: Error| json!({ "errorDetail": { "message": error.message }, "error": error.message });
+    let messages =
+        futures_util::stream::iter(first).chain(messages.map(move |message| message.unwrap_or_else(failure)));
+    Ok(lines(messages))
+}
+
+/// Each message is a chunk of its own, since docker-py decodes the chunks one by one.
+pub fn lines(messages: impl Stream<Item = Value> + Send + 'static) -> response::Response {
+    response::stream("application/json", messages.map(|message| Bytes::from(format!("{message}\r\n"))))
+}
+
+/// Remembers the last message about each layer, so that none is repeated.
+#[derive(Default)]
+pub struct LayerLines(Vec<Value>);
+
+impl LayerLines {
+    /// `bytes` are those that are done and those of the whole layer. Clients draw a bar for them.
+    pub fn update(
+        &mut self,
+        index: usize,
+        digest: &str,
+        status: &str,
+        bytes: Option<(u64, u64)>,
+    ) -> Option<Value> {
+        let digits = digest.split_once(':').map_or(digest, |(_, digits)| digits);
+        let detail =
+            bytes.map_or(json!({}), |(current, total)| json!({ "current": current, "total": total }));
+        let message =
+            json!({ "status": status, "id": digits.get(..12).unwrap_or(digits), "progressDetail": detail });
+        if self.0.len() <= index {
+            self.0.resize(index + 1, Value::Null);
+        }
+        (std::mem::replace(&mut self.0[index], message.clone()) != message).then_some(message)
+    }
+}

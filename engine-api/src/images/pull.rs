@@ -1,0 +1,89 @@
+//! Pulls an image, with a line of progress for each layer.
+
+use engine::local::Local;
+use engine::local::images::{Pulled, repository_of, short_name};
+use engine::runtime::{self, PullPhase, PullProgress, RegistryAuth};
+use http::StatusCode;
+use serde_json::{Value, json};
+use tokio::sync::watch;
+
+use super::progress::{self, LayerLines};
+use super::{check_platform, with_tag};
+use crate::error::Error;
+use crate::request::Request;
+use crate::response::Answer;
+
+pub async fn pull(local: &Local, request: Request) -> Answer {
+    if !request.parameter("fromSrc").is_empty() {
+        return Err(Error::unsupported("importing a file system as an image (fromSrc)"));
+    }
+    check_platform(&request)?;
+    let name = match request.parameter("fromImage") {
+        "" => return Err(Error::invalid("invalid fromImage: it is missing")),
+        image => with_tag(image, &request),
+    };
+    let repository = repository_of(&name);
+    let Some(tag) = name.get(repository.len() + 1..) else {
+        return Err(Error::unsupported(&format!("pulling all tags of {name}, without the parameter tag,")));
+    };
+    let heading = json!({ "status": format!("Pulling from {}", short_name(repository)), "id": tag });
+    let mut report = Report { heading: Some(heading), waits_for: None, layers: LayerLines::default() };
+    let (images, auth) = (local.images.clone(), RegistryAuth::parse(request.registry_auth())?);
+    let (sender, receiver) = watch::channel(PullProgress::default());
+    let work = async move { images.pull(&name, auth.as_ref(), &sender).await.map(summary).map_err(explain) };
+    progress::answer(receiver, move |progress| report.messages(progress), work).await
+}
+
+struct Report {
+    /// It is sent when the registry has answered.
+    heading: Option<Value>,
+    waits_for: Option<String>,
+    layers: LayerLines,
+}
+
+impl Report {
+    fn messages(&mut self, progress: &PullProgress) -> Vec<Value> {
+        let mut messages = Vec::from_iter(self.heading.take_if(|_| progress.phase != PullPhase::Resolving));
+        if self.waits_for != progress.waits_for {
+            self.waits_for.clone_from(&progress.waits_for);
+            messages.extend(
+                self.waits_for.iter().map(|reason| json!({ "status": format!("Retrying: {reason}") })),
+            );
+        }
+        for (index, layer) in progress.by_layer.iter().enumerate() {
+            let (status, bytes) = match progress.phase {
+                _ if layer.existed => ("Already exists", None),
+                PullPhase::Done => ("Pull complete", None),
+                PullPhase::Extracting if index < progress.layers_done => ("Pull complete", None),
+                PullPhase::Extracting if index == progress.layers_done => ("Extracting", None),
+                _ if layer.done_bytes == layer.size_bytes => ("Download complete", None),
+                _ if layer.done_bytes == 0 => ("Pulling fs layer", None),
+                _ => ("Downloading", Some((layer.done_bytes, layer.size_bytes))),
+            };
+            messages.extend(self.layers.update(index, &layer.digest, status, bytes));
+        }
+        messages
+    }
+}
+
+fn summary(Pulled { name, digest, is_new }: Pulled) -> Vec<Value> {
+    let outcome = if is_new { "Downloaded newer image" } else { "Image is up to date" };
+    [format!("Digest: {digest}"), format!("Status: {outcome} for {name}")]
+        .map(|text| json!({ "status": text }))
+        .into()
+}
+
+/// docker-py and other clients recognize a missing image by Docker's words.
+fn explain(error: runtime::Error) -> Error {
+    let message = match &error {
+        runtime::Error::NoSuchImage { image } => {
+            format!("manifest for {} not found: manifest unknown", short_name(image))
+        }
+        runtime::Error::Denied { image, .. } => format!(
+            "pull access denied for {}, repository does not exist or may require 'docker login'",
+            short_name(repository_of(image))
+        ),
+        _ => return error.into(),
+    };
+    Error::new(StatusCode::NOT_FOUND, message)
+}

@@ -1,0 +1,253 @@
+//! A volume on disk: a directory with the files in `_data`, the options and labels in `volume.json`, and a file in `holders` for
+//! each container that has mounted it.
+//!
+//! A directory is made and deleted under a temporary name, so a crash leaves a whole volume or none.
+
+use std::collections::{BTreeMap, HashSet};
+use std::fs::{self, DirBuilder, File, Permissions};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use nix::mount::{MntFlags, umount2};
+use proto::with_causes;
+use serde::{Deserialize, Serialize};
+
+use super::{ANONYMOUS, DRIVER, Error, Volume, mount_table, random_name};
+
+const FORMAT: u32 = 1;
+const DATA: &str = "_data";
+const RECORD: &str = "volume.json";
+const HOLDERS: &str = "holders";
+/// No name of a volume begins like this.
+const TEMPORARY: &str = ".tmp-";
+/// The limit of file names.
+const MAX_NAME_BYTES: usize = 255;
+
+#[derive(Serialize, Deserialize)]
+struct Record {
+    format: u32,
+    created: SystemTime,
+    options: BTreeMap<String, String>,
+    labels: BTreeMap<String, String>,
+}
+
+/// The place of a volume, which may not exist.
+pub(super) struct Directory {
+    name: String,
+    path: PathBuf,
+}
+
+pub(super) fn is_name(name: &str) -> bool {
+    name.len() <= MAX_NAME_BYTES
+        && name.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c))
+}
+
+/// Creates the directory of all volumes, and deletes what a crash has left in it. Returns its path as the mount table has it.
+pub(super) fn open_root(root: &Path) -> Result<PathBuf, Error> {
+    DirBuilder::new().recursive(true).mode(0o700).create(root).map_err(Error::io("create", root))?;
+    let root = root.canonicalize().map_err(Error::io("find", root))?;
+    for name in entries(&root)?.into_iter().filter(|name| name.starts_with(TEMPORARY)) {
+        if let Err(error) = (Directory { path: root.join(&name), name }).delete() {
+            tracing::warn!(error = with_causes(&error), "cannot delete the rest of a volume");
+        }
+    }
+    Ok(root)
+}
+
+pub(super) fn list(root: &Path) -> Result<Vec<Directory>, Error> {
+    Ok(entries(root)?.iter().filter_map(|name| Directory::new(root, name).ok()).collect())
+}
+
+fn entries(root: &Path) -> Result<Vec<String>, Error> {
+    let entries = fs::read_dir(root).map_err(Error::io("read", root))?.flatten();
+    let mut names = Vec::from_iter(entries.filter_map(|entry| entry.file_name().into_string().ok()));
+    names.sort();
+    Ok(names)
+}
+
+impl Directory {
+    pub(super) fn new(root: &Path, name: &str) -> Result<Self, Error> {
+        match is_name(name) {
+            true => Ok(Self { name: name.to_owned(), path: root.join(name) }),
+            false => Err(Error::NotFound { name: name.to_owned() }),
+        }
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// A directory without a record, such as one from a backup, is a volume without options and labels.
+    pub(super) fn read(&self) -> Result<Volume, Error> {
+        let (metadata, path) = (self.metadata()?, self.path.join(RECORD));
+        let record = match fs::read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                let created = metadata.created().or_else(|_| metadata.modified());
+                let created = created.unwrap_or(SystemTime::UNIX_EPOCH);
+                Record { format: FORMAT, created, options: BTreeMap::new(), labels: BTreeMap::new() }
+            }
+            text => text.and_then(|text| Record::parse(&text)).map_err(Error::io("read", path))?,
+        };
+        Ok(self.volume(record))
+    }
+
+    pub(super) fn create(
+        &self,
+        options: BTreeMap<String, String>,
+        labels: BTreeMap<String, String>,
+    ) -> Result<Volume, Error> {
+        let record = Record { format: FORMAT, created: SystemTime::now(), options, labels };
+        let temporary = self.temporary();
+        let created = temporary.write(&record).and_then(|()| fs::rename(&temporary.path, &self.path));
+        if let Err(error) = created {
+            let _ = temporary.delete();
+            return Err(Error::io("create", &self.path)(error));
+        }
+        Ok(self.volume(record))
+    }
+
+    fn write(&self, record: &Record) -> io::Result<()> {
+        DirBuilder::new().mode(0o700).create(&self.path)?;
+        fs::create_dir(self.data())?;
+        // The users in a container must be able to read it, whatever the umask of this process is.
+        fs::set_permissions(self.data(), Permissions::from_mode(0o755))?;
+        let mut file =
+            File::options().write(true).create_new(true).mode(0o600).open(self.path.join(RECORD))?;
+        file.write_all(&serde_json::to_vec(record)?)?;
+        file.sync_all()
+    }
+
+    /// Works also if the record is damaged.
+    pub(super) fn remove(&self) -> Result<(), Error> {
+        self.metadata()?;
+        self.unmount_device()?;
+        self.refuse_mounts()?;
+        let temporary = self.temporary();
+        fs::rename(&self.path, &temporary.path).map_err(Error::io("remove", &self.path))?;
+        temporary.delete()
+    }
+
+    fn delete(&self) -> Result<(), Error> {
+        self.refuse_mounts()?;
+        fs::remove_dir_all(&self.path).map_err(Error::io("remove", &self.path))
+    }
+
+    /// The files below a mount point are not the volume's own.
+    fn refuse_mounts(&self) -> Result<(), Error> {
+        match mount_table::read()?.into_iter().find(|point| point.starts_with(&self.path)) {
+            Some(path) => Err(Error::Mounted { name: self.name.clone(), path }),
+            None => Ok(()),
+        }
+    }
+
+    /// It does not touch the mount, since that would wait for a server that is away.
+    pub(super) fn is_mounted(&self) -> Result<bool, Error> {
+        Ok(mount_table::read()?.contains(&self.data()))
+    }
+
+    /// Leaves a mount alone that somebody else has put on a volume without a device.
+    pub(super) fn unmount_device(&self) -> Result<(), Error> {
+        let has_device = self.read().is_ok_and(|volume| !volume.options.is_empty());
+        if has_device && self.is_mounted()? {
+            let unmounted = umount2(&self.data(), MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW);
+            unmounted.map_err(|errno| Error::io("unmount", self.data())(errno.into()))?;
+        }
+        Ok(())
+    }
+
+    /// Returns false if the container is a holder already.
+    pub(super) fn add_holder(&self, container: &str) -> Result<bool, Error> {
+        let holders = self.path.join(HOLDERS);
+        let added = fs::create_dir_all(&holders).and_then(|()| File::create_new(holders.join(container)));
+        is_done(added, ErrorKind::AlreadyExists).map_err(Error::io("write to", holders))
+    }
+
+    /// Returns false if the container is no holder.
+    pub(super) fn remove_holder(&self, container: &str) -> Result<bool, Error> {
+        let holder = self.path.join(HOLDERS).join(container);
+        is_done(fs::remove_file(&holder), ErrorKind::NotFound).map_err(Error::io("remove", holder))
+    }
+
+    pub(super) fn clear_holders(&self) -> Result<(), Error> {
+        let holders = self.path.join(HOLDERS);
+        is_done(fs::remove_dir_all(&holders), ErrorKind::NotFound)
+            .map(drop)
+            .map_err(Error::io("remove", holders))
+    }
+
+    pub(super) fn has_holders(&self) -> bool {
+        fs::read_dir(self.path.join(HOLDERS)).is_ok_and(|mut holders| holders.next().is_some())
+    }
+
+    fn metadata(&self) -> Result<fs::Metadata, Error> {
+        match self.path.metadata() {
+            Ok(metadata) if metadata.is_dir() => Ok(metadata),
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(Error::io("read", &self.path)(error)),
+            _ => Err(Error::NotFound { name: self.name.clone() }),
+        }
+    }
+
+    fn temporary(&self) -> Self {
+        Self {
+            name: self.name.clone(),
+            path: self.path.with_file_name(format!("{TEMPORARY}{}", random_name())),
+        }
+    }
+
+    fn data(&self) -> PathBuf {
+        self.path.join(DATA)
+    }
+
+    fn volume(&self, Record { created, options, labels, .. }: Record) -> Volume {
+        Volume {
+            name: self.name.clone(),
+            mountpoint: self.data(),
+            driver: DRIVER.to_owned(),
+            is_anonymous: labels.contains_key(ANONYMOUS),
+            options,
+            labels,
+            created,
+        }
+    }
+}
+
+impl Record {
+    fn parse(text: &[u8]) -> io::Result<Self> {
+        // The error of the library could quote a password.
+        match serde_json::from_slice::<Self>(text) {
+            Ok(record) if record.format == FORMAT => Ok(record),
+            _ => Err(io::Error::other("it is damaged, or a newer version of swarmd has written it")),
+        }
+    }
+}
+
+/// Returns false for the error that means that there was nothing to do.
+fn is_done<T>(outcome: io::Result<T>, needless: ErrorKind) -> io::Result<bool> {
+    match outcome {
+        Err(error) if error.kind() == needless => Ok(false),
+        outcome => outcome.map(|_| true),
+    }
+}
+
+/// The bytes of the files in a directory, on its own file system. A file with several names counts once.
+pub(super) fn size_bytes(directory: &Path) -> u64 {
+    let Ok(device) = directory.metadata().map(|metadata| metadata.dev()) else { return 0 };
+    let (mut bytes, mut linked, mut pending) = (0_u64, HashSet::new(), vec![directory.to_owned()]);
+    while let Some(directory) = pending.pop() {
+        // A container may remove files meanwhile.
+        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+            match entry.metadata() {
+                Ok(metadata) if metadata.dev() != device => {}
+                Ok(metadata) if metadata.is_dir() => pending.push(entry.path()),
+                Ok(metadata) if metadata.nlink() == 1 || linked.insert(metadata.ino()) => {
+                    bytes = bytes.saturating_add(metadata.len());
+                }
+                _ => {}
+            }
+        }
+    }
+    bytes
+}

@@ -1,0 +1,55 @@
+//! Reads the mount points of this process (proc_pid_mountinfo(5)).
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
+use std::path::PathBuf;
+
+use super::Error;
+
+const TABLE: &str = "/proc/self/mountinfo";
+
+pub(super) fn read() -> Result<Vec<PathBuf>, Error> {
+    std::fs::read(TABLE).map(|table| parse(&table)).map_err(Error::io("read", TABLE))
+}
+
+fn parse(table: &[u8]) -> Vec<PathBuf> {
+    let lines = table.split(|byte| *byte == b'\n');
+    lines.filter_map(|line| line.split(|byte| *byte == b' ').nth(4)).map(unescape).collect()
+}
+
+/// The kernel writes white space and backslashes as a backslash and three octal digits.
+fn unescape(mut field: &[u8]) -> PathBuf {
+    let mut path = Vec::new();
+    loop {
+        field = match field {
+            [b'\\', a @ b'0'..=b'3', b @ b'0'..=b'7', c @ b'0'..=b'7', rest @ ..] => {
+                path.push([a, b, c].into_iter().fold(0, |byte, digit| byte * 8 + (digit - b'0')));
+                rest
+            }
+            [byte, rest @ ..] => {
+                path.push(*byte);
+                rest
+            }
+            [] => return OsString::from_vec(path).into(),
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn any_mount_point_is_read_as_it_is(path in r"/[a0-7ä \t\n\\]{0,12}") {
+            let escape = |c: char| if " \t\n\\".contains(c) { format!("\\{:03o}", u32::from(c)) } else { c.into() };
+            let table = format!("36 35 98:0 / {} rw - ext4 /dev/sda rw\n", String::from_iter(path.chars().map(escape)));
+            prop_assert_eq!(parse(table.as_bytes()), [PathBuf::from(path)]);
+        }
+    }
+}
