@@ -209,7 +209,8 @@ impl Host {
         self.spawn(command);
     }
 
-    fn launch_with_env(&self, environment: &[(&str, &str)]) {
+    /// Starts a `swarmd` with these variables in its environment.
+    pub fn launch_with_env(&self, environment: &[(&str, &str)]) {
         let mut command = self.usual_command();
         command.envs(environment.iter().copied());
         self.spawn(command);

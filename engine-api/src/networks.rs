@@ -1,50 +1,93 @@
-//! Lists, creates and removes the networks of the swarm.
+//! Lists, creates and removes networks: those of this machine, and on a manager those of the swarm.
 
-use docker_json::network::Swarm;
+#[allow(dead_code)]
+pub mod endpoints;
+mod local;
+mod swarm;
+
+use std::collections::{BTreeMap, BTreeSet};
+
 use docker_json::read;
 use engine::local::Local;
+use engine::local::networks::{self, LocalNetworks};
 use http::StatusCode;
-use proto::local::InfoRequest;
-use proto::model::{Network, Node, OVERLAY_DRIVER, Service, Task};
-use proto::wire::{CreateNetworkRequest, RemoveNetworkRequest, list_networks_request};
+use proto::model::{Network, OVERLAY_DRIVER};
 use serde_json::json;
 
-use crate::daemon::{Daemon, Object};
+use crate::daemon::Daemon;
 use crate::error::Error;
 use crate::filters::Filters;
 use crate::request::Request;
 use crate::response::{self, Answer};
 
-const FILTERS: [&str; 6] = ["id", "name", "label", "driver", "scope", "type"];
+const FILTERS: [&str; 7] = ["id", "name", "label", "driver", "scope", "type", "dangling"];
+const PRUNE_FILTERS: [&str; 1] = ["label"];
+const LOCAL: &str = "local";
+const SWARM: &str = "swarm";
 
-pub async fn route(daemon: &Daemon, _: &Local, method: &str, path: &[&str], request: Request) -> Answer {
+pub async fn route(daemon: &Daemon, local: &Local, method: &str, path: &[&str], request: Request) -> Answer {
+    let networks = &local.networks;
     match (method, path) {
-        ("GET", ["networks"]) => list(daemon, request).await,
-        ("POST", ["networks", "create"]) => create(daemon, request).await,
-        ("GET", ["networks", name]) => inspect(daemon, name, request).await,
-        ("DELETE", ["networks", name]) => remove(daemon, name).await,
+        ("GET", ["networks"]) => list(daemon, networks, request).await,
+        ("POST", ["networks", "create"]) => create(daemon, networks, request).await,
+        ("POST", ["networks", "prune"]) => prune(daemon, networks, request).await,
+        ("GET", ["networks", name]) => inspect(daemon, networks, name, request).await,
+        ("DELETE", ["networks", name]) => remove(daemon, networks, name).await,
         _ => Err(Error::unsupported_endpoint(method, path)),
     }
 }
 
-async fn list(daemon: &Daemon, request: Request) -> Answer {
+/// The properties by which networks of both scopes are filtered.
+struct Summary<'a> {
+    id: &'a str,
+    name: &'a str,
+    driver: &'a str,
+    scope: &'a str,
+    labels: &'a BTreeMap<String, String>,
+    is_dangling: bool,
+}
+
+async fn list(daemon: &Daemon, networks: &LocalNetworks, request: Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &FILTERS)?;
-    filters.choices("type", &[("custom", ()), ("builtin", ())])?;
-    let wanted =
-        list_networks_request::Filters { id_prefixes: filters.values("id").to_vec(), ..Default::default() };
-    let networks = match Network::list(daemon, wanted).await {
-        // In Docker, this list works on every node.
-        Err(_) if !daemon.node().info(InfoRequest {}).await?.into_inner().control_available => Vec::new(),
-        listed => listed?,
+    let built_in = filters.choices("type", &[("custom", false), ("builtin", true)])?;
+    let dangling =
+        filters.choices("dangling", &[("true", true), ("1", true), ("false", false), ("0", false)])?;
+    let has_scope = |scope: &str| filters.any("scope", |wanted| wanted.eq_ignore_ascii_case(scope));
+    let matches = |it: Summary<'_>| {
+        filters.any("id", |prefix| it.id.starts_with(prefix))
+            && filters.any("name", |pattern| has_name(it.name, pattern))
+            && filters.has_labels("label", it.labels)
+            && filters.any("driver", |driver| driver == it.driver)
+            && has_scope(it.scope)
+            && (built_in.is_empty()
+                || built_in.contains(&(it.scope == LOCAL && networks::is_built_in(it.name))))
+            && (dangling.is_empty() || dangling.contains(&it.is_dangling))
     };
-    let matches = |network: &&Network| {
-        filters.any("name", |pattern| has_name(network.name(), pattern))
-            && filters.has_labels("label", &network.spec.annotations.labels)
-            && filters.any("driver", |driver| driver == network.spec.driver.name)
-            && filters.any("scope", |scope| scope.eq_ignore_ascii_case("swarm"))
-            && filters.any("type", |kind| kind.eq_ignore_ascii_case("custom"))
+    let of_swarm = if has_scope(SWARM) {
+        swarm::list(daemon, Vec::new(), filters.values("id").to_vec()).await?
+    } else {
+        Vec::new()
     };
-    Ok(response::list(networks.iter().filter(matches).map(docker_json::network::listed)))
+    let unused = if dangling.is_empty() { BTreeSet::new() } else { swarm::unused(daemon, &of_swarm).await? };
+    let of_swarm = of_swarm.iter().filter(|network| {
+        let (id, name, spec) = (network.id.as_str(), network.name(), &network.spec);
+        let labels = &spec.annotations.labels;
+        matches(Summary {
+            id,
+            name,
+            driver: &spec.driver.name,
+            scope: SWARM,
+            labels,
+            is_dangling: unused.contains(id),
+        })
+    });
+    let of_machine = networks.list().into_iter().filter(|network| {
+        let networks::NetworkSpec { name, driver, labels, .. } = &network.spec;
+        let is_dangling = !network.is_built_in() && !networks.is_in_use(network);
+        matches(Summary { id: &network.id, name, driver, scope: LOCAL, labels, is_dangling })
+    });
+    let of_machine = of_machine.map(|network| local::to_json(&network, &[]));
+    Ok(response::list(of_machine.chain(of_swarm.map(docker_json::network::listed))))
 }
 
 /// The pattern is a part of the name. Scripts anchor it as in a regular expression to get one network.
@@ -58,38 +101,99 @@ fn has_name(name: &str, pattern: &str) -> bool {
     }
 }
 
-async fn inspect(daemon: &Daemon, name: &str, request: Request) -> Answer {
-    if !["", "swarm"].contains(&request.parameter("scope")) {
-        return Err(Error::not_found(Network::KIND, name));
-    }
-    let network = daemon.find(name).await?;
-    let (tasks, services, nodes) = tokio::try_join!(
-        Task::list(daemon, Default::default()),
-        Service::list(daemon, Default::default()),
-        Node::list(daemon, Default::default()),
-    )?;
-    let swarm = Swarm { tasks: &tasks, services: &services, nodes: &nodes };
-    Ok(response::json(&docker_json::network::inspect(&network, &swarm, request.flag("verbose"))))
+enum Found {
+    Local(std::sync::Arc<networks::Network>),
+    Swarm(Box<Network>),
 }
 
-async fn create(daemon: &Daemon, mut request: Request) -> Answer {
+/// A whole name or id counts before the beginning of an id, and then this machine before the swarm. An empty scope means both.
+async fn find(daemon: &Daemon, networks: &LocalNetworks, wanted: &str, scope: &str) -> Result<Found, Error> {
+    let missing = || Error::not_found("network", wanted);
+    let of_machine = if ["", LOCAL].contains(&scope) {
+        networks.find(wanted).map_err(Error::from)
+    } else {
+        Err(missing())
+    };
+    let is_whole = of_machine.as_ref().is_ok_and(|network| network.name() == wanted || network.id == wanted);
+    if is_whole || !["", SWARM].contains(&scope) {
+        return of_machine.map(Found::Local);
+    }
+    match swarm::find(daemon, wanted).await {
+        Ok(network) if of_machine.is_err() || network.name() == wanted => Ok(Found::Swarm(Box::new(network))),
+        Err(error) if of_machine.is_err() && error.status != StatusCode::NOT_FOUND => Err(error),
+        _ => of_machine.map(Found::Local),
+    }
+}
+
+async fn inspect(daemon: &Daemon, networks: &LocalNetworks, name: &str, request: Request) -> Answer {
+    let json = match find(daemon, networks, name, request.parameter("scope")).await? {
+        Found::Local(network) => local::to_json(&network, &networks.attached(&network)),
+        Found::Swarm(network) => swarm::inspect(daemon, &network, request.flag("verbose")).await?,
+    };
+    Ok(response::json(&json))
+}
+
+async fn create(daemon: &Daemon, networks: &LocalNetworks, mut request: Request) -> Answer {
     let json = request.json().await?;
     let json = read::Object::new(&json)?;
-    let (driver, scope): (String, String) = (json.get("Driver")?, json.get("Scope")?);
-    let has_driver = driver == OVERLAY_DRIVER || json.get("ConfigOnly")?;
-    if !has_driver || scope.eq_ignore_ascii_case("local") {
-        return Err(Error::unsupported("a network that is not an overlay of the swarm (--driver overlay)"));
-    }
-    let request = CreateNetworkRequest { spec: Some(read::network_spec(&json)?) };
-    let network = daemon.control().create_network(request).await?.into_inner().network.unwrap_or_default();
-    Ok(response::created(&json!({ "Id": network.id, "Warning": "" })))
+    let (name, driver, scope): (String, String, String) =
+        (json.get("Name")?, json.get("Driver")?, json.get("Scope")?);
+    let is_overlay = driver == OVERLAY_DRIVER;
+    let is_of_swarm = match scope.to_ascii_lowercase().as_str() {
+        "" => is_overlay,
+        LOCAL if is_overlay => return Err(Error::invalid("an overlay network cannot have the scope local")),
+        LOCAL => false,
+        SWARM if is_overlay || json.get("ConfigOnly")? => true,
+        SWARM => return Err(Error::unsupported("the scope swarm with a driver other than overlay")),
+        _ => return Err(json.error("Scope", format!("{scope:?} is not one of local, swarm")).into()),
+    };
+    let exists = || Error::from(networks::Error::Exists(name.clone()));
+    let id = if is_of_swarm {
+        if networks.find(&name).is_ok_and(|network| network.name() == name) {
+            return Err(exists());
+        }
+        swarm::create(daemon, &json).await?
+    } else {
+        let spec = local::read_spec(&json)?;
+        // The networks of this machine do not depend on the swarm, so an error here is no reason to refuse.
+        let namesakes = swarm::list(daemon, vec![name.clone()], Vec::new()).await.unwrap_or_default();
+        if namesakes.iter().any(|network| network.name() == name) {
+            return Err(exists());
+        }
+        networks.create(spec).await?.id.clone()
+    };
+    Ok(response::created(&json!({ "Id": id, "Warning": "" })))
 }
 
-async fn remove(daemon: &Daemon, name: &str) -> Answer {
-    let network: Network = daemon.find(name).await?;
-    daemon
-        .control()
-        .remove_network(RemoveNetworkRequest { network_id: network.id.into(), name: String::new() })
-        .await?;
+async fn remove(daemon: &Daemon, networks: &LocalNetworks, name: &str) -> Answer {
+    match find(daemon, networks, name, "").await? {
+        Found::Local(network) => networks.remove(&network.id).await?,
+        Found::Swarm(network) => swarm::remove(daemon, &network).await?,
+    }
     Ok(response::empty(StatusCode::NO_CONTENT))
+}
+
+/// A network that cannot be removed is passed over, since somebody has begun to use it. Config-only networks stay, as in Docker.
+async fn prune(daemon: &Daemon, networks: &LocalNetworks, request: Request) -> Answer {
+    let filters = Filters::parse(request.parameter("filters"), &PRUNE_FILTERS)?;
+    let is_chosen = |labels: &BTreeMap<String, String>, _| filters.has_labels("label", labels);
+    let of_swarm = swarm::list(daemon, Vec::new(), Vec::new()).await?;
+    let unused = swarm::unused(daemon, &of_swarm).await?;
+    let mut deleted = Vec::new();
+    for network in networks.list() {
+        if !network.spec.config_only
+            && is_chosen(&network.spec.labels, network.created)
+            && networks.remove(&network.id).await.is_ok()
+        {
+            deleted.push(network.name().to_owned());
+        }
+    }
+    for network in of_swarm.iter().filter(|it| unused.contains(it.id.as_str()) && !it.spec.is_config_only()) {
+        if is_chosen(&network.spec.annotations.labels, network.meta.created_at)
+            && swarm::remove(daemon, network).await.is_ok()
+        {
+            deleted.push(network.name().to_owned());
+        }
+    }
+    Ok(response::json(&json!({ "NetworksDeleted": deleted })))
 }

@@ -1,6 +1,7 @@
 //! The name server that each task finds at 127.0.0.11. See `docs/dns.md`.
 //!
-//! Starts and stops the name servers of tasks. They answer from the endpoints in [`Zones`], which `network` publishes.
+//! Starts and stops the name servers of tasks. They answer from the endpoints in [`Zones`], which `network` publishes, or
+//! for users' containers from [`LocalNames`].
 //! The rules of the task's network namespace, which `netdriver` makes, redirect 127.0.0.11:53 to the sockets.
 //!
 //! Invariant: once [`Resolver::stop_serving`] has returned, nothing here keeps the task's network namespace open.
@@ -8,6 +9,7 @@
 mod forward;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
+mod local_names;
 mod lookup;
 mod reply;
 mod search;
@@ -20,7 +22,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,11 +35,12 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+pub use local_names::{LocalNames, Member};
 pub use lookup::SHORT_ID;
 pub use zones::{Zones, resolvable};
 
 use forward::SilentServers;
-use lookup::Lookup;
+use lookup::{Lookup, Names};
 use server::{Shared, TaskServer};
 use upstream::{NodeServers, Upstream};
 
@@ -71,13 +74,18 @@ impl Resolver {
         let node_servers = NodeServers::new(resolv_conf);
         let waiting = Arc::new(Semaphore::new(server::MAX_WAITING_PER_NODE));
         let silent_node_servers = SilentServers::default();
-        let shared = Arc::new(Shared { kernel, zones, node_servers, silent_node_servers, waiting });
+        let local_names = LocalNames::default();
+        let shared =
+            Arc::new(Shared { kernel, zones, local_names, node_servers, silent_node_servers, waiting });
         Self { shared, servers: Arc::default(), tracker: TaskTracker::new(), stop }
     }
 
     /// Starts the name server of a task whose network namespace exists. Once this has returned, it receives queries.
     pub async fn serve(&self, sandbox: &SandboxKey, network: &NetworkConfig) -> io::Result<()> {
         self.stop_serving(sandbox).await;
+        if !network.has_resolver() {
+            return Ok(());
+        }
         let sockets = self.shared.kernel.resolver_sockets(sandbox).await?;
         let server = self.task_server(sandbox, network);
         self.spawn(sandbox, |stop| server::serve(server, sockets, stop));
@@ -87,7 +95,7 @@ impl Resolver {
     /// Starts the name server of a task that already runs, as soon as its sockets can be opened. Does nothing if the
     /// task has one.
     pub fn serve_running_task(&self, sandbox: &SandboxKey, network: &NetworkConfig) {
-        if self.servers.lock().contains_key(sandbox) {
+        if !network.has_resolver() || self.servers.lock().contains_key(sandbox) {
             return;
         }
         let server = self.task_server(sandbox, network);
@@ -115,6 +123,15 @@ impl Resolver {
             Upstream::Node => self.shared.node_servers.get().to_vec(),
             Upstream::Task(servers) => servers,
         }
+    }
+
+    pub fn local_names(&self) -> &LocalNames {
+        &self.shared.local_names
+    }
+
+    /// The servers of the node's `/etc/resolv.conf`.
+    pub fn node_servers(&self) -> Vec<IpAddr> {
+        self.shared.node_servers.get().iter().map(SocketAddr::ip).collect()
     }
 
     /// Stops the name server of a task, if it has one, and returns when its sockets are closed.
@@ -145,6 +162,7 @@ impl Resolver {
             task: sandbox.as_str().into(),
             sandbox: sandbox.clone(),
             attachments: network.attachments.clone(),
+            is_local: network.local.is_some(),
             upstream: Upstream::of(network),
             silent_servers: SilentServers::default(),
             resolver: network.resolver.clone(),

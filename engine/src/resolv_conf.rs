@@ -3,6 +3,8 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 
+use serde::{Deserialize, Serialize};
+
 /// Means no search domain at all, not even those of the node, as in Docker.
 const NO_DOMAIN: &str = ".";
 /// With this option the C library asks for every name as it is before it tries search domains, and musl never tries
@@ -49,7 +51,8 @@ impl fmt::Display for Nameserver {
 
 /// The settings of a task for its `/etc/resolv.conf`. An empty one is taken from the node's file. The name server is
 /// always that of this node.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Dns {
     /// A single `.` means no search domain.
     pub search: Vec<String>,

@@ -39,9 +39,16 @@ pub enum ReverseName {
     Foreign,
 }
 
-impl Lookup<'_> {
+/// The names that one task or container can resolve.
+pub trait Names {
     /// The addresses of `name`, which is in lower case, in any order; none if no network knows the name.
-    pub fn addresses(&self, name: &str) -> Option<Vec<IpAddr>> {
+    fn addresses(&self, name: &str) -> Option<Vec<IpAddr>>;
+
+    fn reverse_name(&self, address: IpAddr) -> ReverseName;
+}
+
+impl Names for Lookup<'_> {
+    fn addresses(&self, name: &str) -> Option<Vec<IpAddr>> {
         let unqualified = self.zones.iter().find_map(|zone| self.find(&zone.endpoints, name));
         let qualified = || {
             self.zones.iter().find_map(|zone| {
@@ -52,7 +59,7 @@ impl Lookup<'_> {
         unqualified.or_else(qualified)
     }
 
-    pub fn reverse_name(&self, address: IpAddr) -> ReverseName {
+    fn reverse_name(&self, address: IpAddr) -> ReverseName {
         let found = self.zones.iter().find_map(|zone| {
             let name = self.name_of(&zone.endpoints, zone.endpoints.address_owner(address)?)?;
             Some(format!("{name}.{}", zone.network.name))
@@ -67,7 +74,9 @@ impl Lookup<'_> {
             None => ReverseName::Foreign,
         }
     }
+}
 
+impl Lookup<'_> {
     fn find(&self, endpoints: &NetworkEndpoints, name: &str) -> Option<Vec<IpAddr>> {
         let of_tasks = |(prefix, selection)| task_addresses(endpoints, name.strip_prefix(prefix)?, selection);
         if let Some(tasks) = TASKS_PREFIXES.into_iter().find_map(of_tasks) {

@@ -9,7 +9,7 @@ use hickory_proto::rr::rdata::{A, AAAA, PTR};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use ipnet::IpNet;
 
-use super::lookup::{Lookup, ReverseName};
+use super::lookup::{Names, ReverseName};
 
 /// The time for which clients may keep an answer, in seconds. They repeat the query each time, since an address may be
 /// removed at any moment and a query costs little.
@@ -42,7 +42,7 @@ pub enum Decision {
 }
 
 /// Decides about a message that a task has sent. `random` selects the address that comes first in the reply.
-pub fn decide(message: &[u8], lookup: &Lookup<'_>, transport: Transport, random: u32) -> Decision {
+pub fn decide(message: &[u8], lookup: &impl Names, transport: Transport, random: u32) -> Decision {
     let query = match parse(message) {
         Ok(query) => query,
         Err(decision) => return decision,

@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::ADDRESS;
 use super::forward::{Servers, SilentServers, Source, TIMEOUT, write_framed};
+use super::local_names::{LocalLookup, LocalNames};
 use super::lookup::Lookup;
 use super::reply::{self, Decision, Transport};
 use super::search;
@@ -52,6 +53,7 @@ const ERROR_PAUSE: Duration = Duration::from_millis(100);
 pub struct Shared {
     pub kernel: Arc<dyn Kernel>,
     pub zones: Zones,
+    pub local_names: LocalNames,
     pub node_servers: NodeServers,
     pub silent_node_servers: SilentServers,
     /// One permit for each query that waits.
@@ -63,6 +65,8 @@ pub struct TaskServer {
     pub task: TaskId,
     pub sandbox: SandboxKey,
     pub attachments: Vec<Attachment>,
+    /// The sandbox is that of a user's container, whose networks are those of this machine.
+    pub is_local: bool,
     pub upstream: Upstream,
     pub silent_servers: SilentServers,
     /// The task's settings for search domains and resolver options.
@@ -190,6 +194,10 @@ impl TaskServer {
 
     /// None as long as the directory of one of the task's networks was not received.
     fn decide(&self, query: &[u8], transport: Transport) -> Option<Decision> {
+        if self.is_local {
+            let lookup = LocalLookup { names: &self.shared.local_names, container: self.sandbox.as_str() };
+            return Some(reply::decide(query, &lookup, transport, rand::random()));
+        }
         let networks = self.attachments.iter().map(|attachment| attachment.network.as_ref());
         let lookup = Lookup { task: &self.task, zones: self.shared.zones.get(networks)? };
         Some(reply::decide(query, &lookup, transport, rand::random()))

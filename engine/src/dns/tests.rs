@@ -11,7 +11,7 @@ use netdriver::{Peer, Subnet};
 use proptest::prelude::*;
 use proto::model::TaskId;
 
-use super::lookup::{Lookup, ReverseName};
+use super::lookup::{Lookup, Names, ReverseName};
 use super::reply::{Decision, Transport, decide, failure};
 use super::zones::{Zone, resolvable};
 use crate::endpoints::{Endpoint, NetworkEndpoints, VirtualIp};

@@ -1,18 +1,158 @@
-//! The networks of this machine, and the addresses and ports that its users' containers have on them.
+//! The networks of this machine, and the addresses and ports that its users' containers have on them. See `docs/local-networks.md`.
+//!
+//! This module chooses all subnets, addresses, ports and names, and stores them. [`Networks`] brings the kernel to that state.
 
+mod addresses;
+mod built_in;
+mod container;
+mod containers;
+mod endpoint_rules;
+mod error;
+mod leases;
+mod lifecycle;
+mod mac;
+mod network;
+mod options;
+mod plugins;
+mod ports;
+mod sandbox;
+mod spec_rules;
+mod state;
+mod subnets;
+mod views;
+
+use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
-use super::events::Events;
+use nix::net::if_::if_nametoindex;
+use parking_lot::Mutex;
+use proto::with_causes;
+use tokio_util::task::TaskTracker;
+
+pub use container::{ContainerNetworking, EndpointConfig, Lease, Link};
+pub use error::Error;
+pub use mac::parse_mac;
+pub use netdriver::Transport;
+pub use network::{BRIDGE, HOST, NONE, Network, NetworkSpec, Pool, is_built_in};
+pub use ports::PortBinding;
+pub use sandbox::Sandbox;
+pub use views::{Attached, ContainerState, EndpointState};
+
+use super::events::{Events, Kind};
+use super::records::Records;
 use crate::network::Networks;
+use built_in::{BRIDGE_DEVICE, Seed};
+use container::{Container, Leases};
+use plugins::Plugins;
+use state::{Entry, State};
 
+/// A handle; all clones share the same networks.
 #[derive(Clone)]
-pub struct LocalNetworks;
+pub struct LocalNetworks {
+    shared: Arc<Shared>,
+    changes: TaskTracker,
+}
 
-#[derive(Debug, thiserror::Error)]
-pub enum Error {}
+struct Shared {
+    state: Mutex<State>,
+    /// Networks are created and removed one after the other, since each choice of a subnet depends on all others.
+    network_turn: tokio::sync::Mutex<()>,
+    network_records: Records,
+    container_records: Records,
+    lease_records: Records,
+    kernel: Networks,
+    plugins: Plugins,
+    seed: Seed,
+    events: Events,
+}
 
 impl LocalNetworks {
-    pub(super) async fn open(_: Networks, _: &Path, _: Events) -> Result<Self, Error> {
-        Ok(Self)
+    /// Reads what an earlier process has stored. The kernel stays as it is until [`adopt`](Self::adopt).
+    pub(super) async fn open(kernel: Networks, data_root: &Path, events: Events) -> Result<Self, Error> {
+        let records = |kind| Records::open(data_root.join("local").join(kind));
+        let shared = Shared {
+            state: Mutex::default(),
+            network_turn: tokio::sync::Mutex::default(),
+            network_records: records("networks")?,
+            container_records: records("endpoints")?,
+            lease_records: records("leases")?,
+            kernel,
+            plugins: Plugins::from_environment(),
+            seed: Seed::new(data_root),
+            events,
+        };
+        let state = shared.load(data_root)?;
+        let is_bridge_in_use = state.is_bridge_in_use;
+        *shared.state.lock() = state;
+        // Without a free subnet, the first container on the default bridge gets the error.
+        if !is_bridge_in_use && let Err(error) = shared.place_default_bridge().await {
+            tracing::debug!(%error, "the default bridge has no subnet");
+        }
+        Ok(Self { shared: Arc::new(shared), changes: TaskTracker::new() })
     }
+
+    /// Makes a change to the object with this id or name, and completes it even if the caller is cancelled.
+    async fn complete<T, F>(
+        &self,
+        object: &str,
+        change: impl FnOnce(Arc<Shared>, String) -> F,
+    ) -> Result<T, Error>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, Error>> + Send + 'static,
+    {
+        let running = self.changes.spawn(Box::pin(change(self.shared.clone(), object.to_owned())));
+        running.await.unwrap_or_else(|_| Err(crate::network::Error::Stopped.into()))
+    }
+}
+
+impl Shared {
+    /// A record that cannot be read is left as it is, so that it does not keep the node from starting.
+    fn load(&self, data_root: &Path) -> Result<State, Error> {
+        let mut state = State::default();
+        let created = data_root.metadata().and_then(|metadata| metadata.created()).unwrap_or(UNIX_EPOCH);
+        for network in built_in::networks(&self.seed, created) {
+            state.insert(Entry::new(network)?);
+        }
+        for (_, network) in self.network_records.load::<Network>()? {
+            if let Some(entry) = readable(network.map_err(Error::from).and_then(Entry::new)) {
+                state.is_bridge_in_use |=
+                    entry.network.name() == BRIDGE && if_nametoindex(BRIDGE_DEVICE).is_ok();
+                state.insert(entry);
+            }
+        }
+        for (id, container) in self.container_records.load::<Container>()? {
+            if let Some(container) = readable(container.map_err(Error::from)) {
+                state.set_container(&id, Arc::new(container));
+            }
+        }
+        for (id, leases) in self.lease_records.load::<Leases>()? {
+            // After a loss of power the record may be damaged, but then the container has nothing any more.
+            let leases = leases.unwrap_or_default();
+            state.containers.entry(id.clone()).or_default();
+            leases.networks.iter().for_each(|(network, lease)| state.join(&id, network, lease));
+            state.ports.take(&id, &leases.ports);
+            state.is_bridge_in_use |= leases.networks.contains_key(BRIDGE);
+            state.set_leases(&id, Some(leases));
+        }
+        Ok(state)
+    }
+
+    fn announce(&self, action: &str, network: &Network, container: Option<&str>) {
+        let attributes = [("name", network.name()), ("type", network.spec.driver.as_str())];
+        let attributes = attributes.into_iter().chain(container.map(|id| ("container", id)));
+        let attributes =
+            BTreeMap::from_iter(attributes.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        self.events.publish(Kind::Network, action, &network.id, attributes);
+    }
+}
+
+fn readable<T>(record: Result<T, Error>) -> Option<T> {
+    record
+        .inspect_err(|error| {
+            tracing::error!(error = with_causes(error), "ignoring a record of local networks");
+        })
+        .ok()
 }

@@ -1,0 +1,272 @@
+//! Reads and writes the networks and ports of a container in Docker's JSON.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::ops::RangeInclusive;
+use std::str::FromStr;
+
+use docker_json::read::{self, Object};
+use engine::local::networks::{
+    self, BRIDGE, ContainerState, EndpointConfig, EndpointState, Lease, PortBinding, Transport, parse_mac,
+};
+use engine::network_config::PortForward;
+use http::StatusCode;
+use ipnet::IpNet;
+use serde_json::{Map, Value, json};
+
+use crate::error::Error;
+
+const PORT_SYNTAX: &str = "a port from 1 to 65535, alone or with /tcp, /udp or /sctp";
+
+impl From<networks::Error> for Error {
+    fn from(error: networks::Error) -> Self {
+        use networks::Error::*;
+        let status = match error {
+            Invalid(_) | NoSubnetLeft | NoAddressLeft { .. } => StatusCode::BAD_REQUEST,
+            Forbidden(_) | ActiveEndpoints { .. } | Overlap { .. } | AddressInUse { .. } => {
+                StatusCode::FORBIDDEN
+            }
+            NoSuchNetwork(_) | NoSuchContainer(_) | NoSuchPlugin { .. } => StatusCode::NOT_FOUND,
+            Exists(_) => StatusCode::CONFLICT,
+            Unsupported(_) => StatusCode::NOT_IMPLEMENTED,
+            PortAllocated { .. } | PortInUse { .. } | Plugin { .. } | Record(_) | Kernel(_) => {
+                StatusCode::INTERNAL_SERVER_ERROR
+            }
+        };
+        Self::new(status, proto::with_causes(&error))
+    }
+}
+
+/// Reads `EndpointSettings`, but for its `Links`.
+pub fn read_endpoint(network: &str, json: &Object<'_>) -> Result<EndpointConfig, Error> {
+    let ipam = json.object("IPAMConfig")?;
+    ipam.refuse(&["LinkLocalIPs"])?;
+    Ok(EndpointConfig {
+        network: network.to_owned(),
+        ipv4: parsed(&ipam, "IPv4Address", "an IPv4 address")?,
+        ipv6: parsed(&ipam, "IPv6Address", "an IPv6 address")?,
+        mac: read_mac(json)?,
+        aliases: json.get("Aliases")?,
+        links: Vec::new(),
+        gw_priority: json.get("GwPriority")?,
+        driver_options: json.get("DriverOpts")?,
+    })
+}
+
+/// Reads the field `MacAddress`, which older clients have in the container's config.
+pub fn read_mac(json: &Object<'_>) -> Result<Option<ethernet::Mac>, read::Error> {
+    parsed_with(json, "MacAddress", "a unicast address such as 02:42:ac:11:00:02", parse_mac)
+}
+
+pub fn read_port_bindings(host_config: &Object<'_>) -> Result<Vec<PortBinding>, Error> {
+    let ports: Map<String, Value> = host_config.get("PortBindings")?;
+    let mut all = Vec::new();
+    for (port, bindings) in ports {
+        let any = parse_port(&port)?;
+        // `Object` searches its members one by one, so each port gets one of its own.
+        let only = json!({ "PortBindings": { &port: bindings } });
+        let bindings = Object::new(&only)?.object("PortBindings")?.each(&port, |json| {
+            let address = |text: &str| text.trim_start_matches('[').trim_end_matches(']').parse().ok();
+            let host_address = parsed_with(json, "HostIp", "an address", address)?;
+            let host_ports =
+                parsed_with(json, "HostPort", "a port or a range such as 8000-8010", parse_range)?;
+            Ok(PortBinding {
+                host_address,
+                host_ports: host_ports.filter(|ports| *ports != (0..=0)),
+                ..any.clone()
+            })
+        })?;
+        all.extend(bindings);
+    }
+    all.dedup_by(|one, other| one == other && one.host_ports.as_ref().is_some_and(|ports| ports.len() == 1));
+    Ok(all)
+}
+
+/// Reads a port of a container such as `80/tcp`, which gets any free port of the host.
+pub fn parse_port(text: &str) -> Result<PortBinding, Error> {
+    let (number, protocol) = text.trim().split_once('/').unwrap_or((text.trim(), "tcp"));
+    let protocol = [Transport::Tcp, Transport::Udp, Transport::Sctp]
+        .into_iter()
+        .find(|it| it.name().eq_ignore_ascii_case(protocol));
+    let (container_port, protocol) = (number.parse().ok().filter(|number| *number != 0).zip(protocol))
+        .ok_or_else(|| Error::invalid(format!("invalid port {text:?}: expected {PORT_SYNTAX}")))?;
+    Ok(PortBinding { container_port, protocol, host_address: None, host_ports: None })
+}
+
+fn parse_range(text: &str) -> Option<RangeInclusive<u16>> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    let (first, last) = (first.parse().ok()?, last.parse().ok()?);
+    (first == last || 0 < first && first < last).then_some(first..=last)
+}
+
+/// None if the field is empty.
+pub(super) fn parsed<T: FromStr>(
+    json: &Object<'_>,
+    name: &str,
+    expected: &str,
+) -> Result<Option<T>, read::Error> {
+    parsed_with(json, name, expected, |text| text.parse().ok())
+}
+
+pub(super) fn parsed_with<T>(
+    json: &Object<'_>,
+    name: &str,
+    expected: &str,
+    parse: impl Fn(&str) -> Option<T>,
+) -> Result<Option<T>, read::Error> {
+    let text: String = json.get(name)?;
+    if text.trim().is_empty() {
+        return Ok(None);
+    }
+    parse(text.trim()).map(Some).ok_or_else(|| json.error(name, format!("{text:?}: expected {expected}")))
+}
+
+/// `NetworkSettings` of `inspect`. `exposed` are ports such as `80/tcp`.
+pub fn network_settings(state: &ContainerState, exposed: &[String]) -> Value {
+    let on_bridge = state.endpoints.iter().find(|endpoint| endpoint.config.network == BRIDGE);
+    // Docker repeats the fields of the default bridge at the top.
+    let mut json = addresses(on_bridge.and_then(|endpoint| endpoint.lease.as_ref()));
+    let sandbox = state.sandbox.as_deref();
+    let sandbox_id = sandbox.and_then(|path| path.file_name()).map(|name| name.to_string_lossy());
+    let ports = ports(state, exposed).into_iter().map(|((number, protocol), forwards)| {
+        let binding =
+            |it: &&PortForward| json!({ "HostIp": it.host_address, "HostPort": it.host_port.to_string() });
+        let bindings = (!forwards.is_empty()).then(|| Vec::from_iter(forwards.iter().map(binding)));
+        (format!("{number}/{}", protocol.name()), json!(bindings))
+    });
+    let others = json!({
+        "Bridge": "",
+        "SandboxID": sandbox_id.unwrap_or_default(),
+        "SandboxKey": sandbox.map(|path| path.to_string_lossy()).unwrap_or_default(),
+        "HairpinMode": false,
+        "LinkLocalIPv6Address": "",
+        "LinkLocalIPv6PrefixLen": 0,
+        "SecondaryIPAddresses": null,
+        "SecondaryIPv6Addresses": null,
+        "Ports": Map::from_iter(ports),
+        "Networks": endpoints(state),
+    });
+    merge(&mut json, others);
+    json
+}
+
+/// `NetworkSettings` in a list of containers.
+pub fn listed_networks(state: &ContainerState) -> Value {
+    json!({ "Networks": endpoints(state) })
+}
+
+/// `Ports` in a list of containers.
+pub fn listed_ports(state: &ContainerState, exposed: &[String]) -> Value {
+    let mut listed = Vec::new();
+    for ((number, protocol), forwards) in ports(state, exposed) {
+        let protocol = protocol.name();
+        listed.extend(forwards.is_empty().then(|| json!({ "PrivatePort": number, "Type": protocol })));
+        listed.extend(forwards.iter().map(|forward| {
+            json!({ "IP": forward.host_address, "PrivatePort": number, "PublicPort": forward.host_port, "Type": protocol })
+        }));
+    }
+    listed.into()
+}
+
+/// The ports of a container that runs on a network, each with the ports of the host that lead to it.
+fn ports<'a>(
+    state: &'a ContainerState,
+    exposed: &[String],
+) -> BTreeMap<(u16, Transport), Vec<&'a PortForward>> {
+    let is_reachable =
+        state.endpoints.iter().flat_map(|endpoint| &endpoint.lease).any(|lease| !lease.addresses.is_empty());
+    let exposed = exposed.iter().filter(|_| is_reachable).filter_map(|port| parse_port(port).ok());
+    let mut ports =
+        BTreeMap::from_iter(exposed.map(|port| ((port.container_port, port.protocol), Vec::new())));
+    for forward in &state.ports {
+        ports.entry((forward.container_port, forward.protocol)).or_default().push(forward);
+    }
+    ports
+}
+
+fn endpoints(state: &ContainerState) -> Map<String, Value> {
+    state.endpoints.iter().map(|state| (state.config.network.clone(), endpoint(state))).collect()
+}
+
+fn endpoint(EndpointState { config, network_id, lease, dns_names }: &EndpointState) -> Value {
+    let fixed = config
+        .fixed_addresses()
+        .map(|it| (if it.is_ipv4() { "IPv4Address" } else { "IPv6Address" }.to_owned(), json!(it)));
+    let links = Vec::from_iter(config.links.iter().map(|link| format!("{}:{}", link.container, link.alias)));
+    let mut json = addresses(lease.as_ref());
+    if let Some(mac) = config.mac {
+        json["MacAddress"] = mac.to_string().into();
+    }
+    let settings = json!({
+        "IPAMConfig": Some(Map::from_iter(fixed)).filter(|fixed| !fixed.is_empty()),
+        "Links": Some(links).filter(|links| !links.is_empty()),
+        "Aliases": Some(&config.aliases).filter(|aliases| !aliases.is_empty()),
+        "DriverOpts": Some(&config.driver_options).filter(|options| !options.is_empty()),
+        "DNSNames": Some(dns_names).filter(|names| !names.is_empty()),
+        "GwPriority": config.gw_priority,
+        "NetworkID": network_id,
+    });
+    merge(&mut json, settings);
+    json
+}
+
+/// Each address is bare or empty, since newer clients refuse any other form.
+fn addresses(lease: Option<&Lease>) -> Value {
+    let none = Lease::default();
+    let lease = lease.unwrap_or(&none);
+    let [v4, v6] = [false, true].map(|is_ipv6| address_of(lease, is_ipv6));
+    let gateway = |is_ipv6| lease.gateways.iter().copied().find(|gateway| gateway.is_ipv6() == is_ipv6);
+    let text = |address: Option<IpAddr>| address.map(|address| address.to_string()).unwrap_or_default();
+    json!({
+        "EndpointID": lease.endpoint_id,
+        "MacAddress": lease.mac.map(|mac| mac.to_string()).unwrap_or_default(),
+        "IPAddress": text(v4.map(IpNet::addr)),
+        "IPPrefixLen": v4.map_or(0, IpNet::prefix_len),
+        "Gateway": text(gateway(false)),
+        "GlobalIPv6Address": text(v6.map(IpNet::addr)),
+        "GlobalIPv6PrefixLen": v6.map_or(0, IpNet::prefix_len),
+        "IPv6Gateway": text(gateway(true)),
+    })
+}
+
+pub(super) fn address_of(lease: &Lease, is_ipv6: bool) -> Option<&IpNet> {
+    lease.addresses.iter().find(|address| address.addr().is_ipv6() == is_ipv6)
+}
+
+fn merge(object: &mut Value, more: Value) {
+    if let (Value::Object(members), Value::Object(more)) = (object, more) {
+        members.extend(more);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(bindings: &Value) -> Result<Vec<PortBinding>, String> {
+        let json = json!({ "portbindings": bindings });
+        read_port_bindings(&Object::new(&json).unwrap()).map_err(|error| error.message)
+    }
+
+    #[test]
+    fn bindings_are_read_as_clients_write_them() {
+        let bindings = json!({ "53/UDP": [{ "HostIp": "[::1]", "HostPort": "5353-5355" }], "80": [{ "HostPort": "0" }], "81/tcp": null });
+        let udp = PortBinding {
+            host_address: "::1".parse().ok(),
+            host_ports: Some(5353..=5355),
+            ..parse_port("53/udp").unwrap()
+        };
+        assert_eq!(read(&bindings).unwrap(), [udp, parse_port("80/tcp").unwrap()]);
+    }
+
+    #[test]
+    fn wrong_bindings_are_named() {
+        for port in ["0", "65536", "80/icmp", "", "80/"] {
+            assert!(read(&json!({ port: [] })).unwrap_err().starts_with("invalid port"), "{port}");
+        }
+        for ports in ["9-8", "0-5", "x", "70000", "1-2-3"] {
+            let error = read(&json!({ "80/tcp": [{ "HostPort": ports }] })).unwrap_err();
+            assert!(error.starts_with("invalid PortBindings.80/tcp[0].HostPort"), "{error}");
+        }
+    }
+}

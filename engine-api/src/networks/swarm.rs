@@ -1,0 +1,82 @@
+//! The networks of the swarm. A node that is not a manager has none of them, as in Docker.
+
+use std::collections::BTreeSet;
+
+use docker_json::network::Swarm;
+use docker_json::read;
+use http::StatusCode;
+use proto::local::InfoRequest;
+use proto::model::{Network, Node, Service, Task};
+use proto::wire::{CreateNetworkRequest, RemoveNetworkRequest};
+use serde_json::Value;
+
+use crate::daemon::{Daemon, Object};
+use crate::error::Error;
+
+pub async fn list(
+    daemon: &Daemon,
+    names: Vec<String>,
+    id_prefixes: Vec<String>,
+) -> Result<Vec<Network>, Error> {
+    match Network::list(daemon, Network::filters(names, id_prefixes)).await {
+        Err(_) if !is_manager(daemon).await? => Ok(Vec::new()),
+        listed => listed,
+    }
+}
+
+pub async fn find(daemon: &Daemon, wanted: &str) -> Result<Network, Error> {
+    match daemon.find(wanted).await {
+        Err(error) if error.status != StatusCode::NOT_FOUND && !is_manager(daemon).await? => {
+            Err(Error::not_found(Network::KIND, wanted))
+        }
+        found => found,
+    }
+}
+
+async fn is_manager(daemon: &Daemon) -> Result<bool, Error> {
+    Ok(daemon.node().info(InfoRequest {}).await?.into_inner().control_available)
+}
+
+pub async fn inspect(daemon: &Daemon, network: &Network, verbose: bool) -> Result<Value, Error> {
+    let (tasks, services, nodes) = tokio::try_join!(
+        Task::list(daemon, Default::default()),
+        Service::list(daemon, Default::default()),
+        Node::list(daemon, Default::default()),
+    )?;
+    Ok(docker_json::network::inspect(
+        network,
+        &Swarm { tasks: &tasks, services: &services, nodes: &nodes },
+        verbose,
+    ))
+}
+
+/// Returns the id.
+pub async fn create(daemon: &Daemon, json: &read::Object<'_>) -> Result<String, Error> {
+    let request = CreateNetworkRequest { spec: Some(read::network_spec(json)?) };
+    Ok(daemon.control().create_network(request).await?.into_inner().network.unwrap_or_default().id)
+}
+
+pub async fn remove(daemon: &Daemon, network: &Network) -> Result<(), Error> {
+    let request = RemoveNetworkRequest { network_id: network.id.to_string(), name: String::new() };
+    daemon.control().remove_network(request).await?;
+    Ok(())
+}
+
+/// The networks that no service has, and no task that has not ended. The ingress network is never among them.
+pub async fn unused(daemon: &Daemon, networks: &[Network]) -> Result<BTreeSet<String>, Error> {
+    let mut unused =
+        BTreeSet::from_iter(networks.iter().filter(|it| !it.spec.ingress).map(|it| it.id.to_string()));
+    if unused.is_empty() {
+        return Ok(unused);
+    }
+    let (tasks, services) =
+        tokio::try_join!(Task::list(daemon, Default::default()), Service::list(daemon, Default::default()))?;
+    let tasks = tasks.iter().filter(|task| !task.status.state.is_terminal());
+    let of_tasks = tasks.flat_map(|task| &task.attachments).map(|attachment| attachment.network.as_str());
+    let of_services =
+        services.iter().flat_map(|service| &service.spec.task.networks).map(|it| it.network.as_str());
+    for id in of_tasks.chain(of_services) {
+        unused.remove(id);
+    }
+    Ok(unused)
+}

@@ -1,0 +1,126 @@
+//! A network of this machine, as a user has asked for it and as it is stored.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::SystemTime;
+
+use ipnet::IpNet;
+use netdriver::Subnet;
+use serde::{Deserialize, Serialize};
+
+use super::Error;
+use super::options::Settings;
+use crate::network_config::LocalNetwork;
+
+/// The names of the built-in networks. The first two are also the names of their drivers.
+pub const BRIDGE: &str = "bridge";
+pub const HOST: &str = "host";
+pub const NONE: &str = "none";
+/// The driver of the network `none` and of config-only networks.
+pub const NULL_DRIVER: &str = "null";
+pub const DEFAULT_IPAM: &str = "default";
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NetworkSpec {
+    pub name: String,
+    /// Empty for `bridge`.
+    pub driver: String,
+    pub options: BTreeMap<String, String>,
+    pub labels: BTreeMap<String, String>,
+    pub without_ipv4: bool,
+    pub ipv6: bool,
+    pub internal: bool,
+    /// Only shown: containers can be attached to every local network.
+    pub attachable: bool,
+    pub config_only: bool,
+    /// The config-only network whose settings this one has; empty if there is none.
+    pub config_from: String,
+    /// Empty for the built-in one.
+    pub ipam_driver: String,
+    pub ipam_options: BTreeMap<String, String>,
+    pub pools: Vec<Pool>,
+}
+
+/// A subnet, with the addresses of it that containers may get.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Pool {
+    pub subnet: IpNet,
+    /// Containers without a fixed address get one of this part of the subnet.
+    pub range: Option<IpNet>,
+    /// Set in every network that is not config-only.
+    pub gateway: Option<IpAddr>,
+    /// Addresses of other machines, by their names.
+    pub reserved: BTreeMap<String, IpAddr>,
+    /// The id that an IPAM plugin has for the pool.
+    pub plugin_id: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Network {
+    pub id: String,
+    pub created: SystemTime,
+    /// With all defaults, and with the subnets that were chosen.
+    pub spec: NetworkSpec,
+}
+
+impl Pool {
+    pub fn is_ipv6(&self) -> bool {
+        self.subnet.addr().is_ipv6()
+    }
+
+    /// The address with the prefix length of the subnet.
+    pub(super) fn with_prefix(&self, address: IpAddr) -> IpNet {
+        IpNet::new(address, self.subnet.prefix_len()).unwrap_or_else(|_| address.into())
+    }
+}
+
+impl NetworkSpec {
+    pub(super) fn has_ipam_plugin(&self) -> bool {
+        self.ipam_driver != DEFAULT_IPAM
+    }
+
+    /// For each address family of the network, whether it is IPv6.
+    pub(super) fn families(&self) -> impl Iterator<Item = bool> + use<> {
+        [(!self.without_ipv4).then_some(false), self.ipv6.then_some(true)].into_iter().flatten()
+    }
+}
+
+impl Network {
+    pub fn name(&self) -> &str {
+        &self.spec.name
+    }
+
+    pub fn is_built_in(&self) -> bool {
+        is_built_in(self.name())
+    }
+
+    pub(super) fn pool_of(&self, address: IpAddr) -> Option<&Pool> {
+        self.spec.pools.iter().find(|pool| pool.subnet.contains(&address))
+    }
+
+    /// None for `host`, `none` and config-only networks, which have nothing in the kernel.
+    pub(super) fn to_kernel(&self) -> Result<(Option<LocalNetwork>, Settings), Error> {
+        let settings = Settings::read(self)?;
+        let subnet = |pool: &Pool| Some(Subnet { net: pool.subnet, gateway: pool.gateway? });
+        let network = settings.driver.clone().map(|driver| LocalNetwork {
+            id: self.id.clone(),
+            name: self.spec.name.clone(),
+            driver,
+            subnets: self.spec.pools.iter().filter_map(subnet).collect(),
+            mtu: settings.mtu,
+            internal: self.spec.internal || settings.is_isolated,
+        });
+        Ok((network, settings))
+    }
+}
+
+pub fn is_built_in(name: &str) -> bool {
+    [BRIDGE, HOST, NONE].contains(&name)
+}
+
+/// The 64 hexadecimal digits of an id.
+pub(super) fn id_from(bytes: [u8; 32]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}

@@ -1,0 +1,198 @@
+//! Reads the options of a network's driver.
+//!
+//! An option in Docker's namespace that is not obeyed is refused. Others are only kept, as in Docker, since tools use them as notes.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use super::Error;
+use super::network::{BRIDGE, HOST, NULL_DRIVER, Network};
+use crate::dns::SHORT_ID;
+use crate::network_config::{IpvlanMode, LocalDriver, MacvlanMode};
+
+pub const BRIDGE_NAME: &str = "com.docker.network.bridge.name";
+pub const DEFAULT_BRIDGE: &str = "com.docker.network.bridge.default_bridge";
+pub const HOST_BINDING: &str = "com.docker.network.bridge.host_binding_ipv4";
+pub const ICC: &str = "com.docker.network.bridge.enable_icc";
+pub const MASQUERADE: &str = "com.docker.network.bridge.enable_ip_masquerade";
+const MTU: &str = "com.docker.network.driver.mtu";
+const INTERFACE_PREFIX: &str = "com.docker.network.container_iface_prefix";
+pub const ENABLE_IPV4: &str = "com.docker.network.enable_ipv4";
+pub const ENABLE_IPV6: &str = "com.docker.network.enable_ipv6";
+pub const DOCKERS_NAMESPACE: &str = "com.docker.network.";
+pub const DEFAULT_INTERFACE_PREFIX: &str = "eth";
+
+/// Options of bridges that are accepted only with the value that they have by default.
+const FIXED: [(&str, &str); 3] = [
+    ("com.docker.network.bridge.gateway_mode_ipv4", "nat"),
+    ("com.docker.network.bridge.gateway_mode_ipv6", "nat"),
+    ("com.docker.network.bridge.inhibit_ipv4", "false"),
+];
+const MACVLAN_MODES: [(&str, MacvlanMode); 4] = [
+    ("bridge", MacvlanMode::Bridge),
+    ("vepa", MacvlanMode::Vepa),
+    ("private", MacvlanMode::Private),
+    ("passthru", MacvlanMode::Passthru),
+];
+const IPVLAN_MODES: [(&str, IpvlanMode); 3] =
+    [("l2", IpvlanMode::L2), ("l3", IpvlanMode::L3), ("l3s", IpvlanMode::L3s)];
+/// `IFNAMSIZ` without the final zero.
+const MAX_DEVICE_BYTES: usize = 15;
+/// RFC 791 section 3.2 and RFC 8200 section 5.
+const MIN_MTU: [u16; 2] = [68, 1280];
+
+#[derive(Debug, Clone, Default)]
+pub struct Settings {
+    /// None if the network has nothing in the kernel.
+    pub driver: Option<LocalDriver>,
+    pub mtu: Option<u16>,
+    /// The address of published ports that name none; none for all addresses.
+    pub host_address: Option<IpAddr>,
+    pub interface_prefix: Option<String>,
+    /// A macvlan or ipvlan network without a parent leads nowhere.
+    pub is_isolated: bool,
+}
+
+/// The options that were not read yet.
+struct Options<'a>(BTreeMap<&'a str, &'a str>);
+
+impl Settings {
+    pub fn is_plugin(&self) -> bool {
+        self.driver == Some(LocalDriver::Remote)
+    }
+
+    pub fn read(network: &Network) -> Result<Self, Error> {
+        let given = network.spec.options.iter().map(|(key, value)| (key.as_str(), value.trim()));
+        let mut options =
+            Options(given.filter(|(key, _)| ![ENABLE_IPV4, ENABLE_IPV6].contains(key)).collect());
+        let mut settings = Self::default();
+        settings.driver = Some(match network.spec.driver.as_str() {
+            HOST | NULL_DRIVER => return Ok(settings),
+            BRIDGE => {
+                let address = options.take(HOST_BINDING, "an address", |text| text.parse::<IpAddr>().ok())?;
+                settings.host_address =
+                    address.filter(|address| !(address.is_ipv4() && address.is_unspecified()));
+                options.bridge(network)?
+            }
+            "macvlan" => LocalDriver::Macvlan {
+                parent: options.parent(&mut settings)?,
+                mode: options.choice("macvlan_mode", &MACVLAN_MODES)?,
+            },
+            "ipvlan" => {
+                options.choice("ipvlan_flag", &[("bridge", ())])?;
+                let parent = options.parent(&mut settings)?;
+                LocalDriver::Ipvlan { parent, mode: options.choice("ipvlan_mode", &IPVLAN_MODES)? }
+            }
+            // The options are the plugin's.
+            _ => return Ok(Self { driver: Some(LocalDriver::Remote), ..settings }),
+        });
+        let least = MIN_MTU[usize::from(network.spec.ipv6)];
+        let mtu = |text: &str| text.parse().ok().filter(|mtu| *mtu == 0 || *mtu >= least);
+        settings.mtu = options.take(MTU, &format!("{least} to 65535 bytes"), mtu)?.filter(|mtu| *mtu != 0);
+        let prefix = |text: &str| is_device_name(&format!("{text}00")).then(|| text.to_owned());
+        settings.interface_prefix = options.take(INTERFACE_PREFIX, "the start of a device name", prefix)?;
+        match options.0.iter().find(|(key, _)| key.starts_with(DOCKERS_NAMESPACE)) {
+            Some((key, value)) => Err(Error::Unsupported(format!(
+                "the option {key}={value} of the driver {}",
+                network.spec.driver
+            ))),
+            None => Ok(settings),
+        }
+    }
+}
+
+impl Options<'_> {
+    /// An empty value is the same as none.
+    fn take<T>(
+        &mut self,
+        key: &str,
+        expected: &str,
+        parse: impl Fn(&str) -> Option<T>,
+    ) -> Result<Option<T>, Error> {
+        let Some(text) = self.0.remove(key).filter(|text| !text.is_empty()) else { return Ok(None) };
+        let invalid = || Error::Invalid(format!("invalid option {key}={text}: expected {expected}"));
+        parse(text).map(Some).ok_or_else(invalid)
+    }
+
+    /// The first choice is the default.
+    fn choice<T: Copy>(&mut self, key: &str, choices: &[(&str, T)]) -> Result<T, Error> {
+        let words = Vec::from_iter(choices.iter().map(|(word, _)| *word)).join(" or ");
+        let find = |text: &str| choices.iter().find(|(word, _)| word.eq_ignore_ascii_case(text));
+        Ok(self.take(key, &words, find)?.unwrap_or(&choices[0]).1)
+    }
+
+    fn device(&mut self, key: &str) -> Result<Option<String>, Error> {
+        let expected = "a device name of up to 15 letters, digits, dots, dashes and underscores";
+        self.take(key, expected, |text| is_device_name(text).then(|| text.to_owned()))
+    }
+
+    fn parent(&mut self, settings: &mut Settings) -> Result<String, Error> {
+        let parent = self.device("parent")?;
+        settings.is_isolated = parent.is_none();
+        Ok(parent.unwrap_or_default())
+    }
+
+    fn bridge(&mut self, network: &Network) -> Result<LocalDriver, Error> {
+        let is_default = (DEFAULT_BRIDGE, if network.is_built_in() { "true" } else { "false" });
+        self.0.retain(|key, value| !FIXED.contains(&(key, value)) && (*key, *value) != is_default);
+        Ok(LocalDriver::Bridge {
+            device: self.device(BRIDGE_NAME)?.unwrap_or_else(|| format!("br-{:.SHORT_ID$}", network.id)),
+            masquerade: self.take(MASQUERADE, "true or false", flag)?.unwrap_or(true),
+            icc: self.take(ICC, "true or false", flag)?.unwrap_or(true),
+        })
+    }
+}
+
+/// Reads the words that Docker accepts.
+pub fn flag(text: &str) -> Option<bool> {
+    match text.to_ascii_lowercase().as_str() {
+        "1" | "t" | "true" => Some(true),
+        "0" | "f" | "false" => Some(false),
+        _ => None,
+    }
+}
+
+/// The kernel allows more, but such names have a meaning in firewall rules and paths.
+pub fn is_device_name(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    (1..=MAX_DEVICE_BYTES).contains(&name.len())
+        && name.bytes().all(is_allowed)
+        && !name.starts_with('.')
+        && name != "lo"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::NetworkSpec;
+    use super::*;
+
+    fn read(driver: &str, key: &str, value: &str) -> Result<Settings, String> {
+        let options = [(key.to_owned(), value.to_owned())].into();
+        let spec = NetworkSpec { driver: driver.to_owned(), options, ..NetworkSpec::default() };
+        let network = Network { id: "ab".repeat(32), created: std::time::UNIX_EPOCH, spec };
+        Settings::read(&network).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn options_are_obeyed_or_refused_by_name() {
+        let bridge =
+            LocalDriver::Bridge { device: "br-abababababab".to_owned(), masquerade: true, icc: false };
+        assert_eq!(read("bridge", ICC, " False").unwrap().driver, Some(bridge));
+        assert_eq!(read("macvlan", MTU, "1400").unwrap().mtu, Some(1400));
+        for (driver, key, value) in
+            [("bridge", "note", "x"), ("bridge", FIXED[0].0, "nat"), ("weave", MTU, "x")]
+        {
+            read(driver, key, value).unwrap();
+        }
+        for (driver, key, value) in [
+            ("bridge", FIXED[0].0, "routed"),
+            ("bridge", DEFAULT_BRIDGE, "true"),
+            ("bridge", BRIDGE_NAME, "a/b"),
+            ("bridge", MTU, "67"),
+            ("macvlan", ICC, "false"),
+            ("ipvlan", "ipvlan_mode", "l4"),
+        ] {
+            assert!(read(driver, key, value).unwrap_err().contains(&format!("{key}={value}")));
+        }
+    }
+}

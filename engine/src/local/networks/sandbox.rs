@@ -1,0 +1,190 @@
+//! Derives the sandbox of a started container from its leases: interfaces, default routes, ports and names. Pure.
+
+use std::cmp::Reverse;
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use ipnet::IpNet;
+
+use super::container::{Container, Endpoint, Lease, Leases};
+use super::network::{BRIDGE, HOST};
+use super::state::{Entry, State};
+use crate::dns::{self, Member};
+use crate::network_config::{
+    LocalAttachment, LocalDriver, LocalNetwork, LocalSandbox, NetworkConfig, PortForward,
+};
+
+/// The facts about a sandbox that the runtime and the container's files need.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Sandbox {
+    /// None for the host's namespace.
+    pub netns: Option<PathBuf>,
+    pub addresses: Vec<IpAddr>,
+    /// The servers for `/etc/resolv.conf`.
+    pub nameservers: Vec<IpAddr>,
+    /// The address by which the container reaches the host, of IPv4 if possible.
+    pub host_address: Option<IpAddr>,
+    pub default_bridge_address: Option<IpAddr>,
+}
+
+/// An endpoint that has a device.
+pub struct Interface<'a> {
+    endpoint: &'a Endpoint,
+    lease: &'a Lease,
+    pub entry: &'a Entry,
+    network: &'a Arc<LocalNetwork>,
+}
+
+pub struct Layout<'a> {
+    container: &'a Container,
+    leases: &'a Leases,
+    interfaces: Vec<Interface<'a>>,
+}
+
+impl Interface<'_> {
+    fn is_bridge(&self) -> bool {
+        matches!(self.network.driver, LocalDriver::Bridge { .. })
+    }
+
+    fn is_user_defined(&self) -> bool {
+        !self.entry.network.is_built_in()
+    }
+
+    fn gateway(&self, is_ipv6: bool) -> Option<IpAddr> {
+        self.lease.gateways.iter().copied().find(|gateway| gateway.is_ipv6() == is_ipv6)
+    }
+}
+
+impl<'a> Layout<'a> {
+    pub fn new(state: &'a State, container: &'a Container, leases: &'a Leases) -> Self {
+        let interfaces = container.endpoints.iter().filter_map(|endpoint| {
+            let (entry, lease) =
+                (state.networks.get(endpoint.network())?, leases.networks.get(endpoint.network())?);
+            Some(Interface { endpoint, lease, entry, network: entry.kernel.as_ref()? })
+        });
+        Self { container, leases, interfaces: interfaces.collect() }
+    }
+
+    /// Of the interfaces that lead out and fit, the first one with the highest priority. So a network that is connected later does not
+    /// break connections, unless the user asks for it.
+    fn best(&self, fits: impl Fn(&Interface<'_>) -> bool) -> Option<&Interface<'a>> {
+        let candidates =
+            self.interfaces.iter().filter(|interface| !interface.network.internal && fits(interface));
+        candidates.min_by_key(|interface| Reverse(interface.endpoint.config.gw_priority))
+    }
+
+    /// The interface to which the published ports lead.
+    pub fn publishing(&self) -> Option<&Interface<'a>> {
+        self.best(|interface| interface.is_bridge())
+    }
+
+    pub fn forwards(&self) -> Vec<PortForward> {
+        let has_ipv6 = !self.leases.ports.is_empty() && netdriver::has_ipv6();
+        self.leases.ports.iter().flat_map(|port| port.to_forwards(has_ipv6)).collect()
+    }
+
+    pub fn to_config(&self) -> NetworkConfig {
+        let ways_out = [false, true]
+            .map(|is_ipv6| (is_ipv6, self.best(|interface| interface.gateway(is_ipv6).is_some())));
+        let publishing = self.publishing();
+        let attachments = self.interfaces.iter().filter_map(|interface| {
+            let is_this = |other: Option<&Interface<'_>>| {
+                other.is_some_and(|other| other.network.id == interface.network.id)
+            };
+            let gateways = ways_out.iter().filter(|(_, way_out)| is_this(*way_out));
+            Some(LocalAttachment {
+                network: interface.network.clone(),
+                interface: interface.endpoint.interface.clone(),
+                mac: interface.lease.mac?,
+                addresses: interface.lease.addresses.clone(),
+                gateways: gateways.filter_map(|(is_ipv6, _)| interface.gateway(*is_ipv6)).collect(),
+                ports: if is_this(publishing) { self.forwards() } else { Vec::new() },
+                device: interface.lease.device.clone(),
+                routes: interface.lease.routes.clone(),
+            })
+        });
+        NetworkConfig {
+            nameservers: self.container.nameservers.clone(),
+            resolver: self.container.resolver.clone(),
+            local: Some(LocalSandbox {
+                attachments: attachments.collect(),
+                has_resolver: self.leases.has_resolver,
+            }),
+            ..NetworkConfig::default()
+        }
+    }
+
+    /// The servers for `/etc/resolv.conf`, and whether that is the node's own name server. `of_node` are the servers of the node's file.
+    pub fn nameservers(&self, of_node: &[IpAddr]) -> (Vec<IpAddr>, bool) {
+        let is_on_host = self.container.is_on(HOST);
+        let has_ipv6 = self.addresses().any(|address| address.is_ipv6());
+        let is_reachable = |server: &IpAddr| match server {
+            _ if is_on_host => true,
+            IpAddr::V4(v4) => !v4.is_loopback() && !v4.is_unspecified(),
+            IpAddr::V6(v6) => has_ipv6 && !v6.is_loopback() && !v6.is_unicast_link_local(),
+        };
+        let direct = match &self.container.nameservers[..] {
+            [] => of_node.iter().copied().filter(is_reachable).collect(),
+            own => own.to_vec(),
+        };
+        let has_names = self.interfaces.iter().any(Interface::is_user_defined);
+        // A resolver on the node's loopback, such as systemd-resolved, is reached only through the node's own name server.
+        let needs_relay = direct.is_empty() && !self.interfaces.is_empty();
+        if self.leases.has_resolver || has_names || needs_relay {
+            (vec![dns::ADDRESS.into()], true)
+        } else {
+            (direct, false)
+        }
+    }
+
+    /// The container on each of its user-defined networks.
+    pub fn members(&self, id: &str) -> Vec<Member> {
+        let interfaces = self.interfaces.iter().filter(|interface| interface.is_user_defined());
+        let member = |Interface { endpoint, lease, network, .. }: &Interface<'_>| Member {
+            network: network.name.clone(),
+            subnets: network
+                .subnets
+                .iter()
+                .map(|subnet| subnet.net)
+                .filter(|_| is_exclusive(network))
+                .collect(),
+            addresses: lease.addresses.iter().map(IpNet::addr).collect(),
+            names: self.container.dns_names(id, &endpoint.config),
+            links: endpoint
+                .config
+                .links
+                .iter()
+                .map(|link| (link.alias.clone(), link.container.clone()))
+                .collect(),
+        };
+        interfaces.map(member).collect()
+    }
+
+    pub fn to_sandbox(&self, netns: Option<PathBuf>) -> Sandbox {
+        let bridge =
+            self.publishing().or_else(|| self.interfaces.iter().find(|interface| interface.is_bridge()));
+        let gateway = bridge.and_then(|bridge| bridge.gateway(false).or_else(|| bridge.gateway(true)));
+        Sandbox {
+            host_address: if netns.is_none() { Some(Ipv4Addr::LOCALHOST.into()) } else { gateway },
+            netns,
+            addresses: self.addresses().collect(),
+            nameservers: self.leases.nameservers.clone(),
+            default_bridge_address: self
+                .leases
+                .networks
+                .get(BRIDGE)
+                .and_then(|lease| lease.addresses.first())
+                .map(IpNet::addr),
+        }
+    }
+
+    fn addresses(&self) -> impl Iterator<Item = IpAddr> {
+        self.interfaces.iter().flat_map(|interface| &interface.lease.addresses).map(IpNet::addr)
+    }
+}
+
+/// Other networks share their subnets with machines whose names only other servers know.
+fn is_exclusive(network: &LocalNetwork) -> bool {
+    matches!(network.driver, LocalDriver::Bridge { .. })
+}
