@@ -39,7 +39,7 @@ use crate::owner::Owner;
 pub(super) use clients::ClientChange;
 pub use clients::Membership;
 use local_networks::Keeping;
-use reconciliation::Reconciliation;
+use reconciliation::{Reconciliation, finished};
 
 /// The time between two audits of the whole node.
 const AUDIT_PERIOD: Duration = Duration::from_secs(60);
@@ -394,11 +394,4 @@ impl Reconciler {
             let _ = reply.send(Ok(()));
         }
     }
-}
-
-async fn finished(running: &mut Running) -> (Reconciliation, Outcome) {
-    let Some((_, work)) = running else { return std::future::pending().await };
-    let outcome = work.await;
-    let (reconciliation, _) = running.take().expect("it was there before the await");
-    (reconciliation, outcome)
 }

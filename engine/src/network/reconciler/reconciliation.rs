@@ -221,6 +221,13 @@ impl Reconciler {
     }
 }
 
+pub(super) async fn finished(running: &mut Running) -> (Reconciliation, Outcome) {
+    let Some((_, work)) = running else { return std::future::pending().await };
+    let outcome = work.await;
+    let (reconciliation, _) = running.take().expect("it was there before the await");
+    (reconciliation, outcome)
+}
+
 fn concerns_network(outcome: &Outcome, key: &NetworkKey) -> bool {
     let concerns = |subject: &Subject| match subject {
         Subject::Network(failed) => failed == key,
