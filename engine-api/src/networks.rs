@@ -6,6 +6,7 @@ mod local;
 mod swarm;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use docker_json::read;
 use engine::local::Local;
@@ -17,11 +18,12 @@ use serde_json::json;
 use crate::daemon::Daemon;
 use crate::error::Error;
 use crate::filters::Filters;
+use crate::images::selection;
 use crate::request::Request;
 use crate::response::{self, Answer};
 
 const FILTERS: [&str; 7] = ["id", "name", "label", "driver", "scope", "type", "dangling"];
-const PRUNE_FILTERS: [&str; 1] = ["label"];
+const PRUNE_FILTERS: [&str; 3] = ["label", "label!", "until"];
 const LOCAL: &str = "local";
 const SWARM: &str = "swarm";
 
@@ -102,7 +104,7 @@ fn has_name(name: &str, pattern: &str) -> bool {
 }
 
 enum Found {
-    Local(std::sync::Arc<networks::Network>),
+    Local(Arc<networks::Network>),
     Swarm(Box<Network>),
 }
 
@@ -176,7 +178,10 @@ async fn remove(daemon: &Daemon, networks: &LocalNetworks, name: &str) -> Answer
 /// A network that cannot be removed is passed over, since somebody has begun to use it. Config-only networks stay, as in Docker.
 async fn prune(daemon: &Daemon, networks: &LocalNetworks, request: Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &PRUNE_FILTERS)?;
-    let is_chosen = |labels: &BTreeMap<String, String>, _| filters.has_labels("label", labels);
+    let until = selection::until(&filters)?;
+    let is_chosen = |labels: &BTreeMap<String, String>, created| {
+        selection::has_prune_labels(&filters, labels) && until.is_none_or(|until| created <= until)
+    };
     let of_swarm = swarm::list(daemon, Vec::new(), Vec::new()).await?;
     let unused = swarm::unused(daemon, &of_swarm).await?;
     let mut deleted = Vec::new();

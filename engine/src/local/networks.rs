@@ -130,12 +130,7 @@ impl Shared {
         }
         for (id, leases) in self.lease_records.load::<Leases>()? {
             // After a loss of power the record may be damaged, but then the container has nothing any more.
-            let leases = leases.unwrap_or_default();
-            state.containers.entry(id.clone()).or_default();
-            leases.networks.iter().for_each(|(network, lease)| state.join(&id, network, lease));
-            state.ports.take(&id, &leases.ports);
-            state.is_bridge_in_use |= leases.networks.contains_key(BRIDGE);
-            state.set_leases(&id, Some(leases));
+            state.restore_leases(&id, leases.unwrap_or_default());
         }
         Ok(state)
     }

@@ -145,7 +145,7 @@ impl Shared {
                 }
             }
         }
-        self.state.lock().set_leases(id, Some(leases));
+        self.commit(id, Some(leases));
         started
     }
 
@@ -225,7 +225,7 @@ impl Shared {
                 );
             }
         }
-        self.state.lock().set_leases(id, Some(leases));
+        self.commit(id, Some(leases));
         changed
     }
 

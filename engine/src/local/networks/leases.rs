@@ -3,6 +3,7 @@
 //! Invariant: an address or a port is stored before the kernel has it, and is free for others only after the kernel has dropped it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use ethernet::interface_mac;
 use ipnet::IpNet;
@@ -27,12 +28,9 @@ impl Shared {
         container: &Container,
         leases: &mut Leases,
     ) -> Result<(), Error> {
-        let mut connected = Vec::new();
         for endpoint in &container.endpoints {
             if !leases.networks.contains_key(endpoint.network()) {
-                let (entry, lease) = self.acquire(id, endpoint).await?;
-                leases.networks.insert(entry.network.name().to_owned(), lease);
-                connected.push(entry);
+                leases.networks.insert(endpoint.network().to_owned(), self.acquire(id, endpoint).await?);
             }
         }
         let of_node = self.kernel.resolver().node_servers();
@@ -40,16 +38,39 @@ impl Shared {
         (leases.nameservers, leases.has_resolver) = nameservers;
         self.attach(id, container, leases).await?;
         self.publish_names(id, container, leases);
-        connected.iter().for_each(|entry| self.announce("connect", &entry.network, Some(id)));
 
         let left = Vec::from_iter(leases.networks.extract_if(.., |network, _| !container.is_on(network)));
+        let saved = if left.is_empty() { Ok(()) } else { self.save(id, leases).await };
         for (network, lease) in &left {
             self.release(id, network, lease).await;
         }
-        if !left.is_empty() {
-            self.lease_records.save(id, leases).await?;
+        saved
+    }
+
+    /// Shows the leases to clients, and then announces the networks that have come and gone.
+    pub(super) fn commit(&self, id: &str, leases: Option<Leases>) {
+        let mut state = self.state.lock();
+        let new = leases.map(Arc::new);
+        let Some(slot) = state.containers.get_mut(id) else { return };
+        let old = std::mem::replace(&mut slot.leases, new.clone());
+        let (old, new) = (old.unwrap_or_default(), new.unwrap_or_default());
+        for (action, with, without) in [("disconnect", &old, &new), ("connect", &new, &old)] {
+            let changed = with.networks.keys().filter(|name| !without.networks.contains_key(*name));
+            for entry in changed.filter_map(|name| state.networks.get(name)) {
+                self.announce(action, &entry.network, Some(id));
+            }
         }
-        Ok(())
+    }
+
+    /// A reboot voids a lease, so it need not reach the disk, unless a plugin has to be told afterwards.
+    async fn save(&self, id: &str, leases: &Leases) -> Result<(), Error> {
+        let has_plugin = {
+            let state = self.state.lock();
+            let mut entries = leases.networks.keys().filter_map(|name| state.networks.get(name));
+            entries.any(|entry| entry.settings.is_plugin() || entry.network.spec.has_ipam_plugin())
+        };
+        let records = self.lease_records.clone();
+        Ok(if has_plugin { records } else { records.without_sync() }.save(id, leases).await?)
     }
 
     /// Removes the sandbox. After an error the container keeps its leases.
@@ -65,8 +86,8 @@ impl Shared {
             self.kernel.detach(SandboxKey::new(id), config).await?;
         }
         // Otherwise a crash could leave two records with the same address.
-        self.lease_records.remove(id).await?;
-        self.state.lock().set_leases(id, None);
+        self.lease_records.clone().without_sync().remove(id).await?;
+        self.commit(id, None);
         self.state.lock().ports.release(id, &leases.ports);
         for (network, lease) in &leases.networks {
             self.release(id, network, lease).await;
@@ -82,7 +103,7 @@ impl Shared {
     /// Only the kernel knows the ports of programs and of the swarm, so each that it refuses leads to another choice.
     async fn attach(&self, id: &str, container: &Container, leases: &mut Leases) -> Result<(), Error> {
         if container.is_on(HOST) {
-            return Ok(self.lease_records.save(id, leases).await?);
+            return self.save(id, leases).await;
         }
         let publishing = Layout::new(&self.state.lock(), container, leases)
             .publishing()
@@ -117,7 +138,7 @@ impl Shared {
     }
 
     async fn try_attach(&self, id: &str, container: &Container, leases: &Leases) -> Result<(), Error> {
-        self.lease_records.save(id, leases).await?;
+        self.save(id, leases).await?;
         let config = Layout::new(&self.state.lock(), container, leases).to_config();
         Ok(self.kernel.attach(SandboxKey::new(id), config).await?)
     }
@@ -140,7 +161,7 @@ impl Shared {
         Ok(())
     }
 
-    async fn acquire(&self, id: &str, endpoint: &Endpoint) -> Result<(Entry, Lease), Error> {
+    async fn acquire(&self, id: &str, endpoint: &Endpoint) -> Result<Lease, Error> {
         if endpoint.network() == BRIDGE {
             self.use_default_bridge().await?;
         }
@@ -151,7 +172,7 @@ impl Shared {
             Ok(()) => state.join(id, endpoint.network(), &lease),
             Err(_) => state.leave(id, endpoint.network(), &lease),
         }
-        completed.map(|()| (entry, lease))
+        completed.map(|()| lease)
     }
 
     /// Makes the container a member of the network, with addresses unless a plugin gives them.
@@ -202,7 +223,7 @@ impl Shared {
         joined
     }
 
-    pub(super) async fn release(&self, id: &str, network: &str, lease: &Lease) {
+    async fn release(&self, id: &str, network: &str, lease: &Lease) {
         let entry = self.state.lock().networks.get(network).cloned();
         if let Some(Entry { network, settings, .. }) = entry {
             if settings.is_plugin() {
@@ -211,7 +232,6 @@ impl Shared {
             if network.spec.has_ipam_plugin() {
                 self.plugins.release_addresses(&network, &lease.addresses).await;
             }
-            self.announce("disconnect", &network, Some(id));
         }
         self.state.lock().leave(id, network, lease);
     }

@@ -39,6 +39,7 @@ impl Shared {
             network.spec.pools = self.plugins.request_pools(&network.spec).await?;
         } else if !network.spec.config_only {
             let routes = self.routes().await;
+            self.check_swarm_gateway(&network.spec, &routes).await?;
             network.spec.pools = self.choose_pools(&network.spec, routes)?;
         }
         let entry = Entry::new(network)?;
@@ -131,6 +132,17 @@ impl Shared {
         let entry = Entry::new(network)?;
         self.state.lock().insert(entry.clone());
         Ok(entry)
+    }
+
+    /// The bridge by which the swarm's tasks reach the outside would have to move, which breaks their connections.
+    async fn check_swarm_gateway(&self, spec: &NetworkSpec, routes: &[IpNet]) -> Result<(), Error> {
+        let Some(gateway) = self.kernel.gateway_address().await else { return Ok(()) };
+        let other =
+            routes.iter().filter(|route| route.contains(&gateway)).max_by_key(|route| route.prefix_len());
+        let other = other.copied().unwrap_or_else(|| gateway.into());
+        spec.pools.iter().find(|pool| subnets::overlap(&pool.subnet, &other)).map_or(Ok(()), |pool| {
+            Err(Error::Overlap { subnet: pool.subnet, other, network: "swarm_gwbridge".to_owned() })
+        })
     }
 
     /// The addresses that the host reaches otherwise, with those of its name servers.

@@ -117,10 +117,12 @@ impl State {
         self.containers.remove(id);
     }
 
-    pub fn set_leases(&mut self, id: &str, leases: Option<Leases>) {
-        if let Some(slot) = self.containers.get_mut(id) {
-            slot.leases = leases.map(Arc::new);
-        }
+    /// Takes over what an earlier process has given to a container.
+    pub fn restore_leases(&mut self, id: &str, leases: Leases) {
+        leases.networks.iter().for_each(|(network, lease)| self.join(id, network, lease));
+        self.ports.take(id, &leases.ports);
+        self.is_bridge_in_use |= leases.networks.contains_key(BRIDGE);
+        self.containers.entry(id.to_owned()).or_default().leases = Some(Arc::new(leases));
     }
 
     /// The addresses that the built-in IPAM has for an endpoint, one of each family of the network.

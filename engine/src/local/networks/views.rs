@@ -6,6 +6,7 @@ use std::sync::Arc;
 use netdriver::SandboxKey;
 
 use super::container::{EndpointConfig, Lease};
+use super::endpoint_rules::canonical;
 use super::network::{HOST, Network, is_built_in};
 use super::sandbox::{Layout, Sandbox};
 use super::state::Slot;
@@ -50,6 +51,14 @@ impl LocalNetworks {
     /// Finds a network by its name, else by its id or the beginning of that.
     pub fn find(&self, wanted: &str) -> Result<Arc<Network>, Error> {
         Ok(self.shared.state.lock().find(wanted)?.network.clone())
+    }
+
+    /// Returns whether two names, ids or beginnings of ids mean one network, which need not exist.
+    pub fn is_same(&self, one: &str, other: &str) -> bool {
+        let state = self.shared.state.lock();
+        let [one, other] =
+            [one, other].map(canonical).map(|it| state.find(it).map_or(it, |entry| entry.network.name()));
+        one == other
     }
 
     pub fn attached(&self, network: &Network) -> Vec<Attached> {
