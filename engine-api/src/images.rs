@@ -1,8 +1,10 @@
-//! Lists, pulls, loads and removes images, and checks logins.
+//! Lists, tags and removes images, and finds the handlers of their transfers.
 
+mod archive;
 mod describe;
 mod progress;
 mod pull;
+mod push;
 pub mod selection;
 
 use engine::local::Local;
@@ -23,6 +25,14 @@ pub async fn route(local: &Local, method: &str, path: &[&str], request: Request)
         ("GET", ["images", "json"]) => list(local, request).await,
         ("POST", ["images", "create"]) => pull::pull(local, request).await,
         ("POST", ["images", "prune"]) => prune(local, request).await,
+        ("POST", ["images", "load"]) => archive::load(local, request).await,
+        ("POST", ["images", name @ .., "push"]) => push::push(local, &name.join("/"), request).await,
+        ("POST", ["auth"]) => push::login(local, request).await,
+        ("GET", ["images", "get"]) => {
+            let names = request.query.iter().filter(|(key, _)| key == "names").map(|(_, name)| name.as_str());
+            archive::save(local, &Vec::from_iter(names), &request).await
+        }
+        ("GET", ["images", name @ .., "get"]) => archive::save(local, &[&name.join("/")], &request).await,
         ("DELETE", ["images", name @ ..]) => remove(local, &name.join("/"), request).await,
         ("GET", ["images", name @ .., "json"]) => {
             check_platform(&request)?;

@@ -1,1 +1,133 @@
 //! Users pull, tag, save and remove the images and volumes of one machine.
+
+use std::{fs, thread};
+
+use e2e::engine_api::clients;
+use e2e::registry::{Options, PASSWORD, USER};
+use e2e::{Host, Lab};
+use serde_json::json;
+
+#[test]
+fn dockers_clients_work_with_images_and_volumes() {
+    let clients = clients();
+    let lab = Lab::new("images and volumes", clients.len().try_into().unwrap());
+    lab.hosts().iter().for_each(Host::launch);
+    let registry = lab.second_registry(Options { tls: true, password: true });
+    thread::scope(|scope| {
+        for (host, client) in lab.hosts().iter().zip(&clients) {
+            let (user, registry) = (User { lab: &lab, host, client }, &registry);
+            scope.spawn(move || {
+                let certificates = host.data_root().join("certs.d").join(registry.address());
+                host.wait_ready();
+                fs::create_dir_all(&certificates).unwrap();
+                fs::copy(registry.ca(), certificates.join("ca.crt")).unwrap();
+                user.pulls_and_lists();
+                user.pushes_after_a_login(registry.address());
+                user.saves_removes_and_loads();
+                user.creates_and_prunes_volumes();
+            });
+        }
+    });
+}
+
+struct User<'a> {
+    lab: &'a Lab,
+    host: &'a Host,
+    client: &'a str,
+}
+
+impl User<'_> {
+    #[track_caller]
+    fn docker(&self, line: &str) -> String {
+        self.host.docker(self.client, line).ok()
+    }
+
+    #[track_caller]
+    fn says(&self, line: &str, expected: &str) {
+        let said = self.docker(line);
+        assert!(said.contains(expected), "{line}: {said}");
+    }
+
+    #[track_caller]
+    fn is_refused(&self, line: &str, reason: &str) {
+        let output = self.host.docker(self.client, line);
+        assert!(!output.succeeded() && output.stderr.contains(reason), "{output}");
+    }
+
+    fn id_of(&self, image: &str) -> String {
+        self.docker(&format!("image inspect --format {{{{.Id}}}} {image}"))
+    }
+
+    fn pulls_and_lists(&self) {
+        let (first, second) = (self.lab.image("web:1"), self.lab.image("web:2"));
+        self.says(&format!("pull {first}"), "Pull complete");
+        self.says(&format!("pull {first}"), "Image is up to date");
+        self.says(&format!("pull {second}"), "Already exists");
+        self.is_refused(&format!("pull {}", self.lab.image("web:9")), "manifest unknown");
+        self.is_refused(&format!("pull --platform linux/s390x {first}"), "platform linux/s390x");
+
+        let id = self.id_of(&first);
+        self.docker(&format!("tag {} app:1", &id[7..15]));
+        assert_eq!(self.docker("images --format {{.Repository}}:{{.Tag}} a*"), "app:1");
+        assert_eq!(self.id_of(&format!("app@{id}")), id);
+        assert_eq!(self.docker("history --quiet --no-trunc app:1"), id);
+        self.is_refused(&format!("rmi {id}"), "must be forced");
+        assert_eq!(self.docker(&format!("rmi {first}")), format!("Untagged: {first}"));
+
+        // The image that loses its last name stays until a prune.
+        self.docker(&format!("tag {second} app:1"));
+        assert_eq!(self.docker("images --quiet --no-trunc --filter dangling=true"), id);
+        assert!(!self.docker("image prune --force --filter label=other").contains(&id));
+        self.says("image prune --force", &id);
+        self.is_refused(&format!("image inspect {id}"), "No such image");
+    }
+
+    fn pushes_after_a_login(&self, registry: &str) {
+        let image = format!("{registry}/{}/app:1", self.host.name());
+        self.docker(&format!("tag app:1 {image}"));
+        self.is_refused(&format!("push {image}"), "push access denied");
+        self.is_refused(&format!("pull {image}"), "pull access denied");
+        self.is_refused(&format!("login -u {USER} -p wrong {registry}"), "incorrect username or password");
+        self.says(&format!("login -u {USER} -p {PASSWORD} {registry}"), "Login Succeeded");
+        self.says(&format!("push {image}"), "Pushed");
+        self.says(&format!("push {image}"), "Layer already exists");
+        self.docker(&format!("rmi {image}"));
+        self.docker(&format!("pull {image}"));
+        self.says(&format!("image inspect --format {{{{.Config.Env}}}} {image}"), "VERSION=2");
+    }
+
+    fn saves_removes_and_loads(&self) {
+        let (archive, id) = (self.host.folder().join("app.tar"), self.id_of("app:1"));
+        self.docker("tag app:1 app:2");
+        self.docker(&format!("save --output {} app", archive.display()));
+        self.docker("image prune --all --force");
+        assert_eq!(self.docker("images --quiet"), "");
+        let loaded = self.docker(&format!("load --input {}", archive.display()));
+        assert_eq!((loaded.as_str(), self.id_of("app:2")), ("Loaded image: app:1\nLoaded image: app:2", id));
+        assert_eq!(self.host.request("POST /images/load", "no archive").0, 400);
+    }
+
+    fn creates_and_prunes_volumes(&self) {
+        self.docker("volume create --label app=shop db");
+        let anonymous = self.docker("volume create");
+        assert_eq!(self.docker("volume ls --quiet --filter label=app=shop"), "db");
+        self.is_refused("volume create -o type=tmpfs -o device=tmpfs db", "with other options");
+        self.is_refused("volume create --driver rexray other", "driver \"rexray\"");
+
+        // A removal does not delete the files of a file system that is mounted in the volume.
+        let (data, kept) =
+            (self.docker("volume inspect --format {{.Mountpoint}} db"), self.host.folder().join("kept"));
+        let kept = kept.display();
+        self.host
+            .sh(&format!("mkdir {kept} {data}/sub && touch {kept}/file && mount --bind {kept} {data}/sub"))
+            .ok();
+        self.is_refused("volume rm db", "unmount it first");
+        self.host.sh(&format!("umount {data}/sub && test -e {kept}/file && printf abc >{data}/file")).ok();
+
+        let pruned = |version| self.host.request(&format!("POST /{version}/volumes/prune"), "").1;
+        assert_eq!(pruned("v1.42"), json!({ "VolumesDeleted": [anonymous], "SpaceReclaimed": 0 }));
+        assert_eq!(pruned("v1.41"), json!({ "VolumesDeleted": ["db"], "SpaceReclaimed": 3 }));
+        self.is_refused("volume rm db", "volume");
+        self.docker("volume rm --force db");
+    }
+}

@@ -4,6 +4,7 @@
 
 mod lookup;
 mod removal;
+mod transfer;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -11,16 +12,17 @@ use std::time::SystemTime;
 
 use proto::with_causes;
 use serde_json::Value;
-use tokio::sync::watch;
 
 use super::events::{Events, Kind};
+use crate::runtime::Error;
 use crate::runtime::containerd::Containerd;
 use crate::runtime::images::{CatalogEntry, Images, Name};
 pub use crate::runtime::images::{
-    Description, Layer, LayerProgress, Step, is_own_platform, repository_of, short_name,
+    Description, Layer, LayerProgress, Pushed, RegistryError, SavedArchive, Step, is_own_platform,
+    repository_of, short_name,
 };
-use crate::runtime::{Error, PullProgress, RegistryAuth};
 pub use removal::{Removal, RemoveError};
+pub use transfer::Pulled;
 
 /// A handle; all clones share the same images.
 #[derive(Clone)]
@@ -43,18 +45,10 @@ pub struct ImageDetails {
     pub tags: Vec<String>,
     /// Short names, such as `nginx@sha256:…`.
     pub digests: Vec<String>,
+    /// The unpacked size of all layers.
+    pub size_bytes: u64,
     pub last_tagged: Option<SystemTime>,
     pub description: Arc<Description>,
-}
-
-/// The result of a pull.
-#[derive(Debug)]
-pub struct Pulled {
-    /// The short name.
-    pub name: String,
-    pub digest: String,
-    /// The name has led to another image before, or to none.
-    pub is_new: bool,
 }
 
 impl ImageStore {
@@ -91,22 +85,6 @@ impl ImageStore {
     pub async fn count_containers(&self) -> Result<HashMap<String, usize>, Error> {
         let containers = self.containers(&self.images().catalog().await?).await?;
         Ok(containers.into_iter().map(|(id, containers)| (id, containers.len())).collect())
-    }
-
-    /// Asks the registry in any case, and fails if it does not answer.
-    pub async fn pull(
-        &self,
-        name: &str,
-        auth: Option<&RegistryAuth>,
-        progress: &watch::Sender<PullProgress>,
-    ) -> Result<Pulled, Error> {
-        let full = Name::parse(name)?.full();
-        let catalog = self.images().catalog().await?;
-        let digest = self.images().pull_for_user(name, auth, progress).await?.digest;
-        let is_new = !lookup::find(&catalog, &full).is_ok_and(|before| before.image.id() == digest);
-        let name = short_name(&full).to_owned();
-        self.publish("pull", &name, repository_of(&name));
-        Ok(Pulled { name, digest, is_new })
     }
 
     /// Gives an image another name. The image that had this name stays without it.
@@ -146,6 +124,7 @@ impl ImageStore {
                 .into_iter()
                 .map(|name| format!("{}@{id}", short_name(name)))
                 .collect(),
+            size_bytes: description.layers.iter().map(|layer| layer.size_bytes).sum(),
             last_tagged: image.named,
             description,
         })

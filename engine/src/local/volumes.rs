@@ -163,6 +163,11 @@ impl Volumes {
         .await
     }
 
+    /// The directory with the files of a volume that was created.
+    pub fn mountpoint(&self, name: &str) -> PathBuf {
+        self.root.join(name).join(directory::DATA)
+    }
+
     /// The bytes of a volume's files. `None` if they are on another device.
     pub async fn size_bytes(&self, volume: &Volume) -> Option<u64> {
         let data = volume.options.is_empty().then(|| volume.mountpoint.clone())?;

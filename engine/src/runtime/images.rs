@@ -1,4 +1,4 @@
-//! Pulls, imports, lists and removes the images of this node.
+//! Pulls, pushes, loads, saves, lists and removes the images of this node.
 //!
 //! In containerd, an image is a name in the image store. It leads to documents and layers in the content store, which
 //! labels connect for the garbage collector, and to a chain of snapshots.
@@ -16,12 +16,15 @@ mod info;
 mod insecure;
 mod labels;
 mod lease;
+mod load;
 mod manifest;
 mod name;
 mod pull;
 mod pull_policy;
+mod push;
 mod registry;
 mod retry;
+mod save;
 mod shared_pulls;
 mod unpack;
 
@@ -35,22 +38,25 @@ use containerd_client::types::Descriptor;
 use parking_lot::{Mutex, MutexGuard};
 use proto::model::Registry;
 use proto::with_causes;
-use tokio::io::AsyncRead;
 use tokio::sync::watch;
 
 pub use super::image::LayerProgress;
 pub(crate) use catalog::{CatalogEntry, StoredName};
 pub use description::{Description, Layer, Step};
 pub(super) use info::ImageInfo;
+pub(crate) use load::Loaded;
 pub(super) use manifest::ImageConfig;
 pub use manifest::is_own_platform;
 pub(crate) use name::Name;
 pub use name::{repository_of, short_name};
 pub(super) use pull::holds_snapshot;
+pub use push::{Pushed, RegistryError};
+pub use save::SavedArchive;
 
 use super::client::{Client, failed, or_absent};
 use super::{Error, ImageSummary, PullProgress, RegistryAuth, ResolvedImage};
 pub(super) use lease::Lease;
+use lease::Leases;
 use registry::Registries;
 use retry::Retry;
 use shared_pulls::SharedPulls;
@@ -70,6 +76,7 @@ enum Requester {
 pub(crate) struct Images {
     shared: Arc<Shared>,
     pulls: SharedPulls,
+    leases: Leases,
 }
 
 struct Shared {
@@ -97,7 +104,7 @@ impl Images {
         let registries = Registries::new(insecure, certs_dir)?;
         let (infos, descriptions, users) = Default::default();
         let shared = Shared { client, snapshotter, registries, infos, descriptions, users, scratch };
-        Ok(Self { shared: Arc::new(shared), pulls: SharedPulls::default() })
+        Ok(Self { shared: Arc::new(shared), pulls: SharedPulls::default(), leases: Leases::default() })
     }
 
     pub(super) async fn pull(
@@ -149,21 +156,6 @@ impl Images {
         self.shared.info(&name, &digest).await?.ok_or_else(absent)
     }
 
-    pub(super) async fn load(
-        &self,
-        archive: Box<dyn AsyncRead + Send + Unpin>,
-    ) -> Result<Vec<String>, Error> {
-        let shared = &self.shared;
-        let lease = Lease::take(&shared.client).await?;
-        let loaded = archive::load(&lease.client(), &shared.snapshotter, &shared.scratch, archive).await;
-        let named = match loaded {
-            Ok(images) => shared.name_all(images).await,
-            Err(error) => Err(error),
-        };
-        lease.release().await;
-        named
-    }
-
     /// `used`: the names of the containers' images.
     pub(super) async fn list(&self, used: &BTreeSet<String>) -> Result<Vec<ImageSummary>, Error> {
         let images = self.shared.list(Vec::new()).await?;
@@ -200,6 +192,7 @@ impl Images {
     /// Cancels all pulls and waits until they have ended.
     pub(super) async fn shutdown(&self) {
         self.pulls.shutdown().await;
+        self.leases.shutdown().await;
     }
 }
 
@@ -259,17 +252,6 @@ impl Shared {
         }
         infos.insert(digest.to_owned(), info.clone());
         Ok(Some(info))
-    }
-
-    async fn name_all(&self, images: Vec<archive::StoredImage>) -> Result<Vec<String>, Error> {
-        let mut names = Vec::new();
-        for image in images {
-            for name in image.names {
-                self.set_name(name.clone(), image.target.clone(), HashMap::new(), Requester::Swarm).await?;
-                names.push(name);
-            }
-        }
-        Ok(names)
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Arc<ImageInfo>>> {

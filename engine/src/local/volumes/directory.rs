@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::{ANONYMOUS, DRIVER, Error, Volume, mount_table, random_name};
 
 const FORMAT: u32 = 1;
-const DATA: &str = "_data";
+pub(super) const DATA: &str = "_data";
 const RECORD: &str = "volume.json";
 const HOLDERS: &str = "holders";
 /// No name of a volume begins like this.

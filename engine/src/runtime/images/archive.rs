@@ -54,10 +54,7 @@ pub(super) async fn load(
     for found in read(&tarball).await? {
         loaded.push(store(client, snapshotter, &tarball, found).await?);
     }
-    match loaded.iter().any(|image| !image.names.is_empty()) {
-        true => Ok(loaded),
-        false => Err(unusable("no image in it has a name; save it by name".to_owned())),
-    }
+    Ok(loaded)
 }
 
 async fn read(tarball: &Tarball) -> Result<Vec<ArchivedImage>, Error> {

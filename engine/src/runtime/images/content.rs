@@ -3,9 +3,11 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use async_stream::try_stream;
 use containerd_client::services::v1::{
     Info, ReadContentRequest, UpdateRequest, WriteAction, WriteContentRequest, WriteContentResponse,
 };
+use futures_util::Stream;
 use prost_types::FieldMask;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -21,7 +23,8 @@ pub(super) type Labels = HashMap<String, String>;
 pub(super) const CHUNK_BYTES: usize = 1 << 20;
 /// The largest document that is read into memory. Manifests and configurations are smaller.
 pub(super) const DOCUMENT_BYTES: usize = 8 << 20;
-/// The action in error messages.
+/// The actions in error messages.
+const READ: &str = "read image data";
 const WRITE: &str = "store image data";
 
 /// A blob that is being written. If it is dropped before [`commit`](Self::commit), containerd removes the unfinished
@@ -118,23 +121,43 @@ pub(super) async fn put(client: &Client, document: &[u8], labels: Labels) -> Res
 
 /// `None` if there is no such blob.
 pub(super) async fn get(client: &Client, digest: &str) -> Result<Option<Vec<u8>>, Error> {
-    const ACTION: &str = "read image data";
-    let request = ReadContentRequest { digest: digest.to_owned(), offset: 0, size: 0 };
+    read(client, ReadContentRequest { digest: digest.to_owned(), offset: 0, size: 0 }).await
+}
+
+/// Reads a blob of any size. Each chunk is a request of its own: an answer that waits for a slow reader would fill the window
+/// of the connection, which all requests to containerd share.
+pub(super) fn chunks(
+    client: Client,
+    blob: manifest::Descriptor,
+) -> impl Stream<Item = Result<Vec<u8>, Error>> + Send {
+    let size = i64::try_from(blob.size).unwrap_or(i64::MAX);
+    try_stream! {
+        for offset in (0..size).step_by(CHUNK_BYTES) {
+            let size = (size - offset).min(CHUNK_BYTES as i64);
+            let chunk = read(&client, ReadContentRequest { digest: blob.digest.clone(), offset, size }).await?;
+            let incomplete = || Error::Containerd { action: READ, reason: format!("{} is incomplete", blob.digest) };
+            yield chunk.filter(|chunk| chunk.len() as i64 == size).ok_or_else(incomplete)?;
+        }
+    }
+}
+
+async fn read(client: &Client, request: ReadContentRequest) -> Result<Option<Vec<u8>>, Error> {
+    let digest = request.digest.clone();
     let mut document = Vec::new();
     let mut stream = match client.content().read(request).await {
         Ok(response) => response.into_inner(),
         Err(status) if status.code() == Code::NotFound => return Ok(None),
-        Err(status) => return Err(failed(ACTION)(status)),
+        Err(status) => return Err(failed(READ)(status)),
     };
     loop {
         match stream.message().await {
             Ok(Some(chunk)) => document.extend(chunk.data),
             Ok(None) => return Ok(Some(document)),
             Err(status) if status.code() == Code::NotFound => return Ok(None),
-            Err(status) => return Err(failed(ACTION)(status)),
+            Err(status) => return Err(failed(READ)(status)),
         }
         if document.len() > DOCUMENT_BYTES {
-            return Err(Error::Containerd { action: ACTION, reason: format!("{digest} is too big") });
+            return Err(Error::Containerd { action: READ, reason: format!("{digest} is too big") });
         }
     }
 }

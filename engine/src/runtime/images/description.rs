@@ -42,10 +42,6 @@ pub struct Step {
 }
 
 impl Description {
-    pub fn size_bytes(&self) -> u64 {
-        self.layers.iter().map(|layer| layer.size_bytes).sum()
-    }
-
     /// The oldest step first. A layer that the history does not mention is a step without a command.
     pub fn history(&self) -> Vec<Step> {
         let mut sizes = self.layers.iter().map(|layer| layer.size_bytes);

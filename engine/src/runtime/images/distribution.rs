@@ -4,6 +4,8 @@
 //! A refusal keeps its status and the pause that it asks for, which decide whether the request is repeated. The client
 //! of `oci-client` returns neither of them, so only the types of that library are used.
 
+mod upload;
+
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
@@ -34,6 +36,14 @@ pub(super) enum Transport {
     Http,
 }
 
+/// The rights that a client asks a token server for.
+#[derive(Clone, Copy)]
+pub(super) enum Access {
+    Login,
+    Pull,
+    Push,
+}
+
 /// A client of one registry with one login. All clones share its connections and tokens.
 #[derive(Clone)]
 pub(super) struct Distribution {
@@ -41,6 +51,7 @@ pub(super) struct Distribution {
     transport: Transport,
     login: Login,
     identity: Option<Identity>,
+    access: Access,
     /// The login or token that the registry wants, by repository.
     credentials: Arc<Mutex<HashMap<String, Login>>>,
 }
@@ -94,7 +105,7 @@ impl Distribution {
         login: Login,
         identity: Option<Identity>,
     ) -> Self {
-        Self { http, transport, login, identity, credentials: Arc::default() }
+        Self { http, transport, login, identity, access: Access::Pull, credentials: Arc::default() }
     }
 
     /// Gets a manifest or index, with its digest. If the image's name has a digest, the document is verified.
@@ -139,11 +150,16 @@ impl Distribution {
         path: &str,
         headers: HeaderMap,
     ) -> Result<Response, Failure> {
-        let url = format!("{}{}/{path}", self.base(image), image.repository());
-        let attempt = |credentials: &Login| {
-            let request = self.http.request(method.clone(), &url).headers(headers.clone());
-            with_credentials(request, credentials).send()
-        };
+        let url = self.url(image, path);
+        self.send_authorized(image, || self.http.request(method.clone(), &url).headers(headers.clone())).await
+    }
+
+    async fn send_authorized(
+        &self,
+        image: &Reference,
+        request: impl Fn() -> RequestBuilder,
+    ) -> Result<Response, Failure> {
+        let attempt = |credentials: &Login| with_credentials(request(), credentials).send();
         let known = self.lock().get(image.repository()).cloned();
         if let Some(credentials) = known {
             let answer = attempt(&credentials).await?;
@@ -194,7 +210,12 @@ impl Distribution {
     }
 
     fn token_request(&self, image: &Reference, server: &TokenServer) -> Result<RequestBuilder, Failure> {
-        let mut query = vec![("scope", format!("repository:{}:pull", image.repository()))];
+        let scope = |actions| ("scope", format!("repository:{}:{actions}", image.repository()));
+        let mut query = match self.access {
+            Access::Login => Vec::new(),
+            Access::Pull => vec![scope("pull")],
+            Access::Push => vec![scope("pull,push")],
+        };
         query.extend(server.service.clone().map(|service| ("service", service)));
         let has_secret = self.identity.is_some() || self.login != Login::Anonymous;
         if has_secret && self.transport == Transport::Https && !server.realm.starts_with("https:") {
@@ -214,6 +235,10 @@ impl Distribution {
             ("client_id", "swarmd".to_owned()),
         ]);
         Ok(http.post(&server.realm).form(&query))
+    }
+
+    fn url(&self, image: &Reference, path: &str) -> String {
+        format!("{}{}/{path}", self.base(image), image.repository())
     }
 
     fn base(&self, image: &Reference) -> String {

@@ -19,7 +19,6 @@ pub(crate) struct ImageInfo {
 
 /// The documents of an image for this node's platform.
 pub(super) struct Documents {
-    #[allow(dead_code)]
     pub index: Option<Fetched>,
     pub manifest: Fetched,
     pub parsed: Manifest,

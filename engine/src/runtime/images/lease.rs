@@ -4,8 +4,12 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
-use containerd_client::services::v1::{CreateRequest, DeleteRequest, ListRequest};
+use containerd_client::services::v1::{
+    AddResourceRequest, CreateRequest, DeleteRequest, ListRequest, Resource,
+};
+use tokio_util::task::TaskTracker;
 
+use super::info::{self, Documents};
 use crate::logs::timestamp;
 use crate::runtime::Error;
 use crate::runtime::client::{Client, failed, or_absent};
@@ -52,6 +56,67 @@ impl Lease {
     pub(in crate::runtime) async fn release_and_collect(self) -> Result<(), Error> {
         let request = DeleteRequest { id: self.id, sync: true };
         self.client.leases().delete(request).await.map(drop).map_err(failed("collect its garbage"))
+    }
+}
+
+/// Gives out leases for work that a client may abandon at any time.
+#[derive(Default)]
+pub(super) struct Leases {
+    releases: TaskTracker,
+}
+
+/// A lease that is also released when it is dropped.
+pub(super) struct LeaseGuard {
+    lease: Option<Lease>,
+    client: Client,
+    releases: TaskTracker,
+}
+
+impl Leases {
+    pub(super) async fn take(&self, client: &Client) -> Result<LeaseGuard, Error> {
+        let lease = Lease::take(client).await?;
+        Ok(LeaseGuard { client: lease.client(), lease: Some(lease), releases: self.releases.clone() })
+    }
+
+    /// Waits for the releases that have begun.
+    pub(super) async fn shutdown(&self) {
+        self.releases.close();
+        self.releases.wait().await;
+    }
+}
+
+impl LeaseGuard {
+    /// A client whose new objects are protected by the lease.
+    pub(super) fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Protects an image from the garbage collector, and reads its documents.
+    pub(super) async fn hold_image(&self, digest: &str) -> Result<Documents, Error> {
+        let id = self.lease.as_ref().map(|lease| lease.id.clone()).unwrap_or_default();
+        let resource = Some(Resource { id: digest.to_owned(), r#type: "content".to_owned() });
+        self.client
+            .leases()
+            .add_resource(AddResourceRequest { id, resource })
+            .await
+            .map_err(failed("hold an image"))?;
+        let documents = info::documents(&self.client, digest, digest).await?;
+        documents.ok_or_else(|| Error::NoSuchImage { image: digest.to_owned() })
+    }
+
+    pub(super) async fn release(mut self) {
+        if let Some(lease) = self.lease.take() {
+            let _ = self.releases.spawn(lease.release()).await;
+        }
+    }
+}
+
+impl Drop for LeaseGuard {
+    fn drop(&mut self) {
+        // Without a runtime the process is ending, and the next one releases the lease.
+        if let (Some(lease), Ok(runtime)) = (self.lease.take(), tokio::runtime::Handle::try_current()) {
+            self.releases.spawn_on(lease.release(), &runtime);
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 use std::net::Ipv6Addr;
 
 use oci_client::{ParseError, Reference};
+use proto::model::Registry;
 
 use crate::runtime::Error;
 
@@ -22,6 +23,18 @@ impl Name {
         }
         let reference = parse_reference(text).map_err(|error| invalid(error.to_string()))?;
         Ok(Self { reference })
+    }
+
+    /// A name for requests that concern only the registry at this address. An empty address means the Docker Hub.
+    pub(super) fn at_registry(address: &str) -> Result<Self, Error> {
+        let host = Registry::at(if address.is_empty() { "docker.io" } else { address }).to_string();
+        // Parsing a whole name would take a host without a dot for a user of the Docker Hub.
+        match !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || ".-_:[]".contains(c)) {
+            true => {
+                Ok(Self { reference: Reference::with_tag(host, "login".to_owned(), "latest".to_owned()) })
+            }
+            false => Err(Error::config("serveraddress", "expected a host, perhaps with a port")),
+        }
     }
 
     /// A full name that means the image with this digest, whatever names it has.
@@ -107,6 +120,16 @@ fn at_ipv6_address(address: &str, rest: &str) -> Result<Reference, ParseError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_login_goes_to_the_host_that_it_names() {
+        for (address, host) in
+            [("", "docker.io"), ("https://r.example:5000/v2/", "r.example:5000"), ("nas", "nas")]
+        {
+            assert_eq!(Name::at_registry(address).unwrap().registry(), host);
+        }
+        assert!(["a@b", "https://", "a b"].iter().all(|address| Name::at_registry(address).is_err()));
+    }
 
     #[test]
     fn names_are_shortened_as_in_docker() {

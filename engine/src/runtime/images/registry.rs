@@ -3,6 +3,8 @@
 //! Registries are reached by HTTPS with a verified certificate. For an insecure registry, HTTPS without verification
 //! and then plain HTTP are tried as well, and the one that has worked comes first the next time.
 
+mod upload;
+
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -18,6 +20,7 @@ use super::distribution::{Blob, Distribution, Failure, Identity, Refusal, Transp
 use super::insecure::Insecure;
 use super::name::Name;
 use crate::runtime::{Error, RegistryAuth};
+pub(super) use upload::Upload;
 
 /// A third of `RESOLVE_TIMEOUT`, which leaves time to try another transport.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -176,10 +179,10 @@ impl Registries {
         if let Some(client) = self.lock().clients.get(&key) {
             return Ok(client.clone());
         }
-        let http = self.http(registry, transport, Policy::default())?;
+        let http = self.http(registry, transport, Policy::default(), READ_TIMEOUT)?;
         let identity = match auth {
             Some(auth) if auth.registry_token.is_empty() && !auth.identity_token.is_empty() => {
-                let http = self.http(registry, transport, Policy::none())?;
+                let http = self.http(registry, transport, Policy::none(), READ_TIMEOUT)?;
                 Some(Identity { token: auth.identity_token.clone(), http })
             }
             _ => None,
@@ -198,12 +201,13 @@ impl Registries {
         registry: &str,
         transport: Transport,
         redirects: Policy,
+        read_timeout: Duration,
     ) -> Result<reqwest::Client, Error> {
         let client = reqwest::Client::builder()
             .tls_danger_accept_invalid_certs(transport == Transport::Unverified)
             .tls_certs_merge(read_certificates(&self.certs_dir, registry)?)
             .connect_timeout(CONNECT_TIMEOUT)
-            .read_timeout(READ_TIMEOUT)
+            .read_timeout(read_timeout)
             .redirect(redirects)
             .user_agent(concat!("swarmd/", env!("CARGO_PKG_VERSION")))
             .build();

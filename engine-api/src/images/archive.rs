@@ -1,0 +1,73 @@
+//! Loads and saves archives of images. Neither is held in memory.
+
+use std::time::Duration;
+
+use async_stream::stream;
+use bytes::Bytes;
+use engine::local::Local;
+use futures_util::StreamExt;
+use http::StatusCode;
+use http::header::CONTENT_LENGTH;
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use proto::with_causes;
+use serde_json::json;
+use tokio::io::{AsyncWriteExt, DuplexStream};
+
+use super::{check_platform, progress};
+use crate::error::Error;
+use crate::request::Request;
+use crate::response::{self, Answer};
+
+const BUFFER_BYTES: usize = 256 << 10;
+/// The longest pause in an archive. In `docker save | docker load`, the first byte takes as long as the whole export.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+
+/// The engine limits the size by the free space of the disk.
+pub async fn load(local: &Local, mut request: Request) -> Answer {
+    check_platform(&request)?;
+    let body = request.body.take().ok_or_else(|| Error::invalid("the request has no archive"))?;
+    let (writer, reader) = tokio::io::duplex(BUFFER_BYTES);
+    let loading = Box::pin(async { Ok(local.images.load(Box::new(reader)).await?) });
+    let ((), loaded) = tokio::try_join!(forward(body, writer), loading)?;
+    let message = |name: String| {
+        let kind = if name.starts_with("sha256:") { "image ID" } else { "image" };
+        json!({ "stream": format!("Loaded {kind}: {name}\n") })
+    };
+    Ok(progress::lines(futures_util::stream::iter(loaded.into_iter().map(message))))
+}
+
+async fn forward(mut body: Incoming, mut writer: DuplexStream) -> Result<(), Error> {
+    let stalled = |_| {
+        Error::new(StatusCode::REQUEST_TIMEOUT, format!("the archive did not go on within {IDLE_TIMEOUT:?}"))
+    };
+    while let Some(frame) = tokio::time::timeout(IDLE_TIMEOUT, body.frame()).await.map_err(stalled)? {
+        let frame = frame.map_err(|error| Error::invalid(format!("cannot read the archive: {error}")))?;
+        // If the engine has stopped reading, its own error says why.
+        if writer.write_all(&frame.into_data().unwrap_or_default()).await.is_err() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+pub async fn save(local: &Local, names: &[&str], request: &Request) -> Answer {
+    check_platform(request)?;
+    if names.is_empty() {
+        return Err(Error::invalid("invalid names: name at least one image"));
+    }
+    let archive = local.images.save(names).await?;
+    let mut chunks = archive.chunks;
+    let parts = stream! {
+        while let Some(chunk) = chunks.next().await {
+            match chunk {
+                Ok(chunk) => yield Bytes::from(chunk),
+                Err(error) => tracing::warn!(error = with_causes(&error), "cannot save an image"),
+            }
+        }
+    };
+    let mut response = response::stream("application/x-tar", parts);
+    // An error ends the chunks. The client notices that by the length.
+    response.headers_mut().insert(CONTENT_LENGTH, archive.size_bytes.into());
+    Ok(response)
+}

@@ -1,0 +1,71 @@
+//! Pushes images, with a line of progress for each layer, and checks logins.
+
+use docker_json::read::Object;
+use engine::local::Local;
+use engine::local::images::{LayerProgress, Pushed, RegistryError, repository_of};
+use engine::runtime::RegistryAuth;
+use http::StatusCode;
+use serde_json::{Value, json};
+use tokio::sync::watch;
+
+use super::progress::{self, LayerLines};
+use super::{check_platform, with_tag};
+use crate::error::Error;
+use crate::request::Request;
+use crate::response::{self, Answer};
+
+pub async fn push(local: &Local, name: &str, request: Request) -> Answer {
+    check_platform(&request)?;
+    let name = with_tag(name, &request);
+    let mut heading =
+        Some(json!({ "status": format!("The push refers to repository [{}]", repository_of(&name)) }));
+    let mut lines = LayerLines::default();
+    let report = move |layers: &Vec<LayerProgress>| {
+        let layers = layers.iter().enumerate().filter_map(|(index, layer)| {
+            let (status, bytes) = match layer.done_bytes {
+                _ if layer.existed => ("Layer already exists", None),
+                0 => ("Preparing", None),
+                done if done == layer.size_bytes => ("Pushed", None),
+                done => ("Pushing", Some((done, layer.size_bytes))),
+            };
+            lines.update(index, &layer.digest, status, bytes)
+        });
+        heading.take().into_iter().chain(layers).collect()
+    };
+    let (images, auth) = (local.images.clone(), RegistryAuth::parse(request.registry_auth())?);
+    let (sender, receiver) = watch::channel(Vec::new());
+    let work = async move {
+        Ok(images.push(&name, auth.as_ref(), &sender).await?.iter().flat_map(summary).collect())
+    };
+    progress::answer(receiver, report, work).await
+}
+
+/// A line for people, and the same for programs.
+fn summary(Pushed { name, digest, size_bytes }: &Pushed) -> [Value; 2] {
+    let tag = name.rsplit(':').next().unwrap_or_default();
+    [
+        json!({ "status": format!("{tag}: digest: {digest} size: {size_bytes}") }),
+        json!({ "progressDetail": {}, "aux": { "Tag": tag, "Digest": digest, "Size": size_bytes } }),
+    ]
+}
+
+pub async fn login(local: &Local, mut request: Request) -> Answer {
+    let body = request.json().await?;
+    Object::new(&body)?;
+    let auth = if body.is_null() { None } else { RegistryAuth::parse(&body.to_string())? };
+    let auth = auth.ok_or_else(|| Error::invalid("invalid login: it has neither a username nor a token"))?;
+    local.images.check_login(&auth).await?;
+    Ok(response::json(&json!({ "Status": "Login Succeeded", "IdentityToken": "" })))
+}
+
+impl From<RegistryError> for Error {
+    fn from(error: RegistryError) -> Self {
+        let status = match error {
+            RegistryError::Runtime(error) => return error.into(),
+            RegistryError::PushDenied { .. } => StatusCode::FORBIDDEN,
+            RegistryError::LoginDenied { .. } => StatusCode::UNAUTHORIZED,
+            RegistryError::Push { .. } | RegistryError::Login { .. } => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        Self::new(status, error.to_string())
+    }
+}

@@ -1,0 +1,74 @@
+//! Sends the requests of a push (OCI distribution specification, "Push").
+
+use std::sync::Arc;
+
+use oci_client::Reference;
+use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, LOCATION};
+use reqwest::{Body, Method, StatusCode, Url};
+
+use super::{Access, Distribution, Failure, Login, Transport, accepted, manifest_path, with_credentials};
+use crate::runtime::images::manifest::Descriptor;
+
+impl Distribution {
+    /// The same connections and login, with tokens of its own.
+    pub(in crate::runtime::images) fn with_access(self, access: Access) -> Self {
+        Self { access, credentials: Arc::default(), ..self }
+    }
+
+    /// Succeeds if the registry accepts the login, or needs none.
+    pub(in crate::runtime::images) async fn ping(&self, image: &Reference) -> Result<(), Failure> {
+        self.send_authorized(image, || self.http.get(self.base(image))).await.map(drop)
+    }
+
+    pub(in crate::runtime::images) async fn has_blob(
+        &self,
+        image: &Reference,
+        digest: &str,
+    ) -> Result<bool, Failure> {
+        match self.send(Method::HEAD, image, &format!("blobs/{digest}"), HeaderMap::new()).await {
+            Err(Failure::Refused(refusal)) if refusal.status == StatusCode::NOT_FOUND => Ok(false),
+            answer => answer.map(|_| true),
+        }
+    }
+
+    /// Uploads a blob in one request, which every registry accepts. The request before it renews an expired token.
+    pub(in crate::runtime::images) async fn put_blob(
+        &self,
+        http: &reqwest::Client,
+        image: &Reference,
+        blob: &Descriptor,
+        body: Body,
+    ) -> Result<(), Failure> {
+        let uploads = self.url(image, "blobs/uploads/");
+        let opened =
+            self.send_authorized(image, || self.http.post(&uploads).header(CONTENT_LENGTH, 0)).await?;
+        let location = opened.headers().get(LOCATION).and_then(|location| location.to_str().ok());
+        let location = location.and_then(|location| opened.url().join(location).ok());
+        let mut url = location
+            .ok_or_else(|| Failure::Unusable("the registry names no place for the upload".to_owned()))?;
+        if self.transport == Transport::Https && url.scheme() != "https" {
+            return Err(Failure::Unusable(
+                "the registry names a place without TLS for the upload".to_owned(),
+            ));
+        }
+        url.query_pairs_mut().append_pair("digest", &blob.digest);
+        // The place may be on another server, which must not get the login.
+        let is_registry = Url::parse(&uploads).is_ok_and(|registry| registry.origin() == url.origin());
+        let credentials = self.lock().get(image.repository()).filter(|_| is_registry).cloned();
+        let request =
+            http.put(url).header(CONTENT_TYPE, "application/octet-stream").header(CONTENT_LENGTH, blob.size);
+        let request = with_credentials(request.body(body), &credentials.unwrap_or(Login::Anonymous));
+        accepted(request.send().await?, false).await.map(drop)
+    }
+
+    pub(in crate::runtime::images) async fn put_manifest(
+        &self,
+        image: &Reference,
+        media_type: &str,
+        document: &[u8],
+    ) -> Result<(), Failure> {
+        let url = self.url(image, &manifest_path(image));
+        let request = || self.http.put(&url).header(CONTENT_TYPE, media_type).body(document.to_vec());
+        self.send_authorized(image, request).await.map(drop)
+    }
+}
