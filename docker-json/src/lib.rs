@@ -10,6 +10,7 @@ pub mod port;
 pub mod read;
 pub mod service;
 pub mod task;
+pub mod units;
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;

@@ -101,7 +101,7 @@ fn complete(bound: Duration, command: &mut Command) -> std::io::Result<(process:
     })
 }
 
-pub(crate) fn run(program: &str, arguments: &[&str]) -> Output {
+pub fn run(program: &str, arguments: &[&str]) -> Output {
     run_within(TIMEOUT, program, arguments)
 }
 

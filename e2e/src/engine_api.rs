@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::os::unix::net::UnixStream;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
@@ -27,33 +27,51 @@ pub fn clients() -> Vec<String> {
 impl Host {
     /// Runs one of [`clients`] with the words of `line`.
     pub fn docker(&self, client: &str, line: &str) -> Output {
-        let (socket, config) = (self.docker_socket(), self.folder().join("docker-config"));
-        let options = format!("--host unix://{} --config {}", socket.display(), config.display());
-        run(client, &Vec::from_iter(options.split(' ').chain(line.split_whitespace())))
+        self.docker_with(client, &Vec::from_iter(line.split_whitespace()))
     }
 
-    /// Sends a request such as `GET /nodes`. Returns the status and the JSON of the answer, or `null` if it is something else.
-    pub fn request(&self, request: &str, body: &str) -> (u16, Value) {
-        let text = format!("{request} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-        let answer =
-            io::read_to_string(self.send_to_api(&text)).unwrap_or_else(|error| panic!("{request}: {error}"));
-        let status = answer.split(' ').nth(1).and_then(|status| status.parse().ok());
-        let json = answer.split_once("\r\n\r\n").and_then(|(_, body)| serde_json::from_str(body).ok());
-        (status.unwrap_or_else(|| panic!("{request}: {answer}")), json.unwrap_or_default())
+    pub fn docker_with(&self, client: &str, arguments: &[&str]) -> Output {
+        let (socket, config) = (self.docker_socket(), self.folder().join("docker-config"));
+        let options = format!("--host unix://{} --config {}", socket.display(), config.display());
+        run(client, &Vec::from_iter(options.split(' ').chain(arguments.iter().copied())))
+    }
+
+    /// Calls [`request`] on this host's socket.
+    pub fn request(&self, line: &str, body: &str) -> (u16, Value) {
+        request(&self.docker_socket(), line, body)
     }
 
     /// Opens a connection and sends the text.
     pub fn send_to_api(&self, text: &str) -> UnixStream {
-        let send = || {
-            let mut stream = UnixStream::connect(self.docker_socket())?;
-            stream.set_read_timeout(Some(TIMEOUT))?;
-            stream.write_all(text.as_bytes())?;
-            io::Result::Ok(stream)
-        };
-        send().unwrap_or_else(|error| panic!("cannot reach the API of {}: {error}", self.name()))
+        send(&self.docker_socket(), text)
     }
 
-    fn docker_socket(&self) -> PathBuf {
+    pub fn docker_socket(&self) -> PathBuf {
         self.folder().join("docker.sock")
     }
+}
+
+/// Sends a request such as `GET /nodes`. Returns the status and the JSON of the answer, or `null` if it is something else.
+pub fn request(socket: &Path, line: &str, body: &str) -> (u16, Value) {
+    let answer = exchange(socket, line, body);
+    let status = answer.split(' ').nth(1).and_then(|status| status.parse().ok());
+    let json = answer.split_once("\r\n\r\n").and_then(|(_, body)| serde_json::from_str(body).ok());
+    (status.unwrap_or_else(|| panic!("{line}: {answer}")), json.unwrap_or_default())
+}
+
+/// Sends a request, and returns the whole answer.
+pub fn exchange(socket: &Path, line: &str, body: &str) -> String {
+    let head = format!("{line} HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
+    io::read_to_string(send(socket, &format!("{head}\r\n\r\n{body}")))
+        .unwrap_or_else(|error| panic!("{line}: {error}"))
+}
+
+fn send(socket: &Path, text: &str) -> UnixStream {
+    let send = || {
+        let mut stream = UnixStream::connect(socket)?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.write_all(text.as_bytes())?;
+        io::Result::Ok(stream)
+    };
+    send().unwrap_or_else(|error| panic!("cannot reach the API at {}: {error}", socket.display()))
 }

@@ -1,1 +1,117 @@
-//! Creates, lists, runs and removes containers.
+//! Finds the container of a request, and passes the request on. The swarm's tasks can be looked at and stopped, but not changed.
+
+mod config;
+mod create;
+mod host_config;
+mod inspect;
+mod lifecycle;
+mod list;
+mod logs;
+mod mounts;
+mod networking;
+mod resources;
+
+use engine::Owner;
+use engine::local::Local;
+use engine::local::containers::{self, Container, Status};
+use engine::local::processes::Target;
+use http::StatusCode;
+
+pub use list::{all, disk_usage};
+pub use networking::{connect, disconnect};
+
+use crate::error::Error;
+use crate::processes;
+use crate::request::Request;
+use crate::response::Answer;
+
+/// The actions that reach into a container.
+const PROCESS_ACTIONS: [&str; 8] =
+    ["archive", "attach", "changes", "exec", "export", "resize", "stats", "top"];
+
+/// `path` is what follows `/containers`.
+pub async fn route(local: &Local, method: &str, path: &[&str], request: Request) -> Answer {
+    match (method, path) {
+        ("GET", ["json"]) => list::list(local, request).await,
+        ("POST", ["create"]) => create::create(local, request).await,
+        ("POST", ["prune"]) => lifecycle::prune(local, request).await,
+        ("DELETE", [name]) => lifecycle::remove(local, find(local, name).await?, request).await,
+        (_, [name, action]) => act(local, method, find(local, name).await?, action, request).await,
+        _ => Err(Error::unsupported_endpoint(method, &[&["containers"], path].concat())),
+    }
+}
+
+async fn act(local: &Local, method: &str, container: Container, action: &str, request: Request) -> Answer {
+    match (method, action) {
+        ("GET", "json") => inspect::inspect(local, &container, request).await,
+        ("GET", "logs") => logs::logs(local, &container, &request),
+        ("POST", "start") => lifecycle::start(local, &container).await,
+        ("POST", "stop") => lifecycle::stop(local, &container, request).await,
+        ("POST", "restart") => lifecycle::restart(local, &container, request).await,
+        ("POST", "kill") => lifecycle::kill(local, &container, request).await,
+        ("POST", "pause") => lifecycle::done(local.containers.pause(of_user(&container)?).await),
+        ("POST", "unpause") => lifecycle::done(local.containers.unpause(of_user(&container)?).await),
+        ("POST", "rename") => {
+            let name = request.parameter("name").to_owned();
+            lifecycle::done(local.containers.rename(of_user(&container)?, &name).await)
+        }
+        ("POST", "update") => resources::update(local, &container, request).await,
+        ("POST", "wait") => lifecycle::wait(local, &container, &request),
+        _ if PROCESS_ACTIONS.contains(&action) => {
+            Box::pin(processes::route_container(local, target(&container), method, action, request)).await
+        }
+        _ => Err(Error::unsupported_endpoint(method, &["containers", &container.name, action])),
+    }
+}
+
+async fn find(local: &Local, name: &str) -> Result<Container, Error> {
+    match local.containers.find(name) {
+        Err(containers::Error::NotFound(_)) => Ok(local.tasks.find(name).await?),
+        found => Ok(found?),
+    }
+}
+
+fn is_task(container: &Container) -> bool {
+    Owner::SwarmTask.has(&container.id)
+}
+
+/// Returns the id, unless the container is a task of the swarm.
+fn of_user(container: &Container) -> Result<&str, Error> {
+    if !is_task(container) {
+        return Ok(&container.id);
+    }
+    let message = format!("container {} is a task of the swarm: change its service instead", container.name);
+    Err(Error::new(StatusCode::FORBIDDEN, message))
+}
+
+fn target(container: &Container) -> Target {
+    let config = &container.spec.config;
+    Target {
+        id: container.id.clone(),
+        name: container.name.clone(),
+        tty: config.tty,
+        open_stdin: config.open_stdin,
+        stdin_once: config.stdin_once,
+        is_running: container.state.status.has_process(),
+        is_paused: container.state.status == Status::Paused,
+        attributes: container.attributes(),
+    }
+}
+
+impl From<containers::Error> for Error {
+    fn from(error: containers::Error) -> Self {
+        use containers::Error::*;
+        let status = match error {
+            Runtime(error) => return error.into(),
+            Network(error) => return error.into(),
+            Volume(error) => return error.into(),
+            NotFound(_) => StatusCode::NOT_FOUND,
+            Ambiguous(_) | Name(_) | RestartAndRemove | SharedNetwork(_) => StatusCode::BAD_REQUEST,
+            NameInUse { .. } | Dependency { .. } => StatusCode::CONFLICT,
+            NotRunning(_) | Paused(_) | NotPaused(_) | Running(_) | Removing(_) => StatusCode::CONFLICT,
+            Interrupted => StatusCode::SERVICE_UNAVAILABLE,
+            Record(_) => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        Self::new(status, proto::with_causes(&error))
+    }
+}

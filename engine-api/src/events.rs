@@ -1,1 +1,128 @@
 //! Streams the changes to the objects of this machine.
+
+use std::future::pending;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use async_stream::stream;
+use bytes::Bytes;
+use engine::local::Local;
+use engine::local::events::{Event, Kind};
+use serde_json::json;
+
+use crate::error::Error;
+use crate::filters::Filters;
+use crate::logs::time_parameter;
+use crate::request::Request;
+use crate::response::{self, Answer};
+
+const FILTERS: [&str; 14] = [
+    "config",
+    "container",
+    "daemon",
+    "event",
+    "image",
+    "label",
+    "network",
+    "node",
+    "plugin",
+    "scope",
+    "secret",
+    "service",
+    "type",
+    "volume",
+];
+/// The filters that name an object.
+const OBJECTS: [&str; 10] =
+    ["config", "container", "daemon", "image", "network", "node", "plugin", "secret", "service", "volume"];
+
+const SWARM_KINDS: [&str; 4] = ["config", "node", "secret", "service"];
+
+pub fn events(local: &Local, request: &Request) -> Answer {
+    let filters = Filters::parse(request.parameter("filters"), &FILTERS)?;
+    // A client must not wait for ever for events that cannot come.
+    let is_local = |kind: &str| !SWARM_KINDS.iter().any(|of_swarm| kind.eq_ignore_ascii_case(of_swarm));
+    let names_swarm_object = SWARM_KINDS.iter().any(|kind| !filters.values(kind).is_empty());
+    if names_swarm_object
+        || !filters.any("type", is_local)
+        || !filters.any("scope", |scope| scope.eq_ignore_ascii_case("local"))
+    {
+        return Err(Error::unsupported("a stream of the swarm's events"));
+    }
+    let since = time_parameter("since", request.parameter("since"))?;
+    let until = time_parameter("until", request.parameter("until"))?;
+    let (past, mut live) = local.events.subscribe();
+    let is_wanted = move |event: &Event| {
+        since.is_none_or(|since| event.time >= since)
+            && until.is_none_or(|until| event.time <= until)
+            && matches(&filters, event)
+    };
+    let parts = stream! {
+        for event in past.into_iter().filter(|event| (since.is_some() || until.is_some()) && is_wanted(event)) {
+            yield line(&event);
+        }
+        loop {
+            let received = tokio::select! {
+                biased;
+                received = live.recv() => received,
+                () = reached(until) => break,
+            };
+            // A client that has fallen too far behind sees the end, and can ask again with `since`.
+            let Ok(event) = received else { break };
+            if is_wanted(&event) {
+                yield line(&event);
+            }
+        }
+    };
+    Ok(response::stream("application/json", parts))
+}
+
+async fn reached(time: Option<SystemTime>) {
+    match time {
+        Some(time) => tokio::time::sleep(time.duration_since(SystemTime::now()).unwrap_or_default()).await,
+        None => pending().await,
+    }
+}
+
+fn matches(filters: &Filters, event: &Event) -> bool {
+    let attribute = |name: &str| event.attributes.get(name).map_or("", String::as_str);
+    let is_object = |filter: &str, wanted: &str| match filter {
+        "image" => [event.id.as_str(), attribute("name"), attribute("image")].iter().any(|image| {
+            image.strip_prefix(wanted).is_some_and(|rest| rest.is_empty() || rest.starts_with([':', '@']))
+        }),
+        _ => filter == kind(event) && (event.id.starts_with(wanted) || attribute("name") == wanted),
+    };
+    // Actions such as `exec_start: sh` have details after a colon.
+    filters.any("event", |wanted| wanted == event.action || event.action.split(':').next() == Some(wanted))
+        && filters.any("type", |wanted| wanted.eq_ignore_ascii_case(kind(event)))
+        && filters.has_labels("label", &event.attributes)
+        && OBJECTS.iter().all(|filter| filters.any(filter, |wanted| is_object(filter, wanted)))
+}
+
+fn kind(event: &Event) -> &'static str {
+    match event.kind {
+        Kind::Container => "container",
+        Kind::Image => "image",
+        Kind::Network => "network",
+        Kind::Volume => "volume",
+    }
+}
+
+fn line(event: &Event) -> Bytes {
+    let time = event.time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let mut json = json!({
+        "Type": kind(event),
+        "Action": event.action,
+        "Actor": { "ID": event.id, "Attributes": event.attributes },
+        "scope": "local",
+        "time": time.as_secs(),
+        "timeNano": u64::try_from(time.as_nanos()).unwrap_or(u64::MAX),
+    });
+    // Older clients read these fields.
+    if matches!(event.kind, Kind::Container | Kind::Image) {
+        (json["status"], json["id"]) = (json!(event.action), json!(event.id));
+    }
+    if event.kind == Kind::Container {
+        json["from"] = json!(event.attributes.get("image"));
+    }
+    format!("{json}\n").into()
+}

@@ -14,18 +14,26 @@ use crate::response::{self, Answer};
 use crate::version::Version;
 
 /// The first byte of a frame. With `FAILURE`, clients end with the frame's text as their error.
-const STDOUT: u8 = 1;
-const STDERR: u8 = 2;
-const FAILURE: u8 = 3;
+pub const STDOUT: u8 = 1;
+pub const STDERR: u8 = 2;
+pub const FAILURE: u8 = 3;
 /// Older clients do not know the media type for frames.
 const MULTIPLEXED_SINCE: Version = Version(1, 42);
 
 #[derive(Clone, Copy)]
-struct Format {
+pub struct Format {
+    pub media_type: &'static str,
     /// The output of a terminal has no frames, since it is one stream.
     has_frames: bool,
     timestamps: bool,
-    details: bool,
+}
+
+/// The lines that a request asks for.
+pub struct Selection {
+    pub stdout: bool,
+    pub stderr: bool,
+    pub tail: Option<u32>,
+    pub since: Option<SystemTime>,
 }
 
 pub async fn of_service(daemon: &Daemon, name: &str, request: Request) -> Answer {
@@ -43,15 +51,11 @@ pub async fn of_task(daemon: &Daemon, name: &str, request: Request) -> Answer {
 async fn follow(daemon: &Daemon, selector: LogSelector, has_terminal: bool, request: Request) -> Answer {
     let subscription = SubscribeLogsRequest { selector: Some(selector), options: Some(options(&request)?) };
     let mut batches = daemon.logs().subscribe_logs(subscription).await?.into_inner();
-    let format = Format {
-        has_frames: !has_terminal,
-        timestamps: request.flag("timestamps"),
-        details: request.flag("details"),
-    };
+    let (format, with_ids) = (Format::read(&request, has_terminal), request.flag("details"));
     let parts = stream! {
         while let Some(batch) = batches.message().await.transpose() {
             match batch {
-                Ok(batch) => yield Bytes::from_iter(batch.messages.iter().flat_map(|message| format.line(message))),
+                Ok(batch) => yield Bytes::from_iter(batch.messages.iter().flat_map(|message| task_line(format, message, with_ids))),
                 Err(status) => {
                     yield format.frame(FAILURE, format!("{}\n", status.message()).into_bytes()).into();
                     break;
@@ -59,42 +63,58 @@ async fn follow(daemon: &Daemon, selector: LogSelector, has_terminal: bool, requ
             }
         }
     };
-    let is_multiplexed = format.has_frames && request.api_version >= MULTIPLEXED_SINCE;
-    let kind = if is_multiplexed {
-        "application/vnd.docker.multiplexed-stream"
-    } else {
-        "application/vnd.docker.raw-stream"
-    };
-    Ok(response::stream(kind, parts))
+    Ok(response::stream(format.media_type, parts))
 }
 
 fn options(request: &Request) -> Result<LogSubscriptionOptions, Error> {
-    let streams = [("stdout", LogStream::Stdout), ("stderr", LogStream::Stderr)];
-    let streams = Vec::from_iter(
-        streams.into_iter().filter(|(name, _)| request.flag(name)).map(|(_, stream)| stream.into()),
-    );
-    if streams.is_empty() {
-        return Err(Error::invalid("no stream is chosen: set stdout=true, stderr=true or both"));
-    }
-    let (tail, since) = (request.parameter("tail"), request.parameter("since"));
-    let invalid_tail =
-        |_| Error::invalid(format!("invalid tail {tail:?}: expected a number of lines or all"));
-    let lines: i32 = if tail.is_empty() || tail.eq_ignore_ascii_case("all") {
-        -1
-    } else {
-        tail.parse().map_err(invalid_tail)?
-    };
-    let invalid_since = || Error::invalid(format!("invalid since {since:?}: expected seconds since 1970"));
+    let Selection { stdout, stderr, tail, since } = Selection::read(request)?;
+    let streams = [stdout.then_some(LogStream::Stdout), stderr.then_some(LogStream::Stderr)];
     Ok(LogSubscriptionOptions {
-        streams,
+        streams: streams.into_iter().flatten().map(Into::into).collect(),
         follow: request.flag("follow"),
         // In the protocol, 0 is the whole output, -1 no line, -2 one line and so on.
-        tail: if lines < 0 { 0 } else { -i64::from(lines) - 1 },
-        since: (!since.is_empty())
-            .then(|| unix_time(since).map(Into::into).ok_or_else(invalid_since))
-            .transpose()?,
+        tail: tail.map_or(0, |lines| -i64::from(lines) - 1),
+        since: since.map(Into::into),
         can_resubscribe: false,
     })
+}
+
+fn task_line(format: Format, message: &LogMessage, with_ids: bool) -> Vec<u8> {
+    let time = message.timestamp.and_then(|time| time.try_into().ok()).unwrap_or(UNIX_EPOCH);
+    let details = message.context.as_ref().filter(|_| with_ids).map(|context| {
+        let ids = [("node", &context.node_id), ("service", &context.service_id), ("task", &context.task_id)];
+        ids.map(|(kind, id)| format!("com.docker.swarm.{kind}.id={id}")).join(",") + " "
+    });
+    let stream = if message.stream() == LogStream::Stderr { STDERR } else { STDOUT };
+    format.line(stream, time, &details.unwrap_or_default(), &message.data)
+}
+
+impl Selection {
+    pub fn read(request: &Request) -> Result<Self, Error> {
+        let (stdout, stderr, tail) =
+            (request.flag("stdout"), request.flag("stderr"), request.parameter("tail"));
+        if !stdout && !stderr {
+            return Err(Error::invalid("no stream is chosen: set stdout=true, stderr=true or both"));
+        }
+        let invalid = |_| Error::invalid(format!("invalid tail {tail:?}: expected a number of lines or all"));
+        let is_all = tail.is_empty() || tail.eq_ignore_ascii_case("all");
+        let lines: i32 = if is_all { -1 } else { tail.parse().map_err(invalid)? };
+        let since = time_parameter("since", request.parameter("since"))?;
+        Ok(Self { stdout, stderr, tail: lines.try_into().ok(), since })
+    }
+}
+
+/// Reads seconds since 1970, a time as in RFC 3339 in UTC, or an age such as `1h30m`. An empty text and 0 are no time.
+pub fn time_parameter(name: &str, text: &str) -> Result<Option<SystemTime>, Error> {
+    if ["", "0"].contains(&text) {
+        return Ok(None);
+    }
+    let ago = || SystemTime::now().checked_sub(humantime::parse_duration(text).ok()?);
+    let time = unix_time(text).or_else(|| humantime::parse_rfc3339_weak(text).ok()).or_else(ago);
+    let invalid = || {
+        Error::invalid(format!("invalid {name} {text:?}: expected seconds since 1970, or an age such as 10m"))
+    };
+    time.map(Some).ok_or_else(invalid)
 }
 
 /// Reads seconds with a fraction. A floating-point number would lose the nanoseconds.
@@ -105,23 +125,20 @@ fn unix_time(text: &str) -> Option<SystemTime> {
 }
 
 impl Format {
-    fn line(self, message: &LogMessage) -> Vec<u8> {
-        let mut line = Vec::new();
-        if self.timestamps {
-            let time = message.timestamp.and_then(|time| time.try_into().ok()).unwrap_or(UNIX_EPOCH);
-            line.extend(format!("{} ", docker_json::timestamp(time)).bytes());
-        }
-        if let Some(context) = message.context.as_ref().filter(|_| self.details) {
-            let ids =
-                [("node", &context.node_id), ("service", &context.service_id), ("task", &context.task_id)];
-            let details = ids.map(|(kind, id)| format!("com.docker.swarm.{kind}.id={id}"));
-            line.extend(format!("{} ", details.join(",")).bytes());
-        }
-        line.extend(&message.data);
-        self.frame(if message.stream() == LogStream::Stderr { STDERR } else { STDOUT }, line)
+    pub fn read(request: &Request, has_terminal: bool) -> Self {
+        let media_type = match !has_terminal && request.api_version >= MULTIPLEXED_SINCE {
+            true => "application/vnd.docker.multiplexed-stream",
+            false => "application/vnd.docker.raw-stream",
+        };
+        Self { media_type, has_frames: !has_terminal, timestamps: request.flag("timestamps") }
     }
 
-    fn frame(self, stream: u8, data: Vec<u8>) -> Vec<u8> {
+    pub fn line(self, stream: u8, time: SystemTime, details: &str, data: &[u8]) -> Vec<u8> {
+        let time = if self.timestamps { docker_json::timestamp(time) + " " } else { String::new() };
+        self.frame(stream, [time.as_bytes(), details.as_bytes(), data].concat())
+    }
+
+    pub fn frame(self, stream: u8, data: Vec<u8>) -> Vec<u8> {
         if !self.has_frames {
             return data;
         }

@@ -1,6 +1,5 @@
 //! Lists, creates and removes networks: those of this machine, and on a manager those of the swarm.
 
-#[allow(dead_code)]
 pub mod endpoints;
 mod local;
 mod swarm;

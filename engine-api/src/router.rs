@@ -9,11 +9,14 @@ use crate::daemon::Daemon;
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{self, Answer, Response};
-use crate::{images, logs, networks, nodes, processes, services, swarm, system, tasks, version, volumes};
+use crate::{
+    containers, events, images, logs, networks, nodes, processes, services, swarm, system, tasks, version,
+    volumes,
+};
 
 /// The first segments of Docker's paths of which some or all are not served.
-const UNSUPPORTED: [&str; 10] =
-    ["build", "commit", "configs", "containers", "events", "grpc", "plugins", "secrets", "session", "system"];
+const UNSUPPORTED: [&str; 8] =
+    ["build", "commit", "configs", "grpc", "plugins", "secrets", "session", "system"];
 
 pub async fn answer(daemon: &Daemon, local: &Local, request: http::Request<Incoming>) -> Response {
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
@@ -43,7 +46,9 @@ async fn route(
     match (method, segments) {
         ("GET" | "HEAD", ["_ping"]) => Ok(response::text("OK")),
         ("GET", ["version"]) => system::version(daemon).await,
-        ("GET", ["info"]) => system::info(daemon).await,
+        ("GET", ["info"]) => system::info(daemon, local).await,
+        ("GET", ["events"]) => events::events(local, &request),
+        ("GET", ["system", "df"]) => system::disk_usage(local).await,
         ("GET", ["distribution", image @ .., "json"]) => {
             system::distribution(daemon, &image.join("/"), request).await
         }
@@ -67,6 +72,9 @@ async fn route(
         ("GET", ["tasks"]) => tasks::list(daemon, request).await,
         ("GET", ["tasks", name]) => tasks::inspect(daemon, name).await,
         ("GET", ["tasks", name, "logs"]) => logs::of_task(daemon, name, request).await,
+        (_, ["containers", path @ ..]) => Box::pin(containers::route(local, method, path, request)).await,
+        ("POST", ["networks", name, "connect"]) => containers::connect(local, name, request).await,
+        ("POST", ["networks", name, "disconnect"]) => containers::disconnect(local, name, request).await,
         (_, ["networks", ..]) => networks::route(daemon, local, method, segments, request).await,
         (_, ["images" | "auth", ..]) => images::route(local, method, segments, request).await,
         (_, ["volumes", ..]) => volumes::route(local, method, segments, request).await,

@@ -2,6 +2,8 @@
 
 use std::time::SystemTime;
 
+use engine::local::Local;
+use engine::local::containers::Status;
 use proto::local::info_response::State;
 use proto::local::{InfoRequest, InfoResponse, ListImagesRequest, ResolveImageRequest};
 use proto::model::Node;
@@ -11,21 +13,15 @@ use crate::daemon::{Daemon, Object};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{self, Answer};
-use crate::{swarm, version};
+use crate::{containers, images, swarm, version, volumes};
 
 pub async fn version(daemon: &Daemon) -> Answer {
     let info = daemon.node().info(InfoRequest {}).await?.into_inner();
-    // Docker has the names of the Go language for these.
-    let architecture = match info.architecture.as_str() {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    };
     let mut details = json!({
         "ApiVersion": version::NEWEST.to_string(),
         "MinAPIVersion": version::OLDEST.to_string(),
         "Os": info.os,
-        "Arch": architecture,
+        "Arch": architecture(&info.architecture),
         "KernelVersion": info.kernel_version,
         "GitCommit": "",
         "GoVersion": "",
@@ -40,7 +36,30 @@ pub async fn version(daemon: &Daemon) -> Answer {
     Ok(response::json(&details))
 }
 
-pub async fn info(daemon: &Daemon) -> Answer {
+/// Docker has the names of the Go language for these.
+pub fn architecture(name: &str) -> &str {
+    match name {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    }
+}
+
+pub async fn disk_usage(local: &Local) -> Answer {
+    let (images, containers, volumes) = tokio::try_join!(
+        images::disk_usage(local),
+        containers::disk_usage(local),
+        volumes::disk_usage(local)
+    )?;
+    let bytes = images::layers_size(local).await?;
+    let usage = json!({ "LayersSize": bytes, "Images": images, "Containers": containers, "Volumes": volumes, "BuildCache": [] });
+    Ok(response::json(&usage))
+}
+
+pub async fn info(daemon: &Daemon, local: &Local) -> Answer {
+    let containers = containers::all(local).await?;
+    let count = |status| containers.iter().filter(|container| container.state.status == status).count();
+    let (running, paused) = (count(Status::Running), count(Status::Paused));
     let info = daemon.node().info(InfoRequest {}).await?.into_inner();
     let images = daemon.node().list_images(ListImagesRequest {}).await?.into_inner().images;
     Ok(response::json(&json!({
@@ -52,8 +71,13 @@ pub async fn info(daemon: &Daemon) -> Answer {
         "NCPU": info.nano_cpus / 1_000_000_000,
         "MemTotal": info.memory_bytes,
         "DockerRootDir": info.data_root,
-        "Containers": info.tasks_running,
-        "ContainersRunning": info.tasks_running,
+        "Containers": containers.len(),
+        "ContainersRunning": running,
+        "ContainersPaused": paused,
+        "ContainersStopped": containers.len() - running - paused,
+        "LoggingDriver": "json-file",
+        "LiveRestoreEnabled": true,
+        "DefaultRuntime": "runc",
         "Images": images.len(),
         "Labels": [],
         // Older clients look their login for Docker Hub up under this name.

@@ -1,5 +1,6 @@
 //! The containers, networks, volumes and images that users of this machine work with. See `docs/containers.md`.
 
+pub mod containers;
 pub mod events;
 pub mod images;
 pub mod networks;
@@ -12,6 +13,7 @@ use std::sync::Arc;
 
 use crate::runtime::containerd::Containerd;
 use crate::{Engine, Owner};
+use containers::{Parts, SwarmTasks, UserContainers};
 use events::Events;
 use images::ImageStore;
 use networks::LocalNetworks;
@@ -21,6 +23,8 @@ use volumes::Volumes;
 /// A handle; all clones share the same objects.
 #[derive(Clone)]
 pub struct Local {
+    pub containers: UserContainers,
+    pub tasks: SwarmTasks,
     pub events: Events,
     pub images: ImageStore,
     pub networks: LocalNetworks,
@@ -28,28 +32,24 @@ pub struct Local {
     pub volumes: Volumes,
 }
 
-#[derive(Debug, thiserror::Error)]
-pub enum OpenError {
-    #[error(transparent)]
-    Networks(#[from] networks::Error),
-    #[error(transparent)]
-    Volumes(#[from] volumes::Error),
-}
-
 impl Local {
-    /// Reads what an earlier process has saved.
+    /// Reads what an earlier process has saved, and adopts its containers.
     pub async fn open(
         engine: &Engine,
         runtime: Arc<Containerd>,
         data_root: &Path,
-    ) -> Result<Self, OpenError> {
+    ) -> Result<Self, containers::Error> {
         let events = Events::default();
-        Ok(Self {
+        let parts = Parts {
             images: ImageStore::new(runtime.clone(), events.clone()),
             networks: LocalNetworks::open(engine.networks(Owner::User), data_root, events.clone()).await?,
-            processes: Processes::new(runtime, events.clone()),
+            processes: Processes::new(runtime.clone(), events.clone()),
             volumes: Volumes::open(data_root, events.clone()).await?,
             events,
-        })
+            runtime,
+        };
+        let containers = UserContainers::open(parts.clone(), data_root).await?;
+        let Parts { runtime, events, images, networks, processes, volumes } = parts;
+        Ok(Self { containers, tasks: SwarmTasks::new(runtime), events, images, networks, processes, volumes })
     }
 }

@@ -10,6 +10,8 @@ use clap::{Parser, Subcommand, ValueEnum};
 use netdriver::SubnetPool;
 use serde::Deserialize;
 
+use crate::docker_tcp;
+
 const DATA_ROOT: &str = "/var/lib/swarmd";
 const EXEC_ROOT: &str = "/run/swarmd";
 const CGROUP_PARENT: &str = "/swarmd";
@@ -33,6 +35,10 @@ pub enum Error {
     AddressPool { value: String },
     #[error("--image-gc-threshold {value}: expected a percentage from 1 to 100")]
     ImageGcThreshold { value: u8 },
+    #[error(
+        "--docker-tcp-addr, --tlscacert, --tlscert and --tlskey go together: Docker's API is never served without TLS"
+    )]
+    DockerTcp,
     #[error("cannot determine the host name; set --hostname")]
     Hostname(#[source] nix::Error),
 }
@@ -62,6 +68,22 @@ pub struct Options {
     /// Socket for Docker's clients [default: docker.sock beside the socket of --host]
     #[arg(long, value_name = "unix://PATH")]
     docker_host: Option<String>,
+
+    /// Address and port for Docker's clients on other machines, such as 0.0.0.0:2376; needs the three --tls flags [default: none]
+    #[arg(long, value_name = "ADDR:PORT")]
+    docker_tcp_addr: Option<SocketAddr>,
+
+    /// CAs whose certificates give clients of --docker-tcp-addr full control of this machine
+    #[arg(long, value_name = "FILE")]
+    tlscacert: Option<PathBuf>,
+
+    /// Certificate that the daemon shows on --docker-tcp-addr
+    #[arg(long, value_name = "FILE")]
+    tlscert: Option<PathBuf>,
+
+    /// Private key of --tlscert
+    #[arg(long, value_name = "FILE")]
+    tlskey: Option<PathBuf>,
 
     /// Socket of a running containerd; without it swarmd runs its own
     #[arg(long, value_name = "SOCKET")]
@@ -161,6 +183,7 @@ pub struct Settings {
     pub socket: PathBuf,
     /// None: the default place, if it is free.
     pub docker_socket: Option<PathBuf>,
+    pub docker_tcp: Option<docker_tcp::Config>,
     pub containerd: Option<PathBuf>,
     pub oci_runtime: Option<PathBuf>,
     pub insecure_registries: Vec<String>,
@@ -180,6 +203,7 @@ impl Options {
     /// Reads the file that `--config` names, if there is one, and combines it with the flags.
     pub fn into_settings(self) -> Result<Settings, Error> {
         let file = self.config.as_deref().map(read).transpose()?.unwrap_or_default();
+        let docker_tcp = self.docker_tcp(&file)?;
         let exec_root = self.exec_root.or(file.exec_root).unwrap_or_else(|| EXEC_ROOT.into());
         let host =
             self.host.or(file.host).unwrap_or_else(|| format!("unix://{}/swarmd.sock", exec_root.display()));
@@ -203,6 +227,7 @@ impl Options {
                 .or(file.docker_host)
                 .map(|host| socket("docker-host", &host))
                 .transpose()?,
+            docker_tcp,
             containerd: self.containerd.or(file.containerd),
             oci_runtime: self.oci_runtime.or(file.oci_runtime),
             insecure_registries,
@@ -222,6 +247,24 @@ impl Options {
             log_level: self.log_level.or(file.log_level).unwrap_or_default(),
             log_format: self.log_format.or(file.log_format).unwrap_or_default(),
         })
+    }
+
+    fn docker_tcp(&self, file: &Self) -> Result<Option<docker_tcp::Config>, Error> {
+        let paths = [
+            (&self.tlscacert, &file.tlscacert),
+            (&self.tlscert, &file.tlscert),
+            (&self.tlskey, &file.tlskey),
+        ];
+        match (
+            self.docker_tcp_addr.or(file.docker_tcp_addr),
+            paths.map(|(flag, file)| flag.clone().or(file.clone())),
+        ) {
+            (None, [None, None, None]) => Ok(None),
+            (Some(addr), [Some(client_ca), Some(certificate), Some(key)]) => {
+                Ok(Some(docker_tcp::Config { addr, client_ca, certificate, key }))
+            }
+            _ => Err(Error::DockerTcp),
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::fs::{File, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow, bail};
@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 
 use crate::config::{Settings, Switch};
+use crate::docker_api::DockerApi;
 use crate::info::Machine;
 use crate::local_api::LocalApi;
 use crate::local_router::LocalRouter;
@@ -48,7 +49,7 @@ pub async fn run(settings: Settings) -> Result<()> {
     private_dir(&settings.exec_root)?;
     let _locks = [lock("data-root", &settings.data_root)?, lock("exec-root", &settings.exec_root)?];
     let socket = sockets::listen(&settings.socket).await?;
-    let docker_socket = sockets::listen_for_docker(&settings).await?;
+    let docker_api = DockerApi::listen(&settings).await?;
     let port_status = listen_for_port_status(&settings).await?;
     let Some(containerd) = terminated.run_until_cancelled(Box::pin(start_containerd(&settings))).await else {
         return Ok(());
@@ -61,7 +62,7 @@ pub async fn run(settings: Settings) -> Result<()> {
     let stop_engine = CancellationToken::new();
     let (engine, engine_work) = Engine::new(containerd.clone(), netdriver.clone(), stop_engine.clone());
     let engine_work = JoinSet::from_iter([engine_work]);
-    let local = Local::open(&engine, containerd.clone(), &settings.data_root).await?;
+    let local = Box::pin(Local::open(&engine, containerd.clone(), &settings.data_root)).await?;
     let (manager_availability, manager) = watch::channel(ManagerAvailability::Starting);
     let key_name = format!("swarmd:{}", crate::machine::id(&settings.exec_root));
     let certificates = CertificateDir::new(&settings.data_root).with_keyring(key_name);
@@ -88,9 +89,7 @@ pub async fn run(settings: Settings) -> Result<()> {
     }
     let api = LocalApi::new(membership, engine.images(), netdriver, machine, snapshots.clone());
     tasks.spawn(serve(socket, api, manager, stop.clone()));
-    tasks.extend(
-        docker_socket.map(|socket| serve_docker(socket, settings.socket.clone(), local, stop.clone())),
-    );
+    tasks.extend(docker_api.map(|api| api.serve(local.clone(), stop.clone())));
     tracing::info!(socket = %settings.socket.display(), "swarmd is ready");
 
     terminated.cancelled().await;
@@ -98,6 +97,7 @@ pub async fn run(settings: Settings) -> Result<()> {
     stop.cancel();
     while tasks.join_next().await.is_some() {}
     snapshots.wait().await;
+    local.containers.shutdown().await;
     stop_engine.cancel();
     engine_work.join_all().await;
     containerd.shutdown().await;
@@ -240,16 +240,6 @@ fn lock(flag: &str, dir: &Path) -> Result<Flock<File>> {
         }
         error => anyhow!("cannot lock {}: {error}", path.display()),
     })
-}
-
-async fn serve_docker(
-    (listener, path): (UnixListener, PathBuf),
-    daemon: PathBuf,
-    local: Local,
-    stop: CancellationToken,
-) {
-    engine_api::serve(listener, daemon, local, stop).await;
-    let _ = std::fs::remove_file(path);
 }
 
 async fn serve(

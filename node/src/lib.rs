@@ -3,6 +3,8 @@
 mod addr;
 mod config;
 mod daemon;
+mod docker_api;
+mod docker_tcp;
 mod error;
 mod info;
 mod local_api;

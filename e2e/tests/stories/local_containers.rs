@@ -1,1 +1,283 @@
 //! Users run containers on one machine, as the guide to container networks shows it.
+
+use std::io::Read;
+use std::thread;
+
+use e2e::engine_api::clients;
+use e2e::{Host, Lab, Output, TIMEOUT, open_files, wait};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use serde_json::{Value, json};
+
+/// Docker's client on one host.
+struct Docker<'a> {
+    host: &'a Host,
+    client: &'a str,
+    image: String,
+}
+
+impl Docker<'_> {
+    /// `IMG` stands for the image, and what follows ` -- ` is a script for the container's shell.
+    fn run(&self, line: &str) -> Output {
+        let line = line.replace("IMG", &self.image);
+        let (line, script) =
+            line.split_once(" -- ").map_or((&*line, None), |(line, script)| (line, Some(script)));
+        let script = script.into_iter().flat_map(|script| ["sh", "-c", script]);
+        self.host.docker_with(self.client, &Vec::from_iter(line.split_whitespace().chain(script)))
+    }
+
+    #[track_caller]
+    fn ok(&self, line: &str) -> String {
+        self.run(line).ok().trim().to_owned()
+    }
+
+    fn inspect(&self, name: &str) -> Value {
+        self.host.request(&format!("GET /containers/{name}/json"), "").1
+    }
+
+    fn address(&self, name: &str, network: &str) -> String {
+        self.inspect(name)["NetworkSettings"]["Networks"][network]["IPAddress"].as_str().unwrap().to_owned()
+    }
+
+    fn reaches(&self, from: &str, to: &str) -> bool {
+        self.run(&format!("exec {from} ping -c 1 -W 1 {to}")).succeeded()
+    }
+
+    #[track_caller]
+    fn wait_state(&self, name: &str, is_reached: impl Fn(&Value) -> bool) -> Value {
+        wait(&format!("{name} to change"), TIMEOUT, || {
+            let container = self.inspect(name);
+            if is_reached(&container) { Ok(container) } else { Err(container["State"].to_string()) }
+        })
+    }
+}
+
+#[test]
+fn the_guide_works_with_each_of_dockers_clients() {
+    let clients = clients();
+    let lab = Lab::new("the guide", clients.len().try_into().unwrap());
+    thread::scope(|scope| {
+        for (host, client) in lab.hosts().iter().zip(&clients) {
+            let docker = Docker { host, client, image: lab.web_image() };
+            scope.spawn(move || {
+                host.start();
+                containers_meet_on_bridges(&docker);
+                tasks_run_beside_them(&docker);
+            });
+        }
+    });
+}
+
+fn containers_meet_on_bridges(docker: &Docker<'_>) {
+    assert_eq!(docker.ok("network ls --format {{.Name}}"), "bridge\nhost\nnone");
+    docker.ok("run -itd --name=container1 --expose 80 IMG sh");
+    docker.ok("run -itd --name=container2 IMG sh");
+    let [first, second] = ["container1", "container2"].map(|name| docker.address(name, "bridge"));
+    let bridge = docker.ok("network inspect bridge");
+    assert!(bridge.contains(&first) && bridge.contains(&second), "{bridge}");
+    assert!(docker.reaches("container1", &second) && !docker.reaches("container1", "container2"));
+    assert!(docker.ok("exec container1 cat /etc/hosts").contains(&first));
+
+    docker.ok("network create --driver bridge isolated_nw");
+    docker.ok("run --network=isolated_nw -itd --name=container3 IMG sh");
+    docker.ok("network connect isolated_nw container2");
+    assert!(docker.reaches("container2", "container3") && docker.reaches("container3", "container2"));
+    assert!(!docker.reaches("container1", &docker.address("container3", "isolated_nw")));
+
+    let linked = docker.ok("run --rm --link container1:db IMG -- ping -c 1 db >/dev/null && echo $DB_PORT");
+    assert_eq!(linked, format!("tcp://{first}:80"));
+    docker.ok("network disconnect bridge container1");
+    assert!(!docker.reaches("container1", &second));
+}
+
+fn tasks_run_beside_them(docker: &Docker<'_>) {
+    let (host, before) = (docker.host, docker.ok("ps --quiet"));
+    docker.ok(&format!("swarm init --advertise-addr {}", host.addr()));
+    docker.ok("network create --driver overlay --subnet 10.0.9.0/24 my-multi-host-network");
+    docker.ok("service create -d --replicas 2 --network my-multi-host-network --restart-delay 1ms --name my-web IMG");
+    let tasks = host.wait_running("my-web", 2);
+    assert_eq!(docker.ok("ps --quiet --filter name=^my-web").lines().count(), 2);
+    assert!(docker.reaches(&tasks[0].id, &tasks[1].address("10.0.9.").to_string()));
+    assert!(docker.run(&format!("rename {} mine", tasks[0].id)).stderr.contains("is a task of the swarm"));
+    docker.ok(&format!("rm --force {}", tasks[0].id));
+    host.wait_running_without(&tasks[0], "my-web", 2);
+
+    docker.ok("swarm leave --force");
+    assert_eq!(docker.ok("ps --all --quiet"), before);
+    assert!(docker.reaches("container2", "container3"));
+}
+
+#[test]
+fn containers_are_run_changed_and_adopted() {
+    let (lab, clients) = (Lab::new("containers of a user", 1), clients());
+    let docker = &Docker { host: lab.host(1), client: &clients[clients.len() - 1], image: lab.web_image() };
+    only_clients_with_a_certificate_are_served_over_tcp(docker);
+    a_thousand_event_streams_are_served_and_leave_nothing(docker);
+    thread::scope(|scope| {
+        scope.spawn(|| exit_codes_and_mistakes_are_reported(docker));
+        scope.spawn(|| a_container_goes_through_all_states(docker));
+        scope.spawn(|| policies_and_health_checks_apply(docker));
+    });
+    containers_outlive_swarmd(docker);
+
+    docker.ok(&format!("rm --force {}", docker.ok("ps --quiet")));
+    docker.ok("container prune --force");
+    assert_eq!(docker.ok("ps --all --quiet"), "");
+    wait("no trace of the containers", TIMEOUT, || {
+        let mut left = docker.host.container_state();
+        left.retain(|line| !line.ends_with("/h1"));
+        if left.len() == 1 && docker.host.namespaces().is_empty() {
+            Ok(())
+        } else {
+            Err(format!("{left:#?}"))
+        }
+    });
+}
+
+/// Starts the daemon.
+fn only_clients_with_a_certificate_are_served_over_tcp(docker: &Docker<'_>) {
+    let (host, folder) = (docker.host, docker.host.folder().display());
+    let write = |name: String, text: String| std::fs::write(host.folder().join(name), text).unwrap();
+    for name in ["own", "other"] {
+        let mut ca = CertificateParams::default();
+        ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        ca.distinguished_name.push(rcgen::DnType::CommonName, "the operator's CA");
+        let (ca, key) = (
+            CertifiedIssuer::self_signed(ca, KeyPair::generate().unwrap()).unwrap(),
+            KeyPair::generate().unwrap(),
+        );
+        let certificate =
+            CertificateParams::new(["127.0.0.1".to_owned()]).unwrap().signed_by(&key, &ca).unwrap();
+        write(format!("{name}-ca.pem"), ca.pem());
+        write(format!("{name}.pem"), certificate.pem());
+        write(format!("{name}.key"), key.serialize_pem());
+    }
+    let tls = |name: &str| {
+        format!("--tlscacert {folder}/own-ca.pem --tlscert {folder}/{name}.pem --tlskey {folder}/{name}.key")
+    };
+    host.launch_with_more(&Vec::from_iter(
+        format!("--docker-tcp-addr 127.0.0.1:2376 {}", tls("own")).split(' '),
+    ));
+    host.wait_ready();
+
+    let client = format!("{} --config {folder}/docker-config --host tcp://127.0.0.1:2376", docker.client);
+    let count =
+        |flags: &str| host.sh(&format!("printf abc | {client} {flags} run --rm -i {} wc -c", docker.image));
+    assert_eq!(count(&format!("--tlsverify {}", tls("own"))).ok(), "3\n");
+    for flags in [
+        format!("--tlsverify {}", tls("other")),
+        format!("--tlsverify --tlscacert {folder}/own-ca.pem"),
+        String::new(),
+    ] {
+        assert!(!count(&flags).succeeded(), "{flags}");
+    }
+}
+
+fn a_thousand_event_streams_are_served_and_leave_nothing(docker: &Docker<'_>) {
+    let (host, before) = (docker.host, open_files(docker.host.pid()));
+    let read_until = |mut stream: &std::os::unix::net::UnixStream, text: &str| {
+        let (mut received, mut part) = (String::new(), [0; 1024]);
+        while !received.contains(text) {
+            let length = stream.read(&mut part).unwrap();
+            assert!(length > 0, "the stream has ended without {text:?}: {received}");
+            received += &String::from_utf8_lossy(&part[..length]);
+        }
+    };
+    let streams =
+        Vec::from_iter((0..1000).map(|_| host.send_to_api("GET /events HTTP/1.1\r\nHost: h1\r\n\r\n")));
+    streams.iter().for_each(|stream| read_until(stream, "200 OK"));
+    docker.ok("volume create seen-by-all");
+    streams.iter().for_each(|stream| read_until(stream, "seen-by-all"));
+    docker.ok("volume rm seen-by-all");
+    drop(streams);
+    wait("the streams to be closed", TIMEOUT, || match open_files(host.pid()) {
+        open if open <= before + 8 => Ok(()),
+        open => Err(format!("{open} files are open, {before} were")),
+    });
+}
+
+fn exit_codes_and_mistakes_are_reported(docker: &Docker<'_>) {
+    let ran = docker
+        .run("run --rm --name once -e A=1 -w /www -u 7 IMG -- echo $A $PWD $(id -u); echo e >&2; exit 3");
+    assert_eq!((ran.code, &*ran.stdout, &*ran.stderr), (3, "1 /www 7\n", "e\n"));
+    let mistakes = [
+        ("IMG nothing", 127, "executable file not found"),
+        ("--user nobody-here IMG", 125, "nobody-here"),
+        ("--blkio-weight 100 IMG", 125, "HostConfig.BlkioWeight"),
+        ("--network missing IMG", 125, "missing"),
+        ("--link missing IMG", 125, "No such container: missing"),
+        ("--mount type=bind,source=/missing,target=/a IMG", 125, "/missing"),
+    ];
+    for (arguments, code, text) in mistakes {
+        // The name is free again each time.
+        let failed = docker.run(&format!("run --rm --name once {arguments}"));
+        assert!(failed.code == code && failed.stderr.contains(text), "{failed}");
+    }
+}
+
+fn a_container_goes_through_all_states(docker: &Docker<'_>) {
+    let id = docker.ok(
+        "create --name life --label a=b --stop-timeout 0 IMG -- echo x >>/runs; wc -l </runs; sleep 1000",
+    );
+    assert!(docker.run("create --name life IMG").stderr.contains("is already in use by container"));
+    let wait_output = |expected: &str| {
+        wait("output", TIMEOUT, || {
+            Some(docker.ok("logs life")).filter(|logs| logs == expected).ok_or("other")
+        });
+    };
+    docker.ok("start life");
+    wait_output("1");
+    docker.ok("update --memory 32m --memory-swap 64m life");
+    docker.ok("restart life");
+    wait_output("1\n2");
+    assert_eq!(docker.inspect(&id[..12])["HostConfig"]["Memory"], 32 << 20);
+    assert!(docker.run("rm life").stderr.contains("container is running"));
+    docker.ok("pause life");
+    assert!(docker.ok("ps --filter label=a=b").contains("(Paused)"));
+    docker.ok("rename life death");
+    docker.ok("kill death");
+    assert_eq!(docker.ok("wait death"), "137");
+    docker.ok("rm death");
+    let events =
+        docker.ok(&format!("events --since 1 --until 0s --filter container={id} --format {{{{.Action}}}}"));
+    let expected =
+        "create start update kill kill die stop start restart pause rename kill unpause die destroy";
+    assert_eq!(events.replace('\n', " "), expected);
+}
+
+fn policies_and_health_checks_apply(docker: &Docker<'_>) {
+    docker.ok("run -d --name failing --restart on-failure:2 IMG -- exit 5");
+    let failed = docker.wait_state("failing", |container| container["State"]["Status"] == "exited");
+    assert_eq!((&failed["RestartCount"], &failed["State"]["ExitCode"]), (&json!(2), &json!(5)));
+
+    docker.ok("run -d --name checked --health-cmd /ok --health-interval 200ms --health-retries 1 IMG");
+    docker.wait_state("checked", |container| container["State"]["Health"]["Status"] == "unhealthy");
+    docker.ok("exec checked -- echo true >/ok; chmod +x /ok");
+    docker.wait_state("checked", |container| container["State"]["Health"]["Status"] == "healthy");
+    docker.ok("rm --force checked");
+}
+
+fn containers_outlive_swarmd(docker: &Docker<'_>) {
+    let host = docker.host;
+    docker.ok("run -d --name web --stop-timeout 0 -p 8080:80 IMG");
+    docker.ok("run -d --name sidecar --network container:web IMG sleep 1000");
+    docker.ok("run -d --name again --restart unless-stopped IMG sleep 1000");
+    docker.ok("run -d --name gone --rm IMG sleep 1000");
+    docker.ok("restart web");
+    let serves = |from: &dyn Fn() -> Output| {
+        wait("a page", TIMEOUT, || Some(from()).filter(Output::succeeded).ok_or("none"));
+    };
+    serves(&|| docker.run("exec sidecar wget -qO- http://127.0.0.1/"));
+    let pid = |name: &str| docker.inspect(name)["State"]["Pid"].clone();
+    let [web, again, gone] = ["web", "again", "gone"].map(pid);
+
+    host.kill();
+    host.sh(&format!("kill -9 {again} {gone}")).ok();
+    host.sh(&format!("busybox wget -qO- http://{}:8080/", host.addr())).ok();
+    host.start();
+    docker.wait_state("again", |container| {
+        container["State"]["Status"] == "running" && container["State"]["Pid"] != again
+    });
+    docker.wait_state("gone", |container| container["message"] == "No such container: gone");
+    assert_eq!(pid("web"), web);
+    host.sh("busybox wget -qO- http://127.0.0.1:8080/").ok();
+}

@@ -1,0 +1,186 @@
+//! Reads the settings of a container that concern this machine (`HostConfig`), but for resources, mounts and networks.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::Path;
+
+use docker_json::read::{Error, Object};
+use engine::local::containers::Spec;
+use engine::logs::writer::Limits;
+use engine::runtime::{ContainerConfig, Device, HostEntry, Ulimit};
+use serde_json::{Value, json};
+
+const CGROUP_V2: &str = "/sys/fs/cgroup/cgroup.controllers";
+/// Fields of Docker whose features swarmd lacks.
+const UNSUPPORTED: &str = "Annotations BlkioDeviceReadBps BlkioDeviceReadIOps BlkioDeviceWriteBps BlkioDeviceWriteIOps \
+    BlkioWeight BlkioWeightDevice Cgroup CgroupParent CpuCount CpuPercent CpuRealtimePeriod CpuRealtimeRuntime CpusetMems \
+    DeviceCgroupRules DeviceRequests IOMaximumBandwidth IOMaximumIOps KernelMemory KernelMemoryTCP MaskedPaths \
+    MemorySwappiness OomKillDisable ReadonlyPaths StorageOpt";
+
+/// Fails if the request asks for something that swarmd would not do.
+pub fn refuse_unsupported(json: &Object<'_>) -> Result<(), Error> {
+    for name in UNSUPPORTED.split_whitespace() {
+        let value: Value = json.get(name)?;
+        // Clients send -1 for the machine's default.
+        if is_set(&value) && value != -1 {
+            return Err(json.unsupported(name));
+        }
+    }
+    Ok(())
+}
+
+/// Clients send all fields, with an empty value for those that the user has not set.
+pub fn is_set(value: &Value) -> bool {
+    match value {
+        Value::Null => false,
+        Value::Bool(flag) => *flag,
+        Value::Number(_) => *value != 0,
+        Value::String(text) => !text.is_empty(),
+        Value::Array(items) => !items.is_empty(),
+        Value::Object(members) => !members.is_empty(),
+    }
+}
+
+pub fn read(json: &Object<'_>, spec: &mut Spec) -> Result<(), Error> {
+    refuse_unsupported(json)?;
+    word(json, "Isolation", &["default"])?;
+    word(json, "Runtime", &["runc", "io.containerd.runc.v2"])?;
+    word(json, "UsernsMode", &["host"])?;
+    // As in Docker, containers have a cgroup namespace only with version 2 of control groups.
+    word(json, "CgroupnsMode", &[if Path::new(CGROUP_V2).exists() { "private" } else { "host" }])?;
+    spec.auto_remove = json.get("AutoRemove")?;
+    extra_hosts(json, spec)?;
+    let config = &mut spec.config;
+    config.host_pid = word(json, "PidMode", &["host"])? == "host";
+    config.host_ipc = word(json, "IpcMode", &["host", "private", "shareable"])? == "host";
+    config.host_uts = word(json, "UTSMode", &["host"])? == "host";
+    (config.cap_add, config.cap_drop) = (json.get("CapAdd")?, json.get("CapDrop")?);
+    (config.privileged, config.read_only) = (json.get("Privileged")?, json.get("ReadonlyRootfs")?);
+    (config.groups, config.sysctls, config.init) =
+        (json.get("GroupAdd")?, json.get("Sysctls")?, json.get("Init")?);
+    (config.dns.search, config.dns.options) =
+        (single_words(json, "DnsSearch")?, single_words(json, "DnsOptions")?);
+    config.oom_score_adj = json.optional("OomScoreAdj")?;
+    if config.oom_score_adj.is_some_and(|score| !(-1000..=1000).contains(&score)) {
+        return Err(json.error("OomScoreAdj", "expected -1000 to 1000"));
+    }
+    config.shm_bytes = json.optional("ShmSize")?.filter(|bytes| *bytes > 0);
+    config.ulimits = json.each("Ulimits", |json| {
+        Ok(Ulimit { name: json.get("Name")?, soft: json.get("Soft")?, hard: json.get("Hard")? })
+    })?;
+    config.devices = json.each("Devices", device)?;
+    config.log_limits = log_limits(&json.object("LogConfig")?)?;
+    security_options(json, config)
+}
+
+/// The settings as `inspect` shows them. Resources and the restart policy can change, and are added then.
+pub fn describe(json: &Object<'_>) -> Result<Value, Error> {
+    let lists = "Binds CapAdd CapDrop Devices Dns DnsOptions DnsSearch ExtraHosts GroupAdd Init Links Mounts SecurityOpt \
+        Sysctls Tmpfs Ulimits VolumesFrom";
+    let defaults = [
+        (lists, Value::Null),
+        ("AutoRemove Privileged PublishAllPorts ReadonlyRootfs", json!(false)),
+        ("CgroupnsMode ContainerIDFile Isolation PidMode UTSMode UsernsMode VolumeDriver", json!("")),
+        ("ConsoleSize", json!([0, 0])),
+        ("IpcMode", json!("private")),
+        ("NetworkMode", json!("bridge")),
+        ("OomScoreAdj", json!(0)),
+        ("PortBindings", json!({})),
+        ("Runtime", json!("runc")),
+        ("ShmSize", json!(64 << 20)),
+    ];
+    let mut shown = json!({});
+    for (names, default) in defaults {
+        for name in names.split_whitespace() {
+            shown[name] = json.optional(name)?.filter(is_set).unwrap_or_else(|| default.clone());
+        }
+    }
+    let options: BTreeMap<String, String> = json.object("LogConfig")?.get("Config")?;
+    shown["LogConfig"] = json!({ "Type": "json-file", "Config": options });
+    Ok(shown)
+}
+
+/// Reads a field that is empty or has one of these values, in lower case.
+fn word(json: &Object<'_>, name: &str, allowed: &[&str]) -> Result<String, Error> {
+    let given = json.get::<String>(name)?.to_ascii_lowercase();
+    if given.is_empty() || allowed.contains(&given.as_str()) {
+        return Ok(given);
+    }
+    Err(json.error(name, format!("swarmd does not support {given:?} here, only {}", allowed.join(", "))))
+}
+
+/// These become parts of `/etc/resolv.conf`.
+fn single_words(json: &Object<'_>, name: &str) -> Result<Vec<String>, Error> {
+    let words: Vec<String> = json.get(name)?;
+    match words.iter().find(|word| !is_one_word(word)) {
+        Some(word) => Err(json.error(name, format!("{word:?} is not one word"))),
+        None => Ok(words),
+    }
+}
+
+pub fn is_one_word(text: &str) -> bool {
+    !text.is_empty() && !text.contains(|c: char| c.is_whitespace() || c.is_control())
+}
+
+fn extra_hosts(json: &Object<'_>, spec: &mut Spec) -> Result<(), Error> {
+    for entry in json.get::<Vec<String>>("ExtraHosts")? {
+        let invalid =
+            || json.error("ExtraHosts", format!("{entry:?}: expected name:address or name:host-gateway"));
+        let (name, address) =
+            entry.split_once([':', '=']).filter(|(name, _)| is_one_word(name)).ok_or_else(invalid)?;
+        if address == "host-gateway" {
+            spec.gateway_names.push(name.to_owned());
+        } else {
+            let address: IpAddr = address.trim_matches(['[', ']']).parse().map_err(|_| invalid())?;
+            spec.config.hosts.push(HostEntry { address, names: vec![name.to_owned()] });
+        }
+    }
+    Ok(())
+}
+
+fn device(json: &Object<'_>) -> Result<Device, Error> {
+    let (host, container, permissions): (String, String, String) =
+        (json.get("PathOnHost")?, json.get("PathInContainer")?, json.get("CgroupPermissions")?);
+    Ok(Device {
+        container: if container.is_empty() { &host } else { &container }.into(),
+        host: host.into(),
+        permissions: if permissions.is_empty() { "rwm".to_owned() } else { permissions },
+    })
+}
+
+fn log_limits(json: &Object<'_>) -> Result<Option<Limits>, Error> {
+    word(json, "Type", &["json-file"])?;
+    let options: BTreeMap<String, String> = json.get("Config")?;
+    let mut limits = Limits::default();
+    for (name, value) in &options {
+        let invalid = |reason: &str| json.error("Config", format!("{name}={value}: {reason}"));
+        match name.as_str() {
+            "max-size" => {
+                let bytes = docker_json::units::bytes(value).ok().filter(|bytes| *bytes > 0);
+                limits.max_bytes = bytes.ok_or_else(|| invalid("expected a size such as 10m"))?;
+            }
+            "max-file" => {
+                let files = value.parse().ok().filter(|files| *files > 0);
+                limits.max_files = files.ok_or_else(|| invalid("expected 1 or more"))?;
+            }
+            _ => return Err(invalid("swarmd supports only max-size and max-file")),
+        }
+    }
+    Ok((!options.is_empty()).then_some(limits))
+}
+
+/// swarmd applies no profile of AppArmor or SELinux, so to switch those off is obeyed as well.
+fn security_options(json: &Object<'_>, config: &mut ContainerConfig) -> Result<(), Error> {
+    for option in json.get::<Vec<String>>("SecurityOpt")? {
+        match option.split_once(['=', ':']).unwrap_or((&option, "true")) {
+            ("no-new-privileges", value @ ("true" | "false")) => config.no_new_privileges = value == "true",
+            ("seccomp", "unconfined") => config.unconfined = true,
+            ("seccomp", "builtin") | ("apparmor", "unconfined") | ("label", "disable") => {}
+            (name, _) => {
+                let known = "no-new-privileges, seccomp=unconfined, apparmor=unconfined and label=disable";
+                return Err(json.error("SecurityOpt", format!("{name}: swarmd supports only {known}")));
+            }
+        }
+    }
+    Ok(())
+}

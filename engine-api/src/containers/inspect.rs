@@ -1,0 +1,120 @@
+//! Shows one container.
+
+use std::time::SystemTime;
+
+use docker_json::timestamp;
+use engine::local::Local;
+use engine::local::containers::{Container, Health, State, Status};
+use serde_json::{Map, Value, json};
+
+use super::{mounts, resources};
+use crate::error::Error;
+use crate::networks::endpoints::network_settings;
+use crate::request::Request;
+use crate::response::{self, Answer};
+
+/// Docker's time for what has not happened.
+const NEVER: &str = "0001-01-01T00:00:00Z";
+
+pub async fn inspect(local: &Local, container: &Container, request: Request) -> Answer {
+    let (spec, program) = (&container.spec, program(container));
+    let mut host_config = spec.description["HostConfig"].clone();
+    resources::describe(spec, &mut host_config);
+    if let Some(other) = &spec.network_of {
+        host_config["NetworkMode"] = format!("container:{other}").into();
+    }
+    let mut shown = json!({
+        "Id": container.id,
+        "Name": format!("/{}", container.name),
+        "Created": timestamp(container.created),
+        "Path": program.first(),
+        "Args": program.get(1..).unwrap_or_default(),
+        "State": state(&container.state),
+        "Image": spec.image_id,
+        "RestartCount": container.state.restarts,
+        "Platform": "linux",
+        "Config": config(container),
+        "HostConfig": host_config,
+        "Mounts": mounts::describe(local, container),
+        "NetworkSettings": network_settings(&local.networks.describe(&container.id), &spec.exposed_ports),
+    });
+    if request.flag("size") {
+        add_sizes(local, container, &mut shown).await?;
+    }
+    Ok(response::json(&shown))
+}
+
+pub async fn add_sizes(_: &Local, _: &Container, _: &mut Value) -> Result<(), Error> {
+    Err(Error::unsupported("the size of a container"))
+}
+
+/// The program and its arguments.
+pub fn program(container: &Container) -> Vec<&str> {
+    let config = &container.spec.config;
+    config.command.iter().chain(&config.args).map(String::as_str).collect()
+}
+
+pub fn status_word(status: Status) -> &'static str {
+    match status {
+        Status::Created => "created",
+        Status::Running => "running",
+        Status::Paused => "paused",
+        Status::Restarting => "restarting",
+        Status::Exited => "exited",
+        Status::Removing | Status::Removed => "removing",
+        Status::Dead => "dead",
+    }
+}
+
+fn config(container: &Container) -> Value {
+    let (spec, config) = (&container.spec, &container.spec.config);
+    let exposed = Map::from_iter(spec.exposed_ports.iter().map(|port| (port.clone(), json!({}))));
+    let mut shown = json!({
+        "Hostname": config.hostname,
+        "Domainname": config.domainname,
+        "User": config.user,
+        "Tty": config.tty,
+        "OpenStdin": config.open_stdin,
+        "StdinOnce": config.stdin_once,
+        "Env": config.env,
+        "Cmd": config.args,
+        "Image": spec.image,
+        "WorkingDir": config.dir,
+        "Labels": config.labels,
+        "ExposedPorts": Some(exposed).filter(|ports| !ports.is_empty()),
+    });
+    for (name, value) in spec.description["Config"].as_object().into_iter().flatten() {
+        shown[name] = value.clone();
+    }
+    shown
+}
+
+fn state(state: &State) -> Value {
+    let time = |time: Option<SystemTime>| time.map_or_else(|| NEVER.to_owned(), timestamp);
+    let mut shown = json!({
+        "Status": status_word(state.status),
+        "Running": state.status.is_active(),
+        "Paused": state.status == Status::Paused,
+        "Restarting": state.status == Status::Restarting,
+        "Dead": state.status == Status::Dead,
+        "OOMKilled": state.oom_killed,
+        "Pid": state.pid,
+        "ExitCode": if state.status.has_process() { 0 } else { state.exit_code },
+        "Error": state.error,
+        "StartedAt": time(state.started),
+        "FinishedAt": time(state.finished),
+    });
+    if let Some(checked) = &state.health {
+        shown["Health"] = health(checked, state.status);
+    }
+    shown
+}
+
+fn health(health: &Health, status: Status) -> Value {
+    let probes = health.probes.iter().map(|probe| {
+        let code = probe.exit_code.map_or(-1, i64::from);
+        json!({ "Start": timestamp(probe.start), "End": timestamp(probe.end), "ExitCode": code, "Output": probe.output })
+    });
+    let word = if status == Status::Running { health.status.as_str() } else { "unhealthy" };
+    json!({ "Status": word, "FailingStreak": health.failing_streak, "Log": Vec::from_iter(probes) })
+}

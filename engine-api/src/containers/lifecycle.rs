@@ -1,0 +1,127 @@
+//! Starts, stops and removes containers, and waits for them.
+
+use engine::local::Local;
+use engine::local::containers::{self, Container, Status, StopOptions};
+use engine::runtime::Signal;
+use futures_util::stream;
+use http::StatusCode;
+use serde_json::json;
+
+use super::{config, is_task, of_user};
+use crate::error::Error;
+use crate::filters::Filters;
+use crate::images::selection::{has_prune_labels, until};
+use crate::request::Request;
+use crate::response::{self, Answer};
+
+pub fn done(outcome: Result<(), containers::Error>) -> Answer {
+    changed(outcome.map(|()| true))
+}
+
+fn changed(outcome: Result<bool, containers::Error>) -> Answer {
+    Ok(response::empty(if outcome? { StatusCode::NO_CONTENT } else { StatusCode::NOT_MODIFIED }))
+}
+
+pub async fn start(local: &Local, container: &Container) -> Answer {
+    changed(local.containers.start(of_user(container)?).await)
+}
+
+pub async fn stop(local: &Local, container: &Container, request: Request) -> Answer {
+    let options = stop_options(&request)?;
+    match is_task(container) {
+        true => done(local.tasks.stop(&container.id, options).await),
+        false => changed(local.containers.stop(&container.id, options).await),
+    }
+}
+
+pub async fn restart(local: &Local, container: &Container, request: Request) -> Answer {
+    let options = stop_options(&request)?;
+    done(local.containers.restart(of_user(container)?, options).await)
+}
+
+pub async fn kill(local: &Local, container: &Container, request: Request) -> Answer {
+    let signal = signal(&request)?.unwrap_or(Signal::KILL);
+    done(match is_task(container) {
+        true => local.tasks.kill(&container.id, signal).await,
+        false => local.containers.kill(&container.id, signal).await,
+    })
+}
+
+pub async fn remove(local: &Local, container: Container, request: Request) -> Answer {
+    if request.flag("link") {
+        return Err(Error::unsupported("the removal of a link"));
+    }
+    let (force, with_volumes) = (request.flag("force"), request.flag("v"));
+    // The swarm removes the container of a task that has ended.
+    done(match is_task(&container) && force {
+        true => local.tasks.stop(&container.id, StopOptions::KILL).await,
+        false => local.containers.remove(of_user(&container)?, force, with_volumes).await,
+    })
+}
+
+pub async fn prune(local: &Local, request: Request) -> Answer {
+    let filters = Filters::parse(request.parameter("filters"), &["label", "label!", "until"])?;
+    let until = until(&filters)?;
+    let is_meant = |container: &Container| {
+        !container.state.status.is_active()
+            && until.is_none_or(|until| container.created < until)
+            && has_prune_labels(&filters, &container.spec.config.labels)
+    };
+    let (mut removed, mut bytes) = (Vec::new(), 0);
+    for container in local.containers.list().into_iter().filter(is_meant) {
+        let size = 0;
+        match local.containers.remove(&container.id, false, false).await {
+            Ok(()) => {
+                removed.push(container.id);
+                bytes += size;
+            }
+            // Another client has started or removed it meanwhile.
+            Err(containers::Error::Running(_) | containers::Error::NotFound(_)) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(response::json(&json!({ "ContainersDeleted": removed, "SpaceReclaimed": bytes })))
+}
+
+/// The head of the answer is sent at once. Clients take it as the sign that they cannot miss the end any more.
+pub fn wait(local: &Local, container: &Container, request: &Request) -> Answer {
+    let mut changes = local.containers.watch(of_user(container)?)?;
+    let (exits, condition) = (changes.borrow().state.exits, request.parameter("condition"));
+    let is_met: fn(&Container, u64) -> bool = match condition.to_ascii_lowercase().as_str() {
+        "" | "not-running" => |now, _| !now.state.status.is_active(),
+        "next-exit" => |now, exits| now.state.exits > exits,
+        "removed" => |now, _| now.state.status == Status::Dead,
+        _ => {
+            return Err(Error::invalid(format!(
+                "invalid condition {condition:?}: expected not-running, next-exit or removed"
+            )));
+        }
+    };
+    let result = async move {
+        // The sender ends only after the status has become `Removed`, or with swarmd.
+        let waited = changes.wait_for(|now| now.state.status == Status::Removed || is_met(now, exits)).await;
+        let result = match waited.map(|now| now.state.clone()) {
+            Ok(state) if state.status == Status::Dead => {
+                json!({ "StatusCode": state.exit_code, "Error": { "Message": state.error } })
+            }
+            Ok(state) => json!({ "StatusCode": state.exit_code }),
+            Err(_) => json!({ "StatusCode": -1, "Error": { "Message": "swarmd is stopping" } }),
+        };
+        format!("{result}\n").into()
+    };
+    Ok(response::stream("application/json", stream::once(result)))
+}
+
+fn stop_options(request: &Request) -> Result<StopOptions, Error> {
+    let seconds = request.parameter("t");
+    let invalid = |_| Error::invalid(format!("invalid t {seconds:?}: expected seconds"));
+    let seconds = (!seconds.is_empty()).then(|| seconds.parse().map_err(invalid)).transpose()?;
+    Ok(StopOptions { signal: signal(request)?, grace: seconds.map(config::grace) })
+}
+
+fn signal(request: &Request) -> Result<Option<Signal>, Error> {
+    let name = request.parameter("signal");
+    let invalid =
+        |_| Error::invalid(format!("invalid signal: {name}: use a name such as SIGTERM, or a number"));
+    (!name.is_empty()).then(|| name.parse().map_err(invalid)).transpose()
+}

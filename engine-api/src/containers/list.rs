@@ -1,0 +1,208 @@
+//! Lists the containers of this machine, the newest first.
+
+use std::cmp::Reverse;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use engine::local::Local;
+use engine::local::containers::{Container, HealthStatus, State, Status};
+use engine::runtime::{Mount, MountKind};
+use regex::RegexSet;
+use serde_json::{Value, json};
+
+use super::config::with_protocol;
+use super::{find, inspect, is_task, mounts};
+use crate::error::Error;
+use crate::filters::Filters;
+use crate::networks::endpoints::{listed_networks, listed_ports};
+use crate::request::Request;
+use crate::response::{self, Answer};
+
+const FILTERS: [&str; 14] = [
+    "ancestor", "before", "exited", "expose", "health", "id", "is-task", "label", "name", "network",
+    "publish", "since", "status", "volume",
+];
+const STATUSES: [&str; 7] = ["created", "running", "paused", "restarting", "exited", "removing", "dead"];
+
+/// The filters of a request, with the names in them looked up.
+struct Selection {
+    filters: Filters,
+    names: RegexSet,
+    images: Vec<String>,
+    before: Option<SystemTime>,
+    since: Option<SystemTime>,
+    are_tasks: Vec<bool>,
+}
+
+/// The containers of users and the swarm's tasks.
+pub async fn all(local: &Local) -> Result<Vec<Container>, Error> {
+    let mut containers = local.tasks.list().await?;
+    containers.extend(local.containers.list());
+    containers.sort_by_key(|container| Reverse(container.created));
+    Ok(containers)
+}
+
+pub async fn list(local: &Local, request: Request) -> Answer {
+    let selection = Selection::read(local, Filters::parse(request.parameter("filters"), &FILTERS)?).await?;
+    let limit = request.parameter("limit");
+    let invalid = |_| Error::invalid(format!("invalid limit {limit:?}: expected a number"));
+    let limit: i64 = if limit.is_empty() { 0 } else { limit.parse().map_err(invalid)? };
+    let limit = usize::try_from(limit).ok().filter(|limit| *limit > 0);
+    let (with_sizes, with_ended) = (
+        request.flag("size"),
+        request.flag("all") || limit.is_some() || !selection.filters.values("status").is_empty(),
+    );
+    let mut listed = Vec::new();
+    for container in all(local).await? {
+        if limit == Some(listed.len())
+            || !(with_ended || container.state.status.is_active())
+            || !selection.has(&container)
+        {
+            continue;
+        }
+        let mut shown = summary(local, &container);
+        if selection.has_network_of(&shown) {
+            if with_sizes {
+                inspect::add_sizes(local, &container, &mut shown).await?;
+            }
+            listed.push(shown);
+        }
+    }
+    Ok(response::list(listed))
+}
+
+pub async fn disk_usage(local: &Local) -> Result<Vec<Value>, Error> {
+    let mut listed = Vec::new();
+    for container in all(local).await? {
+        let mut shown = summary(local, &container);
+        inspect::add_sizes(local, &container, &mut shown).await?;
+        listed.push(shown);
+    }
+    Ok(listed)
+}
+
+impl Selection {
+    async fn read(local: &Local, filters: Filters) -> Result<Self, Error> {
+        filters.choices("status", &STATUSES.map(|word| (word, ())))?;
+        filters.choices("health", &["starting", "healthy", "unhealthy", "none"].map(|word| (word, ())))?;
+        if let Some(code) = filters.values("exited").iter().find(|code| code.parse::<u32>().is_err()) {
+            return Err(Error::invalid(format!("invalid filter 'exited={code}': expected an exit code")));
+        }
+        let names = RegexSet::new(filters.values("name"));
+        let names =
+            names.map_err(|_| Error::invalid("invalid filter 'name': expected a regular expression"))?;
+        let (mut images, mut times) = (Vec::new(), [None; 2]);
+        for image in filters.values("ancestor") {
+            images.extend(local.images.inspect(image).await.ok().map(|image| image.id));
+        }
+        for (time, filter) in times.iter_mut().zip(["before", "since"]) {
+            if let Some(name) = filters.values(filter).last() {
+                *time = Some(find(local, name).await?.created);
+            }
+        }
+        let are_tasks =
+            filters.choices("is-task", &[("true", true), ("1", true), ("false", false), ("0", false)])?;
+        Ok(Self { filters, names, images, before: times[0], since: times[1], are_tasks })
+    }
+
+    fn has(&self, container: &Container) -> bool {
+        let (filters, spec, state) = (&self.filters, &container.spec, &container.state);
+        let health = state.health.as_ref().map_or("none", |health| health.status.as_str());
+        let has_name =
+            || self.names.is_match(&container.name) || self.names.is_match(&format!("/{}", container.name));
+        filters.any("id", |id| container.id.starts_with(id))
+            && (self.names.is_empty() || has_name())
+            && filters.has_labels("label", &spec.config.labels)
+            && filters.any("status", |word| word.eq_ignore_ascii_case(inspect::status_word(state.status)))
+            && filters.any("health", |word| word.eq_ignore_ascii_case(health))
+            && filters
+                .any("exited", |code| state.status == Status::Exited && code.parse() == Ok(state.exit_code))
+            && filters.any("ancestor", |image| image == spec.image || self.images.contains(&spec.image_id))
+            && filters.any("volume", |wanted| spec.config.mounts.iter().any(|mount| is_mount(mount, wanted)))
+            && (self.are_tasks.is_empty() || self.are_tasks.contains(&is_task(container)))
+            && self.before.is_none_or(|before| container.created < before)
+            && self.since.is_none_or(|since| container.created > since)
+    }
+
+    fn has_network_of(&self, summary: &Value) -> bool {
+        let networks = || summary["NetworkSettings"]["Networks"].as_object().into_iter().flatten();
+        let has_port = |field: &str, wanted: &str| {
+            summary["Ports"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .any(|port| is_port(&port[field], &port["Type"], wanted))
+        };
+        let is_network = |wanted: &str, name: &str, settings: &Value| {
+            name == wanted || settings["NetworkID"].as_str().is_some_and(|id| id.starts_with(wanted))
+        };
+        self.filters
+            .any("network", |wanted| networks().any(|(name, settings)| is_network(wanted, name, settings)))
+            && self.filters.any("expose", |wanted| has_port("PrivatePort", wanted))
+            && self.filters.any("publish", |wanted| has_port("PublicPort", wanted))
+    }
+}
+
+fn is_mount(mount: &Mount, wanted: &str) -> bool {
+    mount.target.as_os_str() == wanted
+        || match &mount.kind {
+            MountKind::Volume { name, .. } => name.as_deref() == Some(wanted),
+            MountKind::Bind { source, .. } => source.as_os_str() == wanted,
+            MountKind::Tmpfs(_) => false,
+        }
+}
+
+/// `wanted` is such as `80`, `53/udp` or `8000-8080`.
+fn is_port(number: &Value, protocol: &Value, wanted: &str) -> bool {
+    let wanted = with_protocol(wanted);
+    let Some((range, wanted_protocol)) = wanted.split_once('/') else { return false };
+    let (first, last) = range.split_once('-').unwrap_or((range, range));
+    match (first.parse(), last.parse(), number.as_u64()) {
+        (Ok(first), Ok(last), Some(number)) => {
+            protocol == wanted_protocol && (first..=last).contains(&number)
+        }
+        _ => false,
+    }
+}
+
+fn summary(local: &Local, container: &Container) -> Value {
+    let (spec, network) = (&container.spec, local.networks.describe(&container.id));
+    let quoted = |word: &str| if word.contains(' ') { format!("'{word}'") } else { word.to_owned() };
+    let exposed = if container.state.status.has_process() { &spec.exposed_ports[..] } else { &[] };
+    json!({
+        "Id": container.id,
+        "Names": [format!("/{}", container.name)],
+        "Image": spec.image,
+        "ImageID": spec.image_id,
+        "Command": Vec::from_iter(inspect::program(container).into_iter().map(quoted)).join(" "),
+        "Created": container.created.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs(),
+        "Labels": spec.config.labels,
+        "State": inspect::status_word(container.state.status),
+        "Status": status(&container.state),
+        "HostConfig": { "NetworkMode": spec.description["HostConfig"]["NetworkMode"].as_str().unwrap_or("default") },
+        "Ports": listed_ports(&network, exposed),
+        "NetworkSettings": { "Networks": listed_networks(&network) },
+        "Mounts": mounts::describe(local, container),
+    })
+}
+
+/// The column STATUS of `docker ps`.
+fn status(state: &State) -> String {
+    let age = |time: Option<SystemTime>| {
+        docker_json::units::age(time.and_then(|time| time.elapsed().ok()).unwrap_or_default())
+    };
+    let remark = match state.health.as_ref().map(|health| health.status) {
+        _ if state.status == Status::Paused => " (Paused)",
+        Some(HealthStatus::Starting) => " (health: starting)",
+        Some(HealthStatus::Healthy) => " (healthy)",
+        Some(HealthStatus::Unhealthy) => " (unhealthy)",
+        None => "",
+    };
+    match state.status {
+        Status::Running | Status::Paused => format!("Up {}{remark}", age(state.started)),
+        Status::Restarting => format!("Restarting ({}) {} ago", state.exit_code, age(state.finished)),
+        Status::Exited => format!("Exited ({}) {} ago", state.exit_code, age(state.finished)),
+        Status::Removing | Status::Removed => "Removal In Progress".to_owned(),
+        Status::Created => "Created".to_owned(),
+        Status::Dead => "Dead".to_owned(),
+    }
+}

@@ -1,0 +1,263 @@
+//! Reads the five ways to give a container a mount: `Binds`, `Mounts`, `Tmpfs`, `VolumesFrom`, and `Volumes` of its `Config`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use docker_json::read::{self, Object};
+use engine::local::Local;
+use engine::local::containers::{Container, VolumeMount};
+use engine::local::volumes::VolumeSpec;
+use engine::runtime::{Mount, MountKind, Propagation, TmpfsOptions};
+use serde_json::{Value, json};
+
+use crate::error::Error;
+
+const PROPAGATIONS: [Propagation; 6] = {
+    use Propagation::*;
+    [RPrivate, Private, RShared, Shared, RSlave, Slave]
+};
+/// Options of `-v` that have no effect without SELinux, or on Linux.
+const WITHOUT_EFFECT: [&str; 5] = ["z", "Z", "cached", "delegated", "consistent"];
+/// Each mount is compared with the others.
+const MAX_MOUNTS: usize = 1000;
+
+#[derive(Default)]
+pub struct Mounts {
+    pub volumes: Vec<VolumeMount>,
+    pub others: Vec<Mount>,
+    /// The sources of bind mounts that become directories if they are missing.
+    created: Vec<PathBuf>,
+    /// The driver of volumes that name none.
+    driver: String,
+}
+
+/// `declared` has the targets that get a volume without a name, unless another mount has them.
+pub fn read<'a>(
+    local: &Local,
+    json: &Object<'_>,
+    declared: impl Iterator<Item = &'a String>,
+) -> Result<Mounts, Error> {
+    let mut mounts = Mounts { driver: json.get("VolumeDriver")?, ..Mounts::default() };
+    for bind in json.get::<Vec<String>>("Binds")? {
+        mounts.add_bind(&bind).map_err(|reason| json.error("Binds", format!("{bind:?}: {reason}")))?;
+    }
+    for mount in json.each("Mounts", |json| Ok(json.clone()))? {
+        mounts.add_mount(&mount)?;
+    }
+    for (target, options) in json.get::<BTreeMap<String, String>>("Tmpfs")? {
+        let options = options.split(',').filter(|option| !option.is_empty()).map(str::to_owned).collect();
+        let kind = MountKind::Tmpfs(TmpfsOptions { options, ..TmpfsOptions::default() });
+        mounts.others.push(Mount { target: clean(&target), read_only: false, kind });
+    }
+    for source in json.get::<Vec<String>>("VolumesFrom")? {
+        let (name, access) = source.split_once(':').unwrap_or((&source, "rw"));
+        if !["ro", "rw"].contains(&access) {
+            return Err(json.error("VolumesFrom", format!("{source:?}: expected container[:ro|rw]")).into());
+        }
+        // With 404 a client would look for a missing image.
+        let other =
+            local.containers.find(name).map_err(|error| json.error("VolumesFrom", error.to_string()))?;
+        mounts.add_those_of(&other, access == "ro");
+    }
+    let taken = mounts.targets();
+    for target in BTreeSet::from_iter(declared.map(|target| clean(target))).difference(&taken) {
+        mounts.add_volume(None, target.clone(), false, true);
+    }
+    if mounts.volumes.len() + mounts.others.len() > MAX_MOUNTS {
+        return Err(Error::invalid(format!("a container can have at most {MAX_MOUNTS} mounts")));
+    }
+    Ok(mounts)
+}
+
+impl Mounts {
+    pub fn create_sources(&self) -> Result<(), Error> {
+        self.created.iter().filter(|source| !source.exists()).try_for_each(|source| {
+            let failed = |error| {
+                Error::invalid(format!("cannot create {}, the source of a mount: {error}", source.display()))
+            };
+            std::fs::create_dir_all(source).map_err(failed)
+        })
+    }
+
+    fn targets(&self) -> BTreeSet<PathBuf> {
+        let of_volumes = self.volumes.iter().map(|mount| &mount.target);
+        of_volumes.chain(self.others.iter().map(|mount| &mount.target)).cloned().collect()
+    }
+
+    fn add_volume(&mut self, name: Option<&str>, target: PathBuf, read_only: bool, copy: bool) {
+        let volume = VolumeSpec {
+            name: name.map(str::to_owned),
+            driver: self.driver.clone(),
+            ..VolumeSpec::default()
+        };
+        self.volumes.push(VolumeMount { volume, target, read_only, copy });
+    }
+
+    /// Reads `[source:]target[:options]`. A source that is no absolute path is the name of a volume.
+    fn add_bind(&mut self, text: &str) -> Result<(), String> {
+        let (source, target, options) = match Vec::from_iter(text.split(':'))[..] {
+            [target] => (None, target, ""),
+            [source, target] if !source.is_empty() => (Some(source), target, ""),
+            [source, target, options] if !source.is_empty() => (Some(source), target, options),
+            _ => return Err("expected [source:]target[:options]".to_owned()),
+        };
+        if !target.starts_with('/') {
+            return Err(format!("the target {target:?} is not an absolute path"));
+        }
+        let is_bind = source.is_some_and(|source| source.starts_with('/'));
+        let (mut read_only, mut copy, mut propagation) = (None, true, None);
+        for option in options.split(',').filter(|option| !option.is_empty()) {
+            match (option, named_propagation(option)) {
+                ("ro" | "rw", _) if read_only.is_none() => read_only = Some(option == "ro"),
+                ("nocopy", _) if !is_bind => copy = false,
+                (_, Some(named)) if is_bind && propagation.is_none() => propagation = Some(named),
+                _ if WITHOUT_EFFECT.contains(&option) => {}
+                _ => {
+                    return Err(format!(
+                        "invalid mode {option:?}: use ro or rw, nocopy for a volume, a propagation for a path"
+                    ));
+                }
+            }
+        }
+        let (target, read_only) = (clean(target), read_only.unwrap_or_default());
+        match source.filter(|_| is_bind).map(clean) {
+            Some(source) => {
+                self.created.push(source.clone());
+                let kind =
+                    MountKind::Bind { source, propagation: propagation.unwrap_or_default(), recursive: true };
+                self.others.push(Mount { target, read_only, kind });
+            }
+            None => self.add_volume(source, target, read_only, copy),
+        }
+        Ok(())
+    }
+
+    fn add_mount(&mut self, json: &Object<'_>) -> Result<(), read::Error> {
+        let (source, target, read_only) =
+            (json.get::<String>("Source")?, clean(&json.get::<String>("Target")?), json.get("ReadOnly")?);
+        let kind = match json.get::<String>("Type")?.to_ascii_lowercase().as_str() {
+            "bind" => self.bind(&json.object("BindOptions")?, clean(&source))?,
+            "tmpfs" if source.is_empty() => tmpfs(&json.object("TmpfsOptions")?)?,
+            "tmpfs" => return Err(json.error("Source", "a tmpfs has none")),
+            "volume" => {
+                let options = json.object("VolumeOptions")?;
+                options.refuse(&["Subpath"])?;
+                let driver = options.object("DriverConfig")?;
+                let (name, labels) = (Some(source).filter(|name| !name.is_empty()), options.get("Labels")?);
+                let volume =
+                    VolumeSpec { name, labels, driver: driver.get("Name")?, options: driver.get("Options")? };
+                self.volumes.push(VolumeMount {
+                    volume,
+                    target,
+                    read_only,
+                    copy: !options.get::<bool>("NoCopy")?,
+                });
+                return Ok(());
+            }
+            other => return Err(json.error("Type", format!("{other:?} is not one of bind, volume, tmpfs"))),
+        };
+        self.others.push(Mount { target, read_only, kind });
+        Ok(())
+    }
+
+    fn bind(&mut self, json: &Object<'_>, source: PathBuf) -> Result<MountKind, read::Error> {
+        json.refuse(&["ReadOnlyForceRecursive"])?;
+        let propagation = match json.get::<String>("Propagation")?.as_str() {
+            "" => Propagation::default(),
+            name => named_propagation(name)
+                .ok_or_else(|| json.error("Propagation", format!("{name:?} is unknown")))?,
+        };
+        self.created
+            .extend((json.get::<bool>("CreateMountpoint")? && source.is_absolute()).then(|| source.clone()));
+        Ok(MountKind::Bind { source, propagation, recursive: !json.get::<bool>("NonRecursive")? })
+    }
+
+    fn add_those_of(&mut self, other: &Container, read_only: bool) {
+        let taken = self.targets();
+        for mount in other.spec.config.mounts.iter().filter(|mount| !taken.contains(&mount.target)) {
+            let read_only = read_only || mount.read_only;
+            match &mount.kind {
+                MountKind::Volume { name, .. } => {
+                    self.add_volume(name.as_deref(), mount.target.clone(), read_only, false);
+                }
+                MountKind::Bind { .. } => self.others.push(Mount { read_only, ..mount.clone() }),
+                MountKind::Tmpfs(_) => {}
+            }
+        }
+    }
+}
+
+fn tmpfs(json: &Object<'_>) -> Result<MountKind, read::Error> {
+    Ok(MountKind::Tmpfs(TmpfsOptions {
+        size_bytes: json.optional("SizeBytes")?.filter(|bytes| *bytes > 0),
+        mode: json.optional("Mode")?.filter(|mode| *mode > 0),
+        options: json.get::<Vec<Vec<String>>>("Options")?.iter().map(|option| option.join("=")).collect(),
+    }))
+}
+
+fn named_propagation(name: &str) -> Option<Propagation> {
+    PROPAGATIONS.into_iter().find(|known| known.as_str().eq_ignore_ascii_case(name))
+}
+
+/// Removes repeated slashes and one at the end.
+fn clean(path: &str) -> PathBuf {
+    Path::new(path).components().collect()
+}
+
+/// The `Mounts` of a container, as `inspect` and the list show them.
+pub fn describe(_: &Local, container: &Container) -> Value {
+    let describe = |mount: &Mount| {
+        let mut shown = match &mount.kind {
+            MountKind::Bind { source, propagation, .. } => {
+                json!({ "Type": "bind", "Source": source, "Propagation": propagation.as_str() })
+            }
+            MountKind::Volume { name, .. } => {
+                let source = "";
+                json!({ "Type": "volume", "Name": name, "Source": source, "Driver": "local", "Propagation": "" })
+            }
+            MountKind::Tmpfs(_) => json!({ "Type": "tmpfs", "Source": "", "Propagation": "" }),
+        };
+        shown["Mode"] = if mount.read_only { "ro" } else { "" }.into();
+        (shown["Destination"], shown["RW"]) = (json!(mount.target), json!(!mount.read_only));
+        shown
+    };
+    container.spec.config.mounts.iter().map(describe).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn bind(text: &str) -> Result<Mounts, String> {
+        let mut mounts = Mounts::default();
+        mounts.add_bind(text).map(|()| mounts)
+    }
+
+    #[test]
+    fn the_source_decides_between_a_path_and_a_volume() {
+        let kind =
+            MountKind::Bind { source: "/srv/a".into(), propagation: Propagation::RSlave, recursive: true };
+        assert_eq!(
+            bind("/srv//a/:/b/:rslave,Z,ro").unwrap().others,
+            [Mount { target: "/b".into(), read_only: true, kind }]
+        );
+        let named = &bind("db:/b:nocopy").unwrap().volumes[0];
+        assert_eq!((named.volume.name.as_deref(), named.copy, named.read_only), (Some("db"), false, false));
+        assert_eq!(bind("/b").unwrap().volumes[0].volume.name, None);
+        for text in ["", "b", ":/b", "/a:ro", "/a:/b:ro,rw", "/a:/b:nocopy", "db:/b:shared", "/a:/b:ro:z"] {
+            assert!(bind(text).is_err(), "{text}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn any_text_is_refused_or_one_mount_with_an_absolute_target(text in "(/|:|,|ro|rw|db|nocopy|slave|.){0,9}") {
+            if let Ok(mounts) = bind(&text) {
+                prop_assert_eq!(mounts.volumes.len() + mounts.others.len(), 1);
+                prop_assert!(mounts.targets().iter().all(|target| target.is_absolute()));
+            }
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Reads the networks, links and ports of a container, and connects it to further networks.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use docker_json::read::Object;
+use engine::local::Local;
+use engine::local::containers::Spec;
+use engine::local::networks::{ContainerNetworking, EndpointConfig, Link};
+use http::StatusCode;
+use serde_json::{Map, Value};
+
+use super::config::with_protocol;
+use super::host_config::is_one_word;
+use super::{find, of_user};
+use crate::error::Error;
+use crate::networks::endpoints::{parse_port, read_endpoint, read_mac, read_port_bindings};
+use crate::request::Request;
+use crate::response::{self, Answer};
+
+const DEFAULT_BRIDGE: &str = "bridge";
+
+pub async fn connect(local: &Local, network: &str, mut request: Request) -> Answer {
+    let body = request.json().await?;
+    let json = Object::new(&body)?;
+    let container = find(local, &json.get::<String>("Container")?).await?;
+    let endpoint = endpoint(local, network, &json.object("EndpointConfig")?)?;
+    local.containers.connect(of_user(&container)?, endpoint).await?;
+    Ok(response::empty(StatusCode::OK))
+}
+
+pub async fn disconnect(local: &Local, network: &str, mut request: Request) -> Answer {
+    let name: String = Object::new(&request.json().await?)?.get("Container")?;
+    local.containers.disconnect(of_user(&find(local, &name).await?)?, network.to_owned()).await?;
+    Ok(response::empty(StatusCode::OK))
+}
+
+/// Also sets the parts of `spec` that concern networks.
+pub fn read(local: &Local, json: &Object<'_>, spec: &mut Spec) -> Result<ContainerNetworking, Error> {
+    let host = json.object("HostConfig")?;
+    let mut networking = ContainerNetworking {
+        ports: read_port_bindings(&host)?,
+        nameservers: host.get::<Vec<IpAddr>>("Dns")?,
+        resolver: spec.config.dns.clone(),
+        ..ContainerNetworking::default()
+    };
+    let bound = BTreeSet::from_iter(
+        host.get::<Map<String, Value>>("PortBindings")?.keys().map(|port| with_protocol(port)),
+    );
+    if host.get("PublishAllPorts")? {
+        let others = spec.exposed_ports.iter().filter(|port| !bound.contains(*port));
+        networking.ports.extend(others.map(|port| parse_port(port)).collect::<Result<Vec<_>, _>>()?);
+    }
+    spec.exposed_ports = Vec::from_iter(BTreeSet::from_iter(spec.exposed_ports.drain(..).chain(bound)));
+
+    let mode: String =
+        if json.get("NetworkDisabled")? { "none".to_owned() } else { host.get("NetworkMode")? };
+    let mut links = links(local, &host)?;
+    if let Some(other) = mode.strip_prefix("container:") {
+        let has_own = !networking.ports.is_empty() || !networking.nameservers.is_empty() || !links.is_empty();
+        if has_own || !spec.config.hostname.is_empty() {
+            let reason =
+                "a container on another's network has no ports, name servers, links or host name of its own";
+            return Err(host.error("NetworkMode", reason).into());
+        }
+        let other =
+            local.containers.find(other).map_err(|error| host.error("NetworkMode", error.to_string()))?;
+        spec.network_of = Some(other.id);
+        return Ok(networking);
+    }
+    networking.endpoints = endpoints(local, json, &mode)?;
+    let first = &mut networking.endpoints[0];
+    links.append(&mut first.links);
+    links.sort_by(|one, other| one.alias.cmp(&other.alias));
+    links.dedup_by(|one, other| (&one.alias, &one.container) == (&other.alias, &other.container));
+    match first.network.as_str() {
+        DEFAULT_BRIDGE => {
+            let missing = links.iter().find_map(|link| local.containers.find(&link.container).err());
+            missing.map_or(Ok(()), |error| Err(host.error("Links", error.to_string())))?;
+            spec.links = links;
+        }
+        "host" | "none" if !links.is_empty() => {
+            return Err(host.error("Links", format!("the network {mode} has none")).into());
+        }
+        _ => first.links = links,
+    }
+    Ok(networking)
+}
+
+/// The network of `NetworkMode` comes first. There is at least one.
+fn endpoints(local: &Local, json: &Object<'_>, mode: &str) -> Result<Vec<EndpointConfig>, Error> {
+    let name_of =
+        |network: &str| if ["", "default"].contains(&network) { DEFAULT_BRIDGE } else { network }.to_owned();
+    let given: Map<String, Value> = json.object("NetworkingConfig")?.get("EndpointsConfig")?;
+    let read =
+        |(network, settings): (&String, &Value)| endpoint(local, &name_of(network), &Object::new(settings)?);
+    let mut endpoints = given.iter().map(read).collect::<Result<Vec<_>, _>>()?;
+    let main = name_of(mode);
+    let is_main = |endpoint: &EndpointConfig| local.networks.is_same(&endpoint.network, &main);
+    match endpoints.iter().position(is_main) {
+        Some(place) => endpoints[..=place].rotate_right(1),
+        // A client that names only endpoints wants only those.
+        None if !endpoints.is_empty() && ["", "default"].contains(&mode) => {}
+        None => endpoints.insert(0, EndpointConfig { network: main, ..EndpointConfig::default() }),
+    }
+    // Clients before API 1.44 send the MAC address here.
+    endpoints[0].mac = endpoints[0].mac.or(read_mac(json)?);
+    Ok(endpoints)
+}
+
+fn endpoint(local: &Local, network: &str, json: &Object<'_>) -> Result<EndpointConfig, Error> {
+    Ok(EndpointConfig { links: links(local, json)?, ..read_endpoint(network, json)? })
+}
+
+/// Reads `name`, `name:alias`, or `/name:/container/alias` as `inspect` shows it in Docker.
+fn links(local: &Local, json: &Object<'_>) -> Result<Vec<Link>, Error> {
+    let link = |text: &String| {
+        let invalid = |reason: String| json.error("Links", format!("{text:?}: {reason}"));
+        let (name, alias) = text.split_once(':').unwrap_or((text, text));
+        let alias = alias.rsplit('/').next().filter(|alias| is_one_word(alias) && !alias.contains('='));
+        let alias = alias.ok_or_else(|| invalid("expected container[:alias]".to_owned()))?;
+        // In DNS, a link may lead to a container that is created later.
+        let container = local
+            .containers
+            .find(name)
+            .map_or_else(|_| name.trim_start_matches('/').to_owned(), |other| other.id);
+        Ok(Link { container, alias: alias.to_owned() })
+    };
+    json.get::<Vec<String>>("Links")?.iter().map(link).collect()
+}

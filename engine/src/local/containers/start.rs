@@ -1,0 +1,209 @@
+//! Starts a container, waits for its end, and restarts or removes it as its settings say.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use proto::with_causes;
+
+use super::registry::{Entry, Turn};
+use super::{Error, Health, State, Status, UserContainers, restart, warn_if_failed};
+use crate::runtime::{self, Exit, Runtime, Started, Verdict};
+
+/// Docker's exit code for a container whose end nobody has seen, as after a reboot.
+const UNKNOWN_EXIT: u32 = 255;
+/// The pause between attempts while containerd does not run.
+const RETRY: Duration = Duration::from_millis(500);
+
+impl UserContainers {
+    /// Returns false if the container runs already.
+    pub async fn start(&self, id: &str) -> Result<bool, Error> {
+        self.operate(id, |this, entry| async move { this.start_entry(&entry).await }).await
+    }
+
+    pub(super) async fn start_entry(&self, entry: &Arc<Entry>) -> Result<bool, Error> {
+        let mut turn = entry.turn().await?;
+        match entry.status() {
+            Status::Paused => return Err(Error::Paused(entry.name())),
+            Status::Running | Status::Restarting => return Ok(false),
+            _ => turn.short_runs = 0,
+        }
+        let launched = self.launch(entry, &mut turn, 0).await;
+        if launched.is_err() {
+            self.parts.processes.release(&entry.id);
+            self.remove_if_wanted(entry, &turn).await;
+        }
+        launched.map(|()| true)
+    }
+
+    async fn launch(&self, entry: &Arc<Entry>, turn: &mut Turn, restarts: u32) -> Result<(), Error> {
+        let time = SystemTime::now();
+        match Box::pin(self.start_parts(entry, std::mem::take(&mut turn.is_unchanged))).await {
+            Ok(started) => {
+                self.note(entry, |state| begin_run(state, started, time, restarts)).await;
+                self.publish(entry, "start", &[]);
+                self.supervise(entry.clone());
+                self.update_links_to(entry);
+                Ok(())
+            }
+            Err(error) => {
+                self.release_parts(entry).await;
+                let reason = with_causes(&error);
+                let fail = |state: &mut State| {
+                    (state.exit_code, state.error, state.restarts) =
+                        (exit_code(&error), reason.clone(), restarts);
+                };
+                self.note(entry, fail).await;
+                Err(error)
+            }
+        }
+    }
+
+    async fn start_parts(&self, entry: &Entry, is_unchanged: bool) -> Result<Started, Error> {
+        let (container, runtime) = (entry.get(), &self.parts.runtime);
+        self.check_links(&container)?;
+        self.mount_volumes(&container).await?;
+        let sandbox = self.enter_sandbox(&container).await?;
+        let config = self.config_in(&container, &sandbox);
+        if is_unchanged && container.spec.links.is_empty() {
+            runtime.write_files(&config)?;
+        } else {
+            runtime.reset(&config).await?;
+        }
+        Ok(runtime.start(&entry.id).await?)
+    }
+
+    /// Frees what only a running container needs.
+    pub(super) async fn release_parts(&self, entry: &Entry) {
+        let container = entry.get();
+        self.leave_sandbox(&container).await;
+        self.unmount_volumes(&container).await;
+    }
+
+    /// Checks the health of a running container until it ends.
+    pub(super) fn supervise(&self, entry: Arc<Entry>) {
+        let this = self.clone();
+        self.spawn(async move {
+            let exit = tokio::select! {
+                exit = this.wait_for_exit(&entry.id) => exit,
+                never = this.check_health(&entry) => match never {},
+            };
+            let mut turn = entry.turn_in_any_status().await;
+            this.finish_run(&entry, &mut turn, &exit).await;
+            if entry.status() == Status::Restarting {
+                this.restart_later(entry.clone(), &turn);
+            } else {
+                this.remove_if_wanted(&entry, &turn).await;
+            }
+        });
+    }
+
+    async fn wait_for_exit(&self, id: &str) -> Exit {
+        loop {
+            match self.parts.runtime.wait(id).await {
+                Ok(exit) => return exit,
+                Err(error) if error.verdict() == Verdict::Retry => tokio::time::sleep(RETRY).await,
+                Err(error) => {
+                    tracing::warn!(
+                        container = id,
+                        error = with_causes(&error),
+                        "cannot learn a container's exit code"
+                    );
+                    return unknown_exit();
+                }
+            }
+        }
+    }
+
+    pub(super) async fn finish_run(&self, entry: &Entry, turn: &mut Turn, exit: &Exit) {
+        self.release_parts(entry).await;
+        let container = entry.get();
+        let length = container.state.started.and_then(|started| exit.at.duration_since(started).ok());
+        let length = length.unwrap_or_default();
+        turn.short_runs = if length < restart::LONG_RUN { turn.short_runs.saturating_add(1) } else { 0 };
+        let end = |state: &mut State| {
+            (state.exit_code, state.oom_killed, state.finished) = (exit.code, exit.oom, Some(exit.at));
+            (state.pid, state.exits) = (0, state.exits + 1);
+            state.status =
+                if container.spec.restart.restarts(state) { Status::Restarting } else { Status::Exited };
+        };
+        self.note(entry, end).await;
+        if exit.oom {
+            self.publish(entry, "oom", &[]);
+        }
+        let details = [("exitCode", exit.code.to_string()), ("execDuration", length.as_secs().to_string())];
+        self.publish(entry, "die", &details);
+    }
+
+    /// Starts a container whose status is `Restarting` after a pause. A start that fails is repeated like a run that fails,
+    /// since a port or a network file system may be available soon.
+    pub(super) fn restart_later(&self, entry: Arc<Entry>, turn: &Turn) {
+        let (this, exits, mut short_runs) = (self.clone(), entry.get().state.exits, turn.short_runs);
+        let is_due = move |state: &State| state.status == Status::Restarting && state.exits == exits;
+        self.spawn(async move {
+            loop {
+                let mut changes = entry.subscribe();
+                let cancelled = async { drop(changes.wait_for(|container| !is_due(&container.state)).await) };
+                let _ = tokio::time::timeout(restart::pause(short_runs), cancelled).await;
+                let mut turn = entry.turn_in_any_status().await;
+                let state = entry.get().state;
+                if !is_due(&state)
+                    || this.launch(&entry, &mut turn, state.restarts.saturating_add(1)).await.is_ok()
+                {
+                    return;
+                }
+                let container = entry.get();
+                tracing::warn!(
+                    container = container.name,
+                    error = container.state.error,
+                    "cannot restart a container"
+                );
+                if !container.spec.restart.restarts(&container.state) {
+                    return this.note(&entry, |state| state.status = Status::Exited).await;
+                }
+                short_runs = short_runs.saturating_add(1);
+            }
+        });
+    }
+
+    /// Obeys `--rm`.
+    pub(super) async fn remove_if_wanted(&self, entry: &Entry, turn: &Turn) {
+        if entry.get().spec.auto_remove && turn.restarts_in_progress == 0 {
+            warn_if_failed(
+                &entry.id,
+                "remove a container that has ended",
+                self.remove_ended(entry, true).await,
+            );
+        }
+    }
+}
+
+pub(super) fn begin_run(state: &mut State, started: Started, time: SystemTime, restarts: u32) {
+    *state = State {
+        status: Status::Running,
+        pid: started.pid,
+        started: Some(time),
+        restarts,
+        health: started.is_checked.then(Health::default),
+        // A caller that waits for the end of the last run may not have seen these yet.
+        exit_code: state.exit_code,
+        finished: state.finished,
+        exits: state.exits,
+        ..State::default()
+    };
+}
+
+pub(super) fn unknown_exit() -> Exit {
+    Exit { code: UNKNOWN_EXIT, oom: false, at: SystemTime::now() }
+}
+
+/// The code that a shell has for the same failure, or else Docker's.
+fn exit_code(error: &Error) -> u32 {
+    let Error::Runtime(runtime::Error::Start { reason }) = error else { return 128 };
+    if reason.contains("executable file not found") || reason.contains("no such file or directory") {
+        127
+    } else if reason.contains("permission denied") || reason.contains("is a directory") {
+        126
+    } else {
+        128
+    }
+}

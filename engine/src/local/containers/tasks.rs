@@ -1,0 +1,77 @@
+//! The swarm's tasks as users of this machine see them. They may look at them and signal them; all else is up to the swarm.
+
+use std::sync::Arc;
+
+use super::stop::GRACE;
+use super::{Container, Error, Spec, State, Status, StopOptions};
+use crate::Owner;
+use crate::runtime::containerd::Containerd;
+use crate::runtime::{self, ContainerConfig, ContainerDetails, Runtime, Signal};
+
+const NAME_LABEL: &str = "com.docker.swarm.task.name";
+
+#[derive(Clone)]
+pub struct SwarmTasks {
+    runtime: Arc<Containerd>,
+}
+
+impl SwarmTasks {
+    pub(in crate::local) fn new(runtime: Arc<Containerd>) -> Self {
+        Self { runtime }
+    }
+
+    pub async fn list(&self) -> Result<Vec<Container>, Error> {
+        let all = self.runtime.list_details().await?.into_iter();
+        Ok(all.filter(|details| Owner::SwarmTask.has(&details.state.id)).map(container).collect())
+    }
+
+    /// Finds a task's container by its name or the beginning of its id.
+    pub async fn find(&self, wanted: &str) -> Result<Container, Error> {
+        let mut found = self.list().await?;
+        found.retain(|task| task.name == wanted.trim_start_matches('/') || task.id.starts_with(wanted));
+        if found.len() > 1 {
+            return Err(Error::Ambiguous(wanted.to_owned()));
+        }
+        found.pop().filter(|_| !wanted.is_empty()).ok_or_else(|| Error::NotFound(wanted.to_owned()))
+    }
+
+    pub async fn kill(&self, id: &str, signal: Signal) -> Result<(), Error> {
+        Ok(self.runtime.kill(id, signal).await?)
+    }
+
+    /// The swarm sees a task that has ended, and replaces it as the service's restart policy says.
+    pub async fn stop(&self, id: &str, options: StopOptions) -> Result<(), Error> {
+        match self.runtime.stop(id, options.signal, options.grace.unwrap_or(GRACE)).await {
+            // The swarm has removed the container before this call has seen its end.
+            Ok(()) | Err(runtime::Error::NoSuchContainer { .. }) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+fn container(details: ContainerDetails) -> Container {
+    let ContainerDetails {
+        state: runtime::ContainerState { id, image, labels, status },
+        created,
+        args,
+        env,
+        tty,
+    } = details;
+    let state = match status {
+        runtime::Status::Created => State::default(),
+        runtime::Status::Running { pid } => {
+            State { status: Status::Running, pid, started: Some(created), ..State::default() }
+        }
+        runtime::Status::Exited(exit) => State {
+            status: Status::Exited,
+            exit_code: exit.code,
+            oom_killed: exit.oom,
+            started: Some(created),
+            finished: Some(exit.at),
+            ..State::default()
+        },
+    };
+    let name = labels.get(NAME_LABEL).unwrap_or(&id).clone();
+    let config = ContainerConfig { id: id.clone(), args, env, tty, labels, ..ContainerConfig::default() };
+    Container { id, name, created, spec: Arc::new(Spec { config, image, ..Spec::default() }), state }
+}
