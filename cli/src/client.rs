@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Context as _, Result, anyhow};
 use hyper_util::rt::TokioIo;
 use nix::unistd::{Gid, Group};
 use proto::local::node_client::NodeClient;
@@ -20,24 +20,25 @@ use tonic::{Code, Response, Status};
 use tower::service_fn;
 
 use crate::consistency::{ControlChannel, ReadOptions};
+use crate::engine_api::EngineApi;
 use crate::refusal::Refusal;
 
 /// Largest answer that is accepted. A list of some ten thousand tasks fits.
-const MAX_ANSWER_BYTES: usize = 256 << 20;
+pub const MAX_ANSWER_BYTES: usize = 256 << 20;
+pub const BROKEN_CONNECTION: &str = "the connection to the daemon broke: check that swarmd runs, and whether the \
+                                     command took effect before you repeat it";
 
 #[derive(Clone)]
 pub struct Client {
     channel: Channel,
     control: ControlChannel,
+    engine: EngineApi,
 }
 
 impl Client {
     /// Connects to `unix://<path>`.
     pub async fn connect(host: &str) -> Result<Self> {
-        let Some(path) = host.strip_prefix("unix://").map(PathBuf::from).filter(|path| path.is_absolute())
-        else {
-            bail!("--host {host:?}: expected unix://<absolute path>");
-        };
+        let path = socket_path(host)?;
         let socket = path.clone();
         let connector = service_fn(move |_| {
             let socket = socket.clone();
@@ -47,18 +48,22 @@ impl Client {
         let endpoint = Endpoint::from_static("http://swarmd.local");
         let channel = endpoint.connect_with_connector(connector).await;
         let channel = channel.map_err(|error| connection_error(&path, proto::root_cause(&error)))?;
-        Ok(Self { control: ControlChannel::new(channel.clone()), channel })
+        Ok(Self { control: ControlChannel::new(channel.clone()), channel, engine: EngineApi::new(host)? })
     }
 
     /// Returns the same connection for a command that only reads.
     pub fn for_reads(&self, options: ReadOptions) -> Self {
-        Self { channel: self.channel.clone(), control: self.control.for_reads(options) }
+        Self { control: self.control.for_reads(options), ..self.clone() }
     }
 
     /// Returns the same connection for a command that only reads unless one of its flags makes it change
     /// something.
     pub fn for_reads_unless(&self, changes: bool, options: ReadOptions) -> Self {
         if changes { self.clone() } else { self.for_reads(options) }
+    }
+
+    pub const fn engine(&self) -> &EngineApi {
+        &self.engine
     }
 
     pub fn node(&self) -> NodeClient<Channel> {
@@ -86,7 +91,12 @@ impl Client {
     }
 }
 
-fn connection_error(socket: &Path, cause: &(dyn Error + 'static)) -> anyhow::Error {
+pub fn socket_path(host: &str) -> Result<PathBuf> {
+    let path = host.strip_prefix("unix://").map(PathBuf::from).filter(|path| path.is_absolute());
+    path.with_context(|| format!("--host {host:?}: expected unix://<absolute path>"))
+}
+
+pub fn connection_error(socket: &Path, cause: &(dyn Error + 'static)) -> anyhow::Error {
     let shown = socket.display();
     let cause_kind = cause.downcast_ref::<io::Error>().map(io::Error::kind);
     if cause_kind != Some(io::ErrorKind::PermissionDenied) {
@@ -132,10 +142,7 @@ impl<T> Answer<T> for std::result::Result<Response<T>, Status> {
 pub fn explain(status: Status) -> anyhow::Error {
     // A status with a source does not come from the daemon, but from the connection.
     if status.source().is_some() {
-        return anyhow!(
-            "the connection to the daemon broke: check that swarmd runs, and whether the command took effect before \
-             you repeat it"
-        );
+        return anyhow!(BROKEN_CONNECTION);
     }
     match (status.code(), status.message()) {
         (Code::Unimplemented, _) => {

@@ -1,20 +1,26 @@
 //! The commands of `swarmctl`.
 
 mod completion;
+mod container;
+mod events;
 mod image;
 mod info;
+mod inspect;
 mod man;
 mod network;
 mod node;
+mod prune;
 mod service;
 mod swarm;
 mod task;
 mod version;
+mod volume;
 
 use anyhow::Result;
 use clap::Subcommand;
 
 use crate::client::Client;
+use crate::engine_api::EngineApi;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -36,6 +42,22 @@ pub enum Command {
     /// Manage the images on this node
     #[command(subcommand)]
     Image(image::Command),
+    /// Manage the containers on this machine
+    #[command(subcommand)]
+    Container(container::Command),
+    /// Manage the volumes on this machine
+    #[command(subcommand)]
+    Volume(volume::Command),
+    #[command(flatten)]
+    OfContainers(container::Common),
+    /// List the containers on this machine
+    Ps(container::Ps),
+    /// Show containers, images, networks or volumes in detail
+    Inspect(inspect::Inspect),
+    /// Fetch an image from its registry
+    Pull(image::pull::Pull),
+    /// Show what happens on this machine, as it happens
+    Events(events::Events),
     /// Show the state of this node
     Info(info::Info),
     /// Show the versions of client and daemon
@@ -60,6 +82,13 @@ impl Command {
             Self::Service(command) => command.run(&Client::connect(host).await?).await,
             Self::Task(command) => command.run(&Client::connect(host).await?).await,
             Self::Image(command) => command.run(&Client::connect(host).await?).await,
+            Self::Container(command) => command.run(&EngineApi::new(host)?).await,
+            Self::OfContainers(command) => command.run(&EngineApi::new(host)?).await,
+            Self::Volume(command) => command.run(&EngineApi::new(host)?).await,
+            Self::Ps(command) => command.run(&EngineApi::new(host)?).await,
+            Self::Inspect(command) => command.run(&EngineApi::new(host)?).await,
+            Self::Pull(command) => command.run(&EngineApi::new(host)?).await,
+            Self::Events(command) => command.run(&EngineApi::new(host)?).await,
             Self::Info(command) => command.run(&Client::connect(host).await?).await,
         }
     }

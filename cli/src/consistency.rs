@@ -25,6 +25,12 @@ pub struct ReadOptions {
     consistency: Consistency,
 }
 
+impl ReadOptions {
+    pub fn is_linearizable(self) -> bool {
+        self.consistency == Consistency::Linearizable
+    }
+}
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 enum Consistency {
     /// The state of the manager that answers; the newest changes may be missing

@@ -49,12 +49,14 @@ impl ListFormat {
     /// Prints `rows`, which are JSON objects. The table has only `columns`, the first of which is the id.
     /// JSON and templates have all fields.
     pub fn print(&self, columns: &[Column], rows: &[Value]) -> Result<()> {
+        self.print_with_id(columns.first().map_or("ID", |(_, name)| name), columns, rows)
+    }
+
+    /// Like `print`, where `id` is the field that `--quiet` prints.
+    pub fn print_with_id(&self, id: &str, columns: &[Column], rows: &[Value]) -> Result<()> {
         let mut out = io::stdout().lock();
         match self.format.as_str() {
-            "table" if self.quiet => {
-                let id = columns.first().map_or("ID", |(_, name)| name);
-                rows.iter().try_for_each(|row| writeln!(out, "{}", text(&row[id])))?;
-            }
+            "table" if self.quiet => rows.iter().try_for_each(|row| writeln!(out, "{}", text(&row[id])))?,
             "table" => writeln!(out, "{}", table(columns, rows).trim_fmt())?,
             "json" => rows.iter().try_for_each(|row| writeln!(out, "{row}"))?,
             text => match text.strip_prefix("table ") {
@@ -103,7 +105,7 @@ fn print_each(out: &mut impl Write, text: &str, objects: &[Value]) -> Result<()>
 }
 
 /// Parses a template. Text without a placeholder is probably a format that does not exist.
-fn template(text: &str) -> Result<Template> {
+pub fn template(text: &str) -> Result<Template> {
     let template = Template::parse(text)?;
     if template.is_plain_text() && !text.is_empty() {
         bail!("--format {text:?}: expected json, table or a template such as {{{{.ID}}}}");

@@ -14,6 +14,13 @@ pub fn without_digest(image: &str) -> &str {
     }
 }
 
+/// Returns the repository, and the digest or else the tag. Without either, the API would pull all tags.
+pub fn split(image: &str) -> (&str, &str) {
+    let (name, digest) = image.split_once('@').map_or((image, None), |(name, digest)| (name, Some(digest)));
+    let (repository, tag) = name.rsplit_once(':').filter(|_| has_tag(name)).unwrap_or((name, "latest"));
+    (repository, digest.unwrap_or(tag))
+}
+
 /// A colon before the last slash belongs to the port of the registry.
 fn has_tag(image: &str) -> bool {
     image.rsplit('/').next().is_some_and(|last| last.contains(':'))
@@ -35,6 +42,8 @@ mod tests {
             assert_eq!(full, format!("{shown}@sha256:0123"));
             assert_eq!(without_digest(&full), shown);
             assert_eq!(without_digest(given), given);
+            assert_eq!(Some(split(given)), shown.rsplit_once(':'));
+            assert_eq!(split(&full), (split(given).0, "sha256:0123"));
         }
         assert_eq!(without_digest("localhost:5000/web@sha256:0123"), "localhost:5000/web@sha256:0123");
     }

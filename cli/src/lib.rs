@@ -1,7 +1,8 @@
 //! The command line client `swarmctl`. Its binary is in the package `swarmd`.
 //!
 //! Each command has a file under `command`. Commands send requests to the daemon on this machine over its
-//! unix socket and print the answers as tables, as JSON in Docker's format, or through a template.
+//! unix socket and print the answers as tables, as JSON in Docker's format, or through a template. The commands
+//! for the containers of this machine use the daemon's Engine API, as Docker's client does.
 
 #![deny(clippy::print_stdout, clippy::print_stderr, reason = "they panic if a write fails: see `stdout`")]
 
@@ -11,11 +12,17 @@ mod stdout;
 mod chunks;
 mod client;
 mod command;
+mod confirm;
 mod consistency;
 mod csv;
+mod engine_api;
+mod environment;
+mod exit;
+mod filter;
 mod format;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
+mod health;
 mod idempotent;
 mod image_name;
 mod interrupt;
@@ -27,6 +34,7 @@ mod refusal;
 mod registry_auth;
 mod resolve;
 mod save;
+mod session;
 mod settings;
 mod task_table;
 mod template;
@@ -42,10 +50,11 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory as _, Parser};
 
 use crate::command::Command;
+use crate::exit::Exit;
 use crate::interrupt::Interrupted;
 use crate::refusal::Refusal;
 
-/// Manages a swarm: its nodes, networks and services.
+/// Manages a swarm: its nodes, networks and services, and the containers of this machine.
 #[derive(Debug, Parser)]
 #[command(name = "swarmctl", version, propagate_version = true, disable_help_subcommand = true)]
 pub struct Cli {
@@ -74,12 +83,21 @@ const INTERRUPTED_EXIT_CODE: u8 = 130;
 pub async fn main() -> ExitCode {
     let result = match Cli::try_parse() {
         Ok(cli) => Box::pin(cli.command.run(&cli.host, Cli::command)).await,
-        Err(error) => return report_usage_error(&error),
+        Err(error) => {
+            let code = report_usage_error(&error);
+            // The usual codes could be taken for those of the container's program.
+            return if error.use_stderr() && is_run() { exit::NOT_STARTED.into() } else { code };
+        }
     };
     result.map_or_else(|error| report_error(&error), |()| ExitCode::SUCCESS)
 }
 
 fn report_error(error: &anyhow::Error) -> ExitCode {
+    let (error, code) = match error.downcast_ref::<Exit>() {
+        Some(Exit { code, cause: None }) => return (*code).into(),
+        Some(Exit { code, cause: Some(cause) }) => (cause, (*code).into()),
+        None => (error, ExitCode::FAILURE),
+    };
     if is_broken_pipe(error) {
         return BROKEN_PIPE_EXIT_CODE.into();
     }
@@ -90,7 +108,7 @@ fn report_error(error: &anyhow::Error) -> ExitCode {
     }
     // If standard error cannot be written either, the exit code is all that is left.
     let _ = writeln!(std::io::stderr(), "Error: {}", describe(error));
-    ExitCode::FAILURE
+    code
 }
 
 /// Shows an error with its causes. Where the daemon names a field, the text has the flag that sets it.
@@ -102,6 +120,10 @@ fn describe(error: &anyhow::Error) -> String {
         with_flag.unwrap_or_else(|| cause.to_string())
     });
     causes.collect::<Vec<_>>().join(": ")
+}
+
+fn is_run() -> bool {
+    unsupported::find_command(&Cli::command(), arguments().iter()).1.get_name() == "run"
 }
 
 fn arguments() -> Vec<String> {

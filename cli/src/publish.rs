@@ -1,5 +1,7 @@
 //! Reads the values of `--publish`, `--publish-add` and `--publish-rm`, and changes a list of ports by them.
 
+pub mod container;
+
 use std::ops::RangeInclusive;
 
 use ipnet::IpNet;

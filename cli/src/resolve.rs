@@ -1,6 +1,7 @@
 //! Finds objects by id, by name, or by the beginning of their id if it is unique.
 
 use anyhow::{Context as _, Result, bail};
+use futures_util::{StreamExt as _, stream};
 use proto::model::{Cluster, Network, Node, Service, Task};
 use proto::wire::{
     ListClustersRequest, ListNetworksRequest, ListNodesRequest, ListServicesRequest, ListTasksRequest,
@@ -60,9 +61,20 @@ pub async fn find_all<T: Named>(client: &Client, wanted: &[String]) -> Result<Ve
 /// Runs `action` for each of `names` and prints those for which it succeeds. The error has the messages of
 /// all others, each with its name.
 pub async fn for_each(names: &[String], action: impl AsyncFn(&str) -> Result<()>) -> Result<()> {
+    for_each_concurrently(names, 1, action).await
+}
+
+/// Like `for_each`, with up to `limit` actions at a time. The names are printed in their order.
+pub async fn for_each_concurrently(
+    names: &[String],
+    limit: usize,
+    action: impl AsyncFn(&str) -> Result<()>,
+) -> Result<()> {
+    let mut results =
+        stream::iter(names).map(|name| async { (name.as_str(), action(name).await) }).buffered(limit);
     let mut failed = Vec::new();
-    for name in names {
-        match action(name).await {
+    while let Some((name, result)) = results.next().await {
+        match result {
             Ok(()) => try_println!("{name}")?,
             Err(error) => {
                 let text = format!("{error:#}");

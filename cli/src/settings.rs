@@ -27,6 +27,14 @@ const UNSUPPORTED_MOUNT_KEYS: [&str; 10] = [
 
 /// Parses the value of `--mount`, such as `type=bind,source=/a,target=/b,readonly`.
 pub fn mount(text: &str) -> Result<wire::Mount, String> {
+    mount_with(text, |_, _| Ok(false))
+}
+
+/// Like `mount`. `other` gets each further key with its value, and returns whether it knows the key.
+pub fn mount_with(
+    text: &str,
+    mut other: impl FnMut(&str, &str) -> Result<bool, String>,
+) -> Result<wire::Mount, String> {
     let mut mount = wire::Mount { r#type: Type::Volume.into(), ..Default::default() };
     let mut tmpfs = TmpfsOptions::default();
     for field in csv::fields(text)?.iter().flat_map(|field| split_off_type(field)) {
@@ -48,6 +56,7 @@ pub fn mount(text: &str) -> Result<wire::Mount, String> {
                 tmpfs.mode = u32::from_str_radix(value, 8)
                     .map_err(|_| format!("tmpfs-mode={value}: expected an octal mode such as 1777"))?;
             }
+            _ if other(&key, value)? => {}
             _ => return Err(unknown_mount_key(&key)),
         }
     }
@@ -98,7 +107,7 @@ fn propagation(value: &str) -> Result<wire::mount::bind_options::Propagation, St
     }
 }
 
-fn boolean(key: &str, value: &str) -> Result<bool, String> {
+pub fn boolean(key: &str, value: &str) -> Result<bool, String> {
     match value.to_ascii_lowercase().as_str() {
         "" | "true" | "t" | "1" => Ok(true),
         "false" | "f" | "0" => Ok(false),
@@ -108,6 +117,14 @@ fn boolean(key: &str, value: &str) -> Result<bool, String> {
 
 /// Parses the value of `--network`: a name, or `name=…,alias=…,ip=…,ip6=…,driver-opt=<key>=<value>`.
 pub fn network(text: &str) -> Result<wire::NetworkAttachmentConfig, String> {
+    network_with(text, |_, _| Ok(false))
+}
+
+/// Like `network`. `other` gets each further key with its value, and returns whether it knows the key.
+pub fn network_with(
+    text: &str,
+    mut other: impl FnMut(&str, &str) -> Result<bool, String>,
+) -> Result<wire::NetworkAttachmentConfig, String> {
     if !text.contains('=') {
         return Ok(wire::NetworkAttachmentConfig { target: text.into(), ..Default::default() });
     }
@@ -123,6 +140,7 @@ pub fn network(text: &str) -> Result<wire::NetworkAttachmentConfig, String> {
                     crate::units::pair(value).map_err(|error| format!("driver-opt={error}"))?;
                 attachment.driver_attachment_opts.insert(key, value);
             }
+            Some((key, value)) if other(key, value)? => {}
             _ => {
                 return Err(format!(
                     "{field:?}: expected name=<network>, alias=<name>, ip=<address>, ip6=<address> or \

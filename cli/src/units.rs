@@ -73,6 +73,20 @@ fn sum_of_terms(text: &str) -> Option<Duration> {
     }
 }
 
+/// Parses seconds since 1970, a time in RFC 3339 or a duration before now. Returns the seconds since 1970 with their
+/// fraction, as the Engine API takes them.
+pub fn unix_time(text: &str) -> Result<String, String> {
+    if text.splitn(2, '.').all(|part| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit())) {
+        return Ok(text.into());
+    }
+    let time = text.parse::<prost_types::Timestamp>().ok().and_then(|time| SystemTime::try_from(time).ok());
+    let time = time.or_else(|| SystemTime::now().checked_sub(duration(text).ok()?)).ok_or_else(|| {
+        format!("{text:?}: expected a time in RFC 3339, seconds since 1970 or a duration such as 10m")
+    })?;
+    let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    Ok(format!("{}.{:09}", since.as_secs(), since.subsec_nanos()))
+}
+
 /// Parses `key=value`. A key alone has an empty value.
 pub fn pair(text: &str) -> Result<(String, String), String> {
     let (key, value) = text.split_once('=').unwrap_or((text, ""));
@@ -134,6 +148,13 @@ mod tests {
         for wrong in ["", "m", "-1m", "1x", "1e30"] {
             assert!(bytes(wrong).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn times_become_seconds_since_1970() {
+        assert_eq!(unix_time("0").as_deref(), Ok("0"));
+        assert_eq!(unix_time("1970-01-01T01:00:10.5+01:00").as_deref(), Ok("10.500000000"));
+        assert!(unix_time("10m").is_ok() && unix_time("yesterday").is_err() && unix_time("").is_err());
     }
 
     #[test]

@@ -4,21 +4,60 @@
 use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
-/// Flags of Docker whose features this version does not have, by command.
-const FLAGS: [(&str, &[&str]); 13] = [
+/// Flags of Docker whose features this version does not have, by command. The word `container` is left out.
+const FLAGS: [(&str, &[&str]); 21] = [
+    ("create", &CONTAINER_FLAGS),
     ("image ls", &["--all", "--digests", "--filter", "--no-trunc", "--tree", "-a", "-f"]),
     ("image prune", &["--filter"]),
     ("image rm", &["--no-prune"]),
-    ("network ls", &["--filter", "--no-trunc", "-f"]),
+    ("inspect", &["--size", "-s"]),
+    ("logs", &["--details"]),
+    ("ls", &["--size", "-s"]),
+    ("network connect", &["--link-local-ip"]),
     ("network rm", &["--force", "-f"]),
     ("node inspect", &["--pretty"]),
     ("node ls", &["--filter", "-f"]),
     ("node ps", &["--filter", "-f"]),
+    ("ps", &["--size", "-s"]),
+    ("pull", &["--all-tags", "-a"]),
+    ("rm", &["--link", "-l"]),
+    ("run", &CONTAINER_FLAGS),
     ("service create", &SERVICE_FLAGS),
     ("service inspect", &["--pretty"]),
     ("service logs", &["--details", "--no-task-ids", "--no-trunc"]),
     ("service ls", &["--filter", "-f"]),
     ("service ps", &["--filter", "-f"]),
+];
+
+/// Flags of `docker run` and `docker create`.
+const CONTAINER_FLAGS: [&str; 27] = [
+    "--annotation",
+    "--blkio-weight",
+    "--blkio-weight-device",
+    "--cgroup-parent",
+    "--cgroupns",
+    "--cidfile",
+    "--cpu-rt-period",
+    "--cpu-rt-runtime",
+    "--cpuset-mems",
+    "--device-cgroup-rule",
+    "--device-read-bps",
+    "--device-read-iops",
+    "--device-write-bps",
+    "--device-write-iops",
+    "--disable-content-trust",
+    "--gpus",
+    "--isolation",
+    "--kernel-memory",
+    "--label-file",
+    "--link-local-ip",
+    "--memory-swappiness",
+    "--oom-kill-disable",
+    "--runtime",
+    "--storage-opt",
+    "--use-api-socket",
+    "--userns",
+    "--volume-driver",
 ];
 
 /// Flags of `docker service create`, and of `docker service update`.
@@ -79,27 +118,25 @@ const FLAGS_OF_RUN: [(&str, &str); 15] = [
 ];
 
 /// Commands of Docker, and what to use here. Nothing: this version does not have the feature.
-const COMMANDS: [(&str, &str); 20] = [
+const COMMANDS: [(&str, &str); 18] = [
+    ("build", ""),
+    ("commit", ""),
     ("config", ""),
-    ("container", ""),
     ("context", ""),
-    ("events", ""),
-    ("exec", ""),
-    ("image pull", ""),
+    ("cp", ""),
+    ("diff", ""),
+    ("export", ""),
     ("images", "image ls"),
     ("load", "image load"),
     ("login", ""),
-    ("logs", "service logs"),
-    ("network connect", "service update --network-add"),
-    ("network disconnect", "service update --network-rm"),
     ("network prune", ""),
-    ("ps", "service ps"),
     ("rmi", "image rm"),
-    ("run", "service create"),
     ("secret", ""),
     ("stack", ""),
+    ("stats", ""),
     ("system", "info"),
-    ("volume", ""),
+    ("top", ""),
+    ("update", ""),
 ];
 
 /// Explains why clap refuses `arguments`, if it is for a flag or command of Docker. `root` is the whole command line.
@@ -140,7 +177,10 @@ pub fn find_command<'c>(
 }
 
 fn explain_flag(path: &str, command: &Command, flag: &str) -> Option<String> {
-    let of_command = FLAGS.iter().filter(|(name, _)| *name == path).flat_map(|(_, flags)| *flags);
+    let of_command = FLAGS
+        .iter()
+        .filter(|(name, _)| *name == path.trim_start_matches("container "))
+        .flat_map(|(_, flags)| *flags);
     let of_update = SERVICE_FLAGS.iter().chain(&UPDATE_FLAGS).filter(|_| path == "service update");
     if of_command.chain(of_update).any(|known| *known == flag) {
         return Some(format!("{path}: {flag} is not supported yet"));
@@ -169,7 +209,7 @@ fn explain_flag(path: &str, command: &Command, flag: &str) -> Option<String> {
 fn explain_command(path: &str, name: &str) -> Option<String> {
     let name = format!("{path} {name}");
     let name = name.trim_start();
-    let (_, instead) = COMMANDS.iter().find(|(known, _)| *known == name)?;
+    let (_, instead) = COMMANDS.iter().find(|(known, _)| *known == name.trim_start_matches("container "))?;
     Some(match *instead {
         "" => format!("\"{name}\" is not supported yet"),
         instead => format!("there is no \"swarmctl {name}\": use \"swarmctl {instead}\""),
@@ -204,7 +244,9 @@ mod tests {
             ("service create --restart-delay -1s nginx", "a value is negative"),
             ("service update --name other web", "a service keeps its name"),
             ("secret ls", "\"secret\" is not supported yet"),
-            ("ps", "use \"swarmctl service ps\""),
+            ("images", "use \"swarmctl image ls\""),
+            ("container run --gpus all nginx", "container run: --gpus is not supported yet"),
+            ("container top web", "\"container top\" is not supported yet"),
             ("system info", "use \"swarmctl info\""),
             ("-H unix:///x network prune", "\"network prune\" is not supported yet"),
         ] {

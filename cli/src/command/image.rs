@@ -1,12 +1,13 @@
 //! `image load`, `image ls`, `image rm` and `image prune`, for the images on this node.
 
+pub mod pull;
+
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
 use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
-use console::Term;
 use futures_util::StreamExt as _;
 use proto::local::{ListImagesRequest, LoadImageRequest, PruneImagesRequest, RemoveImageRequest};
 use serde_json::{Value, json};
@@ -15,12 +16,14 @@ use tokio::io::AsyncRead;
 use crate::chunks::{self, chunks};
 use crate::client::{Answer as _, Client};
 use crate::format::ListFormat;
-use crate::{resolve, units};
+use crate::{confirm, resolve, units};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Load an image from a tar archive or standard input
     Load(Load),
+    /// Fetch an image from its registry
+    Pull(pull::Pull),
     /// List the images on this node
     #[command(visible_alias = "list")]
     Ls(Ls),
@@ -35,6 +38,7 @@ impl Command {
     pub async fn run(self, client: &Client) -> Result<()> {
         match self {
             Self::Load(command) => command.run(client).await,
+            Self::Pull(command) => command.run(client.engine()).await,
             Self::Ls(command) => command.run(client).await,
             Self::Rm(command) => command.run(client).await,
             Self::Prune(command) => command.run(client).await,
@@ -123,23 +127,13 @@ pub struct Prune {
 
 impl Prune {
     async fn run(self, client: &Client) -> Result<()> {
-        if !self.force && !self.is_confirmed()? {
+        let which = if self.all { "all images" } else { "all images without a tag" };
+        if !self.force && !confirm::removal_of(&format!("{which} that no container on this node uses"))? {
             bail!("no image was removed");
         }
         let answer = client.node().prune_images(PruneImagesRequest { all: self.all }).await.answer()?;
         answer.removed.iter().try_for_each(|image| try_println!("{}", image.name))?;
         Ok(())
-    }
-
-    fn is_confirmed(&self) -> Result<bool> {
-        if !std::io::stdin().is_terminal() {
-            bail!("cannot ask for confirmation, since standard input is not a terminal: use --force");
-        }
-        let which = if self.all { "all images" } else { "all images without a tag" };
-        let question = format!("This removes {which} that no container on this node uses. Continue? [y/N] ");
-        let terminal = Term::stderr();
-        terminal.write_str(&question)?;
-        Ok(matches!(terminal.read_line()?.trim(), "y" | "Y" | "yes"))
     }
 }
 

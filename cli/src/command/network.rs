@@ -1,11 +1,13 @@
 //! The `network` commands.
 
 mod audit;
+mod connect;
 mod create;
 mod inspect;
 mod ls;
 mod rm;
 mod rotate_key;
+mod scope;
 mod trace;
 
 use anyhow::Result;
@@ -25,6 +27,10 @@ pub enum Command {
     /// Remove networks
     #[command(visible_alias = "remove")]
     Rm(rm::Rm),
+    /// Connect a container of this machine to a network
+    Connect(connect::Connect),
+    /// Disconnect a container of this machine from a network
+    Disconnect(connect::Disconnect),
     /// Replace the key of an encrypted network without packet loss
     RotateKey(rotate_key::RotateKey),
     /// Check this node's network configuration in the kernel, and repair it
@@ -40,6 +46,8 @@ impl Command {
             Self::Ls(command) => command.run(client).await,
             Self::Inspect(command) => command.run(client).await,
             Self::Rm(command) => command.run(client).await,
+            Self::Connect(command) => command.run(client.engine()).await,
+            Self::Disconnect(command) => command.run(client.engine()).await,
             Self::RotateKey(command) => command.run(client).await,
             Self::Audit(command) => command.run(client).await,
             Self::Trace(command) => command.run(client).await,

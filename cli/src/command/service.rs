@@ -1,7 +1,6 @@
 //! The `service` commands.
 
 mod create;
-mod health;
 mod image;
 mod inspect;
 mod logs;

@@ -16,7 +16,7 @@ const MAX_OUTPUT_BYTES: usize = 256 << 20;
 const MAX_LISTED_FIELDS: usize = 30;
 
 /// Fields whose keys are chosen by users.
-const MAPS: [&str; 4] = ["Labels", "Options", "DriverOpts", "Sysctls"];
+const MAPS: [&str; 5] = ["Labels", "Options", "DriverOpts", "Sysctls", "Attributes"];
 
 /// Most values are parts of the object.
 type Value<'a> = Cow<'a, Json>;

@@ -1,15 +1,17 @@
-//! `network create`: creates a network.
+//! `network create`: creates a network of the swarm, or one of this machine.
 
 use std::net::IpAddr;
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use ipnet::IpNet;
 use proto::model::{CONFIG_ONLY_DRIVER, Node, OVERLAY_DRIVER};
 use proto::wire::network_spec::ConfigFrom;
 use proto::wire::{Annotations, CreateNetworkRequest, Driver, IpamConfig, IpamOptions, Network, NetworkSpec};
+use serde_json::json;
 
 use crate::client::Client;
+use crate::engine_api::EngineApi;
 use crate::idempotent;
 use crate::resolve::Named as _;
 use crate::units;
@@ -17,10 +19,10 @@ use crate::warning::warn;
 
 #[derive(Debug, Args)]
 pub struct Create {
-    /// Driver of the network
+    /// Driver: overlay for the swarm; bridge, macvlan, ipvlan or a plugin for this machine
     #[arg(short, long, default_value = OVERLAY_DRIVER, value_name = "DRIVER")]
     driver: String,
-    /// Subnet; may be given several times [default: the next free one of the swarm's address pools]
+    /// Subnet; may be given several times [default: the next free one of the address pools]
     #[arg(long, value_name = "CIDR")]
     subnet: Vec<String>,
     /// Gateway of a subnet [default: its first address]
@@ -53,8 +55,8 @@ pub struct Create {
     /// Create the network of the mesh for published ports, and replace the present one if no service uses it
     #[arg(long)]
     ingress: bool,
-    /// Scope of the network: only swarm is possible
-    #[arg(long, value_name = "SCOPE", value_parser = ["swarm"], ignore_case = true)]
+    /// Scope of the network [default: swarm for an overlay and with --config-only, else local]
+    #[arg(long, value_name = "SCOPE", value_parser = ["swarm", "local"], ignore_case = true)]
     scope: Option<String>,
     /// Create only a set of settings, which other networks use with --config-from
     #[arg(long)]
@@ -78,15 +80,70 @@ fn only_true(text: &str) -> Result<bool, String> {
 
 impl Create {
     pub async fn run(self, client: &Client) -> Result<()> {
+        if self.is_local()? {
+            self.create_on_machine(client.engine()).await
+        } else {
+            self.create_in_swarm(client).await
+        }
+    }
+
+    fn is_local(&self) -> Result<bool> {
+        let is_overlay = [OVERLAY_DRIVER, ""].contains(&self.driver.as_str());
+        let Some(scope) = &self.scope else {
+            return Ok(!is_overlay && !self.config_only && self.driver != CONFIG_ONLY_DRIVER);
+        };
+        let is_local = scope.eq_ignore_ascii_case("local");
+        ensure!(
+            !is_local || !is_overlay || self.config_only,
+            "--scope {scope}: an overlay has the scope swarm; for a network of this machine, use --driver bridge"
+        );
+        Ok(is_local)
+    }
+
+    async fn create_on_machine(self, api: &EngineApi) -> Result<()> {
+        let configs = self.configs()?;
+        let subnet = |config: &IpamConfig| {
+            json!({
+                "Subnet": config.subnet,
+                "IPRange": config.range,
+                "Gateway": config.gateway,
+                "AuxiliaryAddresses": config.reserved,
+            })
+        };
+        let body = json!({
+            "Name": self.name,
+            "Driver": (!self.config_only).then_some(&self.driver),
+            "Scope": self.scope.map(|scope| scope.to_ascii_lowercase()),
+            "EnableIPv6": self.ipv6 == Some(true) || has_ipv6(&configs),
+            "IPAM": {
+                "Driver": self.ipam_driver,
+                "Options": units::map(&self.ipam_opt),
+                "Config": Vec::from_iter(configs.iter().map(subnet)),
+            },
+            "Internal": self.internal,
+            "Attachable": self.attachable,
+            "Ingress": self.ingress,
+            "ConfigOnly": self.config_only,
+            "ConfigFrom": self.config_from.map(|network| json!({ "Network": network })),
+            "Options": units::map(&self.opt),
+            "Labels": units::map(&self.label),
+        });
+        let created = api.post(&["networks", "create"]).body(&body).json().await;
+        let network =
+            created.with_context(|| format!("cannot create a network with --driver {}", self.driver))?;
+        network["Warning"].as_str().into_iter().filter(|warning| !warning.is_empty()).for_each(warn);
+        Ok(try_println!("{}", network["Id"].as_str().unwrap_or_default())?)
+    }
+
+    async fn create_in_swarm(self, client: &Client) -> Result<()> {
         let configs = self.configs()?;
         let driver = if self.config_only { CONFIG_ONLY_DRIVER.into() } else { self.driver };
         let ipam_driver = Driver { name: self.ipam_driver, options: units::map(&self.ipam_opt) };
         let spec = NetworkSpec {
             annotations: Some(Annotations { name: self.name, labels: units::map(&self.label) }),
             driver_config: Some(Driver { name: driver, options: units::map(&self.opt) }),
-            // An IPv6 subnet enables IPv6 by itself.
             ipv6_enabled: self.ipv6.unwrap_or(self.ingress && self.config_from.is_none())
-                || configs.iter().any(|config| config.subnet.contains(':')),
+                || has_ipv6(&configs),
             internal: self.internal,
             attachable: self.attachable,
             ipam: Some(IpamOptions { driver: Some(ipam_driver), configs }),
@@ -130,6 +187,11 @@ impl Create {
         }
         Ok(configs)
     }
+}
+
+/// An IPv6 subnet enables IPv6 by itself.
+fn has_ipv6(configs: &[IpamConfig]) -> bool {
+    configs.iter().any(|config| config.subnet.contains(':'))
 }
 
 /// Names a node that has a route into a subnet that the user has chosen. The network exists, so nothing that fails here
@@ -260,9 +322,20 @@ mod tests {
     }
 
     #[test]
-    fn scope_and_family_have_one_choice() {
+    fn the_driver_decides_the_scope() {
+        let is_local = |arguments: &str| create(arguments).unwrap().is_local().ok();
+        for in_swarm in ["--internal", "-d overlay", "--config-only -d macvlan", "-d macvlan --scope swarm"] {
+            assert_eq!(is_local(in_swarm), Some(false), "{in_swarm}");
+        }
+        for local in ["-d bridge", "-d weave", "--config-only --scope LOCAL"] {
+            assert_eq!(is_local(local), Some(true), "{local}");
+        }
+        assert_eq!(is_local("--scope local"), None);
+    }
+
+    #[test]
+    fn every_network_has_ipv4() {
         assert!(create("--scope swarm --ipv4").is_ok() && create("--ipv6").unwrap().ipv6 == Some(true));
-        assert!(create("--scope local").err().unwrap().to_string().contains("local"));
         assert!(create("--ipv4=false").err().unwrap().to_string().contains("every network has IPv4"));
     }
 }

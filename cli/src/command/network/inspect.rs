@@ -2,9 +2,10 @@
 
 use anyhow::Result;
 use clap::Args;
-use proto::model::{Network, Node, Service, Task};
+use proto::model::{Node, Service};
 use proto::wire::list_tasks_request::Filters;
 
+use super::scope::{self, Found};
 use crate::client::Client;
 use crate::consistency::ReadOptions;
 use crate::format::InspectFormat;
@@ -26,15 +27,25 @@ pub struct Inspect {
 impl Inspect {
     pub async fn run(self, client: &Client) -> Result<()> {
         let client = &client.for_reads(self.read_options);
-        let networks: Vec<Network> = resolve::find_all(client, &self.networks).await?;
-        let tasks: Vec<Task> = resolve::tasks(client, Filters::default()).await?;
-        let nodes: Vec<Node> = Node::list(client, vec![], vec![]).await?;
-        let services: Vec<Service> = Service::list(client, vec![], vec![]).await?;
+        let local = scope::local_networks_if_served(client).await;
+        let mut networks = Vec::new();
+        for name in &self.networks {
+            networks.push(scope::find(client, &local, name).await?);
+        }
+        let (mut tasks, mut nodes, mut services) = (Vec::new(), Vec::new(), Vec::new());
+        if networks.iter().any(|network| matches!(network, Found::Swarm(_))) {
+            tasks = resolve::tasks(client, Filters::default()).await?;
+            nodes = Node::list(client, vec![], vec![]).await?;
+            services = Service::list(client, vec![], vec![]).await?;
+        }
         let swarm = docker_json::network::Swarm { tasks: &tasks, services: &services, nodes: &nodes };
-        let objects: Vec<_> = networks
-            .iter()
-            .map(|network| docker_json::network::inspect(network, &swarm, self.verbose))
-            .collect();
+        let mut objects = Vec::new();
+        for network in &networks {
+            objects.push(match network {
+                Found::Swarm(network) => docker_json::network::inspect(network, &swarm, self.verbose),
+                Found::Local { id } => client.engine().get(&["networks", id]).json().await?,
+            });
+        }
         self.format.print(&objects)
     }
 }

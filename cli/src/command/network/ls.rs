@@ -1,18 +1,42 @@
 //! `network ls`: lists the networks.
+//!
+//! A manager leaves out `bridge`, `host` and `none` unless they are asked for: scripts count the lines, and remove all
+//! that is listed.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::Args;
 use proto::model::Network;
 use serde_json::{Value, json};
 
+use super::scope::{self, Role};
 use crate::client::Client;
 use crate::consistency::ReadOptions;
-use crate::format::ListFormat;
+use crate::engine_api::{items, short_id};
+use crate::filter::Filters;
+use crate::format::{Column, ListFormat};
 use crate::resolve::Named as _;
+use crate::template::text;
 use crate::units;
+use crate::warning::warn;
+
+const COLUMNS: [Column; 5] = [
+    ("NETWORK ID", "ID"),
+    ("NAME", "Name"),
+    ("DRIVER", "Driver"),
+    ("SCOPE", "Scope"),
+    ("SUBNETS", "Subnets"),
+];
 
 #[derive(Debug, Args)]
 pub struct Ls {
+    /// On a manager, also show the built-in networks bridge, host and none
+    #[arg(short, long)]
+    all: bool,
+    #[command(flatten)]
+    filters: Filters,
+    /// Do not shorten the ids of this machine's networks
+    #[arg(long)]
+    no_trunc: bool,
     #[command(flatten)]
     format: ListFormat,
     #[command(flatten)]
@@ -21,20 +45,56 @@ pub struct Ls {
 
 impl Ls {
     pub async fn run(self, client: &Client) -> Result<()> {
-        let client = &client.for_reads(self.read_options);
-        let mut networks = Network::list(client, vec![], vec![]).await?;
-        networks.sort_by(|a, b| a.name().cmp(b.name()));
-        let rows: Vec<Value> = networks.iter().map(row).collect();
-        self.format.print(
-            &[
-                ("NETWORK ID", "ID"),
-                ("NAME", "Name"),
-                ("DRIVER", "Driver"),
-                ("SCOPE", "Scope"),
-                ("SUBNETS", "Subnets"),
-            ],
-            &rows,
-        )
+        let mut rows = match self.filters.parameter() {
+            Some(filters) => self.filtered(client, &filters).await?,
+            None => self.unfiltered(&client.for_reads(self.read_options)).await?,
+        };
+        rows.sort_by_cached_key(|row| text(&row["Name"]));
+        self.format.print(&COLUMNS, &rows)
+    }
+
+    async fn filtered(&self, client: &Client, filters: &str) -> Result<Vec<Value>> {
+        ensure!(!self.read_options.is_linearizable(), "--filter conflicts with --consistency=linearizable");
+        let networks = client.engine().get(&["networks"]).query("filters", filters).json().await?;
+        Ok(items(&networks).iter().map(|network| self.engine_row(network)).collect())
+    }
+
+    async fn unfiltered(&self, client: &Client) -> Result<Vec<Value>> {
+        let refusal = match Network::list(client, vec![], vec![]).await {
+            Ok(networks) => {
+                let local = scope::local_networks_if_served(client).await;
+                let local = local.iter().filter(|network| self.all || !scope::is_built_in(network));
+                return Ok(networks
+                    .iter()
+                    .map(row)
+                    .chain(local.map(|network| self.engine_row(network)))
+                    .collect());
+            }
+            Err(refusal) if self.read_options.is_linearizable() || !client.engine().is_served() => {
+                return Err(refusal);
+            }
+            Err(refusal) => refusal,
+        };
+        if scope::role_without_manager(client).await.ok_or(refusal)? == Role::Worker {
+            warn("this node is not a manager; only the networks of this machine are shown");
+        }
+        Ok(scope::local_networks(client).await?.iter().map(|network| self.engine_row(network)).collect())
+    }
+
+    /// The row of a network as the Engine API lists it.
+    fn engine_row(&self, network: &Value) -> Value {
+        let id = text(&network["Id"]);
+        let subnets = items(&network["IPAM"]["Config"]).iter().map(|config| text(&config["Subnet"]));
+        json!({
+            "ID": if self.no_trunc || network["Scope"] == "swarm" { &id } else { short_id(&id) },
+            "Name": network["Name"],
+            "Driver": network["Driver"],
+            "Scope": network["Scope"],
+            "Subnets": subnets.collect::<Vec<_>>().join(", "),
+            "Internal": (network["Internal"] == true).to_string(),
+            "IPv6": (network["EnableIPv6"] == true).to_string(),
+            "CreatedAt": network["Created"],
+        })
     }
 }
 

@@ -2,9 +2,9 @@
 
 use anyhow::Result;
 use clap::Args;
-use proto::model::Network;
 use proto::wire::RemoveNetworkRequest;
 
+use super::scope::{self, Found};
 use crate::client::Client;
 use crate::{idempotent, resolve};
 
@@ -16,8 +16,12 @@ pub struct Rm {
 
 impl Rm {
     pub async fn run(self, client: &Client) -> Result<()> {
+        let local = scope::local_networks_if_served(client).await;
         let remove = async |name: &str| {
-            let network: Network = resolve::find(client, name).await?;
+            let network = match scope::find(client, &local, name).await? {
+                Found::Swarm(network) => network,
+                Found::Local { id } => return client.engine().delete(&["networks", &id]).call().await,
+            };
             let request = RemoveNetworkRequest { name: String::new(), network_id: network.id.to_string() };
             idempotent::remove(request, async |request| client.control().remove_network(request).await).await
         };

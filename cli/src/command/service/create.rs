@@ -1,8 +1,6 @@
 //! `service create`: creates a service.
 
-use std::path::PathBuf;
-
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::Result;
 use clap::{Args, ValueEnum};
 use proto::model::default_service_name;
 use proto::wire;
@@ -11,12 +9,12 @@ use proto::wire::service_spec::Mode;
 use super::options::{Options, container};
 use super::restart;
 use crate::client::Client;
+use crate::environment::Environment;
 use crate::idempotent;
-use crate::list_changes::change_environment;
 use crate::progress::WaitOptions;
 use crate::publish::{self, Publish};
 use crate::warning::warn;
-use crate::{settings, text_file, units};
+use crate::{settings, units};
 
 #[derive(Debug, Args)]
 pub struct Create {
@@ -36,12 +34,8 @@ pub struct Create {
     /// published=<port>,target=<port>,protocol=tcp|udp|sctp,mode=ingress|host,host-ip=<address>,allow=<subnet>
     #[arg(short, long, value_name = "PORT", value_parser = publish::parse)]
     publish: Vec<Publish>,
-    /// Environment variable
-    #[arg(short, long, value_name = "KEY=VALUE", value_parser = settings::environment)]
-    env: Vec<String>,
-    /// File with environment variables, one KEY=VALUE per line
-    #[arg(long, value_name = "FILE")]
-    env_file: Vec<PathBuf>,
+    #[command(flatten)]
+    environment: Environment,
     /// Label of the service
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = units::pair)]
     label: Vec<(String, String)>,
@@ -131,17 +125,7 @@ impl Create {
         let ports = self.publish.iter().flat_map(Publish::ports);
         spec.endpoint.get_or_insert_default().ports = ports.map(|config| (&config).into()).collect();
         let options = self.options;
-        let mut env = Vec::new();
-        for path in &self.env_file {
-            let text = text_file::read(path).context("--env-file")?;
-            let variables = settings::environment_file(&text);
-            let variables = variables.map_err(|error| anyhow!("--env-file: {}: {error}", path.display()))?;
-            for warning in variables.iter().filter_map(|variable| settings::environment_warning(variable)) {
-                warn(format!("--env-file: {}: {warning}", path.display()));
-            }
-            env.extend(variables);
-        }
-        change_environment(&mut env, &self.env, &[]);
+        let env = self.environment.variables()?;
         let task = spec.task.get_or_insert_default();
         task.networks = self.network;
         let placement = task.placement.get_or_insert_default();

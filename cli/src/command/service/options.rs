@@ -10,8 +10,8 @@ use proto::model::{self, RestartPolicy, UpdateConfig};
 use proto::wire;
 use proto::wire::endpoint_spec::ResolutionMode;
 
-use super::health::Health;
 use super::image::ImageOptions;
+use crate::health::Health;
 use crate::{settings, units};
 
 #[derive(Debug, Args)]

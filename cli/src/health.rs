@@ -1,16 +1,17 @@
-//! The health check options of `service create` and `service update`.
+//! The health check options of services and containers.
 
 use std::time::Duration;
 
 use anyhow::{Result, bail};
 use clap::Args;
 use proto::wire;
+use serde_json::{Value, json};
 
 use crate::units;
 
 #[derive(Debug, Args)]
 pub struct Health {
-    /// Shell command that checks whether a task is healthy; an empty one restores the image's check
+    /// Shell command that checks whether a container is healthy; an empty one restores the image's check
     #[arg(long, value_name = "COMMAND")]
     health_cmd: Option<String>,
     /// Time between two checks; 0 for the image's setting, or 30s if it has none
@@ -19,10 +20,10 @@ pub struct Health {
     /// Time that a check may take; 0 for the image's setting, or 30s if it has none
     #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     health_timeout: Option<Duration>,
-    /// Failures in a row that make a task unhealthy; 0 for the image's setting, or 3 if it has none
+    /// Failures in a row that make a container unhealthy; 0 for the image's setting, or 3 if it has none
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     health_retries: Option<i32>,
-    /// Time after the start of a task in which failed checks do not count; 0 for the image's setting, if it
+    /// Time after the start of a container in which failed checks do not count; 0 for the image's setting, if it
     /// has one
     #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     health_start_period: Option<Duration>,
@@ -49,6 +50,24 @@ impl Health {
             self.change(container.healthcheck.get_or_insert_default());
         }
         Ok(())
+    }
+
+    /// The `HealthConfig` of the Engine API, or `null` if no option was given.
+    pub fn json(&self) -> Result<Value> {
+        let mut container = wire::ContainerSpec::default();
+        self.apply(&mut container)?;
+        let nanos =
+            |time: Option<Duration>| time.map(|time| i64::try_from(time.as_nanos()).unwrap_or(i64::MAX));
+        Ok(container.healthcheck.map_or(Value::Null, |health| {
+            json!({
+                "Test": health.test,
+                "Retries": health.retries,
+                "Interval": nanos(self.health_interval),
+                "Timeout": nanos(self.health_timeout),
+                "StartPeriod": nanos(self.health_start_period),
+                "StartInterval": nanos(self.health_start_interval),
+            })
+        }))
     }
 
     /// The flag of the first option that was given, apart from `--no-healthcheck`.

@@ -1,0 +1,113 @@
+//! The options of a container for its file systems.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, Result};
+use clap::Args;
+use proto::wire::mount::{Type, VolumeOptions};
+use serde_json::{Value, json};
+
+use super::extend;
+use crate::{settings, units};
+
+#[derive(Debug, Args)]
+pub struct Storage {
+    /// Mount a volume or a path of this machine: [<volume|path>:]<target>[:<options>]
+    #[arg(short, long)]
+    volume: Vec<String>,
+    /// Mount a file system: type=bind|volume|tmpfs,source=<volume|path>,target=<path>,readonly,…
+    #[arg(long, value_parser = mount)]
+    mount: Vec<Value>,
+    /// Mount a tmpfs: <target>[:<options>]
+    #[arg(long, value_name = "PATH")]
+    tmpfs: Vec<String>,
+    /// Mount the volumes of another container: <container>[:ro]
+    #[arg(long, value_name = "CONTAINER")]
+    volumes_from: Vec<String>,
+    /// Mount the container's root file system read-only
+    #[arg(long)]
+    read_only: bool,
+    /// Size of /dev/shm
+    #[arg(long, value_name = "BYTES", value_parser = units::bytes)]
+    shm_size: Option<u64>,
+}
+
+impl Storage {
+    pub fn apply(&self, body: &mut Value) -> Result<()> {
+        let (mut binds, mut anonymous) = (Vec::new(), BTreeMap::new());
+        for volume in &self.volume {
+            match volume.split_once(':') {
+                Some((source, rest)) => binds.push(format!("{}:{rest}", absolute(source)?)),
+                None => drop(anonymous.insert(volume, json!({}))),
+            }
+        }
+        let tmpfs = self.tmpfs.iter().map(|tmpfs| tmpfs.split_once(':').unwrap_or((tmpfs, "")));
+        let host_config = json!({
+            "Binds": binds,
+            "Mounts": self.mount,
+            "Tmpfs": BTreeMap::from_iter(tmpfs),
+            "VolumesFrom": self.volumes_from,
+            "ReadonlyRootfs": self.read_only,
+            "ShmSize": self.shm_size,
+        });
+        body["Volumes"] = json!(anonymous);
+        extend(&mut body["HostConfig"], host_config);
+        Ok(())
+    }
+}
+
+/// A source that begins with a dot is a path from the working directory, which the daemon does not know.
+fn absolute(source: &str) -> Result<String> {
+    if !source.starts_with('.') {
+        return Ok(source.to_owned());
+    }
+    let path = std::path::absolute(source).with_context(|| format!("cannot find {source}"))?;
+    Ok(path.display().to_string())
+}
+
+/// Parses the value of `--mount`, which has more keys for volumes than that of a service.
+fn mount(text: &str) -> Result<Value, String> {
+    let mut volume = VolumeOptions::default();
+    let mount = settings::mount_with(text, |key, value| read_volume_option(&mut volume, key, value))?;
+    let volume = (volume != VolumeOptions::default()).then_some(volume);
+    if volume.is_some() && mount.r#type() != Type::Volume {
+        return Err("the keys that begin with volume- are only for type=volume".into());
+    }
+    let volume = volume.map(|volume| {
+        let driver = volume.driver_config.map(|driver| json!({ "Name": driver.name, "Options": driver.options }));
+        json!({ "NoCopy": volume.nocopy, "Labels": volume.labels, "Subpath": volume.subpath, "DriverConfig": driver })
+    });
+    let bind =
+        mount.bind_options.map(|bind| json!({ "Propagation": word(bind.propagation().as_str_name()) }));
+    let tmpfs = mount
+        .tmpfs_options
+        .as_ref()
+        .map(|tmpfs| json!({ "SizeBytes": tmpfs.size_bytes, "Mode": tmpfs.mode }));
+    Ok(json!({
+        "Type": word(mount.r#type().as_str_name()),
+        "Source": absolute(&mount.source).map_err(|error| format!("{error:#}"))?,
+        "Target": mount.target,
+        "ReadOnly": mount.readonly,
+        "BindOptions": bind,
+        "VolumeOptions": volume,
+        "TmpfsOptions": tmpfs,
+    }))
+}
+
+/// Turns a name of the protocol, such as `PROPAGATION_RSLAVE`, into the word of the API.
+fn word(name: &str) -> String {
+    name.rsplit('_').next().unwrap_or(name).to_lowercase()
+}
+
+/// Returns whether `key` is an option of volumes.
+fn read_volume_option(volume: &mut VolumeOptions, key: &str, value: &str) -> Result<bool, String> {
+    match key {
+        "volume-nocopy" => volume.nocopy = settings::boolean(key, value)?,
+        "volume-subpath" => volume.subpath = value.into(),
+        "volume-label" => volume.labels.extend([units::pair(value)?]),
+        "volume-driver" => volume.driver_config.get_or_insert_default().name = value.into(),
+        "volume-opt" => volume.driver_config.get_or_insert_default().options.extend([units::pair(value)?]),
+        _ => return Ok(false),
+    }
+    Ok(true)
+}

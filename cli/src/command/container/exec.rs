@@ -1,0 +1,84 @@
+//! `exec`: runs a command in a running container.
+
+use anyhow::{Context as _, Result};
+use clap::Args;
+use serde_json::json;
+
+use crate::engine_api::EngineApi;
+use crate::environment::Environment;
+use crate::exit;
+use crate::session::{DetachKeys, End, Session, Signals};
+
+#[derive(Debug, Args)]
+#[command(mut_args = super::with_boolean_value, args_override_self = true)]
+pub struct Exec {
+    /// Run the command in the background
+    #[arg(short, long)]
+    detach: bool,
+    #[command(flatten)]
+    detach_keys: DetachKeys,
+    /// Pass standard input on
+    #[arg(short, long)]
+    interactive: bool,
+    /// Allocate a pseudo-terminal
+    #[arg(short, long)]
+    tty: bool,
+    #[command(flatten)]
+    environment: Environment,
+    /// Give the command all capabilities
+    #[arg(long)]
+    privileged: bool,
+    /// User: <name|uid>[:<group|gid>]
+    #[arg(short, long)]
+    user: Option<String>,
+    /// Working directory in the container
+    #[arg(short, long, value_name = "DIR")]
+    workdir: Option<String>,
+    /// The container, and the command: everything after the container belongs to the command
+    #[arg(value_names = ["CONTAINER", "COMMAND"], num_args = 2.., required = true, trailing_var_arg = true)]
+    container: Vec<String>,
+}
+
+impl Exec {
+    pub async fn run(self, api: &EngineApi) -> Result<()> {
+        let session = Session::new(self.tty, self.interactive && !self.detach, self.detach_keys.clone())?;
+        let id = self.create(api, &session).await?;
+        let body = json!({ "Detach": self.detach, "Tty": self.tty, "ConsoleSize": session.console_size() });
+        let start = api.post(&["exec", &id, "start"]).body(&body);
+        if self.detach {
+            return start.call().await.map_err(exit::of_failed_start);
+        }
+        let stream = start.upgrade().await.map_err(exit::of_failed_start)?;
+        let (mut signals, resize) = (Signals::catch()?, ["exec", &id, "resize"]);
+        let ended = tokio::select! {
+            ended = session.relay(api, stream, &resize) => ended?,
+            // The API cannot send a signal to such a command.
+            ended = signals.exit() => return ended,
+        };
+        if ended == End::Detached {
+            return Ok(());
+        }
+        let state = api.get(&["exec", &id, "json"]).json().await?;
+        let code = state["ExitCode"].as_i64().filter(|_| state["Running"] != true);
+        exit::with_code(code.context("the connection has ended, but the command still runs")?)
+    }
+
+    async fn create(&self, api: &EngineApi, session: &Session) -> Result<String> {
+        let (container, command) = self.container.split_first().context("a container is needed")?;
+        let body = json!({
+            "Cmd": command,
+            "Env": self.environment.variables()?,
+            "User": self.user,
+            "WorkingDir": self.workdir,
+            "Privileged": self.privileged,
+            "Tty": self.tty,
+            "ConsoleSize": session.console_size(),
+            "DetachKeys": self.detach_keys.names(),
+            "AttachStdin": session.has_stdin(),
+            "AttachStdout": !self.detach,
+            "AttachStderr": !self.detach,
+        });
+        let answer = api.post(&["containers", container, "exec"]).body(&body).json().await?;
+        Ok(answer["Id"].as_str().context("the daemon's answer has no id")?.to_owned())
+    }
+}

@@ -1,0 +1,49 @@
+//! `logs`: shows the output of a container.
+
+use anyhow::Result;
+use clap::Args;
+
+use crate::engine_api::EngineApi;
+use crate::engine_api::frames::Printer;
+use crate::units;
+
+#[derive(Debug, Args)]
+pub struct Logs {
+    /// Go on with new output until the container stops
+    #[arg(short, long)]
+    follow: bool,
+    /// Only show output since this time: a time in RFC 3339, seconds since 1970, or a duration such as 10m
+    #[arg(long, value_name = "TIME", value_parser = units::unix_time)]
+    since: Option<String>,
+    /// Only show output before this time
+    #[arg(long, value_name = "TIME", value_parser = units::unix_time)]
+    until: Option<String>,
+    /// Number of lines to show from the end
+    #[arg(short = 'n', long, default_value = "all", value_name = "N", allow_negative_numbers = true)]
+    tail: String,
+    /// Show the time of each line
+    #[arg(short, long)]
+    timestamps: bool,
+    container: String,
+}
+
+impl Logs {
+    pub async fn run(self, api: &EngineApi) -> Result<()> {
+        let container = api.get(&["containers", &self.container, "json"]).json().await?;
+        let request = api
+            .get(&["containers", container["Id"].as_str().unwrap_or(&self.container), "logs"])
+            .query("stdout", true)
+            .query("stderr", true)
+            .query("follow", self.follow)
+            .query("timestamps", self.timestamps)
+            .query("tail", &self.tail)
+            .optional("since", self.since.as_ref())
+            .optional("until", self.until.as_ref());
+        let (mut output, mut printer) =
+            (request.send().await?, Printer::new(container["Config"]["Tty"] == true));
+        while let Some(chunk) = output.chunk().await? {
+            printer.print(&chunk).await?;
+        }
+        Ok(())
+    }
+}

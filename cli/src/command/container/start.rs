@@ -1,0 +1,42 @@
+//! `start`: starts stopped containers.
+
+use anyhow::{Result, bail};
+use clap::Args;
+
+use super::attach::Attachment;
+use super::config::Streams;
+use crate::engine_api::EngineApi;
+use crate::resolve;
+use crate::session::{DetachKeys, Session};
+
+#[derive(Debug, Args)]
+pub struct Start {
+    /// Show the output, pass signals on, and end with the container's exit code
+    #[arg(short, long)]
+    attach: bool,
+    /// Like --attach, and pass standard input on
+    #[arg(short, long)]
+    interactive: bool,
+    #[command(flatten)]
+    detach_keys: DetachKeys,
+    #[arg(required = true, value_name = "CONTAINER")]
+    containers: Vec<String>,
+}
+
+impl Start {
+    pub async fn run(self, api: &EngineApi) -> Result<()> {
+        if !self.attach && !self.interactive {
+            // One after the other, since a container may be linked to one before it.
+            let start = async |name: &str| api.post(&["containers", name, "start"]).call().await;
+            return resolve::for_each(&self.containers, start).await;
+        }
+        let [name] = &self.containers[..] else { bail!("only one container can be attached: name one") };
+        let container = api.get(&["containers", name, "json"]).json().await?;
+        let config = &container["Config"];
+        let streams = Streams::output_and(self.interactive && config["OpenStdin"] == true);
+        let session = Session::new(config["Tty"] == true, streams.stdin, self.detach_keys)?;
+        let id = container["Id"].as_str().unwrap_or(name);
+        let attachment = Attachment { id, forwards_signals: !session.has_tty(), session, streams };
+        attachment.start(api, container["HostConfig"]["AutoRemove"] == true).await
+    }
+}

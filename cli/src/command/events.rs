@@ -1,0 +1,51 @@
+//! `events`: prints what happens on this machine, as it happens.
+
+use std::time::{Duration, SystemTime};
+
+use anyhow::Result;
+use clap::Args;
+use serde_json::Value;
+
+use crate::engine_api::{EngineApi, pairs};
+use crate::filter::Filters;
+use crate::template::text;
+use crate::{format, units};
+
+#[derive(Debug, Args)]
+pub struct Events {
+    #[command(flatten)]
+    filters: Filters,
+    /// Output format: json, or a template such as "{{.Action}}" [default: text]
+    #[arg(long)]
+    format: Option<String>,
+    /// Begin with the events since this time: a time in RFC 3339, seconds since 1970, or a duration such as 10m
+    #[arg(long, value_name = "TIME", value_parser = units::unix_time)]
+    since: Option<String>,
+    /// End at this time
+    #[arg(long, value_name = "TIME", value_parser = units::unix_time)]
+    until: Option<String>,
+}
+
+impl Events {
+    pub async fn run(self, api: &EngineApi) -> Result<()> {
+        let template = self.format.as_deref().map(|text| if text == "json" { "{{json .}}" } else { text });
+        let template = template.map(format::template).transpose()?;
+        let request = api.get(&["events"]).optional("filters", self.filters.parameter());
+        let events = request.optional("since", self.since).optional("until", self.until).send().await?;
+        let print = |event: Value| {
+            let line =
+                template.as_ref().map_or_else(|| Ok(line(&event)), |template| template.render(&event))?;
+            Ok(try_println!("{line}")?)
+        };
+        events.for_each_line(print).await
+    }
+}
+
+fn line(event: &Value) -> String {
+    let time = SystemTime::UNIX_EPOCH + Duration::from_nanos(event["timeNano"].as_u64().unwrap_or_default());
+    let words = [&event["Type"], &event["Action"], &event["Actor"]["ID"]].map(text).join(" ");
+    match pairs(&event["Actor"]["Attributes"]).join(", ").as_str() {
+        "" => format!("{} {words}", units::timestamp(time)),
+        attributes => format!("{} {words} ({attributes})", units::timestamp(time)),
+    }
+}

@@ -1,0 +1,82 @@
+//! `pull`: fetches an image from its registry.
+
+use std::io;
+
+use anyhow::{Result, bail};
+use clap::Args;
+use console::Term;
+use serde_json::Value;
+
+use crate::engine_api::EngineApi;
+use crate::template::text;
+use crate::warning::warn;
+use crate::{image_name, registry_auth, units};
+
+#[derive(Debug, Args)]
+pub struct Pull {
+    /// Platform of the image, such as linux/amd64
+    #[arg(long)]
+    platform: Option<String>,
+    /// Show no progress
+    #[arg(short, long)]
+    quiet: bool,
+    #[arg(value_name = "NAME[:TAG|@DIGEST]")]
+    image: String,
+}
+
+impl Pull {
+    pub async fn run(self, api: &EngineApi) -> Result<()> {
+        pull(api, &self.image, self.platform.as_deref(), (!self.quiet).then(Term::stdout)).await?;
+        Ok(try_println!("{}", self.image)?)
+    }
+}
+
+/// Pulls with the user's login for the registry, and shows the progress on `output`.
+pub async fn pull(api: &EngineApi, image: &str, platform: Option<&str>, output: Option<Term>) -> Result<()> {
+    let (repository, version) = image_name::split(image);
+    let request = api.post(&["images", "create"]).query("fromImage", repository).query("tag", version);
+    let mut request = request.optional("platform", platform);
+    match registry_auth::find(image) {
+        Ok(Some(login)) => request = request.header("X-Registry-Auth", &login),
+        Ok(None) => {}
+        Err(error) => warn(format!("pulling without a login: {error:#}")),
+    }
+    let mut progress = output.map(|output| Progress { output, has_counter: false });
+    let show = |message: Value| {
+        if let Some(progress) = &mut progress {
+            progress.show(&message)?;
+        }
+        match message["errorDetail"]["message"].as_str().or(message["error"].as_str()) {
+            Some(error) => bail!("{error}"),
+            None => Ok(()),
+        }
+    };
+    request.send().await?.for_each_line(show).await
+}
+
+struct Progress {
+    output: Term,
+    /// The last line shows the bytes of a layer, and the next message replaces it.
+    has_counter: bool,
+}
+
+impl Progress {
+    fn show(&mut self, message: &Value) -> io::Result<()> {
+        if std::mem::take(&mut self.has_counter) {
+            self.output.clear_line()?;
+        }
+        let Some(status) = message["status"].as_str() else { return Ok(()) };
+        let line = match text(&message["id"]).as_str() {
+            "" => status.to_owned(),
+            id => format!("{id}: {status}"),
+        };
+        match ["current", "total"].map(|name| message["progressDetail"][name].as_u64().map(units::size)) {
+            [None, None] => self.output.write_line(&line),
+            [Some(current), Some(total)] if self.output.is_term() => {
+                self.has_counter = true;
+                self.output.write_str(&format!("{line} {current}/{total}"))
+            }
+            _ => Ok(()),
+        }
+    }
+}

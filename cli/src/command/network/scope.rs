@@ -1,0 +1,86 @@
+//! Finds networks in both scopes: those of the swarm through the managers, and those of this machine through the
+//! Engine API.
+
+use anyhow::{Result, bail};
+use proto::local::InfoRequest;
+use proto::local::info_response::State;
+use proto::model::Network;
+use serde_json::Value;
+
+use crate::client::{Answer as _, Client};
+use crate::engine_api::items;
+use crate::template::text;
+use crate::warning::warn;
+use crate::{filter, resolve};
+
+/// The networks that every machine has.
+const BUILT_IN: [&str; 3] = ["bridge", "host", "none"];
+
+pub enum Found {
+    Swarm(Box<Network>),
+    Local { id: String },
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    Standalone,
+    Worker,
+}
+
+/// Returns the role of a node that has no networks of a swarm to show. `None`: the node is a manager, or may be one
+/// that cannot answer now.
+pub async fn role_without_manager(client: &Client) -> Option<Role> {
+    let info = client.node().info(InfoRequest {}).await.answer().ok()?;
+    match info.state() {
+        State::Inactive => Some(Role::Standalone),
+        State::Active if !info.control_available => Some(Role::Worker),
+        _ => None,
+    }
+}
+
+pub fn is_built_in(network: &Value) -> bool {
+    BUILT_IN.iter().any(|name| network["Name"] == *name)
+}
+
+/// Lists the networks of this machine.
+pub async fn local_networks(client: &Client) -> Result<Vec<Value>> {
+    let filters = filter::parameter(&[("scope".into(), "local".into())]);
+    let networks = client.engine().get(&["networks"]).optional("filters", filters).json().await?;
+    Ok(items(&networks).to_vec())
+}
+
+/// Like `local_networks`, for a command that the managers can serve without them.
+pub async fn local_networks_if_served(client: &Client) -> Vec<Value> {
+    if !client.engine().is_served() {
+        return Vec::new();
+    }
+    local_networks(client).await.unwrap_or_else(|error| {
+        warn(format!("the networks of this machine are left out: {error:#}"));
+        Vec::new()
+    })
+}
+
+/// Finds a network of the swarm, or one of `local`. A whole name or id counts before the beginning of an id, and then
+/// the swarm before this machine.
+pub async fn find(client: &Client, local: &[Value], wanted: &str) -> Result<Found> {
+    let found_locally = |network: &Value| Ok(Found::Local { id: text(&network["Id"]) });
+    let exact = local.iter().find(|network| network["Id"] == wanted || network["Name"] == wanted);
+    let is_exact = |network: &Network| network.id.as_str() == wanted || network.name() == wanted;
+    let refusal = match (resolve::find_optional::<Network>(client, wanted).await, exact) {
+        (Ok(Some(network)), _) if exact.is_none() || is_exact(&network) => {
+            return Ok(Found::Swarm(network.into()));
+        }
+        (_, Some(network)) => return found_locally(network),
+        (Err(error), None) if wanted.is_empty() || role_without_manager(client).await.is_none() => {
+            return Err(error);
+        }
+        (in_swarm, None) => in_swarm.err(),
+    };
+    let by_prefix = Vec::from_iter(local.iter().filter(|network| text(&network["Id"]).starts_with(wanted)));
+    match (&by_prefix[..], refusal) {
+        ([network], _) => found_locally(network),
+        ([], None) => bail!("no such network: {wanted}"),
+        ([], Some(refusal)) => Err(refusal.context(format!("no such network on this machine: {wanted}"))),
+        (several, _) => bail!("{wanted} matches {} networks: use the name or a longer id", several.len()),
+    }
+}

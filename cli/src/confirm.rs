@@ -1,0 +1,16 @@
+//! Asks before a command removes many objects.
+
+use std::io::IsTerminal as _;
+
+use anyhow::{Result, bail};
+use console::Term;
+
+/// Returns whether the user agrees to remove `objects`, such as "all stopped containers".
+pub fn removal_of(objects: &str) -> Result<bool> {
+    if !std::io::stdin().is_terminal() {
+        bail!("cannot ask for confirmation, since standard input is not a terminal: use --force");
+    }
+    let terminal = Term::stderr();
+    terminal.write_str(&format!("This removes {objects}. Continue? [y/N] "))?;
+    Ok(matches!(terminal.read_line()?.trim(), "y" | "Y" | "yes"))
+}
