@@ -24,6 +24,7 @@ mod version;
 mod volumes;
 
 use std::convert::Infallible;
+use std::future::pending;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -31,11 +32,13 @@ use engine::local::Local;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::net::UnixListener;
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use daemon::Daemon;
+use processes::hijack::Hijack;
 
 const MAX_CONNECTIONS: usize = 4096;
 /// A registry login in a header may have a token of several kilobytes.
@@ -64,11 +67,33 @@ pub async fn serve(listener: UnixListener, daemon: PathBuf, local: Local, stop: 
             tokio::time::sleep(ACCEPT_PAUSE).await;
             continue;
         };
-        let (daemon, local) = (daemon.clone(), local.clone());
-        let service = service_fn(move |request| {
-            let (daemon, local) = (daemon.clone(), local.clone());
-            Box::pin(async move { Ok::<_, Infallible>(router::answer(&daemon, &local, request).await) })
-        });
-        connections.spawn(server.serve_connection(TokioIo::new(stream), service));
+        connections.spawn(serve_connection(server.clone(), stream, daemon.clone(), local.clone()));
+    }
+}
+
+/// Answers requests until the connection ends or an answer takes it over.
+async fn serve_connection(server: http1::Builder, stream: UnixStream, daemon: Daemon, local: Local) {
+    let (hijacks, mut hijacked) = mpsc::channel(1);
+    let service = service_fn(move |request| {
+        let (daemon, local, hijacks) = (daemon.clone(), local.clone(), hijacks.clone());
+        Box::pin(async move {
+            let mut response = router::answer(&daemon, &local, request).await;
+            if let Some(hijack) = Hijack::take(&mut response)
+                && hijacks.send(hijack).await.is_ok()
+            {
+                pending::<()>().await;
+            }
+            Ok::<_, Infallible>(response)
+        })
+    });
+    let mut connection = server.serve_connection(TokioIo::new(stream), service);
+    let hijack = tokio::select! {
+        biased;
+        Some(hijack) = hijacked.recv() => hijack,
+        _ = &mut connection => return,
+    };
+    let http1::Parts { io, read_buf, .. } = connection.into_parts();
+    if let Err(error) = hijack.serve(io.into_inner(), read_buf).await {
+        tracing::debug!(%error, "an attached client did not leave in order");
     }
 }

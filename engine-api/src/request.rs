@@ -54,6 +54,14 @@ impl Request {
         self.headers.get("x-registry-auth").and_then(|value| value.to_str().ok()).unwrap_or_default()
     }
 
+    /// Some clients repeat the parameters in a body, which must not become the input of a process.
+    pub async fn discard_body(&mut self) -> Result<(), Error> {
+        match self.body.take().filter(|body| body.size_hint().exact().is_some()) {
+            Some(body) => read(body).await.map(drop),
+            None => Ok(()),
+        }
+    }
+
     /// An empty body is `null`.
     pub async fn json(&mut self) -> Result<Value, Error> {
         let Some(body) = self.body.take() else { return Ok(Value::Null) };

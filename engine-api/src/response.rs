@@ -1,9 +1,9 @@
 //! Builds responses.
 
-use std::convert::Infallible;
+use std::io;
 
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt};
+use futures_util::{Stream, StreamExt, TryStreamExt};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::error::Error;
 
-type Body = UnsyncBoxBody<Bytes, Infallible>;
+type Body = UnsyncBoxBody<Bytes, io::Error>;
 pub type Response = http::Response<Body>;
 pub type Answer = Result<Response, Error>;
 
@@ -51,11 +51,19 @@ pub fn error(Error { status, message }: Error) -> Response {
 }
 
 pub fn stream(kind: &'static str, parts: impl Stream<Item = Bytes> + Send + 'static) -> Response {
-    typed(kind, StreamBody::new(parts.map(|part| Ok(Frame::data(part)))).boxed_unsync())
+    fallible_stream(kind, parts.map(Ok))
+}
+
+/// An error breaks the connection, so the client knows that the answer is incomplete.
+pub fn fallible_stream(
+    kind: &'static str,
+    parts: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
+) -> Response {
+    typed(kind, StreamBody::new(parts.map_ok(Frame::data)).boxed_unsync())
 }
 
 fn whole(kind: &'static str, bytes: Bytes) -> Response {
-    typed(kind, Full::new(bytes).boxed_unsync())
+    typed(kind, Full::new(bytes).map_err(|never| match never {}).boxed_unsync())
 }
 
 fn typed(kind: &'static str, body: Body) -> Response {

@@ -5,6 +5,7 @@
 //! when the output is complete.
 
 mod files;
+pub mod live;
 pub mod program;
 mod reader;
 pub(crate) mod record;

@@ -14,6 +14,7 @@ mod container;
 pub mod containerd;
 mod error;
 pub mod fake;
+mod fifo;
 mod files;
 mod garbage;
 mod health;
@@ -24,6 +25,7 @@ mod rootfs;
 mod spec;
 mod state;
 mod supervisor;
+mod usage;
 mod volumes;
 
 use std::time::Duration;
@@ -41,7 +43,9 @@ pub use health::{HealthCheck, HealthSettings, Probed};
 pub use image::{ImageSummary, PullPhase, PullProgress, ResolvedImage};
 pub(crate) use images::Name as ImageName;
 pub use proto::model::Signal;
+pub use rootfs::view::View;
 pub use state::{ContainerDetails, ContainerState, Exit, Started, Status};
+pub use usage::{CpuUsage, DiskUsage, MemoryUsage, Traffic, Usage};
 
 pub use crate::resolv_conf::Dns;
 

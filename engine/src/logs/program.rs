@@ -1,25 +1,44 @@
-//! The program `swarm-logger`, which saves the output of one container. containerd's shim starts it, and it ends with
-//! the container.
+//! The program `swarm-logger`, which saves the output of one container and passes it to attached clients. It ends with the
+//! container.
 //!
-//! The shim passes the container's pipes as descriptors 3 and 4, and waits for a byte on descriptor 5. The settings are
-//! arguments of the form `key value`, which the shim takes from the query of the `binary://` address.
+//! Usually containerd's shim starts it. The shim passes the container's pipes as descriptors 3 and 4, and waits for a byte on
+//! descriptor 5. The settings are arguments of the form `key value`, which the shim takes from the query of the `binary://`
+//! address. Such a container can have a standard input only with a terminal. For the others that need one, swarmd starts the
+//! logger on named pipes, and waits for a byte on its standard output.
 
 use std::fs::File;
-use std::io::{self, Write};
-use std::path::PathBuf;
+use std::io::{self, Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::Arc;
 
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::signal::{SigSet, Signal};
 use parking_lot::Mutex;
 
 use super::LogSource;
+use super::live::Broadcast;
 use super::writer::{Limits, Writer, pump};
 
 const STDOUT: &str = "/proc/self/fd/3";
 const STDERR: &str = "/proc/self/fd/4";
 const READY: &str = "/proc/self/fd/5";
-/// The stack size of the two threads that read pipes. They need much less than the default.
+/// The stack size of the further threads. They need much less than the default.
 const STACK_BYTES: usize = 128 << 10;
+
+#[derive(Default)]
+struct Settings {
+    directory: PathBuf,
+    limits: Limits,
+    /// The directory of the socket for attached clients.
+    attach: Option<PathBuf>,
+    /// The named pipes of the output, in place of the shim's descriptors.
+    stdout: Option<PathBuf>,
+    stderr: Option<PathBuf>,
+    /// A terminal has one stream. The shim keeps the pipe of the other open after the container has ended.
+    has_terminal: bool,
+}
 
 /// Returns when both outputs of the container have ended.
 pub fn main() -> ExitCode {
@@ -36,32 +55,76 @@ fn run() -> io::Result<()> {
     // The shim sends SIGTERM when the container is removed. The pipes have ended before, but the data in them must
     // still be written.
     SigSet::from_iter([Signal::SIGTERM, Signal::SIGINT]).thread_block()?;
-    let (directory, limits) = settings(std::env::args().skip(1))?;
-    let writer = Mutex::new(Writer::open(&directory, limits)?);
+    let settings = settings(std::env::args().skip(1))?;
     // The descriptors are opened again by their path, since only unsafe code can take them over by number.
-    let (stdout, stderr) = (File::open(STDOUT)?, File::open(STDERR)?);
-    File::options().write(true).open(READY)?.write_all(b"1")?;
+    let stdout = open_pipe(settings.stdout.as_deref().unwrap_or(STDOUT.as_ref()))?;
+    let stderr = open_pipe(settings.stderr.as_deref().unwrap_or(STDERR.as_ref()))?;
+    let writer = Mutex::new(Writer::open(&settings.directory, settings.limits)?);
+    let thread = || std::thread::Builder::new().stack_size(STACK_BYTES);
+    let broadcast = settings.attach.as_deref().map(Broadcast::bind).transpose()?.map(Arc::new);
+    if let Some(broadcast) = broadcast.clone() {
+        thread().spawn(move || broadcast.serve())?;
+    }
+    match settings.stdout {
+        Some(_) => io::stdout().write_all(b"\n")?,
+        None => File::options().write(true).open(READY)?.write_all(b"1")?,
+    }
+    let copy = |source, pipe| pump(source, Tee { source, pipe, broadcast: broadcast.as_deref() }, &writer);
     std::thread::scope(|scope| {
-        let builder = std::thread::Builder::new().stack_size(STACK_BYTES);
-        builder.spawn_scoped(scope, || pump(LogSource::Stderr, stderr, &writer))?;
-        pump(LogSource::Stdout, stdout, &writer);
-        Ok(())
-    })
+        if !settings.has_terminal {
+            thread().spawn_scoped(scope, || copy(LogSource::Stderr, stderr))?;
+        }
+        copy(LogSource::Stdout, stdout);
+        io::Result::Ok(())
+    })?;
+    broadcast.iter().for_each(|broadcast| broadcast.end());
+    Ok(())
 }
 
-fn settings(mut arguments: impl Iterator<Item = String>) -> io::Result<(PathBuf, Limits)> {
-    let (mut directory, mut limits) = (None, Limits::default());
+/// Does not wait for a writer, which may have ended already.
+fn open_pipe(path: &Path) -> io::Result<File> {
+    let pipe = File::options().read(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(path)?;
+    fcntl(&pipe, FcntlArg::F_SETFL(OFlag::empty()))?;
+    Ok(pipe)
+}
+
+/// Sends all that is read from a pipe to the attached clients.
+struct Tee<'a> {
+    source: LogSource,
+    pipe: File,
+    broadcast: Option<&'a Broadcast>,
+}
+
+impl Read for Tee<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.pipe.read(buffer)?;
+        if let Some(broadcast) = self.broadcast.filter(|_| length > 0) {
+            broadcast.send(self.source, &buffer[..length]);
+        }
+        Ok(length)
+    }
+}
+
+fn settings(mut arguments: impl Iterator<Item = String>) -> io::Result<Settings> {
+    let mut settings = Settings::default();
     while let (Some(key), Some(value)) = (arguments.next(), arguments.next()) {
         let number =
             || value.parse::<u64>().map_err(|_| invalid(&format!("{key} {value:?} is not a number")));
         match key.as_str() {
-            "dir" => directory = Some(PathBuf::from(&value)),
-            "max-size" => limits.max_bytes = number()?,
-            "max-file" => limits.max_files = usize::try_from(number()?).unwrap_or(1).max(1),
+            "dir" => settings.directory = value.into(),
+            "max-size" => settings.limits.max_bytes = number()?,
+            "max-file" => settings.limits.max_files = usize::try_from(number()?).unwrap_or(1).max(1),
+            "attach" => settings.attach = Some(value.into()),
+            "stdout" => settings.stdout = Some(value.into()),
+            "stderr" => settings.stderr = Some(value.into()),
+            "terminal" => settings.has_terminal = value == "true",
             _ => return Err(invalid(&format!("unknown setting {key}"))),
         }
     }
-    Ok((directory.ok_or_else(|| invalid("dir is missing"))?, limits))
+    if settings.directory.as_os_str().is_empty() {
+        return Err(invalid("dir is missing"));
+    }
+    Ok(settings)
 }
 
 fn invalid(reason: &str) -> io::Error {

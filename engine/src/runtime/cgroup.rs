@@ -24,6 +24,8 @@ pub(super) struct Cgroups {
     roots: Vec<PathBuf>,
     /// The hierarchy that accounts memory: a separate one in version 1, the only one in version 2.
     memory: Option<PathBuf>,
+    /// The hierarchies that have controllers.
+    controllers: Vec<PathBuf>,
     unified: bool,
 }
 
@@ -49,7 +51,9 @@ impl Cgroups {
         // If both versions are mounted (hybrid mode), version 1 has the controllers.
         let unified = memory.is_none() && second.is_some();
         let parent = parent.trim_end_matches('/').to_owned();
-        Self { parent, roots, memory: memory.or(second), unified }
+        let controllers =
+            roots.iter().filter(|root| unified == (second.as_ref() == Some(*root))).cloned().collect();
+        Self { parent, roots, controllers, memory: memory.or(second), unified }
     }
 
     /// The group of a container, in each hierarchy.
@@ -59,6 +63,11 @@ impl Cgroups {
 
     fn path(&self, root: &Path, id: &str) -> PathBuf {
         root.join(self.group(id).trim_start_matches('/'))
+    }
+
+    /// Reads a file of a container's group, in the hierarchy that has it.
+    pub(super) fn read(&self, id: &str, file: &str) -> Option<String> {
+        self.controllers.iter().find_map(|root| std::fs::read_to_string(self.path(root, id).join(file)).ok())
     }
 
     pub(super) fn node(&self) -> Node {

@@ -5,12 +5,15 @@
 
 mod control;
 mod end;
+mod exec;
+mod inspection;
 mod lifecycle;
 mod list;
 mod options;
 mod probe;
 mod record;
 mod shims;
+mod stdio;
 mod task_error;
 
 use std::collections::BTreeSet;
@@ -39,6 +42,10 @@ use super::{
 use crate::logs::writer::Limits;
 use crate::logs::{self, LogQuery, LogStream};
 use shims::Shims;
+
+pub use exec::{ExecConfig, StartedExec};
+pub use inspection::FileSettings;
+pub use stdio::{ProcessId, TerminalSize};
 
 /// The time within which a new containerd must answer.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -118,6 +125,7 @@ pub struct Containerd {
     rootfs: RootFs,
     cgroups: Cgroups,
     shims: Shims,
+    waiting: stdio::Waiting,
     /// Limits how many health checks are started at the same time.
     probe_starts: Semaphore,
     supervisor: Option<Supervisor>,
@@ -174,6 +182,7 @@ impl Containerd {
             rootfs,
             cgroups,
             shims,
+            waiting: Mutex::default(),
             probe_starts: Semaphore::new(probe::STARTS),
             supervisor: None,
             collector: Mutex::new(collector),

@@ -1,7 +1,9 @@
-//! Reads files of an image.
+//! Reads files of an image. [`view`] does the same for a container.
 //!
 //! A thread mounts the image's snapshot in a mount namespace of its own. No other process sees the mount, and it ends
 //! with the thread in any case.
+
+pub(super) mod view;
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -16,6 +18,7 @@ use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
 use super::Error;
 use super::client::{Client, failed};
@@ -23,6 +26,8 @@ use super::spec::Accounts;
 
 /// The number of images whose accounts are kept in memory.
 const MAX_CACHED: usize = 256;
+/// The number of threads that work on the files of containers for clients. Further requests wait.
+const MAX_VIEWS: usize = 64;
 /// Larger files are not read.
 const ACCOUNTS_BYTES: u64 = 4 << 20;
 
@@ -33,13 +38,20 @@ pub(super) struct RootFs {
     target: PathBuf,
     /// The accounts of each snapshot. The contents of a snapshot never change.
     accounts: Mutex<HashMap<String, Arc<Accounts>>>,
+    views: Arc<Semaphore>,
 }
 
 impl RootFs {
     pub(super) fn new(client: Client, snapshotter: String, scratch: &Path) -> Result<Self, Error> {
         let target = scratch.join("rootfs");
         std::fs::create_dir_all(&target).map_err(Error::io("create", &target))?;
-        Ok(Self { client, snapshotter, target, accounts: Mutex::default() })
+        Ok(Self {
+            client,
+            snapshotter,
+            target,
+            accounts: Mutex::default(),
+            views: Arc::new(Semaphore::new(MAX_VIEWS)),
+        })
     }
 
     /// `/etc/passwd` and `/etc/group` of an image; empty if the image does not have them.
@@ -79,17 +91,17 @@ impl RootFs {
         };
         let view = self.client.snapshots().view(request).await.map_err(failed("look into the image"))?;
         let (mounts, target) = (view.into_inner().mounts, self.target.clone());
-        let looked = tokio::task::spawn_blocking(move || {
-            std::thread::scope(|scope| {
-                let thread = scope.spawn(|| mounted(&mounts, &target, work));
-                thread.join().expect("looking into an image does not panic")
-            })
-        });
-        let outcome = looked.await.expect("looking into an image does not panic");
+        let outcome = on_new_thread(move || mounted(&mounts, &target, work)).await;
         let _ = self.client.snapshots().remove(RemoveSnapshotRequest { snapshotter, key }).await;
         self.client.request_collection();
         outcome
     }
+}
+
+/// The threads of the pool are used again, so they must keep their namespaces.
+async fn on_new_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    let joined = tokio::task::spawn_blocking(|| std::thread::scope(|scope| scope.spawn(work).join()));
+    joined.await.ok().and_then(Result::ok).expect("the work on files does not panic")
 }
 
 /// Must run on a new thread, whose mount namespace and working directory it changes.
@@ -143,7 +155,7 @@ fn relative(option: &str) -> nix::Result<String> {
     Ok(format!("lowerdir={}", names.join(":")))
 }
 
-fn read_accounts(root: &Path) -> Result<Accounts, Error> {
+pub(super) fn read_accounts(root: &Path) -> Result<Accounts, Error> {
     let read = |path: &str| read_beneath(root, path).map_err(Error::io("read from the image", path));
     Ok(Accounts { passwd: read("etc/passwd")?, group: read("etc/group")? })
 }

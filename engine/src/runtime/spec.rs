@@ -17,6 +17,7 @@ use std::sync::LazyLock;
 use serde_json::{Map, Value, json};
 
 pub(super) use mounts::BindMount;
+pub(super) use process::exec as exec_process;
 pub(super) use resources::changed as changed_resources;
 pub(super) use user::{Accounts, resolve as resolve_user};
 

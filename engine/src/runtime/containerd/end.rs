@@ -18,9 +18,9 @@ use crate::runtime::client::{failed, lost, or_absent};
 use crate::runtime::{Error, Exit, OnExit, Signal, files, volumes};
 
 /// The pause between attempts while containerd does not run.
-const RETRY: Duration = Duration::from_millis(200);
+pub(super) const RETRY: Duration = Duration::from_millis(200);
 /// The exit code of a container that was killed.
-const KILLED: u32 = 137;
+pub(super) const KILLED: u32 = 137;
 
 impl Containerd {
     pub(super) async fn watch_container(&self, id: &str, on_exit: &OnExit<'_>) -> Result<Exit, Error> {
@@ -154,6 +154,7 @@ impl Containerd {
     }
 
     pub(super) async fn remove_container(&self, id: &str) -> Result<(), Error> {
+        self.release(id);
         if !self.delete_task(id).await? && self.record(id).await?.is_some_and(|record| record.exit.is_none())
         {
             self.shims.kill_lost(id).await;

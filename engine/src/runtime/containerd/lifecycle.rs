@@ -20,7 +20,7 @@ use tonic::Code;
 
 use super::record::Record;
 use super::task_error::not_started;
-use super::{Containerd, options, percent_encode};
+use super::{Containerd, options};
 use crate::Owner;
 use crate::runtime::client::{failed, or_absent};
 use crate::runtime::images::{ImageConfig, ImageInfo, Name, holds_snapshot};
@@ -172,15 +172,13 @@ impl Containerd {
         let _starting = self.shims.starting(id);
         failpoint::reached("container: make file system");
         let rootfs = timed(id, "snapshot", self.snapshot(id, &record.snapshot)).await?;
-        let output = self.output(id, &record);
-        let request = CreateTaskRequest {
+        let mut request = CreateTaskRequest {
             container_id: id.to_owned(),
             rootfs,
-            stderr: if record.tty { String::new() } else { output.clone() },
-            stdout: output,
             terminal: record.tty,
             ..CreateTaskRequest::default()
         };
+        let held_pipes = self.prepare_stdio(&mut request, &record).await?;
         let mut tasks = self.client.tasks();
         let is_checked = record.health.is_some();
         failpoint::reached("container: make task");
@@ -194,6 +192,8 @@ impl Containerd {
             },
             Err(status) => return Err(not_started(status)),
         };
+        drop(held_pipes);
+        self.connect_waiting(id).await;
         failpoint::reached("container: start process");
         let request = StartRequest { container_id: id.to_owned(), ..StartRequest::default() };
         if let Err(status) = timed(id, "process", tasks.start(request)).await {
@@ -205,7 +205,7 @@ impl Containerd {
     }
 
     /// The mounts of the container's writable file system, which is created if it is missing.
-    async fn snapshot(&self, id: &str, parent: &str) -> Result<Vec<Mount>, Error> {
+    pub(super) async fn snapshot(&self, id: &str, parent: &str) -> Result<Vec<Mount>, Error> {
         const ACTION: &str = "make the container's file system";
         let snapshotter = self.snapshotter.clone();
         let request = PrepareSnapshotRequest {
@@ -223,15 +223,6 @@ impl Containerd {
             }
             Err(status) => Err(failed(ACTION)(status)),
         }
-    }
-
-    /// The address by which the shim starts `swarm-logger`.
-    fn output(&self, id: &str, record: &Record) -> String {
-        let limits = record.log_limits.unwrap_or(self.config.log_limits);
-        let (logger, directory) =
-            (percent_encode(&self.config.logger), percent_encode(&self.config.log_dir(id)));
-        let (bytes, files) = (limits.max_bytes, limits.max_files);
-        format!("binary://{logger}?dir={directory}&max-size={bytes}&max-file={files}")
     }
 }
 

@@ -10,26 +10,22 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use containerd_client::services::v1::{
-    DeleteProcessRequest, ExecProcessRequest, GetContainerRequest, GetRequest, KillRequest, StartRequest,
-    WaitRequest,
+    ExecProcessRequest, GetRequest, KillRequest, StartRequest, WaitRequest,
 };
-use nix::errno::Errno;
-use nix::sys::stat::Mode;
 use prost_types::Any;
 use proto::with_causes;
-use serde_json::{Value, json};
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
-use tonic::{Code, Status as Answer};
+use tonic::Code;
 
-use super::Containerd;
-use super::task_error::not_started;
+use super::exec::not_begun;
+use super::{Containerd, ExecConfig, ProcessId};
 use crate::runtime::client::{failed, lost, or_absent};
+use crate::runtime::fifo::Fifo;
 use crate::runtime::{Error, HealthCheck, Probed, Signal, Status, files, processes};
 
 /// The name of the process in containerd.
 const EXEC: &str = "health";
-const PROCESS_TYPE: &str = "types.containerd.io/opencontainers/runtime-spec/1/Process";
 /// The number of health checks that a node starts at the same time. More may run, since most of them only wait.
 pub(super) const STARTS: usize = 4;
 /// On a busy node a start takes seconds. The timeout of the check itself begins after the start.
@@ -42,7 +38,8 @@ const OUTPUT_BYTES: usize = 4096;
 impl Containerd {
     pub(super) async fn run_probe(&self, id: &str, check: &HealthCheck) -> Result<Probed, Error> {
         const ACTION: &str = "start a health check";
-        let process = self.process(id, &check.command).await?;
+        let config = ExecConfig { command: check.command.clone(), ..ExecConfig::default() };
+        let process = self.exec_spec(id, &config).await?;
         let mut output = Output::open(files::directory(&self.config.container_dir(id)).join(EXEC))?;
         let turn = self.probe_starts.acquire().await;
         let started = tokio::time::timeout(START_TIMEOUT, self.start_probe(id, process, &output)).await;
@@ -59,23 +56,8 @@ impl Containerd {
         }
     }
 
-    /// The settings of the container's own process, with another command.
-    async fn process(&self, id: &str, command: &[String]) -> Result<Any, Error> {
-        let request = GetContainerRequest { id: id.to_owned() };
-        let found = or_absent(self.client.containers().get(request).await);
-        let found = found.map_err(failed("find the container"))?;
-        let container = found.and_then(|found| found.into_inner().container);
-        let container = container.ok_or_else(|| Error::NoSuchContainer { id: id.to_owned() })?;
-        let spec = container.spec.unwrap_or_default().value;
-        let mut spec: Value = serde_json::from_slice(&spec).unwrap_or_default();
-        let mut process = spec["process"].take();
-        process["args"] = json!(command);
-        process["terminal"] = json!(false);
-        Ok(Any { type_url: PROCESS_TYPE.to_owned(), value: process.to_string().into_bytes() })
-    }
-
     async fn start_probe(&self, id: &str, process: Any, output: &Output) -> Result<u32, Error> {
-        let path = output.path.to_string_lossy().into_owned();
+        let path = Fifo::address(Some(&output.fifo));
         let request = || ExecProcessRequest {
             container_id: id.to_owned(),
             exec_id: EXEC.to_owned(),
@@ -148,9 +130,7 @@ impl Containerd {
 
     /// Returns once the output is complete.
     async fn delete_probe(&self, id: &str) -> Result<(), Error> {
-        let request = DeleteProcessRequest { container_id: id.to_owned(), exec_id: EXEC.to_owned() };
-        let deleted = or_absent(self.client.tasks().delete_process(request).await);
-        deleted.map_err(failed("remove a health check")).map(drop)
+        self.remove_exec(ProcessId { container: id, exec: EXEC }).await
     }
 
     async fn end_probe(&self, id: &str, leader: u32) -> Result<(), Error> {
@@ -188,30 +168,17 @@ impl Containerd {
     }
 }
 
-fn not_begun(id: &str, status: Answer) -> Error {
-    match status.code() {
-        Code::NotFound if !lost(&status) => Error::NotRunning { id: id.to_owned() },
-        _ => not_started(status),
-    }
-}
-
 /// The reading end of the pipe for a check's output.
 struct Output {
-    path: PathBuf,
+    fifo: Fifo,
     pipe: pipe::Receiver,
     kept: Vec<u8>,
 }
 
 impl Output {
     fn open(path: PathBuf) -> Result<Self, Error> {
-        // An earlier swarmd may have left a pipe.
-        let _ = std::fs::remove_file(&path);
-        let made = nix::unistd::mkfifo(&path, Mode::S_IRUSR | Mode::S_IWUSR).map_err(io_error);
-        made.map_err(Error::io("create", &path))?;
-        // The pipe is also open for writing, so that it does not end before the run does.
-        let opened = pipe::OpenOptions::new().read_write(true).open_receiver(&path);
-        let pipe = opened.map_err(Error::io("open", &path))?;
-        Ok(Self { path, pipe, kept: Vec::new() })
+        let fifo = Fifo::create(path)?;
+        Ok(Self { pipe: fifo.hold_open()?, fifo, kept: Vec::new() })
     }
 
     async fn read(&mut self) -> Infallible {
@@ -240,15 +207,4 @@ impl Output {
         let room = OUTPUT_BYTES - self.kept.len();
         self.kept.extend_from_slice(&bytes[..bytes.len().min(room)]);
     }
-}
-
-impl Drop for Output {
-    fn drop(&mut self) {
-        // The pipe may have been removed with its container.
-        let _ = std::fs::remove_file(&self.path);
-    }
-}
-
-fn io_error(errno: Errno) -> std::io::Error {
-    errno.into()
 }

@@ -25,6 +25,8 @@ pub(super) struct Record {
     pub snapshot: String,
     /// The number of the signal.
     pub stop_signal: Option<u8>,
+    /// The supplementary groups, which an exec with another user has as well.
+    pub groups: Vec<String>,
     pub tty: bool,
     pub open_stdin: bool,
     pub attachable: bool,
@@ -61,6 +63,7 @@ impl Record {
     pub(super) fn with(self, config: &ContainerConfig) -> Self {
         Self {
             labels: config.labels.clone(),
+            groups: config.groups.clone(),
             tty: config.tty,
             open_stdin: config.open_stdin && config.attachable,
             attachable: config.attachable,

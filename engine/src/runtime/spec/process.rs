@@ -1,16 +1,19 @@
 //! Determines the process of a container: its command, environment, user and limits.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use proto::model::ULIMITS;
 use serde_json::{Value, json};
 
+use super::capabilities;
 use super::user::User;
 use crate::Owner;
+use crate::runtime::containerd::ExecConfig;
 use crate::runtime::images::ImageConfig;
 use crate::runtime::{ContainerConfig, Error, Ulimit};
 
 const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+const TERM: &str = "TERM=xterm";
 /// The path of the init program in the container, the same as in Docker.
 pub(super) const INIT_PATH: &str = "/sbin/docker-init";
 /// The limit of open files in dockerd's systemd unit, which is also the kernel's default maximum (`fs.nr_open`).
@@ -40,6 +43,34 @@ pub(super) fn process(
     }))
 }
 
+/// A further process of a container, whose first one is `process`. `user` is the one that `config` names.
+pub(crate) fn exec(mut process: Value, config: &ExecConfig, user: Option<&User>) -> Result<Value, Error> {
+    if !config.dir.is_empty() {
+        process["cwd"] = absolute(&config.dir)?.into();
+    }
+    if let Some(user) = user {
+        process["user"] = json!({"uid": user.uid, "gid": user.gid, "additionalGids": user.additional});
+    }
+    let bounding = if config.privileged {
+        json!(capabilities::available())
+    } else {
+        process["capabilities"]["bounding"].take()
+    };
+    let granted = if process["user"]["uid"] == 0 { bounding.clone() } else { json!([]) };
+    process["capabilities"] = json!({"bounding": bounding, "permitted": granted, "effective": granted});
+    let inherited = process["env"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    let env = merge(
+        config.tty.then_some(TERM).into_iter().chain(inherited).chain(config.env.iter().map(String::as_str)),
+    );
+    process["env"] = env.into();
+    process["args"] = json!(config.command);
+    process["terminal"] = config.tty.into();
+    if let Some(size) = config.size.filter(|_| config.tty) {
+        process["consoleSize"] = json!({"height": size.height, "width": size.width});
+    }
+    Ok(process)
+}
+
 /// Only root has the capabilities at once. Other users get them through executables that grant them.
 fn root_only(user: &User, capabilities: &BTreeSet<String>) -> BTreeSet<String> {
     if user.uid == 0 { capabilities.clone() } else { BTreeSet::new() }
@@ -63,31 +94,33 @@ fn arguments(config: &ContainerConfig, image: &ImageConfig) -> Result<Vec<String
     Ok(arguments)
 }
 
-/// The variables of Docker's defaults, of the image and of the container. A later one replaces an earlier one with the
-/// same name.
+/// The variables of Docker's defaults, of the image and of the container.
 fn environment(config: &ContainerConfig, image: &ImageConfig) -> Vec<String> {
     let mut defaults = vec![PATH.to_owned(), format!("HOSTNAME={}", super::hostname(config))];
     if config.tty {
-        defaults.push("TERM=xterm".to_owned());
+        defaults.push(TERM.to_owned());
     }
-    let mut environment: Vec<String> = Vec::new();
-    let image = image.env.iter().flatten();
-    for entry in defaults.iter().chain(image).chain(&config.env) {
-        let (name, value) = entry.split_once('=').map_or((entry.as_str(), None), |(name, v)| (name, Some(v)));
-        let known = environment.iter().position(|entry| entry.split('=').next() == Some(name));
-        match (known, value) {
-            (Some(index), Some(_)) => environment[index].clone_from(entry),
-            (Some(index), None) => drop(environment.remove(index)),
-            (None, Some(_)) => environment.push(entry.clone()),
-            (None, None) => {}
-        }
+    merge(defaults.iter().chain(image.env.iter().flatten()).chain(&config.env).map(String::as_str))
+}
+
+/// A later variable takes the place of an earlier one with the same name. A name without a value removes it.
+fn merge<'a>(entries: impl Iterator<Item = &'a str>) -> Vec<String> {
+    let (mut places, mut merged) = (HashMap::new(), BTreeMap::new());
+    for (index, entry) in entries.enumerate() {
+        match entry.split_once('=') {
+            Some((name, _)) => merged.insert(*places.entry(name).or_insert(index), entry),
+            None => places.remove(entry).and_then(|place| merged.remove(&place)),
+        };
     }
-    environment
+    merged.into_values().map(str::to_owned).collect()
 }
 
 fn directory(config: &ContainerConfig, image: &ImageConfig) -> Result<String, Error> {
     let given = [Some(&config.dir), image.working_dir.as_ref()].into_iter().flatten();
-    let directory = given.into_iter().find(|dir| !dir.is_empty()).map_or("/", String::as_str);
+    absolute(given.into_iter().find(|dir| !dir.is_empty()).map_or("/", String::as_str))
+}
+
+fn absolute(directory: &str) -> Result<String, Error> {
     if !directory.starts_with('/') {
         return Err(Error::config("working directory", format!("{directory:?} is not an absolute path")));
     }

@@ -1,0 +1,98 @@
+//! Creates, starts and inspects further processes of a container.
+
+use docker_json::read::Object;
+use engine::local::processes::{ExecState, Processes, Target};
+use engine::runtime::containerd::{ExecConfig, TerminalSize};
+use http::StatusCode;
+use serde_json::json;
+
+use super::attach::terminal_size;
+use super::detach_keys::DetachKeys;
+use super::hijack::Session;
+use crate::error::Error;
+use crate::logs::Format;
+use crate::request::Request;
+use crate::response::{self, Answer};
+
+pub async fn create(processes: &Processes, target: Target, mut request: Request) -> Answer {
+    let body = request.json().await?;
+    let json = Object::new(&body)?;
+    let config = ExecConfig {
+        // Docker also takes a single word.
+        command: json
+            .get("Cmd")
+            .or_else(|error| json.get("Cmd").map(|word| vec![word]).map_err(|_| error))?,
+        env: json.get("Env")?,
+        dir: json.get("WorkingDir")?,
+        user: json.get("User")?,
+        privileged: json.get("Privileged")?,
+        tty: json.get("Tty")?,
+        size: console_size(&json)?,
+        stdin: json.get("AttachStdin")?,
+        stdout: json.get("AttachStdout")?,
+        stderr: json.get("AttachStderr")?,
+    };
+    if config.command.is_empty() {
+        return Err(Error::invalid("No exec command specified"));
+    }
+    let detach_keys: String = json.get("DetachKeys")?;
+    DetachKeys::parse(&detach_keys)?;
+    Ok(response::created(&json!({"Id": processes.create_exec(target, config, detach_keys)?})))
+}
+
+pub async fn start(processes: &Processes, id: &str, mut request: Request) -> Answer {
+    let body = request.json().await?;
+    let (json, exec) = (Object::new(&body)?, processes.exec(id)?);
+    if json.get("Detach")? {
+        processes.start_detached_exec(exec).await?;
+        return Ok(response::empty(StatusCode::OK));
+    }
+    // As in Docker, this request decides about the frames, whether the exec has a terminal or not.
+    let format = Format::read(&request, json.get("Tty")?);
+    let detach_keys = exec.config.tty.then(|| DetachKeys::parse(&exec.detach_keys)).transpose()?;
+    let streams = processes.start_exec(exec.clone(), console_size(&json)?).await?;
+    let processes = processes.clone();
+    let on_detach = Box::new(move || processes.report_detach(&exec.container, Some(&exec.id)));
+    Ok(Session { streams, format, detach_keys, on_detach }.into_response(&request))
+}
+
+pub async fn resize(processes: &Processes, id: &str, request: Request) -> Answer {
+    let exec = processes.exec(id)?;
+    processes.resize_exec(&exec, terminal_size(&request)?).await?;
+    Ok(response::empty(StatusCode::OK))
+}
+
+pub fn inspect(processes: &Processes, id: &str) -> Answer {
+    let exec = processes.exec(id)?;
+    let (is_running, pid, code) = match exec.state() {
+        ExecState::Created => (false, 0, None),
+        ExecState::Starting => (true, 0, None),
+        ExecState::Running { pid } => (true, pid, None),
+        ExecState::Exited { pid, code } => (false, pid, Some(code)),
+    };
+    let config = &exec.config;
+    Ok(response::json(&json!({
+        "ID": exec.id,
+        "ContainerID": exec.container.id,
+        "Running": is_running,
+        "ExitCode": code,
+        "Pid": pid,
+        "ProcessConfig": {
+            "entrypoint": config.command.first(),
+            "arguments": config.command.get(1..),
+            "privileged": config.privileged,
+            "tty": config.tty,
+            "user": config.user,
+        },
+        "OpenStdin": config.stdin,
+        "OpenStdout": config.stdout,
+        "OpenStderr": config.stderr,
+        "CanRemove": false,
+        "DetachKeys": exec.detach_keys,
+    })))
+}
+
+fn console_size(json: &Object<'_>) -> Result<Option<TerminalSize>, Error> {
+    let size = json.optional("ConsoleSize")?.filter(|size| *size != [0, 0]);
+    Ok(size.map(|[height, width]: [u16; 2]| TerminalSize { height, width }))
+}

@@ -1,0 +1,121 @@
+//! Copies files out of containers and into them, and lists their changes.
+
+use std::fs::Metadata;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::time::UNIX_EPOCH;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use engine::local::processes::{Change, Download, ExtractOptions, PathStat, Processes, Target};
+use engine::logs::live::STALL_TIMEOUT;
+use futures_util::{TryStreamExt, stream};
+use http::{HeaderValue, StatusCode};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use serde_json::json;
+use tokio::sync::mpsc;
+
+use crate::error::Error;
+use crate::request::Request;
+use crate::response::{self, Answer, Response};
+
+const QUEUED_PARTS: usize = 4;
+
+pub async fn stat(processes: &Processes, target: &Target, request: Request) -> Answer {
+    let stat = processes.stat(target, path(&request)?).await?;
+    Ok(with_stat(response::empty(StatusCode::OK), &stat))
+}
+
+pub async fn download(processes: &Processes, target: &Target, request: Request) -> Answer {
+    let (stat, download) = processes.download(target, path(&request)?).await?;
+    Ok(with_stat(archive(download), &stat))
+}
+
+pub async fn export(processes: &Processes, target: &Target) -> Answer {
+    Ok(archive(processes.export(target).await?))
+}
+
+pub async fn upload(processes: &Processes, target: &Target, mut request: Request) -> Answer {
+    let options = ExtractOptions {
+        keep_kinds: request.flag("noOverwriteDirNonDir"),
+        to_container_user: request.flag("copyUIDGID"),
+    };
+    let (body, (sender, parts)) = (request.body.take(), mpsc::channel(QUEUED_PARTS));
+    let path = path(&request)?;
+    // The body is read to its end also after an error, since a client that is still sending would not see the answer.
+    let (received, extracted) =
+        tokio::join!(receive(body, sender), processes.upload(target, path, options, parts));
+    received?;
+    extracted?;
+    Ok(response::empty(StatusCode::OK))
+}
+
+pub async fn changes(processes: &Processes, target: &Target) -> Answer {
+    let changes = processes.changes(target).await?;
+    Ok(response::list(changes.into_iter().map(|(path, change)| {
+        let kind = match change {
+            Change::Modified => 0,
+            Change::Added => 1,
+            Change::Deleted => 2,
+        };
+        json!({"Path": path.to_string_lossy(), "Kind": kind})
+    })))
+}
+
+/// Spaces at its ends are a part of the path.
+fn path(request: &Request) -> Result<&str, Error> {
+    let path = request.query.iter().find(|(name, path)| name == "path" && !path.is_empty());
+    path.map(|(_, path)| path.as_str()).ok_or_else(|| Error::invalid("bad parameter: path cannot be empty"))
+}
+
+async fn receive(body: Option<Incoming>, parts: mpsc::Sender<Vec<u8>>) -> Result<(), Error> {
+    let Some(mut body) = body else { return Ok(()) };
+    let stalled = |_| {
+        Error::new(
+            StatusCode::REQUEST_TIMEOUT,
+            format!("no part of the archive arrived within {STALL_TIMEOUT:?}"),
+        )
+    };
+    while let Some(frame) = tokio::time::timeout(STALL_TIMEOUT, body.frame()).await.map_err(stalled)? {
+        let frame = frame.map_err(|error| Error::invalid(format!("cannot read the archive: {error}")))?;
+        // The extraction may have ended.
+        let _ = parts.send(frame.into_data().unwrap_or_default().into()).await;
+    }
+    Ok(())
+}
+
+fn archive(mut download: Download) -> Response {
+    let parts = stream::poll_fn(move |context| download.poll_recv(context));
+    response::fallible_stream("application/x-tar", parts.map_ok(Bytes::from))
+}
+
+fn with_stat(mut response: Response, PathStat { name, metadata, link_target }: &PathStat) -> Response {
+    let stat = json!({
+        "name": name,
+        "size": metadata.len(),
+        "mode": go_mode(metadata),
+        "mtime": docker_json::timestamp(metadata.modified().unwrap_or(UNIX_EPOCH).max(UNIX_EPOCH)),
+        "linkTarget": link_target.as_ref().map(|target| target.to_string_lossy()).unwrap_or_default(),
+    });
+    let value = HeaderValue::try_from(STANDARD.encode(stat.to_string())).expect("base64 is plain ASCII");
+    response.headers_mut().insert("x-docker-container-path-stat", value);
+    response
+}
+
+/// The API has the bits of Go's `fs.FileMode`.
+fn go_mode(metadata: &Metadata) -> u32 {
+    let (kind, mode) = (metadata.file_type(), metadata.mode());
+    let bits = [
+        (31, kind.is_dir()),
+        (27, kind.is_symlink()),
+        (26, kind.is_block_device() || kind.is_char_device()),
+        (25, kind.is_fifo()),
+        (24, kind.is_socket()),
+        (23, mode & 0o4000 != 0),
+        (22, mode & 0o2000 != 0),
+        (21, kind.is_char_device()),
+        (20, mode & 0o1000 != 0),
+    ];
+    bits.into_iter().fold(mode & 0o777, |all, (bit, is_set)| all | u32::from(is_set) << bit)
+}

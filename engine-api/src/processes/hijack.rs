@@ -1,0 +1,165 @@
+//! Takes a connection over from HTTP, for the input and output of a process.
+//!
+//! The library hands a connection over only after a 101, and Docker's clients also expect it after a 200. So the head of the
+//! answer is written here. The end of the client's input closes only that direction.
+
+use std::future::pending;
+use std::io;
+use std::os::fd::AsFd;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use engine::local::processes::Streams;
+use engine::logs::LogSource;
+use engine::logs::live::{Chunk, STALL_TIMEOUT};
+use futures_util::FutureExt;
+use futures_util::future::FusedFuture;
+use http::{HeaderMap, HeaderValue, StatusCode, header};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest};
+use tokio::net::UnixStream;
+use tokio::sync::{Mutex, mpsc};
+
+use super::detach_keys::DetachKeys;
+use crate::logs::{FAILURE, Format, STDERR, STDOUT};
+use crate::request::Request;
+use crate::response::{self, Response};
+
+const READ_BYTES: usize = 32 << 10;
+/// After the output, the input is discarded for this time at most. To close a socket with unread data would make the client's
+/// last read fail.
+const LINGER: Duration = Duration::from_secs(2);
+
+pub struct Session {
+    pub streams: Streams,
+    pub format: Format,
+    pub detach_keys: Option<DetachKeys>,
+    pub on_detach: Box<dyn FnOnce() + Send>,
+}
+
+/// An answer that takes its connection over.
+pub struct Hijack {
+    head: Vec<u8>,
+    session: Session,
+}
+
+/// The extensions of a response must be `Clone` and `Sync`.
+#[derive(Clone)]
+struct Extension(Arc<Mutex<Session>>);
+
+impl Session {
+    pub fn into_response(self, request: &Request) -> Response {
+        let is_upgrade = request.headers.contains_key(header::UPGRADE);
+        let mut response =
+            response::empty(if is_upgrade { StatusCode::SWITCHING_PROTOCOLS } else { StatusCode::OK });
+        let headers = response.headers_mut();
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(self.format.media_type));
+        if is_upgrade {
+            headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
+            headers.insert(header::UPGRADE, HeaderValue::from_static("tcp"));
+        }
+        response.extensions_mut().insert(Extension(Arc::new(Mutex::new(self))));
+        response
+    }
+}
+
+impl Hijack {
+    /// `None` for an ordinary response.
+    pub fn take(response: &mut Response) -> Option<Self> {
+        let Extension(session) = response.extensions_mut().remove()?;
+        let session = Arc::into_inner(session)?.into_inner();
+        Some(Self { head: head(response.status(), response.headers()), session })
+    }
+
+    /// `unread` is the input that came with the request.
+    pub async fn serve(self, mut connection: UnixStream, unread: Bytes) -> io::Result<()> {
+        let Session { streams: Streams { input, output }, format, detach_keys, on_detach } = self.session;
+        let watched = UnixStream::from_std(connection.as_fd().try_clone_to_owned()?.into())?;
+        let (reader, mut writer) = connection.split();
+        let mut reader = (&unread[..]).chain(reader);
+        {
+            let mut input = pin!(read_input(&mut reader, input, detach_keys).fuse());
+            let detached = async {
+                if !input.as_mut().await {
+                    pending::<()>().await;
+                }
+            };
+            let has_left = tokio::select! {
+                written = write_output(&mut writer, &self.head, output, format) => written.is_err(),
+                () = hung_up(&watched) => true,
+                () = detached => { on_detach(); false }
+            };
+            if has_left && !input.is_terminated() {
+                // The input that the client has sent before is still delivered.
+                let _ = tokio::time::timeout(STALL_TIMEOUT, input).await;
+            }
+        }
+        writer.shutdown().await?;
+        tokio::time::timeout(LINGER, tokio::io::copy(&mut reader, &mut tokio::io::sink())).await?.map(drop)
+    }
+}
+
+fn head(status: StatusCode, headers: &HeaderMap) -> Vec<u8> {
+    // Some clients compare the words with Docker's.
+    let reason = if status == StatusCode::OK { "OK" } else { "UPGRADED" };
+    let mut head = format!("HTTP/1.1 {} {reason}\r\n", status.as_u16()).into_bytes();
+    for (name, value) in headers {
+        let name = Vec::from_iter(name.as_str().split('-').map(docker_json::capitalized)).join("-");
+        head.extend([name.as_bytes(), b": ", value.as_bytes(), b"\r\n"].concat());
+    }
+    head.extend(b"\r\n");
+    head
+}
+
+/// Returns true when the detach keys were typed, and false at the end of the input. Input that no process takes is discarded.
+async fn read_input(
+    client: &mut (impl AsyncRead + Unpin),
+    process: Option<mpsc::Sender<Vec<u8>>>,
+    mut keys: Option<DetachKeys>,
+) -> bool {
+    let send = async |data: Vec<u8>| {
+        if let Some(process) = process.as_ref().filter(|_| !data.is_empty()) {
+            let _ = process.send(data).await;
+        }
+    };
+    let mut buffer = Vec::with_capacity(READ_BYTES);
+    while let Ok(1..) = client.read_buf(&mut buffer).await {
+        let (data, is_detached) =
+            keys.as_mut().map_or_else(|| (buffer.clone(), false), |keys| keys.scan(&buffer));
+        buffer.clear();
+        send(data).await;
+        if is_detached {
+            return true;
+        }
+    }
+    send(keys.map(DetachKeys::into_rest).unwrap_or_default()).await;
+    false
+}
+
+async fn write_output(
+    client: &mut (impl AsyncWrite + Unpin),
+    head: &[u8],
+    mut output: mpsc::Receiver<io::Result<Chunk>>,
+    format: Format,
+) -> io::Result<()> {
+    client.write_all(head).await?;
+    while let Some(chunk) = output.recv().await {
+        let (stream, data) = match chunk {
+            Ok(Chunk { source: LogSource::Stdout, data }) => (STDOUT, data),
+            Ok(Chunk { source: LogSource::Stderr, data }) => (STDERR, data),
+            Err(error) => (FAILURE, format!("{error}\r\n").into_bytes()),
+        };
+        client.write_all(&format.frame(stream, data)).await?;
+    }
+    Ok(())
+}
+
+/// Returns when the client has closed both directions. A read cannot tell that from the end of its input.
+///
+/// `socket` must be a duplicate, since its readiness is cleared.
+async fn hung_up(socket: &UnixStream) {
+    while socket.ready(Interest::WRITABLE).await.is_ok_and(|ready| !ready.is_write_closed()) {
+        let _ = socket.try_io(Interest::WRITABLE, || io::Result::<()>::Err(io::ErrorKind::WouldBlock.into()));
+    }
+}

@@ -1,0 +1,155 @@
+//! Executes a further process in a container that runs.
+
+use containerd_client::services::v1::{DeleteProcessRequest, ExecProcessRequest, StartRequest};
+use containerd_client::types::v1::Status as TaskStatus;
+use futures_util::{StreamExt, stream};
+use prost_types::Any;
+use serde_json::Value;
+use tokio::io::AsyncReadExt;
+use tokio::net::unix::pipe;
+use tonic::{Code, Status};
+
+use super::record::{Record, saved_spec};
+use super::task_error::not_started;
+use super::{Containerd, ProcessId, TerminalSize};
+use crate::logs::LogSource;
+use crate::logs::live::{Chunk, Output};
+use crate::runtime::client::{failed, lost, or_absent};
+use crate::runtime::fifo::Fifo;
+use crate::runtime::{Error, rootfs, spec};
+
+const PROCESS_TYPE: &str = "types.containerd.io/opencontainers/runtime-spec/1/Process";
+/// The capacity of a pipe.
+const READ_BYTES: usize = 64 << 10;
+
+/// For an empty field, the value of the container's first process applies.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ExecConfig {
+    pub command: Vec<String>,
+    /// Changes to the container's variables: `NAME=value`, or `NAME` to remove one.
+    pub env: Vec<String>,
+    pub dir: String,
+    pub user: String,
+    /// Grants all capabilities.
+    pub privileged: bool,
+    pub tty: bool,
+    pub size: Option<TerminalSize>,
+    /// The streams that a client attaches to.
+    pub stdin: bool,
+    pub stdout: bool,
+    pub stderr: bool,
+}
+
+/// A process that was started. It must be [removed](Containerd::remove_exec) after its end.
+pub struct StartedExec {
+    pub pid: u32,
+    /// The process blocks unless this is read.
+    pub output: Output,
+    /// The input can be opened as long as this exists.
+    _stdin: Option<Fifo>,
+}
+
+impl Containerd {
+    /// The id of a container's first process.
+    ///
+    /// # Errors
+    /// [`Error::NotRunning`]. A paused container runs.
+    pub async fn running_pid(&self, id: &str) -> Result<u32, Error> {
+        let task = self
+            .task(id)
+            .await?
+            .filter(|task| !matches!(task.status(), TaskStatus::Created | TaskStatus::Stopped));
+        task.map(|task| task.pid).ok_or_else(|| Error::NotRunning { id: id.to_owned() })
+    }
+
+    /// # Errors
+    /// A program that cannot be executed is [`Error::Start`].
+    pub async fn start_exec(
+        &self,
+        process: ProcessId<'_>,
+        config: &ExecConfig,
+    ) -> Result<StartedExec, Error> {
+        let spec = self.exec_spec(process.container, config).await?;
+        // The shim takes both outputs or none. Without any, the process does not depend on swarmd.
+        let has_output = config.tty || config.stdin || config.stdout || config.stderr;
+        self.create_io_dir(process.container)?;
+        let create =
+            |stream, is_needed: bool| is_needed.then(|| self.create_pipe(process, stream)).transpose();
+        let stdin = create("stdin", config.stdin)?;
+        let (stdout, stderr) = (create("stdout", has_output)?, create("stderr", has_output && !config.tty)?);
+        let mut outputs = Vec::new();
+        for (source, fifo) in [(LogSource::Stdout, &stdout), (LogSource::Stderr, &stderr)] {
+            if let Some(fifo) = fifo {
+                outputs.push(chunks(source, fifo.open_receiver()?));
+            }
+        }
+        let (container_id, exec_id) = (process.container.to_owned(), process.exec.to_owned());
+        let request = ExecProcessRequest {
+            container_id: container_id.clone(),
+            exec_id: exec_id.clone(),
+            stdin: Fifo::address(stdin.as_ref()),
+            stdout: Fifo::address(stdout.as_ref()),
+            stderr: Fifo::address(stderr.as_ref()),
+            terminal: config.tty,
+            spec: Some(spec),
+        };
+        let mut tasks = self.client.tasks();
+        tasks.exec(request).await.map_err(|status| not_begun(process.container, status))?;
+        match tasks.start(StartRequest { container_id, exec_id }).await {
+            Ok(answer) => Ok(StartedExec {
+                pid: answer.into_inner().pid,
+                output: stream::select_all(outputs).boxed(),
+                _stdin: stdin,
+            }),
+            Err(status) => {
+                // Whatever stays is removed with the container's task.
+                let _ = self.remove_exec(process).await;
+                Err(not_begun(process.container, status))
+            }
+        }
+    }
+
+    /// Frees a process that has ended, and ends its output. If its children keep that open, the shim gives them two seconds.
+    pub async fn remove_exec(&self, process: ProcessId<'_>) -> Result<(), Error> {
+        let request = DeleteProcessRequest {
+            container_id: process.container.to_owned(),
+            exec_id: process.exec.to_owned(),
+        };
+        let deleted = or_absent(self.client.tasks().delete_process(request).await);
+        deleted.map_err(failed("remove a process")).map(drop)
+    }
+
+    pub(super) async fn exec_spec(&self, id: &str, config: &ExecConfig) -> Result<Any, Error> {
+        let container =
+            self.container(id).await?.ok_or_else(|| Error::NoSuchContainer { id: id.to_owned() })?;
+        let mut user = None;
+        if !config.user.is_empty() {
+            // The container may have added users to those of its image.
+            let root = format!("/proc/{}/root", self.running_pid(id).await?);
+            let accounts = tokio::task::spawn_blocking(move || rootfs::read_accounts(root.as_ref()));
+            let accounts = accounts.await.expect("reading files does not panic")?;
+            user = Some(spec::resolve_user(&config.user, &Record::of(&container).groups, &accounts)?);
+        }
+        let first = saved_spec::<Value>(&container)["process"].take();
+        let process = spec::exec_process(first, config, user.as_ref())?;
+        Ok(Any { type_url: PROCESS_TYPE.to_owned(), value: process.to_string().into_bytes() })
+    }
+}
+
+pub(super) fn not_begun(id: &str, status: Status) -> Error {
+    match status.code() {
+        Code::NotFound if !lost(&status) => Error::NotRunning { id: id.to_owned() },
+        _ => not_started(status),
+    }
+}
+
+fn chunks(source: LogSource, mut pipe: pipe::Receiver) -> Output {
+    let chunks = async_stream::try_stream! {
+        let mut buffer = Vec::with_capacity(READ_BYTES);
+        while pipe.read_buf(&mut buffer).await? > 0 {
+            yield Chunk { source, data: buffer.clone() };
+            buffer.clear();
+        }
+    };
+    chunks.boxed()
+}

@@ -1,0 +1,213 @@
+//! Reads the resources that a container uses from its control groups, of version 1 or 2, and from `/proc`.
+//!
+//! A counter that the kernel lacks is zero.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::time::SystemTime;
+
+use super::cgroup::Cgroups;
+
+/// The unit of times in `/proc/stat` and `cpuacct.stat`: `USER_HZ` is 100 on all architectures that containerd supports.
+const TICK_NS: u64 = 10_000_000;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Usage {
+    pub time: SystemTime,
+    pub cpu: CpuUsage,
+    pub memory: MemoryUsage,
+    pub pids: u64,
+    pub pids_limit: Option<u64>,
+    pub disks: Vec<DiskUsage>,
+    /// The counters of each interface but the loopback. Empty in the node's own network namespace.
+    pub interfaces: BTreeMap<String, Traffic>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CpuUsage {
+    pub total_ns: u64,
+    pub user_ns: u64,
+    pub kernel_ns: u64,
+    /// Only version 1 has it.
+    pub per_cpu_ns: Vec<u64>,
+    pub periods: u64,
+    pub throttled_periods: u64,
+    pub throttled_ns: u64,
+    /// The time of all the node's CPUs, idle or not.
+    pub node_ns: u64,
+    pub node_cpus: usize,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct MemoryUsage {
+    pub bytes: u64,
+    pub peak_bytes: u64,
+    /// At most the memory of the node.
+    pub limit_bytes: u64,
+    /// The kernel's `memory.stat`, whose names depend on the version.
+    pub details: BTreeMap<String, u64>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct DiskUsage {
+    pub major: u32,
+    pub minor: u32,
+    pub read_bytes: u64,
+    pub written_bytes: u64,
+}
+
+/// Bytes, packets, errors and dropped packets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Traffic {
+    pub received: [u64; 4],
+    pub sent: [u64; 4],
+}
+
+pub(super) fn read(cgroups: &Cgroups, id: &str, pid: u32) -> Usage {
+    let group = |name: &str| cgroups.read(id, name);
+    let proc = |name: &str| fs::read_to_string(format!("/proc/{name}")).unwrap_or_default();
+    let namespace = |process: &str| fs::read_link(format!("/proc/{process}/ns/net")).ok();
+    let has_own_network = namespace(&pid.to_string()) != namespace("thread-self");
+    Usage {
+        time: SystemTime::now(),
+        cpu: cpu(&group, &proc("stat")),
+        memory: memory(&group, &proc("meminfo")),
+        pids: number(group("pids.current")).unwrap_or(0),
+        pids_limit: number(group("pids.max")),
+        disks: disks(
+            &group("io.stat")
+                .or_else(|| group("blkio.throttle.io_service_bytes_recursive"))
+                .unwrap_or_default(),
+        ),
+        interfaces: if has_own_network {
+            interfaces(&proc(&format!("{pid}/net/dev")))
+        } else {
+            BTreeMap::new()
+        },
+    }
+}
+
+/// Reads a file of the container's control group.
+type Group<'a> = dyn Fn(&str) -> Option<String> + 'a;
+
+fn cpu(group: &Group<'_>, node: &str) -> CpuUsage {
+    let (stat, ticks) = (table(group("cpu.stat")), table(group("cpuacct.stat")));
+    let scaled = |table: &BTreeMap<String, u64>, name: &str, unit| {
+        table.get(name).map(|value| value.saturating_mul(unit))
+    };
+    let time = |name, in_version_1: Option<u64>| in_version_1.or(scaled(&stat, name, 1000)).unwrap_or(0);
+    // The later columns repeat the time of guests.
+    let node_ticks = numbers(node.lines().next().unwrap_or_default()).take(8).fold(0, u64::saturating_add);
+    CpuUsage {
+        total_ns: time("usage_usec", number(group("cpuacct.usage"))),
+        user_ns: time("user_usec", scaled(&ticks, "user", TICK_NS)),
+        kernel_ns: time("system_usec", scaled(&ticks, "system", TICK_NS)),
+        per_cpu_ns: numbers(&group("cpuacct.usage_percpu").unwrap_or_default()).collect(),
+        periods: scaled(&stat, "nr_periods", 1).unwrap_or(0),
+        throttled_periods: scaled(&stat, "nr_throttled", 1).unwrap_or(0),
+        throttled_ns: time("throttled_usec", scaled(&stat, "throttled_time", 1)),
+        node_ns: node_ticks.saturating_mul(TICK_NS),
+        node_cpus: node.lines().skip(1).filter(|line| line.starts_with("cpu")).count(),
+    }
+}
+
+fn memory(group: &Group<'_>, node: &str) -> MemoryUsage {
+    let either = |first, second| number(group(first)).or_else(|| number(group(second)));
+    let node_bytes = numbers(node).next().unwrap_or(0).saturating_mul(1024);
+    MemoryUsage {
+        bytes: either("memory.usage_in_bytes", "memory.current").unwrap_or(0),
+        peak_bytes: either("memory.max_usage_in_bytes", "memory.peak").unwrap_or(0),
+        limit_bytes: either("memory.limit_in_bytes", "memory.max").unwrap_or(u64::MAX).min(node_bytes),
+        details: table(group("memory.stat")),
+    }
+}
+
+/// Reads lines such as `8:0 Read 512` (version 1) or `8:0 rbytes=512 wbytes=0` (version 2).
+fn disks(text: &str) -> Vec<DiskUsage> {
+    let mut disks = BTreeMap::new();
+    for line in text.lines() {
+        let words = Vec::from_iter(line.split([' ', ':', '=']));
+        let [major, minor, counters @ ..] = &words[..] else { continue };
+        let (Ok(major), Ok(minor)) = (major.parse(), minor.parse()) else { continue };
+        let disk = disks.entry((major, minor)).or_insert(DiskUsage { major, minor, ..DiskUsage::default() });
+        for counter in counters.windows(2) {
+            match (counter[0], counter[1].parse()) {
+                ("Read" | "rbytes", Ok(bytes)) => disk.read_bytes = bytes,
+                ("Write" | "wbytes", Ok(bytes)) => disk.written_bytes = bytes,
+                _ => {}
+            }
+        }
+    }
+    disks.into_values().collect()
+}
+
+/// Reads `/proc/net/dev`, which has eight columns for each direction.
+fn interfaces(text: &str) -> BTreeMap<String, Traffic> {
+    let interface = |line: &str| {
+        let (name, counters) = line.split_once(':').filter(|(name, _)| name.trim() != "lo")?;
+        let counters = Vec::from_iter(numbers(counters));
+        let from = |column| counters.get(column..)?.first_chunk().copied();
+        Some((name.trim().to_owned(), Traffic { received: from(0)?, sent: from(8)? }))
+    };
+    text.lines().filter_map(interface).collect()
+}
+
+fn number(text: Option<String>) -> Option<u64> {
+    text?.trim().parse().ok()
+}
+
+fn numbers(text: &str) -> impl Iterator<Item = u64> {
+    text.split_whitespace().filter_map(|word| word.parse().ok())
+}
+
+fn table(text: Option<String>) -> BTreeMap<String, u64> {
+    let row = |line: &str| {
+        line.split_once(' ').and_then(|(name, value)| Some((name.to_owned(), value.parse().ok()?)))
+    };
+    text.unwrap_or_default().lines().filter_map(row).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn group(files: &'static [(&str, &str)]) -> impl Fn(&str) -> Option<String> {
+        |name| files.iter().find(|(file, _)| *file == name).map(|(_, text)| (*text).to_owned())
+    }
+
+    #[test]
+    fn both_versions_of_control_groups_give_the_same_usage() {
+        let first = group(&[
+            ("cpuacct.usage", "30000000\n"),
+            ("cpuacct.stat", "user 2\nsystem 1\n"),
+            ("cpu.stat", "nr_periods 5\nnr_throttled 1\nthrottled_time 7000\n"),
+            ("memory.usage_in_bytes", "4096\n"),
+            ("memory.limit_in_bytes", "9223372036854771712\n"),
+        ]);
+        let second = group(&[
+            (
+                "cpu.stat",
+                "usage_usec 30000\nuser_usec 20000\nsystem_usec 10000\nnr_periods 5\nnr_throttled 1\nthrottled_usec 7\n",
+            ),
+            ("memory.current", "4096\n"),
+            ("memory.max", "max\n"),
+        ]);
+        let (stat, meminfo) = ("cpu  1 1 1 1 1 1 1 1 9 9\ncpu0 1\ncpu1 1\nintr 5\n", "MemTotal:   8 kB\n");
+        let used = cpu(&first, stat);
+        assert_eq!(used, cpu(&second, stat));
+        assert_eq!((used.total_ns, used.node_ns, used.node_cpus), (30_000_000, 80_000_000, 2));
+        assert_eq!(memory(&first, meminfo), memory(&second, meminfo));
+        assert_eq!(memory(&first, meminfo).limit_bytes, 8192);
+        let disk = [DiskUsage { major: 8, minor: 0, read_bytes: 512, written_bytes: 9 }];
+        assert_eq!(disks("8:0 Read 512\n8:0 Write 9\n8:0 Total 521\nTotal 521\n"), disk);
+        assert_eq!(disks("8:0 rbytes=512 wbytes=9 rios=1\n"), disk);
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn no_text_makes_the_readers_panic(text in "([0-9]{1,20}|user|Read|[ :=\n]){0,40}") {
+            let group = |_: &str| Some(text.clone());
+            let _ = (cpu(&group, &text), memory(&group, &text), disks(&text), interfaces(&text));
+        }
+    }
+}
