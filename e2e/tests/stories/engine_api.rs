@@ -150,7 +150,7 @@ pub fn wrong_requests_get_dockers_codes_and_name_the_cause(lab: &Lab) {
         ("POST /services/create", &spec("api-codes"), 409, "exists already"),
         ("POST /services/api-codes/update", &spec("api-codes"), 400, "invalid version"),
         ("POST /services/api-codes/update?version=1", &spec("api-codes"), 500, "update out of sequence"),
-        ("POST /networks/create", r#"{"Name":"ingress"}"#, 409, "network with name ingress already exists"),
+        ("POST /networks/create", r#"{"Name":"host","Driver":"overlay"}"#, 409, "already exists"),
         ("POST /swarm/init", "{}", 503, "This node is already part of a swarm"),
     ] {
         let (answered, json) = h1.request(request, body);
