@@ -16,8 +16,12 @@ use crate::error::Error;
 use crate::filters::Filters;
 use crate::request::Request;
 use crate::response::{self, Answer};
+use crate::version::Version;
 use describe::SharedLayers;
 use selection::{Selection, has_prune_labels, switch, until};
+
+/// Clients before this version show an image without a name only if it has placeholders.
+const LISTS_NAMELESS: Version = Version(1, 43);
 
 /// The name of an image has slashes, so the action is the last segment.
 pub async fn route(local: &Local, method: &str, path: &[&str], request: Request) -> Answer {
@@ -51,7 +55,6 @@ pub async fn route(local: &Local, method: &str, path: &[&str], request: Request)
 }
 
 /// The images in `GET /system/df`.
-#[allow(dead_code)]
 pub async fn disk_usage(local: &Local) -> Result<Vec<Value>, Error> {
     let (images, containers) = (local.images.list().await?, local.images.count_containers().await?);
     let shared = SharedLayers::of(&images);
@@ -64,7 +67,6 @@ pub async fn disk_usage(local: &Local) -> Result<Vec<Value>, Error> {
 }
 
 /// `LayersSize` in `GET /system/df`: the bytes of all images, with each layer counted once.
-#[allow(dead_code)]
 pub async fn layers_size(local: &Local) -> Result<u64, Error> {
     Ok(SharedLayers::of(&local.images.list().await?).total_bytes())
 }
@@ -74,7 +76,13 @@ async fn list(local: &Local, request: Request) -> Answer {
     let images = local.images.list().await?;
     let shared = request.flag("shared-size").then(|| SharedLayers::of(&images));
     let selected = images.iter().filter_map(|image| selection.apply(image));
-    Ok(response::list(selected.map(|image| describe::listed(&image, shared.as_ref()))))
+    Ok(response::list(selected.map(|mut image| {
+        if image.digests.is_empty() && request.api_version < LISTS_NAMELESS {
+            (image.tags, image.digests) =
+                (vec!["<none>:<none>".to_owned()], vec!["<none>@<none>".to_owned()]);
+        }
+        describe::listed(&image, shared.as_ref())
+    })))
 }
 
 async fn remove(local: &Local, name: &str, request: Request) -> Answer {

@@ -4,6 +4,7 @@ use docker_json::read::Object;
 use engine::local::Local;
 use engine::local::volumes::{self, Volume, VolumeSpec};
 use http::StatusCode;
+use regex::RegexSet;
 use serde_json::{Value, json};
 
 use crate::error::Error;
@@ -28,7 +29,6 @@ pub async fn route(local: &Local, method: &str, path: &[&str], request: Request)
 }
 
 /// The volumes in `GET /system/df`.
-#[allow(dead_code)]
 pub async fn disk_usage(local: &Local) -> Result<Vec<Value>, Error> {
     let mut described = Vec::new();
     for volume in local.volumes.list().await?.0 {
@@ -43,19 +43,16 @@ pub async fn disk_usage(local: &Local) -> Result<Vec<Value>, Error> {
 async fn list(local: &Local, request: Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &["dangling", "driver", "label", "name"])?;
     let dangling = switch(&filters, "dangling")?;
+    let names = RegexSet::new(filters.values("name"));
+    let names = names.map_err(|_| Error::invalid("invalid filter 'name': expected a regular expression"))?;
     let (volumes, warnings) = local.volumes.list().await?;
     let listed = volumes.iter().filter(|volume| {
-        filters.any("name", |pattern| has_name(&volume.name, pattern))
+        (names.is_empty() || names.is_match(&volume.name))
             && filters.any("driver", |driver| driver == volume.driver)
             && filters.has_labels("label", &volume.labels)
             && dangling.is_none_or(|dangling| dangling == local.volumes.users(&volume.name).is_empty())
     });
     Ok(response::json(&json!({ "Volumes": Vec::from_iter(listed.map(describe)), "Warnings": warnings })))
-}
-
-/// The pattern is a part of the name. Scripts anchor it with `^` and `$`.
-fn has_name(name: &str, pattern: &str) -> bool {
-    format!("^{name}$").contains(pattern)
 }
 
 async fn create(local: &Local, mut request: Request) -> Answer {

@@ -31,13 +31,11 @@ impl<'a> SharedLayers<'a> {
 /// In Docker's lists, -1 is a number that was not computed.
 pub fn listed(image: &ImageDetails, shared: Option<&SharedLayers<'_>>) -> Value {
     let description = &image.description;
-    // Clients before version 1.43 do not show an image without any name.
-    let is_nameless = image.tags.is_empty() && image.digests.is_empty();
     json!({
         "Id": image.id,
         "ParentId": "",
-        "RepoTags": if is_nameless { json!(["<none>:<none>"]) } else { json!(image.tags) },
-        "RepoDigests": if is_nameless { json!(["<none>@<none>"]) } else { json!(image.digests) },
+        "RepoTags": image.tags,
+        "RepoDigests": image.digests,
         "Created": seconds(description.created),
         "Size": image.size_bytes,
         "VirtualSize": image.size_bytes,
@@ -56,7 +54,7 @@ pub fn inspected(image: &ImageDetails) -> Value {
         "RepoTags": image.tags,
         "RepoDigests": image.digests,
         "Parent": "",
-        "Comment": description.history().pop().map(|step| step.comment).unwrap_or_default(),
+        "Comment": description.history().into_iter().next().map(|step| step.comment).unwrap_or_default(),
         "DockerVersion": text("docker_version"),
         "Author": text("author"),
         "Config": image.config,
@@ -87,7 +85,7 @@ pub fn history(image: &ImageDetails) -> impl Iterator<Item = Value> {
             "Size": step.size_bytes,
         })
     };
-    image.description.history().into_iter().rev().enumerate().map(step)
+    image.description.history().into_iter().enumerate().map(step)
 }
 
 fn seconds(time: Option<SystemTime>) -> u64 {

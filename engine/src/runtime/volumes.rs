@@ -7,8 +7,14 @@
 
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::{PermissionsExt, chown};
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
+
+use nix::errno::Errno;
+use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2};
+use nix::sys::stat::{UtimensatFlags, utimensat};
+use nix::sys::time::TimeSpec;
 
 use super::spec::BindMount;
 use super::{Error, Mount, MountKind};
@@ -103,28 +109,26 @@ impl Volume {
     fn fill(&self, image: &Path) -> io::Result<()> {
         let lock = File::options().create(true).append(true).open(self.directory.with_file_name("lock"))?;
         lock.lock()?;
-        let Some(source) = beneath(image, &self.target).filter(|_| self.needs_image()) else {
+        let Some(opened) = open_beneath(image, &self.target).filter(|_| self.needs_image()) else {
             return Ok(());
         };
-        if source.symlink_metadata()?.is_dir() {
-            File::create(self.mark())?;
-            copy_directory(&source, &self.directory)?;
-            std::fs::remove_file(self.mark())?;
-        }
-        Ok(())
+        let source = PathBuf::from(format!("/proc/self/fd/{}/.", opened.as_raw_fd()));
+        File::create(self.mark())?;
+        copy_directory(&source, &self.directory)?;
+        std::fs::remove_file(self.mark())
     }
 }
 
-/// The path of `target` in the image, if it exists and no link on the way leads out of the image.
-fn beneath(image: &Path, target: &Path) -> Option<PathBuf> {
-    let mut path = image.to_owned();
-    for part in target.strip_prefix("/").ok()?.components() {
-        path.push(part);
-        if path.symlink_metadata().ok()?.is_symlink() {
-            return None;
-        }
-    }
-    Some(path)
+/// Opens the directory `target` of the image, if there is one. Links are followed as in the container, so none leads out of the image.
+fn open_beneath(image: &Path, target: &Path) -> Option<OwnedFd> {
+    let how = OpenHow::new()
+        .flags(OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC)
+        .resolve(ResolveFlag::RESOLVE_IN_ROOT | ResolveFlag::RESOLVE_NO_MAGICLINKS);
+    let root = File::open(image).ok()?;
+    // The kernel asks for another attempt if anything on the machine was mounted or renamed meanwhile.
+    std::iter::repeat_with(|| openat2(&root, target, how))
+        .find(|opened| !matches!(opened, Err(Errno::EAGAIN)))?
+        .ok()
 }
 
 /// Files of an earlier attempt are written again. A file of another kind belongs to a container and stays.
@@ -146,25 +150,25 @@ fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
             if there.is_none() {
                 std::os::unix::fs::symlink(std::fs::read_link(&source)?, &target)?;
             }
-            copy_owner(&source, &target, true)?;
+            copy_metadata(&source, &target)?;
         } else if kind.is_file() {
             std::fs::copy(&source, &target)?;
-            copy_owner(&source, &target, false)?;
+            copy_metadata(&source, &target)?;
         }
     }
-    copy_owner(from, to, false)
+    copy_metadata(from, to)
 }
 
 /// The owner is set before the permissions, since a new owner clears the set-user-id bits.
-fn copy_owner(from: &Path, to: &Path, link: bool) -> io::Result<()> {
-    use std::os::unix::fs::{MetadataExt, lchown};
+fn copy_metadata(from: &Path, to: &Path) -> io::Result<()> {
     let metadata = from.symlink_metadata()?;
-    let owner = (Some(metadata.uid()), Some(metadata.gid()));
-    if link {
-        return lchown(to, owner.0, owner.1);
+    lchown(to, Some(metadata.uid()), Some(metadata.gid()))?;
+    if !metadata.is_symlink() {
+        std::fs::set_permissions(to, std::fs::Permissions::from_mode(metadata.mode() & 0o7777))?;
     }
-    chown(to, owner.0, owner.1)?;
-    std::fs::set_permissions(to, std::fs::Permissions::from_mode(metadata.mode() & 0o7777))
+    // Python and make compare these times.
+    let modified = TimeSpec::new(metadata.mtime(), metadata.mtime_nsec());
+    Ok(utimensat(AT_FDCWD, to, &modified, &modified, UtimensatFlags::NoFollowSymlink)?)
 }
 
 #[cfg(test)]
@@ -226,6 +230,8 @@ mod tests {
         std::fs::write(image.join("www/sub/a"), "a").unwrap();
         std::os::unix::fs::symlink("sub/a", image.join("www/link")).unwrap();
         std::os::unix::fs::symlink("/etc", image.join("evil")).unwrap();
+        std::os::unix::fs::symlink("/www/sub", image.join("linked")).unwrap();
+        File::open(image.join("www/sub/a")).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
         let volume = |target: &str| {
             let mounts = [mount(Some(target), &format!("/{target}"))];
             let mut volumes = place(root.path(), &image, &mounts, &[]).unwrap();
@@ -238,5 +244,6 @@ mod tests {
         volume("www");
         assert!(!www.join("link").exists());
         assert_eq!(std::fs::read_dir(volume("evil")).unwrap().count(), 0);
+        assert_eq!(volume("linked").join("a").metadata().unwrap().mtime(), 0);
     }
 }

@@ -42,17 +42,17 @@ pub struct Step {
 }
 
 impl Description {
-    /// The oldest step first. A layer that the history does not mention is a step without a command.
+    /// The newest step first. The layers of a base image without a history are steps without a command.
     pub fn history(&self) -> Vec<Step> {
-        let mut sizes = self.layers.iter().map(|layer| layer.size_bytes);
+        let mut sizes = self.layers.iter().rev().map(|layer| layer.size_bytes);
         let step = |step: &Value| Step {
             created: time(&step["created"]),
             command: step["created_by"].as_str().unwrap_or_default().to_owned(),
             comment: step["comment"].as_str().unwrap_or_default().to_owned(),
             size_bytes: if step["empty_layer"] == true { 0 } else { sizes.next().unwrap_or(0) },
         };
-        let mut steps = Vec::from_iter(self.file["history"].as_array().into_iter().flatten().map(step));
-        steps.extend(sizes.map(|size_bytes| Step { size_bytes, created: self.created, ..Step::default() }));
+        let mut steps = Vec::from_iter(self.file["history"].as_array().into_iter().flatten().rev().map(step));
+        steps.extend(sizes.map(|size_bytes| Step { size_bytes, ..Step::default() }));
         steps
     }
 }
@@ -98,7 +98,7 @@ mod tests {
         let (file, layers) = (json!({ "history": history }), [1, 2, 3].map(layer).into());
         let steps = Description { file, layers, ..Description::default() }.history();
         let sizes = Vec::from_iter(steps.iter().map(|step| (step.command.as_str(), step.size_bytes)));
-        assert_eq!(sizes, [("ADD", 1), ("ENV", 0), ("RUN", 2), ("", 3)]);
-        assert_eq!(steps[0].created, Some(SystemTime::UNIX_EPOCH + Duration::from_secs(7)));
+        assert_eq!(sizes, [("RUN", 3), ("ENV", 0), ("ADD", 2), ("", 1)]);
+        assert_eq!(steps[2].created, Some(SystemTime::UNIX_EPOCH + Duration::from_secs(7)));
     }
 }
