@@ -140,7 +140,7 @@ fn users_execute_commands_and_copy_files() {
     let lab = Lab::new("exec", 1);
     let users = User::all(&lab);
     let (user, newest) = (&users[0], &users[users.len() - 1]);
-    user.sh("docker run -d --name c --network none -e A=1 -v data:/data $IMG sleep 1d");
+    user.sh("docker run -d --name box --network none -e A=1 -v data:/data $IMG sleep 1d");
     thread::scope(|scope| {
         for user in &users {
             scope.spawn(|| input_and_output_are_complete(user));
@@ -149,8 +149,8 @@ fn users_execute_commands_and_copy_files() {
         scope.spawn(|| files_are_copied(newest));
     });
     an_exec_works_without_an_upgrade(user);
-    assert!(user.sh("docker top c").contains("sleep 1d"));
-    let (_, stats) = user.host().request("GET /containers/c/stats?stream=false&one-shot=true", "");
+    assert!(user.sh("docker top box").contains("sleep 1d"));
+    let (_, stats) = user.host().request("GET /containers/box/stats?stream=false&one-shot=true", "");
     assert!(
         stats["memory_stats"]["usage"].as_u64() > Some(0) && stats["pids_stats"]["current"] == 1,
         "{stats}"
@@ -158,25 +158,25 @@ fn users_execute_commands_and_copy_files() {
 }
 
 fn input_and_output_are_complete(user: &User<'_>) {
-    let script = "printf abc | docker exec -i c wc -c; docker exec -i c cat < /dev/null; docker exec c sh -c 'exit 7' || echo $?";
+    let script = "printf abc | docker exec -i box wc -c; docker exec -i box cat < /dev/null; docker exec box sh -c 'exit 7' || echo $?";
     assert_eq!(user.sh(script), "3\n7");
-    let script = "{ head -c 9000000 /dev/zero | docker exec -i c sh -c 'cat; echo end >&2' | wc -c; } 2>&1";
+    let script = "{ head -c 9000000 /dev/zero | docker exec -i box sh -c 'cat; echo end >&2' | wc -c; } 2>&1";
     assert_eq!(user.sh(script), "end\n9000000");
 }
 
 fn an_exec_has_its_own_settings(user: &User<'_>) {
-    let script = "docker exec -u 12:34 -e B=2 -w /data c sh -c 'echo $(id -u) $(id -g) $A$B $PWD'";
+    let script = "docker exec -u 12:34 -e B=2 -w /data box sh -c 'echo $(id -u) $(id -g) $A$B $PWD'";
     assert_eq!(user.sh(script), "12 34 12 /data");
-    assert_eq!(user.sh("docker exec -t c sh -c 'test -t 1 && echo $TERM'"), "xterm");
+    assert_eq!(user.sh("docker exec -t box sh -c 'test -t 1 && echo $TERM'"), "xterm");
     assert_eq!(
-        user.sh("for program in /data missing; do docker exec c $program > /dev/null || echo $?; done"),
+        user.sh("for program in /data missing; do docker exec box $program > /dev/null || echo $?; done"),
         "126\n127"
     );
 }
 
 fn an_exec_works_without_an_upgrade(user: &User<'_>) {
     let config = json!({"Cmd": ["cat"], "AttachStdin": true, "AttachStdout": true}).to_string();
-    let (_, created) = user.host().request("POST /containers/c/exec", &config);
+    let (_, created) = user.host().request("POST /containers/box/exec", &config);
     let path = format!("/exec/{}", created["Id"].as_str().unwrap());
     let (status, connection) = user.hijack(&format!("{path}/start"), "", r#"{"Detach": false}"#, "abc");
     connection.get_ref().shutdown(Shutdown::Write).unwrap();
@@ -189,11 +189,11 @@ fn files_are_copied(user: &User<'_>) {
     user.sh(
         "mkdir tree outside; echo one > tree/file; echo secret > outside/file; ln -s $PWD/outside tree/link
              docker create --name stopped --network none -v data:/data -v data:/fixed:ro $IMG
-             docker cp tree c:/data/; docker cp tree/. stopped:/copy",
+             docker cp tree box:/data/; docker cp tree/. stopped:/copy",
     );
     // Both containers have the volume.
     assert_eq!(user.sh("docker cp stopped:/data/tree/. back; cat back/file"), "one");
-    for path in ["c:/data/tree", "stopped:/copy"] {
+    for path in ["box:/data/tree", "stopped:/copy"] {
         user.sh(&format!(
             "if docker cp {path}/link/file got || docker cp tree/file {path}/link/; then false; fi"
         ));
@@ -203,6 +203,6 @@ fn files_are_copied(user: &User<'_>) {
         user.sh("cat outside/file; docker diff stopped"),
         "secret\nA /copy\nA /copy/file\nA /copy/link"
     );
-    let exported = user.sh("docker export c | tar t");
+    let exported = user.sh("docker export box | tar t");
     assert!(exported.contains("bin/busybox") && !exported.contains("tree"), "{exported}");
 }
