@@ -40,11 +40,14 @@ impl<'a> User<'a> {
         self.host().sh(&format!("{prelude}; {script}")).ok()
     }
 
-    /// Returns the status line, and the connection after the head of the answer.
+    /// Returns the status line, and the connection after the head of the answer. `input` is sent and ended before the answer.
     fn hijack(&self, path: &str, headers: &str, body: &str, input: &str) -> (String, BufReader<UnixStream>) {
         let request =
             format!("POST {path} HTTP/1.1\r\n{headers}Content-Length: {}\r\n\r\n{body}{input}", body.len());
         let mut connection = BufReader::new(self.host().send_to_api(&request));
+        if !input.is_empty() {
+            connection.get_ref().shutdown(Shutdown::Write).unwrap();
+        }
         let head = Vec::from_iter(
             connection.by_ref().lines().map(Result::unwrap).take_while(|line| !line.is_empty()),
         );
@@ -83,10 +86,10 @@ fn users_attach_to_containers() {
     let lab = Lab::new("attach", 1);
     let users = User::all(&lab);
     let user = &users[0];
-    user.sh("head -c 3000000 /dev/urandom > data");
+    user.sh("head -c 3000000 /dev/urandom > random");
     thread::scope(|scope| {
         for user in &users {
-            scope.spawn(|| user.sh("docker run --rm -i --network none $IMG cat < data | cmp - data"));
+            scope.spawn(|| user.sh("docker run --rm -i --network none $IMG cat < random | cmp - random"));
         }
         scope.spawn(|| a_terminal_is_shared_resized_and_left(user));
         let script = "docker run --network none $IMG sh -c 'printf out; printf err >&2; exit 3' 2> err || echo $? $(cat err)";
@@ -179,7 +182,6 @@ fn an_exec_works_without_an_upgrade(user: &User<'_>) {
     let (_, created) = user.host().request("POST /containers/box/exec", &config);
     let path = format!("/exec/{}", created["Id"].as_str().unwrap());
     let (status, connection) = user.hijack(&format!("{path}/start"), "", r#"{"Detach": false}"#, "abc");
-    connection.get_ref().shutdown(Shutdown::Write).unwrap();
     assert_eq!((&*status, &*rest(connection)), ("HTTP/1.1 200 OK", &b"\x01\0\0\0\0\0\0\x03abc"[..]));
     assert_eq!(user.host().request(&format!("GET {path}/json"), "").1["ExitCode"], 0);
     assert_eq!(user.host().request(&format!("POST {path}/start"), "").0, 409);

@@ -5,7 +5,6 @@
 
 use std::future::pending;
 use std::io;
-use std::os::fd::AsFd;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +16,7 @@ use engine::logs::live::{Chunk, STALL_TIMEOUT};
 use futures_util::FutureExt;
 use futures_util::future::FusedFuture;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::sync::{Mutex, mpsc};
 
@@ -72,10 +71,14 @@ impl Hijack {
         Some(Self { head: head(response.status(), response.headers()), session })
     }
 
-    /// `unread` is the input that came with the request.
-    pub async fn serve(self, mut connection: UnixStream, unread: Bytes) -> io::Result<()> {
+    /// `unread` is the input that came with the request. `hung_up` returns when the client has closed both directions.
+    pub async fn serve(
+        self,
+        mut connection: UnixStream,
+        unread: Bytes,
+        hung_up: impl Future<Output = ()>,
+    ) -> io::Result<()> {
         let Session { streams: Streams { input, output }, format, detach_keys, on_detach } = self.session;
-        let watched = UnixStream::from_std(connection.as_fd().try_clone_to_owned()?.into())?;
         let (reader, mut writer) = connection.split();
         let mut reader = (&unread[..]).chain(reader);
         {
@@ -87,7 +90,7 @@ impl Hijack {
             };
             let has_left = tokio::select! {
                 written = write_output(&mut writer, &self.head, output, format) => written.is_err(),
-                () = hung_up(&watched) => true,
+                () = hung_up => true,
                 () = detached => { on_detach(); false }
             };
             if has_left && !input.is_terminated() {
@@ -153,13 +156,4 @@ async fn write_output(
         client.write_all(&format.frame(stream, data)).await?;
     }
     Ok(())
-}
-
-/// Returns when the client has closed both directions. A read cannot tell that from the end of its input.
-///
-/// `socket` must be a duplicate, since its readiness is cleared.
-async fn hung_up(socket: &UnixStream) {
-    while socket.ready(Interest::WRITABLE).await.is_ok_and(|ready| !ready.is_write_closed()) {
-        let _ = socket.try_io(Interest::WRITABLE, || io::Result::<()>::Err(io::ErrorKind::WouldBlock.into()));
-    }
 }

@@ -69,7 +69,6 @@ pub struct ContainerConfig {
     pub oom_score_adj: Option<i32>,
     /// Lines of `/etc/hosts` in addition to those for localhost.
     pub hosts: Vec<HostEntry>,
-    #[serde(with = "StoredDns")]
     pub dns: Dns,
     /// `None`: the node's own name server, at 127.0.0.11.
     pub nameservers: Option<Vec<IpAddr>>,
@@ -189,13 +188,6 @@ pub struct Ulimit {
 pub struct HostEntry {
     pub address: IpAddr,
     pub names: Vec<String>,
-}
-
-#[derive(Serialize, Deserialize)]
-#[serde(remote = "Dns")]
-struct StoredDns {
-    search: Vec<String>,
-    options: Vec<String>,
 }
 
 mod signal_number {
