@@ -15,8 +15,7 @@ use crate::{
 };
 
 /// The first segments of Docker's paths of which some or all are not served.
-const UNSUPPORTED: [&str; 8] =
-    ["build", "commit", "configs", "grpc", "plugins", "secrets", "session", "system"];
+const UNSUPPORTED: [&str; 5] = ["commit", "configs", "plugins", "secrets", "system"];
 
 pub async fn answer(daemon: &Daemon, local: &Local, request: http::Request<Incoming>) -> Response {
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
@@ -81,6 +80,10 @@ async fn route(
         (_, ["exec", ..]) => processes::route(local, method, segments, request).await,
         // `docker stack` lists them for each stack.
         ("GET", ["secrets" | "configs"]) => daemon.cluster().await.map(|_| response::list([])),
+        (_, ["build" | "session" | "grpc", ..]) => Err(Error::new(
+            StatusCode::NOT_IMPLEMENTED,
+            "swarmd does not build images: build with BuildKit's buildctl or another daemon, then use docker load",
+        )),
         (_, [first, ..]) if UNSUPPORTED.contains(first) => Err(Error::unsupported_endpoint(method, segments)),
         _ => Err(Error::new(StatusCode::NOT_FOUND, "page not found")),
     }
