@@ -23,8 +23,7 @@ const ENDED: [&str; 6] = ["complete", "shutdown", "failed", "rejected", "remove"
 
 /// Returns the problems in the swarm, as the first manager that answers shows it; none if no manager answers.
 pub(crate) fn problems(hosts: &[Host]) -> Vec<String> {
-    let Some(manager) =
-        hosts.iter().find(|host| host.is_started() && read(host, &["node", "ls"]).is_some())
+    let Some(manager) = hosts.iter().find(|host| host.is_started() && read(host, &["node", "ls"]).is_some())
     else {
         return Vec::new();
     };

@@ -131,6 +131,17 @@ pub(crate) fn start_logged(command: &mut Command, log: &Path) -> Child {
     started.unwrap_or_else(|error| panic!("cannot start {command:?}: {error}"))
 }
 
+/// A process that is killed when this is dropped.
+#[derive(Debug)]
+pub struct Background(pub(crate) Child);
+
+impl Drop for Background {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
 /// Sends `signal` and waits until the process has ended.
 pub(crate) fn stop(process: &mut Child, signal: Signal) {
     let pid = Pid::from_raw(process.id() as i32);

@@ -11,7 +11,7 @@ use nix::unistd::Pid;
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 
-use crate::command::{self, Output, netns_command, run, run_in_netns, start_logged};
+use crate::command::{self, Background, Output, netns_command, run, run_in_netns, start_logged};
 use crate::paths::{LabPaths, program};
 use crate::process::find_processes;
 use crate::registry;
@@ -394,6 +394,14 @@ impl Host {
     /// Returns the paths of the network namespaces of tasks and overlay networks on this host.
     pub fn namespaces(&self) -> Vec<PathBuf> {
         host_state::namespaces(&self.folder)
+    }
+
+    /// Runs a program on this host until the result is dropped. Its output is among the host's logs.
+    pub fn start_program(&self, program: &str, arguments: &[&str]) -> Background {
+        Background(start_logged(
+            self.command(program).args(arguments),
+            &self.log_file(&format!("{program}.log")),
+        ))
     }
 
     /// Returns the log of `swarmd`.

@@ -35,6 +35,7 @@ mod managers;
 mod many_networks;
 mod membership;
 mod names;
+mod other_clients;
 mod placement;
 mod published_ports;
 mod quorum;
