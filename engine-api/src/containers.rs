@@ -14,6 +14,7 @@ mod resources;
 use engine::Owner;
 use engine::local::Local;
 use engine::local::containers::{self, Container, Status};
+use engine::local::networks::ContainerState;
 use engine::local::processes::Target;
 use http::StatusCode;
 
@@ -68,6 +69,14 @@ async fn find(local: &Local, name: &str) -> Result<Container, Error> {
     match local.containers.find(name) {
         Err(containers::Error::NotFound(_)) => Ok(local.tasks.find(name).await?),
         found => Ok(found?),
+    }
+}
+
+async fn networks_of(local: &Local, container: &Container) -> ContainerState {
+    if is_task(container) {
+        local.tasks.networks(&container.id).await
+    } else {
+        local.networks.describe(&container.id)
     }
 }
 

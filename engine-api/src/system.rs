@@ -1,5 +1,6 @@
 //! Describes the daemon and its machine, and looks images up in their registries.
 
+use std::path::Path;
 use std::time::SystemTime;
 
 use engine::local::Local;
@@ -78,6 +79,17 @@ pub async fn info(daemon: &Daemon, local: &Local) -> Answer {
         "LoggingDriver": "json-file",
         "LiveRestoreEnabled": true,
         "DefaultRuntime": "runc",
+        "Runtimes": { "runc": {} },
+        "ContainerdCommit": { "ID": info.containerd_version },
+        "OperatingSystem": operating_system(),
+        "CgroupDriver": "cgroupfs",
+        "CgroupVersion": if has_cgroup_v2() { "2" } else { "1" },
+        "SecurityOptions": ["name=seccomp,profile=builtin"],
+        "Plugins": {
+            "Volume": ["local"],
+            "Network": ["bridge", "host", "ipvlan", "macvlan", "null", "overlay"],
+            "Log": ["json-file"],
+        },
         "Images": images.len(),
         "Labels": [],
         // Older clients look their login for Docker Hub up under this name.
@@ -86,6 +98,16 @@ pub async fn info(daemon: &Daemon, local: &Local) -> Answer {
         "Warnings": Vec::from_iter(info.warnings.iter().map(|warning| format!("WARNING: {warning}"))),
         "Swarm": membership(daemon, &info).await?,
     })))
+}
+
+pub fn has_cgroup_v2() -> bool {
+    Path::new("/sys/fs/cgroup/cgroup.controllers").exists()
+}
+
+fn operating_system() -> String {
+    let release = std::fs::read_to_string("/etc/os-release").unwrap_or_default();
+    let name = release.lines().find_map(|line| line.strip_prefix("PRETTY_NAME="));
+    name.unwrap_or("Linux").trim_matches('"').to_owned()
 }
 
 async fn membership(daemon: &Daemon, info: &InfoResponse) -> Result<Value, Error> {

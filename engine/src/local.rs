@@ -50,6 +50,14 @@ impl Local {
         };
         let containers = UserContainers::open(parts.clone(), data_root).await?;
         let Parts { runtime, events, images, networks, processes, volumes } = parts;
-        Ok(Self { containers, tasks: SwarmTasks::new(runtime), events, images, networks, processes, volumes })
+        Ok(Self {
+            containers,
+            tasks: SwarmTasks::new(runtime, engine.networks(Owner::SwarmTask)),
+            events,
+            images,
+            networks,
+            processes,
+            volumes,
+        })
     }
 }

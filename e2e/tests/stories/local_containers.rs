@@ -96,6 +96,10 @@ fn tasks_run_beside_them(docker: &Docker<'_>) {
     docker.ok("service create -d --replicas 2 --network my-multi-host-network --restart-delay 1ms --name my-web IMG");
     let tasks = host.wait_running("my-web", 2);
     assert_eq!(docker.ok("ps --quiet --filter name=^my-web").lines().count(), 2);
+    assert_eq!(
+        docker.address(&tasks[0].id, "my-multi-host-network"),
+        tasks[0].address("10.0.9.").to_string()
+    );
     assert!(docker.reaches(&tasks[0].id, &tasks[1].address("10.0.9.").to_string()));
     assert!(docker.run(&format!("rename {} mine", tasks[0].id)).stderr.contains("is a task of the swarm"));
     docker.ok(&format!("rm --force {}", tasks[0].id));
@@ -240,7 +244,7 @@ fn a_container_goes_through_all_states(docker: &Docker<'_>) {
     let events =
         docker.ok(&format!("events --since 1 --until 0s --filter container={id} --format {{{{.Action}}}}"));
     let expected =
-        "create start update kill kill die stop start restart pause rename kill unpause die destroy";
+        "create start update kill kill die stop start restart pause rename unpause kill die destroy";
     assert_eq!(events.replace('\n', " "), expected);
 }
 

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::path::Path;
 
 use docker_json::read::{Error, Object};
 use engine::local::containers::Spec;
@@ -10,7 +9,6 @@ use engine::logs::writer::Limits;
 use engine::runtime::{ContainerConfig, Device, HostEntry, Ulimit};
 use serde_json::{Value, json};
 
-const CGROUP_V2: &str = "/sys/fs/cgroup/cgroup.controllers";
 /// Fields of Docker whose features swarmd lacks.
 const UNSUPPORTED: &str = "Annotations BlkioDeviceReadBps BlkioDeviceReadIOps BlkioDeviceWriteBps BlkioDeviceWriteIOps \
     BlkioWeight BlkioWeightDevice Cgroup CgroupParent CpuCount CpuPercent CpuRealtimePeriod CpuRealtimeRuntime CpusetMems \
@@ -47,7 +45,7 @@ pub fn read(json: &Object<'_>, spec: &mut Spec) -> Result<(), Error> {
     word(json, "Runtime", &["runc", "io.containerd.runc.v2"])?;
     word(json, "UsernsMode", &["host"])?;
     // As in Docker, containers have a cgroup namespace only with version 2 of control groups.
-    word(json, "CgroupnsMode", &[if Path::new(CGROUP_V2).exists() { "private" } else { "host" }])?;
+    word(json, "CgroupnsMode", &[if crate::system::has_cgroup_v2() { "private" } else { "host" }])?;
     spec.auto_remove = json.get("AutoRemove")?;
     extra_hosts(json, spec)?;
     let config = &mut spec.config;

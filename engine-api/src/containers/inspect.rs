@@ -36,7 +36,7 @@ pub async fn inspect(local: &Local, container: &Container, request: Request) -> 
         "Config": config(container),
         "HostConfig": host_config,
         "Mounts": mounts::describe(local, container),
-        "NetworkSettings": network_settings(&local.networks.describe(&container.id), &spec.exposed_ports),
+        "NetworkSettings": network_settings(&super::networks_of(local, container).await, &spec.exposed_ports),
     });
     if request.flag("size") {
         add_sizes(local, container, &mut shown).await?;

@@ -59,7 +59,7 @@ pub async fn list(local: &Local, request: Request) -> Answer {
         {
             continue;
         }
-        let mut shown = summary(local, &container);
+        let mut shown = summary(local, &container).await;
         if selection.has_network_of(&shown) {
             if with_sizes {
                 inspect::add_sizes(local, &container, &mut shown).await?;
@@ -73,7 +73,7 @@ pub async fn list(local: &Local, request: Request) -> Answer {
 pub async fn disk_usage(local: &Local) -> Result<Vec<Value>, Error> {
     let mut listed = Vec::new();
     for container in all(local).await? {
-        let mut shown = summary(local, &container);
+        let mut shown = summary(local, &container).await;
         inspect::add_sizes(local, &container, &mut shown).await?;
         listed.push(shown);
     }
@@ -164,8 +164,8 @@ fn is_port(number: &Value, protocol: &Value, wanted: &str) -> bool {
     }
 }
 
-fn summary(local: &Local, container: &Container) -> Value {
-    let (spec, network) = (&container.spec, local.networks.describe(&container.id));
+async fn summary(local: &Local, container: &Container) -> Value {
+    let (spec, network) = (&container.spec, super::networks_of(local, container).await);
     let quoted = |word: &str| if word.contains(' ') { format!("'{word}'") } else { word.to_owned() };
     let exposed = if container.state.status.has_process() { &spec.exposed_ports[..] } else { &[] };
     json!({
@@ -180,7 +180,7 @@ fn summary(local: &Local, container: &Container) -> Value {
         "Status": status(&container.state),
         "HostConfig": { "NetworkMode": spec.description["HostConfig"]["NetworkMode"].as_str().unwrap_or("default") },
         "Ports": listed_ports(&network, exposed),
-        "NetworkSettings": { "Networks": listed_networks(&network) },
+        "NetworkSettings": listed_networks(&network),
         "Mounts": mounts::describe(local, container),
     })
 }

@@ -10,7 +10,7 @@ pub enum Error {
     #[error("several containers have an id that begins with {0}: give more of it")]
     Ambiguous(String),
     #[error(
-        "invalid container name {0:?}: use 2 to 253 letters, digits, '_', '.' and '-', the first a letter or a digit"
+        "invalid container name {0:?}: use up to 253 letters, digits, '_', '.' and '-', the first a letter or a digit"
     )]
     Name(String),
     #[error(

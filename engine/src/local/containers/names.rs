@@ -36,7 +36,7 @@ pub(super) fn generate(attempt: u32) -> String {
 /// Returns the name without the slash with which Docker's API writes names.
 pub(super) fn checked(given: &str) -> Result<&str, Error> {
     let name = given.strip_prefix('/').unwrap_or(given);
-    let is_valid = (2..=MAX_NAME_BYTES).contains(&name.len())
+    let is_valid = name.len() <= MAX_NAME_BYTES
         && name.starts_with(|first: char| first.is_ascii_alphanumeric())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c));
     if is_valid { Ok(name) } else { Err(Error::Name(given.to_owned())) }
@@ -58,7 +58,7 @@ mod tests {
     #[test]
     fn a_name_cannot_be_a_path_or_an_option() {
         assert_eq!(checked("/web.1").unwrap(), "web.1");
-        for name in ["", "a", "-rf", "../x", "a/b", "//ab", "a b", "größe", &"a".repeat(254)] {
+        for name in ["", "/", "-rf", "../x", "a/b", "//ab", "a b", "größe", &"a".repeat(254)] {
             assert!(checked(name).is_err(), "{name}");
         }
     }

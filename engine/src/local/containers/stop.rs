@@ -112,10 +112,10 @@ impl UserContainers {
             Status::Running | Status::Paused => self.note(entry, |state| state.is_stopped = true).await,
             _ => return Ok(false),
         }
-        self.signal(entry, options.signal.unwrap_or_else(|| stop_signal(entry))).await?;
         if container.state.status == Status::Paused {
             self.resume(entry).await?;
         }
+        self.signal(entry, options.signal.unwrap_or_else(|| stop_signal(entry))).await?;
         drop(turn);
         let (exits, grace) = (container.state.exits, options.grace.or(container.spec.config.stop_grace));
         if tokio::time::timeout(grace.unwrap_or(GRACE), entry.exited_after(exits)).await.is_err() {

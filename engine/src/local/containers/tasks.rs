@@ -2,9 +2,15 @@
 
 use std::sync::Arc;
 
+use ipnet::IpNet;
+use netdriver::SandboxKey;
+
 use super::stop::GRACE;
 use super::{Container, Error, Spec, State, Status, StopOptions};
 use crate::Owner;
+use crate::local::networks::{ContainerState, EndpointConfig, EndpointState, Lease};
+use crate::network::Networks;
+use crate::network_config::Attachment;
 use crate::runtime::containerd::Containerd;
 use crate::runtime::{self, ContainerConfig, ContainerDetails, Runtime, Signal};
 
@@ -13,11 +19,12 @@ const NAME_LABEL: &str = "com.docker.swarm.task.name";
 #[derive(Clone)]
 pub struct SwarmTasks {
     runtime: Arc<Containerd>,
+    networks: Networks,
 }
 
 impl SwarmTasks {
-    pub(in crate::local) fn new(runtime: Arc<Containerd>) -> Self {
-        Self { runtime }
+    pub(in crate::local) fn new(runtime: Arc<Containerd>, networks: Networks) -> Self {
+        Self { runtime, networks }
     }
 
     pub async fn list(&self) -> Result<Vec<Container>, Error> {
@@ -33,6 +40,26 @@ impl SwarmTasks {
             return Err(Error::Ambiguous(wanted.to_owned()));
         }
         found.pop().filter(|_| !wanted.is_empty()).ok_or_else(|| Error::NotFound(wanted.to_owned()))
+    }
+
+    /// The overlay networks of a task, with its addresses.
+    pub async fn networks(&self, id: &str) -> ContainerState {
+        let key = SandboxKey::new(id);
+        let Some(sandbox) = self.networks.sandbox_state(&key, None).await else {
+            return ContainerState::default();
+        };
+        let endpoint = |Attachment { network, addresses }: &Attachment| EndpointState {
+            config: EndpointConfig { network: network.name.clone(), ..EndpointConfig::default() },
+            network_id: network.id.to_string(),
+            lease: Some(Lease {
+                addresses: addresses.clone(),
+                mac: ethernet::interface_mac(addresses.iter().map(IpNet::addr)),
+                ..Lease::default()
+            }),
+            dns_names: Vec::new(),
+        };
+        let endpoints = sandbox.network.all_attachments().map(endpoint).collect();
+        ContainerState { sandbox: Some(self.networks.sandbox_path(&key)), endpoints, ports: Vec::new() }
     }
 
     pub async fn kill(&self, id: &str, signal: Signal) -> Result<(), Error> {
