@@ -59,6 +59,9 @@ async fn act(local: &Local, method: &str, container: Container, action: &str, re
         ("POST", "update") => resources::update(local, &container, request).await,
         ("POST", "wait") => lifecycle::wait(local, &container, &request),
         _ if PROCESS_ACTIONS.contains(&action) => {
+            if action == "archive" && !is_task(&container) {
+                local.containers.open_volumes(&container.id).await?;
+            }
             Box::pin(processes::route_container(local, target(&container), method, action, request)).await
         }
         _ => Err(Error::unsupported_endpoint(method, &["containers", &container.name, action])),

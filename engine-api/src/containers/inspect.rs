@@ -33,6 +33,7 @@ pub async fn inspect(local: &Local, container: &Container, request: Request) -> 
         "Image": spec.image_id,
         "RestartCount": container.state.restarts,
         "Platform": "linux",
+        "ExecIDs": Some(local.processes.exec_ids(&container.id)).filter(|ids| !ids.is_empty()),
         "Config": config(container),
         "HostConfig": host_config,
         "Mounts": mounts::describe(local, container),
@@ -44,8 +45,11 @@ pub async fn inspect(local: &Local, container: &Container, request: Request) -> 
     Ok(response::json(&shown))
 }
 
-pub async fn add_sizes(_: &Local, _: &Container, _: &mut Value) -> Result<(), Error> {
-    Err(Error::unsupported("the size of a container"))
+pub async fn add_sizes(local: &Local, container: &Container, shown: &mut Value) -> Result<(), Error> {
+    let written = local.containers.written_bytes(&container.id).await?;
+    let image = local.images.inspect(&container.spec.image_id).await.map_or(0, |image| image.size_bytes);
+    (shown["SizeRw"], shown["SizeRootFs"]) = (written.into(), (written + image).into());
+    Ok(())
 }
 
 /// The program and its arguments.

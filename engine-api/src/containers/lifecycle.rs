@@ -5,14 +5,14 @@ use engine::local::containers::{self, Container, Status, StopOptions};
 use engine::runtime::Signal;
 use futures_util::stream;
 use http::StatusCode;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{config, is_task, of_user};
 use crate::error::Error;
 use crate::filters::Filters;
 use crate::images::selection::{has_prune_labels, until};
 use crate::request::Request;
-use crate::response::{self, Answer};
+use crate::response::{self, Answer, Response};
 
 pub fn done(outcome: Result<(), containers::Error>) -> Answer {
     changed(outcome.map(|()| true))
@@ -69,7 +69,7 @@ pub async fn prune(local: &Local, request: Request) -> Answer {
     };
     let (mut removed, mut bytes) = (Vec::new(), 0);
     for container in local.containers.list().into_iter().filter(is_meant) {
-        let size = 0;
+        let size = local.containers.written_bytes(&container.id).await.unwrap_or_default();
         match local.containers.remove(&container.id, false, false).await {
             Ok(()) => {
                 removed.push(container.id);
@@ -85,7 +85,11 @@ pub async fn prune(local: &Local, request: Request) -> Answer {
 
 /// The head of the answer is sent at once. Clients take it as the sign that they cannot miss the end any more.
 pub fn wait(local: &Local, container: &Container, request: &Request) -> Answer {
-    let mut changes = local.containers.watch(of_user(container)?)?;
+    if is_task(container) {
+        let (tasks, task) = (local.tasks.clone(), container.clone());
+        return Ok(later(async move { json!({ "StatusCode": tasks.wait(&task).await }) }));
+    }
+    let mut changes = local.containers.watch(&container.id)?;
     let (exits, condition) = (changes.borrow().state.exits, request.parameter("condition"));
     let is_met: fn(&Container, u64) -> bool = match condition.to_ascii_lowercase().as_str() {
         "" | "not-running" => |now, _| !now.state.status.is_active(),
@@ -97,19 +101,21 @@ pub fn wait(local: &Local, container: &Container, request: &Request) -> Answer {
             )));
         }
     };
-    let result = async move {
+    Ok(later(async move {
         // The sender ends only after the status has become `Removed`, or with swarmd.
         let waited = changes.wait_for(|now| now.state.status == Status::Removed || is_met(now, exits)).await;
-        let result = match waited.map(|now| now.state.clone()) {
+        match waited.map(|now| now.state.clone()) {
             Ok(state) if state.status == Status::Dead => {
                 json!({ "StatusCode": state.exit_code, "Error": { "Message": state.error } })
             }
             Ok(state) => json!({ "StatusCode": state.exit_code }),
             Err(_) => json!({ "StatusCode": -1, "Error": { "Message": "swarmd is stopping" } }),
-        };
-        format!("{result}\n").into()
-    };
-    Ok(response::stream("application/json", stream::once(result)))
+        }
+    }))
+}
+
+fn later(result: impl Future<Output = Value> + Send + 'static) -> Response {
+    response::stream("application/json", stream::once(async { format!("{}\n", result.await).into() }))
 }
 
 fn stop_options(request: &Request) -> Result<StopOptions, Error> {

@@ -205,14 +205,14 @@ fn clean(path: &str) -> PathBuf {
 }
 
 /// The `Mounts` of a container, as `inspect` and the list show them.
-pub fn describe(_: &Local, container: &Container) -> Value {
+pub fn describe(local: &Local, container: &Container) -> Value {
     let describe = |mount: &Mount| {
         let mut shown = match &mount.kind {
             MountKind::Bind { source, propagation, .. } => {
                 json!({ "Type": "bind", "Source": source, "Propagation": propagation.as_str() })
             }
             MountKind::Volume { name, .. } => {
-                let source = "";
+                let source = name.as_ref().map(|name| local.volumes.mountpoint(name)).unwrap_or_default();
                 json!({ "Type": "volume", "Name": name, "Source": source, "Driver": "local", "Propagation": "" })
             }
             MountKind::Tmpfs(_) => json!({ "Type": "tmpfs", "Source": "", "Propagation": "" }),

@@ -85,6 +85,11 @@ impl UserContainers {
         Ok(self.entry(id)?.subscribe())
     }
 
+    /// The size of the files that a container of any owner has written.
+    pub async fn written_bytes(&self, id: &str) -> Result<u64, Error> {
+        Ok(self.parts.runtime.written_bytes(id).await?)
+    }
+
     /// The output of a container of any owner.
     pub fn logs(&self, id: &str, query: LogQuery) -> LogStream {
         self.parts.runtime.logs(id, query)

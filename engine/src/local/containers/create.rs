@@ -132,6 +132,15 @@ impl UserContainers {
         Ok(())
     }
 
+    /// Makes the files of network volumes visible in a container that does not run, until it has run or is removed.
+    pub async fn open_volumes(&self, id: &str) -> Result<(), Error> {
+        self.operate(id, |this, entry| async move {
+            let _turn = entry.turn().await?;
+            this.mount_volumes(&entry.get()).await
+        })
+        .await
+    }
+
     pub(super) async fn mount_volumes(&self, container: &Container) -> Result<(), Error> {
         for name in container.spec.volumes() {
             self.parts.volumes.mount(name, &container.id).await?;

@@ -11,7 +11,7 @@ use crate::Owner;
 use crate::local::networks::{ContainerState, EndpointConfig, EndpointState, Lease};
 use crate::network::Networks;
 use crate::network_config::Attachment;
-use crate::runtime::containerd::Containerd;
+use crate::runtime::containerd::{Containerd, ProcessId};
 use crate::runtime::{self, ContainerConfig, ContainerDetails, Runtime, Signal};
 
 const NAME_LABEL: &str = "com.docker.swarm.task.name";
@@ -60,6 +60,14 @@ impl SwarmTasks {
         };
         let endpoints = sandbox.network.all_attachments().map(endpoint).collect();
         ContainerState { sandbox: Some(self.networks.sandbox_path(&key)), endpoints, ports: Vec::new() }
+    }
+
+    /// Returns the exit code when the task has ended.
+    pub async fn wait(&self, task: &Container) -> u32 {
+        match task.state.status {
+            Status::Running => self.runtime.exit_code(ProcessId { container: &task.id, exec: "" }).await,
+            _ => task.state.exit_code,
+        }
     }
 
     pub async fn kill(&self, id: &str, signal: Signal) -> Result<(), Error> {
