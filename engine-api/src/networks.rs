@@ -153,7 +153,9 @@ async fn create(daemon: &Daemon, networks: &LocalNetworks, mut request: Request)
         if networks.find(&name).is_ok_and(|network| network.name() == name) {
             return Err(exists());
         }
-        swarm::create(daemon, &json).await?
+        let from: String = json.object("ConfigFrom")?.get("Network")?;
+        let source = networks.find(&from).ok().filter(|source| source.spec.config_only);
+        swarm::create(daemon, &json, source.map(|source| local::to_json(&source, &[]))).await?
     } else {
         let spec = local::read_spec(&json)?;
         // The networks of this machine do not depend on the swarm, so an error here is no reason to refuse.

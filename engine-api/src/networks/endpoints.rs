@@ -127,7 +127,7 @@ pub fn network_settings(state: &ContainerState, exposed: &[String]) -> Value {
     // Docker repeats the fields of the default bridge at the top.
     let mut json = addresses(on_bridge.and_then(|endpoint| endpoint.lease.as_ref()));
     let sandbox = state.sandbox.as_deref();
-    let sandbox_id = sandbox.and_then(|path| path.file_name()).map(|name| name.to_string_lossy());
+    let sandbox_id = sandbox.and_then(|path| path.to_str()?.rsplit('-').next());
     let ports = ports(state, exposed).into_iter().map(|((number, protocol), forwards)| {
         let binding =
             |it: &&PortForward| json!({ "HostIp": it.host_address, "HostPort": it.host_port.to_string() });

@@ -50,9 +50,33 @@ pub async fn inspect(daemon: &Daemon, network: &Network, verbose: bool) -> Resul
     ))
 }
 
-/// Returns the id.
-pub async fn create(daemon: &Daemon, json: &read::Object<'_>) -> Result<String, Error> {
-    let request = CreateNetworkRequest { spec: Some(read::network_spec(json)?) };
+/// Returns the id. `source` is the JSON of the config-only network of this machine that `ConfigFrom` names. The managers do not know that
+/// one, so they get its settings.
+pub async fn create(
+    daemon: &Daemon,
+    json: &read::Object<'_>,
+    source: Option<Value>,
+) -> Result<String, Error> {
+    let mut spec = read::network_spec(json)?;
+    if let Some(source) = source {
+        let source = read::network_spec(&read::Object::new(&source)?)?;
+        let (driver, annotations) =
+            (spec.driver_config.get_or_insert_default(), spec.annotations.get_or_insert_default());
+        if spec.ipv6_enabled
+            || !driver.options.is_empty()
+            || spec.ipam.iter().any(|ipam| !ipam.configs.is_empty())
+        {
+            return Err(json
+                .error("ConfigFrom", "the network cannot have subnets or options of its own")
+                .into());
+        }
+        driver.options = source.driver_config.unwrap_or_default().options;
+        for (label, value) in source.annotations.unwrap_or_default().labels {
+            annotations.labels.entry(label).or_insert(value);
+        }
+        (spec.ipam, spec.ipv6_enabled, spec.config_from) = (source.ipam, source.ipv6_enabled, None);
+    }
+    let request = CreateNetworkRequest { spec: Some(spec) };
     Ok(daemon.control().create_network(request).await?.into_inner().network.unwrap_or_default().id)
 }
 
