@@ -4,8 +4,10 @@ use std::{fs, thread};
 
 use e2e::engine_api::clients;
 use e2e::registry::{Options, PASSWORD, USER};
-use e2e::{Host, Lab};
+use e2e::{Host, Lab, TIMEOUT, wait};
 use serde_json::json;
+
+const RUN: &str = "run --network none";
 
 #[test]
 fn dockers_clients_work_with_images_and_volumes() {
@@ -28,6 +30,18 @@ fn dockers_clients_work_with_images_and_volumes() {
             });
         }
     });
+}
+
+#[test]
+fn containers_keep_their_volumes_and_images() {
+    let (lab, clients) = (Lab::new("volumes of containers", 1), clients());
+    let user = User { lab: &lab, host: lab.host(1), client: &clients[0] };
+    user.host.start();
+    user.docker(&format!("pull {}", lab.web_image()));
+    user.docker(&format!("tag {} app", lab.web_image()));
+    user.fills_volumes_from_the_image();
+    user.shares_a_device_across_a_restart();
+    user.takes_the_image_away_from_a_container();
 }
 
 struct User<'a> {
@@ -111,6 +125,7 @@ impl User<'_> {
         self.docker("volume create --label app=shop db");
         let anonymous = self.docker("volume create");
         assert_eq!(self.docker("volume ls --quiet --filter label=app=shop"), "db");
+        assert_eq!(self.docker("volume ls --quiet --filter name=^d.$"), "db");
         self.is_refused("volume create -o type=tmpfs -o device=tmpfs db", "with other options");
         self.is_refused("volume create --driver rexray other", "driver \"rexray\"");
 
@@ -129,5 +144,63 @@ impl User<'_> {
         assert_eq!(pruned("v1.41"), json!({ "VolumesDeleted": ["db"], "SpaceReclaimed": 3 }));
         self.is_refused("volume rm db", "volume");
         self.docker("volume rm --force db");
+    }
+
+    fn fills_volumes_from_the_image(&self) {
+        let mounts = "-v pages:/www --mount type=volume,src=empty,dst=/home,volume-nocopy -v /anonymous";
+        assert_eq!(
+            self.docker(&format!("{RUN} --rm {mounts} app ls /home /www")),
+            "/home:\n\n/www:\ncgi-bin"
+        );
+        assert!(self.host.data_root().join("volumes/pages/_data/cgi-bin/index.cgi").exists());
+        wait("the anonymous volume to go", TIMEOUT, || match self.docker("volume ls --quiet") {
+            names if names == "empty\npages" => Ok(()),
+            names => Err(names),
+        });
+
+        let source = self.host.data_root().join("volumes/pages/_data");
+        self.docker(&format!("volume create -o type=none -o o=bind,ro -o device={} bound", source.display()));
+        self.is_refused(
+            &format!("{RUN} --name writer -v bound:/mnt app rm /mnt/cgi-bin/index.cgi"),
+            "Read-only",
+        );
+        self.docker("rm writer");
+        self.docker("volume rm bound");
+        assert!(source.join("cgi-bin/index.cgi").exists());
+
+        self.docker("volume create -o type=none-such -o device=share -o o=password=hush broken");
+        let output = self.host.docker(self.client, &format!("{RUN} --rm -v broken:/mnt app true"));
+        assert!(output.stderr.contains("cannot mount volume broken"), "{output}");
+        assert!(!output.stderr.contains("hush") && !self.host.read_log().contains("hush"));
+    }
+
+    fn shares_a_device_across_a_restart(&self) {
+        self.docker("volume create -o type=tmpfs -o device=tmpfs -o o=size=1m memory");
+        self.docker(&format!("{RUN} --detach --name holder -v memory:/mnt app sleep 1d"));
+        self.host.kill();
+        self.host.start();
+        self.docker(&format!("{RUN} --rm -v memory:/mnt app touch /mnt/file"));
+        let file = self.host.data_root().join("volumes/memory/_data/file");
+        assert!(file.exists());
+        self.is_refused("volume rm --force memory", "volume is in use");
+        self.is_refused(&format!("rmi --force {}", self.id_of("app")), "cannot be forced");
+        self.docker("rm --force holder");
+        wait("the device to be unmounted", TIMEOUT, || {
+            if file.exists() { Err("it is mounted") } else { Ok(()) }
+        });
+    }
+
+    fn takes_the_image_away_from_a_container(&self) {
+        let id = self.id_of("app");
+        self.docker("create --network none --name old app env");
+        self.docker(&format!("rmi {}", self.lab.web_image()));
+        self.is_refused("rmi app", "must force");
+        self.docker(&format!("pull {}", self.lab.image("web:2")));
+        self.docker(&format!("tag {} app", self.lab.image("web:2")));
+        self.docker("image prune --all --force");
+        self.host.ctl(&["image", "prune", "--all", "--force"]).ok();
+        assert_eq!(self.docker("images --quiet --no-trunc"), id);
+        self.docker(&format!("rmi --force {id}"));
+        self.says("start --attach old", "VERSION=1");
     }
 }
