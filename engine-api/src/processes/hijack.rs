@@ -148,12 +148,16 @@ async fn write_output(
 ) -> io::Result<()> {
     client.write_all(head).await?;
     while let Some(chunk) = output.recv().await {
-        let (stream, data) = match chunk {
-            Ok(Chunk { source: LogSource::Stdout, data }) => (STDOUT, data),
-            Ok(Chunk { source: LogSource::Stderr, data }) => (STDERR, data),
-            Err(error) => (FAILURE, format!("{error}\r\n").into_bytes()),
+        let bytes = match chunk {
+            Ok(Chunk { source: LogSource::Stdout, data }) => format.frame(STDOUT, data),
+            Ok(Chunk { source: LogSource::Stderr, data }) => format.frame(STDERR, data),
+            // Docker's client does not show the text of a failure once the container has ended.
+            Err(error) => {
+                let message = format.frame(STDERR, format!("swarmd: {error}\r\n").into_bytes());
+                [message, format.frame(FAILURE, Vec::new())].concat()
+            }
         };
-        client.write_all(&format.frame(stream, data)).await?;
+        client.write_all(&bytes).await?;
     }
     Ok(())
 }

@@ -41,7 +41,7 @@ pub(super) fn extract(
     let (allowed, mut directories) = (Cell::new(MAX_HEADER_BYTES), Vec::new());
     let mut archive = Archive::new(Limited { input: decompress(input)?, allowed: &allowed });
     for entry in archive.entries()? {
-        let mut entry = entry.map_err(|error| invalid(format!("the archive is damaged: {error}")))?;
+        let mut entry = entry.map_err(damaged)?;
         allowed.set(entry.size().saturating_add(MAX_HEADER_BYTES));
         let name = entry.path()?.into_owned();
         let (kind, path) = (entry.header().entry_type(), below(directory, &name)?);
@@ -146,6 +146,14 @@ fn set_attributes(path: &Path, header: &Header, owner: Option<(u32, u32)>) -> io
 fn set_time(path: &Path, seconds: u64) -> io::Result<()> {
     let time = TimeSpec::new(seconds.try_into().unwrap_or(0), 0);
     Ok(utimensat(AT_FDCWD, path, &time, &time, UtimensatFlags::NoFollowSymlink)?)
+}
+
+fn damaged(error: io::Error) -> io::Error {
+    match error.kind() {
+        // The messages of the library quote the bytes that it cannot read.
+        ErrorKind::Other => invalid("the data is no tar archive, or a damaged one"),
+        _ => invalid(format!("the archive is damaged: {error}")),
+    }
 }
 
 fn invalid(reason: impl Into<String>) -> io::Error {
