@@ -7,7 +7,7 @@ use std::net::IpAddr;
 
 use ethernet::interface_mac;
 use ipnet::IpNet;
-use proto::model::{Network, Node, NodeId, Service, Task, Usage, VXLAN_ID_LIST};
+use proto::model::{ContainerAttachment, Network, Node, NodeId, Service, Task, Usage, VXLAN_ID_LIST};
 use serde_json::{Map, Value, json};
 
 use crate::{annotated, driver, object, timestamp};
@@ -61,6 +61,10 @@ pub fn of_task(network: &Network) -> Value {
 fn summary(network: &Network, swarm: &Swarm<'_>) -> Value {
     let attached: Vec<(&Task, &[IpNet])> =
         swarm.tasks.iter().filter_map(|task| attachment(network, task)).collect();
+    let tasks =
+        attached.iter().map(|(task, addrs)| container(task.id.as_str(), &task.annotations.name, addrs));
+    let of_users = swarm.nodes.iter().flat_map(|node| containers(network, node));
+    let of_users = of_users.map(|it| container(it.id.as_str(), &it.name, &it.attachment.addresses));
     json!({
         "Name": network.name(),
         "Id": network.id.as_str(),
@@ -75,7 +79,7 @@ fn summary(network: &Network, swarm: &Swarm<'_>) -> Value {
         "Ingress": network.spec.ingress,
         "ConfigFrom": { "Network": network.spec.config_from.as_deref().unwrap_or_default() },
         "ConfigOnly": network.spec.is_config_only(),
-        "Containers": attached.iter().map(|(task, addrs)| container(task, addrs)).collect::<Map<_, _>>(),
+        "Containers": tasks.chain(of_users).collect::<Map<_, _>>(),
         "Options": options(network),
         "Labels": network.spec.annotations.labels,
         "Peers": peers(network, &attached, swarm.nodes),
@@ -87,7 +91,8 @@ fn summary(network: &Network, swarm: &Swarm<'_>) -> Value {
 /// Docker 29 has the same fields.
 fn usage(network: &Network, swarm: &Swarm<'_>) -> Map<String, Value> {
     let tasks = swarm.tasks.iter().filter(|task| !task.status.state.is_terminal());
-    let attachments = tasks.flat_map(|task| &task.attachments);
+    let of_users = swarm.nodes.iter().flat_map(|node| &node.containers).map(|it| &it.attachment);
+    let attachments = tasks.flat_map(|task| &task.attachments).chain(of_users);
     let attachments = attachments.filter(|attachment| attachment.network == network.id);
     let vips = swarm.services.iter().flat_map(|service| &service.endpoint.virtual_ips);
     let vips = vips.filter(|vip| vip.network == network.id).map(|vip| vip.addr.addr());
@@ -152,18 +157,27 @@ fn options(network: &Network) -> BTreeMap<String, String> {
     options
 }
 
-fn container(task: &Task, addresses: &[IpNet]) -> (String, Value) {
+/// The containers that users of the node run on the network.
+fn containers<'a>(network: &'a Network, node: &'a Node) -> impl Iterator<Item = &'a ContainerAttachment> {
+    node.containers
+        .iter()
+        .map(|container| &**container)
+        .filter(|container| *container.network() == network.id)
+}
+
+/// An entry of `Containers`.
+pub fn container(id: &str, name: &str, addresses: &[IpNet]) -> (String, Value) {
     let address = |v4: bool| addresses.iter().find(|net| net.addr().is_ipv4() == v4).map(ToString::to_string);
     let mac = interface_mac(addresses.iter().map(IpNet::addr));
     let members = json!({
-        "Name": task.annotations.name,
-        // A task has one endpoint on each network, so its id identifies the endpoint within the network.
-        "EndpointID": task.id.as_str(),
+        "Name": name,
+        // A container has one endpoint on each network, so its id identifies the endpoint within the network.
+        "EndpointID": id,
         "MacAddress": mac.map(|mac| mac.to_string()).unwrap_or_default(),
         "IPv4Address": address(true).unwrap_or_default(),
         "IPv6Address": address(false).unwrap_or_default(),
     });
-    (task.id.to_string(), members)
+    (id.to_owned(), members)
 }
 
 fn peers(network: &Network, attached: &[(&Task, &[IpNet])], nodes: &[Node]) -> Vec<Value> {
@@ -171,7 +185,7 @@ fn peers(network: &Network, attached: &[(&Task, &[IpNet])], nodes: &[Node]) -> V
     ids.sort();
     ids.dedup();
     let is_peer =
-        |node: &&Node| ids.binary_search(&&node.id).is_ok() || node.attachment(&network.id).is_some();
+        |node: &&Node| ids.binary_search(&&node.id).is_ok() || node.networks().contains(&network.id);
     let peers = nodes.iter().filter(is_peer).map(|node| {
         json!({ "Name": node.id.as_str(), "IP": node.vtep().map(|addr| addr.to_string()).unwrap_or_default() })
     });

@@ -14,6 +14,7 @@ mod mesh;
 mod networks;
 mod plan;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -23,6 +24,8 @@ use proto::model::{
     TaskState,
 };
 use raft_store::{Change, Object, Tables, Transaction};
+
+pub(crate) use addresses::AddressAllocator;
 
 use crate::pending_task;
 use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
@@ -143,9 +146,13 @@ fn unallocated_networks(view: &Tables) -> Vec<Item> {
 /// The networks on which the node has released an address, and those whose subnets have to avoid its routes.
 fn affected_by_node(change: &Change, view: &Tables) -> Vec<Item> {
     let (before, after) = versions(change, Object::as_node);
-    let is_kept = |attachment: &&Attachment| after.is_some_and(|node| node.attachments.contains(attachment));
-    let released = before.into_iter().flat_map(|node| &node.attachments).filter(|held| !is_kept(held));
-    let mut items: Vec<Item> = released.map(|attachment| Item::Network(attachment.network.clone())).collect();
+    let held = |node: Option<&Arc<Node>>| {
+        let attachments = node.into_iter().flat_map(|node| node.all_attachments());
+        BTreeSet::from_iter(attachments.map(|held| (held.network.clone(), held.addresses.clone())))
+    };
+    let (before, after) = (held(before), held(after));
+    let mut items =
+        Vec::from_iter(before.difference(&after).map(|(network, _)| Item::Network(network.clone())));
     if routes_differ(change) {
         items.extend(unallocated_networks(view));
     }

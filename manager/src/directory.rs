@@ -1,8 +1,8 @@
 //! Sends each node the network directory: the endpoints, virtual addresses and keys of the networks that it or its tasks
 //! are attached to, and nothing else.
 //!
-//! All of it is derived from tasks, services and nodes in the store. A node needs a network while it is attached to
-//! that network, or a task is that is assigned to it and has not ended.
+//! All of it is derived from tasks, services and nodes in the store. A node needs a network while it or one of its
+//! containers is attached to that network, or a task is that is assigned to it and has not ended.
 //!
 //! A node that comes from another manager says up to which index it has the directory. A manager that lags behind that
 //! index catches up first, so that a node is never sent an older state. The node also says of which moment it has each
@@ -13,6 +13,7 @@
 mod affected;
 mod confirmation_relay;
 mod confirmations;
+mod containers;
 mod entry;
 mod handover;
 mod members;
@@ -33,7 +34,8 @@ use futures_util::Stream;
 use proto::model::{NetworkId, NodeId};
 use proto::network::directory_server;
 use proto::network::{
-    ConfirmRequest, ConfirmResponse, DrainRequest, DrainResponse, Moment, ReportKeysRequest,
+    AttachContainersRequest, AttachContainersResponse, ConfirmRequest, ConfirmResponse, DrainRequest,
+    DrainResponse, FindAttachableRequest, FindAttachableResponse, Moment, ReportKeysRequest,
     ReportKeysResponse, ReportPortsRequest, ReportPortsResponse, WatchRequest, WatchResponse,
 };
 use raft_store::Store;
@@ -47,6 +49,7 @@ use crate::fanout::{BatchWindow, Fanout, Subscription};
 use crate::managers::Connections;
 pub use confirmation_relay::{ConfirmationReceiver, ConfirmationSender};
 use confirmations::{Confirmations, Confirmed};
+pub use containers::describe_attached;
 pub use entry::{is_ready, mac};
 pub use handover::is_over;
 pub use members::members;
@@ -68,6 +71,7 @@ pub struct Directory {
     sessions: Arc<Sessions>,
     confirmations: Arc<Confirmations>,
     report_limit: RateLimit,
+    attach_limit: RateLimit,
     to_relay: mpsc::UnboundedSender<Confirmed>,
 }
 
@@ -97,7 +101,8 @@ impl Directory {
                 confirmations: Arc::clone(&confirmations),
             },
         };
-        (Self { store, fanout, sessions, confirmations, report_limit: RateLimit::default(), to_relay }, tasks)
+        let (report_limit, attach_limit) = Default::default();
+        (Self { store, fanout, sessions, confirmations, report_limit, attach_limit, to_relay }, tasks)
     }
 }
 
@@ -180,6 +185,35 @@ impl directory_server::Directory for Directory {
         self.sessions.find(&node, &session_id)?;
         taken_ports::write(&self.store, &self.report_limit, &node, taken).await?;
         Ok(Response::new(ReportPortsResponse {}))
+    }
+
+    async fn find_attachable(
+        &self,
+        request: Request<FindAttachableRequest>,
+    ) -> Result<Response<FindAttachableResponse>, Status> {
+        let node = caller::node_id(&request)?;
+        let FindAttachableRequest { session_id, network } = request.into_inner();
+        self.sessions.find(&node, &session_id)?;
+        let network = containers::find_attachable(&self.store, &network).await?;
+        Ok(Response::new(FindAttachableResponse { network: Some((&*network).into()) }))
+    }
+
+    async fn attach_containers(
+        &self,
+        request: Request<AttachContainersRequest>,
+    ) -> Result<Response<AttachContainersResponse>, Status> {
+        let node = caller::node_id(&request)?;
+        let AttachContainersRequest { session_id, claims } = request.into_inner();
+        let ended = self.sessions.find(&node, &session_id)?;
+        let attached = async {
+            self.attach_limit.wait(&node).await?;
+            containers::attach(&self.store, &node, &claims).await
+        };
+        // The claims of an earlier session must not replace those of the next one.
+        let outcomes = ended.run_until_cancelled(attached).await;
+        let outcomes =
+            outcomes.ok_or_else(|| Status::unavailable("the session has ended: register again"))??;
+        Ok(Response::new(AttachContainersResponse { outcomes }))
     }
 }
 

@@ -91,6 +91,7 @@ pub fn node(number: u8) -> Node {
         role: Role::Worker,
         attachments: Vec::new(),
         taken_ports: Vec::new(),
+        containers: Vec::new(),
     }
 }
 

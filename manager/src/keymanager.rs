@@ -118,12 +118,15 @@ fn changes_members(change: &Change) -> bool {
     placement(before) != placement(after)
 }
 
-/// The networks from which the node was detached.
+/// The networks from which the node, or its last container, was detached.
 fn left_networks(change: &Change) -> impl Iterator<Item = NetworkId> {
     let (before, after) = versions(change, Object::as_node);
-    let networks =
-        before.into_iter().flat_map(|node| &node.attachments).map(|attachment| &attachment.network);
-    networks.filter(move |network| after.is_none_or(|node| node.attachment(network).is_none())).cloned()
+    let kept = after.map(|node| node.networks()).unwrap_or_default();
+    before
+        .into_iter()
+        .flat_map(|node| node.networks())
+        .filter(move |network| !kept.contains(network))
+        .cloned()
 }
 
 fn placement(task: Option<&Arc<Task>>) -> Option<(&Option<NodeId>, &Vec<Attachment>)> {

@@ -30,7 +30,7 @@ pub use cluster::{
 };
 pub use health::{Health, HealthState, Probe};
 pub use hosts::{Family, Hosts, Usage, number};
-pub use id::{ClusterId, KeyringId, NetworkId, NodeId, ServiceId, TaskId};
+pub use id::{ClusterId, ContainerId, KeyringId, NetworkId, NodeId, ServiceId, TaskId};
 pub use kernel::{CAPABILITIES, MIN_LIMIT_MEMORY_BYTES, MIN_LIMIT_NANO_CPUS, ULIMITS, capability};
 pub use keyring::{INCARNATION_BYTES, Keyring, KeyringMember, NetworkKey, SECRET_BYTES};
 pub use meta::{Annotations, Driver, Meta};
@@ -40,9 +40,9 @@ pub use network::{
     VXLAN_ID_LIST,
 };
 pub use node::{
-    Availability, Certificate, ENCRYPTION_LABEL, EngineDescription, IPV6_LABEL, IssuanceState, MACHINE_LABEL,
-    ManagerStatus, Membership, Node, NodeDescription, NodeSpec, NodeState, NodeStatus, Platform,
-    ROUTES_LABEL, Reachability, Role, TlsInfo, VTEP_LABEL,
+    Availability, Certificate, ContainerAttachment, ENCRYPTION_LABEL, EngineDescription, IPV6_LABEL,
+    IssuanceState, MACHINE_LABEL, ManagerStatus, Membership, Node, NodeDescription, NodeSpec, NodeState,
+    NodeStatus, Platform, ROUTES_LABEL, Reachability, Role, TlsInfo, VTEP_LABEL,
 };
 pub use port::{
     DYNAMIC_HOST_PORTS, DYNAMIC_MESH_PORTS, INGRESS_LABEL, MAX_PORTS, MESH_NODE_ADDRESSES, Port, PortConfig,

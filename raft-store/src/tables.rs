@@ -24,8 +24,8 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use ipnet::IpNet;
 use proto::model::{
-    Cluster, Keyring, KeyringId, Network, NetworkId, Node, NodeId, Port, PublishMode, Service, ServiceId,
-    Slot, Task, TaskId, Text,
+    Cluster, ContainerAttachment, ContainerId, Keyring, KeyringId, Network, NetworkId, Node, NodeId, Port,
+    PublishMode, Service, ServiceId, Slot, Task, TaskId, Text,
 };
 
 use self::addresses::Addresses;
@@ -64,6 +64,7 @@ pub struct Tables {
     /// Tasks that were assigned and have not ended.
     placed_tasks: Index<NetworkId, (NodeId, TaskId)>,
     attached_nodes: Index<NetworkId, NodeId>,
+    containers: OrdMap<(NetworkId, ContainerId), (NodeId, Arc<ContainerAttachment>)>,
     /// The services that publish each port, with that of the mesh first.
     ports: Index<Port, (PublishMode, ServiceId)>,
     ingress: Option<NetworkId>,
@@ -190,7 +191,27 @@ impl Tables {
         ids.filter_map(|id| self.objects.tasks.get(id))
     }
 
-    /// Nodes that are themselves attached to the network.
+    /// The container of a user on the network, with its node.
+    pub fn container(
+        &self,
+        network: &NetworkId,
+        id: &ContainerId,
+    ) -> Option<(&Arc<Node>, &ContainerAttachment)> {
+        let (node, container) = self.containers.get(&(network.clone(), id.clone()))?;
+        Some((self.node(node)?, container))
+    }
+
+    /// The containers of users on the network, each with its node.
+    pub fn containers_by_network<'a>(
+        &'a self,
+        network: &'a NetworkId,
+    ) -> impl Iterator<Item = (&'a Arc<Node>, &'a ContainerAttachment)> {
+        let containers = self.containers.range((network.clone(), ContainerId::from(""))..);
+        let containers = containers.take_while(move |((of, _), _)| of == network);
+        containers.filter_map(|(_, (node, container))| Some((self.node(node)?, &**container)))
+    }
+
+    /// Nodes that are attached to the network, themselves or with a container.
     pub fn attached_nodes<'a>(
         &'a self,
         network: &NetworkId,

@@ -15,7 +15,7 @@ use crate::{Kind, ObjectId};
 pub enum AddressOwner {
     /// A task holds its address until its observed state is terminal or it is removed.
     Task(TaskId),
-    /// A node holds its address until it is detached from the network or removed.
+    /// A node holds its address, or that of a container, until that is detached from the network or the node is removed.
     Node(NodeId),
     /// A service holds its virtual address until it gives it up or is removed.
     Service(ServiceId),

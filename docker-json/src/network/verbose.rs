@@ -73,7 +73,7 @@ pub fn peers(network: &Network, swarm: &Swarm<'_>) -> Vec<Value> {
             tasks.entry(node).or_default().push(&task.annotations.name);
         }
     }
-    for node in swarm.nodes.iter().filter(|node| node.attachment(&network.id).is_some()) {
+    for node in swarm.nodes.iter().filter(|node| node.networks().contains(&network.id)) {
         tasks.entry(&node.id).or_default();
     }
     let peers = swarm.nodes.iter().filter_map(|node| Some((node, tasks.get(&node.id)?)));

@@ -107,7 +107,11 @@ const TABLE: &[Service] = &[
     ("docker.swarmkit.v1.Logs", OPERATORS, &["SubscribeLogs"]),
     ("docker.swarmkit.v1.Dispatcher", NODES, &["Session", "Heartbeat", "UpdateTaskStatus", "Assignments"]),
     ("docker.swarmkit.v1.LogBroker", NODES, &["ListenSubscriptions", "PublishLogs"]),
-    ("swarm.network.v1.Directory", NODES, &["Watch", "Confirm", "Drain", "ReportKeys", "ReportPorts"]),
+    (
+        "swarm.network.v1.Directory",
+        NODES,
+        &["Watch", "Confirm", "Drain", "ReportKeys", "ReportPorts", "FindAttachable", "AttachContainers"],
+    ),
     ("swarm.network.v1.Confirmations", MANAGERS, &["Tell"]),
     ("swarm.network.v1.Keys", OPERATORS, &["Rotate"]),
     ("swarm.network.v1.Diagnosis", OPERATORS, &["Trace"]),

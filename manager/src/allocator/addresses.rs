@@ -11,7 +11,9 @@ use ipnet::IpNet;
 use proto::model::{Family, Hosts, NetworkId, NetworkState, NodeState, Subnet, TaskId};
 use raft_store::{AddressOwner, Tables};
 
-pub(super) struct AddressAllocator<'a> {
+use crate::directory::describe_attached;
+
+pub(crate) struct AddressAllocator<'a> {
     view: &'a Tables,
     network: &'a NetworkId,
     name: &'a str,
@@ -26,7 +28,7 @@ pub(super) struct AddressAllocator<'a> {
 }
 
 impl<'a> AddressAllocator<'a> {
-    pub(super) fn new(view: &'a Tables, network: &'a NetworkId, name: &'a str, state: NetworkState) -> Self {
+    pub(crate) fn new(view: &'a Tables, network: &'a NetworkId, name: &'a str, state: NetworkState) -> Self {
         let (taken, full) = (HashMap::new(), HashSet::new());
         let chosen = chosen_addresses(view, network).collect();
         Self { view, network, name, state, taken, chosen, last: HashMap::new(), full }
@@ -38,7 +40,7 @@ impl<'a> AddressAllocator<'a> {
 
     /// Takes one address of each family that the network has: the `chosen` ones, and any for the other families. Takes
     /// none if one of them is not free. The errors of other tasks that want one of the addresses name `holder`.
-    pub(super) fn take(&mut self, chosen: &[String], holder: &str) -> Result<Vec<IpNet>, String> {
+    pub(crate) fn take(&mut self, chosen: &[String], holder: &str) -> Result<Vec<IpNet>, String> {
         let mut taken = Vec::new();
         let outcome = self.take_into(&mut taken, chosen, holder);
         if outcome.is_err() {
@@ -90,7 +92,11 @@ impl<'a> AddressAllocator<'a> {
             return refuse(format!("belongs to the subnet {} itself", subnet.net));
         }
         if let Some(owner) = self.view.address_owner(self.network, address) {
-            return refuse(format!("is in use by {}", describe(self.view, owner)));
+            let container = describe_container(self.view, self.network, address, owner);
+            return refuse(format!(
+                "is in use by {}",
+                container.unwrap_or_else(|| describe(self.view, owner))
+            ));
         }
         if let Some(holder) = self.taken.get(&address) {
             return refuse(format!("is in use by {holder}"));
@@ -157,6 +163,21 @@ fn describe(view: &Tables, owner: &AddressOwner) -> String {
             .map_or_else(|| owner.to_string(), |service| format!("service {}", service.name())),
         AddressOwner::Gateway | AddressOwner::Reserved(_) => owner.to_string(),
     }
+}
+
+fn describe_container(
+    view: &Tables,
+    network: &NetworkId,
+    address: IpAddr,
+    owner: &AddressOwner,
+) -> Option<String> {
+    let AddressOwner::Node(node) = owner else { return None };
+    let node = view.node(node)?;
+    let container = node.containers.iter().find(|container| {
+        container.network() == network
+            && container.attachment.addresses.iter().any(|net| net.addr() == address)
+    })?;
+    Some(describe_attached(node, container))
 }
 
 /// A task keeps its addresses while its node is down. Then the node is named too, since the operator can repair it.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::model::{
-    Cluster, Network, NetworkId, NetworkSpec, NodeId, NodeState, Task, TaskState, VXLAN_ID_LIST,
+    Cluster, Network, NetworkId, NetworkSpec, Node, NodeId, NodeState, Task, TaskState, VXLAN_ID_LIST,
 };
 use proto::wire::{
     CreateNetworkRequest, CreateNetworkResponse, GetNetworkRequest, GetNetworkResponse, ListNetworksRequest,
@@ -16,6 +16,7 @@ use tonic::Status;
 use super::filter::common;
 use super::request_id::RequestId;
 use super::{Control, ingress};
+use crate::directory::describe_attached;
 use crate::error::{Error, status};
 use crate::orphaned_task::orphan;
 use crate::validate;
@@ -163,12 +164,32 @@ fn remove_from(tx: &mut Transaction, request: &RemoveNetworkRequest, limit: usiz
         return Ok(false);
     }
     check_unused(tx, &network)?;
+    detach_lost_containers(tx, &network)?;
     tx.remove(&network.id);
     if let Some(cluster) = tx.cluster().filter(|cluster| network.spec.ingress && !cluster.is_ingress_removed)
     {
         tx.update(Cluster { is_ingress_removed: true, ..Cluster::clone(cluster) });
     }
     Ok(true)
+}
+
+/// Gives up the containers on nodes that are down: such a node takes them off the network when it is back. Fails if the
+/// network has another container.
+fn detach_lost_containers(tx: &mut Transaction, network: &Network) -> Result<(), Error> {
+    let is_lost = |node: &Node| node.status.state == NodeState::Down;
+    let running = tx.containers_by_network(&network.id).filter(|(node, _)| !is_lost(node));
+    let running = Vec::from_iter(running.map(|(node, container)| describe_attached(node, container)));
+    if !running.is_empty() {
+        let (name, running) = (network.name(), enumerate(&running));
+        return Err(Error::Precondition(format!(
+            "network {name:?} is in use by {running}: stop the container, or disconnect it"
+        )));
+    }
+    for mut node in Vec::from_iter(tx.attached_nodes(&network.id).map(|node| Node::clone(node))) {
+        node.containers.retain(|container| *container.network() != network.id);
+        tx.update(node);
+    }
+    Ok(())
 }
 
 /// Waits while the network is only used by tasks that are about to end, such as those of a service that was just
@@ -191,7 +212,7 @@ async fn wait_for_ending_tasks(store: &Store, request: &RemoveNetworkRequest) {
 
 fn is_about_to_be_unused(tables: &Tables, network: &Network) -> bool {
     let has_only_nodes = || {
-        tables.attached_nodes(&network.id).next().is_some()
+        tables.attached_nodes(&network.id).any(|node| node.attachment(&network.id).is_some())
             && tables.services_by_network(&network.id).next().is_none()
     };
     has_only_ending_tasks(tables, network) && is_end_awaited(tables, network) || has_only_nodes()

@@ -60,10 +60,13 @@ impl Trace<'_> {
             Some((network, owner)) => {
                 let name = target::network_names(view, &[network]);
                 step.saw("", format!("{address} on {name}: {owner}"));
-                step.wrong(
-                    format!("{address} belongs to the network {name} itself: {owner}"),
-                    "trace to a task or a service",
-                );
+                let reason = match owner {
+                    AddressOwner::Node(_) => {
+                        format!("{address} belongs to a container that a user runs on {owner}")
+                    }
+                    _ => format!("{address} belongs to the network {name} itself: {owner}"),
+                };
+                step.wrong(reason, "trace to a task or a service");
                 Err(vec![step.done()])
             }
             None => Err(self.unowned_address(address).await),

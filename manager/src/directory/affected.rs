@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::model::{NetworkId, Node, NodeId, NodeState, Service, ServiceId, Task, TaskId};
+use proto::model::{
+    ContainerAttachment, NetworkId, Node, NodeId, NodeState, Service, ServiceId, Task, TaskId,
+};
 use raft_store::{Change, Commit, Object, Tables};
 
 use super::entry::{is_leaving, is_ready, is_starting};
@@ -18,6 +20,7 @@ pub struct AffectedEntries {
 /// Entries of a network that may have changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Entries {
+    /// The ids of tasks, and of containers.
     pub tasks: BTreeSet<TaskId>,
     pub services: BTreeSet<ServiceId>,
     pub nodes: BTreeSet<NodeId>,
@@ -74,7 +77,10 @@ impl AffectedEntries {
                 self.add_service(service, tables);
             }
             (Some(Object::Node(before)), Some(Object::Node(after)))
-                if placed_at(before) == placed_at(after) => {}
+                if placed_at(before) == placed_at(after) =>
+            {
+                self.add_changed_containers(before, after, tables);
+            }
             (_, Some(Object::Node(node))) | (Some(Object::Node(node)), None) => {
                 self.add_node(&node.id, tables);
                 let versions = before.iter().chain(after).filter_map(Object::as_node);
@@ -150,10 +156,32 @@ impl AffectedEntries {
     fn add_attachments(&mut self, node: &Node, tables: &Tables) {
         for network in node.attachments.iter().map(|attachment| &attachment.network) {
             self.networks.entry(network.clone()).or_default().nodes.insert(node.id.clone());
-            self.nodes.insert(node.id.clone());
-            if tables.keyring(network).is_some() {
-                self.add_encryption(network.clone(), &Recipients::All);
-            }
+        }
+        node.containers.iter().for_each(|container| self.add_container(container));
+        node.networks().into_iter().for_each(|network| self.add_member(&node.id, network, tables));
+    }
+
+    fn add_changed_containers(&mut self, before: &Node, after: &Node, tables: &Tables) {
+        for (one, other) in [(before, after), (after, before)] {
+            let others = BTreeMap::from_iter(other.containers.iter().map(|it| ((it.network(), &it.id), it)));
+            let changed = one.containers.iter().filter(|it| others.get(&(it.network(), &it.id)) != Some(it));
+            changed.for_each(|container| self.add_container(container));
+        }
+        for network in before.networks().symmetric_difference(&after.networks()) {
+            self.add_member(&after.id, network, tables);
+        }
+    }
+
+    fn add_container(&mut self, container: &ContainerAttachment) {
+        let entries = self.networks.entry(container.network().clone()).or_default();
+        entries.tasks.insert(container.id.as_str().into());
+    }
+
+    /// The node may have joined the network, left it, or got another address.
+    fn add_member(&mut self, node: &NodeId, network: &NetworkId, tables: &Tables) {
+        self.nodes.insert(node.clone());
+        if tables.keyring(network).is_some() {
+            self.add_encryption(network.clone(), &Recipients::All);
         }
     }
 

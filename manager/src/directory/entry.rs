@@ -1,11 +1,12 @@
-//! Builds the entries of the directory from the store: endpoints of tasks and nodes, virtual addresses and ports of services, and
-//! keys.
+//! Builds the entries of the directory from the store: endpoints of tasks, containers and nodes, virtual addresses and ports of
+//! services, and keys.
 
 use ethernet::interface_mac;
 use ipnet::IpNet;
 use proto::model::template::Context;
 use proto::model::{
-    Attachment, HealthState, NetworkId, Node, NodeId, NodeState, Service, ServiceId, Task, TaskId, TaskState,
+    Attachment, ContainerAttachment, HealthState, NetworkId, Node, NodeId, NodeState, Service, ServiceId,
+    Task, TaskId, TaskState,
 };
 use proto::network::{
     Encryption, Endpoint, Member, NetworkDirectory, NetworkKey, NodeEndpoint, ServicePorts, VirtualIp,
@@ -18,6 +19,9 @@ use super::handover;
 /// Returns all entries of a network, for the node `recipient`.
 pub fn complete(tables: &Tables, network: &NetworkId, recipient: &NodeId) -> NetworkDirectory {
     let endpoints = tables.tasks_by_network(network).filter_map(|task| endpoint(tables, network, task));
+    let containers = tables.containers_by_network(network);
+    let endpoints =
+        endpoints.chain(containers.filter_map(|(node, container)| container_endpoint(node, container)));
     let virtual_ips = tables.services_by_network(network).filter_map(|service| virtual_ip(network, service));
     NetworkDirectory {
         endpoints: endpoints.collect(),
@@ -79,8 +83,31 @@ pub fn encryption(tables: &Tables, network: &NetworkId, recipient: &NodeId) -> O
     })
 }
 
-pub fn endpoint_of(tables: &Tables, network: &NetworkId, task: &TaskId) -> Option<Endpoint> {
-    endpoint(tables, network, tables.task(task)?)
+/// Returns the endpoint of a task, or of the container with this id.
+pub fn endpoint_of(tables: &Tables, network: &NetworkId, id: &TaskId) -> Option<Endpoint> {
+    if let Some(task) = tables.task(id) {
+        return endpoint(tables, network, task);
+    }
+    let (node, container) = tables.container(network, &id.as_str().into())?;
+    container_endpoint(node, container)
+}
+
+/// A container looks like a task without a service, which nodes of every release understand.
+fn container_endpoint(node: &Node, container: &ContainerAttachment) -> Option<Endpoint> {
+    let (attachment, lost) = (&container.attachment, node.status.state == NodeState::Down);
+    Some(Endpoint {
+        task_id: container.id.to_string(),
+        node_id: node.id.to_string(),
+        vtep: node.vtep()?.to_string(),
+        mac: mac(attachment)?.to_vec(),
+        addresses: attachment.addresses.iter().map(|address| address.addr().to_string()).collect(),
+        task_name: container.name.clone(),
+        hostname: container.hostname.clone(),
+        aliases: attachment.aliases.clone(),
+        ready: !lost,
+        lost,
+        ..Endpoint::default()
+    })
 }
 
 pub fn virtual_ip_of(tables: &Tables, network: &NetworkId, service: &ServiceId) -> Option<VirtualIp> {

@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use proto::model::{NetworkId, NodeId};
 use raft_store::Tables;
 
-/// The networks to which the node or its placed tasks are attached.
+/// The networks to which the node, its containers or its placed tasks are attached.
 pub fn networks(tables: &Tables, node: &NodeId) -> BTreeSet<NetworkId> {
     let tasks = tables.tasks_by_node(node).filter(|task| task.is_placed());
-    let own = tables.node(node).into_iter().flat_map(|node| &node.attachments);
+    let own = tables.node(node).into_iter().flat_map(|node| node.all_attachments());
     own.chain(tasks.flat_map(|task| &task.attachments)).map(|attachment| attachment.network.clone()).collect()
 }
 
-/// The nodes that are attached to the network or have a placed task on it.
+/// The nodes that are attached to the network or have a container or a placed task on it.
 pub fn members(tables: &Tables, network: &NetworkId) -> BTreeSet<NodeId> {
     tables.nodes_by_network(network).cloned().collect()
 }

@@ -170,6 +170,7 @@ fn node(number: usize) -> Node {
         role: Role::Worker,
         attachments: Vec::new(),
         taken_ports: Vec::new(),
+        containers: Vec::new(),
     }
 }
 

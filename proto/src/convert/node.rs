@@ -1,13 +1,15 @@
 //! Converts nodes.
 
+use std::sync::Arc;
+
 use super::enums::enum_in;
 use super::scalar::{
-    amount, amount_out, annotations_in, annotations_out, each, id, meta_in, meta_out, required,
+    amount, amount_out, annotations_in, annotations_out, each, id, meta_in, meta_out, parse, required,
 };
 use super::{Error, Within};
 use crate::model::{
-    Attachment, Certificate, EngineDescription, ManagerStatus, Node, NodeDescription, NodeSpec, NodeStatus,
-    Platform, TakenPort, TlsInfo,
+    Attachment, Certificate, ContainerAttachment, EngineDescription, ManagerStatus, Node, NodeDescription,
+    NodeSpec, NodeStatus, Platform, TakenPort, TlsInfo,
 };
 use crate::wire;
 
@@ -26,6 +28,7 @@ impl TryFrom<wire::Node> for Node {
             role: enum_in::<wire::NodeRole, _>("role", node.role)?,
             attachments: each("attachments", node.attachments, Attachment::try_from)?,
             taken_ports: each("taken_ports", node.taken_ports, TakenPort::try_from)?,
+            containers: each("containers", node.containers, |wire| wire.try_into().map(Arc::new))?,
         })
     }
 }
@@ -43,7 +46,36 @@ impl From<&Node> for wire::Node {
             role: wire::NodeRole::from(node.role).into(),
             attachments: node.attachments.iter().map(Into::into).collect(),
             taken_ports: node.taken_ports.iter().map(Into::into).collect(),
+            containers: node.containers.iter().map(|container| (&**container).into()).collect(),
             ..Default::default()
+        }
+    }
+}
+
+impl TryFrom<wire::ContainerAttachment> for ContainerAttachment {
+    type Error = Error;
+
+    fn try_from(container: wire::ContainerAttachment) -> Result<Self, Error> {
+        Ok(Self {
+            id: id("container_id", container.container_id)?,
+            name: container.name,
+            hostname: container.hostname,
+            attachment: required("attachment", container.attachment)?.try_into().within("attachment")?,
+            chosen_addresses: each("chosen_addresses", container.chosen_addresses, |address| {
+                parse("", &address, "an IP address")
+            })?,
+        })
+    }
+}
+
+impl From<&ContainerAttachment> for wire::ContainerAttachment {
+    fn from(container: &ContainerAttachment) -> Self {
+        Self {
+            container_id: container.id.to_string(),
+            name: container.name.clone(),
+            hostname: container.hostname.clone(),
+            attachment: Some((&container.attachment).into()),
+            chosen_addresses: container.chosen_addresses.iter().map(ToString::to_string).collect(),
         }
     }
 }

@@ -75,6 +75,8 @@ macro_rules! ids {
 
 ids! {
     ClusterId,
+    /// A container that a user runs. Its node chooses the id.
+    ContainerId,
     KeyringId,
     NetworkId,
     NodeId,

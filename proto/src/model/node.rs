@@ -1,12 +1,13 @@
 //! Nodes: machines of the swarm.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use ipnet::IpNet;
 
-use super::{Annotations, Attachment, INGRESS_LABEL, Meta, NetworkId, NodeId, TakenPort};
+use super::{Annotations, Attachment, ContainerId, INGRESS_LABEL, Meta, NetworkId, NodeId, TakenPort};
 
 /// Engine label by which a node names the address of its VXLAN tunnel end point, where it is not the address
 /// from which the node reaches the managers.
@@ -43,6 +44,25 @@ pub struct Node {
     pub attachments: Vec<Attachment>,
     /// The published ports that programs of the node have, as it has reported them.
     pub taken_ports: Vec<TakenPort>,
+    /// The containers of the node's users on attachable networks, the oldest first.
+    pub containers: Vec<Arc<ContainerAttachment>>,
+}
+
+/// A container that a user runs, on one attachable network.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ContainerAttachment {
+    pub id: ContainerId,
+    pub name: String,
+    pub hostname: String,
+    pub attachment: Attachment,
+    /// The addresses of the attachment that the node has asked for.
+    pub chosen_addresses: Vec<IpAddr>,
+}
+
+impl ContainerAttachment {
+    pub const fn network(&self) -> &NetworkId {
+        &self.attachment.network
+    }
 }
 
 impl Node {
@@ -83,9 +103,12 @@ impl Node {
         self.engine_label(IPV6_LABEL) != Some("false")
     }
 
-    /// Returns false if the node runs the first release.
+    pub fn runs_first_release(&self) -> bool {
+        self.description.as_ref().is_some_and(|description| description.engine.version.starts_with("0.1."))
+    }
+
     pub fn can_publish_ports(&self) -> bool {
-        self.description.as_ref().is_none_or(|description| !description.engine.version.starts_with("0.1."))
+        !self.runs_first_release()
     }
 
     pub fn stays_out_of_mesh(&self) -> bool {
@@ -99,6 +122,16 @@ impl Node {
 
     pub fn attachment(&self, network: &NetworkId) -> Option<&Attachment> {
         self.attachments.iter().find(|attachment| attachment.network == *network)
+    }
+
+    /// The attachments of the node itself and those of its containers.
+    pub fn all_attachments(&self) -> impl Iterator<Item = &Attachment> {
+        self.attachments.iter().chain(self.containers.iter().map(|container| &container.attachment))
+    }
+
+    /// The networks to which the node or one of its containers is attached.
+    pub fn networks(&self) -> BTreeSet<&NetworkId> {
+        self.all_attachments().map(|attachment| &attachment.network).collect()
     }
 
     pub fn hostname(&self) -> &str {

@@ -1,11 +1,13 @@
 //! Writing to the tables: objects go in and out, and the indexes with them. Nothing is checked here.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
 use proto::model::NetworkId;
 
 use super::Tables;
+use super::addresses::HeldAddress;
 use super::cursors::Cursors;
 use super::rules::allocated_vni;
 use crate::object::{Object, ObjectId};
@@ -22,9 +24,11 @@ impl Tables {
     /// Puts `after` in the place of `before`, its earlier form, which must have been removed.
     pub(crate) fn insert(&mut self, after: Object, before: Option<&Object>) {
         let held_before = before.map(|before| before.rules().held_addresses()).unwrap_or_default();
+        let key = |held: &HeldAddress| (held.network.clone(), held.address, held.is_allocated);
+        let held_before = BTreeSet::from_iter(held_before.iter().map(key));
         for held in after.rules().held_addresses() {
             self.addresses.insert(&held);
-            if !held_before.contains(&held) {
+            if !held_before.contains(&key(&held)) {
                 self.cursors.advance_address(&held);
             }
         }

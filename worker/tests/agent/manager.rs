@@ -12,8 +12,9 @@ use proto::network::directory_server::{Directory, DirectoryServer};
 use proto::network::network_update::Kind;
 use proto::network::questions_server::{Questions, QuestionsServer};
 use proto::network::{
-    AnswerRequest, AnswerResponse, ConfirmRequest, ConfirmResponse, Confirmed, DrainRequest, DrainResponse,
-    Encryption, Endpoint, KeysReport, Known, Member, Moment, NetworkDirectory, NetworkUpdate, Question,
+    AnswerRequest, AnswerResponse, AttachContainersRequest, AttachContainersResponse, ConfirmRequest,
+    ConfirmResponse, Confirmed, DrainRequest, DrainResponse, Encryption, Endpoint, FindAttachableRequest,
+    FindAttachableResponse, KeysReport, Known, Member, Moment, NetworkDirectory, NetworkUpdate, Question,
     QuestionsRequest, RelayRequest, RelayResponse, ReportKeysRequest, ReportKeysResponse, ReportPortsRequest,
     ReportPortsResponse, WatchRequest, WatchResponse,
 };
@@ -350,6 +351,20 @@ impl Directory for ManagerState {
         _: Request<ReportPortsRequest>,
     ) -> Result<Response<ReportPortsResponse>, Status> {
         Ok(Response::new(ReportPortsResponse {}))
+    }
+
+    async fn find_attachable(
+        &self,
+        _: Request<FindAttachableRequest>,
+    ) -> Result<Response<FindAttachableResponse>, Status> {
+        Err(Status::unimplemented("this manager has no attachable networks"))
+    }
+
+    async fn attach_containers(
+        &self,
+        _: Request<AttachContainersRequest>,
+    ) -> Result<Response<AttachContainersResponse>, Status> {
+        Err(Status::unimplemented("this manager has no attachable networks"))
     }
 
     async fn report_keys(

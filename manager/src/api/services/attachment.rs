@@ -123,6 +123,10 @@ fn holder(tables: &Tables, own: &ServiceId, owner: &AddressOwner) -> Option<Stri
             None => Some(owner.to_string()),
         },
         AddressOwner::Service(id) => Some(format!("service {:?} as its virtual address", name(id))),
-        AddressOwner::Node(_) | AddressOwner::Gateway | AddressOwner::Reserved(_) => Some(owner.to_string()),
+        AddressOwner::Node(id) => Some(format!(
+            "a container on node {}",
+            tables.node(id).map_or(id.as_str(), |node| node.hostname())
+        )),
+        AddressOwner::Gateway | AddressOwner::Reserved(_) => Some(owner.to_string()),
     }
 }

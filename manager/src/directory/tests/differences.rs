@@ -1,6 +1,7 @@
 //! The updates that a node receives add up to the directory, whatever happens and whichever managers send them.
 
 use proptest::prelude::*;
+use proto::model::{ContainerAttachment, Node};
 
 use super::*;
 
@@ -13,6 +14,8 @@ enum Step {
     Node(u8, NodeState, u8),
     /// The networks to which a node is itself attached.
     AttachNode(u8, Vec<u8>),
+    /// The networks to which the container of a node is attached.
+    AttachContainer(u8, Vec<u8>),
     Virtual(u8, Vec<u8>),
     /// Network and epoch.
     Keys(u8, u64),
@@ -35,6 +38,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         2 => (1..6u8).prop_map(Step::Remove),
         1 => (1..4u8, node_state, 1..250u8).prop_map(|(node, state, host)| Step::Node(node, state, host)),
         2 => (1..4u8, networks.clone()).prop_map(|(node, networks)| Step::AttachNode(node, networks)),
+        3 => (1..4u8, networks.clone()).prop_map(|(node, networks)| Step::AttachContainer(node, networks)),
         1 => (1..3u8, networks).prop_map(|(service, networks)| Step::Virtual(service, networks)),
         2 => (1..3u8, 1..4u64).prop_map(|(network, epoch)| Step::Keys(network, epoch)),
         3 => (1..4u8, 1..4u8, 1..4u8).prop_map(|(node, network, drawn)| Step::Report(node, network, drawn)),
@@ -59,7 +63,7 @@ async fn take(store: &Store, followers: &mut [Follower], managers: &mut [Manager
         }
         Step::Remove(number) => remove(store, task_id(*number)).await,
         Step::Node(number, state, host) => {
-            let mut node = node(*number);
+            let mut node = Node::clone(view.node(&node_id(*number)).unwrap());
             node.status.state = *state;
             node.status.addr = format!("192.0.2.{host}");
             put(store, [node]).await;
@@ -67,7 +71,19 @@ async fn take(store: &Store, followers: &mut [Follower], managers: &mut [Manager
         Step::AttachNode(number, networks) => {
             // Any addresses will do that no task has.
             let attachments = task(100 + number, &service(1, &[]), *number, networks).attachments;
-            put(store, [proto::model::Node { attachments, ..node(*number) }]).await;
+            put(store, [Node { attachments, ..node(*number) }]).await;
+        }
+        Step::AttachContainer(number, networks) => {
+            let attachments = task(200 + number, &service(1, &[]), *number, networks).attachments;
+            let container = |attachment| ContainerAttachment {
+                id: format!("container{number}").into(),
+                name: format!("on{}", networks.len()),
+                hostname: String::new(),
+                attachment,
+                chosen_addresses: Vec::new(),
+            };
+            let containers = attachments.into_iter().map(|attachment| container(attachment).into()).collect();
+            put(store, [Node { containers, ..Node::clone(view.node(&node_id(*number)).unwrap()) }]).await;
         }
         Step::Virtual(number, networks) => put(store, [service(*number, networks)]).await,
         Step::Keys(number, epoch) => put(store, [keyring(*number, *epoch)]).await,

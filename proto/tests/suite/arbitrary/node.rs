@@ -16,9 +16,21 @@ prop_compose! {
         manager in option::of(manager()),
         certificate in certificate(),
         role in value::<wire::NodeRole, _>(),
-        (attachments, taken_ports) in (few(attachment()), few(taken_port())),
+        (attachments, taken_ports, containers) in (few(attachment()), few(taken_port()), few(container())),
     ) -> Node {
-        Node { id, meta, spec, description, status, manager, certificate, role, attachments, taken_ports }
+        Node { id, meta, spec, description, status, manager, certificate, role, attachments, taken_ports, containers }
+    }
+}
+
+prop_compose! {
+    fn container()(
+        id in id(),
+        name in text(),
+        hostname in text(),
+        attachment in attachment(),
+        chosen_addresses in few(any::<std::net::IpAddr>()),
+    ) -> std::sync::Arc<ContainerAttachment> {
+        ContainerAttachment { id, name, hostname, attachment, chosen_addresses }.into()
     }
 }
 

@@ -1,7 +1,9 @@
-//! Nodes: the networks to which they are attached exist.
+//! Nodes: the networks to which they or their containers are attached exist, and a container is on one node.
+
+use std::net::IpAddr;
 
 use ipnet::IpNet;
-use proto::model::{NetworkId, Node};
+use proto::model::{Attachment, Node};
 
 use super::{Check, Rules};
 use crate::object::{Object, ObjectId};
@@ -10,33 +12,53 @@ use crate::tables::addresses::HeldAddress;
 use crate::violation::{AddressOwner, Violation};
 
 impl Rules for Node {
+    /// A node holds the addresses of its containers, too.
     fn held_addresses(&self) -> Vec<HeldAddress> {
-        let held = |network: &NetworkId, address: &IpNet| HeldAddress {
-            network: network.clone(),
-            address: *address,
-            owner: AddressOwner::Node(self.id.clone()),
-            is_allocated: true,
+        let mut all = Vec::new();
+        let mut hold = |attachment: &Attachment, chosen: &[IpAddr]| {
+            let held = |address: &IpNet| HeldAddress {
+                network: attachment.network.clone(),
+                address: *address,
+                owner: AddressOwner::Node(self.id.clone()),
+                is_allocated: !chosen.contains(&address.addr()),
+            };
+            all.extend(attachment.addresses.iter().map(held));
         };
-        let attachments = self.attachments.iter();
-        attachments.flat_map(|a| a.addresses.iter().map(|address| held(&a.network, address))).collect()
+        self.attachments.iter().for_each(|attachment| hold(attachment, &[]));
+        self.containers.iter().for_each(|container| hold(&container.attachment, &container.chosen_addresses));
+        all
     }
 
     fn add_to_indexes(&self, tables: &mut Tables) {
-        for attachment in &self.attachments {
-            tables.attached_nodes.insert(&attachment.network, self.id.clone());
+        for network in self.networks() {
+            tables.attached_nodes.insert(network, self.id.clone());
+        }
+        for container in &self.containers {
+            let key = (container.network().clone(), container.id.clone());
+            tables.containers.insert(key, (self.id.clone(), container.clone()));
         }
     }
 
     fn remove_from_indexes(&self, tables: &mut Tables) {
-        for attachment in &self.attachments {
-            tables.attached_nodes.remove(&attachment.network, &self.id);
+        for network in self.networks() {
+            tables.attached_nodes.remove(network, &self.id);
+        }
+        for container in &self.containers {
+            tables.containers.remove(&(container.network().clone(), container.id.clone()));
+        }
+    }
+
+    fn check_unique(&self, tables: &Tables) -> Check {
+        let mut containers = self.containers.iter();
+        match containers.find_map(|container| tables.container(container.network(), &container.id)) {
+            Some((other, _)) => Err(Violation::Exists { id: ObjectId::from(&other.id) }),
+            None => Ok(()),
         }
     }
 
     /// A network is not removed while a node is attached to it, so old attachments need no exception.
     fn check_references(&self, _before: Option<&Object>, tables: &Tables) -> Check {
-        let mut networks = self.attachments.iter().map(|attachment| &attachment.network);
-        match networks.find(|network| tables.network(network).is_none()) {
+        match self.networks().into_iter().find(|network| tables.network(network).is_none()) {
             Some(missing) => {
                 Err(Violation::Missing { missing: missing.into(), by: ObjectId::from(&self.id) })
             }
