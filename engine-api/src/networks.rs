@@ -64,12 +64,15 @@ async fn list(daemon: &Daemon, networks: &LocalNetworks, request: Request) -> An
                 || built_in.contains(&(it.scope == LOCAL && networks::is_built_in(it.name))))
             && (dangling.is_empty() || dangling.contains(&it.is_dangling))
     };
-    let of_swarm = if has_scope(SWARM) {
+    let mut of_swarm = if has_scope(SWARM) {
         swarm::list(daemon, Vec::new(), filters.values("id").to_vec()).await?
     } else {
         Vec::new()
     };
     let unused = if dangling.is_empty() { BTreeSet::new() } else { swarm::unused(daemon, &of_swarm).await? };
+    if of_swarm.is_empty() {
+        of_swarm.extend(networks.overlays().iter().map(|(overlay, _)| Network::clone(&overlay.network)));
+    }
     let of_swarm = of_swarm.iter().filter(|network| {
         let (id, name, spec) = (network.id.as_str(), network.name(), &network.spec);
         let labels = &spec.annotations.labels;
@@ -105,6 +108,8 @@ fn has_name(name: &str, pattern: &str) -> bool {
 enum Found {
     Local(Arc<networks::Network>),
     Swarm(Box<Network>),
+    /// A network of the swarm that this node knows only from these containers.
+    Joined(Arc<Network>, Vec<networks::Attached>),
 }
 
 /// A whole name or id counts before the beginning of an id, and then this machine before the swarm. An empty scope means both.
@@ -122,7 +127,10 @@ async fn find(daemon: &Daemon, networks: &LocalNetworks, wanted: &str, scope: &s
     match swarm::find(daemon, wanted).await {
         Ok(network) if of_machine.is_err() || network.name() == wanted => Ok(Found::Swarm(Box::new(network))),
         Err(error) if of_machine.is_err() && error.status != StatusCode::NOT_FOUND => Err(error),
-        _ => of_machine.map(Found::Local),
+        _ => of_machine.map(Found::Local).or_else(|error| {
+            let joined = networks.overlays().into_iter().find(|(overlay, _)| overlay.is_called(wanted));
+            joined.map(|(overlay, attached)| Found::Joined(overlay.network, attached)).ok_or(error)
+        }),
     }
 }
 
@@ -130,6 +138,7 @@ async fn inspect(daemon: &Daemon, networks: &LocalNetworks, name: &str, request:
     let json = match find(daemon, networks, name, request.parameter("scope")).await? {
         Found::Local(network) => local::to_json(&network, &networks.attached(&network)),
         Found::Swarm(network) => swarm::inspect(daemon, &network, request.flag("verbose")).await?,
+        Found::Joined(network, attached) => swarm::inspect_joined(&network, &attached),
     };
     Ok(response::json(&json))
 }
@@ -172,6 +181,8 @@ async fn remove(daemon: &Daemon, networks: &LocalNetworks, name: &str) -> Answer
     match find(daemon, networks, name, "").await? {
         Found::Local(network) => networks.remove(&network.id).await?,
         Found::Swarm(network) => swarm::remove(daemon, &network).await?,
+        // The node answers that it is not a manager.
+        Found::Joined(network, _) => swarm::remove(daemon, &network).await?,
     }
     Ok(response::empty(StatusCode::NO_CONTENT))
 }

@@ -7,6 +7,7 @@
 //!
 //! Invariant: once [`Networks::detach`] has succeeded, the kernel has no address of the task any more.
 
+pub mod attachable;
 mod attached_nodes;
 mod checksum_errors;
 mod confirmations;
@@ -50,6 +51,7 @@ use crate::dns::{Resolver, Zones};
 use crate::network_config::LocalNetwork;
 use crate::owner::Owner;
 use crate::published_ports::taken_port;
+use attachable::Claims;
 use port_sockets::PortSockets;
 use reconciler::{ClientChange, Reconciler, Request};
 use relays::Relays;
@@ -66,6 +68,7 @@ pub struct Networks {
     requests: mpsc::UnboundedSender<Request>,
     kernel: Arc<dyn Kernel>,
     resolver: Resolver,
+    claims: Claims,
     relays: Relays,
     port_sockets: Arc<PortSockets>,
     taken_ports: watch::Receiver<Vec<TakenPort>>,
@@ -99,6 +102,7 @@ impl Networks {
         let (relays, (programs, taken_ports)) = (Relays::new(kernel.clone()), watch::channel(Vec::new()));
         let port_sockets = Arc::new(PortSockets::new(kernel.clone()));
         let ports = serve_ports(kernel.clone(), relays.clone(), port_sockets.clone(), programs, stop.clone());
+        let claims = Claims::new(stop.clone());
         let run = async move {
             let reconciliations = reconciler.run(received, stop);
             tokio::join!(reconciliations, name_servers.until_stopped(), checksum_errors, routing, ports);
@@ -108,6 +112,7 @@ impl Networks {
             requests,
             kernel,
             resolver,
+            claims,
             relays,
             port_sockets,
             taken_ports,
@@ -128,6 +133,7 @@ impl Networks {
     /// Makes overlay networks possible, until the client of the swarm's tasks calls [`release`](Self::release).
     pub fn join(&self, membership: Membership) {
         self.underlay.send_replace(membership.underlay);
+        self.claims.join();
         // The managers choose subnets by the routes, so these must be the present ones.
         self.routes.send_replace(None);
         self.send(Request::Client(ClientChange::Join(Box::new(membership))));
@@ -271,6 +277,11 @@ impl Networks {
         &self.kernel
     }
 
+    /// The addresses of users' containers on overlay networks.
+    pub fn claims(&self) -> &Claims {
+        &self.claims
+    }
+
     pub fn resolver(&self) -> &Resolver {
         &self.resolver
     }
@@ -282,8 +293,11 @@ impl Networks {
         audited.map_err(|_| Error::Busy(AUDIT_TIMEOUT))??
     }
 
-    /// Removes all sandboxes and networks of the owner.
+    /// Removes all sandboxes and networks of the owner. Users' containers go on without the networks of the swarm.
     pub async fn clear(&self) -> Result<(), Error> {
+        if self.owner == Owner::SwarmTask {
+            self.claims.leave().await;
+        }
         self.stop_servers().await;
         self.request(|reply| Request::Clear(self.owner, reply)).await?
     }

@@ -1,5 +1,6 @@
 //! The networks that one container is attached to, its ports and its name servers.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -26,14 +27,16 @@ pub struct NetworkConfig {
     /// Servers for names that the task's networks do not know; if empty, the node's own servers are used.
     pub nameservers: Vec<IpAddr>,
     pub resolver: Dns,
-    /// The sandbox of a user has this instead of the swarm's networks, ports and gateway.
+    /// The sandbox of a user has this instead of the swarm's ports and gateway.
     pub local: Option<LocalSandbox>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LocalSandbox {
-    /// Without any, the sandbox has only its loopback device.
+    /// Without any of these or of the others, the sandbox has only its loopback device.
     pub attachments: Vec<LocalAttachment>,
+    /// The name of the interface for each of [`NetworkConfig::attachments`].
+    pub overlay_interfaces: BTreeMap<NetworkKey, String>,
     /// True if a name server answers at 127.0.0.11.
     pub has_resolver: bool,
 }
@@ -100,7 +103,10 @@ impl NetworkConfig {
             resolver: self.has_resolver(),
             ingress: self.ingress.as_ref().map(Attachment::to_netdriver),
             host_ports: self.host_ports.clone(),
-            local: self.local.as_ref().map(|local| local.attachments.clone()),
+            local: self.local.as_ref().map(|local| netdriver::LocalInterfaces {
+                attachments: local.attachments.clone(),
+                overlays: local.overlay_interfaces.clone(),
+            }),
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::desired::{NetworkKey, SandboxKey};
 use crate::driver::encryption_filter::EncryptedNetworks;
 use crate::driver::filter_table::{FilterTable, Hook};
 use crate::load_balancer::AppliedTable;
-use crate::local::{LocalAttachment, transaction};
+use crate::local::{LocalInterfaces, transaction};
 use crate::lock_map::LockMapValue;
 use crate::ports::programs::KnownPrograms;
 use crate::ports::transaction::AppliedTables;
@@ -84,10 +84,10 @@ pub struct LocalCache {
     pub with_exceptions: BTreeSet<String>,
 }
 
-/// The attachments that a sandbox on local networks was last given.
+/// The interfaces that the sandbox of a user was last given.
 #[derive(Debug, Default)]
 pub struct LocalSandboxCache {
-    pub attachments: Vec<LocalAttachment>,
+    pub interfaces: LocalInterfaces,
     pub is_complete: bool,
 }
 

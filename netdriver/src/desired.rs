@@ -14,7 +14,7 @@ use ipnet::IpNet;
 
 use crate::esp::Encryption;
 use crate::kernel_state::Netns;
-use crate::local::{LocalAttachment, LocalNetworks};
+use crate::local::{LocalInterfaces, LocalNetworks};
 use crate::ports::{HostPort, Mesh};
 
 macro_rules! key {
@@ -172,8 +172,8 @@ pub struct Sandbox {
     /// The interface on the ingress network, over which the connections of the mesh arrive.
     pub ingress: Option<Attachment>,
     pub host_ports: Vec<HostPort>,
-    /// The interfaces of a sandbox on local networks. Of the other fields, such a sandbox can have only the resolver.
-    pub local: Option<Vec<LocalAttachment>>,
+    /// Set for the sandbox of a user. Of the other fields, it can have only attachments and the resolver.
+    pub local: Option<LocalInterfaces>,
 }
 
 impl Sandbox {

@@ -76,7 +76,8 @@ pub use kernel_state::{
 pub use load_balancer::ServiceEntry;
 pub use local::port_socket::PortSocket;
 pub use local::{
-    IpvlanMode, LocalAttachment, LocalDriver, LocalNetwork, LocalNetworks, MacvlanMode, PortForward,
+    IpvlanMode, LocalAttachment, LocalDriver, LocalInterfaces, LocalNetwork, LocalNetworks, MacvlanMode,
+    PortForward,
 };
 pub use monitor::HostChange;
 pub use netdriver::Netdriver;

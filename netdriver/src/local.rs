@@ -79,6 +79,14 @@ pub enum IpvlanMode {
     L3s,
 }
 
+/// The interfaces of a user's sandbox.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LocalInterfaces {
+    pub attachments: Vec<LocalAttachment>,
+    /// The name of the interface on each overlay network that the sandbox is attached to.
+    pub overlays: BTreeMap<NetworkKey, String>,
+}
+
 /// The interface of a sandbox on a local network.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LocalAttachment {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, anyhow, bail};
 use engine::local::Local;
 use engine::runtime::containerd::{self, Containerd};
-use engine::{Engine, Images, images, published_ports};
+use engine::{Engine, Images, Owner, images, published_ports};
 use identity::{CertificateDir, listener};
 use netdriver::Netdriver;
 use nix::errno::Errno;
@@ -78,6 +78,7 @@ pub async fn run(settings: Settings) -> Result<()> {
     let (mut actor, membership) = Actor::new(Arc::new(context));
     // Clients that connect meanwhile wait, so that they see the node as it is once it has started.
     let _ = terminated.run_until_cancelled(actor.resume()).await;
+    engine.networks(Owner::User).claims().finish_start();
 
     let mut tasks = JoinSet::new();
     tasks.spawn(actor.run(stop.clone()));

@@ -61,7 +61,7 @@ pub enum StatusSource {
         read: Box<dyn Fn() -> Status + Send + Sync>,
         /// The replica of a manager.
         store: Box<dyn Fn() -> Option<Store> + Send + Sync>,
-        networks: Networks,
+        networks: Box<Networks>,
     },
 }
 
@@ -93,7 +93,7 @@ impl StatusSource {
 
     pub fn networks(&self) -> Result<Networks, Error> {
         match self {
-            Self::Active { networks, .. } => Ok(networks.clone()),
+            Self::Active { networks, .. } => Ok(Networks::clone(networks)),
             Self::Locked(_) => Err(Error::Locked),
             _ => Err(Error::NotAMember),
         }

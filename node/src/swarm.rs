@@ -256,7 +256,7 @@ impl Swarm {
         });
         let published = self.published.subscribe();
         let store = Box::new(move || published.borrow().store.clone());
-        StatusSource::Active { read, store, networks: self.worker.networks() }
+        StatusSource::Active { read, store, networks: Box::new(self.worker.networks()) }
     }
 
     /// Stops worker and manager, and leaves the tasks running for the next start.

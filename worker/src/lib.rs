@@ -125,8 +125,8 @@ impl Worker {
         let node = config.node_info();
         let stop = CancellationToken::new();
         let underlay = saved.underlay.as_deref().and_then(Underlay::parse);
-        let cache = directory_cache(&database, &saved);
         let networks = config.engine.networks(OWNER);
+        let cache = directory_cache(&database, &saved, networks.claims().networks());
         networks.join(Membership { node: config.node_id.clone(), underlay, cache });
         let (local_tasks_sender, local_tasks) = watch::channel(LocalTasks::new());
         let (instructions, instruction_receiver) = mpsc::channel(MAX_INSTRUCTIONS);
@@ -250,6 +250,8 @@ impl Worker {
         // The supervisor receives instructions until `stop` at the end, so they cannot fail.
         let _ = self.instructions.send(Instruction::StopAll).await;
         self.statuses.until_all_ended().await;
+        // The session tells the managers that the addresses of users' containers are free.
+        self.networks.claims().leave().await;
         let _ = tokio::time::timeout(LEAVE_TIMEOUT, self.statuses.until_all_acknowledged()).await;
         self.stop_agent.cancel();
         let (removed, all_removed) = oneshot::channel();
@@ -266,11 +268,11 @@ impl Worker {
     }
 }
 
-/// Connects the copy of the network directory with the database. It keeps the networks of the tasks that the node has.
-fn directory_cache(database: &Database, saved: &SavedState) -> CacheWriter {
+/// Connects the copy of the network directory with the database. It keeps the networks of the tasks that the node has,
+/// and those that are `used` otherwise.
+fn directory_cache(database: &Database, saved: &SavedState, mut used: BTreeSet<NetworkId>) -> CacheWriter {
     let tasks = saved.tasks.iter().filter_map(|(task, _)| task_network::from_task(task).ok());
-    let used: BTreeSet<NetworkId> =
-        tasks.flat_map(|network| network.networks().cloned().collect::<Vec<_>>()).collect();
+    tasks.for_each(|network| used.extend(network.networks().cloned()));
     let database = database.clone();
     let write = move |writes| {
         let database = database.clone();

@@ -29,6 +29,7 @@ mod local_commands;
 mod local_containers;
 mod local_images;
 mod local_networks;
+mod local_overlays;
 mod local_processes;
 mod main_job;
 mod managers;

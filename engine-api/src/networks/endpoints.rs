@@ -9,6 +9,7 @@ use docker_json::read::{self, Object};
 use engine::local::networks::{
     self, BRIDGE, ContainerState, EndpointConfig, EndpointState, Lease, PortBinding, Transport, parse_mac,
 };
+use engine::network::attachable;
 use engine::network_config::PortForward;
 use http::StatusCode;
 use ipnet::IpNet;
@@ -28,6 +29,8 @@ impl From<networks::Error> for Error {
             }
             NoSuchNetwork(_) | NoSuchContainer(_) | NoSuchPlugin { .. } => StatusCode::NOT_FOUND,
             Exists(_) => StatusCode::CONFLICT,
+            Overlay { reason: attachable::Error::Unavailable(_), .. } => StatusCode::SERVICE_UNAVAILABLE,
+            Overlay { .. } => StatusCode::FORBIDDEN,
             Unsupported(_) => StatusCode::NOT_IMPLEMENTED,
             PortAllocated { .. } | PortInUse { .. } | Plugin { .. } | Record(_) | Kernel(_) => {
                 StatusCode::INTERNAL_SERVER_ERROR

@@ -1,9 +1,10 @@
-//! The networks of the swarm. A node that is not a manager has none of them, as in Docker.
+//! The networks of the swarm. A node that is not a manager has only those on which its users run containers, as in Docker.
 
 use std::collections::BTreeSet;
 
 use docker_json::network::Swarm;
 use docker_json::read;
+use engine::local::networks::Attached;
 use http::StatusCode;
 use proto::local::InfoRequest;
 use proto::model::{Network, Node, Service, Task};
@@ -37,17 +38,31 @@ async fn is_manager(daemon: &Daemon) -> Result<bool, Error> {
     Ok(daemon.node().info(InfoRequest {}).await?.into_inner().control_available)
 }
 
-pub async fn inspect(daemon: &Daemon, network: &Network, verbose: bool) -> Result<Value, Error> {
-    let (tasks, services, nodes) = tokio::try_join!(
+/// All objects that may use a network.
+async fn users(daemon: &Daemon) -> Result<(Vec<Task>, Vec<Service>, Vec<Node>), Error> {
+    tokio::try_join!(
         Task::list(daemon, Default::default()),
         Service::list(daemon, Default::default()),
         Node::list(daemon, Default::default()),
-    )?;
+    )
+}
+
+pub async fn inspect(daemon: &Daemon, network: &Network, verbose: bool) -> Result<Value, Error> {
+    let (tasks, services, nodes) = users(daemon).await?;
     Ok(docker_json::network::inspect(
         network,
         &Swarm { tasks: &tasks, services: &services, nodes: &nodes },
         verbose,
     ))
+}
+
+/// A network as a node knows it that is not a manager: with its own containers only.
+pub fn inspect_joined(network: &Network, attached: &[Attached]) -> Value {
+    let containers =
+        attached.iter().map(|it| docker_json::network::container(&it.id, &it.name, &it.lease.addresses));
+    let mut json = docker_json::network::listed(network);
+    json["Containers"] = Value::Object(containers.collect());
+    json
 }
 
 /// Returns the id. `source` is the JSON of the config-only network of this machine that `ConfigFrom` names. The managers do not know that
@@ -86,20 +101,20 @@ pub async fn remove(daemon: &Daemon, network: &Network) -> Result<(), Error> {
     Ok(())
 }
 
-/// The networks that no service has, and no task that has not ended. The ingress network is never among them.
+/// The networks that no service and no container has, and no task that has not ended. The ingress network is never among them.
 pub async fn unused(daemon: &Daemon, networks: &[Network]) -> Result<BTreeSet<String>, Error> {
     let mut unused =
         BTreeSet::from_iter(networks.iter().filter(|it| !it.spec.ingress).map(|it| it.id.to_string()));
     if unused.is_empty() {
         return Ok(unused);
     }
-    let (tasks, services) =
-        tokio::try_join!(Task::list(daemon, Default::default()), Service::list(daemon, Default::default()))?;
+    let (tasks, services, nodes) = users(daemon).await?;
     let tasks = tasks.iter().filter(|task| !task.status.state.is_terminal());
     let of_tasks = tasks.flat_map(|task| &task.attachments).map(|attachment| attachment.network.as_str());
     let of_services =
         services.iter().flat_map(|service| &service.spec.task.networks).map(|it| it.network.as_str());
-    for id in of_tasks.chain(of_services) {
+    let of_containers = nodes.iter().flat_map(|node| &node.containers).map(|it| it.network().as_str());
+    for id in of_tasks.chain(of_services).chain(of_containers) {
         unused.remove(id);
     }
     Ok(unused)

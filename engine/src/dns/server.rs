@@ -65,7 +65,7 @@ pub struct TaskServer {
     pub task: TaskId,
     pub sandbox: SandboxKey,
     pub attachments: Vec<Attachment>,
-    /// The sandbox is that of a user's container, whose networks are those of this machine.
+    /// The sandbox is that of a user's container, whose networks of this machine are searched first.
     pub is_local: bool,
     pub upstream: Upstream,
     pub silent_servers: SilentServers,
@@ -196,7 +196,10 @@ impl TaskServer {
     fn decide(&self, query: &[u8], transport: Transport) -> Option<Decision> {
         if self.is_local {
             let lookup = LocalLookup { names: &self.shared.local_names, container: self.sandbox.as_str() };
-            return Some(reply::decide(query, &lookup, transport, rand::random()));
+            let decision = reply::decide(query, &lookup, transport, rand::random());
+            if decision != Decision::Forward || self.attachments.is_empty() {
+                return Some(decision);
+            }
         }
         let networks = self.attachments.iter().map(|attachment| attachment.network.as_ref());
         let lookup = Lookup { task: &self.task, zones: self.shared.zones.get(networks)? };

@@ -13,6 +13,8 @@ mod lifecycle;
 mod mac;
 mod network;
 mod options;
+mod overlay;
+mod overlays;
 mod plugins;
 mod ports;
 mod sandbox;
@@ -36,6 +38,7 @@ pub use error::Error;
 pub use mac::parse_mac;
 pub use netdriver::Transport;
 pub use network::{BRIDGE, HOST, NONE, Network, NetworkSpec, Pool, is_built_in};
+pub use overlay::Overlay;
 pub use ports::PortBinding;
 pub use sandbox::Sandbox;
 pub use views::{Attached, ContainerState, EndpointState};
@@ -84,6 +87,7 @@ impl LocalNetworks {
             events,
         };
         let state = shared.load(data_root)?;
+        shared.restore_claims(&state);
         let is_bridge_in_use = state.is_bridge_in_use;
         *shared.state.lock() = state;
         // Without a free subnet, the first container on the default bridge gets the error.
@@ -136,11 +140,15 @@ impl Shared {
     }
 
     fn announce(&self, action: &str, network: &Network, container: Option<&str>) {
-        let attributes = [("name", network.name()), ("type", network.spec.driver.as_str())];
+        self.announce_by_id(action, &network.id, (network.name(), &network.spec.driver), container);
+    }
+
+    fn announce_by_id(&self, action: &str, id: &str, (name, driver): (&str, &str), container: Option<&str>) {
+        let attributes = [("name", name), ("type", driver)];
         let attributes = attributes.into_iter().chain(container.map(|id| ("container", id)));
         let attributes =
             BTreeMap::from_iter(attributes.map(|(key, value)| (key.to_owned(), value.to_owned())));
-        self.events.publish(Kind::Network, action, &network.id, attributes);
+        self.events.publish(Kind::Network, action, id, attributes);
     }
 }
 

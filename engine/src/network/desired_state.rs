@@ -81,8 +81,9 @@ impl DesiredState {
         (self.underlay, self.has_unknown_attachment) = (underlay, false);
     }
 
-    pub fn insert(&mut self, sandbox: SandboxKey, network: NetworkConfig) {
-        self.sandboxes.insert(sandbox, network);
+    /// Returns the earlier configuration of the sandbox.
+    pub fn insert(&mut self, sandbox: SandboxKey, network: NetworkConfig) -> Option<NetworkConfig> {
+        self.sandboxes.insert(sandbox, network)
     }
 
     pub fn remove(&mut self, sandbox: &SandboxKey) {
@@ -177,8 +178,11 @@ impl DesiredState {
 
     pub fn to_netdriver(&self) -> Desired {
         let Some(underlay) = self.underlay else {
-            let unattached = self.sandboxes.iter().filter(|(_, sandbox)| sandbox.networks().next().is_none());
-            let sandboxes = unattached.map(|(id, sandbox)| (id.clone(), sandbox.to_sandbox())).collect();
+            // The published ports of a user's sandbox stay, although it cannot be changed while it is on an overlay.
+            let sandboxes = self.sandboxes.iter();
+            let sandboxes = sandboxes
+                .filter(|(_, sandbox)| sandbox.local.is_some() || sandbox.networks().next().is_none());
+            let sandboxes = sandboxes.map(|(id, sandbox)| (id.clone(), sandbox.to_sandbox())).collect();
             return Desired { networks: BTreeMap::new(), sandboxes, mesh: self.mesh(), local: self.local() };
         };
         let networks = self.networks();

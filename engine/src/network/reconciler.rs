@@ -245,7 +245,9 @@ impl Reconciler {
 
     fn attach(&mut self, sandbox: SandboxKey, network: NetworkConfig, reply: Reply) {
         self.join_encrypted(&network);
-        self.desired.insert(sandbox.clone(), network.clone());
+        if let Some(before) = self.desired.insert(sandbox.clone(), network.clone()) {
+            self.leave_networks_of(&sandbox, &before);
+        }
         self.sandboxes.remove(&sandbox);
         let outdated = network.networks().filter(|id| !self.applied.contains(*id)).cloned();
         self.dirty.networks.extend(outdated);
@@ -257,9 +259,16 @@ impl Reconciler {
         self.desired.remove(&sandbox);
         self.sandboxes.remove(&sandbox);
         self.attaching.remove(&sandbox);
-        network.networks().for_each(|network| self.leave_if_unused(network));
+        self.leave_networks_of(&sandbox, network);
         self.dirty.sandboxes.insert(sandbox.clone());
         self.detaching.insert(sandbox, reply);
+    }
+
+    /// Tasks that are not adopted yet may need the overlay of a user's sandbox. The end of their adoption removes it otherwise.
+    fn leave_networks_of(&mut self, sandbox: &SandboxKey, network: &NetworkConfig) {
+        if Owner::SwarmTask.has(sandbox.as_str()) || self.desired.adopted.contains(&Owner::SwarmTask) {
+            network.networks().for_each(|network| self.leave_if_unused(network));
+        }
     }
 
     fn leave_if_unused(&mut self, network: &NetworkId) {

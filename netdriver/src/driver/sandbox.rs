@@ -9,7 +9,7 @@ use ipnet::{IpNet, Ipv4Net};
 
 use super::gateway::Gateway;
 use super::{Port, PortRequest, VethPair, eth};
-use crate::desired::{Desired, Network, NetworkKey, Sandbox, SandboxKey};
+use crate::desired::{Attachment, Desired, Network, NetworkKey, Sandbox, SandboxKey};
 use crate::error::Error;
 use crate::kernel_state::{DefaultRoute, KernelState, Link, LinkKind, LinkRef, Netns, NetnsState};
 use crate::name;
@@ -35,22 +35,14 @@ pub struct Context<'a> {
 pub fn wanted(key: &SandboxKey, sandbox: &Sandbox, context: &Context<'_>) -> KernelState {
     let own = Netns::Sandbox(key.clone());
     let lo = Link { up: true, ..Link::new(LinkKind::Loopback) };
-    let mut inside =
+    let inside =
         NetnsState { links: BTreeMap::from([(name::LOOPBACK.to_owned(), lo)]), ..NetnsState::default() };
-    let mut state = KernelState::from([(Netns::Host, NetnsState::default())]);
+    let mut state = KernelState::from([(Netns::Host, NetnsState::default()), (own.clone(), inside)]);
     let numbered =
         sandbox.attachments.iter().enumerate().map(|(position, of)| (name::interface(position), of));
     let ingress = sandbox.ingress.iter().map(|attachment| (name::MESH_INTERFACE.to_owned(), attachment));
-    for (interface, attachment) in numbered.chain(ingress) {
-        let Some(network) = context.networks.get(&attachment.network) else { continue };
-        let mtu = context.mtus.get(&attachment.network).copied();
-        let request = PortRequest { sandbox: key, attachment, interface: &interface, mtu };
-        if let Port::Own(pair) = network.driver().port(&request) {
-            let VethPair { inside: link, outside: (place, port) } = *pair;
-            inside.links.insert(interface, link);
-            state.entry(place.netns).or_default().links.insert(place.name, port);
-        }
-    }
+    add_interfaces(&mut state, key, numbered.chain(ingress), context.networks, context.mtus);
+    let mut inside = state.remove(&own).unwrap_or_default();
     if let Some((gateway, address)) = context.outbound {
         let interface = name::interface(sandbox.attachments.len());
         let peer = LinkRef { netns: Netns::Host, name: name::gateway_port(key) };
@@ -71,6 +63,26 @@ pub fn wanted(key: &SandboxKey, sandbox: &Sandbox, context: &Context<'_>) -> Ker
     }
     state.insert(own, inside);
     state
+}
+
+/// Adds the interface of each attachment under its name, and its bridge port in the network.
+pub fn add_interfaces<'a>(
+    state: &mut KernelState,
+    key: &SandboxKey,
+    attachments: impl Iterator<Item = (String, &'a Attachment)>,
+    networks: &BTreeMap<NetworkKey, Network>,
+    mtus: &BTreeMap<NetworkKey, u32>,
+) {
+    for (interface, attachment) in attachments {
+        let Some(network) = networks.get(&attachment.network) else { continue };
+        let mtu = mtus.get(&attachment.network).copied();
+        let request = PortRequest { sandbox: key, attachment, interface: &interface, mtu };
+        if let Port::Own(pair) = network.driver().port(&request) {
+            let VethPair { inside, outside: (place, port) } = *pair;
+            state.entry(Netns::Sandbox(key.clone())).or_default().links.insert(interface, inside);
+            state.entry(place.netns).or_default().links.insert(place.name, port);
+        }
+    }
 }
 
 /// Returns whether the container uses the host's namespace instead of a sandbox.

@@ -39,7 +39,8 @@ impl Netdriver {
         let mut cache = self.local.lock().await;
         let thorough = covered.all || (local.is_complete && !cache.knows_all_devices);
         let attached = covered.sandboxes.iter().filter_map(|key| desired.sandboxes.get(key)?.local.as_ref());
-        let attached: BTreeSet<NetworkKey> = attached.flatten().map(|of| of.network.key()).collect();
+        let attached: BTreeSet<NetworkKey> =
+            attached.flat_map(|local| &local.attachments).map(|of| of.network.key()).collect();
         let is_covered =
             |key: &NetworkKey| thorough || covered.networks.contains(key) || attached.contains(key);
         let networks: Vec<&LocalNetwork> =
@@ -157,7 +158,11 @@ impl Netdriver {
             table::add_bridge(&mut wanted.elements, network);
             bridges.extend(network.device());
         }
-        let attachments = desired.sandboxes.values().filter_map(|sandbox| sandbox.local.as_ref()).flatten();
+        let attachments = desired
+            .sandboxes
+            .values()
+            .filter_map(|sandbox| sandbox.local.as_ref())
+            .flat_map(|local| &local.attachments);
         for attachment in attachments.filter(|of| is_ours(&of.network) && !of.network.internal) {
             table::add_ports(&mut wanted.elements, attachment);
         }

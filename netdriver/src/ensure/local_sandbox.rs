@@ -1,25 +1,27 @@
-//! Creates and changes a sandbox on local networks, also while its container runs.
+//! Creates and changes the sandbox of a user, on local and on overlay networks, also while its container runs.
 //!
 //! Once a sandbox is complete, its inside belongs to the container, which may be a VPN client that removes the default
-//! route on purpose. Later calls repair only the host's side, until the attachments change or a device is missing.
+//! route on purpose. Later calls repair only its outside, until the attachments change or a device is missing.
 
 use std::collections::BTreeMap;
 
 use super::local_networks::Failures;
 use super::name_missing_kind;
+use super::sandbox::lock_mtus;
 use crate::apply::apply;
 use crate::cache::LocalSandboxCache;
-use crate::desired::{Sandbox, SandboxKey};
+use crate::desired::{Desired, Sandbox, SandboxKey};
+use crate::driver::sandbox::add_interfaces;
 use crate::error::Error;
 use crate::kernel_state::{KernelState, LinkKind, Netns, StaticRoute};
-use crate::local::{LocalAttachment, interfaces};
+use crate::local::{LocalAttachment, LocalInterfaces, interfaces};
 use crate::netdriver::Netdriver;
 use crate::netlink::NetlinkError;
 use crate::netns_handle::{NetnsHandle, NetnsHandles};
 use crate::observe::{self, Extent, Observed, observe};
 use crate::plan::{Action, Change, LinkChange, plan};
 use crate::report::Outcome;
-use crate::route;
+use crate::{name, route};
 
 impl Netdriver {
     /// The caller holds the lock of the sandbox.
@@ -27,32 +29,40 @@ impl Netdriver {
         &self,
         key: &SandboxKey,
         sandbox: &Sandbox,
-        attachments: &[LocalAttachment],
+        local: &LocalInterfaces,
+        desired: &Desired,
         failures: &Failures,
     ) -> Result<Outcome, Error> {
-        interfaces::validate(key, sandbox, attachments)?;
+        interfaces::validate(key, sandbox, local)?;
+        let attachments = &local.attachments;
         for network in attachments.iter().map(|attachment| &attachment.network) {
             if let Some(cause) = failures.get(&network.key()) {
                 return Err(Error::Network { network: network.name.as_str().into(), cause: cause.clone() });
             }
         }
+        let caches = self.overlay_caches(sandbox, desired);
+        let (mtus, _locks) = lock_mtus(&caches).await?;
         let mut handles = self.handles().await;
         let mut outcome = self.return_devices(&mut handles, key, attachments).await;
         if !outcome.errors.is_empty() {
             return Ok(outcome);
         }
-        let started = LocalSandboxCache { attachments: attachments.to_vec(), is_complete: false };
-        let wanted = interfaces::wanted(key, attachments);
-        let mut found = observe_sandbox(&mut handles, key, &wanted).await?;
+        let started = LocalSandboxCache { interfaces: local.clone(), is_complete: false };
+        let mut wanted = interfaces::wanted(key, attachments);
+        let named =
+            sandbox.attachments.iter().filter_map(|of| Some((local.overlays.get(&of.network)?.clone(), of)));
+        add_interfaces(&mut wanted, key, named, &desired.networks, &mtus);
+        let mut found = observe_sandbox(&mut handles, key, sandbox, &wanted).await?;
         let before = self.local_sandboxes.lock().insert(key.clone(), started).unwrap_or_default();
-        interfaces::recognise(key, &wanted, &before.attachments, &mut found);
+        interfaces::recognise(key, &wanted, &before.interfaces.attachments, &mut found);
         let mut actions = plan(&wanted, &found);
         let is_settled =
-            before.is_complete && before.attachments == attachments && !actions.iter().any(is_creation);
-        actions.retain(|action| !is_settled || action.netns == Netns::Host);
+            before.is_complete && before.interfaces == *local && !actions.iter().any(is_creation);
+        actions.retain(|action| !is_settled || !matches!(action.netns, Netns::Sandbox(_)));
         outcome.append(name_missing_kind(apply(&mut handles, actions).await));
         if outcome.errors.is_empty() && !is_settled {
-            outcome.append(ensure_routes(&mut handles, key, attachments, &before.attachments).await?);
+            outcome
+                .append(ensure_routes(&mut handles, key, attachments, &before.interfaces.attachments).await?);
         }
         if let Some(cache) = self.local_sandboxes.lock().get_mut(key) {
             cache.is_complete = outcome.errors.is_empty();
@@ -74,7 +84,7 @@ impl Netdriver {
             .lock()
             .get(key)
             .iter()
-            .flat_map(|of| &of.attachments)
+            .flat_map(|of| &of.interfaces.attachments)
             .filter_map(moved)
             .collect();
         let unwanted =
@@ -94,6 +104,7 @@ fn is_creation(action: &Action) -> bool {
 async fn observe_sandbox(
     handles: &mut NetnsHandles<'_>,
     key: &SandboxKey,
+    sandbox: &Sandbox,
     wanted: &KernelState,
 ) -> Result<KernelState, Error> {
     let own = Netns::Sandbox(key.clone());
@@ -105,6 +116,11 @@ async fn observe_sandbox(
     extents.extend(
         links(&Netns::Host).map(|(name, _)| (Netns::Host, Extent::BridgePort { name, fdb_entry: None })),
     );
+    let network_port = name::network_port(key);
+    for attachment in &sandbox.attachments {
+        let port = Extent::BridgePort { name: &network_port, fdb_entry: Some(attachment.mac) };
+        extents.push((Netns::Network(attachment.network.clone()), port));
+    }
     let mut found: BTreeMap<Netns, Observed> = BTreeMap::new();
     for (netns, extent) in extents {
         let Some(observed) = observe(handles, &netns, extent).await? else { continue };

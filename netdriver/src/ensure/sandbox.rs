@@ -1,10 +1,14 @@
 //! Creates, repairs and removes one sandbox: its namespace, its ports on the bridges of its networks, and its port on
 //! the gateway bridge, and its part of published ports.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::ops::Deref;
+
+use tokio::sync::RwLockReadGuard;
 
 use super::local_networks::Failures;
 use super::{plan_and_apply, validate_key};
+use crate::cache::NetworkCache;
 use crate::desired::{Desired, NetworkKey, Sandbox, SandboxKey};
 use crate::driver::{gateway, sandbox};
 use crate::error::Error;
@@ -39,14 +43,11 @@ impl Netdriver {
         let cache = self.sandboxes.get(key);
         let mut applied_table = cache.lock().await;
         let mut report = Report::default();
-        let mut result = match &sandbox.local {
-            Some(attachments) => self.create_local_sandbox(key, sandbox, attachments, failures).await,
-            None => self.create_sandbox(key, sandbox, desired, &mut report).await,
-        };
+        let mut result = self.create_sandbox(key, sandbox, desired, failures, &mut report).await;
         let is_complete = |result: &Result<Outcome, Error>| matches!(result, Ok(o) if o.errors.is_empty());
-        if !is_complete(&result) && sandbox.local.is_none() && self.clear_caches(sandbox).await {
+        if !is_complete(&result) && self.clear_caches(sandbox).await {
             // The caches may have been wrong. The second attempt reads the kernel.
-            result = self.create_sandbox(key, sandbox, desired, &mut report).await;
+            result = self.create_sandbox(key, sandbox, desired, failures, &mut report).await;
         }
         let is_complete = is_complete(&result);
         report.append(Report::new(&subject, result));
@@ -72,19 +73,48 @@ impl Netdriver {
         key: &SandboxKey,
         sandbox: &Sandbox,
         desired: &Desired,
+        failures: &Failures,
         report: &mut Report,
     ) -> Result<Outcome, Error> {
-        let mut inbound = Inbound::default();
         for attachment in sandbox.all_attachments() {
             let network = &attachment.network;
             let known =
                 desired.networks.get(network).ok_or_else(|| Error::UnknownNetwork(network.clone()))?;
             let Some(overlay) = known.as_overlay() else { continue };
             self.require_network(network, overlay, report).await?;
-            if sandbox.ingress.as_ref() == Some(attachment) {
-                inbound.interfaces.push(InboundInterface::mesh(attachment, overlay));
-            }
         }
+        match &sandbox.local {
+            Some(local) => self.create_local_sandbox(key, sandbox, local, desired, failures).await,
+            None => self.create_task_sandbox(key, sandbox, desired, report).await,
+        }
+    }
+
+    /// The caches of the sandbox's overlay networks, in the order of their keys: see `lock_map`.
+    pub(super) fn overlay_caches<'a>(
+        &'a self,
+        sandbox: &'a Sandbox,
+        desired: &Desired,
+    ) -> BTreeMap<&'a NetworkKey, impl Deref<Target = NetworkCache>> {
+        let networks = sandbox.all_attachments().map(|attachment| &attachment.network);
+        networks
+            .filter(|key| desired.overlay(key).is_some())
+            .map(|key| (key, self.networks.get(key)))
+            .collect()
+    }
+
+    async fn create_task_sandbox(
+        &self,
+        key: &SandboxKey,
+        sandbox: &Sandbox,
+        desired: &Desired,
+        report: &mut Report,
+    ) -> Result<Outcome, Error> {
+        let mut inbound = Inbound::default();
+        let mesh = sandbox
+            .ingress
+            .iter()
+            .filter_map(|of| Some(InboundInterface::mesh(of, desired.overlay(&of.network)?)));
+        inbound.interfaces.extend(mesh);
         let outbound = match sandbox.outbound {
             true => Some(self.reserve_gateway_address(key, desired, report).await?),
             false => None,
@@ -95,18 +125,8 @@ impl Netdriver {
         };
         inbound.interfaces.extend(host_link.map(InboundInterface::host_link));
         inbound.outbound = outbound.map(|(_, address)| address);
-        // In the order of keys, and only for reading: see `lock_map`.
-        let networks = sandbox.all_attachments().map(|attachment| &attachment.network);
-        let networks: BTreeSet<&NetworkKey> = networks.filter(|key| desired.overlay(key).is_some()).collect();
-        let caches: Vec<_> = networks.iter().map(|network| self.networks.get(network)).collect();
-        let (mut mtus, mut locks) = (BTreeMap::new(), Vec::new());
-        for (network, cache) in networks.into_iter().zip(&caches) {
-            let mtu = cache.mtu.read().await;
-            let removed =
-                || Error::Network { network: network.clone(), cause: "it was just removed".to_owned() };
-            mtus.insert(network.clone(), mtu.ok_or_else(removed)?);
-            locks.push(mtu);
-        }
+        let caches = self.overlay_caches(sandbox, desired);
+        let (mtus, locks) = lock_mtus(&caches).await?;
         let context = sandbox::Context {
             networks: &desired.networks,
             mtus: &mtus,
@@ -157,6 +177,20 @@ impl Netdriver {
         outcome.append(plan_and_apply(&mut handles, &wanted, &found).await);
         Ok(outcome)
     }
+}
+
+/// Returns the MTU of each network, and locks that keep the devices of the networks as they are.
+pub(super) async fn lock_mtus<'a>(
+    caches: &'a BTreeMap<&NetworkKey, impl Deref<Target = NetworkCache>>,
+) -> Result<(BTreeMap<NetworkKey, u32>, Vec<RwLockReadGuard<'a, Option<u32>>>), Error> {
+    let (mut mtus, mut locks) = (BTreeMap::new(), Vec::new());
+    for (&network, cache) in caches {
+        let mtu = cache.mtu.read().await;
+        let removed = || Error::Network { network: network.clone(), cause: "it was just removed".to_owned() };
+        mtus.insert(network.clone(), mtu.ok_or_else(removed)?);
+        locks.push(mtu);
+    }
+    Ok((mtus, locks))
 }
 
 async fn ensure_inbound_tables(

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use ethernet::Mac;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
-use super::{IpvlanMode, LocalAttachment, LocalDriver};
+use super::{IpvlanMode, LocalAttachment, LocalDriver, LocalInterfaces};
 use crate::desired::{Sandbox, SandboxKey};
 use crate::error::Error;
 use crate::kernel_state::{
@@ -20,19 +20,23 @@ use crate::sysctl::DeviceSysctl;
 const ANNOUNCE: &[DeviceSysctl] =
     &[DeviceSysctl::new("ipv4", "arp_notify", "1"), DeviceSysctl::new("ipv6", "ndisc_notify", "1")];
 
-pub fn validate(key: &SandboxKey, sandbox: &Sandbox, attachments: &[LocalAttachment]) -> Result<(), Error> {
+pub fn validate(key: &SandboxKey, sandbox: &Sandbox, local: &LocalInterfaces) -> Result<(), Error> {
     let invalid =
         |field, value: &str, allowed| Err(Error::Invalid { field, value: value.to_owned(), allowed });
-    if sandbox.all_attachments().next().is_some() || sandbox.outbound || !sandbox.host_ports.is_empty() {
-        return invalid("sandbox", key.as_str(), "it cannot be on local networks and on those of the swarm");
+    if sandbox.ingress.is_some() || sandbox.outbound || !sandbox.host_ports.is_empty() {
+        return invalid("sandbox", key.as_str(), "only a task has the gateway and the ports of the swarm");
     }
     let (mut networks, mut interfaces) = (BTreeSet::new(), BTreeSet::from([name::LOOPBACK]));
-    for LocalAttachment { network, interface, ports, device, .. } in attachments {
-        if !networks.insert(&network.id) {
-            return invalid("attachment", &network.name, "a sandbox attaches to a network once");
-        }
+    let on_overlays =
+        sandbox.attachments.iter().map(|of| local.overlays.get(&of.network).map_or("", String::as_str));
+    for interface in local.attachments.iter().map(|of| of.interface.as_str()).chain(on_overlays) {
         if !name::is_device(interface) || !interfaces.insert(interface) {
             return invalid("interface", interface, "each needs a device name of its own, of 1 to 15 bytes");
+        }
+    }
+    for LocalAttachment { network, ports, device, .. } in &local.attachments {
+        if !networks.insert(&network.id) {
+            return invalid("attachment", &network.name, "a sandbox attaches to a network once");
         }
         if !ports.is_empty() && (network.bridge().is_none() || network.internal) {
             return invalid(

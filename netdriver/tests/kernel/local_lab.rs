@@ -38,7 +38,11 @@ pub fn on(network: &LocalNetwork, position: u8, number: u16) -> LocalAttachment 
 pub fn local(sandboxes: &[(&str, &[LocalAttachment])]) -> Desired {
     let attachments = sandboxes.iter().flat_map(|(_, attachments)| *attachments);
     let networks = attachments.map(|of| (of.network.key(), of.network.clone())).collect();
-    let sandbox = |attachments: &[_]| Sandbox { local: Some(attachments.to_vec()), ..Sandbox::default() };
+    let local = |attachments: &[_]| netdriver::LocalInterfaces {
+        attachments: attachments.to_vec(),
+        ..Default::default()
+    };
+    let sandbox = |attachments: &[_]| Sandbox { local: Some(local(attachments)), ..Sandbox::default() };
     Desired {
         sandboxes: sandboxes.iter().map(|(key, of)| ((*key).into(), sandbox(of))).collect(),
         local: LocalNetworks { networks, is_complete: true },

@@ -1,10 +1,11 @@
 //! One session with one manager, from registration to the first failure.
 //!
 //! A session consists of several calls that start and end together: the session stream, heartbeats, assignments, task
-//! statuses, the network directory, log subscriptions and questions for traces. If one fails, all end, and the next
-//! session sends everything again. Tasks are not affected.
+//! statuses, the network directory, the attachments of containers, log subscriptions and questions for traces. If one
+//! fails, all end, and the next session sends everything again. Tasks are not affected.
 
 mod assignments;
+mod containers;
 mod directory;
 mod drain_requests;
 mod registered_routes;
@@ -17,7 +18,7 @@ use std::time::Duration;
 
 use engine::network::{DirectoryError, Networks, Underlay};
 use futures_util::TryFutureExt;
-use proto::model::{DEFAULT_VXLAN_PORT, Node, TlsInfo};
+use proto::model::{ContainerAttachment, DEFAULT_VXLAN_PORT, Node, TlsInfo};
 use proto::wire::dispatcher_client::DispatcherClient;
 use proto::wire::{AssignmentsRequest, HeartbeatRequest, SessionMessage, SessionRequest};
 use proto::{Dial, with_causes};
@@ -35,6 +36,7 @@ use crate::task::Instruction;
 use crate::task_statuses::TaskStatuses;
 use crate::tunnel_address::{self, TunnelAddressMonitor};
 use assignments::AssignmentStream;
+use containers::SessionManager;
 use registered_routes::{RegisteredRoutes, RouteReports};
 
 /// The time limit from the connection to the first message of the session.
@@ -129,6 +131,8 @@ pub(super) struct Session<'a> {
     stream: Streaming<SessionMessage>,
     dispatcher: DispatcherClient<Channel>,
     channel: Channel,
+    /// The containers that the managers have attached to networks on this node.
+    containers: watch::Sender<Vec<Arc<ContainerAttachment>>>,
 }
 
 impl<'a> Session<'a> {
@@ -162,16 +166,38 @@ impl<'a> Session<'a> {
         let tunnel_address = context.tunnel_address.determine(manager).await?;
         context.start_directory(tunnel_address, &first).await;
         let (manager, id) = (manager.to_owned(), first.session_id.clone());
-        let session = Self { context, manager, tls, routes, tunnel_address, id, stream, dispatcher, channel };
+        let containers = watch::Sender::new(node(&first).map(|node| node.containers).unwrap_or_default());
+        let session = Self {
+            context,
+            manager,
+            tls,
+            routes,
+            tunnel_address,
+            id,
+            stream,
+            dispatcher,
+            channel,
+            containers,
+        };
         Ok((session, first))
     }
 
     /// Runs the session until something fails. `on_message` gets every further session message.
     pub async fn serve(self, on_message: impl FnMut(SessionMessage)) -> Result<Infallible, Error> {
-        let Self { context, manager, mut tls, routes, tunnel_address, id, mut stream, dispatcher, channel } =
-            self;
+        let Self {
+            context,
+            manager,
+            mut tls,
+            routes,
+            tunnel_address,
+            id,
+            mut stream,
+            dispatcher,
+            channel,
+            containers,
+        } = self;
         let networks = &context.networks;
-        let messages = follow_session(&mut stream, on_message);
+        let messages = follow_session(&mut stream, &containers, on_message);
         let heartbeats = send_heartbeats(dispatcher.clone(), &id);
         let assignments = follow_assignments(context, dispatcher.clone(), &id);
         let statuses = status_reporter::report(&context.statuses, dispatcher, &id);
@@ -180,6 +206,8 @@ impl<'a> Session<'a> {
         let keys = directory::report_keys(networks, channel.clone(), &id);
         let ports = directory::report_ports(networks.taken_ports(), channel.clone(), &id);
         let drains = async { Ok(drain_requests::serve(&context.draining, channel.clone(), &id).await) };
+        let manager_of_claims = Arc::new(SessionManager::new(channel.clone(), &id));
+        let claims = async { Ok(networks.claims().serve(manager_of_claims, containers.subscribe()).await) };
         let questions = diagnosis::serve(networks, channel.clone(), &id).err_into();
         let logs = context.logs.serve(channel.clone()).err_into();
         let address_change = context.tunnel_address.until_changed(&manager, tunnel_address).err_into();
@@ -191,7 +219,7 @@ impl<'a> Session<'a> {
             Err::<Infallible, _>(Error::CertificateRenewed)
         };
         let network =
-            async { tokio::try_join!(directory, confirmations, keys, ports, drains, address_change) };
+            async { tokio::try_join!(directory, confirmations, keys, ports, drains, claims, address_change) };
         let others =
             async { tokio::try_join!(questions, logs, renewal, routes.until_new(&context.route_reports)) };
         tokio::try_join!(messages, heartbeats, assignments, statuses, network, others)
@@ -224,10 +252,17 @@ pub(super) fn node(message: &SessionMessage) -> Result<Node, Error> {
 
 async fn follow_session(
     stream: &mut Streaming<SessionMessage>,
+    containers: &watch::Sender<Vec<Arc<ContainerAttachment>>>,
     mut on_message: impl FnMut(SessionMessage),
 ) -> Result<Infallible, Error> {
     loop {
-        on_message(next_message("Session", stream).await?);
+        let message = next_message("Session", stream).await?;
+        if let Ok(node) = node(&message)
+            && node.containers != *containers.borrow()
+        {
+            containers.send_replace(node.containers);
+        }
+        on_message(message);
     }
 }
 

@@ -201,7 +201,7 @@ fn container(number: u8, host_port: u16) -> (SandboxKey, NetworkConfig) {
         device: None,
         routes: Vec::new(),
     };
-    let local = LocalSandbox { attachments: vec![attachment], has_resolver: true };
+    let local = LocalSandbox { attachments: vec![attachment], has_resolver: true, ..LocalSandbox::default() };
     (format!("{number:064x}").into(), NetworkConfig { local: Some(local), ..NetworkConfig::default() })
 }
 

@@ -8,6 +8,7 @@ use ethernet::Mac;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
+use super::overlay::Overlay;
 use super::ports::{BoundPort, PortBinding};
 use crate::dns::SHORT_ID;
 use crate::resolv_conf::Dns;
@@ -74,6 +75,8 @@ pub struct Endpoint {
 pub struct Leases {
     /// By the name of the network.
     pub networks: BTreeMap<String, Lease>,
+    /// The endpoint on the gateway of overlay networks, which the user has not asked for.
+    pub gateway: Option<Endpoint>,
     pub ports: Vec<BoundPort>,
     /// The servers in the container's `/etc/resolv.conf`.
     pub nameservers: Vec<IpAddr>,
@@ -97,6 +100,22 @@ pub struct Lease {
     pub device: Option<String>,
     /// The routes that a plugin asks for.
     pub routes: Vec<(IpNet, Option<IpAddr>)>,
+    /// Set on a network of the swarm. The lease has no addresses once the managers have revoked them.
+    pub overlay: Option<Overlay>,
+}
+
+impl Leases {
+    /// Returns whether the container still needs its lease on the network.
+    pub fn is_needed(&self, container: &Container, network: &str) -> bool {
+        container.is_on(network) || self.gateway.as_ref().is_some_and(|gateway| gateway.network() == network)
+    }
+}
+
+impl Lease {
+    /// The overlay network on which the lease has addresses.
+    pub fn joined_overlay(&self) -> Option<&Overlay> {
+        self.overlay.as_ref().filter(|_| !self.addresses.is_empty())
+    }
 }
 
 impl EndpointConfig {

@@ -25,9 +25,14 @@ impl LocalNetworks {
     pub async fn add_container(&self, id: &str, networking: ContainerNetworking) -> Result<(), Error> {
         let ContainerNetworking { name, hostname, endpoints, ports, nameservers, resolver } = networking;
         let mut container = Container { name, hostname, endpoints: Vec::new(), ports, nameservers, resolver };
-        endpoints
-            .into_iter()
-            .try_for_each(|config| self.shared.add_endpoint(&mut container, config).map(drop))?;
+        for mut config in endpoints {
+            if self.shared.kernel.claims().has_session()
+                && let Ok(name) = self.shared.name_of_network(&config.network).await
+            {
+                config.network = name;
+            }
+            self.shared.add_endpoint(&mut container, config)?;
+        }
         self.complete(id, |shared, id| async move { shared.store(&id, container).await }).await
     }
 
@@ -82,11 +87,9 @@ impl LocalNetworks {
         shared.kernel.finish_adoption();
 
         let settle = |(id, slot): (String, Slot)| async move {
-            let has_surplus = slot
-                .leases
-                .iter()
-                .flat_map(|leases| leases.networks.keys())
-                .any(|network| !slot.container.is_on(network));
+            let has_surplus = slot.leases.as_ref().is_some_and(|leases| {
+                leases.networks.keys().any(|network| !leases.is_needed(&slot.container, network))
+            });
             let settled = match (known.contains(&id), started.contains(&id)) {
                 (true, true) if has_surplus => shared.start(&id).await,
                 (true, true) => Ok(()),
@@ -101,12 +104,13 @@ impl LocalNetworks {
             }
         };
         join_all(slots.clone().into_iter().map(settle)).await;
+        self.changes.spawn(shared.clone().follow_revocations());
     }
 }
 
 impl Shared {
     /// Waits until no other change is made to the container. None if there is no such container.
-    async fn turn(&self, id: &str) -> Option<(OwnedMutexGuard<()>, Slot)> {
+    pub(super) async fn turn(&self, id: &str) -> Option<(OwnedMutexGuard<()>, Slot)> {
         let turn = self.state.lock().containers.get(id)?.turn.clone();
         let guard = turn.lock_owned().await;
         Some((guard, self.state.lock().containers.get(id)?.clone()))
@@ -166,21 +170,23 @@ impl Shared {
         let container = Container { name, ..Container::clone(&slot.container) };
         self.store(id, container.clone()).await?;
         slot.leases.inspect(|leases| self.publish_names(id, &container, leases));
+        self.kernel.claims().rename(id, &container.name);
         Ok(())
     }
 
-    async fn connect(&self, id: &str, config: EndpointConfig) -> Result<(), Error> {
+    async fn connect(&self, id: &str, mut config: EndpointConfig) -> Result<(), Error> {
         let (_turn, slot) = self.turn_of_known(id).await?;
         let mut container = Container::clone(&slot.container);
-        if self.state.lock().find(canonical(&config.network))?.network.name() == HOST {
+        config.network = self.name_of_network(&config.network).await?;
+        if config.network == HOST {
             return Err(Error::Forbidden(HOST_IS_FINAL.to_owned()));
         }
+        // The new interface must not get the name of the gateway's.
+        container.endpoints.extend(slot.leases.as_ref().and_then(|leases| leases.gateway.clone()));
         let network = self.add_endpoint(&mut container, config)?;
+        container.endpoints.retain(|it| it.network() == network || slot.container.is_on(it.network()));
         if slot.leases.is_some() && slot.container.is_on(&network) {
-            let name = &container.name;
-            return Err(Error::Forbidden(format!(
-                "endpoint with name {name} already exists in network {network}"
-            )));
+            return Err(endpoint_rules::exists(&container, &network));
         }
         self.change(id, &slot, container).await
     }
@@ -191,7 +197,7 @@ impl Shared {
         let mut container = Container::clone(&slot.container);
         let network = match container.is_on(network) {
             true => network.to_owned(),
-            false => self.state.lock().find(canonical(network))?.network.name().to_owned(),
+            false => self.name_of_network(network).await?,
         };
         if !container.is_on(&network) {
             return Err(Error::Forbidden(format!(

@@ -69,6 +69,22 @@ pub fn check_settings(config: &EndpointConfig, Entry { network, settings, .. }: 
             return Err(Error::AddressInUse { address, network: name.to_owned(), holder });
         }
     }
+    check_driver_options(config)
+}
+
+/// The managers check the addresses and the names.
+pub fn check_on_overlay(config: &EndpointConfig) -> Result<(), Error> {
+    if config.mac.is_some() {
+        return Err(Error::Unsupported("a chosen MAC address on an overlay network".to_owned()));
+    }
+    check_driver_options(config)
+}
+
+pub fn exists(container: &Container, network: &str) -> Error {
+    Error::Forbidden(format!("endpoint with name {} already exists in network {network}", container.name))
+}
+
+fn check_driver_options(config: &EndpointConfig) -> Result<(), Error> {
     let is_refused = |key: &&String| key.starts_with(DOCKERS_NAMESPACE) && *key != INTERFACE_OPTION;
     match config.driver_options.keys().find(is_refused) {
         Some(key) => Err(Error::Unsupported(format!("the driver option {key}"))),
@@ -91,7 +107,7 @@ fn check_company(container: &Container, network: &str) -> Result<(), Error> {
     Err(Error::Invalid(reason.to_owned()))
 }
 
-fn interface(container: &Container, config: &EndpointConfig, prefix: &str) -> Result<String, Error> {
+pub fn interface(container: &Container, config: &EndpointConfig, prefix: &str) -> Result<String, Error> {
     let is_free = |name: &String| container.endpoints.iter().all(|endpoint| endpoint.interface != *name);
     let name = match config.driver_options.get(INTERFACE_OPTION) {
         Some(name) => Some(name.clone()),

@@ -44,6 +44,8 @@ pub enum Error {
     NoSuchPlugin { name: String, searched: String },
     #[error("plugin {name}: {call}: {reason}")]
     Plugin { name: String, call: &'static str, reason: String },
+    #[error("Could not attach to network {network}: {reason}")]
+    Overlay { network: String, reason: crate::network::attachable::Error },
     #[error(transparent)]
     Record(#[from] crate::local::records::Error),
     #[error(transparent)]

@@ -8,14 +8,18 @@ use std::sync::Arc;
 use ethernet::interface_mac;
 use ipnet::IpNet;
 use netdriver::{Port, SandboxKey};
+use proto::model::OVERLAY_DRIVER;
+use tokio::time::timeout;
 
 use super::container::{Container, Endpoint, Lease, Leases};
 use super::network::{BRIDGE, HOST, id_from};
+use super::overlays::cannot_attach;
 use super::ports::{PortBinding, Refusal};
 use super::sandbox::Layout;
 use super::state::Entry;
 use super::{Error, Shared, endpoint_rules, mac};
 use crate::network;
+use crate::network::attachable::{MANAGER_TIMEOUT, no_manager};
 
 /// The search for free ports ends after so many that programs of the host have.
 const MAX_TAKEN_PORTS: usize = 256;
@@ -30,16 +34,24 @@ impl Shared {
     ) -> Result<(), Error> {
         for endpoint in &container.endpoints {
             if !leases.networks.contains_key(endpoint.network()) {
-                leases.networks.insert(endpoint.network().to_owned(), self.acquire(id, endpoint).await?);
+                let is_local = self.state.lock().networks.contains_key(endpoint.network());
+                let lease = match is_local {
+                    true => self.acquire(id, endpoint).await?,
+                    false => self.acquire_overlay(id, container, &endpoint.config, leases).await?,
+                };
+                leases.networks.insert(endpoint.network().to_owned(), lease);
             }
         }
+        self.acquire_gateway(id, container, leases).await?;
         let of_node = self.kernel.resolver().node_servers();
         let nameservers = Layout::new(&self.state.lock(), container, leases).nameservers(&of_node);
         (leases.nameservers, leases.has_resolver) = nameservers;
         self.attach(id, container, leases).await?;
         self.publish_names(id, container, leases);
 
-        let left = Vec::from_iter(leases.networks.extract_if(.., |network, _| !container.is_on(network)));
+        let left =
+            Vec::from_iter(leases.networks.keys().filter(|name| !leases.is_needed(container, name)).cloned());
+        let left = Vec::from_iter(left.iter().filter_map(|name| leases.networks.remove_entry(name)));
         let saved = if left.is_empty() { Ok(()) } else { self.save(id, leases).await };
         for (network, lease) in &left {
             self.release(id, network, lease).await;
@@ -55,9 +67,21 @@ impl Shared {
         let old = std::mem::replace(&mut slot.leases, new.clone());
         let (old, new) = (old.unwrap_or_default(), new.unwrap_or_default());
         for (action, with, without) in [("disconnect", &old, &new), ("connect", &new, &old)] {
-            let changed = with.networks.keys().filter(|name| !without.networks.contains_key(*name));
-            for entry in changed.filter_map(|name| state.networks.get(name)) {
-                self.announce(action, &entry.network, Some(id));
+            for (name, lease) in &with.networks {
+                let other = without.networks.get(name);
+                if let Some(overlay) =
+                    lease.joined_overlay().filter(|_| other.and_then(Lease::joined_overlay).is_none())
+                {
+                    let network = &overlay.network;
+                    self.announce_by_id(
+                        action,
+                        network.id.as_str(),
+                        (network.name(), OVERLAY_DRIVER),
+                        Some(id),
+                    );
+                } else if let Some(entry) = state.networks.get(name).filter(|_| other.is_none()) {
+                    self.announce(action, &entry.network, Some(id));
+                }
             }
         }
     }
@@ -140,7 +164,13 @@ impl Shared {
     async fn try_attach(&self, id: &str, container: &Container, leases: &Leases) -> Result<(), Error> {
         self.save(id, leases).await?;
         let config = Layout::new(&self.state.lock(), container, leases).to_config();
-        Ok(self.kernel.attach(SandboxKey::new(id), config).await?)
+        let overlay = config.attachments.first().map(|attachment| attachment.network.clone());
+        let attached = self.kernel.attach(SandboxKey::new(id), config);
+        let Some(overlay) = overlay else { return Ok(attached.await?) };
+        // The kernel gets an overlay only with its directory, which a manager has to send.
+        Ok(timeout(MANAGER_TIMEOUT, attached)
+            .await
+            .map_err(|_| cannot_attach(&overlay.name, no_manager()))??)
     }
 
     fn bind_ports(
@@ -161,7 +191,7 @@ impl Shared {
         Ok(())
     }
 
-    async fn acquire(&self, id: &str, endpoint: &Endpoint) -> Result<Lease, Error> {
+    pub(super) async fn acquire(&self, id: &str, endpoint: &Endpoint) -> Result<Lease, Error> {
         if endpoint.network() == BRIDGE {
             self.use_default_bridge().await?;
         }
@@ -224,6 +254,12 @@ impl Shared {
     }
 
     async fn release(&self, id: &str, network: &str, lease: &Lease) {
+        if lease.overlay.is_some() {
+            if let Some(overlay) = lease.joined_overlay() {
+                self.kernel.claims().release(id, &overlay.network.id).await;
+            }
+            return;
+        }
         let entry = self.state.lock().networks.get(network).cloned();
         if let Some(Entry { network, settings, .. }) = entry {
             if settings.is_plugin() {

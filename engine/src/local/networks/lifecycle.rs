@@ -26,7 +26,7 @@ impl LocalNetworks {
 }
 
 impl Shared {
-    async fn create(&self, spec: NetworkSpec) -> Result<Arc<Network>, Error> {
+    pub(super) async fn create(&self, spec: NetworkSpec) -> Result<Arc<Network>, Error> {
         let _turn = self.network_turn.lock().await;
         let spec = spec_rules::complete(spec, &self.state.lock())?;
         let mut network = Network { id: id_from(rand::random()), created: SystemTime::now(), spec };

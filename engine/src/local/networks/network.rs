@@ -16,6 +16,8 @@ use crate::network_config::LocalNetwork;
 pub const BRIDGE: &str = "bridge";
 pub const HOST: &str = "host";
 pub const NONE: &str = "none";
+/// The bridge by which containers on overlay networks reach the outside. It has the name that it has in Docker.
+pub const GATEWAY: &str = "docker_gwbridge";
 /// The driver of the network `none` and of config-only networks.
 pub const NULL_DRIVER: &str = "null";
 pub const DEFAULT_IPAM: &str = "default";

@@ -4,15 +4,20 @@ use std::cmp::Reverse;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use ipnet::IpNet;
 
-use super::container::{Container, Endpoint, Lease, Leases};
-use super::network::{BRIDGE, HOST};
+use super::container::{Container, Endpoint, EndpointConfig, Lease, Leases};
+use super::endpoint_rules;
+use super::network::{BRIDGE, GATEWAY, HOST};
+use super::options::DEFAULT_INTERFACE_PREFIX;
+use super::overlay::Overlay;
 use super::state::{Entry, State};
 use crate::dns::{self, Member};
 use crate::network_config::{
-    LocalAttachment, LocalDriver, LocalNetwork, LocalSandbox, NetworkConfig, PortForward,
+    Attachment, LocalAttachment, LocalDriver, LocalNetwork, LocalSandbox, NetworkConfig, PortForward,
+    network_key,
 };
 
 /// The facts about a sandbox that the runtime and the container's files need.
@@ -28,7 +33,7 @@ pub struct Sandbox {
     pub default_bridge_address: Option<IpAddr>,
 }
 
-/// An endpoint that has a device.
+/// An endpoint that has a device on a network of this machine.
 pub struct Interface<'a> {
     endpoint: &'a Endpoint,
     lease: &'a Lease,
@@ -48,7 +53,7 @@ impl Interface<'_> {
     }
 
     fn is_user_defined(&self) -> bool {
-        !self.entry.network.is_built_in()
+        !self.entry.network.is_built_in() && self.entry.network.name() != GATEWAY
     }
 
     fn gateway(&self, is_ipv6: bool) -> Option<IpAddr> {
@@ -58,12 +63,46 @@ impl Interface<'_> {
 
 impl<'a> Layout<'a> {
     pub fn new(state: &'a State, container: &'a Container, leases: &'a Leases) -> Self {
-        let interfaces = container.endpoints.iter().filter_map(|endpoint| {
+        // The gateway comes first, so that it keeps the default route when another network is connected.
+        let interfaces = leases.gateway.iter().chain(&container.endpoints).filter_map(|endpoint| {
             let (entry, lease) =
                 (state.networks.get(endpoint.network())?, leases.networks.get(endpoint.network())?);
-            Some(Interface { endpoint, lease, entry, network: entry.kernel.as_ref()? })
+            Some(Interface {
+                endpoint,
+                lease,
+                entry,
+                network: entry.kernel.as_ref().filter(|_| lease.overlay.is_none())?,
+            })
         });
         Self { container, leases, interfaces: interfaces.collect() }
+    }
+
+    fn leased(&self) -> impl Iterator<Item = (&Endpoint, &Lease)> {
+        let endpoints = self.container.endpoints.iter();
+        endpoints.filter_map(|endpoint| Some((endpoint, self.leases.networks.get(endpoint.network())?)))
+    }
+
+    fn overlays(&self) -> impl Iterator<Item = (&Endpoint, &Lease, &Overlay)> {
+        self.leased().filter_map(|(endpoint, lease)| Some((endpoint, lease, lease.joined_overlay()?)))
+    }
+
+    /// The endpoint on the gateway, which stands in for the overlays that are not internal. It is needed unless a network of this
+    /// machine leads out with at least their priority, and then stays until they are disconnected.
+    pub fn wanted_gateway(&self) -> Option<Endpoint> {
+        let leads_out =
+            |lease: &Lease| lease.overlay.as_ref().is_some_and(|overlay| !overlay.kernel.internal);
+        let overlays = self.leased().filter(|(_, lease)| leads_out(lease));
+        let gw_priority = overlays.map(|(endpoint, _)| endpoint.config.gw_priority).max()?;
+        let is_outranked =
+            self.best(|_| true).is_some_and(|best| best.endpoint.config.gw_priority >= gw_priority);
+        let config = EndpointConfig { network: GATEWAY.to_owned(), gw_priority, ..EndpointConfig::default() };
+        let interface = match &self.leases.gateway {
+            _ if self.container.is_on(GATEWAY) => return None,
+            Some(gateway) => gateway.interface.clone(),
+            None if is_outranked => return None,
+            None => endpoint_rules::interface(self.container, &config, DEFAULT_INTERFACE_PREFIX).ok()?,
+        };
+        Some(Endpoint { config, interface, since: SystemTime::UNIX_EPOCH })
     }
 
     /// Of the interfaces that lead out and fit, the first one with the highest priority. So a network that is connected later does not
@@ -104,11 +143,19 @@ impl<'a> Layout<'a> {
                 routes: interface.lease.routes.clone(),
             })
         });
+        let on_overlays = self.overlays().map(|(endpoint, lease, overlay)| {
+            let attachment =
+                Attachment { network: overlay.kernel.clone(), addresses: lease.addresses.clone() };
+            (attachment, (network_key(&overlay.kernel.id), endpoint.interface.clone()))
+        });
+        let (on_overlays, overlay_interfaces) = on_overlays.unzip();
         NetworkConfig {
+            attachments: on_overlays,
             nameservers: self.container.nameservers.clone(),
             resolver: self.container.resolver.clone(),
             local: Some(LocalSandbox {
                 attachments: attachments.collect(),
+                overlay_interfaces,
                 has_resolver: self.leases.has_resolver,
             }),
             ..NetworkConfig::default()
@@ -128,7 +175,8 @@ impl<'a> Layout<'a> {
             [] => of_node.iter().copied().filter(is_reachable).collect(),
             own => own.to_vec(),
         };
-        let has_names = self.interfaces.iter().any(Interface::is_user_defined);
+        let has_names =
+            self.interfaces.iter().any(Interface::is_user_defined) || self.overlays().next().is_some();
         // A resolver on the node's loopback, such as systemd-resolved, is reached only through the node's own name server.
         let needs_relay = direct.is_empty() && !self.interfaces.is_empty();
         if self.leases.has_resolver || has_names || needs_relay {
@@ -151,14 +199,16 @@ impl<'a> Layout<'a> {
                 .collect(),
             addresses: lease.addresses.iter().map(IpNet::addr).collect(),
             names: self.container.dns_names(id, &endpoint.config),
-            links: endpoint
-                .config
-                .links
-                .iter()
-                .map(|link| (link.alias.clone(), link.container.clone()))
-                .collect(),
+            links: links(endpoint),
         };
-        interfaces.map(member).collect()
+        // The directory has the names on an overlay, but not the links.
+        let on_overlays = self.overlays().map(|(endpoint, lease, overlay)| Member {
+            network: overlay.kernel.id.to_string(),
+            addresses: lease.addresses.iter().map(IpNet::addr).collect(),
+            links: links(endpoint),
+            ..Member::default()
+        });
+        interfaces.map(member).chain(on_overlays).collect()
     }
 
     pub fn to_sandbox(&self, netns: Option<PathBuf>) -> Sandbox {
@@ -180,8 +230,12 @@ impl<'a> Layout<'a> {
     }
 
     fn addresses(&self) -> impl Iterator<Item = IpAddr> {
-        self.interfaces.iter().flat_map(|interface| &interface.lease.addresses).map(IpNet::addr)
+        self.leased().flat_map(|(_, lease)| &lease.addresses).map(IpNet::addr)
     }
+}
+
+fn links(endpoint: &Endpoint) -> Vec<(String, String)> {
+    endpoint.config.links.iter().map(|link| (link.alias.clone(), link.container.clone())).collect()
 }
 
 /// Other networks share their subnets with machines whose names only other servers know.

@@ -119,7 +119,8 @@ impl State {
 
     /// Takes over what an earlier process has given to a container.
     pub fn restore_leases(&mut self, id: &str, leases: Leases) {
-        leases.networks.iter().for_each(|(network, lease)| self.join(id, network, lease));
+        let local = leases.networks.iter().filter(|(_, lease)| lease.overlay.is_none());
+        local.for_each(|(network, lease)| self.join(id, network, lease));
         self.ports.take(id, &leases.ports);
         self.is_bridge_in_use |= leases.networks.contains_key(BRIDGE);
         self.containers.entry(id.to_owned()).or_default().leases = Some(Arc::new(leases));

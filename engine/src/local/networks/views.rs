@@ -27,7 +27,7 @@ pub struct ContainerState {
 pub struct EndpointState {
     /// Its `network` is the network's name.
     pub config: EndpointConfig,
-    /// Empty if no network has the name.
+    /// Empty if no network of this machine has the name, and the container is not started on one of the swarm.
     pub network_id: String,
     /// None while the container is not started.
     pub lease: Option<Lease>,
@@ -100,14 +100,13 @@ impl LocalNetworks {
         };
         let endpoints = container.endpoints.iter().map(|endpoint| {
             let (network, config) = (endpoint.network(), &endpoint.config);
+            let lease = leases.as_ref().and_then(|leases| leases.networks.get(network));
+            let of_swarm = lease.and_then(|lease| Some(lease.overlay.as_ref()?.network.id.to_string()));
+            let of_machine = || Some(state.networks.get(network)?.network.id.clone());
             EndpointState {
                 config: config.clone(),
-                network_id: state
-                    .networks
-                    .get(network)
-                    .map(|entry| entry.network.id.clone())
-                    .unwrap_or_default(),
-                lease: leases.as_ref().and_then(|leases| leases.networks.get(network)).cloned(),
+                network_id: of_swarm.or_else(of_machine).unwrap_or_default(),
+                lease: lease.cloned(),
                 dns_names: if is_built_in(network) { Vec::new() } else { container.dns_names(id, config) },
             }
         });
