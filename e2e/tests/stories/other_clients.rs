@@ -1,12 +1,15 @@
-//! Programs that were written for Docker's daemon work with swarmd: an SDK, a proxy and a monitoring system.
+//! Programs that were written for Docker's daemon work with swarmd: two SDKs, a proxy and a monitoring system.
 
 use std::thread;
 
+use bollard::Docker;
+use bollard::models::{ContainerCreateBody, ContainerStateStatusEnum};
 use e2e::{Host, Lab, TIMEOUT, run, wait};
+use futures_util::TryStreamExt;
 use serde_json::{Value, json};
 
 #[test]
-fn docker_py_traefik_and_prometheus_work() {
+fn docker_py_bollard_traefik_and_prometheus_work() {
     let lab = Lab::swarm("other clients", 1, 0);
     let (h1, image) = (lab.host(1), lab.web_image());
     h1.create_network("net", "10.0.9.0/24");
@@ -19,9 +22,35 @@ fn docker_py_traefik_and_prometheus_work() {
         scope.spawn(|| {
             run("/usr/bin/python3", &["-c", include_str!("other_clients.py"), &socket, &image]).ok()
         });
+        scope.spawn(|| {
+            tokio::runtime::Runtime::new().unwrap().block_on(bollard_reads_all_objects(&socket, &image));
+        });
         scope.spawn(|| traefik_finds_the_task(h1, &socket, &address));
         scope.spawn(|| prometheus_finds_the_task(h1, &socket, &address));
     });
+}
+
+/// Its types are generated from the description of the API, so it refuses any answer that differs from that.
+async fn bollard_reads_all_objects(socket: &str, image: &str) {
+    let docker = Docker::connect_with_unix(socket, TIMEOUT.as_secs(), bollard::API_DEFAULT_VERSION).unwrap();
+    let docker = docker.negotiate_version().await.unwrap();
+    let cmd = Some(["echo", "hello"].map(String::from).into());
+    let config = ContainerCreateBody { image: Some(image.to_owned()), cmd, ..Default::default() };
+    let id = docker.create_container(None, config).await.unwrap().id;
+    docker.start_container(&id, None).await.unwrap();
+    let exits: Vec<_> = docker.wait_container(&id, None).try_collect().await.unwrap();
+    assert_eq!(exits[0].status_code, 0);
+    let state = docker.inspect_container(&id, None).await.unwrap().state.unwrap();
+    assert_eq!(state.status, Some(ContainerStateStatusEnum::EXITED));
+    docker.remove_container(&id, None).await.unwrap();
+
+    assert!(!docker.list_containers(None).await.unwrap().is_empty(), "the task is listed");
+    assert_eq!(docker.inspect_image(image).await.unwrap().os.as_deref(), Some("linux"));
+    assert!(docker.list_networks(None).await.unwrap().len() >= 4);
+    assert_eq!(docker.info().await.unwrap().name.as_deref(), Some("h1"));
+    let service = docker.inspect_service("web", None).await.unwrap();
+    assert_eq!(service.spec.unwrap().name.as_deref(), Some("web"));
+    assert_eq!(docker.list_nodes(None).await.unwrap().len(), 1);
 }
 
 fn wait_for_page(host: &Host, url: &str, text: &str) {
