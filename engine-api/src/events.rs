@@ -11,7 +11,6 @@ use serde_json::json;
 
 use crate::error::Error;
 use crate::filters::Filters;
-use crate::logs::time_parameter;
 use crate::request::Request;
 use crate::response::{self, Answer};
 
@@ -48,8 +47,8 @@ pub fn events(local: &Local, request: &Request) -> Answer {
     {
         return Err(Error::unsupported("a stream of the swarm's events"));
     }
-    let since = time_parameter("since", request.parameter("since"))?;
-    let until = time_parameter("until", request.parameter("until"))?;
+    let since = request.time("since")?;
+    let until = request.time("until")?;
     let (past, mut live) = local.events.subscribe();
     let is_wanted = move |event: &Event| {
         since.is_none_or(|since| event.time >= since)

@@ -1,10 +1,13 @@
 //! Reads the parameter `filters` of lists. An object is listed if it matches one value of each filter, and all labels.
 
 use std::collections::BTreeMap;
+use std::time::SystemTime;
 
+use regex::RegexSet;
 use serde_json::Value;
 
 use crate::error::Error;
+use crate::time;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Filters(BTreeMap<String, Vec<String>>);
@@ -48,6 +51,36 @@ impl Filters {
             Some((key, value)) => labels.get(key).is_some_and(|found| found == value),
             None => labels.contains_key(wanted),
         })
+    }
+
+    /// Returns whether the filters `label` and `label!` let a prune remove an object. As in Docker, it stays only if it has all of `label!`.
+    pub fn has_prune_labels(&self, labels: &BTreeMap<String, String>) -> bool {
+        self.has_labels("label", labels)
+            && (self.values("label!").is_empty() || !self.has_labels("label!", labels))
+    }
+
+    /// The filter `name`, whose values are regular expressions. Without it, all names match.
+    pub fn names(&self) -> Result<RegexSet, Error> {
+        let patterns = if self.values("name").is_empty() { &[String::new()] } else { self.values("name") };
+        RegexSet::new(patterns)
+            .map_err(|_| Error::invalid("invalid filter 'name': expected a regular expression"))
+    }
+
+    pub fn until(&self) -> Result<Option<SystemTime>, Error> {
+        match self.values("until") {
+            [] => Ok(None),
+            [text] => time::parse("filter until", text).map(Some),
+            _ => Err(Error::invalid("invalid filter 'until': it is there more than once")),
+        }
+    }
+
+    /// A filter that is true or false.
+    pub fn switch(&self, name: &str) -> Result<Option<bool>, Error> {
+        let values = self.choices(name, &[("true", true), ("1", true), ("false", false), ("0", false)])?;
+        match values.contains(&true) && values.contains(&false) {
+            true => Err(Error::invalid(format!("invalid filter '{name}': it is both true and false"))),
+            false => Ok(values.first().copied()),
+        }
     }
 
     /// The values of a filter that takes only these words.

@@ -18,7 +18,7 @@ use crate::request::Request;
 use crate::response::{self, Answer};
 use crate::version::Version;
 use describe::SharedLayers;
-use selection::{Selection, has_prune_labels, switch, until};
+use selection::Selection;
 
 /// Clients before this version show an image without a name only if it has placeholders.
 const LISTS_NAMELESS: Version = Version(1, 43);
@@ -98,11 +98,11 @@ async fn remove(local: &Local, name: &str, request: Request) -> Answer {
 
 async fn prune(local: &Local, request: Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &["dangling", "label", "label!", "until"])?;
-    let (only_dangling, until) = (switch(&filters, "dangling")?.unwrap_or(true), until(&filters)?);
+    let (only_dangling, until) = (filters.switch("dangling")?.unwrap_or(true), filters.until()?);
     let chosen = |image: &ImageDetails| {
         (image.tags.is_empty() || !only_dangling)
             && until.is_none_or(|until| image.description.created.is_some_and(|created| created < until))
-            && has_prune_labels(&filters, &image.description.labels)
+            && filters.has_prune_labels(&image.description.labels)
     };
     let (removals, reclaimed_bytes) = local.images.prune(chosen).await?;
     let removals = Vec::from_iter(removals.iter().map(removed));

@@ -21,6 +21,7 @@ mod services;
 mod swarm;
 mod system;
 mod tasks;
+mod time;
 mod version;
 mod volumes;
 

@@ -1,6 +1,6 @@
 //! Streams the output of a service or a task.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use async_stream::stream;
 use bytes::Bytes;
@@ -99,29 +99,9 @@ impl Selection {
         let invalid = |_| Error::invalid(format!("invalid tail {tail:?}: expected a number of lines or all"));
         let is_all = tail.is_empty() || tail.eq_ignore_ascii_case("all");
         let lines: i32 = if is_all { -1 } else { tail.parse().map_err(invalid)? };
-        let since = time_parameter("since", request.parameter("since"))?;
+        let since = request.time("since")?;
         Ok(Self { stdout, stderr, tail: lines.try_into().ok(), since })
     }
-}
-
-/// Reads seconds since 1970, a time as in RFC 3339 in UTC, or an age such as `1h30m`. An empty text and 0 are no time.
-pub fn time_parameter(name: &str, text: &str) -> Result<Option<SystemTime>, Error> {
-    if ["", "0"].contains(&text) {
-        return Ok(None);
-    }
-    let ago = || SystemTime::now().checked_sub(humantime::parse_duration(text).ok()?);
-    let time = unix_time(text).or_else(|| humantime::parse_rfc3339_weak(text).ok()).or_else(ago);
-    let invalid = || {
-        Error::invalid(format!("invalid {name} {text:?}: expected seconds since 1970, or an age such as 10m"))
-    };
-    time.map(Some).ok_or_else(invalid)
-}
-
-/// Reads seconds with a fraction. A floating-point number would lose the nanoseconds.
-fn unix_time(text: &str) -> Option<SystemTime> {
-    let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let nanos = format!("{fraction:0<9.9}").parse().ok()?;
-    UNIX_EPOCH.checked_add(Duration::new(seconds.parse().ok()?, nanos))
 }
 
 impl Format {
@@ -144,20 +124,5 @@ impl Format {
         }
         let length = u32::try_from(data.len()).expect("a message is shorter than the limit of an answer");
         [&[stream, 0, 0, 0], &length.to_be_bytes()[..], &data].concat()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn times_keep_their_nanoseconds() {
-        let since = |text| unix_time(text).map(|time| time.duration_since(UNIX_EPOCH).unwrap().as_nanos());
-        assert_eq!(
-            ["7", "7.5", "1700000000.0000000019"].map(since),
-            [7_000_000_000, 7_500_000_000, 1_700_000_000_000_000_001].map(Some)
-        );
-        assert_eq!(["-1", "soon", "7.x", "18446744073709551615"].map(since), [None; 4]);
     }
 }

@@ -1,6 +1,6 @@
 //! The parameters and the body of a request.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
@@ -10,6 +10,7 @@ use proto::wire;
 use serde_json::Value;
 
 use crate::error::Error;
+use crate::time;
 use crate::version::Version;
 
 /// The managers take specs of 1 MiB, and JSON is longer than their encoding.
@@ -39,6 +40,12 @@ impl Request {
     /// As in Docker, all values are true but a few.
     pub fn flag(&self, name: &str) -> bool {
         !["", "0", "no", "false", "none"].iter().any(|no| no.eq_ignore_ascii_case(self.parameter(name)))
+    }
+
+    /// As in Docker, 0 is no time.
+    pub fn time(&self, name: &str) -> Result<Option<SystemTime>, Error> {
+        let text = Some(self.parameter(name)).filter(|text| !["", "0"].contains(text));
+        text.map(|text| time::parse(name, text)).transpose()
     }
 
     /// The version of the object that an update replaces.

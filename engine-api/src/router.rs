@@ -80,6 +80,10 @@ async fn route(
         (_, ["exec", ..]) => processes::route(local, method, segments, request).await,
         // `docker stack` lists them for each stack.
         ("GET", ["secrets" | "configs"]) => daemon.cluster().await.map(|_| response::list([])),
+        // `docker system prune` ends with this.
+        ("POST", ["build", "prune"]) => {
+            Ok(response::json(&serde_json::json!({ "CachesDeleted": [], "SpaceReclaimed": 0 })))
+        }
         (_, ["build" | "session" | "grpc", ..]) => Err(Error::new(
             StatusCode::NOT_IMPLEMENTED,
             "swarmd does not build images: build with BuildKit's buildctl or another daemon, then use docker load",

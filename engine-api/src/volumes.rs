@@ -4,12 +4,10 @@ use docker_json::read::Object;
 use engine::local::Local;
 use engine::local::volumes::{self, Volume, VolumeSpec};
 use http::StatusCode;
-use regex::RegexSet;
 use serde_json::{Value, json};
 
 use crate::error::Error;
 use crate::filters::Filters;
-use crate::images::selection::{has_prune_labels, switch};
 use crate::request::Request;
 use crate::response::{self, Answer};
 use crate::version::Version;
@@ -42,12 +40,11 @@ pub async fn disk_usage(local: &Local) -> Result<Vec<Value>, Error> {
 
 async fn list(local: &Local, request: Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &["dangling", "driver", "label", "name"])?;
-    let dangling = switch(&filters, "dangling")?;
-    let names = RegexSet::new(filters.values("name"));
-    let names = names.map_err(|_| Error::invalid("invalid filter 'name': expected a regular expression"))?;
+    let dangling = filters.switch("dangling")?;
+    let names = filters.names()?;
     let (volumes, warnings) = local.volumes.list().await?;
     let listed = volumes.iter().filter(|volume| {
-        (names.is_empty() || names.is_match(&volume.name))
+        names.is_match(&volume.name)
             && filters.any("driver", |driver| driver == volume.driver)
             && filters.has_labels("label", &volume.labels)
             && dangling.is_none_or(|dangling| dangling == local.volumes.users(&volume.name).is_empty())
@@ -78,8 +75,8 @@ async fn remove(local: &Local, name: &str, request: Request) -> Answer {
 
 async fn prune(local: &Local, request: Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &["all", "label", "label!"])?;
-    let all = switch(&filters, "all")?.unwrap_or(request.api_version < PRUNES_ONLY_ANONYMOUS);
-    let chosen = |volume: &Volume| (all || volume.is_anonymous) && has_prune_labels(&filters, &volume.labels);
+    let all = filters.switch("all")?.unwrap_or(request.api_version < PRUNES_ONLY_ANONYMOUS);
+    let chosen = |volume: &Volume| (all || volume.is_anonymous) && filters.has_prune_labels(&volume.labels);
     let (removed, reclaimed_bytes) = local.volumes.prune(chosen).await?;
     Ok(response::json(&json!({ "VolumesDeleted": removed, "SpaceReclaimed": reclaimed_bytes })))
 }

@@ -16,7 +16,8 @@ impl RawMode {
         let before = tcgetattr(io::stdin()).context("cannot read the settings of the terminal")?;
         let mut raw = before.clone();
         cfmakeraw(&mut raw);
-        tcsetattr(io::stdin(), SetArg::TCSANOW, &raw).context("cannot change the settings of the terminal")?;
+        tcsetattr(io::stdin(), SetArg::TCSANOW, &raw)
+            .context("cannot change the settings of the terminal")?;
         Ok(Self { before })
     }
 }

@@ -5,6 +5,7 @@ use std::time::SystemTime;
 use docker_json::timestamp;
 use engine::local::Local;
 use engine::local::containers::{Container, Health, State, Status};
+use engine::local::images::ImageDetails;
 use serde_json::{Map, Value, json};
 
 use super::{mounts, resources};
@@ -39,6 +40,9 @@ pub async fn inspect(local: &Local, container: &Container, request: Request) -> 
         "Mounts": mounts::describe(local, container),
         "NetworkSettings": network_settings(&super::networks_of(local, container).await, &spec.exposed_ports),
     });
+    if super::is_task(container) {
+        shown["Image"] = image(local, container).await.map(|image| image.id).unwrap_or_default().into();
+    }
     if request.flag("size") {
         add_sizes(local, container, &mut shown).await?;
     }
@@ -47,9 +51,15 @@ pub async fn inspect(local: &Local, container: &Container, request: Request) -> 
 
 pub async fn add_sizes(local: &Local, container: &Container, shown: &mut Value) -> Result<(), Error> {
     let written = local.containers.written_bytes(&container.id).await?;
-    let image = local.images.inspect(&container.spec.image_id).await.map_or(0, |image| image.size_bytes);
+    let image = image(local, container).await.map_or(0, |image| image.size_bytes);
     (shown["SizeRw"], shown["SizeRootFs"]) = (written.into(), (written + image).into());
     Ok(())
+}
+
+/// A task knows its image only by the name. That has a digest, unless the registry could not be asked.
+async fn image(local: &Local, container: &Container) -> Option<ImageDetails> {
+    let spec = &container.spec;
+    local.images.inspect(if super::is_task(container) { &spec.image } else { &spec.image_id }).await.ok()
 }
 
 /// The program and its arguments.

@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 use super::{config, is_task, of_user};
 use crate::error::Error;
 use crate::filters::Filters;
-use crate::images::selection::{has_prune_labels, until};
 use crate::request::Request;
 use crate::response::{self, Answer, Response};
 
@@ -61,11 +60,11 @@ pub async fn remove(local: &Local, container: Container, request: Request) -> An
 
 pub async fn prune(local: &Local, request: Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &["label", "label!", "until"])?;
-    let until = until(&filters)?;
+    let until = filters.until()?;
     let is_meant = |container: &Container| {
         !container.state.status.is_active()
             && until.is_none_or(|until| container.created < until)
-            && has_prune_labels(&filters, &container.spec.config.labels)
+            && filters.has_prune_labels(&container.spec.config.labels)
     };
     let (mut removed, mut bytes) = (Vec::new(), 0);
     for container in local.containers.list().into_iter().filter(is_meant) {

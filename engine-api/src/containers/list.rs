@@ -30,7 +30,7 @@ struct Selection {
     images: Vec<String>,
     before: Option<SystemTime>,
     since: Option<SystemTime>,
-    are_tasks: Vec<bool>,
+    is_task: Option<bool>,
 }
 
 /// The containers of users and the swarm's tasks.
@@ -87,9 +87,7 @@ impl Selection {
         if let Some(code) = filters.values("exited").iter().find(|code| code.parse::<u32>().is_err()) {
             return Err(Error::invalid(format!("invalid filter 'exited={code}': expected an exit code")));
         }
-        let names = RegexSet::new(filters.values("name"));
-        let names =
-            names.map_err(|_| Error::invalid("invalid filter 'name': expected a regular expression"))?;
+        let names = filters.names()?;
         let (mut images, mut times) = (Vec::new(), [None; 2]);
         for image in filters.values("ancestor") {
             images.extend(local.images.inspect(image).await.ok().map(|image| image.id));
@@ -99,9 +97,8 @@ impl Selection {
                 *time = Some(find(local, name).await?.created);
             }
         }
-        let are_tasks =
-            filters.choices("is-task", &[("true", true), ("1", true), ("false", false), ("0", false)])?;
-        Ok(Self { filters, names, images, before: times[0], since: times[1], are_tasks })
+        let is_task = filters.switch("is-task")?;
+        Ok(Self { filters, names, images, before: times[0], since: times[1], is_task })
     }
 
     fn has(&self, container: &Container) -> bool {
@@ -110,7 +107,7 @@ impl Selection {
         let has_name =
             || self.names.is_match(&container.name) || self.names.is_match(&format!("/{}", container.name));
         filters.any("id", |id| container.id.starts_with(id))
-            && (self.names.is_empty() || has_name())
+            && has_name()
             && filters.has_labels("label", &spec.config.labels)
             && filters.any("status", |word| word.eq_ignore_ascii_case(inspect::status_word(state.status)))
             && filters.any("health", |word| word.eq_ignore_ascii_case(health))
@@ -118,7 +115,7 @@ impl Selection {
                 .any("exited", |code| state.status == Status::Exited && code.parse() == Ok(state.exit_code))
             && filters.any("ancestor", |image| image == spec.image || self.images.contains(&spec.image_id))
             && filters.any("volume", |wanted| spec.config.mounts.iter().any(|mount| is_mount(mount, wanted)))
-            && (self.are_tasks.is_empty() || self.are_tasks.contains(&is_task(container)))
+            && self.is_task.is_none_or(|wanted| wanted == is_task(container))
             && self.before.is_none_or(|before| container.created < before)
             && self.since.is_none_or(|since| container.created > since)
     }

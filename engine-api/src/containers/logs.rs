@@ -5,7 +5,7 @@ use engine::local::containers::Container;
 use engine::logs::{LogQuery, LogSource};
 use futures_util::StreamExt;
 
-use crate::logs::{FAILURE, Format, STDERR, STDOUT, Selection, time_parameter};
+use crate::logs::{FAILURE, Format, STDERR, STDOUT, Selection};
 use crate::request::Request;
 use crate::response::{self, Answer};
 
@@ -14,7 +14,7 @@ const BATCH: usize = 256;
 
 pub fn logs(local: &Local, container: &Container, request: &Request) -> Answer {
     let Selection { stdout, stderr, tail, since } = Selection::read(request)?;
-    let until = time_parameter("until", request.parameter("until"))?;
+    let until = request.time("until")?;
     let follow = request.flag("follow") && container.state.status.has_process();
     let query = LogQuery { tail: tail.map(u64::from), since, until, follow, stdout, stderr };
     let format = Format::read(request, container.spec.config.tty);

@@ -1,7 +1,6 @@
-//! The filters of the list of images, and those that lists and prunes of all objects share.
+//! The filters of the list of images.
 
-use std::collections::BTreeMap;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use engine::local::Local;
 use engine::local::images::{ImageDetails, repository_of};
@@ -25,7 +24,7 @@ pub struct Selection {
 impl Selection {
     pub async fn read(local: &Local, request: &Request) -> Result<Self, Error> {
         let filters = Filters::parse(request.parameter("filters"), &KNOWN)?;
-        let (mut before, mut since) = (Vec::from_iter(until(&filters)?), Vec::new());
+        let (mut before, mut since) = (Vec::from_iter(filters.until()?), Vec::new());
         for (filter, times) in [("before", &mut before), ("since", &mut since)] {
             for name in filters.values(filter) {
                 times.push(created(&local.images.inspect(name).await?));
@@ -37,7 +36,7 @@ impl Selection {
         if patterns.iter().any(|pattern| pattern.len() > MAX_PATTERN_BYTES) {
             return Err(Error::invalid("invalid filter 'reference': it is longer than any name"));
         }
-        Ok(Self { dangling: switch(&filters, "dangling")?, filters, patterns, before, since })
+        Ok(Self { dangling: filters.switch("dangling")?, filters, patterns, before, since })
     }
 
     /// The image with only the names that were asked for; `None` if it is not listed.
@@ -99,45 +98,6 @@ fn is_in(class: &[u8], byte: u8) -> bool {
     }
 }
 
-/// A filter that is true or false.
-pub fn switch(filters: &Filters, name: &str) -> Result<Option<bool>, Error> {
-    let values = filters.choices(name, &[("true", true), ("1", true), ("false", false), ("0", false)])?;
-    match values.contains(&true) && values.contains(&false) {
-        true => Err(Error::invalid(format!("invalid filter '{name}': it is both true and false"))),
-        false => Ok(values.first().copied()),
-    }
-}
-
-/// Returns whether the filters `label` and `label!` let a prune remove an object. As in Docker, it stays only if it has all of `label!`.
-pub fn has_prune_labels(filters: &Filters, labels: &BTreeMap<String, String>) -> bool {
-    filters.has_labels("label", labels)
-        && (filters.values("label!").is_empty() || !filters.has_labels("label!", labels))
-}
-
-/// The filter `until`: seconds since 1970, a date, or a duration before now.
-pub fn until(filters: &Filters) -> Result<Option<SystemTime>, Error> {
-    match filters.values("until") {
-        [] => Ok(None),
-        [text] => time(text, SystemTime::now()).map(Some).ok_or_else(|| {
-            Error::invalid(format!(
-                "invalid filter 'until={text}': expected a duration such as 24h, a time such as 2026-01-31T12:00:00Z, or seconds \
-                 since 1970"
-            ))
-        }),
-        _ => Err(Error::invalid("invalid filter 'until': it is there more than once")),
-    }
-}
-
-fn time(text: &str, now: SystemTime) -> Option<SystemTime> {
-    if let Ok(seconds) = text.parse() {
-        return SystemTime::UNIX_EPOCH.checked_add(Duration::try_from_secs_f64(seconds).ok()?);
-    }
-    match humantime::parse_duration(text) {
-        Ok(duration) => now.checked_sub(duration),
-        Err(_) => text.parse::<prost_types::Timestamp>().ok()?.try_into().ok(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -153,17 +113,6 @@ mod tests {
         for pattern in ["", "web", "*", "me/web:2", "me?web", "me/we", "me/web:[", "m[x-z]/web"] {
             assert!(!fits_name(pattern, "me/web:1"), "{pattern}");
         }
-    }
-
-    #[test]
-    fn a_time_is_a_number_a_date_or_a_duration() {
-        let at = |seconds| Some(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds));
-        let read = |text| time(text, at(10_000).unwrap());
-        assert_eq!(
-            ["7", "1h30m", "1970-01-02", "1970-01-01T01:00:07+01:00"].map(read),
-            [7, 4600, 86_400, 7].map(at)
-        );
-        assert_eq!(["", "soon", "-1", "NaN", "1e99"].map(read), [None; 5]);
     }
 
     proptest! {
