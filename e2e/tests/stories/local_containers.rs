@@ -166,7 +166,7 @@ fn only_clients_with_a_certificate_are_served_over_tcp(docker: &Docker<'_>) {
     let client = format!("{} --config {folder}/docker-config --host tcp://127.0.0.1:2376", docker.client);
     let count =
         |flags: &str| host.sh(&format!("printf abc | {client} {flags} run --rm -i {} wc -c", docker.image));
-    assert_eq!(count(&format!("--tlsverify {}", tls("own"))).ok(), "3\n");
+    assert_eq!(count(&format!("--tlsverify {}", tls("own"))).ok(), "3");
     for flags in [
         format!("--tlsverify {}", tls("other")),
         format!("--tlsverify --tlscacert {folder}/own-ca.pem"),
