@@ -2,6 +2,7 @@
 
 use std::io::Read;
 use std::thread;
+use std::time::SystemTime;
 
 use e2e::engine_api::clients;
 use e2e::{Host, Lab, Output, TIMEOUT, open_files, wait};
@@ -241,8 +242,9 @@ fn a_container_goes_through_all_states(docker: &Docker<'_>) {
     docker.ok("kill death");
     assert_eq!(docker.ok("wait death"), "137");
     docker.ok("rm death");
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs_f64();
     let events =
-        docker.ok(&format!("events --since 1 --until 0s --filter container={id} --format {{{{.Action}}}}"));
+        docker.ok(&format!("events --since 1 --until {now} --filter container={id} --format {{{{.Action}}}}"));
     let expected =
         "create start update kill kill die stop start restart pause rename unpause kill die destroy";
     assert_eq!(events.replace('\n', " "), expected);
