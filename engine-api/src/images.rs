@@ -5,7 +5,7 @@ mod describe;
 mod progress;
 mod pull;
 mod push;
-pub mod selection;
+mod selection;
 
 use engine::local::Local;
 use engine::local::images::{ImageDetails, Removal, RemoveError};

@@ -17,7 +17,6 @@ use serde_json::json;
 use crate::daemon::Daemon;
 use crate::error::Error;
 use crate::filters::Filters;
-use crate::images::selection;
 use crate::request::Request;
 use crate::response::{self, Answer};
 
@@ -51,25 +50,24 @@ struct Summary<'a> {
 async fn list(daemon: &Daemon, networks: &LocalNetworks, request: Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &FILTERS)?;
     let built_in = filters.choices("type", &[("custom", false), ("builtin", true)])?;
-    let dangling =
-        filters.choices("dangling", &[("true", true), ("1", true), ("false", false), ("0", false)])?;
+    let (dangling, names) = (filters.switch("dangling")?, filters.names()?);
     let has_scope = |scope: &str| filters.any("scope", |wanted| wanted.eq_ignore_ascii_case(scope));
     let matches = |it: Summary<'_>| {
         filters.any("id", |prefix| it.id.starts_with(prefix))
-            && filters.any("name", |pattern| has_name(it.name, pattern))
+            && names.is_match(it.name)
             && filters.has_labels("label", it.labels)
             && filters.any("driver", |driver| driver == it.driver)
             && has_scope(it.scope)
             && (built_in.is_empty()
                 || built_in.contains(&(it.scope == LOCAL && networks::is_built_in(it.name))))
-            && (dangling.is_empty() || dangling.contains(&it.is_dangling))
+            && dangling.is_none_or(|wanted| wanted == it.is_dangling)
     };
     let mut of_swarm = if has_scope(SWARM) {
         swarm::list(daemon, Vec::new(), filters.values("id").to_vec()).await?
     } else {
         Vec::new()
     };
-    let unused = if dangling.is_empty() { BTreeSet::new() } else { swarm::unused(daemon, &of_swarm).await? };
+    let unused = if dangling.is_none() { BTreeSet::new() } else { swarm::unused(daemon, &of_swarm).await? };
     if of_swarm.is_empty() {
         of_swarm.extend(networks.overlays().iter().map(|(overlay, _)| Network::clone(&overlay.network)));
     }
@@ -92,17 +90,6 @@ async fn list(daemon: &Daemon, networks: &LocalNetworks, request: Request) -> An
     });
     let of_machine = of_machine.map(|network| local::to_json(&network, &[]));
     Ok(response::list(of_machine.chain(of_swarm.map(docker_json::network::listed))))
-}
-
-/// The pattern is a part of the name. Scripts anchor it as in a regular expression to get one network.
-fn has_name(name: &str, pattern: &str) -> bool {
-    let part = pattern.trim_start_matches('^').trim_end_matches('$');
-    match (pattern.starts_with('^'), pattern.ends_with('$')) {
-        (true, true) => name == part,
-        (true, false) => name.starts_with(part),
-        (false, true) => name.ends_with(part),
-        (false, false) => name.contains(part),
-    }
 }
 
 enum Found {
@@ -190,9 +177,9 @@ async fn remove(daemon: &Daemon, networks: &LocalNetworks, name: &str) -> Answer
 /// A network that cannot be removed is passed over, since somebody has begun to use it. Config-only networks stay, as in Docker.
 async fn prune(daemon: &Daemon, networks: &LocalNetworks, request: Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &PRUNE_FILTERS)?;
-    let until = selection::until(&filters)?;
+    let until = filters.until()?;
     let is_chosen = |labels: &BTreeMap<String, String>, created| {
-        selection::has_prune_labels(&filters, labels) && until.is_none_or(|until| created <= until)
+        filters.has_prune_labels(labels) && until.is_none_or(|until| created <= until)
     };
     let of_swarm = swarm::list(daemon, Vec::new(), Vec::new()).await?;
     let unused = swarm::unused(daemon, &of_swarm).await?;

@@ -243,8 +243,8 @@ fn a_container_goes_through_all_states(docker: &Docker<'_>) {
     assert_eq!(docker.ok("wait death"), "137");
     docker.ok("rm death");
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs_f64();
-    let events =
-        docker.ok(&format!("events --since 1 --until {now} --filter container={id} --format {{{{.Action}}}}"));
+    let events = docker
+        .ok(&format!("events --since 1 --until {now} --filter container={id} --format {{{{.Action}}}}"));
     let expected =
         "create start update kill kill die stop start restart pause rename unpause kill die destroy";
     assert_eq!(events.replace('\n', " "), expected);
