@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use futures_util::future::OptionFuture;
 use proto::with_causes;
 
 use super::registry::{Entry, Turn};
@@ -115,8 +116,10 @@ impl UserContainers {
     }
 
     pub(super) async fn finish_run(&self, entry: &Entry, turn: &mut Turn, exit: &Exit) {
-        self.release_parts(entry).await;
         let container = entry.get();
+        // Both mostly wait, so `--rm` begins here. It repeats this step, and reports an error then.
+        let removal = is_removed_at_end(entry, turn).then(|| self.parts.runtime.remove(&entry.id));
+        tokio::join!(self.release_parts(entry), OptionFuture::from(removal));
         let length = container.state.started.and_then(|started| exit.at.duration_since(started).ok());
         let length = length.unwrap_or_default();
         turn.short_runs = if length < restart::LONG_RUN { turn.short_runs.saturating_add(1) } else { 0 };
@@ -167,7 +170,7 @@ impl UserContainers {
 
     /// Obeys `--rm`.
     pub(super) async fn remove_if_wanted(&self, entry: &Entry, turn: &Turn) {
-        if entry.get().spec.auto_remove && turn.restarts_in_progress == 0 {
+        if is_removed_at_end(entry, turn) {
             warn_if_failed(
                 &entry.id,
                 "remove a container that has ended",
@@ -175,6 +178,10 @@ impl UserContainers {
             );
         }
     }
+}
+
+fn is_removed_at_end(entry: &Entry, turn: &Turn) -> bool {
+    entry.get().spec.auto_remove && turn.restarts_in_progress == 0
 }
 
 pub(super) fn begin_run(state: &mut State, started: Started, time: SystemTime, restarts: u32) {
