@@ -2,6 +2,8 @@
 
 mod config;
 mod create;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
 mod host_config;
 mod inspect;
 mod lifecycle;

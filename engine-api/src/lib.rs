@@ -33,6 +33,8 @@ use tokio::net::UnixListener;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+#[cfg(any(test, feature = "fuzzing"))]
+pub use containers::fuzzing;
 use daemon::Daemon;
 
 const MAX_CONNECTIONS: usize = 4096;

@@ -62,7 +62,8 @@ pub fn grace(seconds: i64) -> Duration {
 
 /// Turns `80` into `80/tcp`.
 pub fn with_protocol(port: &str) -> String {
-    if port.contains('/') { port.to_ascii_lowercase() } else { format!("{port}/tcp") }
+    let protocol = if port.contains('/') { "" } else { "/tcp" };
+    port.to_ascii_lowercase() + protocol
 }
 
 /// The entrypoint and the command. An own entrypoint drops the image's command, and `[""]` stands for none.

@@ -1,9 +1,9 @@
 //! Turns the request to create a container into its spec.
 
-use docker_json::read::Object;
+use docker_json::read::{self, Object};
 use engine::local::Local;
 use engine::local::containers::{NewContainer, Spec};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{config, host_config, mounts, networking, resources};
 use crate::error::Error;
@@ -21,13 +21,11 @@ pub async fn create(local: &Local, mut request: Request) -> Answer {
     let image = local.images.inspect(&image_name).await?;
     let mut spec = Spec { image: image_name, image_id: image.id, ..Spec::default() };
     spec.config.image = image.reference;
-    let shown_config = config::read(&json, &Object::new(&image.config)?, &mut spec)?;
-    host_config::read(&host, &mut spec)?;
-    resources::read(&host, &mut spec)?;
-    let declared = shown_config["Volumes"].as_object().into_iter().flat_map(|targets| targets.keys());
+    read_settings(&json, &image.config, &mut spec)?;
+    let declared =
+        spec.description["Config"]["Volumes"].as_object().into_iter().flat_map(|targets| targets.keys());
     let mounts = mounts::read(local, &host, declared)?;
     let networking = networking::read(local, &json, &mut spec)?;
-    spec.description = json!({ "Config": shown_config, "HostConfig": host_config::describe(&host)? });
 
     let mut warnings = Vec::new();
     if host.get::<String>("NetworkMode")? == "host" && !networking.ports.is_empty() {
@@ -43,6 +41,16 @@ pub async fn create(local: &Local, mut request: Request) -> Answer {
     };
     let id = local.containers.create(new).await?;
     Ok(response::created(&json!({ "Id": id, "Warnings": warnings })))
+}
+
+/// Reads all settings that name no other object. `image` has the defaults.
+pub fn read_settings(json: &Object<'_>, image: &Value, spec: &mut Spec) -> Result<(), read::Error> {
+    let host = json.object("HostConfig")?;
+    let shown_config = config::read(json, &Object::new(image)?, spec)?;
+    host_config::read(&host, spec)?;
+    resources::read(&host, spec)?;
+    spec.description = json!({ "Config": shown_config, "HostConfig": host_config::describe(&host)? });
+    Ok(())
 }
 
 /// swarmd keeps only the variant of an image that runs on this machine.

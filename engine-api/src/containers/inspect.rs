@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use docker_json::timestamp;
 use engine::local::Local;
-use engine::local::containers::{Container, Health, State, Status};
+use engine::local::containers::{Container, Health, Spec, State, Status};
 use engine::local::images::ImageDetails;
 use serde_json::{Map, Value, json};
 
@@ -19,11 +19,6 @@ const NEVER: &str = "0001-01-01T00:00:00Z";
 
 pub async fn inspect(local: &Local, container: &Container, request: Request) -> Answer {
     let (spec, program) = (&container.spec, program(container));
-    let mut host_config = spec.description["HostConfig"].clone();
-    resources::describe(spec, &mut host_config);
-    if let Some(other) = &spec.network_of {
-        host_config["NetworkMode"] = format!("container:{other}").into();
-    }
     let mut shown = json!({
         "Id": container.id,
         "Name": format!("/{}", container.name),
@@ -36,7 +31,7 @@ pub async fn inspect(local: &Local, container: &Container, request: Request) -> 
         "Platform": "linux",
         "ExecIDs": Some(local.processes.exec_ids(&container.id)).filter(|ids| !ids.is_empty()),
         "Config": config(container),
-        "HostConfig": host_config,
+        "HostConfig": host_config(spec),
         "Mounts": mounts::describe(local, container),
         "NetworkSettings": network_settings(&super::networks_of(local, container).await, &spec.exposed_ports),
     });
@@ -80,7 +75,16 @@ pub fn status_word(status: Status) -> &'static str {
     }
 }
 
-fn config(container: &Container) -> Value {
+pub fn host_config(spec: &Spec) -> Value {
+    let mut shown = spec.description["HostConfig"].clone();
+    resources::describe(spec, &mut shown);
+    if let Some(other) = &spec.network_of {
+        shown["NetworkMode"] = format!("container:{other}").into();
+    }
+    shown
+}
+
+pub fn config(container: &Container) -> Value {
     let (spec, config) = (&container.spec, &container.spec.config);
     let exposed = Map::from_iter(spec.exposed_ports.iter().map(|port| (port.clone(), json!({}))));
     let mut shown = json!({

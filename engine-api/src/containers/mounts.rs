@@ -79,7 +79,7 @@ impl Mounts {
         })
     }
 
-    fn targets(&self) -> BTreeSet<PathBuf> {
+    pub(super) fn targets(&self) -> BTreeSet<PathBuf> {
         let of_volumes = self.volumes.iter().map(|mount| &mount.target);
         of_volumes.chain(self.others.iter().map(|mount| &mount.target)).cloned().collect()
     }
@@ -94,7 +94,7 @@ impl Mounts {
     }
 
     /// Reads `[source:]target[:options]`. A source that is no absolute path is the name of a volume.
-    fn add_bind(&mut self, text: &str) -> Result<(), String> {
+    pub(super) fn add_bind(&mut self, text: &str) -> Result<(), String> {
         let (source, target, options) = match Vec::from_iter(text.split(':'))[..] {
             [target] => (None, target, ""),
             [source, target] if !source.is_empty() => (Some(source), target, ""),
@@ -226,8 +226,6 @@ pub fn describe(local: &Local, container: &Container) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use proptest::prelude::*;
-
     use super::*;
 
     fn bind(text: &str) -> Result<Mounts, String> {
@@ -248,16 +246,6 @@ mod tests {
         assert_eq!(bind("/b").unwrap().volumes[0].volume.name, None);
         for text in ["", "b", ":/b", "/a:ro", "/a:/b:ro,rw", "/a:/b:nocopy", "db:/b:shared", "/a:/b:ro:z"] {
             assert!(bind(text).is_err(), "{text}");
-        }
-    }
-
-    proptest! {
-        #[test]
-        fn any_text_is_refused_or_one_mount_with_an_absolute_target(text in "(/|:|,|ro|rw|db|nocopy|slave|.){0,9}") {
-            if let Ok(mounts) = bind(&text) {
-                prop_assert_eq!(mounts.volumes.len() + mounts.others.len(), 1);
-                prop_assert!(mounts.targets().iter().all(|target| target.is_absolute()));
-            }
         }
     }
 }

@@ -1,0 +1,63 @@
+//! The properties of the readers of containers. See `docs/fuzzing.md`.
+
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+use docker_json::read::Object;
+use engine::local::containers::{Container, Spec, State};
+use fuzz_target::{Target, texts};
+use serde_json::Value;
+
+use super::mounts::Mounts;
+use super::{create, inspect};
+
+pub const TARGETS: &[Target] = &[
+    Target { name: "container-json", seeds: || texts(&[CONTAINER]), check: round_trip },
+    Target { name: "binds", seeds: || texts(&["/a", "db:/b:ro,nocopy", "/a//b/:/c:rslave,Z"]), check: bind },
+];
+
+const CONTAINER: &str = r#"{
+"Hostname":"h","Domainname":"d","User":"u","Tty":true,"OpenStdin":true,"Env":["A=1","B"],"Cmd":"c","Entrypoint":["e"],
+"ExposedPorts":{"80":{},"53/UDP":{}},"Volumes":{"/v":{}},"WorkingDir":"/","Labels":{"a":""},"StopSignal":"INT","StopTimeout":-1,
+"Healthcheck":{"Test":["CMD","t"],"Interval":1000000,"Retries":2},
+"HostConfig":{"Memory":9000000,"MemorySwap":-1,"NanoCpus":5,"PidsLimit":-1,"CpusetCpus":"0","PidMode":"host","ShmSize":1,
+ "RestartPolicy":{"Name":"on-failure","MaximumRetryCount":3},"ExtraHosts":["a:::1","b=host-gateway"],"DnsSearch":["s"],
+ "Ulimits":[{"Name":"nofile","Soft":1,"Hard":2}],"Devices":[{"PathOnHost":"/dev/fuse"}],"MemorySwappiness":-1,
+ "LogConfig":{"Type":"json-file","Config":{"max-size":"1k"}},"SecurityOpt":["no-new-privileges","seccomp=unconfined"]}}"#;
+
+/// The settings are the same after they were inspected and sent again.
+fn round_trip(input: &[u8]) -> Option<()> {
+    let shown = inspected(&serde_json::from_slice(input).ok()?)?;
+    assert_eq!(inspected(&shown), Some(shown));
+    Some(())
+}
+
+fn inspected(request: &Value) -> Option<Value> {
+    let mut spec = Spec::default();
+    create::read_settings(&Object::new(request).ok()?, &Value::Null, &mut spec).ok()?;
+    let (id, name) = Default::default();
+    let container =
+        Container { id, name, created: UNIX_EPOCH, spec: Arc::new(spec), state: State::default() };
+    let mut shown = inspect::config(&container);
+    shown["HostConfig"] = inspect::host_config(&container.spec);
+    Some(shown)
+}
+
+/// A text is one mount, whose target is absolute.
+fn bind(input: &[u8]) -> Option<()> {
+    let mut mounts = Mounts::default();
+    mounts.add_bind(str::from_utf8(input).ok()?).ok()?;
+    assert_eq!(mounts.volumes.len() + mounts.others.len(), 1);
+    assert!(mounts.targets().iter().all(|target| target.is_absolute()));
+    Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn properties_hold_for_edited_seeds() {
+        TARGETS.iter().for_each(Target::test);
+    }
+}
