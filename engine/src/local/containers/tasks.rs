@@ -76,9 +76,22 @@ impl SwarmTasks {
 
     /// The swarm sees a task that has ended, and replaces it as the service's restart policy says.
     pub async fn stop(&self, id: &str, options: StopOptions) -> Result<(), Error> {
-        match self.runtime.stop(id, options.signal, options.grace.unwrap_or(GRACE)).await {
-            // The swarm has removed the container before this call has seen its end.
-            Ok(()) | Err(runtime::Error::NoSuchContainer { .. }) => Ok(()),
+        // `Runtime::stop` would also free the container, which the task's runner does at the same time.
+        let ended = || self.runtime.exit_code(ProcessId { container: id, exec: "" });
+        let stop = async {
+            let signal =
+                if let Some(signal) = options.signal { signal } else { self.runtime.stop_signal(id).await? };
+            self.runtime.kill(id, signal).await?;
+            if tokio::time::timeout(options.grace.unwrap_or(GRACE), ended()).await.is_err() {
+                self.runtime.kill(id, Signal::KILL).await?;
+                ended().await;
+            }
+            Ok(())
+        };
+        match stop.await {
+            Ok(()) | Err(runtime::Error::NoSuchContainer { .. } | runtime::Error::NotRunning { .. }) => {
+                Ok(())
+            }
             Err(error) => Err(error.into()),
         }
     }

@@ -131,7 +131,7 @@ impl Containerd {
         }
     }
 
-    async fn stop_signal(&self, id: &str) -> Result<Signal, Error> {
+    pub(crate) async fn stop_signal(&self, id: &str) -> Result<Signal, Error> {
         let record = self.record(id).await?.ok_or_else(|| Error::NoSuchContainer { id: id.to_owned() })?;
         let own = record.stop_signal.and_then(|number| number.to_string().parse().ok());
         Ok(own.unwrap_or(Signal::TERM))
