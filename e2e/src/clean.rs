@@ -79,6 +79,7 @@ pub fn remove(name: &str) {
 pub(crate) fn kill(cgroup: &str, folder: &Path) {
     let path = format!("{}/", folder.display());
     process::kill_all(&path, || process::with_command_line(&path));
+    process::thaw(cgroup);
     process::kill_all(cgroup, || process::in_cgroup(cgroup));
     remove_shim_leftovers(folder);
     remove_keys(folder);

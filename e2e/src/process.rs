@@ -69,6 +69,16 @@ fn is_in_exec(pid: i32) -> bool {
     !matches!(state.as_str(), "Z" | "X") && flags.parse().is_ok_and(|flags: u32| flags & PF_KTHREAD == 0)
 }
 
+/// Resumes the paused containers below the cgroup `name`. With version 1 of cgroups, SIGKILL does not end them.
+pub(crate) fn thaw(name: &str) {
+    for state in
+        cgroups(name).into_iter().map(|folder| folder.join("freezer.state")).filter(|state| state.exists())
+    {
+        // An error means that the container has ended.
+        let _ = fs::write(state, "THAWED");
+    }
+}
+
 /// Returns the processes in the cgroup `name` and those below it, in every hierarchy.
 pub(crate) fn in_cgroup(name: &str) -> BTreeSet<i32> {
     let lists = cgroups(name).into_iter().map(|folder| folder.join("cgroup.procs"));
