@@ -26,9 +26,11 @@ struct Answer {
 
 impl Pings {
     pub fn start(netns: &Path, target: &str) -> Self {
+        // At the higher rate `ping` polls without a pause, and takes the guest's one processor from the tests.
+        let interval = if std::env::var_os("IN_GUEST").is_some() { "0.05" } else { "0.01" };
         let mut ping = Command::new("nsenter")
             .arg(format!("--net={}", netns.display()))
-            .args(["ping", "-n", "-D", "-i", "0.01", target])
+            .args(["ping", "-n", "-D", "-i", interval, target])
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
