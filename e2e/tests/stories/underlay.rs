@@ -158,8 +158,11 @@ fn tasks_report_ports_and_devices_in_use_and_start_once_they_are_free() {
     let lab = Lab::swarm("ports and devices in use", 1, 1);
     let (h1, h2) = (lab.host(1), lab.host(2));
     h1.create_network("net", "10.0.9.0/24");
-    let vni = &h1.inspect("network", "net")["Options"]["com.docker.network.driver.overlay.vxlanid_list"];
-    let vni = vni.as_str().unwrap();
+    // The allocator gives a network its identifier after `network create` has returned.
+    let vni = wait("the network's VXLAN identifier", TIMEOUT, || {
+        let options = h1.inspect("network", "net")["Options"].take();
+        options["com.docker.network.driver.overlay.vxlanid_list"].as_str().map(str::to_owned).ok_or(options)
+    });
     let other = format!("ip link add other type vxlan id {vni} dstport 4789 local {}", h2.addr());
     let placed = ["--constraint", "node.hostname==h2", "--restart-delay", "100ms", "--network", "net"];
     let create = || {
