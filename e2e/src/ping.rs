@@ -10,10 +10,13 @@ use std::time::{Duration, Instant};
 
 use socket2::{Domain, Protocol, Socket, Type};
 
+use crate::guest;
 use crate::task::TaskProcess;
 
-/// The time between two pings.
-const INTERVAL: Duration = Duration::from_millis(10);
+/// The time between two pings. In a guest, 100 pings a second would take a third of its processor.
+fn interval() -> Duration {
+    Duration::from_millis(if guest::in_guest() { 25 } else { 10 })
+}
 
 /// The time limit for the last answers.
 const LAST_ANSWERS: Duration = Duration::from_secs(1);
@@ -53,12 +56,12 @@ impl Ping {
             rustix::process::setpriority_process(None, -19).expect("tests run as root");
             while !stopped.load(Ordering::Relaxed) {
                 echoes.request();
-                thread::sleep(INTERVAL);
+                thread::sleep(interval());
                 echoes.receive();
             }
             let end = Instant::now();
             while !echoes.missing.is_empty() && end.elapsed() < LAST_ANSWERS {
-                thread::sleep(INTERVAL);
+                thread::sleep(interval());
                 echoes.receive();
             }
             PingReport { sent: echoes.sent, lost: echoes.missing.into_iter().collect() }
@@ -74,7 +77,7 @@ impl Ping {
     /// nothing.
     #[track_caller]
     pub fn finish(self) -> PingReport {
-        let due = (self.started.elapsed().as_millis() / INTERVAL.as_millis()) as u64;
+        let due = (self.started.elapsed().as_millis() / interval().as_millis()) as u64;
         let report = self.finish_unhurried();
         assert!(report.sent * 2 >= due, "only {} of {due} pings were sent", report.sent);
         report

@@ -14,7 +14,7 @@ fn in_a_guest() {
     }
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/guest/run");
     let mut guest = Command::new(script)
-        .args(["-m", "2G", "-t", "860", "--"])
+        .args(["-m", "2G", "-t", "570", "--"])
         .arg(std::env::current_exe().unwrap())
         .args(["--ignored", "--test-threads=2"])
         .args(MODULES)
