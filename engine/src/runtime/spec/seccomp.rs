@@ -4,6 +4,8 @@
 //! the list, and this module the rules for calls whose arguments matter. The OCI runtime ignores names that it does not
 //! know.
 
+mod x32;
+
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
@@ -75,7 +77,9 @@ fn allowed(capabilities: &BTreeSet<String>) -> BTreeSet<&'static str> {
 
 fn architectures() -> &'static [&'static str] {
     match std::env::consts::ARCH {
-        "x86_64" => &["SCMP_ARCH_X86_64", "SCMP_ARCH_X86", "SCMP_ARCH_X32"],
+        "x86_64" if x32::may_be_enabled() => &["SCMP_ARCH_X86_64", "SCMP_ARCH_X86", "SCMP_ARCH_X32"],
+        // The filter kills a program that makes a call of an architecture that is not listed.
+        "x86_64" => &["SCMP_ARCH_X86_64", "SCMP_ARCH_X86"],
         "aarch64" => &["SCMP_ARCH_AARCH64", "SCMP_ARCH_ARM"],
         _ => &[],
     }
