@@ -46,6 +46,7 @@ mod packet_path;
 mod plan;
 mod ports;
 mod probe;
+mod proxy;
 mod report;
 mod route;
 mod route_changes;

@@ -3,24 +3,19 @@
 //! The kernel translates most connections before they reach the socket. The socket relays the others: those between the
 //! address families, those to `::1`, and those from a bridge whose sandboxes must not reach each other.
 
-use std::collections::HashMap;
 use std::fs::File;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::Arc;
-use std::time::Duration;
 
-use futures_util::stream::{FuturesUnordered, StreamExt};
 use nix::errno::Errno;
-use socket2::{Domain, Protocol, SockRef, Socket, Type};
+use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
-use tokio::time::sleep;
 
 use super::PortForward;
 use crate::error::Error;
 use crate::netdriver::Netdriver;
-use crate::ports::relay::{MAX_CONNECTIONS, PAUSE, receive, relay_replies, tcp_socket, udp_socket};
 use crate::ports::{Port, Transport, programs};
+use crate::proxy::{self, tcp_socket, udp_socket};
 use crate::{netns, sockets};
 
 const BACKLOG: i32 = 1024;
@@ -108,66 +103,21 @@ impl PortSocket {
     /// Relays to `target` until the future is dropped.
     pub async fn relay(self, target: SocketAddr) {
         match &self.bound {
-            Bound::Tcp(listener) => self.relay_tcp(listener, target).await,
-            Bound::Udp(socket) => self.relay_udp(socket, target).await,
+            Bound::Tcp(listener) => match proxy::serve_tcp(listener, |_| self.connect(target)).await {},
+            Bound::Udp(socket) => match proxy::serve_udp(socket, |_| self.open_flow(target)).await {},
             Bound::Sctp(_) => std::future::pending().await,
         }
     }
 
-    async fn relay_tcp(&self, listener: &TcpListener, target: SocketAddr) {
-        let mut connections = FuturesUnordered::new();
-        loop {
-            tokio::select! {
-                accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
-                    Ok((client, _)) => connections.push(self.relay_connection(client, target)),
-                    Err(_) => sleep(PAUSE).await,
-                },
-                Some(()) = connections.next() => {}
-            }
-        }
+    async fn connect(&self, target: SocketAddr) -> io::Result<TcpStream> {
+        let socket = netns::run_in(self.host.as_ref(), move || tcp_socket(target.ip())).await??;
+        socket.connect(target).await
     }
 
-    async fn relay_connection(&self, mut client: TcpStream, target: SocketAddr) {
-        let relayed = async {
-            let socket = netns::run_in(self.host.as_ref(), move || tcp_socket(target.ip())).await??;
-            let mut program = socket.connect(target).await?;
-            for stream in [&client, &program] {
-                stream.set_nodelay(true)?;
-                SockRef::from(stream).set_keepalive(true)?;
-            }
-            tokio::io::copy_bidirectional(&mut client, &mut program).await
-        };
-        if relayed.await.is_err() {
-            // The client gets a reset, so that it does not take the end of the connection for that of the data.
-            let _ = SockRef::from(&client).set_linger(Some(Duration::ZERO));
-        }
-    }
-
-    async fn relay_udp(&self, socket: &UdpSocket, target: SocketAddr) {
-        let mut flows: HashMap<SocketAddr, Arc<UdpSocket>> = HashMap::new();
-        let mut replies = FuturesUnordered::new();
-        loop {
-            tokio::select! {
-                Some(peer) = replies.next() => drop(flows.remove(&peer)),
-                received = receive(socket) => {
-                    let Ok((datagram, peer)) = received else { continue };
-                    if !flows.contains_key(&peer) && flows.len() < MAX_CONNECTIONS && let Ok(flow) = self.open_flow(target).await {
-                        replies.push(relay_replies(Arc::clone(&flow), socket, peer));
-                        flows.insert(peer, flow);
-                    }
-                    // Datagrams may be lost, so there is nothing to do about an error.
-                    if let Some(flow) = flows.get(&peer) {
-                        let _ = flow.send(&datagram).await;
-                    }
-                }
-            }
-        }
-    }
-
-    async fn open_flow(&self, target: SocketAddr) -> io::Result<Arc<UdpSocket>> {
+    async fn open_flow(&self, target: SocketAddr) -> Option<UdpSocket> {
         let any: IpAddr =
             if target.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
         let open = move || udp_socket(SocketAddr::new(any, 0), Some(target));
-        netns::run_in(self.host.as_ref(), open).await?.map(Arc::new)
+        netns::run_in(self.host.as_ref(), open).await.ok()?.ok()
     }
 }
