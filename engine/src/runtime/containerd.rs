@@ -32,7 +32,7 @@ use tonic::Code;
 
 use super::cgroup::Cgroups;
 use super::client::{Client, NAMESPACE, failed};
-use super::images::Images;
+use super::images::{Images, Requester};
 use super::rootfs::RootFs;
 use super::supervisor::Supervisor;
 use super::{
@@ -223,7 +223,7 @@ impl Runtime for Containerd {
         auth: Option<&RegistryAuth>,
         progress: &watch::Sender<PullProgress>,
     ) -> Result<ResolvedImage, Error> {
-        self.images.pull(image, auth, progress).await
+        self.images.pull(image, auth, Requester::Swarm, progress).await
     }
 
     async fn resolve_image(&self, image: &str, auth: Option<&RegistryAuth>) -> Result<String, Error> {

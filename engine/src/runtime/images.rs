@@ -68,7 +68,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The rules for pulls and names differ between the swarm and the users of Docker's API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-enum Requester {
+pub(crate) enum Requester {
     Swarm,
     User,
 }
@@ -107,30 +107,17 @@ impl Images {
         Ok(Self { shared: Arc::new(shared), pulls: SharedPulls::default(), leases: Leases::default() })
     }
 
-    pub(super) async fn pull(
+    pub(crate) async fn pull(
         &self,
         image: &str,
         auth: Option<&RegistryAuth>,
-        progress: &watch::Sender<PullProgress>,
-    ) -> Result<ResolvedImage, Error> {
-        let name = Name::parse(image)?;
-        let auth = login_for(&name, auth);
-        let key = (name.full(), auth.cloned(), Requester::Swarm);
-        let (shared, auth) = (self.shared.clone(), auth.cloned());
-        self.pulls.join(key, progress, |handle| shared.pull(name, auth, handle)).await
-    }
-
-    /// Like [`pull`](Self::pull), but a local image is no substitute for the registry's answer.
-    pub(crate) async fn pull_for_user(
-        &self,
-        image: &str,
-        auth: Option<&RegistryAuth>,
+        requester: Requester,
         progress: &watch::Sender<PullProgress>,
     ) -> Result<ResolvedImage, Error> {
         let name = Name::parse(image)?;
         let (shared, auth) = (self.shared.clone(), login_for(&name, auth).cloned());
-        let key = (name.full(), auth.clone(), Requester::User);
-        self.pulls.join(key, progress, |handle| shared.pull_for_user(name, auth, handle)).await
+        let key = (name.full(), auth.clone(), requester);
+        self.pulls.join(key, progress, |handle| shared.pull(name, auth, requester, handle)).await
     }
 
     /// The digest to which the image's name leads in its registry. A user waits for it, and can go on without it.

@@ -7,7 +7,8 @@ use tokio::sync::watch;
 
 use super::{ImageStore, lookup};
 use crate::runtime::images::{
-    CatalogEntry, LayerProgress, Loaded, Name, Pushed, RegistryError, SavedArchive, repository_of, short_name,
+    CatalogEntry, LayerProgress, Loaded, Name, Pushed, RegistryError, Requester, SavedArchive, repository_of,
+    short_name,
 };
 use crate::runtime::{Error, PullProgress, RegistryAuth};
 
@@ -31,7 +32,7 @@ impl ImageStore {
     ) -> Result<Pulled, Error> {
         let full = Name::parse(name)?.full();
         let catalog = self.images().catalog().await?;
-        let digest = self.images().pull_for_user(name, auth, progress).await?.digest;
+        let digest = self.images().pull(name, auth, Requester::User, progress).await?.digest;
         let is_new = !lookup::find(&catalog, &full).is_ok_and(|before| before.image.id() == digest);
         let name = short_name(&full).to_owned();
         self.publish("pull", &name, repository_of(&name));

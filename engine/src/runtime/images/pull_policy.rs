@@ -15,48 +15,31 @@ use crate::runtime::{Error, PullPhase, RegistryAuth, ResolvedImage};
 use crate::timed::timed;
 
 impl Shared {
-    pub(super) async fn pull_for_user(
-        self: Arc<Self>,
-        name: Name,
-        auth: Option<RegistryAuth>,
-        handle: PullHandle,
-    ) -> Result<ResolvedImage, Error> {
-        let request = || self.registries.resolve(&name, auth.as_ref(), false);
-        let (session, top) = tokio::select! {
-            resolved = Retry::first_contact(handle.progress()).repeat(request) => resolved?,
-            () = handle.until_cancelled() => return Err(cancelled(&name)),
-        };
-        let digest = top.digest.clone();
-        let is_present = self.digest_of(&name).await?.is_some_and(|present| present == digest);
-        if !is_present || self.info(&name, &digest).await?.is_none() {
-            self.download(&name, session, top, &handle, Requester::User).await?;
-        }
-        Ok(done(&name, &digest, &handle))
-    }
-
     pub(super) async fn pull(
         self: Arc<Self>,
         name: Name,
         auth: Option<RegistryAuth>,
+        requester: Requester,
         handle: PullHandle,
     ) -> Result<ResolvedImage, Error> {
         let present = self.digest_of(&name).await?;
-        if let (Some(digest), Some(_)) = (&present, name.digest())
+        let fallback = present.as_ref().filter(|_| requester == Requester::Swarm);
+        if let (Some(digest), Some(_)) = (fallback, name.digest())
             && self.info(&name, digest).await?.is_some()
         {
             return Ok(done(&name, digest, &handle));
         }
-        match self.pull_from_registry(&name, auth.as_ref(), present.as_deref(), &handle).await {
+        match self.pull_from_registry(&name, auth.as_ref(), present.as_deref(), requester, &handle).await {
             Ok(digest) => Ok(done(&name, &digest, &handle)),
-            Err(error) => match present {
+            Err(error) => match fallback {
                 // If the pull fails, the image of this node is used, as in Docker.
-                Some(digest) if self.info(&name, &digest).await?.is_some() => {
+                Some(digest) if self.info(&name, digest).await?.is_some() => {
                     tracing::warn!(
                         image = name.full(),
                         error = with_causes(&error),
                         "cannot pull the image: using the local one"
                     );
-                    Ok(done(&name, &digest, &handle))
+                    Ok(done(&name, digest, &handle))
                 }
                 _ => Err(error),
             },
@@ -68,16 +51,19 @@ impl Shared {
         name: &Name,
         auth: Option<&RegistryAuth>,
         present: Option<&str>,
+        requester: Requester,
         handle: &PullHandle,
     ) -> Result<String, Error> {
-        if let Some(digest) = present
+        let fallback = present.filter(|_| requester == Requester::Swarm);
+        if let Some(digest) = fallback
             && self.info(name, digest).await?.is_some()
             && timed(&name.full(), "compare", self.registries.has_digest(name, auth, digest)).await
         {
             return Ok(digest.to_owned());
         }
         let image = name.full();
-        let resolving = timed(&image, "resolve", self.resolve(name, auth, present.is_some(), handle));
+        let resolving =
+            timed(&image, "resolve", self.resolve(name, auth, fallback.is_some(), requester, handle));
         let (session, top) = tokio::select! {
             resolved = resolving => resolved?,
             () = handle.until_cancelled() => return Err(cancelled(name)),
@@ -86,7 +72,7 @@ impl Shared {
         if present == Some(&*digest) && self.info(name, &digest).await?.is_some() {
             return Ok(digest);
         }
-        self.download(name, session, top, handle, Requester::Swarm).await.map(|()| digest)
+        self.download(name, session, top, handle, requester).await.map(|()| digest)
     }
 
     async fn download(
@@ -116,14 +102,15 @@ impl Shared {
         name: &Name,
         auth: Option<&RegistryAuth>,
         fallback: bool,
+        requester: Requester,
         handle: &PullHandle,
     ) -> Result<(Session, Fetched), Error> {
         let request = || self.registries.resolve(name, auth, fallback);
-        match (fallback, name.digest()) {
-            (true, _) => request().await,
+        match (fallback, requester, name.digest()) {
+            (true, ..) => request().await,
             // The registry has told this digest once, so it exists.
-            (false, Some(_)) => Retry::new(handle.progress()).repeat(request).await,
-            (false, None) => Retry::first_contact(handle.progress()).repeat(request).await,
+            (false, Requester::Swarm, Some(_)) => Retry::new(handle.progress()).repeat(request).await,
+            (false, ..) => Retry::first_contact(handle.progress()).repeat(request).await,
         }
     }
 
