@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use proto::with_causes;
 
 use super::events::{Events, Kind};
+use super::{is_name, random_id};
 use directory::Directory;
 use options::Device;
 
@@ -25,6 +26,8 @@ use options::Device;
 pub const DRIVER: &str = "local";
 /// Docker's label for a volume whose name was generated.
 const ANONYMOUS: &str = "com.docker.volume.anonymous";
+/// The limit of file names.
+const MAX_NAME_BYTES: usize = 255;
 
 /// It has no `Debug`, since the options may have a password.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -116,9 +119,9 @@ impl Volumes {
         Device::parse(&spec.options)?;
         let name = spec.name.take().unwrap_or_else(|| {
             spec.labels.insert(ANONYMOUS.to_owned(), String::new());
-            random_name()
+            random_id()
         });
-        if !directory::is_name(&name) {
+        if !is_name(&name, MAX_NAME_BYTES) {
             return Err(Error::Name { name });
         }
         let user = user.map(str::to_owned);
@@ -299,10 +302,6 @@ impl Volumes {
         let attributes = attributes.map(|(key, value)| (key.to_owned(), value.to_owned()));
         self.events.publish(Kind::Volume, action, name, attributes.collect());
     }
-}
-
-fn random_name() -> String {
-    format!("{:032x}{:032x}", rand::random::<u128>(), rand::random::<u128>())
 }
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {

@@ -3,6 +3,7 @@
 use rand::seq::IndexedRandom;
 
 use super::Error;
+use crate::local::{is_name, random_id};
 
 /// The longest name that DNS can serve.
 const MAX_NAME_BYTES: usize = 253;
@@ -16,7 +17,7 @@ const ANIMALS: &str = "ant badger beaver bee bison crane cricket dolphin eagle f
 /// 64 hexadecimal digits.
 pub(super) fn new_id() -> String {
     loop {
-        let id = format!("{:032x}{:032x}", rand::random::<u128>(), rand::random::<u128>());
+        let id = random_id();
         // The first digits are the host name, and programs would take a number for an address.
         if !id.bytes().take(crate::dns::SHORT_ID).all(|digit| digit.is_ascii_digit()) {
             return id;
@@ -36,10 +37,7 @@ pub(super) fn generate(attempt: u32) -> String {
 /// Returns the name without the slash with which Docker's API writes names.
 pub(super) fn checked(given: &str) -> Result<&str, Error> {
     let name = given.strip_prefix('/').unwrap_or(given);
-    let is_valid = name.len() <= MAX_NAME_BYTES
-        && name.starts_with(|first: char| first.is_ascii_alphanumeric())
-        && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c));
-    if is_valid { Ok(name) } else { Err(Error::Name(given.to_owned())) }
+    if is_name(name, MAX_NAME_BYTES) { Ok(name) } else { Err(Error::Name(given.to_owned())) }
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use super::exec_records::ExecRecords;
 use super::streams::{self, InputReceiver, OutputSender};
 use super::{Error, Processes, Streams, Target};
 use crate::local::events::Events;
+use crate::local::random_id;
 use crate::logs::LogSource;
 use crate::logs::live::Chunk;
 use crate::runtime;
@@ -48,8 +49,13 @@ pub enum ExecState {
 
 impl Exec {
     pub(super) fn new(container: Target, config: ExecConfig, detach_keys: String) -> Self {
-        let id = format!("{:032x}{:032x}", rand::random::<u128>(), rand::random::<u128>());
-        Self { id, container, config, detach_keys, state: watch::Sender::new(ExecState::Created) }
+        Self {
+            id: random_id(),
+            container,
+            config,
+            detach_keys,
+            state: watch::Sender::new(ExecState::Created),
+        }
     }
 
     pub fn state(&self) -> ExecState {

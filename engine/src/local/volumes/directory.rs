@@ -14,7 +14,8 @@ use nix::mount::{MntFlags, umount2};
 use proto::with_causes;
 use serde::{Deserialize, Serialize};
 
-use super::{ANONYMOUS, DRIVER, Error, Volume, mount_table, random_name};
+use super::{ANONYMOUS, DRIVER, Error, MAX_NAME_BYTES, Volume, mount_table};
+use crate::local::{is_name, random_id};
 
 const FORMAT: u32 = 1;
 pub(super) const DATA: &str = "_data";
@@ -22,8 +23,6 @@ const RECORD: &str = "volume.json";
 const HOLDERS: &str = "holders";
 /// No name of a volume begins like this.
 const TEMPORARY: &str = ".tmp-";
-/// The limit of file names.
-const MAX_NAME_BYTES: usize = 255;
 
 #[derive(Serialize, Deserialize)]
 struct Record {
@@ -37,12 +36,6 @@ struct Record {
 pub(super) struct Directory {
     name: String,
     path: PathBuf,
-}
-
-pub(super) fn is_name(name: &str) -> bool {
-    name.len() <= MAX_NAME_BYTES
-        && name.starts_with(|first: char| first.is_ascii_alphanumeric())
-        && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c))
 }
 
 /// Creates the directory of all volumes, and deletes what a crash has left in it. Returns its path as the mount table has it.
@@ -70,7 +63,7 @@ fn entries(root: &Path) -> Result<Vec<String>, Error> {
 
 impl Directory {
     pub(super) fn new(root: &Path, name: &str) -> Result<Self, Error> {
-        match is_name(name) {
+        match is_name(name, MAX_NAME_BYTES) {
             true => Ok(Self { name: name.to_owned(), path: root.join(name) }),
             false => Err(Error::NotFound { name: name.to_owned() }),
         }
@@ -193,7 +186,7 @@ impl Directory {
     fn temporary(&self) -> Self {
         Self {
             name: self.name.clone(),
-            path: self.path.with_file_name(format!("{TEMPORARY}{}", random_name())),
+            path: self.path.with_file_name(format!("{TEMPORARY}{}", random_id())),
         }
     }
 
