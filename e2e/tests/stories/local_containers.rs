@@ -268,6 +268,7 @@ fn containers_outlive_swarmd(docker: &Docker<'_>) {
     docker.ok("run -d --name sidecar --network container:web IMG sleep 1000");
     docker.ok("run -d --name again --restart unless-stopped IMG sleep 1000");
     docker.ok("run -d --name gone --rm IMG sleep 1000");
+    docker.ok("create --name unused --rm IMG");
     docker.ok("restart web");
     let serves = |from: &dyn Fn() -> Output| {
         wait("a page", TIMEOUT, || Some(from()).filter(Output::succeeded).ok_or("none"));
@@ -284,6 +285,7 @@ fn containers_outlive_swarmd(docker: &Docker<'_>) {
         container["State"]["Status"] == "running" && container["State"]["Pid"] != again
     });
     docker.wait_state("gone", |container| container["message"] == "No such container: gone");
+    assert_eq!(docker.inspect("unused")["message"], "No such container: unused");
     assert_eq!(pid("web"), web);
     host.sh("busybox wget -qO- http://127.0.0.1:8080/").ok();
 }

@@ -177,8 +177,7 @@ impl User<'_> {
     fn shares_a_device_across_a_restart(&self) {
         self.docker("volume create -o type=tmpfs -o device=tmpfs -o o=size=1m memory");
         self.docker(&format!("{RUN} --detach --name holder -v memory:/mnt app sleep 1d"));
-        self.host.kill();
-        self.host.start();
+        self.crashes_in_the_removal_of_another_holder();
         self.docker(&format!("{RUN} --rm -v memory:/mnt app touch /mnt/file"));
         let file = self.host.data_root().join("volumes/memory/_data/file");
         assert!(file.exists());
@@ -188,6 +187,22 @@ impl User<'_> {
         wait("the device to be unmounted", TIMEOUT, || {
             if file.exists() { Err("it is mounted") } else { Ok(()) }
         });
+    }
+
+    fn crashes_in_the_removal_of_another_holder(&self) {
+        let id = self.docker("create --network none -v memory:/mnt app");
+        self.docker(&format!("cp {id}:/mnt {}", self.host.folder().join("copied").display()));
+        self.host.kill();
+        self.host.launch_with_failpoint("container: remove output");
+        self.host.wait_ready();
+        let output = self.host.data_root().join("containers").join(&id).join("log");
+        std::fs::create_dir(&output).unwrap();
+        self.is_refused(&format!("rm {id}"), "");
+        self.host.wait_exit();
+        assert!(output.exists());
+        self.host.start();
+        assert_eq!(self.docker("ps --all --format {{.Names}}"), "holder");
+        assert!(!output.exists());
     }
 
     fn takes_the_image_away_from_a_container(&self) {

@@ -232,6 +232,22 @@ impl Volumes {
         .await
     }
 
+    /// Unmounts for the containers whose creation or removal a crash has interrupted.
+    pub(super) async fn unmount_for_all_but(&self, containers: &BTreeSet<String>) {
+        let root = self.root.clone();
+        let unmounted = async {
+            for (name, holders) in blocking(move || directory::holders(&root)).await? {
+                for stray in holders.difference(containers) {
+                    self.unmount(&name, stray).await?;
+                }
+            }
+            Ok::<_, Error>(())
+        };
+        if let Err(error) = unmounted.await {
+            tracing::warn!(error = with_causes(&error), "cannot unmount the volumes of removed containers");
+        }
+    }
+
     /// Deletes a volume with its files. The files on its device stay.
     ///
     /// # Errors

@@ -22,9 +22,12 @@ impl UserContainers {
         let (known, entries) = this.load()?;
         let states = this.parts.runtime.list().await?.into_iter().filter(|state| Owner::User.has(&state.id));
         let statuses: HashMap<_, _> = states.map(|state| (state.id, state.status)).collect();
-        for stray in statuses.keys().filter(|id| !known.contains(*id)) {
+        let mut present = ids_with_files(data_root);
+        present.extend(statuses.keys().cloned());
+        for stray in present.difference(&known) {
             warn_if_failed(stray, "remove a container without a record", this.remove_stray(stray).await);
         }
+        this.parts.volumes.unmount_for_all_but(&known).await;
         let runs = |id: &String| matches!(statuses.get(id), Some(runtime::Status::Running { .. }));
         // The sandbox of a container whose record is damaged stays too.
         let mut sandboxes =
@@ -110,8 +113,18 @@ impl UserContainers {
                 (container.state.status, container.state.is_stopped) = (Status::Restarting, false);
             });
             self.restart_later(entry.clone(), turn);
-        } else if container.state.status == Status::Exited {
+        } else {
+            // This includes a container that has never run: its client has lost the connection, and will not start it.
             self.remove_if_wanted(entry, turn).await;
         }
     }
+}
+
+/// The runtime's directory of a container is created before containerd knows it, and removed after containerd has forgotten it.
+fn ids_with_files(data_root: &Path) -> BTreeSet<String> {
+    let entries = std::fs::read_dir(data_root.join("containers")).into_iter().flatten().flatten();
+    entries
+        .filter_map(|entry| entry.file_name().into_string().ok())
+        .filter(|id| Owner::User.has(id))
+        .collect()
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::State;
+use super::{State, Status};
 
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
@@ -38,7 +38,8 @@ impl RestartPolicy {
 
     /// Returns whether a container that does not run is started together with swarmd.
     pub(super) fn starts_with_daemon(self, state: &State) -> bool {
-        state.started.is_some() && (self == Self::Always || self.restarts(state))
+        state.status == Status::Restarting
+            || state.started.is_some() && (self == Self::Always || self.restarts(state))
     }
 }
 
@@ -75,6 +76,12 @@ mod tests {
             assert_eq!(policy.starts_with_daemon(&states[3]), overrides_a_stop, "{policy:?}");
             assert!(!policy.starts_with_daemon(&State::default()), "{policy:?} starts what was only created");
         }
+    }
+
+    #[test]
+    fn a_restart_is_due_also_if_a_crash_has_kept_the_first_start_out_of_the_record() {
+        let state = State { status: Status::Restarting, exits: 1, ..State::default() };
+        assert!(RestartPolicy::UnlessStopped.starts_with_daemon(&state));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //!
 //! A directory is made and deleted under a temporary name, so a crash leaves a whole volume or none.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
@@ -52,6 +52,12 @@ pub(super) fn open_root(root: &Path) -> Result<PathBuf, Error> {
 
 pub(super) fn list(root: &Path) -> Result<Vec<Directory>, Error> {
     Ok(entries(root)?.iter().filter_map(|name| Directory::new(root, name).ok()).collect())
+}
+
+/// The name of each volume, with the containers that have mounted it.
+pub(super) fn holders(root: &Path) -> Result<Vec<(String, BTreeSet<String>)>, Error> {
+    let of = |Directory { name, path }| (name, entries(&path.join(HOLDERS)).into_iter().flatten().collect());
+    Ok(list(root)?.into_iter().map(of).collect())
 }
 
 fn entries(root: &Path) -> Result<Vec<String>, Error> {
