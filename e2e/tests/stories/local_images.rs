@@ -167,6 +167,10 @@ impl User<'_> {
         self.docker("rm writer");
         self.docker("volume rm bound");
         assert!(source.join("cgi-bin/index.cgi").exists());
+        assert_eq!(self.docker(&format!("{RUN} --name lister -v pages:/www app ls /www")), "cgi-bin");
+        std::fs::remove_dir_all(source.join("cgi-bin")).unwrap();
+        assert_eq!(self.docker("start --attach lister"), "", "only the creation fills a volume");
+        self.docker("rm lister");
 
         self.docker("volume create -o type=none-such -o device=share -o o=password=hush broken");
         let output = self.host.docker(self.client, &format!("{RUN} --rm -v broken:/mnt app true"));

@@ -87,6 +87,12 @@ impl UserContainers {
         let created = self.parts.runtime.create(&container.spec.config).await;
         self.unmount_volumes(container).await;
         created?;
+        // A later start must not bring back the files of a volume that was emptied.
+        for mount in &mut Arc::make_mut(&mut container.spec).config.mounts {
+            if let MountKind::Volume { copy, .. } = &mut mount.kind {
+                *copy = false;
+            }
+        }
         Ok(self.records.save(&container.id, container).await?)
     }
 
