@@ -63,8 +63,10 @@ impl InspectObjects {
 async fn find(api: &EngineApi, kinds: &[Kind], name: &str) -> Result<Option<Value>> {
     for kind in kinds {
         let request = match kind {
-            Kind::Container => api.get(&["containers", name, "json"]),
             Kind::Image => api.get(&["images", name, "json"]),
+            // Only the name of an image has several parts. For other objects, they would name another endpoint.
+            _ if name.trim_start_matches('/').contains('/') => continue,
+            Kind::Container => api.get(&["containers", name, "json"]),
             Kind::Network => api.get(&["networks", name]),
             Kind::Volume => api.get(&["volumes", name]),
         };

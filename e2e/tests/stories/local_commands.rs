@@ -28,6 +28,7 @@ fn swarmctl_follows_the_guide_to_container_networks() {
     let first = ctl(h1, &format!("run -itd --name=container1 {image}"));
     assert!(first.stderr.starts_with("Unable to find image"), "{first}");
     assert_eq!(first.ok().len(), 64, "the progress is not a part of the output");
+    assert_eq!(ctl(h1, &format!("inspect -f {{{{.Os}}}} {image}")).ok(), "linux");
 
     thread::scope(|scope| {
         scope.spawn(|| containers_join_and_leave_networks(h1, image));
