@@ -86,6 +86,11 @@ pub trait Kernel: Send + Sync + 'static {
     /// The destinations of the host's own routes; empty if they cannot be read.
     async fn routes(&self) -> BTreeSet<IpNet>;
 
+    /// The subnets of the bridges of local networks, which are not among the routes.
+    async fn bridge_subnets(&self) -> BTreeSet<IpNet> {
+        BTreeSet::new()
+    }
+
     /// An item for each change of the host's routes.
     async fn route_changes(&self) -> BoxStream<'static, ()> {
         stream::pending().boxed()
@@ -229,6 +234,11 @@ impl Kernel for Netdriver {
             );
             BTreeSet::new()
         })
+    }
+
+    async fn bridge_subnets(&self) -> BTreeSet<IpNet> {
+        // `routes` fails for the same reasons, and logs them.
+        Self::bridge_subnets(self).await.unwrap_or_default()
     }
 
     async fn route_changes(&self) -> BoxStream<'static, ()> {

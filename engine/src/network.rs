@@ -23,14 +23,13 @@ mod relays;
 mod routes;
 mod service_backends;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ipnet::IpNet;
 use netdriver::SandboxKey;
 use proto::model::{NetworkId, TakenPort};
 use proto::network::{WatchRequest, WatchResponse};
@@ -46,6 +45,7 @@ pub use directory_cache::writer::CacheWriter;
 pub use encryption::KeysReport;
 pub use error::Error;
 pub use reconciler::{Membership, NetworkState, SandboxState};
+pub use routes::HostRoutes;
 
 use crate::dns::{Resolver, Zones};
 use crate::network_config::LocalNetwork;
@@ -74,7 +74,7 @@ pub struct Networks {
     taken_ports: watch::Receiver<Vec<TakenPort>>,
     mended: Arc<AtomicU64>,
     underlay: watch::Sender<Option<Underlay>>,
-    routes: watch::Sender<Option<BTreeSet<IpNet>>>,
+    routes: watch::Sender<Option<HostRoutes>>,
     checksum_warning: watch::Receiver<Option<String>>,
     applied_updates: watch::Receiver<AppliedUpdates>,
     key_reports: watch::Receiver<BTreeMap<NetworkId, KeysReport>>,
@@ -156,8 +156,8 @@ impl Networks {
         self.kernel.gateway_address().await
     }
 
-    /// The destinations of the host's own routes, without those of overlay networks; none until they are read.
-    pub fn routes(&self) -> watch::Receiver<Option<BTreeSet<IpNet>>> {
+    /// The host's own routes; none until they are read.
+    pub fn routes(&self) -> watch::Receiver<Option<HostRoutes>> {
         self.routes.subscribe()
     }
 

@@ -1,6 +1,6 @@
 //! Reads the host's own networking: its routes, and the device below the VXLAN tunnels.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipnet::IpNet;
@@ -15,13 +15,44 @@ use crate::{address, link, netns, route, sysctl};
 
 impl Netdriver {
     /// The subnets that networks should not be given: the destinations of the host's own routes, without default
-    /// routes, and the subnet of the NAT bridge, whether that exists or not.
+    /// routes and [`bridge_subnets`](Self::bridge_subnets), and the subnet of the NAT bridge, whether that exists or not.
     pub async fn routes(&self) -> Result<BTreeSet<IpNet>, Error> {
         let current = self.gateway.lock().await.subnet;
         let routes = self.routes_beside_gateway().await?;
         let next = || gateway_subnet::choose(&self.config.gateway_pools, None, &other_networks(&routes));
         let gateway = current.or_else(next).map(IpNet::V4);
-        Ok(routes.iter().map(|route| route.destination).chain(gateway).collect())
+        let (_, others) = self.split_off_bridges(routes).await?;
+        Ok(others.into_iter().chain(gateway).collect())
+    }
+
+    /// The subnets of the bridges of local networks.
+    pub async fn bridge_subnets(&self) -> Result<BTreeSet<IpNet>, Error> {
+        Ok(self.split_off_bridges(self.routes_beside_gateway().await?).await?.0)
+    }
+
+    /// Returns the destinations on the driver's own devices, and the others. One whose device has gone meanwhile is in neither.
+    async fn split_off_bridges(
+        &self,
+        routes: Vec<Route>,
+    ) -> Result<(BTreeSet<IpNet>, BTreeSet<IpNet>), Error> {
+        let (mut bridges, mut others, mut handles) = (BTreeSet::new(), BTreeSet::new(), self.handles().await);
+        let Some(host) = handles.open(&Netns::Host).await? else { return Ok((bridges, others)) };
+        let mut by_device = BTreeMap::<_, Vec<IpNet>>::new();
+        for route in routes {
+            by_device.entry(route.index.filter(|_| route.via.is_none())).or_default().push(route.destination);
+        }
+        for (index, destinations) in by_device {
+            let Some(index) = index else {
+                others.extend(destinations);
+                continue;
+            };
+            match host.link_at(index).await.map_err(Error::read("the host's devices"))? {
+                Some(link) if link.is_ours => bridges.extend(destinations),
+                Some(_) => others.extend(destinations),
+                None => {}
+            }
+        }
+        Ok((bridges, others))
     }
 
     /// Returns whether the host uses addresses of the NAT bridge's subnet for another network. Then the next

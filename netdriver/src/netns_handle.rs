@@ -102,13 +102,18 @@ impl NetnsHandle {
         Ok(link)
     }
 
+    /// Reads the device with this index.
+    pub async fn link_at(&self, index: u32) -> Result<Option<ParsedLink>, NetlinkError> {
+        self.get(link::get_index(index)).await
+    }
+
     /// The name of the device with this index.
     pub async fn name(&self, index: u32) -> Result<Option<String>, NetlinkError> {
         let known = self.indices.lock().iter().find(|(_, i)| **i == index).map(|(name, _)| name.clone());
         if known.is_some() {
             return Ok(known);
         }
-        let link = self.get(link::get_index(index)).await?;
+        let link = self.link_at(index).await?;
         Ok(link.map(|link| {
             self.remember_index(&link);
             link.name

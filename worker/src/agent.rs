@@ -74,12 +74,16 @@ impl Agent {
                 Some(manager) => {
                     let error = self.run_session(&manager, &mut pauses).await;
                     dismissals = if error.is_dismissal() { dismissals + 1 } else { 0 };
-                    tracing::warn!(
-                        manager,
-                        call = error.call(),
-                        error = with_causes(&error),
-                        "no session with this manager"
-                    );
+                    if error.is_intended() {
+                        tracing::info!(manager, "{error}");
+                    } else {
+                        tracing::warn!(
+                            manager,
+                            call = error.call(),
+                            error = with_causes(&error),
+                            "no session with this manager"
+                        );
+                    }
                     self.view.send_modify(|view| {
                         view.error = Some(error.describe(&manager));
                         // The node calls each manager once before it calls one again, so two rounds include a complete

@@ -23,17 +23,27 @@ const PERIOD: Duration = Duration::from_secs(60);
 /// Changes within a pause are handled together. Pauses grow while routes keep changing, since all are read each time.
 const PAUSE: ExponentialBuilder = backoff::between(Duration::from_millis(50), Duration::from_secs(10));
 
+/// The subnets that the host uses itself.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct HostRoutes {
+    /// The subnets of the bridges of local networks.
+    pub bridges: BTreeSet<IpNet>,
+    /// The destinations of all other routes, without those of overlay networks.
+    pub others: BTreeSet<IpNet>,
+}
+
 /// Keeps `published` up to date until `stop`. If another part sets it to `None`, the routes are read at once.
 pub(super) async fn monitor(
     kernel: Arc<dyn Kernel>,
-    published: watch::Sender<Option<BTreeSet<IpNet>>>,
+    published: watch::Sender<Option<HostRoutes>>,
     requests: mpsc::UnboundedSender<Request>,
     stop: CancellationToken,
 ) {
     let mut changes = kernel.route_changes().await;
     let (mut pauses, mut reader) = (PAUSE.build(), published.subscribe());
     loop {
-        let routes = Some(kernel.routes().await);
+        let routes =
+            Some(HostRoutes { bridges: kernel.bridge_subnets().await, others: kernel.routes().await });
         published.send_if_modified(|known| {
             let has_changed = *known != routes;
             *known = routes;

@@ -87,6 +87,9 @@ async fn bridges_pass_a_filter_that_drops_by_default_also_after_a_flush() {
     let (hosts, _switch) = hosts(1).await;
     let (host, network) = (&hosts[0], bridge(1, true));
     ensure_all(host, &local(&[("a", &[on(&network, 0, 2)]), ("b", &[on(&network, 0, 3)])])).await;
+    let subnets = [net("10.1.0.0/16"), net("fd00:1::/64")].into();
+    assert!(host.driver.routes().await.unwrap().is_disjoint(&subnets));
+    assert!(host.driver.bridge_subnets().await.unwrap().is_superset(&subnets));
     let mut reports = host.driver.host_changes().await.unwrap();
     succeeded(&host.inside(
         "nft flush ruleset; add table ip filter; add chain ip filter DOCKER-USER; \

@@ -80,6 +80,11 @@ impl Error {
         }
     }
 
+    /// This node has ended the session itself, to register again.
+    pub fn is_intended(&self) -> bool {
+        matches!(self, Self::CertificateRenewed | Self::NewRoute)
+    }
+
     /// The name of the call that has failed, if it was one.
     pub fn call(&self) -> Option<&'static str> {
         if let Self::Call(error) = self { Some(error.call()) } else { None }
@@ -151,7 +156,7 @@ impl<'a> Session<'a> {
         let dispatcher = DispatcherClient::new(channel.clone());
         let mut dispatcher = dispatcher.max_decoding_message_size(MESSAGE_BYTES);
         let routes = RegisteredRoutes::read(context.networks.routes()).await;
-        let mut description = with_routes(context.node.description.clone(), &routes.registered);
+        let mut description = with_routes(context.node.description.clone(), &routes.all());
         let mut tls = context.tls.clone();
         description.tls = Some(tls.borrow_and_update().clone());
         let description = Some((&description).into());

@@ -2,6 +2,8 @@
 //!
 //! A manager learns the routes when the node registers, so a new route ends the session. While new routes keep coming,
 //! the sessions last longer and longer, and each registration has all routes that have come meanwhile.
+//!
+//! Users create bridges all the time, and tasks cannot reach them. So a new one waits for the next registration.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -9,6 +11,7 @@ use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use engine::backoff;
+use engine::network::HostRoutes;
 use ipnet::IpNet;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -53,24 +56,29 @@ impl RouteReports {
 
 /// The host's routes that a manager knows, and the present ones.
 pub struct RegisteredRoutes {
-    pub registered: BTreeSet<IpNet>,
-    latest: watch::Receiver<Option<BTreeSet<IpNet>>>,
+    registered: HostRoutes,
+    latest: watch::Receiver<Option<HostRoutes>>,
 }
 
 impl RegisteredRoutes {
     /// Waits until the routes are read for the first time.
-    pub async fn read(mut latest: watch::Receiver<Option<BTreeSet<IpNet>>>) -> Self {
+    pub async fn read(mut latest: watch::Receiver<Option<HostRoutes>>) -> Self {
         // An error means that this node stops.
         let registered = latest.wait_for(Option::is_some).await.ok().and_then(|routes| routes.clone());
         Self { registered: registered.unwrap_or_default(), latest }
+    }
+
+    /// The destinations for the registration.
+    pub fn all(&self) -> BTreeSet<IpNet> {
+        &self.registered.others | &self.registered.bridges
     }
 
     /// Returns an error once the node has a route that the manager does not know, but not before the pause after the
     /// last report ends.
     pub async fn until_new(self, reports: &RouteReports) -> Result<Infallible, Error> {
         let Self { registered, mut latest } = self;
-        let has_new = |latest: &Option<BTreeSet<IpNet>>| {
-            latest.as_ref().is_some_and(|latest| has_new_route(&registered, latest))
+        let has_new = |latest: &Option<HostRoutes>| {
+            latest.as_ref().is_some_and(|latest| has_new_route(&registered.others, &latest.others))
         };
         while latest.wait_for(has_new).await.is_ok() {
             reports.until_pause_ends().await;
@@ -90,14 +98,24 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
+    async fn a_new_bridge_ends_no_session_and_is_in_the_next_registration() {
+        let (routes, latest) = watch::channel(Some(HostRoutes::default()));
+        let (session, reports) = (RegisteredRoutes::read(latest.clone()).await, RouteReports::default());
+        let bridges = BTreeSet::from(["172.19.0.0/16".parse().unwrap()]);
+        routes.send_replace(Some(HostRoutes { bridges: bridges.clone(), ..HostRoutes::default() }));
+        assert!(tokio::time::timeout(4 * LONGEST_PAUSE, session.until_new(&reports)).await.is_err());
+        assert_eq!(RegisteredRoutes::read(latest).await.all(), bridges);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn pauses_between_reports_grow_while_new_routes_keep_coming() {
-        let (routes, latest) = watch::channel(Some(BTreeSet::new()));
+        let (routes, latest) = watch::channel(Some(HostRoutes::default()));
         let reports = RouteReports::default();
         // The time from a new route to the end of the session.
         let report = async |number: u8| {
             let session = RegisteredRoutes::read(latest.clone()).await;
             let (route, start) = (format!("10.{number}.0.0/16").parse().unwrap(), Instant::now());
-            routes.send_modify(|routes| _ = routes.get_or_insert_default().insert(route));
+            routes.send_modify(|routes| _ = routes.get_or_insert_default().others.insert(route));
             assert!(matches!(session.until_new(&reports).await, Err(Error::NewRoute)));
             start.elapsed()
         };
