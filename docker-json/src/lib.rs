@@ -2,6 +2,7 @@
 
 pub mod cluster;
 mod container;
+pub mod detach_keys;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 pub mod network;

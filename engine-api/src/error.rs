@@ -92,6 +92,12 @@ impl From<docker_json::read::Error> for Error {
     }
 }
 
+impl From<docker_json::detach_keys::Error> for Error {
+    fn from(error: docker_json::detach_keys::Error) -> Self {
+        Self::invalid(error.to_string())
+    }
+}
+
 impl From<proto::convert::Error> for Error {
     fn from(error: proto::convert::Error) -> Self {
         Self::new(

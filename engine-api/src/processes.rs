@@ -1,7 +1,6 @@
 //! Reaches into containers: attach, exec, their processes and their files. See `docs/exec.md`.
 
 mod attach;
-mod detach_keys;
 mod exec;
 mod files;
 pub mod hijack;

@@ -1,10 +1,10 @@
 //! Attaches to the first process of a container, and sets the size of its terminal.
 
+use docker_json::detach_keys::Scanner;
 use engine::local::processes::{AttachOptions, Processes, Target};
 use engine::runtime::containerd::TerminalSize;
 use http::StatusCode;
 
-use super::detach_keys::DetachKeys;
 use super::hijack::Session;
 use crate::error::Error;
 use crate::logs::Format;
@@ -12,7 +12,7 @@ use crate::request::Request;
 use crate::response::{self, Answer};
 
 pub async fn attach(processes: &Processes, target: Target, mut request: Request) -> Answer {
-    let detach_keys = DetachKeys::parse(request.parameter("detachKeys"))?;
+    let detach_keys = Scanner::parse(request.parameter("detachKeys"))?;
     request.discard_body().await?;
     let [logs, stream, stdin, stdout, stderr] =
         ["logs", "stream", "stdin", "stdout", "stderr"].map(|name| request.flag(name));

@@ -1,5 +1,6 @@
 //! Creates, starts and inspects further processes of a container.
 
+use docker_json::detach_keys::Scanner;
 use docker_json::read::Object;
 use engine::local::processes::{ExecState, Processes, Target};
 use engine::runtime::containerd::{ExecConfig, TerminalSize};
@@ -7,7 +8,6 @@ use http::StatusCode;
 use serde_json::json;
 
 use super::attach::terminal_size;
-use super::detach_keys::DetachKeys;
 use super::hijack::Session;
 use crate::error::Error;
 use crate::logs::Format;
@@ -36,7 +36,7 @@ pub async fn create(processes: &Processes, target: Target, mut request: Request)
         return Err(Error::invalid("No exec command specified"));
     }
     let detach_keys: String = json.get("DetachKeys")?;
-    DetachKeys::parse(&detach_keys)?;
+    Scanner::parse(&detach_keys)?;
     Ok(response::created(&json!({"Id": processes.create_exec(target, config, detach_keys)?})))
 }
 
@@ -49,7 +49,7 @@ pub async fn start(processes: &Processes, id: &str, mut request: Request) -> Ans
     }
     // As in Docker, this request decides about the frames, whether the exec has a terminal or not.
     let format = Format::read(&request, json.get("Tty")?);
-    let detach_keys = exec.config.tty.then(|| DetachKeys::parse(&exec.detach_keys)).transpose()?;
+    let detach_keys = exec.config.tty.then(|| Scanner::parse(&exec.detach_keys)).transpose()?;
     let streams = processes.start_exec(exec.clone(), console_size(&json)?).await?;
     let processes = processes.clone();
     let on_detach = Box::new(move || processes.report_detach(&exec.container, Some(&exec.id)));

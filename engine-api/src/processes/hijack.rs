@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use docker_json::detach_keys::Scanner;
 use engine::local::processes::Streams;
 use engine::logs::LogSource;
 use engine::logs::live::{Chunk, STALL_TIMEOUT};
@@ -20,7 +21,6 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::sync::{Mutex, mpsc};
 
-use super::detach_keys::DetachKeys;
 use crate::logs::{FAILURE, Format, STDERR, STDOUT};
 use crate::request::Request;
 use crate::response::{self, Response};
@@ -33,7 +33,7 @@ const LINGER: Duration = Duration::from_secs(2);
 pub struct Session {
     pub streams: Streams,
     pub format: Format,
-    pub detach_keys: Option<DetachKeys>,
+    pub detach_keys: Option<Scanner>,
     pub on_detach: Box<dyn FnOnce() + Send>,
 }
 
@@ -119,7 +119,7 @@ fn head(status: StatusCode, headers: &HeaderMap) -> Vec<u8> {
 async fn read_input(
     client: &mut (impl AsyncRead + Unpin),
     process: Option<mpsc::Sender<Vec<u8>>>,
-    mut keys: Option<DetachKeys>,
+    mut keys: Option<Scanner>,
 ) -> bool {
     let send = async |data: Vec<u8>| {
         if let Some(process) = process.as_ref().filter(|_| !data.is_empty()) {
@@ -136,7 +136,7 @@ async fn read_input(
             return true;
         }
     }
-    send(keys.map(DetachKeys::into_rest).unwrap_or_default()).await;
+    send(keys.map(Scanner::into_rest).unwrap_or_default()).await;
     false
 }
 

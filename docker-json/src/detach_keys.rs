@@ -1,28 +1,28 @@
 //! Finds the keys with which a user leaves a terminal, in its input.
 
-use crate::error::Error;
-
-const DEFAULT: &str = "ctrl-p,ctrl-q";
+pub const DEFAULT: &str = "ctrl-p,ctrl-q";
 const MAX_KEYS: usize = 16;
 
-#[derive(Debug)]
-pub struct DetachKeys {
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "invalid detach keys {0:?}: expected up to {MAX_KEYS} keys such as ctrl-a,x, each a character, DEL, or ctrl- with a \
+     letter or one of @ [ \\ ] ^ _"
+)]
+pub struct Error(String);
+
+#[derive(Clone, Debug)]
+pub struct Scanner {
     keys: Vec<u8>,
     /// The end of the input so far, which is held back since it may be the beginning of the keys.
     held: Vec<u8>,
 }
 
-impl DetachKeys {
+impl Scanner {
     /// Reads a list such as `ctrl-a,x`. An empty one means Docker's default.
     pub fn parse(text: &str) -> Result<Self, Error> {
         let names = if text.is_empty() { DEFAULT } else { text }.split(',');
         let keys = names.map(key).collect::<Option<Vec<_>>>().filter(|keys| keys.len() <= MAX_KEYS);
-        let invalid = || {
-            Error::invalid(format!(
-                "invalid detach keys {text:?}: expected up to {MAX_KEYS} keys such as ctrl-a,x"
-            ))
-        };
-        Ok(Self { keys: keys.ok_or_else(invalid)?, held: Vec::new() })
+        Ok(Self { keys: keys.ok_or_else(|| Error(text.to_owned()))?, held: Vec::new() })
     }
 
     /// Returns the bytes for the process, and whether the keys were typed after them.
@@ -61,16 +61,16 @@ mod tests {
 
     #[test]
     fn keys_are_read_by_their_names() {
-        let keys = |text| DetachKeys::parse(text).ok().map(|parsed| parsed.keys);
+        let keys = |text| Scanner::parse(text).ok().map(|parsed| parsed.keys);
         assert_eq!(keys(""), Some(vec![16, 17]));
-        assert_eq!(keys("ctrl-@,ctrl-_,x,DEL"), Some(vec![0, 31, b'x', 127]));
+        assert_eq!(keys("ctrl-@,ctrl-_,ctrl-A,x,DEL"), Some(vec![0, 31, 1, b'x', 127]));
         assert_eq!(["ctrl-1", "a,,b", "ä", "escape"].map(keys), [None, None, None, None]);
     }
 
     proptest::proptest! {
         #[test]
         fn all_input_before_the_keys_is_passed_however_it_is_cut(input in "[abc]{0,30}", size in 1..5usize) {
-            let (mut keys, mut passed, mut is_found) = (DetachKeys::parse("a,a,b").unwrap(), Vec::new(), false);
+            let (mut keys, mut passed, mut is_found) = (Scanner::parse("a,a,b").unwrap(), Vec::new(), false);
             for part in input.as_bytes().chunks(size) {
                 if !is_found {
                     let data;
