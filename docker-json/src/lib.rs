@@ -3,6 +3,7 @@
 pub mod cluster;
 mod container;
 pub mod detach_keys;
+pub mod event;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 pub mod network;

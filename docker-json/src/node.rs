@@ -22,7 +22,7 @@ pub const fn availability(availability: Availability) -> &'static str {
     }
 }
 
-const fn role(role: Role) -> &'static str {
+pub const fn role(role: Role) -> &'static str {
     match role {
         Role::Worker => "worker",
         Role::Manager => "manager",

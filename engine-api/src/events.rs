@@ -1,4 +1,4 @@
-//! Streams the changes to the objects of this machine.
+//! Streams the changes to the objects of this machine, and on a manager to those of the swarm.
 
 use std::future::pending;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -9,7 +9,6 @@ use engine::local::Local;
 use engine::local::events::{Event, Kind};
 use serde_json::json;
 
-use crate::error::Error;
 use crate::filters::Filters;
 use crate::request::Request;
 use crate::response::{self, Answer};
@@ -34,19 +33,8 @@ const FILTERS: [&str; 14] = [
 const OBJECTS: [&str; 10] =
     ["config", "container", "daemon", "image", "network", "node", "plugin", "secret", "service", "volume"];
 
-const SWARM_KINDS: [&str; 4] = ["config", "node", "secret", "service"];
-
 pub fn events(local: &Local, request: &Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &FILTERS)?;
-    // A client must not wait for ever for events that cannot come.
-    let is_local = |kind: &str| !SWARM_KINDS.iter().any(|of_swarm| kind.eq_ignore_ascii_case(of_swarm));
-    let names_swarm_object = SWARM_KINDS.iter().any(|kind| !filters.values(kind).is_empty());
-    if names_swarm_object
-        || !filters.any("type", is_local)
-        || !filters.any("scope", |scope| scope.eq_ignore_ascii_case("local"))
-    {
-        return Err(Error::unsupported("a stream of the swarm's events"));
-    }
     let since = request.time("since")?;
     let until = request.time("until")?;
     let (past, mut live) = local.events.subscribe();
@@ -93,6 +81,7 @@ fn matches(filters: &Filters, event: &Event) -> bool {
     // Actions such as `exec_start: sh` have details after a colon.
     filters.any("event", |wanted| wanted == event.action || event.action.split(':').next() == Some(wanted))
         && filters.any("type", |wanted| wanted.eq_ignore_ascii_case(kind(event)))
+        && filters.any("scope", |wanted| wanted.eq_ignore_ascii_case(scope(event)))
         && filters.has_labels("label", &event.attributes)
         && OBJECTS.iter().all(|filter| filters.any(filter, |wanted| is_object(filter, wanted)))
 }
@@ -101,8 +90,17 @@ fn kind(event: &Event) -> &'static str {
     match event.kind {
         Kind::Container => "container",
         Kind::Image => "image",
-        Kind::Network => "network",
+        Kind::Network | Kind::SwarmNetwork => "network",
         Kind::Volume => "volume",
+        Kind::Node => "node",
+        Kind::Service => "service",
+    }
+}
+
+fn scope(event: &Event) -> &'static str {
+    match event.kind {
+        Kind::Container | Kind::Image | Kind::Network | Kind::Volume => "local",
+        Kind::Node | Kind::Service | Kind::SwarmNetwork => "swarm",
     }
 }
 
@@ -112,7 +110,7 @@ fn line(event: &Event) -> Bytes {
         "Type": kind(event),
         "Action": event.action,
         "Actor": { "ID": event.id, "Attributes": event.attributes },
-        "scope": "local",
+        "scope": scope(event),
         "time": time.as_secs(),
         "timeNano": u64::try_from(time.as_nanos()).unwrap_or(u64::MAX),
     });

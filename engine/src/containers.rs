@@ -1,5 +1,7 @@
 //! The containers of one owner.
 
+mod events;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,17 +14,23 @@ use crate::runtime::{
     ContainerConfig, ContainerState, Error, Exit, HealthCheck, OnExit, Probed, PullProgress, RegistryAuth,
     ResolvedImage, Runtime, Signal, Started,
 };
+pub(crate) use events::ContainerEvents;
 
 /// The methods are those of [`Runtime`]. They fail with [`Error::NotOwned`] for a container of another owner.
 #[derive(Clone)]
 pub struct Containers {
     owner: Owner,
     runtime: Arc<dyn Runtime>,
+    events: ContainerEvents,
 }
 
 impl Containers {
     pub fn new(owner: Owner, runtime: Arc<dyn Runtime>) -> Self {
-        Self { owner, runtime }
+        Self { owner, runtime, events: ContainerEvents::default() }
+    }
+
+    pub(crate) fn with_events(self, events: ContainerEvents) -> Self {
+        Self { events, ..self }
     }
 
     pub async fn pull(
@@ -35,19 +43,19 @@ impl Containers {
     }
 
     pub async fn create(&self, config: &ContainerConfig) -> Result<(), Error> {
-        self.runtime_for(&config.id)?.create(config).await
+        self.runtime_for(&config.id)?.create(config).await.inspect(|()| self.events.created(config))
     }
 
     pub async fn start(&self, id: &str) -> Result<Started, Error> {
-        self.runtime_for(id)?.start(id).await
+        self.runtime_for(id)?.start(id).await.inspect(|_| self.events.started(id))
     }
 
     pub async fn watch(&self, id: &str, on_exit: &OnExit<'_>) -> Result<Exit, Error> {
-        self.runtime_for(id)?.watch(id, on_exit).await
+        self.runtime_for(id)?.watch(id, on_exit).await.inspect(|exit| self.events.exited(id, exit))
     }
 
     pub async fn stop(&self, id: &str, signal: Option<Signal>, grace: Duration) -> Result<(), Error> {
-        self.runtime_for(id)?.stop(id, signal, grace).await
+        self.runtime_for(id)?.stop(id, signal, grace).await.inspect(|()| self.events.stopped(id))
     }
 
     pub async fn health_check(&self, id: &str) -> Result<Option<HealthCheck>, Error> {
@@ -59,11 +67,11 @@ impl Containers {
     }
 
     pub async fn inspect(&self, id: &str) -> Result<Option<ContainerState>, Error> {
-        self.runtime_for(id)?.inspect(id).await
+        Ok(self.runtime_for(id)?.inspect(id).await?.inspect(|state| self.events.observed(state)))
     }
 
     pub async fn remove(&self, id: &str) -> Result<(), Error> {
-        self.runtime_for(id)?.remove(id).await
+        self.runtime_for(id)?.remove(id).await.inspect(|()| self.events.removed(id))
     }
 
     pub async fn remove_logs(&self, id: &str) -> Result<(), Error> {
@@ -78,6 +86,7 @@ impl Containers {
     pub async fn list(&self) -> Result<Vec<ContainerState>, Error> {
         let mut containers = self.runtime.list().await?;
         containers.retain(|container| self.owner.has(&container.id));
+        containers.iter().for_each(|state| self.events.observed(state));
         Ok(containers)
     }
 

@@ -28,7 +28,9 @@ pub use containers::Containers;
 pub use images::Images;
 pub use owner::{NotOwned, Owner};
 
+use containers::ContainerEvents;
 use kernel::Kernel;
+use local::events::Events;
 use network::Networks;
 use runtime::Runtime;
 
@@ -36,6 +38,7 @@ use runtime::Runtime;
 pub struct Engine {
     runtime: Arc<dyn Runtime>,
     networks: Networks,
+    container_events: ContainerEvents,
 }
 
 impl Engine {
@@ -46,11 +49,15 @@ impl Engine {
         stop: CancellationToken,
     ) -> (Self, impl Future<Output = ()> + Send) {
         let (networks, work) = Networks::new(kernel, Owner::User, stop);
-        (Self { runtime, networks }, work)
+        (Self { runtime, networks, container_events: ContainerEvents::default() }, work)
     }
 
     pub fn containers(&self, owner: Owner) -> Containers {
-        Containers::new(owner, self.runtime.clone())
+        Containers::new(owner, self.runtime.clone()).with_events(self.container_events.clone())
+    }
+
+    pub fn events(&self) -> Events {
+        self.container_events.events.clone()
     }
 
     pub fn networks(&self, owner: Owner) -> Networks {

@@ -39,7 +39,7 @@ impl Local {
         runtime: Arc<Containerd>,
         data_root: &Path,
     ) -> Result<Self, containers::Error> {
-        let events = Events::default();
+        let events = engine.events();
         let parts = Parts {
             images: ImageStore::new(runtime.clone(), events.clone()),
             networks: LocalNetworks::open(engine.networks(Owner::User), data_root, events.clone()).await?,

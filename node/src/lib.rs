@@ -23,6 +23,7 @@ mod snapshot;
 mod sockets;
 mod status;
 mod swarm;
+mod swarm_events;
 
 use std::process::ExitCode;
 

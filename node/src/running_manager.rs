@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::local::events::Events;
 use futures_util::FutureExt as _;
 use identity::{CertificateDir, Credentials, Dialer, Signers, listener};
 use manager::Manager;
@@ -26,8 +27,8 @@ use tonic::transport::Server;
 
 use crate::error::{Error, Removal};
 use crate::manager_availability::ManagerAvailability;
-use crate::removed_nodes;
 use crate::sealing::{self, Sealing};
+use crate::{removed_nodes, swarm_events};
 
 /// The server pings a silent peer after the interval, and closes the connection if there is no answer within the
 /// timeout.
@@ -51,6 +52,7 @@ pub struct LocalNode<'a> {
     pub advertise: SocketAddr,
     pub credentials: Credentials,
     pub dialer: Dialer,
+    pub events: Events,
 }
 
 pub struct RunningManager {
@@ -118,6 +120,7 @@ impl RunningManager {
         let seals = Sealing { store: store.clone(), certificates: node.certificates.clone() };
         followers.spawn(seals.run(stop.clone()));
         followers.spawn(removed_nodes::run(store.clone(), open, stop.clone()));
+        followers.spawn(swarm_events::run(store.clone(), node.events.clone(), stop.clone()));
         manager_availability.send_replace(ManagerAvailability::Running(manager.routes_local()));
         let leadership = store.leadership();
         Self { store, manager, stop, server: tasks, followers, leadership, manager_availability }
@@ -151,10 +154,8 @@ impl RunningManager {
         self.store.failed().now_or_never()
     }
 
-    /// Waits until the replica has caught up with the other managers.
     pub async fn wait_until_caught_up(&self) {
-        // Without a majority each attempt ends with an error after a while.
-        while matches!(self.store.linearize().await, Err(ReadError::NoQuorum(_) | ReadError::Behind(_))) {}
+        wait_until_caught_up(&self.store).await;
     }
 
     /// Leaves the group, so that the others need not wait for this vote.
@@ -179,6 +180,12 @@ impl RunningManager {
         while self.followers.join_next().await.is_some() {}
         self.store.shutdown().await;
     }
+}
+
+/// Waits until the replica has caught up with the other managers.
+pub async fn wait_until_caught_up(store: &Store) {
+    // Without a majority each attempt ends with an error after a while.
+    while matches!(store.linearize().await, Err(ReadError::NoQuorum(_) | ReadError::Behind(_))) {}
 }
 
 /// Asks the managers, one after the other, to add the one at the address `own`.

@@ -130,6 +130,10 @@ impl Object {
         if let Self::Node(node) = self { Some(node) } else { None }
     }
 
+    pub fn as_network(&self) -> Option<&Arc<Network>> {
+        if let Self::Network(network) = self { Some(network) } else { None }
+    }
+
     pub fn as_service(&self) -> Option<&Arc<Service>> {
         if let Self::Service(service) = self { Some(service) } else { None }
     }

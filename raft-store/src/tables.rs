@@ -98,7 +98,7 @@ impl Tables {
     }
 
     /// The changes that make `newer` of these tables. Parts that both share cost nothing.
-    pub(crate) fn diff(&self, newer: &Self) -> Vec<Change> {
+    pub fn diff(&self, newer: &Self) -> Vec<Change> {
         self.objects.diff(&newer.objects)
     }
 

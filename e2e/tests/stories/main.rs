@@ -12,6 +12,7 @@ mod dumps;
 mod encryption;
 mod endurance;
 mod engine_api;
+mod events;
 mod expired_certificates;
 mod external_ca;
 mod firewalls;

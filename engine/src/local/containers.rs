@@ -37,6 +37,7 @@ pub use model::{Container, Spec, State, Status};
 pub use restart::RestartPolicy;
 pub use stop::StopOptions;
 pub use tasks::SwarmTasks;
+pub(crate) use tasks::TASK_NAME_LABEL;
 
 use super::events::{Events, Kind};
 use super::images::ImageStore;

@@ -1,4 +1,4 @@
-//! The recent changes to this machine's objects, for `docker events`.
+//! The recent changes to this machine's objects, and on a manager to those of the swarm, for `docker events`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -16,6 +16,9 @@ pub enum Kind {
     Image,
     Network,
     Volume,
+    Node,
+    Service,
+    SwarmNetwork,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

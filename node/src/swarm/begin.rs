@@ -299,6 +299,7 @@ pub(super) fn local_node<'a>(
         advertise: record.advertise,
         credentials: credentials.clone(),
         dialer: Dialer::new(credentials.clone()),
+        events: context.engine.events(),
     }
 }
 

@@ -14,7 +14,7 @@ use crate::network_config::Attachment;
 use crate::runtime::containerd::{Containerd, ProcessId};
 use crate::runtime::{self, ContainerConfig, ContainerDetails, Runtime, Signal};
 
-const NAME_LABEL: &str = "com.docker.swarm.task.name";
+pub(crate) const TASK_NAME_LABEL: &str = "com.docker.swarm.task.name";
 
 #[derive(Clone)]
 pub struct SwarmTasks {
@@ -119,7 +119,7 @@ fn container(details: ContainerDetails) -> Container {
             ..State::default()
         },
     };
-    let name = labels.get(NAME_LABEL).unwrap_or(&id).clone();
+    let name = labels.get(TASK_NAME_LABEL).unwrap_or(&id).clone();
     let config = ContainerConfig { id: id.clone(), args, env, tty, labels, ..ContainerConfig::default() };
     Container { id, name, created, spec: Arc::new(Spec { config, image, ..Spec::default() }), state }
 }

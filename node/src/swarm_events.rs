@@ -1,0 +1,53 @@
+//! Publishes the changes of the swarm's services, nodes and networks among the events of this machine.
+//!
+//! A manager has one watch on its own replica for this, however many clients read the events and whichever manager leads.
+
+use std::sync::Arc;
+
+use docker_json::event;
+use engine::local::events::{Events, Kind};
+use raft_store::{Change, Object, Store};
+use tokio_util::sync::CancellationToken;
+
+use crate::running_manager::wait_until_caught_up;
+
+/// Runs until `stop`.
+pub async fn run(store: Store, events: Events, stop: CancellationToken) {
+    let following = async {
+        // A replica that starts applies old entries, which are no news.
+        wait_until_caught_up(&store).await;
+        let mut known = store.view();
+        loop {
+            let mut watch = store.watch();
+            // Finds the changes of commits that were missed.
+            known.diff(&watch.view).iter().for_each(|change| publish(&events, change));
+            known = watch.view.clone();
+            while let Ok(commit) = watch.next().await {
+                commit.changes.iter().for_each(|change| publish(&events, change));
+                known = commit.view.clone();
+            }
+        }
+    };
+    let _ = stop.run_until_cancelled(following).await;
+}
+
+fn publish(events: &Events, change: &Change) {
+    let (kind, event) = match change.object() {
+        Object::Service(_) => (Kind::Service, describe(change, Object::as_service, event::service)),
+        Object::Node(_) => (Kind::Node, describe(change, Object::as_node, event::node)),
+        Object::Network(_) => (Kind::SwarmNetwork, describe(change, Object::as_network, event::network)),
+        _ => return,
+    };
+    if let Some(event) = event {
+        events.publish(kind, event.action, change.id().as_str(), event.attributes);
+    }
+}
+
+fn describe<T>(
+    change: &Change,
+    cast: fn(&Object) -> Option<&Arc<T>>,
+    event: fn(Option<&T>, Option<&T>) -> Option<event::Event>,
+) -> Option<event::Event> {
+    let [before, after] = [&change.before, &change.after].map(|object| object.as_ref().and_then(cast));
+    event(before.map(AsRef::as_ref), after.map(AsRef::as_ref))
+}
