@@ -1,6 +1,7 @@
 //! Lists, tags and removes images, and finds the handlers of their transfers.
 
 mod archive;
+mod build;
 mod describe;
 mod progress;
 mod pull;
@@ -32,9 +33,15 @@ pub async fn route(local: &Local, method: &str, path: &[&str], request: Request)
         ("POST", ["images", "load"]) => archive::load(local, request).await,
         ("POST", ["images", name @ .., "push"]) => push::push(local, &name.join("/"), request).await,
         ("POST", ["auth"]) => push::login(local, request).await,
+        ("POST", ["build"]) => build::build(local, request).await,
+        // `docker system prune` ends with this. BuildKit's cache has other users too, and stays.
+        ("POST", ["build", "prune"]) => {
+            Ok(response::json(&json!({ "CachesDeleted": [], "SpaceReclaimed": 0 })))
+        }
+        (_, ["build" | "grpc" | "session", ..]) => Err(build::no_sessions()),
         ("GET", ["images", "get"]) => {
-            let names = request.query.iter().filter(|(key, _)| key == "names").map(|(_, name)| name.as_str());
-            archive::save(local, &Vec::from_iter(names), &request).await
+            let names = Vec::from_iter(request.parameters("names"));
+            archive::save(local, &names, &request).await
         }
         ("GET", ["images", name @ .., "get"]) => archive::save(local, &[&name.join("/")], &request).await,
         ("DELETE", ["images", name @ ..]) => remove(local, &name.join("/"), request).await,

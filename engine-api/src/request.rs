@@ -37,6 +37,12 @@ impl Request {
         self.query.iter().find(|(key, _)| key == name).map_or("", |(_, value)| value.trim())
     }
 
+    /// The values of a parameter that may be there several times, without the empty ones.
+    pub fn parameters<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        let values = self.query.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str());
+        values.filter(|value| !value.is_empty())
+    }
+
     /// As in Docker, all values are true but a few.
     pub fn flag(&self, name: &str) -> bool {
         !["", "0", "no", "false", "none"].iter().any(|no| no.eq_ignore_ascii_case(self.parameter(name)))

@@ -75,19 +75,13 @@ async fn route(
         ("POST", ["networks", name, "connect"]) => containers::connect(local, name, request).await,
         ("POST", ["networks", name, "disconnect"]) => containers::disconnect(local, name, request).await,
         (_, ["networks", ..]) => networks::route(daemon, local, method, segments, request).await,
-        (_, ["images" | "auth", ..]) => images::route(local, method, segments, request).await,
+        (_, ["images" | "auth" | "build" | "grpc" | "session", ..]) => {
+            images::route(local, method, segments, request).await
+        }
         (_, ["volumes", ..]) => volumes::route(local, method, segments, request).await,
         (_, ["exec", ..]) => processes::route(local, method, segments, request).await,
         // `docker stack` lists them for each stack.
         ("GET", ["secrets" | "configs"]) => daemon.cluster().await.map(|_| response::list([])),
-        // `docker system prune` ends with this.
-        ("POST", ["build", "prune"]) => {
-            Ok(response::json(&serde_json::json!({ "CachesDeleted": [], "SpaceReclaimed": 0 })))
-        }
-        (_, ["build" | "session" | "grpc", ..]) => Err(Error::new(
-            StatusCode::NOT_IMPLEMENTED,
-            "swarmd does not build images: build with BuildKit's buildctl or another daemon, then use docker load",
-        )),
         (_, [first, ..]) if UNSUPPORTED.contains(first) => Err(Error::unsupported_endpoint(method, segments)),
         _ => Err(Error::new(StatusCode::NOT_FOUND, "page not found")),
     }

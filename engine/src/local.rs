@@ -15,7 +15,7 @@ use crate::runtime::containerd::Containerd;
 use crate::{Engine, Owner};
 use containers::{Parts, SwarmTasks, UserContainers};
 use events::Events;
-use images::ImageStore;
+use images::{Builder, ImageStore};
 use networks::LocalNetworks;
 use processes::Processes;
 use volumes::Volumes;
@@ -23,6 +23,7 @@ use volumes::Volumes;
 /// A handle; all clones share the same objects.
 #[derive(Clone)]
 pub struct Local {
+    pub builder: Builder,
     pub containers: UserContainers,
     pub tasks: SwarmTasks,
     pub events: Events,
@@ -38,6 +39,7 @@ impl Local {
         engine: &Engine,
         runtime: Arc<Containerd>,
         data_root: &Path,
+        buildkit_host: &str,
     ) -> Result<Self, containers::Error> {
         let events = engine.events();
         let parts = Parts {
@@ -51,6 +53,7 @@ impl Local {
         let containers = UserContainers::open(parts.clone(), data_root).await?;
         let Parts { runtime, events, images, networks, processes, volumes } = parts;
         Ok(Self {
+            builder: Builder::open(images.clone(), buildkit_host, data_root).await,
             containers,
             tasks: SwarmTasks::new(runtime, engine.networks(Owner::SwarmTask)),
             events,

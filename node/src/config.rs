@@ -14,6 +14,7 @@ use crate::docker_tcp;
 
 const DATA_ROOT: &str = "/var/lib/swarmd";
 const EXEC_ROOT: &str = "/run/swarmd";
+const BUILDKIT_HOST: &str = "unix:///run/buildkit/buildkitd.sock";
 const CGROUP_PARENT: &str = "/swarmd";
 
 #[derive(Debug, thiserror::Error)]
@@ -88,6 +89,10 @@ pub struct Options {
     /// Socket of a running containerd; without it swarmd runs its own
     #[arg(long, value_name = "SOCKET")]
     containerd: Option<PathBuf>,
+
+    /// Address of the buildkitd that builds images [default: unix:///run/buildkit/buildkitd.sock]
+    #[arg(long, value_name = "ADDRESS", env = "BUILDKIT_HOST")]
+    buildkit_host: Option<String>,
 
     /// OCI runtime program [default: runc]
     #[arg(long, value_name = "PROGRAM")]
@@ -185,6 +190,7 @@ pub struct Settings {
     pub docker_socket: Option<PathBuf>,
     pub docker_tcp: Option<docker_tcp::Config>,
     pub containerd: Option<PathBuf>,
+    pub buildkit_host: String,
     pub oci_runtime: Option<PathBuf>,
     pub insecure_registries: Vec<String>,
     /// Percent of the disk. None: unused images stay, since their registry may be gone when they are needed again.
@@ -229,6 +235,7 @@ impl Options {
                 .transpose()?,
             docker_tcp,
             containerd: self.containerd.or(file.containerd),
+            buildkit_host: self.buildkit_host.or(file.buildkit_host).unwrap_or_else(|| BUILDKIT_HOST.into()),
             oci_runtime: self.oci_runtime.or(file.oci_runtime),
             insecure_registries,
             image_gc_threshold: self

@@ -62,13 +62,13 @@ pub async fn run(settings: Settings) -> Result<()> {
     let stop_engine = CancellationToken::new();
     let (engine, engine_work) = Engine::new(containerd.clone(), netdriver.clone(), stop_engine.clone());
     let engine_work = JoinSet::from_iter([engine_work]);
-    let local = Box::pin(Local::open(&engine, containerd.clone(), &settings.data_root)).await?;
+    let local =
+        Box::pin(Local::open(&engine, containerd.clone(), &settings.data_root, &settings.buildkit_host))
+            .await?;
     let (manager_availability, manager) = watch::channel(ManagerAvailability::Starting);
-    let key_name = format!("swarmd:{}", crate::machine::id(&settings.exec_root));
-    let certificates = CertificateDir::new(&settings.data_root).with_keyring(key_name);
     let context = Context {
         settings: settings.clone(),
-        certificates,
+        certificates: certificates(&settings),
         engine: engine.clone(),
         netdriver: netdriver.clone(),
         manager_availability,
@@ -104,6 +104,11 @@ pub async fn run(settings: Settings) -> Result<()> {
     containerd.shutdown().await;
     let _ = std::fs::remove_file(&settings.socket);
     Ok(())
+}
+
+fn certificates(settings: &Settings) -> CertificateDir {
+    let key_name = format!("swarmd:{}", crate::machine::id(&settings.exec_root));
+    CertificateDir::new(&settings.data_root).with_keyring(key_name)
 }
 
 async fn listen_for_port_status(settings: &Settings) -> Result<Option<TcpListener>> {

@@ -5,6 +5,7 @@
 mod addresses;
 mod autolock;
 mod bad_input;
+mod builds;
 mod commands;
 mod cut_off;
 mod demo;

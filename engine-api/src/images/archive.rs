@@ -22,14 +22,13 @@ use crate::response::{self, Answer};
 const BUFFER_BYTES: usize = 256 << 10;
 /// The longest pause in an archive. In `docker save | docker load`, the first byte takes as long as the whole export.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The engine limits the size by the free space of the disk.
 pub async fn load(local: &Local, mut request: Request) -> Answer {
     check_platform(&request)?;
-    let body = request.body.take().ok_or_else(|| Error::invalid("the request has no archive"))?;
-    let (writer, reader) = tokio::io::duplex(BUFFER_BYTES);
-    let loading = Box::pin(async { Ok(local.images.load(Box::new(reader)).await?) });
-    let ((), loaded) = tokio::try_join!(forward(body, writer), loading)?;
+    let loading = receive(&mut request, |archive| async { Ok(local.images.load(Box::new(archive)).await?) });
+    let loaded = Box::pin(loading).await?;
     let message = |name: String| {
         let kind = if name.starts_with("sha256:") { "image ID" } else { "image" };
         json!({ "stream": format!("Loaded {kind}: {name}\n") })
@@ -37,7 +36,23 @@ pub async fn load(local: &Local, mut request: Request) -> Answer {
     Ok(progress::lines(futures_util::stream::iter(loaded.into_iter().map(message))))
 }
 
-async fn forward(mut body: Incoming, mut writer: DuplexStream) -> Result<(), Error> {
+/// Passes the body to `consume`. After an error of that, the rest is still read for a while, since many clients see no answer
+/// before they have sent all.
+pub async fn receive<T, F: Future<Output = Result<T, Error>>>(
+    request: &mut Request,
+    consume: impl FnOnce(DuplexStream) -> F,
+) -> Result<T, Error> {
+    let mut body = request.body.take().ok_or_else(|| Error::invalid("the request has no archive"))?;
+    let (writer, reader) = tokio::io::duplex(BUFFER_BYTES);
+    let outcome = tokio::try_join!(forward(&mut body, writer), consume(reader));
+    if outcome.is_err() {
+        let discarding = async { while let Some(Ok(_)) = body.frame().await {} };
+        let _ = tokio::time::timeout(DISCARD_TIMEOUT, discarding).await;
+    }
+    outcome.map(|((), consumed)| consumed)
+}
+
+async fn forward(body: &mut Incoming, mut writer: DuplexStream) -> Result<(), Error> {
     let stalled = |_| {
         Error::new(StatusCode::REQUEST_TIMEOUT, format!("the archive did not go on within {IDLE_TIMEOUT:?}"))
     };

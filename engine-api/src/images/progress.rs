@@ -54,7 +54,8 @@ pub async fn answer<P: Send + Sync + 'static>(
     begin(messages).await
 }
 
-async fn begin(messages: impl Stream<Item = Result<Value, Error>> + Send + 'static) -> Answer {
+/// An error before the first message becomes the status of the answer.
+pub async fn begin(messages: impl Stream<Item = Result<Value, Error>> + Send + 'static) -> Answer {
     let mut messages = Box::pin(messages);
     let first = messages.next().await.transpose()?;
     let failure =

@@ -2,6 +2,7 @@
 //!
 //! containerd has the images. This module finds them by what users call them, decides what may be removed, and publishes the events.
 
+mod build;
 mod lookup;
 mod removal;
 mod transfer;
@@ -21,6 +22,7 @@ pub use crate::runtime::images::{
     Description, Layer, LayerProgress, Pushed, RegistryError, SavedArchive, Step, is_own_platform,
     repository_of, short_name,
 };
+pub use build::{Build, BuildError, BuildOptions, Builder, Built};
 pub use removal::{Removal, RemoveError};
 pub use transfer::Pulled;
 
@@ -89,17 +91,12 @@ impl ImageStore {
 
     /// Gives an image another name. The image that had this name stays without it.
     pub async fn tag(&self, name_or_id: &str, new_name: &str) -> Result<(), Error> {
-        let name = Name::parse(new_name)?;
-        let full = name.full();
-        if full.contains('@') || short_name(&full).starts_with("sha256:") {
-            let reason = "a tag must not look like a digest".to_owned();
-            return Err(Error::Reference { reference: new_name.to_owned(), reason });
-        }
+        let name = parse_tag(new_name)?;
         let _naming = self.naming.lock().await;
         let catalog = self.images().catalog().await?;
         let image = lookup::find(&catalog, name_or_id)?.image;
         self.images().tag(image, &name).await?;
-        self.publish("tag", image.id(), short_name(&full));
+        self.publish("tag", image.id(), short_name(&name.full()));
         Ok(())
     }
 
@@ -137,4 +134,14 @@ impl ImageStore {
     fn publish(&self, action: &str, id: &str, name: &str) {
         self.events.publish(Kind::Image, action, id, BTreeMap::from([("name".to_owned(), name.to_owned())]));
     }
+}
+
+fn parse_tag(text: &str) -> Result<Name, Error> {
+    let name = Name::parse(text)?;
+    let full = name.full();
+    if full.contains('@') || short_name(&full).starts_with("sha256:") {
+        let reason = "a tag must not look like a digest".to_owned();
+        return Err(Error::Reference { reference: text.to_owned(), reason });
+    }
+    Ok(name)
 }

@@ -81,6 +81,12 @@ impl ImageStore {
         Ok(BTreeSet::from_iter(loaded).into_iter().collect())
     }
 
+    /// Imports an archive that this machine has made of one image, and returns the id.
+    pub(super) async fn load_one(&self, archive: Box<dyn AsyncRead + Send + Unpin>) -> Result<String, Error> {
+        let loaded = self.images().load_for_user(archive).await?.into_iter().next();
+        Ok(loaded.expect("an archive without an image is an error").id)
+    }
+
     /// A name without a tag means all tags in its repository. An image that is named by its id or digest has no name in the archive.
     pub async fn save(&self, names: &[&str]) -> Result<SavedArchive, Error> {
         let catalog = self.images().catalog().await?;

@@ -22,6 +22,7 @@ use super::unpack::unpack;
 use crate::runtime::Error;
 use crate::runtime::client::Client;
 use tarball::Tarball;
+pub(super) use tarball::spool;
 
 /// An image that is stored and unpacked, and has no name yet.
 pub(super) struct StoredImage {

@@ -39,6 +39,14 @@ impl Images {
         }
     }
 
+    /// Saves any archive as a plain file without a name, within the limits of a load.
+    pub(crate) async fn receive(
+        &self,
+        archive: Box<dyn AsyncRead + Send + Unpin>,
+    ) -> Result<std::fs::File, Error> {
+        archive::spool(&self.shared.scratch, archive).await
+    }
+
     async fn load_for(
         &self,
         requester: Requester,

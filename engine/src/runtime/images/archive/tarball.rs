@@ -46,25 +46,12 @@ pub(super) struct Extent {
 }
 
 impl Tarball {
-    /// Saves a stream, and decompresses it if needed. The file has no name, and is removed when it is closed.
     pub(super) async fn receive(
         scratch: &Path,
         stream: Box<dyn AsyncRead + Send + Unpin>,
     ) -> Result<Self, Error> {
-        let mut file = tokio::fs::File::from_std(nameless(scratch)?);
-        let room = room(scratch)?;
-        let copied = async {
-            let copied = tokio::io::copy(&mut stream.take(room.saturating_add(1)), &mut file).await?;
-            file.flush().await?;
-            Ok::<_, io::Error>(copied)
-        };
-        if copied.await.map_err(Error::io("write", scratch))? > room {
-            return Err(too_large(scratch));
-        }
-        let file = file.into_std().await;
-        let scratch = scratch.to_owned();
+        let file = spool(scratch, stream).await?;
         blocking(move || {
-            let file = decompress(file, &scratch)?;
             // The error of the library would quote the file.
             let entries = table(&file).map_err(|_| {
                 let known = "gzip, zstd, xz, bzip2 or lz4";
@@ -130,6 +117,25 @@ impl Extent {
         read.map_err(|error| unusable(format!("it is cut short: {error}")))?;
         Ok(data)
     }
+}
+
+/// Saves a stream, and decompresses it if needed. The file has no name, and is removed when it is closed.
+pub(in crate::runtime::images) async fn spool(
+    scratch: &Path,
+    stream: Box<dyn AsyncRead + Send + Unpin>,
+) -> Result<File, Error> {
+    let mut file = tokio::fs::File::from_std(nameless(scratch)?);
+    let room = room(scratch)?;
+    let copied = async {
+        let copied = tokio::io::copy(&mut stream.take(room.saturating_add(1)), &mut file).await?;
+        file.flush().await?;
+        Ok::<_, io::Error>(copied)
+    };
+    if copied.await.map_err(Error::io("write", scratch))? > room {
+        return Err(too_large(scratch));
+    }
+    let (file, scratch) = (file.into_std().await, scratch.to_owned());
+    blocking(move || decompress(file, &scratch)).await
 }
 
 async fn blocking<T: Send + 'static>(
