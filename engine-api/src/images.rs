@@ -3,6 +3,7 @@
 mod archive;
 mod build;
 mod describe;
+mod import;
 mod progress;
 mod pull;
 mod push;
@@ -28,6 +29,9 @@ const LISTS_NAMELESS: Version = Version(1, 43);
 pub async fn route(local: &Local, method: &str, path: &[&str], request: Request) -> Answer {
     match (method, path) {
         ("GET", ["images", "json"]) => list(local, request).await,
+        ("POST", ["images", "create"]) if !request.parameter("fromSrc").is_empty() => {
+            import::import(local, request).await
+        }
         ("POST", ["images", "create"]) => pull::pull(local, request).await,
         ("POST", ["images", "prune"]) => prune(local, request).await,
         ("POST", ["images", "load"]) => archive::load(local, request).await,

@@ -40,6 +40,7 @@ fn containers_keep_their_volumes_and_images() {
     user.docker(&format!("pull {}", lab.web_image()));
     user.docker(&format!("tag {} app", lab.web_image()));
     user.fills_volumes_from_the_image();
+    user.imports_what_was_exported();
     user.shares_a_device_across_a_restart();
     user.takes_the_image_away_from_a_container();
 }
@@ -176,6 +177,18 @@ impl User<'_> {
         let output = self.host.docker(self.client, &format!("{RUN} --rm -v broken:/mnt app true"));
         assert!(output.stderr.contains("cannot mount volume broken"), "{output}");
         assert!(!output.stderr.contains("hush") && !self.host.read_log().contains("hush"));
+    }
+
+    fn imports_what_was_exported(&self) {
+        let file = self.lab.folder().join("files.tar").display().to_string();
+        self.docker("create --name exported --network none app");
+        self.docker(&format!("export --output {file} exported"));
+        self.docker("rm exported");
+        let import = ["import", "--change", "ENV A=imported", "--change", "CMD echo $A", &file, "flat:1"];
+        let id = self.host.docker_with(self.client, &import).ok();
+        assert_eq!(self.docker(&format!("{RUN} --rm flat:1")), "imported");
+        self.says("rmi flat:1", &id);
+        assert_eq!(self.host.request("POST /images/create?fromSrc=-", "no archive").0, 400);
     }
 
     fn shares_a_device_across_a_restart(&self) {

@@ -14,9 +14,6 @@ use crate::request::Request;
 use crate::response::Answer;
 
 pub async fn pull(local: &Local, request: Request) -> Answer {
-    if !request.parameter("fromSrc").is_empty() {
-        return Err(Error::unsupported("importing a file system as an image (fromSrc)"));
-    }
     check_platform(&request)?;
     let name = match request.parameter("fromImage") {
         "" => return Err(Error::invalid("invalid fromImage: it is missing")),

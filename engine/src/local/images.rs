@@ -3,6 +3,7 @@
 //! containerd has the images. This module finds them by what users call them, decides what may be removed, and publishes the events.
 
 mod build;
+mod import;
 mod lookup;
 mod removal;
 mod transfer;

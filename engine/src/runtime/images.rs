@@ -46,6 +46,7 @@ pub use description::{Description, Layer, Step};
 pub(super) use info::ImageInfo;
 pub(crate) use load::Loaded;
 pub(super) use manifest::ImageConfig;
+pub(crate) use manifest::digest_text;
 pub use manifest::is_own_platform;
 pub(crate) use name::Name;
 pub use name::{repository_of, short_name};

@@ -212,7 +212,7 @@ pub(super) fn digest(bytes: &[u8]) -> String {
     digest_text(&Sha256::digest(bytes))
 }
 
-pub(super) fn digest_text(hash: &[u8]) -> String {
+pub(crate) fn digest_text(hash: &[u8]) -> String {
     format!("sha256:{}", hex(hash))
 }
 
