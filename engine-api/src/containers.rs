@@ -29,8 +29,8 @@ use crate::request::Request;
 use crate::response::Answer;
 
 /// The actions that reach into a container.
-const PROCESS_ACTIONS: [&str; 8] =
-    ["archive", "attach", "changes", "exec", "export", "resize", "stats", "top"];
+const PROCESS_ACTIONS: [&str; 9] =
+    ["archive", "attach", "attach/ws", "changes", "exec", "export", "resize", "stats", "top"];
 
 /// `path` is what follows `/containers`.
 pub async fn route(local: &Local, method: &str, path: &[&str], request: Request) -> Answer {
@@ -39,6 +39,9 @@ pub async fn route(local: &Local, method: &str, path: &[&str], request: Request)
         ("POST", ["create"]) => create::create(local, request).await,
         ("POST", ["prune"]) => lifecycle::prune(local, request).await,
         ("DELETE", [name]) => lifecycle::remove(local, find(local, name).await?, request).await,
+        (_, [name, "attach", "ws"]) => {
+            act(local, method, find(local, name).await?, "attach/ws", request).await
+        }
         (_, [name, action]) => act(local, method, find(local, name).await?, action, request).await,
         _ => Err(Error::unsupported_endpoint(method, &[&["containers"], path].concat())),
     }

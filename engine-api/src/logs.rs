@@ -105,6 +105,10 @@ impl Selection {
 }
 
 impl Format {
+    /// All output in one stream, as from a terminal.
+    pub const RAW: Self =
+        Self { media_type: "application/vnd.docker.raw-stream", has_frames: false, timestamps: false };
+
     pub fn read(request: &Request, has_terminal: bool) -> Self {
         let media_type = match !has_terminal && request.api_version >= MULTIPLEXED_SINCE {
             true => "application/vnd.docker.multiplexed-stream",

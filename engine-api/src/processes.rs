@@ -5,6 +5,7 @@ mod exec;
 mod files;
 pub mod hijack;
 mod stats;
+mod websocket;
 
 use std::io::ErrorKind;
 
@@ -38,6 +39,7 @@ pub async fn route_container(
     let processes = &local.processes;
     match (method, action) {
         ("POST", "attach") => attach::attach(processes, target, request).await,
+        ("GET", "attach/ws") => attach::over_websocket(processes, target, request).await,
         ("POST", "resize") => attach::resize(processes, &target, request).await,
         ("POST", "exec") => exec::create(processes, target, request).await,
         ("GET", "top") => {

@@ -92,6 +92,7 @@ fn users_attach_to_containers() {
             scope.spawn(|| user.sh("docker run --rm -i --network none $IMG cat < random | cmp - random"));
         }
         scope.spawn(|| a_terminal_is_shared_resized_and_left(user));
+        scope.spawn(|| a_websocket_carries_input_and_output(user));
         let script = "docker run --network none $IMG sh -c 'printf out; printf err >&2; exit 3' 2> err || echo $? $(cat err)";
         assert_eq!(user.sh(script), "out3 err");
     });
@@ -123,6 +124,21 @@ fn a_terminal_is_shared_resized_and_left(user: &User<'_>) {
     converse(&mut second, "\x18x", "");
     rest(second);
     assert_eq!(user.sh("docker inspect --format {{.State.Status}} shell"), "running");
+}
+
+fn a_websocket_carries_input_and_output(user: &User<'_>) {
+    let script = r#"
+import socket, websocket
+unix = socket.socket(socket.AF_UNIX)
+unix.connect("docker.sock")
+client = websocket.create_connection("ws://h1/containers/framed/attach/ws?stream=1", socket=unix)
+client.send("x" * 70000)
+output = b"".join(iter(lambda: client.recv() or None, None))
+assert output == b"x" * 70000, len(output)
+"#;
+    user.sh("docker run -di --name framed --network none $IMG sh -c 'head -c 70000 >&2'");
+    user.sh(&format!("/usr/bin/python3 -c '{script}'"));
+    assert_eq!(user.host().request("GET /containers/framed/attach/ws", "").0, 400);
 }
 
 fn clients_that_vanish_leave_nothing(user: &User<'_>) {

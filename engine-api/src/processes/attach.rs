@@ -6,25 +6,50 @@ use engine::runtime::containerd::TerminalSize;
 use http::StatusCode;
 
 use super::hijack::Session;
+use super::websocket;
 use crate::error::Error;
 use crate::logs::Format;
 use crate::request::Request;
 use crate::response::{self, Answer};
 
 pub async fn attach(processes: &Processes, target: Target, mut request: Request) -> Answer {
-    let detach_keys = Scanner::parse(request.parameter("detachKeys"))?;
     request.discard_body().await?;
+    let (options, format) = (options(&request), Format::read(&request, target.tty));
+    let session = session(processes, target, request.parameter("detachKeys"), options, format).await?;
+    Ok(session.into_response(&request))
+}
+
+pub async fn over_websocket(processes: &Processes, target: Target, request: Request) -> Answer {
+    let (accept, mut options) = (websocket::accept(&request.headers)?, options(&request));
+    // Before version 1.42 a WebSocket had all streams, and its clients name none.
+    if !(options.stdin || options.stdout || options.stderr) {
+        (options.stdin, options.stdout, options.stderr) = (true, true, true);
+    }
+    let session = session(processes, target, request.parameter("detachKeys"), options, Format::RAW).await?;
+    Ok(session.into_websocket(accept))
+}
+
+fn options(request: &Request) -> AttachOptions {
     let [logs, stream, stdin, stdout, stderr] =
         ["logs", "stream", "stdin", "stdout", "stderr"].map(|name| request.flag(name));
-    let streams = processes.attach(&target, AttachOptions { logs, stream, stdin, stdout, stderr }).await?;
-    let processes = processes.clone();
-    let session = Session {
+    AttachOptions { logs, stream, stdin, stdout, stderr }
+}
+
+async fn session(
+    processes: &Processes,
+    target: Target,
+    detach_keys: &str,
+    options: AttachOptions,
+    format: Format,
+) -> Result<Session, Error> {
+    let detach_keys = Scanner::parse(detach_keys)?;
+    let (streams, processes) = (processes.attach(&target, options).await?, processes.clone());
+    Ok(Session {
         streams,
-        format: Format::read(&request, target.tty),
+        format,
         detach_keys: target.tty.then_some(detach_keys),
         on_detach: Box::new(move || processes.report_detach(&target, None)),
-    };
-    Ok(session.into_response(&request))
+    })
 }
 
 pub async fn resize(processes: &Processes, target: &Target, request: Request) -> Answer {

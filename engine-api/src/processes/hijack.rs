@@ -19,8 +19,9 @@ use futures_util::future::FusedFuture;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::UnixStream;
-use tokio::sync::{Mutex, mpsc};
+use tokio::sync::{Mutex, mpsc, oneshot};
 
+use super::websocket;
 use crate::logs::{FAILURE, Format, STDERR, STDOUT};
 use crate::request::Request;
 use crate::response::{self, Response};
@@ -40,6 +41,7 @@ pub struct Session {
 /// An answer that takes its connection over.
 pub struct Hijack {
     head: Vec<u8>,
+    is_websocket: bool,
     session: Session,
 }
 
@@ -61,6 +63,66 @@ impl Session {
         response.extensions_mut().insert(Extension(Arc::new(Mutex::new(self))));
         response
     }
+
+    pub fn into_websocket(self, accept: HeaderValue) -> Response {
+        let mut response = response::empty(StatusCode::SWITCHING_PROTOCOLS);
+        response.headers_mut().extend([
+            (header::CONNECTION, HeaderValue::from_static("Upgrade")),
+            (header::UPGRADE, HeaderValue::from_static("websocket")),
+            (header::SEC_WEBSOCKET_ACCEPT, accept),
+        ]);
+        response.extensions_mut().insert(Extension(Arc::new(Mutex::new(self))));
+        response
+    }
+
+    /// Writes `head` and then the output, until that ends or the client leaves.
+    async fn run(
+        self,
+        reader: &mut (impl AsyncRead + Unpin),
+        writer: &mut (impl AsyncWrite + Unpin),
+        head: &[u8],
+        hung_up: impl Future<Output = ()>,
+    ) {
+        let Self { streams: Streams { input, output }, format, detach_keys, on_detach } = self;
+        let mut input = pin!(read_input(reader, input, detach_keys).fuse());
+        let detached = async {
+            if !input.as_mut().await {
+                pending::<()>().await;
+            }
+        };
+        let has_left = tokio::select! {
+            written = write_output(writer, head, output, format) => written.is_err(),
+            () = hung_up => true,
+            () = detached => { on_detach(); false }
+        };
+        if has_left && !input.is_terminated() {
+            // The input that the client has sent before is still delivered.
+            let _ = tokio::time::timeout(STALL_TIMEOUT, input).await;
+        }
+    }
+
+    async fn run_in_frames(
+        self,
+        reader: impl AsyncRead + Unpin,
+        writer: impl AsyncWrite + Unpin,
+        hung_up: impl Future<Output = ()>,
+    ) {
+        let ((ours, theirs), (is_open, closed)) = (tokio::io::duplex(READ_BYTES), oneshot::channel::<()>());
+        let relaying = async {
+            // The relay sees the end of the connection itself, unless the process takes no input.
+            let stalled = hung_up.then(|()| tokio::time::sleep(STALL_TIMEOUT));
+            tokio::select! {
+                _ = websocket::relay(reader, writer, theirs) => {}
+                () = stalled => {}
+            }
+            drop(is_open);
+        };
+        let running = async {
+            let (mut reader, mut writer) = tokio::io::split(ours);
+            self.run(&mut reader, &mut writer, &[], closed.map(drop)).await;
+        };
+        tokio::join!(relaying, running);
+    }
 }
 
 impl Hijack {
@@ -68,7 +130,8 @@ impl Hijack {
     pub fn take(response: &mut Response) -> Option<Self> {
         let Extension(session) = response.extensions_mut().remove()?;
         let session = Arc::into_inner(session)?.into_inner();
-        Some(Self { head: head(response.status(), response.headers()), session })
+        let is_websocket = response.headers().contains_key(header::SEC_WEBSOCKET_ACCEPT);
+        Some(Self { head: head(response.status(), response.headers()), is_websocket, session })
     }
 
     /// `unread` is the input that came with the request. `hung_up` returns when the client has closed both directions.
@@ -78,25 +141,13 @@ impl Hijack {
         unread: Bytes,
         hung_up: impl Future<Output = ()>,
     ) -> io::Result<()> {
-        let Session { streams: Streams { input, output }, format, detach_keys, on_detach } = self.session;
         let (reader, mut writer) = connection.split();
         let mut reader = (&unread[..]).chain(reader);
-        {
-            let mut input = pin!(read_input(&mut reader, input, detach_keys).fuse());
-            let detached = async {
-                if !input.as_mut().await {
-                    pending::<()>().await;
-                }
-            };
-            let has_left = tokio::select! {
-                written = write_output(&mut writer, &self.head, output, format) => written.is_err(),
-                () = hung_up => true,
-                () = detached => { on_detach(); false }
-            };
-            if has_left && !input.is_terminated() {
-                // The input that the client has sent before is still delivered.
-                let _ = tokio::time::timeout(STALL_TIMEOUT, input).await;
-            }
+        if self.is_websocket {
+            writer.write_all(&self.head).await?;
+            self.session.run_in_frames(&mut reader, &mut writer, hung_up).await;
+        } else {
+            self.session.run(&mut reader, &mut writer, &self.head, hung_up).await;
         }
         writer.shutdown().await?;
         tokio::time::timeout(LINGER, tokio::io::copy(&mut reader, &mut tokio::io::sink())).await?.map(drop)
