@@ -82,6 +82,8 @@ async fn route(
         (_, ["exec", ..]) => processes::route(local, method, segments, request).await,
         // `docker stack` lists them for each stack.
         ("GET", ["secrets" | "configs"]) => daemon.cluster().await.map(|_| response::list([])),
+        // Portainer lists them before it offers a form for a network, a volume or a service.
+        ("GET", ["plugins"]) => Ok(response::list([])),
         (_, [first, ..]) if UNSUPPORTED.contains(first) => Err(Error::unsupported_endpoint(method, segments)),
         _ => Err(Error::new(StatusCode::NOT_FOUND, "page not found")),
     }

@@ -64,6 +64,7 @@ pub async fn info(daemon: &Daemon, local: &Local) -> Answer {
     let info = daemon.node().info(InfoRequest {}).await?.into_inner();
     let images = daemon.node().list_images(ListImagesRequest {}).await?.into_inner().images;
     Ok(response::json(&json!({
+        "ID": engine_id(&info.data_root),
         "Name": info.hostname,
         "ServerVersion": info.version,
         "OSType": info.os,
@@ -98,6 +99,13 @@ pub async fn info(daemon: &Daemon, local: &Local) -> Answer {
         "Warnings": Vec::from_iter(info.warnings.iter().map(|warning| format!("WARNING: {warning}"))),
         "Swarm": membership(daemon, &info).await?,
     })))
+}
+
+/// An id that stays over restarts and swarms, and differs between the daemons of one machine.
+fn engine_id(data_root: &str) -> String {
+    let machine = std::fs::read("/etc/machine-id").unwrap_or_default();
+    let hash = ring::digest::digest(&ring::digest::SHA256, &[&machine[..], data_root.as_bytes()].concat());
+    hash.as_ref()[..16].iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 pub fn has_cgroup_v2() -> bool {

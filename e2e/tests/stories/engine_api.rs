@@ -128,7 +128,9 @@ fn the_swarm_and_its_nodes_are_changed(lab: &Lab, client: &str) {
     assert!(docker("swarm update --autolock --task-history-limit 2").contains("SWMKEY-1-"));
     assert_eq!(docker("swarm unlock-key --quiet"), h1.ctl(&["swarm", "unlock-key", "--quiet"]).ok().trim());
     docker("swarm update --autolock=false");
-    assert!(h1.docker(client, "plugin ls").refused().contains("GET /plugins is not supported"));
+    assert!(
+        h1.docker(client, "plugin enable x").refused().contains("POST /plugins/x/enable is not supported")
+    );
 }
 
 pub fn wrong_requests_get_dockers_codes_and_name_the_cause(lab: &Lab) {

@@ -1,4 +1,4 @@
-//! Programs that were written for Docker's daemon work with swarmd: two SDKs, a proxy and a monitoring system.
+//! Programs that were written for Docker's daemon work with swarmd: two SDKs, a proxy, a monitoring system and two dashboards.
 
 use std::thread;
 
@@ -26,6 +26,8 @@ fn docker_py_bollard_traefik_and_prometheus_work() {
             tokio::runtime::Runtime::new().unwrap().block_on(bollard_reads_all_objects(&socket, &image));
         });
         scope.spawn(|| traefik_finds_the_task(h1, &socket, &address));
+        scope.spawn(|| portainer_and_its_agent_find_their_fields(h1, &address));
+        scope.spawn(|| swarmpit_creates_and_shows_a_service(h1, &image));
         scope.spawn(|| prometheus_finds_the_task(h1, &socket, &address));
     });
 }
@@ -53,6 +55,87 @@ async fn bollard_reads_all_objects(socket: &str, image: &str) {
     assert_eq!(docker.list_nodes(None).await.unwrap().len(), 1);
 }
 
+/// Returns the answer, in which the fields at `pointers` must be there and not be empty.
+#[track_caller]
+fn fetch(host: &Host, path: &str, pointers: &str) -> Value {
+    let (status, answer) = host.request(&format!("GET {path}"), "");
+    assert_eq!(status, 200, "{path}: {answer}");
+    for pointer in pointers.split_whitespace() {
+        let is_set = answer.pointer(pointer).is_some_and(|value| !value.is_null() && *value != "");
+        assert!(is_set, "{path} lacks {pointer}: {answer}");
+    }
+    answer
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().unwrap().to_owned()
+}
+
+/// Neither has a package, so this sends their requests.
+fn portainer_and_its_agent_find_their_fields(host: &Host, address: &str) {
+    let info =
+        fetch(host, "/info", "/ID /Name /NCPU /MemTotal /Plugins/Network /Plugins/Volume /Swarm/Cluster/ID");
+    let node = format!("/nodes/{}", text(&info["Swarm"]["NodeID"]));
+    fetch(
+        host,
+        &node,
+        "/ManagerStatus/Leader /Description/Resources/NanoCPUs /Description/Engine/Plugins/0/Type",
+    );
+    fetch(host, "/version", "/ApiVersion /Components/0/Name");
+    assert_eq!(fetch(host, "/plugins", ""), json!([]));
+
+    // The agent is a task, and finds its own container by its host name.
+    let tasks = fetch(host, "/containers/json?filters={%22name%22:[%22^web%22]}", "/0/ImageID /0/Names/0");
+    let hostname = &text(&tasks[0]["Id"])[..12];
+    let fields =
+        "/Config/Labels/com.docker.swarm.service.name /HostConfig/NetworkMode /HostConfig/RestartPolicy/Name";
+    let container = fetch(host, &format!("/containers/{hostname}/json"), fields);
+    assert_eq!(container["Config"]["Hostname"], hostname);
+    assert_eq!(container["Image"], tasks[0]["ImageID"]);
+    let endpoint = &container["NetworkSettings"]["Networks"]["net"];
+    assert_eq!(endpoint["IPAddress"], address);
+    assert_eq!(
+        fetch(host, &format!("/networks/{}", text(&endpoint["NetworkID"])), "/Ingress")["Scope"],
+        "swarm"
+    );
+
+    // Its form leaves objects empty, and has the networks at their old place.
+    let container = json!({ "Image": container["Config"]["Image"], "Mounts": [], "Secrets": [] });
+    let spec = json!({
+        "Name": "of-portainer", "Mode": { "Replicated": { "Replicas": 0 } }, "Networks": [{ "Target": "net" }], "EndpointSpec": { "Ports": [] },
+        "TaskTemplate": { "ContainerSpec": container, "Placement": {}, "Resources": { "Limits": {}, "Reservations": {} } },
+    });
+    assert_eq!(host.request("POST /services/create", &spec.to_string()).0, 201);
+    fetch(host, "/services/of-portainer", "/Spec/TaskTemplate/Networks/0/Target /Endpoint/VirtualIPs");
+}
+
+/// It has no package either. It sends `null` for each field that its form leaves empty.
+fn swarmpit_creates_and_shows_a_service(host: &Host, image: &str) {
+    let container = json!({ "Image": image, "Args": null, "Isolation": "default", "TTY": null, "Healthcheck": null, "Configs": [] });
+    let template = json!({
+        "ContainerSpec": container, "LogDriver": { "Name": "json-file", "Options": {} }, "ForceUpdate": null,
+        "Resources": { "Limits": { "NanoCPUs": null, "MemoryBytes": 0 } }, "Placement": { "Constraints": [], "MaxReplicas": null },
+        "Networks": [{ "Target": "net", "Aliases": null }],
+    });
+    let spec = json!({ "Name": "of-swarmpit", "TaskTemplate": template, "Mode": { "Replicated": { "Replicas": 0 } } });
+    assert_eq!(host.request("POST /services/create", &spec.to_string()).0, 201);
+    let service = fetch(host, "/services/of-swarmpit", "/Version/Index /Spec/Mode/Replicated/Replicas");
+    // It shows a service's network only if that is named by its id.
+    let network = fetch(host, "/networks/net", "/Created /IPAM/Config/0/Subnet /IPAM/Config/0/Gateway");
+    assert_eq!(service["Spec"]["TaskTemplate"]["Networks"][0]["Target"], network["Id"]);
+    fetch(
+        host,
+        "/nodes",
+        "/0/ManagerStatus/Addr /0/Description/Platform/OS /0/Description/Engine/EngineVersion",
+    );
+    let fields = "/0/Slot /0/Spec/ContainerSpec/Image /0/NetworksAttachments/0/Network/Spec/Name";
+    fetch(host, "/tasks?filters={%22service%22:[%22web%22]}", fields);
+    fetch(host, "/info", "/LoggingDriver");
+    for path in ["/secrets", "/configs"] {
+        fetch(host, path, "");
+    }
+}
+
 fn wait_for_page(host: &Host, url: &str, text: &str) {
     wait(&format!("{url} to show {text}"), TIMEOUT, || {
         let page = host.sh(&format!("busybox wget -qO- {url}"));
@@ -62,11 +145,7 @@ fn wait_for_page(host: &Host, url: &str, text: &str) {
 
 /// Traefik's requests are sent in any case, since not every machine can install it.
 fn traefik_finds_the_task(host: &Host, socket: &str, address: &str) {
-    let get = |path: &str| match host.request(&format!("GET /v1.24{path}"), "") {
-        (200, answer) => answer,
-        refused => panic!("{path}: {refused:?}"),
-    };
-    let text = |value: &Value| value.as_str().unwrap().to_owned();
+    let get = |path: &str| fetch(host, &format!("/v1.24{path}"), "");
     assert!(get("/version")["ApiVersion"].is_string());
     let service = text(&get("/services/web")["ID"]);
     let network = get(r#"/networks?filters={"scope":{"swarm":true}}"#.replace('"', "%22").as_str())[0].take();

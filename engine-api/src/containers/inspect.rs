@@ -37,6 +37,15 @@ pub async fn inspect(local: &Local, container: &Container, request: Request) -> 
     });
     if super::is_task(container) {
         shown["Image"] = image(local, container).await.map(|image| image.id).unwrap_or_default().into();
+        shown["Config"]["Hostname"] = spec
+            .config
+            .env
+            .iter()
+            .find_map(|variable| variable.strip_prefix("HOSTNAME="))
+            .unwrap_or_default()
+            .into();
+        shown["HostConfig"]["NetworkMode"] = "default".into();
+        shown["HostConfig"]["LogConfig"] = json!({ "Type": "json-file", "Config": {} });
     }
     if request.flag("size") {
         add_sizes(local, container, &mut shown).await?;
@@ -55,6 +64,12 @@ pub async fn add_sizes(local: &Local, container: &Container, shown: &mut Value) 
 async fn image(local: &Local, container: &Container) -> Option<ImageDetails> {
     let spec = &container.spec;
     local.images.inspect(if super::is_task(container) { &spec.image } else { &spec.image_id }).await.ok()
+}
+
+/// The id of an image is its digest. Empty for a task whose image has none.
+pub fn image_id(spec: &Spec) -> &str {
+    let digest = spec.image.split_once('@').filter(|_| spec.image_id.is_empty());
+    digest.map_or(spec.image_id.as_str(), |(_, digest)| digest)
 }
 
 /// The program and its arguments.
