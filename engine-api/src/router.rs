@@ -64,7 +64,7 @@ async fn route(
         ("POST", ["nodes", name, "update"]) => nodes::update(daemon, name, request).await,
         ("GET", ["services"]) => services::list(daemon, request).await,
         ("POST", ["services", "create"]) => services::create(daemon, request).await,
-        ("GET", ["services", name]) => services::inspect(daemon, name).await,
+        ("GET", ["services", name]) => services::inspect(daemon, name, request).await,
         ("DELETE", ["services", name]) => services::remove(daemon, name).await,
         ("POST", ["services", name, "update"]) => services::update(daemon, name, request).await,
         ("GET", ["services", name, "logs"]) => logs::of_service(daemon, name, request).await,

@@ -64,8 +64,16 @@ async fn statuses(daemon: &Daemon, services: &[Service]) -> Result<BTreeMap<Stri
     Ok(statuses)
 }
 
-pub async fn inspect(daemon: &Daemon, name: &str) -> Answer {
-    Ok(response::json(&docker_json::service::inspect(&daemon.find(name).await?)))
+pub async fn inspect(daemon: &Daemon, name: &str, request: Request) -> Answer {
+    let mut json = docker_json::service::inspect(&daemon.find(name).await?);
+    // Terraform plans a change for ever if the isolation is missing, or if there are resources that it has not sent.
+    let template = &mut json["Spec"]["TaskTemplate"];
+    template["ContainerSpec"]["Isolation"] = "default".into();
+    if let Some(resources) = template["Resources"].as_object_mut().filter(|_| !request.flag("insertDefaults"))
+    {
+        resources.retain(|_, amounts| *amounts != json!({}));
+    }
+    Ok(response::json(&json))
 }
 
 pub async fn create(daemon: &Daemon, mut request: Request) -> Answer {

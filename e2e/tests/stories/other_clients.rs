@@ -120,9 +120,15 @@ fn swarmpit_creates_and_shows_a_service(host: &Host, image: &str) {
     let spec = json!({ "Name": "of-swarmpit", "TaskTemplate": template, "Mode": { "Replicated": { "Replicas": 0 } } });
     assert_eq!(host.request("POST /services/create", &spec.to_string()).0, 201);
     let service = fetch(host, "/services/of-swarmpit", "/Version/Index /Spec/Mode/Replicated/Replicas");
+    // Terraform compares these with what it has sent.
+    let template = &service["Spec"]["TaskTemplate"];
+    assert_eq!(
+        (&template["ContainerSpec"]["Isolation"], &template["Resources"]),
+        (&json!("default"), &json!({}))
+    );
     // It shows a service's network only if that is named by its id.
     let network = fetch(host, "/networks/net", "/Created /IPAM/Config/0/Subnet /IPAM/Config/0/Gateway");
-    assert_eq!(service["Spec"]["TaskTemplate"]["Networks"][0]["Target"], network["Id"]);
+    assert_eq!(template["Networks"][0]["Target"], network["Id"]);
     fetch(
         host,
         "/nodes",
