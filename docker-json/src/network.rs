@@ -61,10 +61,11 @@ pub fn of_task(network: &Network) -> Value {
 fn summary(network: &Network, swarm: &Swarm<'_>) -> Value {
     let attached: Vec<(&Task, &[IpNet])> =
         swarm.tasks.iter().filter_map(|task| attachment(network, task)).collect();
-    let tasks =
-        attached.iter().map(|(task, addrs)| container(task.id.as_str(), &task.annotations.name, addrs));
+    let tasks = attached
+        .iter()
+        .map(|(task, addrs)| container(network, task.id.as_str(), &task.annotations.name, addrs));
     let of_users = swarm.nodes.iter().flat_map(|node| containers(network, node));
-    let of_users = of_users.map(|it| container(it.id.as_str(), &it.name, &it.attachment.addresses));
+    let of_users = of_users.map(|it| container(network, it.id.as_str(), &it.name, &it.attachment.addresses));
     json!({
         "Name": network.name(),
         "Id": network.id.as_str(),
@@ -166,9 +167,11 @@ fn containers<'a>(network: &'a Network, node: &'a Node) -> impl Iterator<Item = 
 }
 
 /// An entry of `Containers`.
-pub fn container(id: &str, name: &str, addresses: &[IpNet]) -> (String, Value) {
+pub fn container(network: &Network, id: &str, name: &str, addresses: &[IpNet]) -> (String, Value) {
     let address = |v4: bool| addresses.iter().find(|net| net.addr().is_ipv4() == v4).map(ToString::to_string);
-    let mac = interface_mac(addresses.iter().map(IpNet::addr));
+    // The interfaces of other drivers have the address of their parent, or one that a plugin has chosen.
+    let is_derived = !network.spec.is_node_local() || network.spec.driver.name == "macvlan";
+    let mac = interface_mac(addresses.iter().map(IpNet::addr)).filter(|_| is_derived);
     let members = json!({
         "Name": name,
         // A container has one endpoint on each network, so its id identifies the endpoint within the network.

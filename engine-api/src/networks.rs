@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use docker_json::read;
 use engine::local::Local;
-use engine::local::networks::{self, LocalNetworks};
+use engine::local::networks::{self, LocalNetworks, Scope};
 use http::StatusCode;
-use proto::model::{Network, OVERLAY_DRIVER};
+use proto::model::{Network, OVERLAY_DRIVER, is_node_local_driver};
 use serde_json::json;
 
 use crate::daemon::Daemon;
@@ -135,13 +135,17 @@ async fn create(daemon: &Daemon, networks: &LocalNetworks, mut request: Request)
     let json = read::Object::new(&json)?;
     let (name, driver, scope): (String, String, String) =
         (json.get("Name")?, json.get("Driver")?, json.get("Scope")?);
-    let is_overlay = driver == OVERLAY_DRIVER;
+    let (is_overlay, is_config_only) = (driver == OVERLAY_DRIVER, json.get::<bool>("ConfigOnly")?);
+    let is_node_local = is_node_local_driver(&driver) && !is_config_only;
+    let is_global = is_node_local && networks.scope_of(&driver).await? == Scope::Global;
     let is_of_swarm = match scope.to_ascii_lowercase().as_str() {
-        "" => is_overlay,
+        "" => is_overlay || is_global,
         LOCAL if is_overlay => return Err(Error::invalid("an overlay network cannot have the scope local")),
         LOCAL => false,
-        SWARM if is_overlay || json.get("ConfigOnly")? => true,
-        SWARM => return Err(Error::unsupported("the scope swarm with a driver other than overlay")),
+        SWARM if !is_config_only && ["", "bridge", "host", "null"].contains(&driver.as_str()) => {
+            return Err(Error::unsupported("the scope swarm with the driver bridge, host or null"));
+        }
+        SWARM => true,
         _ => return Err(json.error("Scope", format!("{scope:?} is not one of local, swarm")).into()),
     };
     let exists = || Error::from(networks::Error::Exists(name.clone()));
@@ -149,9 +153,16 @@ async fn create(daemon: &Daemon, networks: &LocalNetworks, mut request: Request)
         if networks.find(&name).is_ok_and(|network| network.name() == name) {
             return Err(exists());
         }
-        let from: String = json.object("ConfigFrom")?.get("Network")?;
-        let source = networks.find(&from).ok().filter(|source| source.spec.config_only);
-        swarm::create(daemon, &json, source.map(|source| local::to_json(&source, &[]))).await?
+        if is_node_local {
+            networks.check_for_swarm(local::read_spec(&json)?)?;
+        }
+        let mut spec = swarm::read_spec(networks, &json)?;
+        // Users who name no scope expect to run containers on the network, as on one of this machine.
+        spec.attachable |= is_global && scope.is_empty();
+        match is_global {
+            true => swarm::create_with_plugin(daemon, networks, spec).await?,
+            false => swarm::create(daemon, spec).await?,
+        }
     } else {
         let spec = local::read_spec(&json)?;
         // The networks of this machine do not depend on the swarm, so an error here is no reason to refuse.
@@ -167,9 +178,9 @@ async fn create(daemon: &Daemon, networks: &LocalNetworks, mut request: Request)
 async fn remove(daemon: &Daemon, networks: &LocalNetworks, name: &str) -> Answer {
     match find(daemon, networks, name, "").await? {
         Found::Local(network) => networks.remove(&network.id).await?,
-        Found::Swarm(network) => swarm::remove(daemon, &network).await?,
+        Found::Swarm(network) => swarm::remove(daemon, networks, &network).await?,
         // The node answers that it is not a manager.
-        Found::Joined(network, _) => swarm::remove(daemon, &network).await?,
+        Found::Joined(network, _) => swarm::remove(daemon, networks, &network).await?,
     }
     Ok(response::empty(StatusCode::NO_CONTENT))
 }
@@ -194,7 +205,7 @@ async fn prune(daemon: &Daemon, networks: &LocalNetworks, request: Request) -> A
     }
     for network in of_swarm.iter().filter(|it| unused.contains(it.id.as_str()) && !it.spec.is_config_only()) {
         if is_chosen(&network.spec.annotations.labels, network.meta.created_at)
-            && swarm::remove(daemon, network).await.is_ok()
+            && swarm::remove(daemon, networks, network).await.is_ok()
         {
             deleted.push(network.name().to_owned());
         }

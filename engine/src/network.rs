@@ -17,6 +17,7 @@ mod directory_cache;
 mod encryption;
 mod error;
 mod mesh_ports;
+mod node_local;
 mod port_sockets;
 mod reconciler;
 mod relays;
@@ -26,8 +27,8 @@ mod service_backends;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use netdriver::SandboxKey;
@@ -44,6 +45,7 @@ pub use directory::Error as DirectoryError;
 pub use directory_cache::writer::CacheWriter;
 pub use encryption::KeysReport;
 pub use error::Error;
+pub(crate) use node_local::NodeLocalDrivers;
 pub use reconciler::{Membership, NetworkState, SandboxState};
 pub use routes::HostRoutes;
 
@@ -69,6 +71,8 @@ pub struct Networks {
     kernel: Arc<dyn Kernel>,
     resolver: Resolver,
     claims: Claims,
+    /// The reference is weak, since the drivers have a handle of the networking too.
+    drivers: Arc<OnceLock<Weak<dyn NodeLocalDrivers>>>,
     relays: Relays,
     port_sockets: Arc<PortSockets>,
     taken_ports: watch::Receiver<Vec<TakenPort>>,
@@ -113,6 +117,7 @@ impl Networks {
             kernel,
             resolver,
             claims,
+            drivers: Arc::default(),
             relays,
             port_sockets,
             taken_ports,
@@ -128,6 +133,16 @@ impl Networks {
 
     pub(crate) fn of(&self, owner: Owner) -> Self {
         Self { owner, ..self.clone() }
+    }
+
+    /// Call this once, before the client of the swarm's tasks joins.
+    pub(crate) fn set_drivers(&self, drivers: Weak<dyn NodeLocalDrivers>) {
+        self.drivers.get_or_init(|| drivers);
+    }
+
+    /// None for users, whose sandboxes come with all their interfaces.
+    fn task_drivers(&self) -> Option<Arc<dyn NodeLocalDrivers>> {
+        self.drivers.get().filter(|_| self.owner == Owner::SwarmTask)?.upgrade()
     }
 
     /// Makes overlay networks possible, until the client of the swarm's tasks calls [`release`](Self::release).
@@ -175,9 +190,12 @@ impl Networks {
     }
 
     /// Takes over the sandbox of a container that runs already, and leaves it as it is. That of another owner is ignored.
-    pub fn adopt(&self, sandbox: SandboxKey, network: NetworkConfig) {
+    pub fn adopt(&self, sandbox: SandboxKey, mut network: NetworkConfig) {
         if !self.owner.has(sandbox.as_str()) {
             return;
+        }
+        if let Some(drivers) = self.task_drivers() {
+            network.node_local = drivers.adopt_task(&sandbox, &network.attachments);
         }
         self.resolver.serve_running_task(&sandbox, &network);
         self.relays.start(&sandbox, &network);
@@ -189,6 +207,9 @@ impl Networks {
     /// node is audited periodically.
     pub fn finish_adoption(&self) {
         self.send(Request::FinishAdoption(self.owner));
+        if let Some(drivers) = self.task_drivers() {
+            drivers.finish_task_adoption();
+        }
     }
 
     /// Creates the task's sandbox. Returns when the sandbox exists, its networks are configured by the present
@@ -196,8 +217,12 @@ impl Networks {
     ///
     /// A sandbox that exists is changed in place. After [`Error::PortInUse`] nothing has changed. After another error, the
     /// caller has to attach or detach it again.
-    pub async fn attach(&self, sandbox: SandboxKey, network: NetworkConfig) -> Result<(), Error> {
+    pub async fn attach(&self, sandbox: SandboxKey, mut network: NetworkConfig) -> Result<(), Error> {
         self.owner.check(sandbox.as_str())?;
+        if self.owner == Owner::SwarmTask && network.has_node_local_driver() {
+            let drivers = self.task_drivers().ok_or(Error::Stopped)?;
+            network.node_local = drivers.connect_task(&sandbox, &network.attachments).await?;
+        }
         self.port_sockets.hold(&sandbox, &network).await?;
         self.request(|reply| Request::Attach(sandbox.clone(), network.clone(), reply)).await??;
         self.relays.start(&sandbox, &network);
@@ -219,7 +244,12 @@ impl Networks {
         self.resolver.stop_serving(&sandbox).await;
         self.relays.stop(&sandbox).await;
         self.port_sockets.release(&sandbox).await;
-        self.request(|reply| Request::Detach(sandbox, network, reply)).await?
+        let drivers = self.task_drivers().filter(|_| network.has_node_local_driver());
+        self.request(|reply| Request::Detach(sandbox.clone(), network, reply)).await??;
+        if let Some(drivers) = drivers {
+            drivers.disconnect_task(&sandbox).await;
+        }
+        Ok(())
     }
 
     /// A session starts, and with it a new directory stream.
@@ -299,7 +329,11 @@ impl Networks {
             self.claims.leave().await;
         }
         self.stop_servers().await;
-        self.request(|reply| Request::Clear(self.owner, reply)).await?
+        let cleared = self.request(|reply| Request::Clear(self.owner, reply)).await?;
+        if let Some(drivers) = self.task_drivers() {
+            drivers.disconnect_all_tasks().await;
+        }
+        cleared
     }
 
     async fn stop_servers(&self) {

@@ -8,7 +8,7 @@ use ethernet::interface_mac;
 use ipnet::IpNet;
 use netdriver::{HostPort, NetworkKey, Subnet};
 use proto::convert::Error;
-use proto::model::{DriverState, Network, NetworkId, OVERLAY_DRIVER};
+use proto::model::{DriverState, Network, NetworkId};
 
 pub use netdriver::{IpvlanMode, LocalAttachment, LocalDriver, LocalNetwork, MacvlanMode, PortForward};
 
@@ -29,13 +29,15 @@ pub struct NetworkConfig {
     pub resolver: Dns,
     /// The sandbox of a user has this instead of the swarm's ports and gateway.
     pub local: Option<LocalSandbox>,
+    /// The interfaces of a task for those `attachments` that are no overlays. [`Networks`](crate::network::Networks) adds them.
+    pub node_local: Vec<LocalAttachment>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LocalSandbox {
     /// Without any of these or of the others, the sandbox has only its loopback device.
     pub attachments: Vec<LocalAttachment>,
-    /// The name of the interface for each of [`NetworkConfig::attachments`].
+    /// The name of the interface for each overlay of [`NetworkConfig::attachments`]. The others are among `attachments` too.
     pub overlay_interfaces: BTreeMap<NetworkKey, String>,
     /// True if a name server answers at 127.0.0.11.
     pub has_resolver: bool,
@@ -44,22 +46,31 @@ pub struct LocalSandbox {
 /// The attachment of a task to one network.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Attachment {
-    pub network: Arc<OverlayNetwork>,
+    pub network: Arc<SwarmNetwork>,
     /// At least one.
     pub addresses: Vec<IpNet>,
 }
 
 /// The properties of a network that are the same for all its tasks.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OverlayNetwork {
+pub struct SwarmNetwork {
     pub id: NetworkId,
     pub name: String,
-    pub vni: u32,
+    pub driver: SwarmDriver,
     pub subnets: Vec<Subnet>,
     pub mtu: Option<u16>,
     pub internal: bool,
     pub encrypted: bool,
     pub ingress: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SwarmDriver {
+    Overlay {
+        vni: u32,
+    },
+    /// Each node derives a local network from the managers' object.
+    NodeLocal(Arc<Network>),
 }
 
 impl NetworkConfig {
@@ -73,7 +84,11 @@ impl NetworkConfig {
     }
 
     pub fn local_attachments(&self) -> impl Iterator<Item = &LocalAttachment> {
-        self.local.iter().flat_map(|local| &local.attachments)
+        self.local.iter().flat_map(|local| &local.attachments).chain(&self.node_local)
+    }
+
+    pub(crate) fn has_node_local_driver(&self) -> bool {
+        self.attachments.iter().any(|attachment| !attachment.network.is_overlay())
     }
 
     pub fn has_resolver(&self) -> bool {
@@ -86,26 +101,41 @@ impl NetworkConfig {
         if self.local.is_some() {
             return self.local_attachments().any(|attachment| !attachment.network.internal);
         }
-        self.attachments.is_empty() || self.attachments.iter().any(|attachment| !attachment.network.internal)
+        // A macvlan network is also internal on a node where it has no parent.
+        let is_internal = |network: &SwarmNetwork| {
+            network.internal
+                || self
+                    .node_local
+                    .iter()
+                    .any(|of| of.network.id == network.id.as_str() && of.network.internal)
+        };
+        self.attachments.is_empty()
+            || self.attachments.iter().any(|attachment| !is_internal(&attachment.network))
     }
 
     /// The task's own addresses on its networks.
     pub fn addresses(&self) -> impl Iterator<Item = IpAddr> {
-        let local = self.local_attachments().flat_map(|attachment| &attachment.addresses);
-        self.attachments.iter().flat_map(|attachment| &attachment.addresses).chain(local).map(IpNet::addr)
+        self.attachments.iter().flat_map(|attachment| &attachment.addresses).map(IpNet::addr)
     }
 
     pub fn to_sandbox(&self) -> netdriver::Sandbox {
-        let attachments = self.attachments.iter().map(Attachment::to_netdriver).collect();
+        let overlays = self.attachments.iter().filter(|attachment| attachment.network.is_overlay());
+        let has_gateway = self.node_local.iter().flat_map(|of| &of.gateways).any(IpAddr::is_ipv4);
+        let has_local = self.local.is_some() || !self.node_local.is_empty();
         netdriver::Sandbox {
-            attachments,
-            outbound: self.local.is_none() && self.has_outbound_access(),
+            attachments: overlays.map(Attachment::to_netdriver).collect(),
+            outbound: self.local.is_none() && self.has_outbound_access() && !has_gateway,
             resolver: self.has_resolver(),
             ingress: self.ingress.as_ref().map(Attachment::to_netdriver),
             host_ports: self.host_ports.clone(),
-            local: self.local.as_ref().map(|local| netdriver::LocalInterfaces {
-                attachments: local.attachments.clone(),
-                overlays: local.overlay_interfaces.clone(),
+            local: has_local.then(|| netdriver::LocalInterfaces {
+                attachments: self.local_attachments().cloned().collect(),
+                overlays: self
+                    .local
+                    .as_ref()
+                    .map(|local| local.overlay_interfaces.clone())
+                    .unwrap_or_default(),
+                is_of_task: self.local.is_none(),
             }),
         }
     }
@@ -125,34 +155,45 @@ impl Attachment {
     }
 }
 
-impl OverlayNetwork {
+impl SwarmNetwork {
+    /// None unless the network is an overlay.
+    pub fn vni(&self) -> Option<u32> {
+        if let SwarmDriver::Overlay { vni } = self.driver { Some(vni) } else { None }
+    }
+
+    pub fn is_overlay(&self) -> bool {
+        self.vni().is_some()
+    }
+
     pub fn from_model(network: Network) -> Result<Self, Error> {
-        let driver = &network.spec.driver.name;
-        if !matches!(driver.as_str(), "" | OVERLAY_DRIVER) {
-            return Err(Error::invalid("spec.driver_config.name", driver, "overlay"));
-        }
-        let encrypted = network.is_encrypted();
-        let state = network.state.ok_or_else(|| Error::missing("driver_state"))?;
-        let DriverState::Overlay { vni } = state.driver;
-        if vni == 0 {
-            return Err(Error::invalid("driver_state.options.vxlanid_list", 0, "1 to 16777215"));
-        }
+        let state = network.state.as_ref().ok_or_else(|| Error::missing("driver_state"))?;
+        let driver = match (state.driver, network.spec.is_node_local()) {
+            (DriverState::Overlay { vni: 0 }, _) => {
+                return Err(Error::invalid("driver_state.options.vxlanid_list", 0, "1 to 16777215"));
+            }
+            (DriverState::Overlay { vni }, false) => SwarmDriver::Overlay { vni },
+            (DriverState::NodeLocal, true) => SwarmDriver::NodeLocal(Arc::new(network.clone())),
+            _ => {
+                let name = &network.spec.driver.name;
+                return Err(Error::invalid("spec.driver_config.name", name, "the driver of driver_state"));
+            }
+        };
         if state.subnets.is_empty() {
             return Err(Error::missing("ipam.configs"));
         }
         let mtu = state.options.get(MTU_OPTION).or_else(|| network.spec.driver.options.get(MTU_OPTION));
-        let mtu = mtu.map(|text| {
+        let mtu = mtu.filter(|_| !network.spec.is_node_local()).map(|text| {
             let field = format!("driver_state.options.{MTU_OPTION}");
             text.parse().map_err(|_| Error::invalid(field, text, "bytes, to 65535"))
         });
         Ok(Self {
-            id: network.id,
-            name: network.spec.annotations.name,
-            vni,
+            id: network.id.clone(),
+            name: network.name().to_owned(),
+            driver,
             subnets: state.subnets.iter().map(|s| Subnet { net: s.net, gateway: s.gateway }).collect(),
             mtu: mtu.transpose()?,
             internal: network.spec.internal,
-            encrypted,
+            encrypted: network.is_encrypted(),
             ingress: network.spec.ingress,
         })
     }

@@ -84,7 +84,7 @@ pub struct LocalCache {
     pub with_exceptions: BTreeSet<String>,
 }
 
-/// The interfaces that the sandbox of a user was last given.
+/// The interfaces on local networks that a sandbox was last given.
 #[derive(Debug, Default)]
 pub struct LocalSandboxCache {
     pub interfaces: LocalInterfaces,

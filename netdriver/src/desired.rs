@@ -14,7 +14,7 @@ use ipnet::IpNet;
 
 use crate::esp::Encryption;
 use crate::kernel_state::Netns;
-use crate::local::{LocalInterfaces, LocalNetworks};
+use crate::local::{LocalAttachment, LocalInterfaces, LocalNetworks};
 use crate::ports::{HostPort, Mesh};
 
 macro_rules! key {
@@ -172,7 +172,7 @@ pub struct Sandbox {
     /// The interface on the ingress network, over which the connections of the mesh arrive.
     pub ingress: Option<Attachment>,
     pub host_ports: Vec<HostPort>,
-    /// Set for the sandbox of a user. Of the other fields, it can have only attachments and the resolver.
+    /// Always set for the sandbox of a user. Of the other fields, that can have only attachments and the resolver.
     pub local: Option<LocalInterfaces>,
 }
 
@@ -180,6 +180,10 @@ impl Sandbox {
     /// The attachments with that to the ingress network.
     pub(crate) fn all_attachments(&self) -> impl Iterator<Item = &Attachment> {
         self.attachments.iter().chain(&self.ingress)
+    }
+
+    pub(crate) fn local_attachments(&self) -> &[LocalAttachment] {
+        self.local.as_ref().map_or(&[], |local| &local.attachments)
     }
 }
 

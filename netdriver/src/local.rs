@@ -79,12 +79,14 @@ pub enum IpvlanMode {
     L3s,
 }
 
-/// The interfaces of a user's sandbox.
+/// The interfaces of a sandbox on local networks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LocalInterfaces {
     pub attachments: Vec<LocalAttachment>,
-    /// The name of the interface on each overlay network that the sandbox is attached to.
+    /// The name of the interface on each overlay network that the sandbox of a user is attached to.
     pub overlays: BTreeMap<NetworkKey, String>,
+    /// A task has the gateway and the ports of the swarm, and no bridge. Its other interfaces get the numbers that are left.
+    pub is_of_task: bool,
 }
 
 /// The interface of a sandbox on a local network.

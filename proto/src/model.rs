@@ -37,7 +37,7 @@ pub use meta::{Annotations, Driver, Meta};
 pub use network::{
     CONFIG_ONLY_DRIVER, DEFAULT_VXLAN_PORT, DriverState, ENCRYPTED, HOST_GATEWAY, IPV6_SUBNET_SIZE,
     IpamConfig, MAX_IPV4_MASK, MAX_VNI, Network, NetworkSpec, NetworkState, OVERLAY_DRIVER, Subnet,
-    VXLAN_ID_LIST,
+    VXLAN_ID_LIST, is_node_local_driver,
 };
 pub use node::{
     Availability, Certificate, ContainerAttachment, ENCRYPTION_LABEL, EngineDescription, IPV6_LABEL,

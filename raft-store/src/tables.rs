@@ -276,10 +276,7 @@ impl Tables {
 
     /// Networks that were made with the settings of the one of this name.
     pub fn networks_configured_from<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Arc<Network>> {
-        self.objects
-            .networks
-            .values()
-            .filter(move |network| network.spec.config_from.as_deref() == Some(name))
+        self.objects.networks.values().filter(move |network| network.spec.config_from_swarm() == Some(name))
     }
 
     pub fn address_owner(&self, network: &NetworkId, address: IpAddr) -> Option<&AddressOwner> {

@@ -202,10 +202,10 @@ impl Responder {
             token: u16::try_from(trail.token).map_err(|_| "a token has 16 bits")?,
             ipv6: trail.ipv6,
             full_bytes: usize::try_from(trail.full_bytes).unwrap_or_default().clamp(84, 65_535),
-            tunnel: (!trail.local).then_some(TunnelFilter {
+            tunnel: attachment.network.vni().filter(|_| !trail.local).map(|vni| TunnelFilter {
                 ipv6: underlay.local.is_ipv6(),
                 port: underlay.port,
-                vni: attachment.network.vni,
+                vni,
                 spis: encrypted.then_some((trail.request_spis, trail.reply_spis)),
             }),
         })

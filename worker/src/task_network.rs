@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use engine::network_config::{Attachment, NetworkConfig, OverlayNetwork};
+use engine::network_config::{Attachment, NetworkConfig, SwarmNetwork};
 use engine::published_ports;
 use engine::runtime::Dns;
 use ipnet::IpNet;
@@ -25,12 +25,19 @@ pub fn from_task(task: &wire::Task) -> Result<NetworkConfig, Error> {
     }
     let ingress = attachments.extract_if(.., |attachment| attachment.network.ingress).last();
     let (nameservers, host_ports) = (nameservers(task)?, host_ports(task)?);
-    Ok(NetworkConfig { attachments, ingress, host_ports, nameservers, resolver: resolver(task), local: None })
+    Ok(NetworkConfig {
+        attachments,
+        ingress,
+        host_ports,
+        nameservers,
+        resolver: resolver(task),
+        ..Default::default()
+    })
 }
 
 fn attachment(wire: &wire::NetworkAttachment) -> Result<Attachment, Error> {
     let network = wire.network.clone().ok_or_else(|| Error::missing("network"))?;
-    let network = OverlayNetwork::from_model(network.try_into().within("network")?).within("network")?;
+    let network = SwarmNetwork::from_model(network.try_into().within("network")?).within("network")?;
     let addresses = wire.addresses.iter().map(|text| {
         text.parse().map_err(|_| Error::invalid("addresses", text, "an IP address with mask length"))
     });

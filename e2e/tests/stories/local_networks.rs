@@ -1,6 +1,7 @@
 //! Containers of one machine meet on its networks.
 
 mod plugin;
+mod swarm;
 
 use std::thread;
 

@@ -1,18 +1,24 @@
 //! The networks of the swarm. A node that is not a manager has only those on which its users run containers, as in Docker.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use docker_json::network::Swarm;
 use docker_json::read;
-use engine::local::networks::Attached;
+use engine::local::networks::{Attached, LocalNetworks};
 use http::StatusCode;
 use proto::local::InfoRequest;
-use proto::model::{Network, Node, Service, Task};
-use proto::wire::{CreateNetworkRequest, RemoveNetworkRequest};
+use proto::model::{Network, Node, Service, Task, is_node_local_driver};
+use proto::wire::network_spec::ConfigFrom;
+use proto::wire::{CreateNetworkRequest, NetworkSpec, RemoveNetworkRequest};
 use serde_json::Value;
+use tokio::time::{Instant, sleep};
 
 use crate::daemon::{Daemon, Object};
 use crate::error::Error;
+
+const ALLOCATION_TIMEOUT: Duration = Duration::from_secs(5);
+const ALLOCATION_POLL: Duration = Duration::from_millis(20);
 
 pub async fn list(
     daemon: &Daemon,
@@ -58,22 +64,20 @@ pub async fn inspect(daemon: &Daemon, network: &Network, verbose: bool) -> Resul
 
 /// A network as a node knows it that is not a manager: with its own containers only.
 pub fn inspect_joined(network: &Network, attached: &[Attached]) -> Value {
-    let containers =
-        attached.iter().map(|it| docker_json::network::container(&it.id, &it.name, &it.lease.addresses));
+    let containers = attached
+        .iter()
+        .map(|it| docker_json::network::container(network, &it.id, &it.name, &it.lease.addresses));
     let mut json = docker_json::network::listed(network);
     json["Containers"] = Value::Object(containers.collect());
     json
 }
 
-/// Returns the id. `source` is the JSON of the config-only network of this machine that `ConfigFrom` names. The managers do not know that
-/// one, so they get its settings.
-pub async fn create(
-    daemon: &Daemon,
-    json: &read::Object<'_>,
-    source: Option<Value>,
-) -> Result<String, Error> {
+/// The managers do not know the config-only networks of this machine, so the spec gets the settings of the one that `ConfigFrom` names.
+pub fn read_spec(networks: &LocalNetworks, json: &read::Object<'_>) -> Result<NetworkSpec, Error> {
     let mut spec = read::network_spec(json)?;
-    if let Some(source) = source {
+    let from: String = json.object("ConfigFrom")?.get("Network")?;
+    if let Some(local) = networks.find(&from).ok().filter(|source| source.spec.config_only) {
+        let source = super::local::to_json(&local, &[]);
         let source = read::network_spec(&read::Object::new(&source)?)?;
         let (driver, annotations) =
             (spec.driver_config.get_or_insert_default(), spec.annotations.get_or_insert_default());
@@ -85,18 +89,64 @@ pub async fn create(
                 .error("ConfigFrom", "the network cannot have subnets or options of its own")
                 .into());
         }
-        driver.options = source.driver_config.unwrap_or_default().options;
+        // Each node takes the options of a node-local driver from its own network of this name.
+        spec.config_from =
+            is_node_local_driver(&driver.name).then(|| ConfigFrom::Network(local.name().to_owned()));
+        if spec.config_from.is_none() {
+            driver.options = source.driver_config.unwrap_or_default().options;
+        }
         for (label, value) in source.annotations.unwrap_or_default().labels {
             annotations.labels.entry(label).or_insert(value);
         }
-        (spec.ipam, spec.ipv6_enabled, spec.config_from) = (source.ipam, source.ipv6_enabled, None);
+        (spec.ipam, spec.ipv6_enabled) = (source.ipam, source.ipv6_enabled);
     }
+    Ok(spec)
+}
+
+/// Returns the id.
+pub async fn create(daemon: &Daemon, spec: NetworkSpec) -> Result<String, Error> {
     let request = CreateNetworkRequest { spec: Some(spec) };
     Ok(daemon.control().create_network(request).await?.into_inner().network.unwrap_or_default().id)
 }
 
-pub async fn remove(daemon: &Daemon, network: &Network) -> Result<(), Error> {
-    let request = RemoveNetworkRequest { network_id: network.id.to_string(), name: String::new() };
+/// Creates a network of a plugin whose scope is global, and removes it again unless this node's plugin accepts it. Returns the id.
+pub async fn create_with_plugin(
+    daemon: &Daemon,
+    networks: &LocalNetworks,
+    spec: NetworkSpec,
+) -> Result<String, Error> {
+    let id = create(daemon, spec).await?;
+    let announced = async { Ok::<_, Error>(networks.allocate(&allocated(daemon, &id).await?).await?) };
+    let announced = announced.await;
+    if announced.is_err() {
+        remove_by_id(daemon, &id).await?;
+    }
+    announced.map(|()| id)
+}
+
+/// Waits until the managers have chosen the subnets of a new network.
+async fn allocated(daemon: &Daemon, id: &str) -> Result<Network, Error> {
+    let deadline = Instant::now() + ALLOCATION_TIMEOUT;
+    while Instant::now() < deadline {
+        let network: Network = daemon.find(id).await?;
+        if network.state.is_some() {
+            return Ok(network);
+        }
+        sleep(ALLOCATION_POLL).await;
+    }
+    Err(Error::invalid(
+        "the address pools of the swarm have no subnet for the network: choose one with --subnet",
+    ))
+}
+
+pub async fn remove(daemon: &Daemon, networks: &LocalNetworks, network: &Network) -> Result<(), Error> {
+    remove_by_id(daemon, network.id.as_str()).await?;
+    networks.free(network).await;
+    Ok(())
+}
+
+async fn remove_by_id(daemon: &Daemon, id: &str) -> Result<(), Error> {
+    let request = RemoveNetworkRequest { network_id: id.to_owned(), name: String::new() };
     daemon.control().remove_network(request).await?;
     Ok(())
 }

@@ -13,7 +13,7 @@ use super::reply::{self, Decision, HEADER_BYTES, Transport, max_reply_bytes};
 use super::search;
 use super::zones::Zone;
 use crate::endpoints::{NetworkEndpoints, VirtualIp};
-use crate::network_config::OverlayNetwork;
+use crate::network_config::{SwarmDriver, SwarmNetwork};
 
 pub const QUERIES: Target = Target { name: "dns-queries", seeds: query_seeds, check: check_query };
 pub const REPLIES: Target = Target { name: "dns-replies", seeds: reply_seeds, check: check_reply };
@@ -29,10 +29,10 @@ static ENDPOINTS: LazyLock<NetworkEndpoints> = LazyLock::new(|| {
 });
 
 fn decide(message: &[u8]) -> Decision {
-    let network = OverlayNetwork {
+    let network = SwarmNetwork {
         id: "n1".into(),
         name: "front".into(),
-        vni: 4097,
+        driver: SwarmDriver::Overlay { vni: 4097 },
         subnets: vec![],
         mtu: None,
         encrypted: false,

@@ -33,7 +33,7 @@ pub struct Lookup<'a> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReverseName {
     Found(String),
-    /// The address is in a subnet of the task's networks, and no task or service has it.
+    /// The address is in a subnet of the task's overlays, and no task or service has it.
     Unassigned,
     /// The address is outside the task's networks.
     Foreign,
@@ -65,7 +65,9 @@ impl Names for Lookup<'_> {
             Some(format!("{name}.{}", zone.network.name))
         });
         let is_in_subnet = || {
-            let mut subnets = self.zones.iter().flat_map(|zone| &zone.network.subnets);
+            // Other networks share their subnets with machines whose names only other servers know.
+            let overlays = self.zones.iter().filter(|zone| zone.network.is_overlay());
+            let mut subnets = overlays.flat_map(|zone| &zone.network.subnets);
             subnets.any(|subnet| subnet.net.contains(&address))
         };
         match found {

@@ -15,14 +15,14 @@ use super::lookup::{Lookup, Names, ReverseName};
 use super::reply::{Decision, Transport, decide, failure};
 use super::zones::{Zone, resolvable};
 use crate::endpoints::{Endpoint, NetworkEndpoints, VirtualIp};
-use crate::network_config::OverlayNetwork;
+use crate::network_config::{SwarmDriver, SwarmNetwork};
 
-fn network(name: &str, octet: u8) -> OverlayNetwork {
+fn network(name: &str, octet: u8) -> SwarmNetwork {
     let net = format!("10.0.{octet}.0/24").parse().unwrap();
-    OverlayNetwork {
+    SwarmNetwork {
         id: format!("id-{name}").as_str().into(),
         name: name.into(),
-        vni: 4096 + u32::from(octet),
+        driver: SwarmDriver::Overlay { vni: 4096 + u32::from(octet) },
         subnets: vec![Subnet { net, gateway: [10, 0, octet, 1].into() }],
         mtu: None,
         encrypted: false,
@@ -62,8 +62,8 @@ const LONG_ID: &str = "abcdefghijkl0123456789xyz";
 /// A task on two networks. On `front` there are the service `Web`, with a virtual IP and two ready tasks of three, and
 /// `db` without virtual IP. On `Back.net` there are another `db`, and `idle` without a ready task.
 struct Client {
-    front: OverlayNetwork,
-    back: OverlayNetwork,
+    front: SwarmNetwork,
+    back: SwarmNetwork,
     /// The endpoints of the networks `front` and `back`.
     endpoints: [NetworkEndpoints; 2],
     task: TaskId,

@@ -9,7 +9,7 @@ use proto::model::NetworkId;
 use tokio::sync::watch;
 
 use crate::endpoints::{Endpoint, EndpointChange, NetworkEndpoints};
-use crate::network_config::OverlayNetwork;
+use crate::network_config::SwarmNetwork;
 
 #[derive(Debug, Clone, Default)]
 pub struct Zones {
@@ -19,7 +19,7 @@ pub struct Zones {
 /// A network that a task is attached to, with the endpoints that its name server may answer from.
 #[derive(Debug)]
 pub struct Zone<'a> {
-    pub network: &'a OverlayNetwork,
+    pub network: &'a SwarmNetwork,
     pub endpoints: NetworkEndpoints,
 }
 
@@ -37,19 +37,16 @@ impl Zones {
     }
 
     /// The zones of `networks`; none if the directory of one of them was not received yet.
-    pub(super) fn get<'a>(
-        &self,
-        networks: impl Iterator<Item = &'a OverlayNetwork>,
-    ) -> Option<Vec<Zone<'a>>> {
+    pub(super) fn get<'a>(&self, networks: impl Iterator<Item = &'a SwarmNetwork>) -> Option<Vec<Zone<'a>>> {
         let published = self.published.borrow();
-        let zone = |network: &'a OverlayNetwork| {
+        let zone = |network: &'a SwarmNetwork| {
             Some(Zone { network, endpoints: published.get(&network.id)?.clone() })
         };
         networks.map(zone).collect()
     }
 
     /// Resolves when the directories of all `networks` were received.
-    pub(super) async fn until_known(&self, networks: impl Iterator<Item = &OverlayNetwork> + Clone) {
+    pub(super) async fn until_known(&self, networks: impl Iterator<Item = &SwarmNetwork> + Clone) {
         let mut published = self.published.subscribe();
         let are_known =
             |published: &BTreeMap<_, _>| networks.clone().all(|network| published.contains_key(&network.id));

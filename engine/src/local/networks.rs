@@ -12,6 +12,7 @@ mod leases;
 mod lifecycle;
 mod mac;
 mod network;
+mod node_local;
 mod options;
 mod overlay;
 mod overlays;
@@ -39,6 +40,7 @@ pub use mac::parse_mac;
 pub use netdriver::Transport;
 pub use network::{BRIDGE, HOST, NONE, Network, NetworkSpec, Pool, is_built_in};
 pub use overlay::Overlay;
+pub use plugins::Scope;
 pub use ports::PortBinding;
 pub use sandbox::Sandbox;
 pub use views::{Attached, ContainerState, EndpointState};
@@ -48,6 +50,7 @@ use super::records::Records;
 use crate::network::Networks;
 use built_in::{BRIDGE_DEVICE, Seed};
 use container::{Container, Leases};
+use node_local::Turns;
 use plugins::Plugins;
 use state::{Entry, State};
 
@@ -55,7 +58,6 @@ use state::{Entry, State};
 #[derive(Clone)]
 pub struct LocalNetworks {
     shared: Arc<Shared>,
-    changes: TaskTracker,
 }
 
 struct Shared {
@@ -65,6 +67,10 @@ struct Shared {
     network_records: Records,
     container_records: Records,
     lease_records: Records,
+    member_records: Records,
+    /// The changes to one task, and those to one network with a node-local driver, are made one after the other.
+    turns: Turns,
+    changes: TaskTracker,
     kernel: Networks,
     plugins: Plugins,
     seed: Seed,
@@ -81,6 +87,9 @@ impl LocalNetworks {
             network_records: records("networks")?,
             container_records: records("endpoints")?,
             lease_records: records("leases")?,
+            member_records: records("swarm-endpoints")?,
+            turns: Turns::default(),
+            changes: TaskTracker::new(),
             kernel,
             plugins: Plugins::from_environment(),
             seed: Seed::new(data_root),
@@ -94,7 +103,9 @@ impl LocalNetworks {
         if !is_bridge_in_use && let Err(error) = shared.place_default_bridge().await {
             tracing::debug!(%error, "the default bridge has no subnet");
         }
-        Ok(Self { shared: Arc::new(shared), changes: TaskTracker::new() })
+        let shared = Arc::new(shared);
+        shared.kernel.set_drivers(Arc::<Shared>::downgrade(&shared));
+        Ok(Self { shared })
     }
 
     /// Makes a change to the object with this id or name, and completes it even if the caller is cancelled.
@@ -107,7 +118,7 @@ impl LocalNetworks {
         T: Send + 'static,
         F: Future<Output = Result<T, Error>> + Send + 'static,
     {
-        let running = self.changes.spawn(Box::pin(change(self.shared.clone(), object.to_owned())));
+        let running = self.shared.changes.spawn(Box::pin(change(self.shared.clone(), object.to_owned())));
         running.await.unwrap_or_else(|_| Err(crate::network::Error::Stopped.into()))
     }
 }
@@ -136,6 +147,7 @@ impl Shared {
             // After a loss of power the record may be damaged, but then the container has nothing any more.
             state.restore_leases(&id, leases.unwrap_or_default());
         }
+        self.load_members(&mut state)?;
         Ok(state)
     }
 

@@ -9,12 +9,12 @@ use proto::model::{Network, NodeId};
 use proto::network::{NetworkDifference, NodeEndpoint};
 
 use crate::endpoints::peer_from_wire;
-use crate::network_config::OverlayNetwork;
+use crate::network_config::SwarmNetwork;
 
 /// The attachment of this node to a network.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeAttachment {
-    pub network: Arc<OverlayNetwork>,
+    pub network: Arc<SwarmNetwork>,
     pub addresses: Vec<IpAddr>,
 }
 
@@ -66,7 +66,7 @@ impl AttachedNodes {
         let peer: Peer = peer_from_wire(&node.vtep, &node.mac, &node.addresses)?;
         if node.node_id == own.as_str() {
             let network = Network::try_from(difference.network.clone().ok_or("the network is missing")?);
-            let network = network.and_then(OverlayNetwork::from_model).map_err(|error| error.to_string())?;
+            let network = network.and_then(SwarmNetwork::from_model).map_err(|error| error.to_string())?;
             self.own = Some(NodeAttachment { network: Arc::new(network), addresses: peer.addresses });
         } else {
             self.others.insert(peer_key(&node.node_id));

@@ -15,7 +15,7 @@ use proto::model::{NetworkId, NodeId};
 
 use super::directory::Directory;
 use super::encryption::Memberships;
-use crate::network_config::{NetworkConfig, OverlayNetwork, network_key};
+use crate::network_config::{NetworkConfig, SwarmNetwork, network_key};
 use crate::owner::Owner;
 
 /// This node's end of all VXLAN tunnels.
@@ -103,7 +103,10 @@ impl DesiredState {
     /// Forgets the owner's sandboxes. The kernel keeps them until the owner's next adoption.
     pub fn forget(&mut self, owner: Owner) {
         self.sandboxes.retain(|key, _| !owner.has(key.as_str()));
-        self.kept.retain(|key, _| !owner.has(key.as_str()));
+        // The users' side also keeps the networks of node-local drivers, whose devices the tasks still need.
+        if owner == Owner::User {
+            self.kept.clear();
+        }
         self.adopted.remove(&owner);
     }
 
@@ -121,12 +124,12 @@ impl DesiredState {
     }
 
     /// The networks that this node and its tasks use.
-    pub fn networks(&self) -> BTreeMap<&NetworkId, &OverlayNetwork> {
+    pub fn networks(&self) -> BTreeMap<&NetworkId, &SwarmNetwork> {
         self.used_networks().map(|network| (&network.id, network)).collect()
     }
 
     /// The network of each attachment.
-    fn used_networks(&self) -> impl Iterator<Item = &OverlayNetwork> {
+    fn used_networks(&self) -> impl Iterator<Item = &SwarmNetwork> {
         let own = self.directory.attachments().map(|attachment| &*attachment.network);
         let of_tasks = self.sandboxes.values().flat_map(NetworkConfig::all_attachments);
         own.chain(of_tasks.map(|attachment| &*attachment.network))
@@ -136,7 +139,7 @@ impl DesiredState {
         self.network(network).is_some()
     }
 
-    pub fn network(&self, id: &NetworkId) -> Option<&OverlayNetwork> {
+    pub fn network(&self, id: &NetworkId) -> Option<&SwarmNetwork> {
         self.used_networks().find(|network| network.id == *id)
     }
 
@@ -148,7 +151,7 @@ impl DesiredState {
     }
 
     /// Returns whether the managers have sent everything that is needed to create the network.
-    fn is_known(&self, network: &OverlayNetwork) -> bool {
+    fn is_known(&self, network: &SwarmNetwork) -> bool {
         let directory = &self.directory;
         directory.is_received(&network.id)
             && (!network.encrypted || directory.encryption(&network.id).is_some())
@@ -156,7 +159,7 @@ impl DesiredState {
 
     /// Returns whether other nodes can send encrypted packets to this one. It is always true if the network is not
     /// encrypted.
-    pub fn is_announced(&self, network: &OverlayNetwork) -> bool {
+    pub fn is_announced(&self, network: &SwarmNetwork) -> bool {
         let is_announced = |keys| self.memberships.is_announced(&network.id, keys);
         !network.encrypted || self.directory.encryption(&network.id).is_some_and(is_announced)
     }
@@ -188,7 +191,7 @@ impl DesiredState {
         let networks = self.networks();
         let networks = networks
             .values()
-            .map(|network| (network_key(&network.id), self.overlay(network, underlay).into()));
+            .filter_map(|network| Some((network_key(&network.id), self.overlay(network, underlay)?.into())));
         let sandboxes = self.sandboxes.iter().map(|(id, sandbox)| (id.clone(), sandbox.to_sandbox()));
         Desired {
             networks: networks.collect(),
@@ -221,13 +224,13 @@ impl DesiredState {
         }
     }
 
-    fn overlay(&self, network: &OverlayNetwork, underlay: Underlay) -> Overlay {
+    fn overlay(&self, network: &SwarmNetwork, underlay: Underlay) -> Option<Overlay> {
         let encryption = || {
             let received = self.directory.encryption(&network.id)?;
             self.memberships.desired(&network.id, received)
         };
-        Overlay {
-            vni: network.vni,
+        Some(Overlay {
+            vni: network.vni()?,
             port: underlay.port,
             local: underlay.local,
             subnets: network.subnets.clone(),
@@ -238,7 +241,7 @@ impl DesiredState {
             encryption: network.encrypted.then(|| encryption().unwrap_or_else(Encryption::without_keys)),
             peers: self.directory.peers(&network.id),
             services: self.directory.services(&network.id),
-        }
+        })
     }
 }
 

@@ -9,6 +9,9 @@ use crate::owner::NotOwned;
 pub enum Error {
     #[error("network: {0}")]
     Kernel(String),
+    /// The node lacks something that the network's driver needs.
+    #[error("network {network}: {reason}")]
+    Driver { network: String, reason: String },
     #[error("network: cannot start the name server of the task: {0}")]
     Resolver(String),
     /// Clients of Docker look for "port is already allocated" and "address already in use".

@@ -48,7 +48,10 @@ impl<'a> NetworkAllocator<'a> {
 
     pub(super) fn allocate(&mut self, network: &Network) -> Result<NetworkState, String> {
         let with_name = |reason: String| format!("network {}: {reason}", network.name());
-        let vni = self.choose_vni(network).map_err(with_name)?;
+        let driver = match network.spec.is_node_local() {
+            true => DriverState::NodeLocal,
+            false => DriverState::Overlay { vni: self.choose_vni(network).map_err(with_name)? },
+        };
         let mut subnets: Vec<Subnet> = network.spec.ipam.iter().map(subnet).collect();
         for family in families(network) {
             if subnets.iter().all(|subnet| Family::of_net(&subnet.net) != family) {
@@ -63,16 +66,14 @@ impl<'a> NetworkAllocator<'a> {
                 subnets.insert(position, subnet(&default_config(net)));
             }
         }
-        self.taken_vnis.insert(vni);
-        if !network.spec.driver.options.contains_key(VXLAN_ID_LIST) {
-            self.last_vni = vni;
+        if let DriverState::Overlay { vni } = driver {
+            self.taken_vnis.insert(vni);
+            if !network.spec.driver.options.contains_key(VXLAN_ID_LIST) {
+                self.last_vni = vni;
+            }
         }
         self.taken_subnets.extend(subnets.iter().map(|subnet| subnet.net));
-        Ok(NetworkState {
-            driver: DriverState::Overlay { vni },
-            subnets,
-            options: network.spec.driver.options.clone(),
-        })
+        Ok(NetworkState { driver, subnets, options: network.spec.driver.options.clone() })
     }
 
     /// Returns the identifier that the user has chosen. Without one, identifiers are allocated in turn, so that a

@@ -135,7 +135,7 @@ impl<'a> Planner<'a> {
         Ok(state)
     }
 
-    /// Returns the service's endpoint, with one virtual address for each network and family, and plans an update of it
+    /// Returns the service's endpoint, with one virtual address for each overlay and family, and plans an update of it
     /// if the service has another one.
     fn endpoint(&mut self, service: &Service) -> Result<Endpoint, String> {
         if let Some(endpoint) = self.endpoints.get(&service.id) {
@@ -170,6 +170,10 @@ impl<'a> Planner<'a> {
         id: &NetworkId,
         virtual_ips: &mut Vec<VirtualIp>,
     ) -> Result<(), String> {
+        // Other machines share the link of a node-local driver, and no device would answer them at a virtual address.
+        if self.view.network(id).is_some_and(|network| network.spec.is_node_local()) {
+            return Ok(());
+        }
         let addresses = self.network(id)?;
         let held = service.endpoint.virtual_ips.iter().filter(|vip| vip.network == *id);
         for family in Family::ALL {

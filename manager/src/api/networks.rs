@@ -65,7 +65,7 @@ pub(super) async fn create(
             return Ok(());
         }
         let (id, mut spec) = (id.clone(), spec.clone());
-        if let Some(name) = spec.config_from.clone() {
+        if let Some(name) = spec.config_from_swarm().map(str::to_owned) {
             copy_settings(tx, &mut spec, &name)?;
         }
         if spec.ingress {
@@ -75,6 +75,7 @@ pub(super) async fn create(
                 remove_from(tx, &old, usize::MAX)?;
             }
         }
+        check_managers(tx, &spec)?;
         check_conflicts(tx, &spec)?;
         tx.create(Network { id, meta: Default::default(), spec, state: None });
         Ok(())
@@ -100,6 +101,20 @@ fn copy_settings(tx: &mut Transaction, spec: &mut NetworkSpec, from: &str) -> Re
     spec.driver.options.clone_from(&source.spec.driver.options);
     for (label, value) in &source.spec.annotations.labels {
         spec.annotations.labels.entry(label.clone()).or_insert_with(|| value.clone());
+    }
+    Ok(())
+}
+
+/// A manager of version 0.1 cannot read the state of a network that has no VXLAN identifier.
+fn check_managers(tables: &Tables, spec: &NetworkSpec) -> Result<(), Error> {
+    let is_old = |node: &Node| node.manager.is_some() && node.runs_first_release();
+    if spec.is_node_local()
+        && let Some(old) = tables.nodes().find(|node| is_old(node))
+    {
+        let name = old.hostname();
+        return Err(Error::Precondition(format!(
+            "manager {name} runs a version that has only overlay networks: upgrade it"
+        )));
     }
     Ok(())
 }

@@ -15,6 +15,14 @@ use super::checks::{self, ExternalProbe, Name, StepBuilder};
 use super::target::{self, Target};
 use super::trace::{Destination, Found, MAX_BACKENDS, Trace, UNEXPECTED_ANSWER, random_token};
 
+/// Ends a trace whose packets would go over a network that is no overlay.
+fn not_followed(step: StepBuilder, network: &Network) -> TraceStep {
+    let (name, driver) = (network.name(), &network.spec.driver.name);
+    step.unknown(format!(
+        "the packets go over the {driver} network {name}, and a trace follows only overlays"
+    ))
+}
+
 impl Trace<'_> {
     pub(super) async fn resolve_destination(
         &self,
@@ -113,6 +121,10 @@ impl Trace<'_> {
                 format!("attach another network: `swarmctl service update --network-add … {service}`");
             step.wrong(fault, remedy);
             return vec![step.done()];
+        }
+        let mut open = own.iter().filter(|id| is_open(id)).filter_map(|id| self.view.network(id));
+        if let Some(network) = open.find(|network| network.spec.is_node_local()) {
+            return vec![not_followed(step, network)];
         }
         step.saw("", format!("{address} is outside the swarm: packets leave through the network of {node}"));
         let trail = Trail {
@@ -228,6 +240,10 @@ impl Trace<'_> {
             return Err(steps);
         };
         let mut step = StepBuilder::new("network");
+        if network.spec.is_node_local() {
+            steps.push(not_followed(step, &network));
+            return Err(steps);
+        }
         let vni = network.vni().unwrap_or_default();
         let encrypted = if network.is_encrypted() { ", encrypted" } else { "" };
         step.saw("", format!("both are on {} (VNI {vni}{encrypted})", network.name()));

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use proto::model::{EngineDescription, Node, OVERLAY_DRIVER, ServiceId, Task, TaskSpec};
+use proto::model::{Node, OVERLAY_DRIVER, ServiceId, Task, TaskSpec};
 use raft_store::Tables;
 
 use super::node_set::{NodeInfo, NodeSet, TaskCount};
@@ -20,7 +20,9 @@ pub struct Requirements<'a> {
     view: &'a Tables,
     /// None for a constraint that cannot be parsed: no node meets it.
     constraints: Vec<Option<Constraint>>,
-    network_drivers: Vec<&'a str>,
+    has_overlay: bool,
+    /// Set if one of the networks has a node-local driver. Nodes do not report those, since they look for a plugin at each use.
+    has_node_local: bool,
     /// Set if one of the networks is encrypted.
     is_encrypted: bool,
 }
@@ -37,15 +39,14 @@ impl<'a> Requirements<'a> {
                 .chain(ingress)
                 .filter_map(|id| view.network(id))
         };
-        let drivers = networks().map(|network| network.spec.driver.name.as_str());
-        let drivers = drivers.map(|name| if name.is_empty() { OVERLAY_DRIVER } else { name });
         Self {
             service: &task.service,
             spec: &task.spec,
             task,
             view,
             constraints: constraints.collect(),
-            network_drivers: drivers.collect(),
+            has_overlay: networks().any(|network| !network.spec.is_node_local()),
+            has_node_local: networks().any(|network| network.spec.is_node_local()),
             is_encrypted: networks().any(|network| network.is_encrypted()),
         }
     }
@@ -59,7 +60,7 @@ struct Filter {
 
 /// The filters in the order in which they are checked. A node is counted at the first one that refuses it, so the most
 /// useful reasons come first.
-const FILTERS: [Filter; 10] = [
+const FILTERS: [Filter; 11] = [
     Filter {
         fits: |_, info, _| accepts_tasks(info.node),
         explain: |refused| format!("{} not available for new tasks", count_nodes(refused)),
@@ -73,8 +74,12 @@ const FILTERS: [Filter; 10] = [
         explain: |refused| format!("unsupported platform on {}", count_nodes(refused)),
     },
     Filter {
-        fits: |requirements, info, _| has_drivers(&requirements.network_drivers, info.node),
+        fits: |requirements, info, _| !requirements.has_overlay || has_overlay_driver(info.node),
         explain: |refused| format!("missing network plugin on {}", count_nodes(refused)),
+    },
+    Filter {
+        fits: |requirements, info, _| !requirements.has_node_local || !info.node.runs_first_release(),
+        explain: |refused| format!("a version with only overlay networks on {}", count_nodes(refused)),
     },
     Filter {
         fits: |requirements, info, _| !requirements.is_encrypted || info.node.can_encrypt(),
@@ -157,12 +162,8 @@ fn missing_for_encryption(nodes: &[&Node]) -> String {
 }
 
 /// A node that reports no network plugin at all is taken to have those that every node has.
-fn has_drivers(drivers: &[&str], node: &Node) -> bool {
-    let has_plugin = |engine: &EngineDescription, driver: Option<&str>| {
-        let mut plugins = engine.plugins.iter().filter(|(kind, _)| kind == "Network");
-        plugins.any(|(_, name)| driver.is_none_or(|driver| driver == name))
-    };
-    let Some(description) = &node.description else { return true };
-    !has_plugin(&description.engine, None)
-        || drivers.iter().all(|driver| has_plugin(&description.engine, Some(driver)))
+fn has_overlay_driver(node: &Node) -> bool {
+    let plugins = node.description.iter().flat_map(|description| &description.engine.plugins);
+    let mut drivers = plugins.filter(|(kind, _)| kind == "Network").peekable();
+    drivers.peek().is_none() || drivers.any(|(_, name)| name == OVERLAY_DRIVER)
 }

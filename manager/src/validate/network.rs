@@ -5,8 +5,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use proto::convert::Within;
 use proto::model::{
-    CONFIG_ONLY_DRIVER, ENCRYPTED, Hosts, IpamConfig, MAX_IPV4_MASK, MAX_VNI, NetworkSpec, OVERLAY_DRIVER,
-    VXLAN_ID_LIST,
+    Driver, ENCRYPTED, Hosts, IpamConfig, MAX_IPV4_MASK, MAX_VNI, NetworkSpec, OVERLAY_DRIVER, VXLAN_ID_LIST,
 };
 use proto::wire;
 
@@ -56,11 +55,15 @@ fn check_config_source(spec: &NetworkSpec) -> Result<(), Error> {
     }
     let Some(from) = &spec.config_from else { return Ok(()) };
     let remedy = || format!("the configuration comes from network {from:?}: leave it out");
-    if let Some(config) = spec.ipam.first() {
-        return refuse("spec.ipam.configs[0].subnet", &config.subnet.to_string(), remedy());
-    }
     if let Some((name, value)) = spec.driver.options.first_key_value() {
         return refuse(&format!("spec.driver_config.options.{name}"), value, remedy());
+    }
+    // The managers cannot read the config-only networks of nodes, so the caller has copied the subnets.
+    if spec.is_node_local() {
+        return Ok(());
+    }
+    if let Some(config) = spec.ipam.first() {
+        return refuse("spec.ipam.configs[0].subnet", &config.subnet.to_string(), remedy());
     }
     if spec.ipv6 { refuse("spec.ipv6_enabled", "true", remedy()) } else { Ok(()) }
 }
@@ -70,6 +73,7 @@ fn check_ingress(spec: &NetworkSpec) -> Result<(), Error> {
         ("attachable", spec.attachable),
         ("internal", spec.internal),
         ("config-only", spec.is_config_only()),
+        ("of another driver than overlay", spec.is_node_local()),
     ];
     match excluded.into_iter().find(|(_, is_set)| *is_set && spec.ingress) {
         Some((what, _)) => Err(Error::invalid(
@@ -85,11 +89,25 @@ fn check_driver(spec: &mut NetworkSpec) -> Result<(), Error> {
     if spec.driver.name.is_empty() {
         spec.driver.name = OVERLAY_DRIVER.into();
     }
-    if !matches!(spec.driver.name.as_str(), OVERLAY_DRIVER | CONFIG_ONLY_DRIVER) {
-        let remedy = format!("this driver is not supported: use {OVERLAY_DRIVER}");
-        return Err(Error::invalid("spec.driver_config.name", &spec.driver.name, remedy));
+    let field = "spec.driver_config.options";
+    if spec.is_node_local() { check_node_local(field, spec) } else { check_options(field, spec) }
+}
+
+/// Only the nodes know the options of their drivers.
+fn check_node_local(field: &str, spec: &NetworkSpec) -> Result<(), Error> {
+    let Driver { name, options } = &spec.driver;
+    limits::length("spec.driver_config.name", name)?;
+    if ["bridge", "host"].contains(&name.as_str()) || !name.bytes().all(|byte| byte.is_ascii_graphic()) {
+        let remedy = "the swarm does not support this driver: use overlay, macvlan, ipvlan or a plugin";
+        return Err(Error::invalid("spec.driver_config.name", name, remedy));
     }
-    check_options("spec.driver_config.options", spec)
+    limits::map(field, options)?;
+    match [ENCRYPTED, VXLAN_ID_LIST].into_iter().find_map(|option| options.get_key_value(option)) {
+        Some((option, value)) => {
+            Err(Error::invalid(format!("{field}.{option}"), value, "only the overlay driver has this option"))
+        }
+        None => Ok(()),
+    }
 }
 
 /// The options of the driver. Others are refused: ignoring them would hide a mistake.
@@ -237,12 +255,19 @@ mod tests {
     #[test]
     fn the_default_driver_is_overlay() {
         assert_eq!(spec(&["10.0.9.0/24"], |_| ()).unwrap().driver.name, "overlay");
-        let driver = |name: &str| wire::Driver { name: name.into(), ..Default::default() };
-        let refused = spec(&[], |spec| spec.driver_config = Some(driver("macvlan"))).unwrap_err();
-        assert!(
-            refused.to_string().contains("\"macvlan\": this driver is not supported: use overlay"),
-            "{refused}"
-        );
+    }
+
+    #[test]
+    fn a_node_local_driver_has_any_option_but_those_of_overlays() {
+        let with = |name: &str, option: &str, ingress| {
+            let driver = wire::Driver { name: name.into(), options: [(option.into(), "1".into())].into() };
+            let checked = spec(&[], |spec| (spec.driver_config, spec.ingress) = (Some(driver), ingress));
+            checked.map_err(|error| error.to_string())
+        };
+        assert!(with("macvlan", "parent", false).unwrap().is_node_local());
+        assert!(with("macvlan", "parent", true).unwrap_err().contains("spec.ingress"));
+        assert!(with("weave", ENCRYPTED, false).unwrap_err().contains("only the overlay driver"));
+        assert!(with("bridge", "note", false).unwrap_err().contains("does not support this driver"));
     }
 
     #[test]

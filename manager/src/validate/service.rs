@@ -146,7 +146,7 @@ fn check_attachments(field: &str, configs: &[AttachmentConfig]) -> Result<(), Er
         let field = format!("{field}[{i}]");
         limits::count(&format!("{field}.aliases"), config.aliases.len())?;
         if let Some((name, value)) = config.options.first_key_value() {
-            let remedy = "the overlay driver has no options for attachments";
+            let remedy = "the attachments of tasks have no options";
             return Err(Error::invalid(format!("{field}.driver_attachment_opts.{name}"), value, remedy));
         }
         for alias in &config.aliases {

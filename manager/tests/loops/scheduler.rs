@@ -114,6 +114,22 @@ async fn platform_plugins_and_the_most_replicas_per_node_are_respected() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn tasks_on_a_macvlan_network_stay_off_nodes_that_have_only_overlays() {
+    let world = World::with_nodes(2).await;
+    world.change_node("n1", |node| node.description.as_mut().unwrap().engine.version = "0.1.0".into()).await;
+    let mut lan = network("lan", &["10.99.0.0/24"]);
+    lan.spec.driver.name = "macvlan".into();
+    world.put(lan).await;
+    let mut web = service("web", 2);
+    attach(&mut web, "lan");
+    task_spec_of(&mut web).placement.max_replicas = 1;
+    scheduled(&world, web).await;
+    assert_eq!(spread(&world, "web"), counts(&[("n2", 1), ("none", 1)]));
+    let reason = "a version with only overlay networks on 1 node";
+    assert!(world.live("web").iter().any(|task| task.status.err.contains(reason)));
+}
+
+#[tokio::test(start_paused = true)]
 async fn preferences_spread_over_labels_before_nodes() {
     let world = World::with_nodes(4).await;
     for (node, zone) in [("n1", "east"), ("n2", "west"), ("n3", "west"), ("n4", "west")] {

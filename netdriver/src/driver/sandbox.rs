@@ -2,7 +2,7 @@
 //! for published ports.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use ethernet::mac_for;
 use ipnet::{IpNet, Ipv4Net};
@@ -11,10 +11,12 @@ use super::gateway::Gateway;
 use super::{Port, PortRequest, VethPair, eth};
 use crate::desired::{Attachment, Desired, Network, NetworkKey, Sandbox, SandboxKey};
 use crate::error::Error;
-use crate::kernel_state::{DefaultRoute, KernelState, Link, LinkKind, LinkRef, Netns, NetnsState};
+use crate::kernel_state::{DefaultRoute, KernelState, LinkRef, Netns};
+use crate::local::interfaces;
 use crate::name;
 use crate::ports::links;
 use crate::ports::task_tables::Inbound;
+use crate::route::MAIN_TABLE;
 
 /// The routing table of the first interface for published ports.
 const FIRST_INBOUND_TABLE: u32 = 100;
@@ -34,17 +36,15 @@ pub struct Context<'a> {
 /// The sandbox, with its bridge ports in the networks and in the host's namespace.
 pub fn wanted(key: &SandboxKey, sandbox: &Sandbox, context: &Context<'_>) -> KernelState {
     let own = Netns::Sandbox(key.clone());
-    let lo = Link { up: true, ..Link::new(LinkKind::Loopback) };
-    let inside =
-        NetnsState { links: BTreeMap::from([(name::LOOPBACK.to_owned(), lo)]), ..NetnsState::default() };
-    let mut state = KernelState::from([(Netns::Host, NetnsState::default()), (own.clone(), inside)]);
-    let numbered =
-        sandbox.attachments.iter().enumerate().map(|(position, of)| (name::interface(position), of));
+    let local = sandbox.local_attachments();
+    let mut state = interfaces::wanted(key, local);
+    let is_free = |name: &String| local.iter().all(|of| of.interface != *name);
+    let numbered = (0..).map(name::interface).filter(is_free).zip(&sandbox.attachments);
     let ingress = sandbox.ingress.iter().map(|attachment| (name::MESH_INTERFACE.to_owned(), attachment));
     add_interfaces(&mut state, key, numbered.chain(ingress), context.networks, context.mtus);
     let mut inside = state.remove(&own).unwrap_or_default();
     if let Some((gateway, address)) = context.outbound {
-        let interface = name::interface(sandbox.attachments.len());
+        let interface = name::interface(sandbox.attachments.len() + local.len());
         let peer = LinkRef { netns: Netns::Host, name: name::gateway_port(key) };
         let net = Ipv4Net::new_assert(address, gateway.subnet.prefix_len());
         let link = eth(peer, mac_for(address), None, BTreeSet::from([IpNet::V4(net)]));
@@ -60,6 +60,13 @@ pub fn wanted(key: &SandboxKey, sandbox: &Sandbox, context: &Context<'_>) -> Ker
     }
     for (table, interface) in (FIRST_INBOUND_TABLE..).zip(&context.inbound.interfaces) {
         interface.add_routes(table, &mut inside);
+    }
+    // The default routes over local networks are planned with their other routes.
+    for gateway in local.iter().flat_map(|of| &of.gateways) {
+        match gateway {
+            IpAddr::V4(_) => inside.default_route = None,
+            IpAddr::V6(_) => inside.gateway_routes.retain(|route| route.table != MAIN_TABLE),
+        }
     }
     state.insert(own, inside);
     state

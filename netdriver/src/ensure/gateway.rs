@@ -72,10 +72,15 @@ impl Netdriver {
     ) -> Result<Ipv4Net, Error> {
         let mut others = self.other_networks().await?;
         let overlays = desired.overlays().flat_map(|overlay| &overlay.subnets);
-        let overlays = overlays.filter_map(|subnet| ipv4(&subnet.net));
+        let tasks = desired
+            .sandboxes
+            .values()
+            .filter_map(|sandbox| sandbox.local.as_ref().filter(|it| it.is_of_task));
+        let local = tasks.flat_map(|local| &local.attachments).flat_map(|of| &of.network.subnets);
+        let of_tasks = overlays.chain(local).filter_map(|subnet| ipv4(&subnet.net));
         // In a task, the route of a smaller network comes before that of the gateway, so a gateway that exists can stay.
         let matters = |net: &Ipv4Net| current.is_none_or(|current| net.prefix_len() < current.prefix_len());
-        others.extend(overlays.filter(matters).map(|net| OtherNetwork { net, is_direct: true }));
+        others.extend(of_tasks.filter(matters).map(|net| OtherNetwork { net, is_direct: true }));
         let pools = &self.config.gateway_pools;
         gateway_subnet::choose(pools, current, &others).ok_or_else(|| {
             let pools: Vec<String> = pools.iter().map(ToString::to_string).collect();

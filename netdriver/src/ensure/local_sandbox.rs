@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use super::local_networks::Failures;
 use super::name_missing_kind;
 use super::sandbox::lock_mtus;
 use crate::apply::apply;
@@ -13,7 +12,7 @@ use crate::cache::LocalSandboxCache;
 use crate::desired::{Desired, Sandbox, SandboxKey};
 use crate::driver::sandbox::add_interfaces;
 use crate::error::Error;
-use crate::kernel_state::{KernelState, LinkKind, Netns, StaticRoute};
+use crate::kernel_state::{KernelState, Netns, StaticRoute};
 use crate::local::{LocalAttachment, LocalInterfaces, interfaces};
 use crate::netdriver::Netdriver;
 use crate::netlink::NetlinkError;
@@ -31,15 +30,8 @@ impl Netdriver {
         sandbox: &Sandbox,
         local: &LocalInterfaces,
         desired: &Desired,
-        failures: &Failures,
     ) -> Result<Outcome, Error> {
-        interfaces::validate(key, sandbox, local)?;
         let attachments = &local.attachments;
-        for network in attachments.iter().map(|attachment| &attachment.network) {
-            if let Some(cause) = failures.get(&network.key()) {
-                return Err(Error::Network { network: network.name.as_str().into(), cause: cause.clone() });
-            }
-        }
         let caches = self.overlay_caches(sandbox, desired);
         let (mtus, _locks) = lock_mtus(&caches).await?;
         let mut handles = self.handles().await;
@@ -109,8 +101,7 @@ async fn observe_sandbox(
 ) -> Result<KernelState, Error> {
     let own = Netns::Sandbox(key.clone());
     let links = |netns| wanted.get(netns).into_iter().flat_map(|state| &state.links);
-    let moved = links(&own).filter(|(_, link)| matches!(link.kind, LinkKind::Moved(_)));
-    let moved: Vec<&str> = moved.map(|(name, _)| name.as_str()).collect();
+    let moved = interfaces::moved(sandbox.local_attachments());
     let mut extents = vec![(own.clone(), Extent::All)];
     extents.extend((!moved.is_empty()).then(|| (own.clone(), Extent::Links(&moved))));
     extents.extend(
@@ -137,7 +128,7 @@ async fn observe_sandbox(
     Ok(found)
 }
 
-async fn ensure_routes(
+pub(super) async fn ensure_routes(
     handles: &mut NetnsHandles<'_>,
     key: &SandboxKey,
     attachments: &[LocalAttachment],

@@ -2,18 +2,21 @@
 //! the gateway bridge, and its part of published ports.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::ops::Deref;
 
 use tokio::sync::RwLockReadGuard;
 
 use super::local_networks::Failures;
-use super::{plan_and_apply, validate_key};
-use crate::cache::NetworkCache;
+use super::local_sandbox::ensure_routes;
+use super::{name_missing_kind, plan_and_apply, validate_key};
+use crate::cache::{LocalSandboxCache, NetworkCache};
 use crate::desired::{Desired, NetworkKey, Sandbox, SandboxKey};
 use crate::driver::{gateway, sandbox};
 use crate::error::Error;
 use crate::kernel_state::{KernelState, LinkKind, LinkRef, Netns, NetnsState};
 use crate::load_balancer::WantedTable;
+use crate::local::interfaces;
 use crate::netdriver::Netdriver;
 use crate::netns_handle::NetnsHandles;
 use crate::observe::{self, Extent, Observed, observe};
@@ -83,8 +86,14 @@ impl Netdriver {
             let Some(overlay) = known.as_overlay() else { continue };
             self.require_network(network, overlay, report).await?;
         }
-        match &sandbox.local {
-            Some(local) => self.create_local_sandbox(key, sandbox, local, desired, failures).await,
+        for network in sandbox.local_attachments().iter().map(|attachment| &attachment.network) {
+            if let Some(cause) = failures.get(&network.key()) {
+                return Err(Error::Network { network: network.name.as_str().into(), cause: cause.clone() });
+            }
+        }
+        sandbox.local.iter().try_for_each(|local| interfaces::validate(key, sandbox, local))?;
+        match sandbox.local.as_ref().filter(|local| !local.is_of_task) {
+            Some(local) => self.create_local_sandbox(key, sandbox, local, desired).await,
             None => self.create_task_sandbox(key, sandbox, desired, report).await,
         }
     }
@@ -124,7 +133,9 @@ impl Netdriver {
             false => Some(self.reserve_host_link(key)?),
         };
         inbound.interfaces.extend(host_link.map(InboundInterface::host_link));
-        inbound.outbound = outbound.map(|(_, address)| address);
+        let local = sandbox.local_attachments();
+        inbound.outbound.extend(interfaces::default_sources(local));
+        inbound.outbound.extend(outbound.map(|(_, address)| IpAddr::V4(address)));
         let caches = self.overlay_caches(sandbox, desired);
         let (mtus, locks) = lock_mtus(&caches).await?;
         let context = sandbox::Context {
@@ -138,7 +149,16 @@ impl Netdriver {
         let mut handles = self.handles().await;
         let mut found = observe_sandbox(&mut handles, key, sandbox, &wanted).await?;
         separate_moved_port(key, &wanted, &mut found);
-        let mut outcome = plan_and_apply(&mut handles, &wanted, &found).await;
+        if let Some(interfaces) = sandbox.local.clone() {
+            self.local_sandboxes
+                .lock()
+                .insert(key.clone(), LocalSandboxCache { interfaces, is_complete: false });
+            interfaces::recognise(key, &wanted, &[], &mut found);
+        }
+        let mut outcome = name_missing_kind(plan_and_apply(&mut handles, &wanted, &found).await);
+        if outcome.errors.is_empty() && !local.is_empty() {
+            outcome.append(ensure_routes(&mut handles, key, local, &[]).await?);
+        }
         if outcome.errors.is_empty() && !inbound.interfaces.is_empty() {
             outcome.changes.extend(ensure_inbound_tables(&mut handles, key, inbound).await?);
         }
@@ -224,6 +244,8 @@ async fn observe_sandbox(
     let host_link: Vec<&str> =
         on_host.map(String::as_str).filter(|link| name::is_inbound_link(link)).collect();
     extents.extend((!host_link.is_empty()).then_some((Netns::Host, Extent::Links(&host_link))));
+    let moved = interfaces::moved(sandbox.local_attachments());
+    extents.extend((!moved.is_empty()).then(|| (Netns::Sandbox(key.clone()), Extent::Links(&moved))));
     for attachment in sandbox.all_attachments() {
         let port = Extent::BridgePort { name: &network_port, fdb_entry: Some(attachment.mac) };
         extents.push((Netns::Network(attachment.network.clone()), port));

@@ -23,12 +23,14 @@ const ANNOUNCE: &[DeviceSysctl] =
 pub fn validate(key: &SandboxKey, sandbox: &Sandbox, local: &LocalInterfaces) -> Result<(), Error> {
     let invalid =
         |field, value: &str, allowed| Err(Error::Invalid { field, value: value.to_owned(), allowed });
-    if sandbox.ingress.is_some() || sandbox.outbound || !sandbox.host_ports.is_empty() {
+    if !local.is_of_task && (sandbox.ingress.is_some() || sandbox.outbound || !sandbox.host_ports.is_empty())
+    {
         return invalid("sandbox", key.as_str(), "only a task has the gateway and the ports of the swarm");
     }
     let (mut networks, mut interfaces) = (BTreeSet::new(), BTreeSet::from([name::LOOPBACK]));
     let on_overlays =
         sandbox.attachments.iter().map(|of| local.overlays.get(&of.network).map_or("", String::as_str));
+    let on_overlays = on_overlays.filter(|_| !local.is_of_task);
     for interface in local.attachments.iter().map(|of| of.interface.as_str()).chain(on_overlays) {
         if !name::is_device(interface) || !interfaces.insert(interface) {
             return invalid("interface", interface, "each needs a device name of its own, of 1 to 15 bytes");
@@ -37,6 +39,9 @@ pub fn validate(key: &SandboxKey, sandbox: &Sandbox, local: &LocalInterfaces) ->
     for LocalAttachment { network, ports, device, .. } in &local.attachments {
         if !networks.insert(&network.id) {
             return invalid("attachment", &network.name, "a sandbox attaches to a network once");
+        }
+        if local.is_of_task && network.bridge().is_some() {
+            return invalid("network", &network.name, "a task cannot be on a bridge of users");
         }
         if !ports.is_empty() && (network.bridge().is_none() || network.internal) {
             return invalid(
@@ -117,6 +122,19 @@ fn bridge_port(key: &SandboxKey, attachment: &LocalAttachment) -> Option<(String
         ..Link::new(LinkKind::Veth(Some(peer)))
     };
     Some((name::local_port(key, &network.id), port))
+}
+
+/// The interfaces that are devices of plugins. They are not in the driver's group, so they are found only by their names.
+pub fn moved(attachments: &[LocalAttachment]) -> Vec<&str> {
+    attachments.iter().filter(|of| of.device.is_some()).map(|of| of.interface.as_str()).collect()
+}
+
+/// The addresses from which packets over the default routes of these attachments come.
+pub fn default_sources(attachments: &[LocalAttachment]) -> impl Iterator<Item = IpAddr> {
+    attachments.iter().flat_map(|of| {
+        let has_route = |address: &IpAddr| of.gateways.iter().any(|via| via.is_ipv4() == address.is_ipv4());
+        of.addresses.iter().map(IpNet::addr).filter(has_route)
+    })
 }
 
 /// Gives the interfaces that were found their wanted kind, where the kernel does not report all of it. `before` are the

@@ -5,7 +5,7 @@
 //! of the frame. So the rules depend neither on the hosts nor on the ports, and never change.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
 use ipnet::IpNet;
 
@@ -28,8 +28,8 @@ const DELIVER: &str = "deliver";
 #[derive(Debug, Clone, Default)]
 pub struct Inbound {
     pub interfaces: Vec<InboundInterface>,
-    /// The task's address on the gateway bridge.
-    pub outbound: Option<Ipv4Addr>,
+    /// The task's addresses on the interfaces that have the default routes, unless those are among `interfaces`.
+    pub outbound: Vec<IpAddr>,
 }
 
 /// Replaces the tables that differ from the wanted ones, and returns whether there were any.
@@ -111,7 +111,7 @@ impl Inbound {
 
     fn default_address(&self, family: Family) -> Option<IpAddr> {
         let inbound = self.interfaces.iter().flat_map(|interface| &interface.addresses).map(IpNet::addr);
-        self.outbound.map(IpAddr::V4).into_iter().chain(inbound).find(|address| Family::of(address) == family)
+        self.outbound.iter().copied().chain(inbound).find(|address| Family::of(address) == family)
     }
 }
 

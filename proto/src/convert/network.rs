@@ -12,6 +12,7 @@ use super::scalar::{
 use super::{Error, Within};
 use crate::model::{
     DriverState, IpamConfig, MAX_VNI, Network, NetworkSpec, NetworkState, Subnet, VXLAN_ID_LIST,
+    is_node_local_driver,
 };
 use crate::wire::{self, ipam_config::AddressFamily};
 
@@ -162,15 +163,22 @@ fn reserved_in(reserved: BTreeMap<String, String>) -> Result<BTreeMap<String, Ip
 }
 
 fn state_in(driver: wire::Driver, ipam: Option<wire::IpamOptions>) -> Result<NetworkState, Error> {
+    let wire::Driver { name, mut options } = driver;
+    let driver = match options.remove(VXLAN_ID_LIST) {
+        None if is_node_local_driver(&name) => DriverState::NodeLocal,
+        list => DriverState::Overlay { vni: vni_in(list)? },
+    };
+    let subnets = each("ipam.configs", ipam.unwrap_or_default().configs, Subnet::try_from)?;
+    Ok(NetworkState { driver, subnets, options })
+}
+
+fn vni_in(list: Option<String>) -> Result<u32, Error> {
     const FIELD: &str = "driver_state.options.vxlanid_list";
-    let mut options = driver.options;
-    let list = required(FIELD, options.remove(VXLAN_ID_LIST))?;
-    let vni = parse(FIELD, &list, "a VXLAN network identifier")?;
+    let vni = parse(FIELD, &required(FIELD, list)?, "a VXLAN network identifier")?;
     if vni > MAX_VNI {
         return Err(Error::invalid(FIELD, vni, "at most 16777215"));
     }
-    let subnets = each("ipam.configs", ipam.unwrap_or_default().configs, Subnet::try_from)?;
-    Ok(NetworkState { driver: DriverState::Overlay { vni }, subnets, options })
+    Ok(vni)
 }
 
 fn driver_out(name: &str, state: &NetworkState) -> wire::Driver {

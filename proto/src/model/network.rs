@@ -1,4 +1,4 @@
-//! Overlay networks.
+//! The networks of a swarm.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -33,6 +33,12 @@ pub const HOST_GATEWAY: &str = "host-gateway";
 
 /// Driver option for networks whose packets are encrypted between nodes. As in Docker, an empty value means yes.
 pub const ENCRYPTED: &str = "encrypted";
+
+/// Returns whether the driver is macvlan, ipvlan or a plugin. Such a driver connects the containers of each node by itself, and the
+/// swarm gives only addresses and names.
+pub fn is_node_local_driver(name: &str) -> bool {
+    !["", OVERLAY_DRIVER, CONFIG_ONLY_DRIVER].contains(&name)
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Network {
@@ -70,7 +76,8 @@ pub struct NetworkSpec {
     pub ingress: bool,
     /// For an address family without a subnet, the allocator chooses one.
     pub ipam: Vec<IpamConfig>,
-    /// Name of the network whose settings these are; none: its own.
+    /// Name of the network whose settings these are; none: its own. With a node-local driver it is not a network of the swarm:
+    /// each node has one of this name, with its options for the driver.
     pub config_from: Option<String>,
 }
 
@@ -78,6 +85,15 @@ impl NetworkSpec {
     /// The network only holds settings for other networks: it has no subnets, and no task can be attached to it.
     pub fn is_config_only(&self) -> bool {
         self.driver.name == CONFIG_ONLY_DRIVER
+    }
+
+    pub fn is_node_local(&self) -> bool {
+        is_node_local_driver(&self.driver.name)
+    }
+
+    /// The config-only network of the swarm whose settings these are.
+    pub fn config_from_swarm(&self) -> Option<&str> {
+        self.config_from.as_deref().filter(|_| !self.is_node_local())
     }
 }
 
@@ -104,6 +120,7 @@ impl NetworkState {
     pub fn vni(&self) -> Option<u32> {
         match self.driver {
             DriverState::Overlay { vni } => Some(vni),
+            DriverState::NodeLocal => None,
         }
     }
 }
@@ -113,6 +130,8 @@ impl NetworkState {
 pub enum DriverState {
     /// The VXLAN network identifier has 24 bits (RFC 7348), and is unique in the swarm.
     Overlay { vni: u32 },
+    /// Each node keeps the state of such a driver itself.
+    NodeLocal,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

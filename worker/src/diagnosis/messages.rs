@@ -53,7 +53,7 @@ pub fn path_query(
         sandbox: sandbox_key(task),
         interface,
         network: network_key(network),
-        vni: attachment.network.vni,
+        vni: attachment.network.vni().ok_or("the network is no overlay")?,
         encrypted: attachment.network.encrypted,
         local: underlay.local,
         mac: mac.ok_or("the task has no address")?,

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use ipnet::IpNet;
-use proto::model::{CONFIG_ONLY_DRIVER, Node, OVERLAY_DRIVER};
+use proto::model::{CONFIG_ONLY_DRIVER, Node, OVERLAY_DRIVER, is_node_local_driver};
 use proto::wire::network_spec::ConfigFrom;
 use proto::wire::{Annotations, CreateNetworkRequest, Driver, IpamConfig, IpamOptions, Network, NetworkSpec};
 use serde_json::json;
@@ -19,7 +19,7 @@ use crate::warning::warn;
 
 #[derive(Debug, Args)]
 pub struct Create {
-    /// Driver: overlay for the swarm; bridge, macvlan, ipvlan or a plugin for this machine
+    /// Driver: overlay for the swarm; bridge for this machine; macvlan, ipvlan or a plugin for either
     #[arg(short, long, default_value = OVERLAY_DRIVER, value_name = "DRIVER")]
     driver: String,
     /// Subnet; may be given several times [default: the next free one of the address pools]
@@ -55,7 +55,7 @@ pub struct Create {
     /// Create the network of the mesh for published ports, and replace the present one if no service uses it
     #[arg(long)]
     ingress: bool,
-    /// Scope of the network [default: swarm for an overlay and with --config-only, else local]
+    /// Scope of the network [default: swarm for an overlay, a global plugin, and --config-only without a parent; else local]
     #[arg(long, value_name = "SCOPE", value_parser = ["swarm", "local"], ignore_case = true)]
     scope: Option<String>,
     /// Create only a set of settings, which other networks use with --config-from
@@ -80,8 +80,9 @@ fn only_true(text: &str) -> Result<bool, String> {
 
 impl Create {
     pub async fn run(self, client: &Client) -> Result<()> {
-        if self.is_local()? {
-            self.create_on_machine(client.engine()).await
+        // The engine knows the config-only networks and the plugins of this machine, which a node-local driver needs.
+        if self.is_local()? || is_node_local_driver(&self.driver) && !self.config_only {
+            self.create_through_engine(client.engine()).await
         } else {
             self.create_in_swarm(client).await
         }
@@ -90,7 +91,9 @@ impl Create {
     fn is_local(&self) -> Result<bool> {
         let is_overlay = [OVERLAY_DRIVER, ""].contains(&self.driver.as_str());
         let Some(scope) = &self.scope else {
-            return Ok(!is_overlay && !self.config_only && self.driver != CONFIG_ONLY_DRIVER);
+            // A parent is a device of this machine, and no option of an overlay.
+            let has_parent = self.opt.iter().any(|(key, _)| key == "parent");
+            return Ok(if self.config_only { has_parent } else { is_node_local_driver(&self.driver) });
         };
         let is_local = scope.eq_ignore_ascii_case("local");
         ensure!(
@@ -100,7 +103,7 @@ impl Create {
         Ok(is_local)
     }
 
-    async fn create_on_machine(self, api: &EngineApi) -> Result<()> {
+    async fn create_through_engine(self, api: &EngineApi) -> Result<()> {
         let configs = self.configs()?;
         let subnet = |config: &IpamConfig| {
             json!({
@@ -327,7 +330,8 @@ mod tests {
         for in_swarm in ["--internal", "-d overlay", "--config-only -d macvlan", "-d macvlan --scope swarm"] {
             assert_eq!(is_local(in_swarm), Some(false), "{in_swarm}");
         }
-        for local in ["-d bridge", "-d weave", "--config-only --scope LOCAL"] {
+        for local in ["-d bridge", "-d weave", "--config-only --scope LOCAL", "--config-only -o parent=eth0"]
+        {
             assert_eq!(is_local(local), Some(true), "{local}");
         }
         assert_eq!(is_local("--scope local"), None);

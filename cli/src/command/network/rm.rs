@@ -19,6 +19,10 @@ impl Rm {
         let local = scope::local_networks_if_served(client).await;
         let remove = async |name: &str| {
             let network = match scope::find(client, &local, name).await? {
+                // The engine also tells the network's plugin.
+                Found::Swarm(network) if network.spec.is_node_local() => {
+                    return client.engine().delete(&["networks", network.id.as_str()]).call().await;
+                }
                 Found::Swarm(network) => network,
                 Found::Local { id } => return client.engine().delete(&["networks", &id]).call().await,
             };

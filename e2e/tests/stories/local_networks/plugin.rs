@@ -11,6 +11,8 @@ use serde_json::{Value, json};
 
 pub struct Plugin<'a> {
     host: &'a Host,
+    /// The plugin `weave` has the scope global, and names no gateway.
+    is_global: bool,
     calls: Mutex<Vec<(String, Value)>>,
 }
 
@@ -26,8 +28,8 @@ impl Drop for Stop<'_> {
 impl<'a> Plugin<'a> {
     /// Listens on `socket` while `story` runs.
     pub fn serve(host: &'a Host, socket: &Path, story: impl FnOnce(&Self)) {
-        let (plugin, listener) =
-            (Self { host, calls: Mutex::default() }, UnixListener::bind(socket).unwrap());
+        let plugin = Self { host, is_global: socket.ends_with("weave.sock"), calls: Mutex::default() };
+        let listener = UnixListener::bind(socket).unwrap();
         thread::scope(|scope| {
             scope.spawn(|| while plugin.handle(&listener.accept().unwrap().0).unwrap() {});
             let _stop = Stop(socket);
@@ -71,7 +73,10 @@ impl<'a> Plugin<'a> {
     fn answer(&self, call: &str, request: &Value) -> Value {
         match call {
             "Activate" => json!({ "Implements": ["NetworkDriver", "IpamDriver"] }),
-            "GetCapabilities" => json!({ "Scope": "local" }),
+            "GetCapabilities" => json!({ "Scope": if self.is_global { "global" } else { "local" } }),
+            "AllocateNetwork" if request["Options"]["adds"].is_string() => {
+                json!({ "Options": { "vlan": "7" } })
+            }
             "GetDefaultAddressSpaces" => json!({ "LocalDefaultAddressSpace": "here" }),
             "RequestPool" => json!({ "PoolID": "pool", "Pool": "10.55.0.0/24" }),
             "RequestAddress" if request["Options"]["RequestAddressType"].is_string() => {
@@ -80,12 +85,16 @@ impl<'a> Plugin<'a> {
             "RequestAddress" => json!({ "Address": "10.55.0.77/24" }),
             "CreateEndpoint" if request["Options"]["fail"].is_string() => json!({ "Err": "no room" }),
             "CreateEndpoint" => {
-                let script = "ip link add outer type veth peer name inner
-                              ip address add 10.55.0.1/24 dev outer
-                              ip link set outer up";
-                self.host.sh(script).ok();
+                let (subnet, _) = request["Interface"]["Address"].as_str().unwrap().rsplit_once('.').unwrap();
+                let script = format!(
+                    "ip link add outer type veth peer name inner
+                     ip address add {subnet}.1/24 dev outer
+                     ip link set outer up"
+                );
+                self.host.sh(&script).ok();
                 json!({ "Interface": { "MacAddress": "02:00:00:00:55:77" } })
             }
+            "Join" if self.is_global => json!({ "InterfaceName": { "SrcName": "inner" } }),
             "Join" => json!({
                 "InterfaceName": { "SrcName": "inner", "DstPrefix": "eth" },
                 "Gateway": "10.55.0.1",

@@ -16,6 +16,7 @@ use super::network::HOST;
 use super::sandbox::{Layout, Sandbox};
 use super::state::Slot;
 use super::{Error, LocalNetworks, Shared};
+use crate::Owner;
 
 const HOST_IS_FINAL: &str = "container cannot be disconnected from host network or connected to host network";
 
@@ -77,6 +78,7 @@ impl LocalNetworks {
         let running = Vec::from_iter(
             running.filter_map(|(id, slot)| Some((id, &*slot.container, slot.leases.as_deref()?))),
         );
+        running.iter().for_each(|(id, _, leases)| shared.adopt_members(id, leases));
         // No name server may start before all names are known.
         running.iter().for_each(|(id, container, leases)| shared.publish_names(id, container, leases));
         for (id, container, leases) in running.iter().filter(|(_, container, _)| !container.is_on(HOST)) {
@@ -104,7 +106,8 @@ impl LocalNetworks {
             }
         };
         join_all(slots.clone().into_iter().map(settle)).await;
-        self.changes.spawn(shared.clone().follow_revocations());
+        shared.remove_stray_members(Owner::User).await;
+        shared.changes.spawn(shared.clone().follow_revocations());
     }
 }
 

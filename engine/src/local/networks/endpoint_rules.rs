@@ -75,7 +75,7 @@ pub fn check_settings(config: &EndpointConfig, Entry { network, settings, .. }: 
 /// The managers check the addresses and the names.
 pub fn check_on_overlay(config: &EndpointConfig) -> Result<(), Error> {
     if config.mac.is_some() {
-        return Err(Error::Unsupported("a chosen MAC address on an overlay network".to_owned()));
+        return Err(Error::Unsupported("a chosen MAC address on a network of the swarm".to_owned()));
     }
     check_driver_options(config)
 }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use ethernet::interface_mac;
 use ipnet::IpNet;
 use netdriver::{Port, SandboxKey};
-use proto::model::OVERLAY_DRIVER;
 use tokio::time::timeout;
 
 use super::container::{Container, Endpoint, Lease, Leases};
@@ -76,7 +75,7 @@ impl Shared {
                     self.announce_by_id(
                         action,
                         network.id.as_str(),
-                        (network.name(), OVERLAY_DRIVER),
+                        (network.name(), &network.spec.driver.name),
                         Some(id),
                     );
                 } else if let Some(entry) = state.networks.get(name).filter(|_| other.is_none()) {
@@ -254,8 +253,9 @@ impl Shared {
     }
 
     async fn release(&self, id: &str, network: &str, lease: &Lease) {
-        if lease.overlay.is_some() {
-            if let Some(overlay) = lease.joined_overlay() {
+        if let Some(overlay) = &lease.overlay {
+            self.leave_instance(id, overlay.network.id.as_str()).await;
+            if lease.joined_overlay().is_some() {
                 self.kernel.claims().release(id, &overlay.network.id).await;
             }
             return;

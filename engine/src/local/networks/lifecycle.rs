@@ -8,7 +8,7 @@ use proto::with_causes;
 
 use super::network::{BRIDGE, Network, NetworkSpec, Pool, id_from};
 use super::state::{Entry, State};
-use super::{Error, LocalNetworks, Shared, spec_rules, subnets};
+use super::{Error, LocalNetworks, Scope, Shared, spec_rules, subnets};
 use crate::network_config::LocalDriver;
 
 /// The number of containers that an error names.
@@ -35,6 +35,12 @@ impl Shared {
             check_device(&self.state.lock(), &entry)?;
             entry.settings.is_plugin()
         };
+        if is_plugin && self.plugins.scope(&network.spec.driver).await? == Scope::Global {
+            return Err(Error::Forbidden(format!(
+                "plugin {} has the scope global, so its networks belong to a swarm: create it on a manager, without --scope local",
+                network.spec.driver
+            )));
+        }
         if network.spec.has_ipam_plugin() && !network.spec.config_only {
             network.spec.pools = self.plugins.request_pools(&network.spec).await?;
         } else if !network.spec.config_only {
@@ -94,7 +100,7 @@ impl Shared {
         }
     }
 
-    async fn keep_networks(&self) {
+    pub(super) async fn keep_networks(&self) {
         let kept = self.state.lock().kept();
         if let Err(error) = self.kernel.keep(kept).await {
             tracing::warn!(error = with_causes(&error), "cannot set up the networks of this machine");
@@ -200,7 +206,9 @@ fn take_unused(state: &mut State, wanted: &str) -> Result<Entry, Error> {
         let more = if state.members(name).nth(MAX_NAMED).is_some() { " and others" } else { "" };
         return Err(Error::ActiveEndpoints { network: name.to_owned(), containers: named.join(", ") + more });
     }
-    if let Some((user, _)) = state.networks.iter().find(|(_, other)| other.network.spec.config_from == name) {
+    let mut others = state.networks.values().chain(state.instances.values().map(|instance| &instance.entry));
+    if let Some(user) = others.find(|other| other.network.spec.config_from == name) {
+        let user = user.network.name();
         return Err(Error::Forbidden(format!(
             "configuration network \"{name}\" is in use by network {user}"
         )));

@@ -10,6 +10,9 @@ use super::network::{BRIDGE, HOST, NULL_DRIVER, Network};
 use crate::dns::SHORT_ID;
 use crate::network_config::{IpvlanMode, LocalDriver, MacvlanMode};
 
+const MACVLAN: &str = "macvlan";
+const IPVLAN: &str = "ipvlan";
+
 pub const BRIDGE_NAME: &str = "com.docker.network.bridge.name";
 pub const DEFAULT_BRIDGE: &str = "com.docker.network.bridge.default_bridge";
 pub const HOST_BINDING: &str = "com.docker.network.bridge.host_binding_ipv4";
@@ -74,11 +77,11 @@ impl Settings {
                     address.filter(|address| !(address.is_ipv4() && address.is_unspecified()));
                 options.bridge(network)?
             }
-            "macvlan" => LocalDriver::Macvlan {
+            MACVLAN => LocalDriver::Macvlan {
                 parent: options.parent(&mut settings)?,
                 mode: options.choice("macvlan_mode", &MACVLAN_MODES)?,
             },
-            "ipvlan" => {
+            IPVLAN => {
                 options.choice("ipvlan_flag", &[("bridge", ())])?;
                 let parent = options.parent(&mut settings)?;
                 LocalDriver::Ipvlan { parent, mode: options.choice("ipvlan_mode", &IPVLAN_MODES)? }
@@ -141,6 +144,15 @@ impl Options<'_> {
             icc: self.take(ICC, "true or false", flag)?.unwrap_or(true),
         })
     }
+}
+
+pub fn is_plugin(driver: &str) -> bool {
+    ![BRIDGE, HOST, NULL_DRIVER, MACVLAN, IPVLAN].contains(&driver)
+}
+
+/// The flag of `network create` that a node most likely needs for its own settings of the driver.
+pub fn example(driver: &str) -> &'static str {
+    if is_plugin(driver) { "-o <option>=<value>" } else { "-o parent=<device>" }
 }
 
 /// Reads the words that Docker accepts.

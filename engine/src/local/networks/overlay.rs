@@ -1,4 +1,4 @@
-//! An overlay network of the swarm, as the lease of a container stores it.
+//! A network of the swarm, as the lease of a container stores it: an overlay, or one with a node-local driver.
 
 use std::sync::Arc;
 
@@ -9,24 +9,21 @@ use proto::model::Network;
 use proto::wire;
 use serde::{Deserialize, Serialize};
 
-use crate::network_config::OverlayNetwork;
+use crate::network_config::SwarmNetwork;
 
 /// It is stored as the message of the managers, in base 64, so that it has no format of its own.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Overlay {
     pub network: Arc<Network>,
-    pub(super) kernel: Arc<OverlayNetwork>,
+    pub(super) kernel: Arc<SwarmNetwork>,
 }
 
 impl TryFrom<Network> for Overlay {
     type Error = proto::convert::Error;
 
     fn try_from(network: Network) -> Result<Self, Self::Error> {
-        Ok(Self {
-            kernel: Arc::new(OverlayNetwork::from_model(network.clone())?),
-            network: Arc::new(network),
-        })
+        Ok(Self { kernel: Arc::new(SwarmNetwork::from_model(network.clone())?), network: Arc::new(network) })
     }
 }
 

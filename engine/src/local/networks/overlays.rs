@@ -82,7 +82,15 @@ impl Shared {
         let addresses = addresses.map_err(|error| cannot_attach(network.name(), error))?;
         // The managers announce this MAC address to the other nodes.
         let mac = interface_mac(addresses.iter().map(IpNet::addr));
-        Ok(Lease { endpoint_id: id.to_owned(), mac, addresses, overlay: Some(overlay), ..Lease::default() })
+        let mut lease = Lease { endpoint_id: id.to_owned(), mac, addresses, ..Lease::default() };
+        if network.spec.is_node_local() {
+            let joined = self.join_instance(id, network, config, lease.addresses).await;
+            if joined.is_err() {
+                self.kernel.claims().release(id, &network.id).await;
+            }
+            lease = joined?;
+        }
+        Ok(Lease { overlay: Some(overlay), ..lease })
     }
 
     /// Connects the container to the gateway if it needs that. The gateway is created for the first one.
@@ -151,6 +159,7 @@ impl Shared {
             }
             self.commit(id, Some(leases));
         }
+        join_all(revoked.keys().map(|network| self.leave_instance(id, network.as_str()))).await;
         join_all(revoked.keys().map(|network| self.kernel.claims().release(id, network))).await;
     }
 }

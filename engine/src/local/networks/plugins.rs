@@ -13,6 +13,8 @@ use reqwest::header::{ACCEPT, CONTENT_TYPE};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+pub use driver::Scope;
+
 use super::Error;
 
 /// The variable with the directories of plugins, separated by colons.

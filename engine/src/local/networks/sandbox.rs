@@ -33,7 +33,7 @@ pub struct Sandbox {
     pub default_bridge_address: Option<IpAddr>,
 }
 
-/// An endpoint that has a device on a network of this machine.
+/// An endpoint that has a device on a network of this machine, or on one of the swarm with a node-local driver.
 pub struct Interface<'a> {
     endpoint: &'a Endpoint,
     lease: &'a Lease,
@@ -53,7 +53,9 @@ impl Interface<'_> {
     }
 
     fn is_user_defined(&self) -> bool {
-        !self.entry.network.is_built_in() && self.entry.network.name() != GATEWAY
+        self.lease.overlay.is_none()
+            && !self.entry.network.is_built_in()
+            && self.entry.network.name() != GATEWAY
     }
 
     fn gateway(&self, is_ipv6: bool) -> Option<IpAddr> {
@@ -65,14 +67,12 @@ impl<'a> Layout<'a> {
     pub fn new(state: &'a State, container: &'a Container, leases: &'a Leases) -> Self {
         // The gateway comes first, so that it keeps the default route when another network is connected.
         let interfaces = leases.gateway.iter().chain(&container.endpoints).filter_map(|endpoint| {
-            let (entry, lease) =
-                (state.networks.get(endpoint.network())?, leases.networks.get(endpoint.network())?);
-            Some(Interface {
-                endpoint,
-                lease,
-                entry,
-                network: entry.kernel.as_ref().filter(|_| lease.overlay.is_none())?,
-            })
+            let lease = leases.networks.get(endpoint.network())?;
+            let entry = match lease.overlay {
+                Some(_) => &state.instances.get(lease.joined_overlay()?.network.id.as_str())?.entry,
+                None => state.networks.get(endpoint.network())?,
+            };
+            Some(Interface { endpoint, lease, entry, network: entry.kernel.as_ref()? })
         });
         Self { container, leases, interfaces: interfaces.collect() }
     }
@@ -89,12 +89,17 @@ impl<'a> Layout<'a> {
     /// The endpoint on the gateway, which stands in for the overlays that are not internal. It is needed unless a network of this
     /// machine leads out with at least their priority, and then stays until they are disconnected.
     pub fn wanted_gateway(&self) -> Option<Endpoint> {
-        let leads_out =
-            |lease: &Lease| lease.overlay.as_ref().is_some_and(|overlay| !overlay.kernel.internal);
+        // A macvlan network is also internal on a node where it has no parent.
+        let is_internal = |overlay: &Overlay| {
+            let mut networks = self.interfaces.iter().map(|interface| interface.network);
+            overlay.kernel.internal || networks.any(|it| it.internal && it.id == overlay.network.id.as_str())
+        };
+        let leads_out = |lease: &Lease| lease.overlay.as_ref().is_some_and(|overlay| !is_internal(overlay));
         let overlays = self.leased().filter(|(_, lease)| leads_out(lease));
         let gw_priority = overlays.map(|(endpoint, _)| endpoint.config.gw_priority).max()?;
-        let is_outranked =
-            self.best(|_| true).is_some_and(|best| best.endpoint.config.gw_priority >= gw_priority);
+        let is_outranked = self
+            .best(|interface| !interface.lease.gateways.is_empty())
+            .is_some_and(|best| best.endpoint.config.gw_priority >= gw_priority);
         let config = EndpointConfig { network: GATEWAY.to_owned(), gw_priority, ..EndpointConfig::default() };
         let interface = match &self.leases.gateway {
             _ if self.container.is_on(GATEWAY) => return None,

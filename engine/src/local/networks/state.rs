@@ -13,6 +13,7 @@ use super::Error;
 use super::addresses::Addresses;
 use super::container::{Container, EndpointConfig, Lease, Leases};
 use super::network::{BRIDGE, Network};
+use super::node_local::Instance;
 use super::options::Settings;
 use super::ports::HostPorts;
 use crate::network_config::LocalNetwork;
@@ -23,6 +24,8 @@ pub struct State {
     pub networks: BTreeMap<String, Entry>,
     /// By their ids.
     pub containers: BTreeMap<String, Slot>,
+    /// The networks of the swarm with a node-local driver, by their ids.
+    pub instances: BTreeMap<String, Instance>,
     pub ports: HostPorts,
     /// The default bridge is in the kernel, so its subnet cannot change any more.
     pub is_bridge_in_use: bool,
@@ -79,7 +82,8 @@ impl State {
     /// The networks that the kernel is to have also without containers.
     pub fn kept(&self) -> Vec<Arc<LocalNetwork>> {
         let kept = self.networks.iter().filter(|(name, _)| *name != BRIDGE || self.is_bridge_in_use);
-        kept.filter_map(|(_, entry)| entry.kernel.clone()).collect()
+        let instances = self.instances.values().map(|instance| &instance.entry);
+        kept.map(|(_, entry)| entry).chain(instances).filter_map(|entry| entry.kernel.clone()).collect()
     }
 
     /// The subnets that the built-in IPAM has given out, each with the name of its network.

@@ -38,18 +38,30 @@ pub(super) fn resolve(tables: &Tables, own: &ServiceId, spec: &ServiceSpec) -> R
     Ok(ServiceSpec { task: Arc::new(task), ..spec.clone() })
 }
 
-/// A task on internal networks alone has no route to its node.
+/// A task has no route to its node if it is on internal networks alone, or has the gateway of a node-local driver.
 fn check_host_gateway(tables: &Tables, task: &TaskSpec) -> Result<(), Error> {
     let is_internal = |config: &AttachmentConfig| {
         tables.network(&config.network).is_some_and(|network| network.spec.internal)
     };
     let entry = task.container.hosts.iter().find(|line| line.split_whitespace().next() == Some(HOST_GATEWAY));
+    let mut networks = task.networks.iter().filter_map(|config| tables.network(&config.network));
+    let leading_out = networks.find(|network| network.spec.is_node_local() && !network.spec.internal);
     match entry {
         Some(entry) if !task.networks.is_empty() && task.networks.iter().all(is_internal) => {
             let remedy = "it needs a route to the node: attach the service to a network that is not internal";
             Err(Error::invalid("spec.task.container.hosts", entry, remedy))
         }
-        _ => Ok(()),
+        Some(entry) => match leading_out {
+            Some(network) => {
+                let (name, driver) = (network.name(), &network.spec.driver.name);
+                let remedy = format!(
+                    "it needs a route to the node, but the {driver} network {name:?} is the way out: name an address"
+                );
+                Err(Error::invalid("spec.task.container.hosts", entry, remedy))
+            }
+            None => Ok(()),
+        },
+        None => Ok(()),
     }
 }
 

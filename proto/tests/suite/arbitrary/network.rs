@@ -9,8 +9,11 @@ prop_compose! {
         id in id(),
         meta in meta(),
         spec in spec(),
-        state in option::of(state()),
+        mut state in option::of(state()),
     ) -> Network {
+        if let Some(state) = state.as_mut().filter(|_| spec.is_node_local() && spec.attachable) {
+            state.driver = DriverState::NodeLocal;
+        }
         Network { id, meta, spec, state }
     }
 }

@@ -94,9 +94,9 @@ impl Rules for Network {
 
     /// The network from which this one takes its settings is known by its name only.
     fn check_references(&self, _before: Option<&Object>, tables: &Tables) -> Check {
-        match &self.spec.config_from {
+        match self.spec.config_from_swarm() {
             Some(name) if tables.network_by_name(name).is_none() => Err(Violation::Missing {
-                missing: ObjectId::Network(name.as_str().into()),
+                missing: ObjectId::Network(name.into()),
                 by: ObjectId::from(&self.id),
             }),
             _ => Ok(()),

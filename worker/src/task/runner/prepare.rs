@@ -5,9 +5,9 @@ use std::time::{Duration, SystemTime};
 
 use crate::task_network::sandbox_key;
 use backon::{BackoffBuilder, ExponentialBuilder};
-use engine::backoff;
 use engine::runtime::{self, ContainerConfig, HostEntry, PullPhase, PullProgress, RegistryAuth, Verdict};
 use engine::timed::timed;
+use engine::{backoff, network};
 use proto::model::{TaskState, TaskStatus};
 use proto::with_causes;
 use tokio::sync::{OwnedSemaphorePermit, watch};
@@ -85,7 +85,13 @@ async fn attach(context: &RunnerContext, assigned: &AssignedTask) -> Result<(), 
     failpoint::reached("task: attach");
     let attached = context.networks.attach(sandbox_key(assigned.id()), assigned.network.clone()).await;
     failpoint::reached("task: attached");
-    attached.map_err(|error| Failure { cause: Cause::Node, ..Failure::rejected(error.to_string()) })
+    attached.map_err(|error| match error {
+        // The node can still run the tasks of other networks, so it is not avoided as a whole.
+        network::Error::Driver { .. } => {
+            Failure::rejected(format!("node {}: {error}", context.node.description.hostname))
+        }
+        _ => Failure { cause: Cause::Node, ..Failure::rejected(error.to_string()) },
+    })
 }
 
 async fn pull(context: &RunnerContext, assigned: &AssignedTask) -> Result<String, Failure> {

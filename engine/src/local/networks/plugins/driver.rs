@@ -1,5 +1,6 @@
 //! The calls to a network driver. It creates a device on the host for each endpoint, which swarmd moves into the sandbox.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
 
@@ -7,26 +8,69 @@ use ipnet::IpNet;
 use serde_json::{Value, json};
 
 use super::{Answer, Plugin, Plugins, warn};
+use crate::Owner;
 use crate::local::networks::options::{ENABLE_IPV4, ENABLE_IPV6, is_device_name};
 use crate::local::networks::{EndpointConfig, Error, Lease, Network, Pool, parse_mac};
 
+const INTERFACE: &str = "NetworkDriver";
+
+/// The machines that a network of a driver spans, unless the user asks for more.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    Local,
+    Global,
+}
+
 impl Plugins {
+    pub async fn scope(&self, driver: &str) -> Result<Scope, Error> {
+        let plugin = self.activate(driver, INTERFACE).await?;
+        let answer = plugin.call("NetworkDriver.GetCapabilities", Value::Null).await?;
+        answer.require(&["Scope"], |text| match text.to_ascii_lowercase().as_str() {
+            "local" => Some(Scope::Local),
+            "global" => Some(Scope::Global),
+            _ => None,
+        })
+    }
+
+    /// Announces a new network of the swarm. After an error the plugin does not have it.
+    pub async fn allocate_network(&self, network: &Network) -> Result<(), Error> {
+        let (plugin, options) = (self.driver(network).await?, &network.spec.options);
+        let request = network_request(network, json!(options));
+        let Some(answer) = plugin.call_if_known("NetworkDriver.AllocateNetwork", request).await? else {
+            return Ok(());
+        };
+        // The swarm has no place for a state of the plugin, which the other nodes would need.
+        let checked = answer.get::<BTreeMap<String, String>>(&["Options"]).and_then(|state| {
+            let mut added = state.iter().filter(|(key, value)| options.get(*key) != Some(value));
+            added.next().map_or(Ok(()), |(key, value)| {
+                let name = &plugin.name;
+                Err(Error::Unsupported(format!(
+                    "the option {key}={value} that the plugin {name} adds in AllocateNetwork"
+                )))
+            })
+        });
+        if checked.is_err() {
+            self.free_network(&network.spec.driver, &network.id).await;
+        }
+        checked
+    }
+
+    pub async fn free_network(&self, driver: &str, id: &str) {
+        if let Ok(plugin) = self.activate(driver, INTERFACE).await.inspect_err(warn) {
+            let freed = plugin.call_if_known("NetworkDriver.FreeNetwork", json!({ "NetworkID": id })).await;
+            if let Err(error) = freed {
+                warn(&error);
+            }
+        }
+    }
+
     pub async fn create_network(&self, network: &Network) -> Result<(), Error> {
         let (plugin, spec) = (self.driver(network).await?, &network.spec);
-        let scope: String =
-            plugin.call("NetworkDriver.GetCapabilities", Value::Null).await?.get(&["Scope"])?;
-        if !scope.eq_ignore_ascii_case("local") {
-            return Err(Error::Unsupported(format!("the scope {scope:?} of the plugin {}", spec.driver)));
-        }
         let mut options = json!({ ENABLE_IPV4: !spec.without_ipv4, ENABLE_IPV6: spec.ipv6, "com.docker.network.generic": spec.options });
         if spec.internal {
             options["com.docker.network.internal"] = true.into();
         }
-        let data = |is_ipv6| {
-            Vec::from_iter(spec.pools.iter().filter(|pool| pool.is_ipv6() == is_ipv6).map(pool_data))
-        };
-        let request = json!({ "NetworkID": network.id, "Options": options, "IPv4Data": data(false), "IPv6Data": data(true) });
-        plugin.call("NetworkDriver.CreateNetwork", request).await.map(drop)
+        plugin.call("NetworkDriver.CreateNetwork", network_request(network, options)).await.map(drop)
     }
 
     pub async fn delete_network(&self, network: &Network) {
@@ -75,7 +119,7 @@ impl Plugins {
     }
 
     async fn driver(&self, network: &Network) -> Result<Plugin, Error> {
-        self.activate(&network.spec.driver, "NetworkDriver").await
+        self.activate(&network.spec.driver, INTERFACE).await
     }
 }
 
@@ -89,12 +133,23 @@ fn ids(network: &Network, lease: &Lease) -> Value {
     json!({ "NetworkID": network.id, "EndpointID": lease.endpoint_id })
 }
 
+fn network_request(network: &Network, options: Value) -> Value {
+    let space = if Owner::User.has(&network.id) { "LocalDefault" } else { "GlobalDefault" };
+    let data = |is_ipv6| {
+        let pools = network.spec.pools.iter().filter(|pool| pool.is_ipv6() == is_ipv6);
+        Vec::from_iter(pools.map(|pool| pool_data(pool, space)))
+    };
+    let mut request = json!({ "NetworkID": network.id, "IPv4Data": data(false), "IPv6Data": data(true) });
+    request["Options"] = options;
+    request
+}
+
 /// Here the protocol has all addresses with their prefix length.
-fn pool_data(pool: &Pool) -> Value {
+fn pool_data(pool: &Pool, space: &str) -> Value {
     let reserved =
         pool.reserved.iter().map(|(name, address)| (name.clone(), json!(pool.with_prefix(*address))));
     json!({
-        "AddressSpace": "LocalDefault",
+        "AddressSpace": space,
         "Pool": pool.subnet,
         "Gateway": pool.gateway.map(|gateway| pool.with_prefix(gateway)),
         "AuxAddresses": serde_json::Map::from_iter(reserved),
