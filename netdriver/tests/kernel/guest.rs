@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 /// The modules whose ignored tests run in the virtual machine.
-const MODULES: [&str; 2] = ["encryption::", "sctp::"];
+const MODULES: [&str; 3] = ["encryption::", "sctp::", "stacked::"];
 
 #[test]
 fn in_a_guest() {

@@ -20,3 +20,4 @@ mod recovery;
 mod refusals;
 mod sctp;
 mod services;
+mod stacked;
