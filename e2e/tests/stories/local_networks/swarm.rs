@@ -10,6 +10,8 @@ use super::User;
 use super::plugin::Plugin;
 
 const CONFIG: &str = "network create --config-only --subnet 10.99.0.0/24 --ip-range 10.99.0.192/28";
+const JOINING: &str = "CreateNetwork CreateEndpoint Join";
+const LEAVING: &str = "Leave DeleteEndpoint DeleteNetwork";
 
 #[track_caller]
 fn ctl(user: &User<'_>, line: &str) -> String {
@@ -33,15 +35,23 @@ fn the_swarm_gives_the_addresses_of_macvlan_and_plugin_networks() {
     h1.host.wait_nodes(3);
 
     let socket = |user: &User<'_>| user.host.folder().join("weave.sock");
-    thread::scope(|scope| {
-        scope.spawn(|| each_node_has_its_own_parent(&users));
-        Plugin::serve(h1.host, &socket(h1), |on_manager| {
-            Plugin::serve(h2.host, &socket(h2), |on_worker| {
+    Plugin::serve(h1.host, &socket(h1), |on_manager| {
+        Plugin::serve(h2.host, &socket(h2), |on_worker| {
+            thread::scope(|scope| {
+                scope.spawn(|| each_node_has_its_own_parent(&users));
                 a_global_plugin_connects(&users, on_manager, on_worker);
             });
+            tasks_keep_their_interfaces_over_a_restart(&users);
+            assert_eq!(on_worker.take_changes(), "");
+
+            h2.ok("rm --force guest");
+            h1.ok("service rm m early woven");
+            ctl(h1, "network rm lan mynet");
+            h2.ok("network rm lan-conf");
+            assert_eq!(on_worker.take_changes(), LEAVING);
+            assert_eq!(on_manager.take_changes(), "AllocateNetwork FreeNetwork");
         });
     });
-    tasks_keep_their_interfaces_over_a_restart(&users);
 }
 
 fn each_node_has_its_own_parent([h1, h2, h3]: &[User<'_>; 3]) {
@@ -99,7 +109,6 @@ fn a_global_plugin_connects([h1, h2, _]: &[User<'_>; 3], on_manager: &Plugin<'_>
     h1.fails("network create --driver weave -o adds=yes mynet", "vlan=7 that the plugin weave adds");
     assert_eq!(on_manager.take_changes(), "AllocateNetwork FreeNetwork");
     let id = h1.ok("network create --driver weave mynet");
-    let all_calls = "CreateNetwork CreateEndpoint Join Leave DeleteEndpoint DeleteNetwork";
 
     h2.ok("run -d --name thread --network mynet IMAGE");
     assert_eq!(on_worker.request_of("CreateNetwork")["NetworkID"], id);
@@ -108,32 +117,25 @@ fn a_global_plugin_connects([h1, h2, _]: &[User<'_>; 3], on_manager: &Plugin<'_>
         .ok();
     h2.ok(&format!("exec thread ping -c 1 {}", h1.host.addr()));
     h2.ok("rm --force thread");
-    assert_eq!(on_worker.take_changes(), all_calls);
+    assert_eq!(on_worker.take_changes(), format!("{JOINING} {LEAVING}"));
 
     h1.ok("service create -d --name woven --network mynet --constraint node.hostname==h2 --stop-grace-period 0s IMAGE");
     let task = h1.host.wait_running("woven", 1).remove(0);
     h2.host.sh(&format!("busybox ping -c 1 {}", task.addresses[0])).ok();
     assert!(h1.lab.enter(&task).reaches(h1.host.addr()), "the plugin names no gateway");
-    ctl(h2, "network audit");
-    h1.ok("service rm woven");
-    ctl(h1, "network rm mynet");
-    assert_eq!(on_worker.take_changes(), all_calls);
-    assert_eq!(on_manager.take_changes(), "AllocateNetwork FreeNetwork");
+    assert_eq!(on_worker.take_changes(), JOINING);
 }
 
 fn tasks_keep_their_interfaces_over_a_restart([h1, h2, _]: &[User<'_>; 3]) {
-    let task = h1.lab.enter(h1.host.running("m").iter().find(|task| task.node == "h2").unwrap());
-    let interfaces = || task.sh("ip -o link | cut -d: -f1,2; ip route").ok();
+    let on_h2 =
+        |service| h1.lab.enter(h1.host.running(service).iter().find(|task| task.node == "h2").unwrap());
+    let tasks = ["m", "woven"].map(on_h2);
+    let interfaces = || tasks.map(|task| task.sh("ip -o link | cut -d: -f1,2; ip route").ok());
     let before = interfaces();
     h2.host.kill();
     h2.start_daemon();
     h2.ok("run --rm --network lan --entrypoint ping IMAGE -c 1 guest");
     ctl(h2, "network audit");
     assert_eq!(interfaces(), before);
-    assert!(task.reaches("10.99.0.77"));
-
-    h2.ok("rm --force guest");
-    h1.ok("service rm m early");
-    h1.ok("network rm lan");
-    h2.ok("network rm lan-conf");
+    assert!(tasks[0].reaches("10.99.0.77"));
 }
