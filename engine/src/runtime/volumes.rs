@@ -5,16 +5,15 @@
 //!
 //! Invariant: no container starts with a partly filled volume. An interrupted copy is repeated.
 
+mod copy;
+
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
-use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2};
-use nix::sys::stat::{UtimensatFlags, utimensat};
-use nix::sys::time::TimeSpec;
+use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 
 use super::spec::BindMount;
 use super::{Error, Mount, MountKind};
@@ -114,7 +113,7 @@ impl Volume {
         };
         let source = PathBuf::from(format!("/proc/self/fd/{}/.", opened.as_raw_fd()));
         File::create(self.mark())?;
-        copy_directory(&source, &self.directory)?;
+        copy::copy_directory(&source, &File::open(&self.directory)?)?;
         std::fs::remove_file(self.mark())
     }
 }
@@ -131,48 +130,10 @@ fn open_beneath(image: &Path, target: &Path) -> Option<OwnedFd> {
         .ok()
 }
 
-/// Files of an earlier attempt are written again. A file of another kind belongs to a container and stays.
-fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
-    for entry in std::fs::read_dir(from)? {
-        let entry = entry?;
-        let (source, target) = (entry.path(), to.join(entry.file_name()));
-        let kind = entry.file_type()?;
-        let there = target.symlink_metadata().map(|there| there.file_type()).ok();
-        if there.is_some_and(|there| there != kind) {
-            continue;
-        }
-        if kind.is_dir() {
-            if there.is_none() {
-                std::fs::create_dir(&target)?;
-            }
-            copy_directory(&source, &target)?;
-        } else if kind.is_symlink() {
-            if there.is_none() {
-                std::os::unix::fs::symlink(std::fs::read_link(&source)?, &target)?;
-            }
-            copy_metadata(&source, &target)?;
-        } else if kind.is_file() {
-            std::fs::copy(&source, &target)?;
-            copy_metadata(&source, &target)?;
-        }
-    }
-    copy_metadata(from, to)
-}
-
-/// The owner is set before the permissions, since a new owner clears the set-user-id bits.
-fn copy_metadata(from: &Path, to: &Path) -> io::Result<()> {
-    let metadata = from.symlink_metadata()?;
-    lchown(to, Some(metadata.uid()), Some(metadata.gid()))?;
-    if !metadata.is_symlink() {
-        std::fs::set_permissions(to, std::fs::Permissions::from_mode(metadata.mode() & 0o7777))?;
-    }
-    // Python and make compare these times.
-    let modified = TimeSpec::new(metadata.mtime(), metadata.mtime_nsec());
-    Ok(utimensat(AT_FDCWD, to, &modified, &modified, UtimensatFlags::NoFollowSymlink)?)
-}
-
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::MetadataExt;
+
     use super::*;
 
     fn mount(name: Option<&str>, target: &str) -> Mount {

@@ -1,0 +1,103 @@
+//! Copies a directory of an image into a volume.
+//!
+//! A container that runs may have the volume too, and replace any entry with a link at any moment. So each entry is
+//! reached from the descriptor of its directory, and no link is followed.
+
+use std::ffi::OsStr;
+use std::fs::{File, Metadata, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
+use std::path::Path;
+
+use nix::errno::Errno;
+use nix::fcntl::{AtFlags, OFlag, openat};
+use nix::sys::stat::{Mode, SFlag, UtimensatFlags, fstatat, mkdirat, utimensat};
+use nix::sys::time::TimeSpec;
+use nix::unistd::{UnlinkatFlags, fchownat, symlinkat, unlinkat};
+
+/// Files of an earlier attempt are written again. A file of another kind belongs to a container and stays.
+pub(super) fn copy_directory(from: &Path, to: &File) -> io::Result<()> {
+    for entry in std::fs::read_dir(from)? {
+        let entry = entry?;
+        let (source, name, metadata) = (entry.path(), entry.file_name(), entry.metadata()?);
+        let there = match fstatat(to, &*name, AtFlags::AT_SYMLINK_NOFOLLOW) {
+            Ok(there) => Some(there.st_mode),
+            Err(Errno::ENOENT) => None,
+            Err(errno) => return Err(errno.into()),
+        };
+        if there.is_some_and(|mode| (mode ^ metadata.mode()) & SFlag::S_IFMT.bits() != 0) {
+            continue;
+        }
+        if metadata.is_dir() {
+            if there.is_none() {
+                mkdirat(to, &*name, Mode::S_IRWXU)?;
+            }
+            copy_directory(&source, &open(to, &name, OFlag::O_DIRECTORY)?)?;
+        } else if metadata.is_symlink() {
+            if there.is_none() {
+                symlinkat(&std::fs::read_link(&source)?, to, &*name)?;
+            }
+            copy_link_metadata(&metadata, to, &name)?;
+        } else if metadata.is_file() {
+            if there.is_some() {
+                unlinkat(to, &*name, UnlinkatFlags::NoRemoveDir)?;
+            }
+            let mut file = open(to, &name, OFlag::O_WRONLY | OFlag::O_CREAT | OFlag::O_EXCL)?;
+            io::copy(&mut File::open(&source)?, &mut file)?;
+            copy_metadata(&metadata, &file)?;
+        }
+    }
+    copy_metadata(&from.metadata()?, to)
+}
+
+fn open(directory: &File, name: &OsStr, flags: OFlag) -> io::Result<File> {
+    let flags = flags | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
+    Ok(openat(directory, name, flags, Mode::S_IRUSR | Mode::S_IWUSR)?.into())
+}
+
+/// The owner is set before the permissions, since a new owner clears the set-user-id bits.
+fn copy_metadata(metadata: &Metadata, to: &File) -> io::Result<()> {
+    fchown(to, Some(metadata.uid()), Some(metadata.gid()))?;
+    to.set_permissions(Permissions::from_mode(metadata.mode() & 0o7777))?;
+    // Python and make compare these times.
+    to.set_modified(metadata.modified()?)
+}
+
+fn copy_link_metadata(metadata: &Metadata, directory: &File, name: &OsStr) -> io::Result<()> {
+    let (user, group) = (metadata.uid().into(), metadata.gid().into());
+    fchownat(directory, name, Some(user), Some(group), AtFlags::AT_SYMLINK_NOFOLLOW)?;
+    let modified = TimeSpec::new(metadata.mtime(), metadata.mtime_nsec());
+    Ok(utimensat(directory, name, &modified, &modified, UtimensatFlags::NoFollowSymlink)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use nix::fcntl::{RenameFlags, renameat2};
+
+    use super::*;
+
+    #[test]
+    fn a_directory_that_is_swapped_with_a_link_does_not_lead_out_of_the_volume() {
+        let root = tempfile::tempdir().unwrap();
+        let [image, volume, outside] = ["image", "volume", "outside"].map(|name| root.path().join(name));
+        for directory in [image.join("sub"), volume.join("sub"), outside.clone()] {
+            std::fs::create_dir_all(directory).unwrap();
+        }
+        (0..20).for_each(|file| std::fs::write(image.join(format!("sub/{file}")), "x").unwrap());
+        std::os::unix::fs::symlink(&outside, volume.join("link")).unwrap();
+        let (volume, is_done) = (File::open(volume).unwrap(), AtomicBool::new(false));
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                while !is_done.load(Ordering::Relaxed) {
+                    renameat2(&volume, "sub", &volume, "link", RenameFlags::RENAME_EXCHANGE).unwrap();
+                }
+            });
+            // A copy fails if it meets the link at the wrong moment.
+            (0..100).for_each(|_| drop(copy_directory(&image, &volume)));
+            is_done.store(true, Ordering::Relaxed);
+        });
+        assert_eq!(std::fs::read_dir(outside).unwrap().count(), 0);
+    }
+}
