@@ -26,7 +26,10 @@ pub(super) fn resources(given: &Resources, node: &Node) -> Result<Value, Error> 
 /// The limits for a container that runs. The OCI runtime keeps those that are left out, so some are lifted by name.
 pub(crate) fn changed(given: &Resources, node: &Node) -> Result<Value, Error> {
     let mut resources = resources(given, node)?;
-    for (controller, name) in [("pids", "limit"), ("cpu", "quota")] {
+    let swap = node.swap_accounting.then_some(("memory", "swap"));
+    for (controller, name) in
+        [("pids", "limit"), ("cpu", "quota"), ("memory", "limit")].into_iter().chain(swap)
+    {
         if resources[controller][name].is_null() {
             resources[controller][name] = json!(-1);
         }
@@ -111,6 +114,13 @@ mod tests {
         assert_eq!(spec["cpu"], json!({"period": 100_000, "quota": 50_000, "shares": 256}));
         assert_eq!(spec["memory"], json!({"limit": 64 << 20, "swap": 128 << 20, "reservation": 32 << 20}));
         assert_eq!(spec["pids"], json!({"limit": 100}));
+    }
+
+    #[test]
+    fn a_running_container_loses_the_limits_that_were_removed() {
+        let lifted =
+            json!({"cpu": {"quota": -1}, "memory": {"limit": -1, "swap": -1}, "pids": {"limit": -1}});
+        assert_eq!(changed(&Resources::default(), &NODE).unwrap(), lifted);
     }
 
     #[test]
