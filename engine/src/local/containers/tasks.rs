@@ -28,18 +28,22 @@ impl SwarmTasks {
     }
 
     pub async fn list(&self) -> Result<Vec<Container>, Error> {
-        let all = self.runtime.list_details().await?.into_iter();
-        Ok(all.filter(|details| Owner::SwarmTask.has(&details.state.id)).map(container).collect())
+        Ok(tasks_among(self.runtime.list_details().await?))
     }
 
     /// Finds a task's container by its name or the beginning of its id.
     pub async fn find(&self, wanted: &str) -> Result<Container, Error> {
-        let mut found = self.list().await?;
+        // The name of a task ends with its id.
+        let id = wanted.rsplit('.').next().unwrap_or_default();
+        if id.is_empty() {
+            return Err(Error::NotFound(wanted.to_owned()));
+        }
+        let mut found = tasks_among(self.runtime.find_details(id).await?);
         found.retain(|task| task.name == wanted.trim_start_matches('/') || task.id.starts_with(wanted));
         if found.len() > 1 {
             return Err(Error::Ambiguous(wanted.to_owned()));
         }
-        found.pop().filter(|_| !wanted.is_empty()).ok_or_else(|| Error::NotFound(wanted.to_owned()))
+        found.pop().ok_or_else(|| Error::NotFound(wanted.to_owned()))
     }
 
     /// The overlay networks of a task, with its addresses.
@@ -95,6 +99,10 @@ impl SwarmTasks {
             Err(error) => Err(error.into()),
         }
     }
+}
+
+fn tasks_among(containers: Vec<ContainerDetails>) -> Vec<Container> {
+    containers.into_iter().filter(|details| Owner::SwarmTask.has(&details.state.id)).map(container).collect()
 }
 
 fn container(details: ContainerDetails) -> Container {

@@ -37,9 +37,23 @@ impl Containerd {
         self.list_as(Self::details_of).await
     }
 
-    pub async fn details(&self, id: &str) -> Result<Option<ContainerDetails>, Error> {
-        let Some(container) = self.container(id).await? else { return Ok(None) };
-        Ok(Some(self.details_of(container, self.task(id).await?)))
+    /// The containers whose ids begin with `prefix`.
+    pub async fn find_details(&self, prefix: &str) -> Result<Vec<ContainerDetails>, Error> {
+        // Other characters have a meaning in the filter.
+        if !prefix.chars().all(|c| c.is_ascii_alphanumeric()) {
+            return Ok(Vec::new());
+        }
+        let request = ListContainersRequest { filters: vec![format!("id~=\"^{prefix}\"")] };
+        let mut containers =
+            self.client.containers().list_stream(request).await.map_err(failed(ACTION))?.into_inner();
+        let mut found = Vec::new();
+        while let Some(message) = containers.message().await.map_err(failed(ACTION))? {
+            if let Some(container) = message.container {
+                let task = self.task(&container.id).await?;
+                found.push(self.details_of(container, task));
+            }
+        }
+        Ok(found)
     }
 
     async fn list_as<T>(&self, convert: fn(&Self, Container, Option<Process>) -> T) -> Result<Vec<T>, Error> {
