@@ -9,6 +9,7 @@ mod exec;
 mod inspection;
 mod lifecycle;
 mod list;
+mod mount_locks;
 mod options;
 mod probe;
 mod record;
@@ -41,6 +42,7 @@ use super::{
 };
 use crate::logs::writer::Limits;
 use crate::logs::{self, LogQuery, LogStream};
+use mount_locks::MountLocks;
 use shims::Shims;
 
 pub use exec::{ExecConfig, StartedExec};
@@ -125,6 +127,7 @@ pub struct Containerd {
     rootfs: RootFs,
     cgroups: Cgroups,
     shims: Shims,
+    mount_locks: MountLocks,
     waiting: stdio::Waiting,
     /// Limits how many health checks are started at the same time.
     probe_starts: Semaphore,
@@ -182,6 +185,7 @@ impl Containerd {
             rootfs,
             cgroups,
             shims,
+            mount_locks: MountLocks::default(),
             waiting: Mutex::default(),
             probe_starts: Semaphore::new(probe::STARTS),
             supervisor: None,

@@ -8,6 +8,7 @@ pub(super) mod view;
 use std::collections::HashMap;
 use std::fs::File;
 use std::io::{self, Read};
+use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -164,7 +165,7 @@ pub(super) fn read_accounts(root: &Path) -> Result<Accounts, Error> {
 fn read_beneath(root: &Path, path: &str) -> io::Result<String> {
     let directory = File::open(root)?;
     let how = OpenHow::new()
-        .flags(OFlag::O_RDONLY | OFlag::O_CLOEXEC | OFlag::O_NONBLOCK)
+        .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
         .resolve(ResolveFlag::RESOLVE_IN_ROOT | ResolveFlag::RESOLVE_NO_MAGICLINKS);
     let file = match openat2(&directory, path, how) {
         Ok(file) => File::from(file),
@@ -174,6 +175,8 @@ fn read_beneath(root: &Path, path: &str) -> io::Result<String> {
     if !file.metadata()?.is_file() {
         return Ok(String::new());
     }
+    // The file is opened for reading only now, since to open a device that a container has made can have effects.
+    let file = File::open(format!("/proc/self/fd/{}", file.as_raw_fd()))?;
     let mut bytes = Vec::new();
     file.take(ACCOUNTS_BYTES).read_to_end(&mut bytes)?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())

@@ -81,7 +81,7 @@ impl Containerd {
     }
 
     /// Calls `work` on a thread whose root directory is that of the container, whether that runs or not. So no path and no
-    /// link leads to a file of the node.
+    /// link leads to a file of the node. If the container does not run, its start and other such calls wait meanwhile.
     pub async fn with_files<T: Send + 'static>(
         &self,
         id: &str,
@@ -91,8 +91,10 @@ impl Containerd {
         let container =
             self.container(id).await?.ok_or_else(|| Error::NoSuchContainer { id: id.to_owned() })?;
         let Spec { root, mounts, process } = saved_spec(&container);
-        let mount_points = mounts.iter().map(|mount| mount.destination.clone()).collect();
-        let settings = FileSettings { owner: (process.user.uid, process.user.gid), mount_points };
+        let mount_points = Vec::from_iter(mounts.iter().map(|mount| mount.destination.clone()));
+        let settings =
+            FileSettings { owner: (process.user.uid, process.user.gid), mount_points: mount_points.clone() };
+        let lock = self.mount_locks.lock(id).await;
         let root = match self.running_pid(id).await {
             Ok(pid) => Root::Running { pid, container: id.to_owned() },
             Err(Error::NotRunning { .. }) => Root::Stopped {
@@ -102,7 +104,12 @@ impl Containerd {
             },
             Err(error) => return Err(error),
         };
-        self.rootfs.enter(root, view, move || work(settings)).await
+        let lock = matches!(root, Root::Stopped { .. }).then_some(lock);
+        let work = move || {
+            let _lock = lock;
+            work(settings)
+        };
+        self.rootfs.enter(root, view, mount_points, work).await
     }
 
     /// Like [`with_files`](Self::with_files), for the image of the container. `None` if that has no layers.

@@ -4,6 +4,7 @@
 //! without a reference at any time. The snapshot is created at the start, so a container that never starts needs none.
 
 use std::collections::HashMap;
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use containerd_client::services::v1::container::Runtime as Shim;
@@ -141,10 +142,23 @@ impl Containerd {
         let prepare = |volumes: Vec<volumes::Volume>, image: Option<&Path>| {
             volumes.iter().map(|volume| volume.prepare(image)).collect()
         };
-        if snapshot.is_empty() || !volumes.iter().any(volumes::Volume::needs_image) {
-            return prepare(volumes, None);
+        if volumes.is_empty() {
+            return Ok(Vec::new());
         }
-        self.rootfs.look(snapshot, move |image| prepare(volumes, Some(image))).await
+        // A volume may be on a file server that does not answer.
+        let has_files = !snapshot.is_empty();
+        let without_image = tokio::task::spawn_blocking(move || {
+            match has_files && volumes.iter().any(volumes::Volume::needs_image) {
+                true => ControlFlow::Continue(volumes),
+                false => ControlFlow::Break(prepare(volumes, None)),
+            }
+        });
+        match without_image.await.expect("the work on files does not panic") {
+            ControlFlow::Continue(volumes) => {
+                self.rootfs.look(snapshot, move |image| prepare(volumes, Some(image))).await
+            }
+            ControlFlow::Break(prepared) => prepared,
+        }
     }
 
     fn shim(&self) -> Shim {
@@ -169,6 +183,7 @@ impl Containerd {
         if record.exit.is_some() {
             return Err(Error::Exists { id: id.to_owned() });
         }
+        let _mounting = self.mount_locks.lock(id).await;
         let _starting = self.shims.starting(id);
         failpoint::reached("container: make file system");
         let rootfs = timed(id, "snapshot", self.snapshot(id, &record.snapshot)).await?;

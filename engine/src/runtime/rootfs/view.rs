@@ -12,6 +12,7 @@ use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::stat::{Mode, umask};
+use nix::sys::statvfs::{FsFlags, statvfs};
 use nix::unistd::{chdir, chroot};
 
 use super::{RootFs, mount_all};
@@ -45,6 +46,7 @@ impl RootFs {
         &self,
         root: Root,
         view: View,
+        mount_points: Vec<PathBuf>,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
         let turn = self.views.clone().acquire_owned().await;
@@ -58,6 +60,9 @@ impl RootFs {
                     enter_stopped(&snapshot, &target, read_only, &binds)
                 }
             }
+            .and_then(|()| {
+                mount_points.iter().map(PathBuf::as_path).chain([Path::new("/")]).try_for_each(forbid_devices)
+            })
             .map_err(Error::io("open the container's directory", "/"))?;
             umask(Mode::S_IWGRP | Mode::S_IWOTH);
             Ok(work())
@@ -121,6 +126,21 @@ fn enter_stopped(snapshot: &[Mount], target: &Path, read_only: bool, binds: &[Bi
         }
     }
     Ok(chdir("/")?)
+}
+
+/// A container can make device nodes that it may not open itself, and put one in the place of a file that is about to be read.
+fn forbid_devices(mount_point: &Path) -> io::Result<()> {
+    let remounted = statvfs(mount_point).and_then(|status| {
+        // A remount clears the flags that it does not name.
+        let mut flags = MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_NODEV;
+        flags.set(MsFlags::MS_RDONLY, status.flags().contains(FsFlags::ST_RDONLY));
+        mount(NONE, mount_point, NONE, flags, NONE)
+    });
+    match remounted {
+        // This view lacks the mount.
+        Ok(()) | Err(Errno::EINVAL | Errno::ENOENT | Errno::ENOTDIR | Errno::ELOOP) => Ok(()),
+        Err(errno) => Err(errno.into()),
+    }
 }
 
 fn create_mount_point(path: &Path, is_directory: bool) -> io::Result<()> {
