@@ -1,8 +1,9 @@
 //! Starts a container, waits for its end, and restarts or removes it as its settings say.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
+use backon::{ConstantBuilder, Retryable};
 use futures_util::future::OptionFuture;
 use proto::with_causes;
 
@@ -14,6 +15,8 @@ use crate::runtime::{self, Exit, Runtime, Started, Verdict};
 const UNKNOWN_EXIT: u32 = 255;
 /// The pause between attempts while containerd does not run.
 const RETRY: Duration = Duration::from_millis(500);
+/// The attempts that a start makes while containerd does not run. It is back within seconds.
+const START_ATTEMPTS: usize = 20;
 
 impl UserContainers {
     /// Returns false if the container runs already.
@@ -70,7 +73,11 @@ impl UserContainers {
         } else {
             runtime.reset(&config).await?;
         }
-        Ok(runtime.start(&entry.id).await?)
+        // If containerd is killed during the start, the process may run. A second start finds that out.
+        let start = || runtime.start(&entry.id);
+        let pauses = ConstantBuilder::new().with_delay(RETRY).with_max_times(START_ATTEMPTS);
+        let is_lost = |error: &runtime::Error| matches!(error, runtime::Error::Unavailable { .. });
+        Ok(start.retry(pauses).sleep(tokio::time::sleep).when(is_lost).await?)
     }
 
     /// Frees what only a running container needs.
@@ -99,17 +106,19 @@ impl UserContainers {
     }
 
     async fn wait_for_exit(&self, id: &str) -> Exit {
+        // The exit is known even if it cannot be saved, as on a full disk.
+        let seen = OnceLock::new();
         loop {
-            match self.parts.runtime.wait(id).await {
+            match self.parts.runtime.watch(id, &|exit| _ = seen.set(exit.clone())).await {
                 Ok(exit) => return exit,
                 Err(error) if error.verdict() == Verdict::Retry => tokio::time::sleep(RETRY).await,
                 Err(error) => {
                     tracing::warn!(
                         container = id,
                         error = with_causes(&error),
-                        "cannot learn a container's exit code"
+                        "cannot follow a container to its end"
                     );
-                    return unknown_exit();
+                    return seen.get().cloned().unwrap_or_else(unknown_exit);
                 }
             }
         }
