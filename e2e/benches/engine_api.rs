@@ -8,7 +8,7 @@ use e2e::bench::{RUNS, Table, median, seconds};
 use e2e::docker::Daemon;
 use e2e::engine_api::{clients, request};
 use e2e::iperf::{self, Stream};
-use e2e::{Host, Lab, TIMEOUT, run, wait};
+use e2e::{Lab, TIMEOUT, run, wait};
 use serde_json::{Value, json};
 
 const NETWORKS: usize = 64;
@@ -76,8 +76,7 @@ impl Side {
     }
 
     /// No node meets the constraint, so the tasks exist without containers.
-    fn create_services(&self, host: &Host) {
-        self.docker(&format!("swarm init --advertise-addr {}", host.addr()));
+    fn create_services(&self) {
         let task = json!({ "ContainerSpec": { "Image": self.image }, "Placement": { "Constraints": ["node.labels.a==b"] } });
         share(500, CLIENTS, |number| {
             let mode = json!({ "Replicated": { "Replicas": 10 } });
@@ -149,12 +148,14 @@ fn main() {
 
     for (side, host) in sides.iter().zip(lab.hosts()) {
         side.docker("rm --force client server");
-        side.create_services(host);
+        side.docker(&format!("swarm init --advertise-addr {}", host.addr()));
     }
-    compare("GET /services, 500", "ms", &|side| side.milliseconds_to_get("/services"));
-    compare("GET /tasks, 5,000", "ms", &|side| side.milliseconds_to_get("/tasks"));
     for (driver, clients) in [("bridge", 1), ("bridge", 32), ("overlay", 1), ("overlay", 32)] {
         let what = format!("{driver} networks created, {clients} at a time");
         compare(&what, "/s", &|side| side.networks_per_second(driver, clients));
     }
+
+    sides.iter().for_each(Side::create_services);
+    compare("GET /services, 500", "ms", &|side| side.milliseconds_to_get("/services"));
+    compare("GET /tasks, 5,000", "ms", &|side| side.milliseconds_to_get("/tasks"));
 }
