@@ -6,7 +6,7 @@ use proto::wire::mount::{Consistency, Type};
 use proto::wire::privileges::app_armor_opts::AppArmorMode;
 use serde_json::{Value, json};
 
-use super::{driver, nanos, without_empty};
+use super::{driver, filled, nanos, without_empty};
 
 pub const MOUNT_TYPES: [(&str, Type); 3] =
     [("bind", Type::Bind), ("volume", Type::Volume), ("tmpfs", Type::Tmpfs)];
@@ -38,30 +38,30 @@ pub fn inspect(spec: &wire::ContainerSpec) -> Value {
         .ulimits
         .iter()
         .map(|limit| json!({ "Name": limit.name, "Soft": limit.soft, "Hard": limit.hard }));
-    let mut container = without_empty(json!({
-        "Image": spec.image,
-        "Labels": spec.labels,
-        "Command": spec.command,
-        "Args": spec.args,
-        "Hostname": spec.hostname,
-        "Env": spec.env,
-        "Dir": spec.dir,
-        "User": spec.user,
-        "Groups": spec.groups,
-        "TTY": spec.tty,
-        "Privileges": spec.privileges.as_ref().map(privileges),
-        "ReadOnly": spec.read_only,
-        "StopSignal": spec.stop_signal,
-        "Healthcheck": spec.healthcheck.as_ref().map(healthcheck),
-        "Mounts": spec.mounts.iter().map(mount).collect::<Vec<_>>(),
-        "Hosts": spec.hosts,
-        "DNSConfig": dns,
-        "Sysctls": spec.sysctls,
-        "CapabilityAdd": spec.capability_add,
-        "CapabilityDrop": spec.capability_drop,
-        "Ulimits": ulimits.collect::<Vec<_>>(),
-        "OomScoreAdj": spec.oom_score_adj,
-    }));
+    let mut container = filled([
+        ("Image", json!(spec.image)),
+        ("Labels", json!(spec.labels)),
+        ("Command", json!(spec.command)),
+        ("Args", json!(spec.args)),
+        ("Hostname", json!(spec.hostname)),
+        ("Env", json!(spec.env)),
+        ("Dir", json!(spec.dir)),
+        ("User", json!(spec.user)),
+        ("Groups", json!(spec.groups)),
+        ("TTY", json!(spec.tty)),
+        ("Privileges", spec.privileges.as_ref().map(privileges).into()),
+        ("ReadOnly", json!(spec.read_only)),
+        ("StopSignal", json!(spec.stop_signal)),
+        ("Healthcheck", spec.healthcheck.as_ref().map(healthcheck).into()),
+        ("Mounts", spec.mounts.iter().map(mount).collect()),
+        ("Hosts", json!(spec.hosts)),
+        ("DNSConfig", dns.into()),
+        ("Sysctls", json!(spec.sysctls)),
+        ("CapabilityAdd", json!(spec.capability_add)),
+        ("CapabilityDrop", json!(spec.capability_drop)),
+        ("Ulimits", ulimits.collect()),
+        ("OomScoreAdj", json!(spec.oom_score_adj)),
+    ]);
     // For these, false and 0 differ from the default.
     for (name, value) in [("Init", json!(spec.init)), ("StopGracePeriod", json!(grace.map(nanos)))] {
         if !value.is_null() {

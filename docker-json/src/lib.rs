@@ -108,16 +108,17 @@ pub fn capitalized(word: &str) -> String {
 
 /// The fields that every object begins with.
 fn object(id: &str, meta: &Meta) -> Map<String, Value> {
-    let members = json!({
-        "ID": id,
-        "Version": { "Index": meta.version },
-        "CreatedAt": timestamp(meta.created_at),
-        "UpdatedAt": timestamp(meta.updated_at),
-    });
-    match members {
-        Value::Object(members) => members,
-        _ => Map::new(),
-    }
+    members([
+        ("ID", id.into()),
+        ("Version", json!({ "Index": meta.version })),
+        ("CreatedAt", timestamp(meta.created_at).into()),
+        ("UpdatedAt", timestamp(meta.updated_at).into()),
+    ])
+}
+
+/// Unlike `json!`, this does not copy the values. In long lists, the copies of nested objects would take a third of the time.
+fn members<const N: usize>(members: [(&str, Value); N]) -> Map<String, Value> {
+    members.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
 /// Adds the name and the labels to the fields of a spec.
@@ -139,17 +140,27 @@ fn nanos(duration: std::time::Duration) -> u64 {
 /// Removes fields that are empty, zero or false, as Docker does. The entries of a user's maps
 /// stay, since an empty value still means something.
 fn without_empty(value: Value) -> Value {
-    let Value::Object(members) = value else { return value };
-    let is_map = |name: &str| matches!(name, "Labels" | "Sysctls" | "Options" | "DriverOpts");
-    let clean =
-        |name: String, value| if is_map(&name) { (name, value) } else { (name, without_empty(value)) };
-    let kept = members.into_iter().map(|(name, value)| clean(name, value)).filter(|(_, value)| match value {
+    match value {
+        Value::Object(members) => members.into_iter().filter_map(unless_empty).collect(),
+        other => other,
+    }
+}
+
+/// The same as [`without_empty`] on an object of these members, most of which are empty.
+fn filled<const N: usize>(members: [(&str, Value); N]) -> Value {
+    members.into_iter().filter_map(unless_empty).collect()
+}
+
+fn unless_empty<Name: AsRef<str>>((name, value): (Name, Value)) -> Option<(Name, Value)> {
+    let is_map = matches!(name.as_ref(), "Labels" | "Sysctls" | "Options" | "DriverOpts");
+    let value = if is_map { value } else { without_empty(value) };
+    let is_kept = match &value {
         Value::Null => false,
         Value::String(text) => !text.is_empty(),
         Value::Array(items) => !items.is_empty(),
         Value::Object(members) => !members.is_empty(),
         Value::Bool(flag) => *flag,
         Value::Number(number) => number.as_f64() != Some(0.0),
-    });
-    Value::Object(kept.collect())
+    };
+    is_kept.then_some((name, value))
 }

@@ -6,16 +6,16 @@ use proto::model::{
 };
 use serde_json::{Value, json};
 
-use super::{annotated, container, driver, nanos, object, port, without_empty};
+use super::{annotated, container, driver, filled, members, nanos, object, port, without_empty};
 use crate::timestamp;
 
 pub fn inspect(service: &Service) -> Value {
-    let mut members = object(service.id.as_str(), &service.meta);
-    members.insert("Spec".into(), spec(&service.spec));
+    let mut json = object(service.id.as_str(), &service.meta);
+    json.insert("Spec".into(), spec(&service.spec));
     if let Some(previous) = &service.previous_spec {
-        members.insert("PreviousSpec".into(), spec(previous));
+        json.insert("PreviousSpec".into(), spec(previous));
     }
-    members.insert("Endpoint".into(), endpoint(service));
+    json.insert("Endpoint".into(), endpoint(service));
     if let Some(status) = &service.update_status {
         let time = |time: Option<std::time::SystemTime>| time.map(timestamp);
         let status = json!({
@@ -24,9 +24,9 @@ pub fn inspect(service: &Service) -> Value {
             "CompletedAt": time(status.completed_at),
             "Message": status.message,
         });
-        members.insert("UpdateStatus".into(), without_empty(status));
+        json.insert("UpdateStatus".into(), without_empty(status));
     }
-    Value::Object(members)
+    json.into()
 }
 
 pub const fn update_state(state: UpdateState) -> &'static str {
@@ -45,7 +45,7 @@ fn endpoint(service: &Service) -> Value {
     let vips = service.endpoint.virtual_ips.iter();
     let vips = vips.map(|vip| json!({ "NetworkID": vip.network.as_str(), "Addr": vip.addr.to_string() }));
     let spec = with_ports(json!({ "Mode": endpoint_mode(service.endpoint.mode) }), &service.spec.ports);
-    with_ports(json!({ "Spec": spec, "VirtualIPs": vips.collect::<Vec<_>>() }), &service.endpoint.ports)
+    with_ports(members([("Spec", spec), ("VirtualIPs", vips.collect())]).into(), &service.endpoint.ports)
 }
 
 fn with_ports(mut object: Value, ports: &[PortConfig]) -> Value {
@@ -67,16 +67,16 @@ pub fn spec(spec: &ServiceSpec) -> Value {
         Mode::Replicated { replicas } => json!({ "Replicated": { "Replicas": replicas } }),
         Mode::Global => json!({ "Global": {} }),
     };
-    let mut members = json!({
-        "TaskTemplate": task_template(&spec.task),
-        "Mode": mode,
-        "UpdateConfig": update_config(&spec.update),
-        "EndpointSpec": with_ports(json!({ "Mode": endpoint_mode(spec.endpoint) }), &spec.ports),
-    });
+    let mut json = Value::from(members([
+        ("TaskTemplate", task_template(&spec.task)),
+        ("Mode", mode),
+        ("UpdateConfig", update_config(&spec.update)),
+        ("EndpointSpec", with_ports(json!({ "Mode": endpoint_mode(spec.endpoint) }), &spec.ports)),
+    ]));
     if let Some(rollback) = &spec.rollback {
-        members["RollbackConfig"] = update_config(rollback);
+        json["RollbackConfig"] = update_config(rollback);
     }
-    annotated(&spec.annotations, members)
+    annotated(&spec.annotations, json)
 }
 
 fn update_config(config: &UpdateConfig) -> Value {
@@ -109,29 +109,33 @@ pub fn task_template(spec: &TaskSpec) -> Value {
             "Addresses": attachment.addresses,
         }))
     });
-    let limits = json!({
-        "NanoCPUs": spec.limits.nano_cpus,
-        "MemoryBytes": spec.limits.memory_bytes,
-        "Pids": spec.container.pids_limit,
-    });
-    let mut template = json!({
-        "ContainerSpec": container::inspect(&spec.container),
-        "Resources": { "Limits": without_empty(limits), "Reservations": reservations(spec.reservations) },
-        "RestartPolicy": {
-            "Condition": match spec.restart.condition {
-                RestartCondition::None => "none",
-                RestartCondition::OnFailure => "on-failure",
-                RestartCondition::Any => "any",
-            },
-            "Delay": nanos(spec.restart.delay),
-            "MaxAttempts": spec.restart.max_attempts,
-            "Window": nanos(spec.restart.window),
+    let limits = filled([
+        ("NanoCPUs", spec.limits.nano_cpus.into()),
+        ("MemoryBytes", spec.limits.memory_bytes.into()),
+        ("Pids", spec.container.pids_limit.into()),
+    ]);
+    let restart = json!({
+        "Condition": match spec.restart.condition {
+            RestartCondition::None => "none",
+            RestartCondition::OnFailure => "on-failure",
+            RestartCondition::Any => "any",
         },
-        "Placement": placement(spec),
-        "Networks": networks.collect::<Vec<_>>(),
-        "ForceUpdate": spec.force_update,
-        "Runtime": "container",
+        "Delay": nanos(spec.restart.delay),
+        "MaxAttempts": spec.restart.max_attempts,
+        "Window": nanos(spec.restart.window),
     });
+    let mut template = Value::from(members([
+        ("ContainerSpec", container::inspect(&spec.container)),
+        (
+            "Resources",
+            members([("Limits", limits), ("Reservations", reservations(spec.reservations))]).into(),
+        ),
+        ("RestartPolicy", restart),
+        ("Placement", placement(spec)),
+        ("Networks", networks.collect()),
+        ("ForceUpdate", spec.force_update.into()),
+        ("Runtime", "container".into()),
+    ]));
     if let Some(log) = &spec.log_driver {
         template["LogDriver"] = driver(&log.name, &log.options);
     }
@@ -139,7 +143,7 @@ pub fn task_template(spec: &TaskSpec) -> Value {
 }
 
 fn reservations(resources: Resources) -> Value {
-    without_empty(json!({ "NanoCPUs": resources.nano_cpus, "MemoryBytes": resources.memory_bytes }))
+    filled([("NanoCPUs", resources.nano_cpus.into()), ("MemoryBytes", resources.memory_bytes.into())])
 }
 
 fn placement(spec: &TaskSpec) -> Value {
@@ -150,10 +154,10 @@ fn placement(spec: &TaskSpec) -> Value {
     let platforms = spec.placement.platforms.iter();
     let platforms =
         platforms.map(|platform| json!({ "Architecture": platform.architecture, "OS": platform.os }));
-    without_empty(json!({
-        "Constraints": spec.placement.constraints,
-        "Preferences": preferences.collect::<Vec<_>>(),
-        "Platforms": platforms.collect::<Vec<_>>(),
-        "MaxReplicas": spec.placement.max_replicas,
-    }))
+    filled([
+        ("Constraints", json!(spec.placement.constraints)),
+        ("Preferences", preferences.collect()),
+        ("Platforms", platforms.collect()),
+        ("MaxReplicas", json!(spec.placement.max_replicas)),
+    ])
 }

@@ -3,32 +3,29 @@
 use proto::model::{Health, Task, TaskState};
 use serde_json::{Value, json};
 
-use super::{object, port, service};
+use super::{members, object, port, service};
 use crate::timestamp;
 
 pub fn inspect(task: &Task) -> Value {
-    let mut members = object(task.id.as_str(), &task.meta);
+    let mut json = object(task.id.as_str(), &task.meta);
     let attachments = task.attachments.iter().map(|attachment| {
         json!({
             "Network": { "ID": attachment.network.as_str() },
             "Addresses": attachment.addresses.iter().map(ToString::to_string).collect::<Vec<_>>(),
         })
     });
-    let fields = json!({
-        "Name": task.annotations.name,
-        "Labels": task.annotations.labels,
-        "Spec": service::task_template(&task.spec),
-        "ServiceID": task.service.as_str(),
-        "Slot": task.slot.0,
-        "NodeID": task.node.as_ref().map_or("", |node| node.as_str()),
-        "Status": status(task),
-        "DesiredState": task.desired.name(),
-        "NetworksAttachments": attachments.collect::<Vec<_>>(),
-    });
-    if let Value::Object(fields) = fields {
-        members.extend(fields);
-    }
-    Value::Object(members)
+    json.append(&mut members([
+        ("Name", task.annotations.name.as_str().into()),
+        ("Labels", json!(task.annotations.labels)),
+        ("Spec", service::task_template(&task.spec)),
+        ("ServiceID", task.service.as_str().into()),
+        ("Slot", task.slot.0.into()),
+        ("NodeID", task.node.as_ref().map_or("", |node| node.as_str()).into()),
+        ("Status", status(task)),
+        ("DesiredState", task.desired.name().into()),
+        ("NetworksAttachments", attachments.collect()),
+    ]));
+    json.into()
 }
 
 fn status(task: &Task) -> Value {
