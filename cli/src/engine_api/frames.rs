@@ -8,6 +8,8 @@ use tokio::io::{AsyncWrite, AsyncWriteExt as _, Stderr, Stdout};
 
 const HEADER_BYTES: usize = 8;
 const STDOUT: u8 = 1;
+/// The stream on which the daemon says why the output ends early.
+const DAEMON_ERROR: u8 = 3;
 
 pub struct Printer {
     /// `None` for a terminal, which has only one stream.
@@ -31,6 +33,7 @@ impl Printer {
         for (stream, content) in frames.decode(bytes) {
             match stream {
                 STDOUT => write(&mut self.stdout, &content).await?,
+                DAEMON_ERROR => return Err(io::Error::other(String::from_utf8_lossy(&content).trim())),
                 _ => write(&mut self.stderr, &content).await?,
             }
         }
