@@ -43,6 +43,8 @@ pub async fn route(local: &Local, method: &str, path: &[&str], request: Request)
             act(local, method, find(local, name).await?, "attach/ws", request).await
         }
         (_, [name, action]) => act(local, method, find(local, name).await?, action, request).await,
+        // `docker inspect` tries the name of an image here first, which may have slashes.
+        ("GET", [name @ .., "json"]) => Err(containers::Error::NotFound(name.join("/")).into()),
         _ => Err(Error::unsupported_endpoint(method, &[&["containers"], path].concat())),
     }
 }

@@ -143,11 +143,14 @@ fn state(state: &State) -> Value {
     shown
 }
 
+pub fn health_word(health: &Health, status: Status) -> &'static str {
+    if status == Status::Running { health.status.as_str() } else { "unhealthy" }
+}
+
 fn health(health: &Health, status: Status) -> Value {
     let probes = health.probes.iter().map(|probe| {
         let code = probe.exit_code.map_or(-1, i64::from);
         json!({ "Start": timestamp(probe.start), "End": timestamp(probe.end), "ExitCode": code, "Output": probe.output })
     });
-    let word = if status == Status::Running { health.status.as_str() } else { "unhealthy" };
-    json!({ "Status": word, "FailingStreak": health.failing_streak, "Log": Vec::from_iter(probes) })
+    json!({ "Status": health_word(health, status), "FailingStreak": health.failing_streak, "Log": Vec::from_iter(probes) })
 }

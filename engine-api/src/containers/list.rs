@@ -103,7 +103,8 @@ impl Selection {
 
     fn has(&self, container: &Container) -> bool {
         let (filters, spec, state) = (&self.filters, &container.spec, &container.state);
-        let health = state.health.as_ref().map_or("none", |health| health.status.as_str());
+        let health =
+            state.health.as_ref().map_or("none", |health| inspect::health_word(health, state.status));
         let has_name =
             || self.names.is_match(&container.name) || self.names.is_match(&format!("/{}", container.name));
         filters.any("id", |id| container.id.starts_with(id))
