@@ -11,7 +11,7 @@ use e2e::iperf::{self, Stream};
 use e2e::{Lab, TIMEOUT, run, wait};
 use serde_json::{Value, json};
 
-const NETWORKS: usize = 64;
+const NETWORKS: usize = 32;
 const CONTAINERS: usize = 100;
 /// The number of clients that start and remove the containers.
 const CLIENTS: usize = 4;
