@@ -28,11 +28,11 @@ const SWARM: &str = "swarm";
 pub async fn route(daemon: &Daemon, local: &Local, method: &str, path: &[&str], request: Request) -> Answer {
     let networks = &local.networks;
     match (method, path) {
-        ("GET", ["networks"]) => list(daemon, networks, request).await,
+        ("GET", ["networks"]) => list(daemon, local, request).await,
         ("POST", ["networks", "create"]) => create(daemon, networks, request).await,
         ("POST", ["networks", "prune"]) => prune(daemon, networks, request).await,
-        ("GET", ["networks", name]) => inspect(daemon, networks, name, request).await,
-        ("DELETE", ["networks", name]) => remove(daemon, networks, name).await,
+        ("GET", ["networks", name]) => inspect(daemon, local, name, request).await,
+        ("DELETE", ["networks", name]) => remove(daemon, local, name).await,
         _ => Err(Error::unsupported_endpoint(method, path)),
     }
 }
@@ -47,7 +47,8 @@ struct Summary<'a> {
     is_dangling: bool,
 }
 
-async fn list(daemon: &Daemon, networks: &LocalNetworks, request: Request) -> Answer {
+async fn list(daemon: &Daemon, local: &Local, request: Request) -> Answer {
+    let networks = &local.networks;
     let filters = Filters::parse(request.parameter("filters"), &FILTERS)?;
     let built_in = filters.choices("type", &[("custom", false), ("builtin", true)])?;
     let (dangling, names) = (filters.switch("dangling")?, filters.names()?);
@@ -69,7 +70,7 @@ async fn list(daemon: &Daemon, networks: &LocalNetworks, request: Request) -> An
     };
     let unused = if dangling.is_none() { BTreeSet::new() } else { swarm::unused(daemon, &of_swarm).await? };
     if of_swarm.is_empty() {
-        of_swarm.extend(networks.overlays().iter().map(|(overlay, _)| Network::clone(&overlay.network)));
+        of_swarm.extend(joined(local).await?.iter().map(|(network, _)| Network::clone(network)));
     }
     let of_swarm = of_swarm.iter().filter(|network| {
         let (id, name, spec) = (network.id.as_str(), network.name(), &network.spec);
@@ -92,6 +93,17 @@ async fn list(daemon: &Daemon, networks: &LocalNetworks, request: Request) -> An
     Ok(response::list(of_machine.chain(of_swarm.map(docker_json::network::listed))))
 }
 
+/// The networks of the swarm on which tasks or users' containers of this machine run, with these. A worker knows no others.
+async fn joined(local: &Local) -> Result<Vec<(Arc<Network>, Vec<networks::Attached>)>, Error> {
+    let mut all = BTreeMap::new();
+    for (network, attached) in
+        local.networks.swarm_attachments().into_iter().chain(local.tasks.attachments().await?)
+    {
+        all.entry(network.id.clone()).or_insert_with(|| (network, Vec::new())).1.push(attached);
+    }
+    Ok(all.into_values().collect())
+}
+
 enum Found {
     Local(Arc<networks::Network>),
     Swarm(Box<Network>),
@@ -100,10 +112,10 @@ enum Found {
 }
 
 /// A whole name or id counts before the beginning of an id, and then this machine before the swarm. An empty scope means both.
-async fn find(daemon: &Daemon, networks: &LocalNetworks, wanted: &str, scope: &str) -> Result<Found, Error> {
+async fn find(daemon: &Daemon, local: &Local, wanted: &str, scope: &str) -> Result<Found, Error> {
     let missing = || Error::not_found("network", wanted);
     let of_machine = if ["", LOCAL].contains(&scope) {
-        networks.find(wanted).map_err(Error::from)
+        local.networks.find(wanted).map_err(Error::from)
     } else {
         Err(missing())
     };
@@ -114,16 +126,21 @@ async fn find(daemon: &Daemon, networks: &LocalNetworks, wanted: &str, scope: &s
     match swarm::find(daemon, wanted).await {
         Ok(network) if of_machine.is_err() || network.name() == wanted => Ok(Found::Swarm(Box::new(network))),
         Err(error) if of_machine.is_err() && error.status != StatusCode::NOT_FOUND => Err(error),
-        _ => of_machine.map(Found::Local).or_else(|error| {
-            let joined = networks.overlays().into_iter().find(|(overlay, _)| overlay.is_called(wanted));
-            joined.map(|(overlay, attached)| Found::Joined(overlay.network, attached)).ok_or(error)
-        }),
+        _ if of_machine.is_ok() || wanted.is_empty() => of_machine.map(Found::Local),
+        _ => {
+            let is_wanted =
+                |network: &Network| network.name() == wanted || network.id.as_str().starts_with(wanted);
+            match joined(local).await?.into_iter().find(|(network, _)| is_wanted(network)) {
+                Some((network, attached)) => Ok(Found::Joined(network, attached)),
+                None => of_machine.map(Found::Local),
+            }
+        }
     }
 }
 
-async fn inspect(daemon: &Daemon, networks: &LocalNetworks, name: &str, request: Request) -> Answer {
-    let json = match find(daemon, networks, name, request.parameter("scope")).await? {
-        Found::Local(network) => local::to_json(&network, &networks.attached(&network)),
+async fn inspect(daemon: &Daemon, local: &Local, name: &str, request: Request) -> Answer {
+    let json = match find(daemon, local, name, request.parameter("scope")).await? {
+        Found::Local(network) => local::to_json(&network, &local.networks.attached(&network)),
         Found::Swarm(network) => swarm::inspect(daemon, &network, request.flag("verbose")).await?,
         Found::Joined(network, attached) => swarm::inspect_joined(&network, &attached),
     };
@@ -175,8 +192,9 @@ async fn create(daemon: &Daemon, networks: &LocalNetworks, mut request: Request)
     Ok(response::created(&json!({ "Id": id, "Warning": "" })))
 }
 
-async fn remove(daemon: &Daemon, networks: &LocalNetworks, name: &str) -> Answer {
-    match find(daemon, networks, name, "").await? {
+async fn remove(daemon: &Daemon, local: &Local, name: &str) -> Answer {
+    let networks = &local.networks;
+    match find(daemon, local, name, "").await? {
         Found::Local(network) => networks.remove(&network.id).await?,
         Found::Swarm(network) => swarm::remove(daemon, networks, &network).await?,
         // The node answers that it is not a manager.

@@ -62,6 +62,8 @@ pub struct SwarmNetwork {
     pub internal: bool,
     pub encrypted: bool,
     pub ingress: bool,
+    /// The managers' object, which Docker's API shows on workers.
+    pub object: Option<Arc<Network>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -195,6 +197,7 @@ impl SwarmNetwork {
             internal: network.spec.internal,
             encrypted: network.is_encrypted(),
             ingress: network.spec.ingress,
+            object: Some(Arc::new(network)),
         })
     }
 }

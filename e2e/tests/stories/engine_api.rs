@@ -49,6 +49,8 @@ fn a_service_is_created_updated_and_removed(lab: &Lab, client: &str, number: usi
     assert!(said.contains("converged"), "{said}");
     let listed = docker(&format!("service ls --filter name={web} --format {{{{.Replicas}}}},{{{{.Ports}}}}"));
     assert_eq!(listed, format!("2/2,*:{port}->80/tcp"));
+    let on_worker = lab.host(2).request(&format!("GET /networks/net{number}"), "").1;
+    assert!(on_worker["Containers"].as_object().is_some_and(|tasks| !tasks.is_empty()), "{on_worker}");
     wait("the page", TIMEOUT, || {
         let page = lab.bridge_sh(&format!("timeout 2 busybox wget -qO- http://{}:{port}/", h1.addr()));
         if page.succeeded() { Ok(()) } else { Err(page) }

@@ -38,6 +38,7 @@ fn decide(message: &[u8]) -> Decision {
         encrypted: false,
         internal: false,
         ingress: false,
+        object: None,
     };
     let zones = vec![Zone { network: &network, endpoints: ENDPOINTS.clone() }];
     reply::decide(message, &Lookup { task: &"t1".into(), zones }, Transport::Udp, 1)

@@ -28,6 +28,7 @@ fn network(name: &str, octet: u8) -> SwarmNetwork {
         encrypted: false,
         internal: false,
         ingress: false,
+        object: None,
     }
 }
 

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 use netdriver::SandboxKey;
+use proto::model::Network;
 
 use super::stop::GRACE;
 use super::{Container, Error, Spec, State, Status, StopOptions};
 use crate::Owner;
-use crate::local::networks::{ContainerState, EndpointConfig, EndpointState, Lease};
+use crate::local::networks::{Attached, ContainerState, EndpointConfig, EndpointState, Lease};
 use crate::network::Networks;
 use crate::network_config::Attachment;
 use crate::runtime::containerd::{Containerd, ProcessId};
@@ -55,15 +56,28 @@ impl SwarmTasks {
         let endpoint = |Attachment { network, addresses }: &Attachment| EndpointState {
             config: EndpointConfig { network: network.name.clone(), ..EndpointConfig::default() },
             network_id: network.id.to_string(),
-            lease: Some(Lease {
-                addresses: addresses.clone(),
-                mac: ethernet::interface_mac(addresses.iter().map(IpNet::addr)),
-                ..Lease::default()
-            }),
+            lease: Some(lease(addresses)),
             dns_names: Vec::new(),
         };
         let endpoints = sandbox.network.all_attachments().map(endpoint).collect();
         ContainerState { sandbox: Some(self.networks.sandbox_path(&key)), endpoints, ports: Vec::new() }
+    }
+
+    /// Each task of this machine, once for each of its networks.
+    pub async fn attachments(&self) -> Result<Vec<(Arc<Network>, Attached)>, Error> {
+        let mut found = Vec::new();
+        // A node without an underlay is in no swarm, and need not ask containerd.
+        let tasks = if self.networks.underlay().is_some() { self.list().await? } else { Vec::new() };
+        for Container { id, name, .. } in tasks {
+            let Some(sandbox) = self.networks.sandbox_state(&SandboxKey::new(&*id), None).await else {
+                continue;
+            };
+            for Attachment { network, addresses } in sandbox.network.all_attachments() {
+                let attached = Attached { id: id.clone(), name: name.clone(), lease: lease(addresses) };
+                found.extend(network.object.clone().map(|network| (network, attached)));
+            }
+        }
+        Ok(found)
     }
 
     /// Returns the exit code when the task has ended.
@@ -99,6 +113,11 @@ impl SwarmTasks {
             Err(error) => Err(error.into()),
         }
     }
+}
+
+fn lease(addresses: &[IpNet]) -> Lease {
+    let mac = ethernet::interface_mac(addresses.iter().map(IpNet::addr));
+    Lease { addresses: addresses.to_vec(), mac, ..Lease::default() }
 }
 
 fn tasks_among(containers: Vec<ContainerDetails>) -> Vec<Container> {

@@ -41,10 +41,3 @@ impl From<Overlay> for String {
         STANDARD.encode(wire::Network::from(&*overlay.network).encode_to_vec())
     }
 }
-
-impl Overlay {
-    /// Returns whether the text is the name of the network, its id or the beginning of that.
-    pub fn is_called(&self, wanted: &str) -> bool {
-        self.network.name() == wanted || !wanted.is_empty() && self.network.id.as_str().starts_with(wanted)
-    }
-}

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ethernet::interface_mac;
 use futures_util::future::join_all;
 use ipnet::IpNet;
-use proto::model::NetworkId;
+use proto::model::{Network, NetworkId};
 use proto::with_causes;
 
 use super::container::{Container, EndpointConfig, Lease, Leases};
@@ -22,22 +22,18 @@ use super::{Error, LocalNetworks, Shared, options};
 use crate::network::attachable::{self, Claim};
 
 impl LocalNetworks {
-    /// The overlay networks on which containers of this machine run, with these containers.
-    pub fn overlays(&self) -> Vec<(Overlay, Vec<Attached>)> {
-        let mut all = BTreeMap::new();
+    /// Each container of a user that runs on networks of the swarm, once for each of these.
+    pub fn swarm_attachments(&self) -> Vec<(Arc<Network>, Attached)> {
+        let mut all = Vec::new();
         for (id, slot) in &self.shared.state.lock().containers {
             for lease in slot.leases.iter().flat_map(|leases| leases.networks.values()) {
                 let Some(overlay) = lease.joined_overlay() else { continue };
-                let (_, attached) =
-                    all.entry(overlay.network.id.clone()).or_insert_with(|| (overlay.clone(), Vec::new()));
-                attached.push(Attached {
-                    id: id.clone(),
-                    name: slot.container.name.clone(),
-                    lease: lease.clone(),
-                });
+                let attached =
+                    Attached { id: id.clone(), name: slot.container.name.clone(), lease: lease.clone() };
+                all.push((overlay.network.clone(), attached));
             }
         }
-        all.into_values().collect()
+        all
     }
 }
 
