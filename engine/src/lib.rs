@@ -10,6 +10,7 @@ pub mod endpoints;
 pub mod fuzzing;
 pub mod images;
 pub mod kernel;
+mod keyed_locks;
 pub mod local;
 pub mod logs;
 pub mod network;

@@ -17,15 +17,15 @@ const KILLED: u32 = 137;
 #[derive(Clone, Default)]
 pub(crate) struct ContainerEvents {
     pub events: Events,
-    known: Arc<Mutex<HashMap<String, Known>>>,
+    tracked: Arc<Mutex<HashMap<String, Tracked>>>,
 }
 
-struct Known {
+struct Tracked {
     attributes: BTreeMap<String, String>,
     is_running: bool,
 }
 
-impl Known {
+impl Tracked {
     fn new(id: &str, image: &str, labels: &BTreeMap<String, String>) -> Self {
         let name = labels.get(TASK_NAME_LABEL).map_or(id, String::as_str);
         let mut attributes = labels.clone();
@@ -36,18 +36,18 @@ impl Known {
 
 impl ContainerEvents {
     pub fn created(&self, config: &ContainerConfig) {
-        let known = Known::new(&config.id, &config.image, &config.labels);
-        self.publish("create", &config.id, known.attributes.clone());
-        self.known.lock().insert(config.id.clone(), known);
+        let tracked = Tracked::new(&config.id, &config.image, &config.labels);
+        self.publish("create", &config.id, tracked.attributes.clone());
+        self.tracked.lock().insert(config.id.clone(), tracked);
     }
 
     /// Learns of a container that an earlier process has created, or of a change that no other call has shown.
     pub fn observed(&self, ContainerState { id, image, labels, status }: &ContainerState) {
         let is_running = matches!(status, Status::Running { .. });
-        self.known
+        self.tracked
             .lock()
             .entry(id.clone())
-            .or_insert_with(|| Known { is_running, ..Known::new(id, image, labels) });
+            .or_insert_with(|| Tracked { is_running, ..Tracked::new(id, image, labels) });
         if let Status::Exited(exit) = status {
             self.exited(id, exit);
         }
@@ -60,8 +60,8 @@ impl ContainerEvents {
     }
 
     pub fn stopped(&self, id: &str) {
-        if let Some(known) = self.known.lock().get(id).filter(|known| known.is_running) {
-            self.publish("stop", id, known.attributes.clone());
+        if let Some(tracked) = self.tracked.lock().get(id).filter(|tracked| tracked.is_running) {
+            self.publish("stop", id, tracked.attributes.clone());
         }
     }
 
@@ -71,8 +71,8 @@ impl ContainerEvents {
 
     pub fn removed(&self, id: &str) {
         self.died(id, KILLED, false);
-        if let Some(known) = self.known.lock().remove(id) {
-            self.publish("destroy", id, known.attributes);
+        if let Some(tracked) = self.tracked.lock().remove(id) {
+            self.publish("destroy", id, tracked.attributes);
         }
     }
 
@@ -87,10 +87,10 @@ impl ContainerEvents {
 
     /// Returns the attributes of the container if this is a change.
     fn set_running(&self, id: &str, is_running: bool) -> Option<BTreeMap<String, String>> {
-        let mut known = self.known.lock();
-        let known = known.get_mut(id).filter(|known| known.is_running != is_running)?;
-        known.is_running = is_running;
-        Some(known.attributes.clone())
+        let mut tracked = self.tracked.lock();
+        let tracked = tracked.get_mut(id).filter(|tracked| tracked.is_running != is_running)?;
+        tracked.is_running = is_running;
+        Some(tracked.attributes.clone())
     }
 
     fn publish(&self, action: &str, id: &str, attributes: BTreeMap<String, String>) {

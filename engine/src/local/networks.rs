@@ -47,10 +47,10 @@ pub use views::{Attached, ContainerState, EndpointState};
 
 use super::events::{Events, Kind};
 use super::records::Records;
+use crate::keyed_locks::KeyedLocks;
 use crate::network::Networks;
 use built_in::{BRIDGE_DEVICE, Seed};
 use container::{Container, Leases};
-use node_local::Turns;
 use plugins::Plugins;
 use state::{Entry, State};
 
@@ -69,7 +69,7 @@ struct Shared {
     lease_records: Records,
     member_records: Records,
     /// The changes to one task, and those to one network with a node-local driver, are made one after the other.
-    turns: Turns,
+    turns: KeyedLocks,
     changes: TaskTracker,
     kernel: Networks,
     plugins: Plugins,
@@ -88,7 +88,7 @@ impl LocalNetworks {
             container_records: records("endpoints")?,
             lease_records: records("leases")?,
             member_records: records("swarm-endpoints")?,
-            turns: Turns::default(),
+            turns: KeyedLocks::default(),
             changes: TaskTracker::new(),
             kernel,
             plugins: Plugins::from_environment(),

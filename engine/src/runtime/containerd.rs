@@ -9,7 +9,6 @@ mod exec;
 mod inspection;
 mod lifecycle;
 mod list;
-mod mount_locks;
 mod options;
 mod probe;
 mod record;
@@ -40,9 +39,9 @@ use super::{
     ContainerConfig, ContainerState, Error, Exit, HealthCheck, ImageSummary, OnExit, Probed, PullProgress,
     RegistryAuth, ResolvedImage, Runtime, Signal, Started,
 };
+use crate::keyed_locks::KeyedLocks;
 use crate::logs::writer::Limits;
 use crate::logs::{self, LogQuery, LogStream};
-use mount_locks::MountLocks;
 use shims::Shims;
 
 pub use exec::{ExecConfig, StartedExec};
@@ -127,7 +126,8 @@ pub struct Containerd {
     rootfs: RootFs,
     cgroups: Cgroups,
     shims: Shims,
-    mount_locks: MountLocks,
+    /// One caller at a time mounts the file system of a container, since an overlay must not be mounted twice.
+    mount_locks: KeyedLocks,
     waiting: stdio::Waiting,
     /// Limits how many health checks are started at the same time.
     probe_starts: Semaphore,
@@ -185,7 +185,7 @@ impl Containerd {
             rootfs,
             cgroups,
             shims,
-            mount_locks: MountLocks::default(),
+            mount_locks: KeyedLocks::default(),
             waiting: Mutex::default(),
             probe_starts: Semaphore::new(probe::STARTS),
             supervisor: None,

@@ -9,15 +9,12 @@ mod instance;
 mod tasks;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
 
 use ethernet::interface_mac;
 use ipnet::IpNet;
 use netdriver::SandboxKey;
-use parking_lot::Mutex;
 use proto::{model, with_causes};
 use serde::{Deserialize, Serialize};
-use tokio::sync::OwnedMutexGuard;
 
 use super::container::{EndpointConfig, Lease, Leases};
 use super::network::{Network, NetworkSpec, id_from};
@@ -42,23 +39,6 @@ struct Record {
     sandbox: String,
     network: Network,
     lease: Lease,
-}
-
-/// A lock for each id, for as long as somebody holds it or waits for it.
-#[derive(Default)]
-pub struct Turns(Mutex<BTreeMap<String, Weak<tokio::sync::Mutex<()>>>>);
-
-impl Turns {
-    async fn take(&self, id: &str) -> OwnedMutexGuard<()> {
-        let turn = {
-            let mut turns = self.0.lock();
-            turns.retain(|_, turn| turn.strong_count() > 0);
-            let turn = turns.get(id).and_then(Weak::upgrade).unwrap_or_default();
-            turns.insert(id.to_owned(), Arc::downgrade(&turn));
-            turn
-        };
-        turn.lock_owned().await
-    }
 }
 
 impl LocalNetworks {
@@ -125,7 +105,7 @@ impl Shared {
         addresses: Vec<IpNet>,
     ) -> Result<Lease, Error> {
         let id = network.id.as_str();
-        let _turn = self.turns.take(id).await;
+        let _turn = self.turns.lock(id).await;
         // The device of an earlier attempt may be gone.
         self.remove_member(sandbox, id).await;
         let mac = interface_mac(addresses.iter().map(IpNet::addr));
@@ -139,7 +119,7 @@ impl Shared {
 
     /// Call this when the sandbox no longer has the interface. Does nothing unless it is a member.
     pub(super) async fn leave_instance(&self, sandbox: &str, network: &str) {
-        let _turn = self.turns.take(network).await;
+        let _turn = self.turns.lock(network).await;
         self.remove_member(sandbox, network).await;
     }
 
@@ -161,7 +141,7 @@ impl Shared {
                 .map(|(id, _)| id.clone()),
         );
         for network in networks {
-            let _turn = self.turns.take(&network).await;
+            let _turn = self.turns.lock(&network).await;
             // A stray may have joined again meanwhile.
             let sandboxes = self.state.lock().instances.get(&network).map(unwanted).unwrap_or_default();
             for sandbox in sandboxes {

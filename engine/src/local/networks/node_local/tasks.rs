@@ -20,7 +20,7 @@ impl NodeLocalDrivers for Shared {
         attachments: &[Attachment],
     ) -> Result<Vec<LocalAttachment>, Error> {
         // The work outlasts a cancelled caller. It keeps the turn, so that the caller's disconnection comes after it.
-        let turn = self.turns.take(task.as_str()).await;
+        let turn = self.turns.lock(task.as_str()).await;
         let (shared, task, attachments) = (self.clone(), task.clone(), attachments.to_vec());
         let connecting = self.changes.spawn(async move {
             let _turn = turn;
@@ -67,7 +67,7 @@ impl NodeLocalDrivers for Shared {
     }
 
     async fn disconnect_task(self: Arc<Self>, task: &SandboxKey) {
-        let _turn = self.turns.take(task.as_str()).await;
+        let _turn = self.turns.lock(task.as_str()).await;
         self.remove_members(|sandbox, _| sandbox == task.as_str()).await;
     }
 
