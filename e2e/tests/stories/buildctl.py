@@ -59,6 +59,7 @@ config = json.loads(blob(manifest["config"]["digest"]))
 layers = [blob(layer["digest"]) for layer in manifest["layers"]]
 layers.append(archive({f"context/{name}": read(folders["context"], name) for name in os.listdir(folders["context"])}))
 config["rootfs"]["diff_ids"].append("sha256:" + hashlib.sha256(layers[-1]).hexdigest())
+assert "memfd" in os.path.realpath(os.environ["DOCKER_CONFIG"] + "/config.json"), "the logins are on the disk"
 config["config"]["Labels"] = options | {"logins": read(os.environ["DOCKER_CONFIG"], "config.json").decode()}
 files = {f"layer{number}": layer for number, layer in enumerate(layers)}
 table = [{"Config": "config", "RepoTags": None, "Layers": list(files)}]

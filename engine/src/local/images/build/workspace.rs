@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufReader, Seek};
-use std::os::unix::fs::DirBuilderExt;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{DirBuilderExt, FileExt, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -11,6 +12,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::TryStreamExt;
+use nix::sys::memfd::{MFdFlags, memfd_create};
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 
@@ -18,20 +20,26 @@ use super::BuildError;
 use crate::runtime::images::SavedArchive;
 use crate::runtime::{Error, RegistryAuth};
 
-pub struct Workspace(PathBuf);
+pub struct Workspace {
+    folder: PathBuf,
+    /// A file in memory, since passwords must not reach the disk.
+    logins: File,
+}
 
 impl Workspace {
     pub fn create(parent: &Path) -> Result<Arc<Self>, Error> {
         let path = parent.join(format!("{:016x}", rand::random::<u64>()));
         DirBuilder::new().recursive(true).mode(0o700).create(&path).map_err(Error::io("create", &path))?;
-        Ok(Arc::new(Self(path)))
+        let logins = memfd_create("logins", MFdFlags::MFD_CLOEXEC);
+        let logins = logins.map_err(|errno| Error::io("create a file for", &path)(errno.into()))?.into();
+        Ok(Arc::new(Self { folder: path, logins }))
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
-        self.0.join(name)
+        self.folder.join(name)
     }
 
-    /// Writes the folder `logins` in the form of Docker's configuration.
+    /// Writes the folder `logins` in the form of Docker's configuration. It has only a link to the file in memory.
     pub fn save_logins(&self, logins: &BTreeMap<String, RegistryAuth>) -> Result<(), Error> {
         let entry = |login: &RegistryAuth| {
             let pair = format!("{}:{}", login.username, login.password);
@@ -40,7 +48,9 @@ impl Workspace {
         };
         let auths = Value::from_iter(logins.iter().map(|(address, login)| (address.clone(), entry(login))));
         let (folder, text) = (self.path("logins"), json!({ "auths": auths }).to_string());
-        let written = fs::create_dir(&folder).and_then(|()| fs::write(folder.join("config.json"), text));
+        let in_memory = format!("/proc/{}/fd/{}", std::process::id(), self.logins.as_raw_fd());
+        let written = self.logins.write_all_at(text.as_bytes(), 0).and_then(|()| fs::create_dir(&folder));
+        let written = written.and_then(|()| symlink(in_memory, folder.join("config.json")));
         written.map_err(Error::io("write to", &folder))
     }
 
@@ -91,7 +101,7 @@ fn unpack(mut archive: File, folder: &Path) -> io::Result<()> {
 impl Drop for Workspace {
     fn drop(&mut self) {
         // A large context takes seconds. The runtime waits for this before it ends.
-        let path = std::mem::take(&mut self.0);
+        let path = std::mem::take(&mut self.folder);
         drop(tokio::task::spawn_blocking(move || fs::remove_dir_all(path)));
     }
 }
