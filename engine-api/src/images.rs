@@ -3,7 +3,7 @@
 mod archive;
 mod build;
 mod describe;
-mod import;
+pub mod import;
 mod progress;
 mod pull;
 mod push;

@@ -5,7 +5,7 @@ mod exec;
 mod files;
 pub mod hijack;
 mod stats;
-mod websocket;
+pub mod websocket;
 
 use std::io::ErrorKind;
 

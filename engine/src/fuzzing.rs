@@ -5,6 +5,7 @@ use std::time::UNIX_EPOCH;
 use fuzz_target::{Target, texts};
 
 use crate::dns::fuzzing::{QUERIES, REPLIES};
+use crate::local::images::DOCKERFILES;
 use crate::logs::{LogLine, LogSource, record};
 use crate::resolv_conf::ResolvConf;
 pub use crate::runtime::images::fuzzing::IMAGE_NAMES;
@@ -22,6 +23,7 @@ pub const TARGETS: &[Target] = &[
     ARCHIVES,
     MANIFESTS,
     IMAGE_NAMES,
+    DOCKERFILES,
 ];
 
 const RESOLV_CONF: &str =

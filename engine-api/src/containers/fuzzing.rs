@@ -1,4 +1,4 @@
-//! The properties of the readers of containers. See `docs/fuzzing.md`.
+//! Lists the crate's fuzz targets, and has the properties of the readers of containers. See `docs/fuzzing.md`.
 
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
@@ -14,6 +14,8 @@ use super::{create, inspect};
 pub const TARGETS: &[Target] = &[
     Target { name: "container-json", seeds: || texts(&[CONTAINER]), check: round_trip },
     Target { name: "binds", seeds: || texts(&["/a", "db:/b:ro,nocopy", "/a//b/:/c:rslave,Z"]), check: bind },
+    crate::images::import::CHANGES,
+    crate::processes::websocket::FRAMES,
 ];
 
 const CONTAINER: &str = r#"{

@@ -113,6 +113,22 @@ fn words(text: &str) -> Option<Vec<String>> {
     quote.is_none().then_some(words)
 }
 
+/// An instruction changes nothing when it is applied again.
+#[cfg(any(test, feature = "fuzzing"))]
+pub const CHANGES: fuzz_target::Target = fuzz_target::Target {
+    name: "import-changes",
+    seeds: || {
+        fuzz_target::texts(&[r#"ENV A=1 B="2 3""#, r#"CMD ["a"]"#, "EXPOSE 53/udp", "LABEL a b", "VOLUME /a"])
+    },
+    check: |input| {
+        let (instruction, mut once) = (str::from_utf8(input).ok()?, json!({}));
+        apply(instruction, &mut once)?;
+        let mut twice = once.clone();
+        assert_eq!((apply(instruction, &mut twice), twice), (Some(()), once));
+        Some(())
+    },
+};
+
 #[cfg(test)]
 mod tests {
     use super::*;

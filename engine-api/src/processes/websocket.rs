@@ -126,6 +126,19 @@ async fn send(
     }
 }
 
+/// A client cannot make the process get more bytes than it has sent.
+#[cfg(any(test, feature = "fuzzing"))]
+pub const FRAMES: fuzz_target::Target = fuzz_target::Target {
+    name: "websocket-frames",
+    seeds: || vec![b"\x01\x81\x01\0\0\0a\x89\x81\0\0\0\0p\x80\xfe\0\x01\0\0\0\0b\x88\x80\0\0\0\0".into()],
+    check: |frames| {
+        let (mut input, (replies, _queued)) = (Vec::new(), mpsc::channel(frames.len() + 1));
+        let status = futures_util::FutureExt::now_or_never(receive(frames, &mut input, &replies));
+        assert!(input.len() <= frames.len());
+        status.expect("nothing makes it wait").ok().map(drop)
+    },
+};
+
 #[cfg(test)]
 mod tests {
     use super::*;

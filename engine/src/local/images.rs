@@ -23,6 +23,8 @@ pub use crate::runtime::images::{
     Description, Layer, LayerProgress, Pushed, RegistryError, SavedArchive, Step, is_own_platform,
     repository_of, short_name,
 };
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) use build::DOCKERFILES;
 pub use build::{Build, BuildError, BuildOptions, Builder, Built};
 pub use removal::{Removal, RemoveError};
 pub use transfer::Pulled;

@@ -18,6 +18,9 @@ use crate::runtime::images::Name;
 use crate::runtime::{Error, RegistryAuth};
 use workspace::Workspace;
 
+#[cfg(any(test, feature = "fuzzing"))]
+pub use dockerfile::DOCKERFILES;
+
 const PROGRAM: &str = "buildctl";
 /// BuildKit's name for the OCI layout with the base images.
 const LAYOUT: &str = "swarmd";

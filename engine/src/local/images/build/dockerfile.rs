@@ -101,6 +101,22 @@ fn expand(word: &str, variables: &Variables) -> String {
     expanded
 }
 
+/// The ends of lines make no difference.
+#[cfg(any(test, feature = "fuzzing"))]
+pub const DOCKERFILES: fuzz_target::Target = fuzz_target::Target {
+    name: "dockerfiles",
+    seeds: || {
+        fuzz_target::texts(&[
+            "ARG A=web\nFROM ${A:-b}:1 AS c\nCOPY --from=d \\\n /a /b\nRUN --mount=from=c true",
+        ])
+    },
+    check: |input| {
+        let (text, args) = (str::from_utf8(input).ok()?, Variables::new());
+        assert_eq!(images(text, &args), images(&text.replace('\n', "\r\n"), &args));
+        Some(())
+    },
+};
+
 #[cfg(test)]
 mod tests {
     use super::*;
