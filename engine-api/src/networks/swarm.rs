@@ -1,4 +1,4 @@
-//! The networks of the swarm. A node that is not a manager has only those on which its users run containers, as in Docker.
+//! The networks of the swarm. A node that is not a manager has only those on which it runs containers, as in Docker.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
