@@ -1,8 +1,10 @@
 //! Builds responses.
 
 use std::io;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::stream::iter;
 use futures_util::{Stream, StreamExt, TryStreamExt};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, StatusCode};
@@ -18,6 +20,10 @@ pub type Response = http::Response<Body>;
 pub type Answer = Result<Response, Error>;
 
 const JSON: &str = "application/json";
+/// A part of a long list takes about half a millisecond, which is much more than handing it to a thread.
+const ITEMS_PER_PART: usize = 64;
+/// One list leaves the other processors of a large machine to the rest of the daemon.
+const PARTS_AT_A_TIME: usize = 4;
 
 pub fn empty(status: StatusCode) -> Response {
     with_status(status, Response::new(Body::default()))
@@ -38,12 +44,37 @@ pub fn created(value: &Value) -> Response {
 /// Encodes one item after the other, since values take many times the memory of their text.
 pub fn list(items: impl IntoIterator<Item = Value>) -> Response {
     let mut text = b"[".to_vec();
-    for item in items {
-        text.extend((text.len() > 1).then_some(b','));
-        serde_json::to_writer(&mut text, &item).expect("a value can be written to memory");
-    }
+    append(&mut text, items);
     text.extend(b"]\n");
     whole(JSON, text.into())
+}
+
+/// For lists that grow with the swarm. Their parts are encoded side by side on blocking threads, and sent as they are ready.
+pub fn long_list<T: Send + 'static>(
+    items: Vec<T>,
+    describe: impl Fn(&T) -> Value + Send + Sync + 'static,
+) -> Response {
+    if items.len() <= ITEMS_PER_PART {
+        return list(items.iter().map(describe));
+    }
+    let describe = Arc::new(describe);
+    let parts = iter(items).chunks(ITEMS_PER_PART).enumerate().map(move |(position, items)| {
+        let describe = describe.clone();
+        tokio::task::spawn_blocking(move || {
+            let mut text = vec![if position == 0 { b'[' } else { b',' }];
+            append(&mut text, items.iter().map(&*describe));
+            Bytes::from(text)
+        })
+    });
+    let parts = parts.buffered(PARTS_AT_A_TIME).map_err(io::Error::from);
+    fallible_stream(JSON, parts.chain(iter([Ok(Bytes::from_static(b"]\n"))])))
+}
+
+fn append(text: &mut Vec<u8>, items: impl IntoIterator<Item = Value>) {
+    for (position, item) in items.into_iter().enumerate() {
+        text.extend((position > 0).then_some(b','));
+        serde_json::to_writer(&mut *text, &item).expect("a value can be written to memory");
+    }
 }
 
 pub fn error(Error { status, message }: Error) -> Response {
@@ -75,4 +106,19 @@ fn typed(kind: &'static str, body: Body) -> Response {
 fn with_status(status: StatusCode, mut response: Response) -> Response {
     *response.status_mut() = status;
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_long_list_is_whole_and_in_order() {
+        for length in [0, ITEMS_PER_PART, ITEMS_PER_PART + 1, 10 * ITEMS_PER_PART] {
+            let numbers = Vec::from_iter(0..length);
+            let body = long_list(numbers.clone(), |number| json!(number)).into_body();
+            let text = BodyExt::collect(body).await.unwrap().to_bytes();
+            assert_eq!(serde_json::from_slice::<Vec<usize>>(&text).unwrap(), numbers);
+        }
+    }
 }

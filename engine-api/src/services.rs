@@ -35,15 +35,14 @@ pub async fn list(daemon: &Daemon, request: Request) -> Answer {
         filters.has_labels("label", &service.spec.annotations.labels)
             && filters.any("mode", |wanted| wanted.eq_ignore_ascii_case(mode))
     });
-    let mut statuses =
-        if request.flag("status") { statuses(daemon, &services).await? } else { BTreeMap::new() };
-    Ok(response::list(services.iter().map(|service| {
+    let statuses = if request.flag("status") { statuses(daemon, &services).await? } else { BTreeMap::new() };
+    Ok(response::long_list(services, move |service| {
         let mut json = docker_json::service::inspect(service);
-        if let Some(status) = statuses.remove(service.id.as_str()) {
-            json["ServiceStatus"] = status;
+        if let Some(status) = statuses.get(service.id.as_str()) {
+            json["ServiceStatus"] = status.clone();
         }
         json
-    })))
+    }))
 }
 
 async fn statuses(daemon: &Daemon, services: &[Service]) -> Result<BTreeMap<String, Value>, Error> {

@@ -51,7 +51,7 @@ pub async fn list(daemon: &Daemon, request: Request) -> Answer {
             .any(|of| filters.has_labels("label", &of.labels))
     });
     let networks = networks(daemon).await?;
-    Ok(response::list(tasks.iter().map(|task| describe(task, &networks))))
+    Ok(response::long_list(tasks, move |task| describe(task, &networks)))
 }
 
 pub async fn inspect(daemon: &Daemon, name: &str) -> Answer {
