@@ -62,7 +62,7 @@ pub struct SwarmNetwork {
     pub internal: bool,
     pub encrypted: bool,
     pub ingress: bool,
-    /// The managers' object, which Docker's API shows on workers.
+    /// The managers' object, for node-local drivers and for Docker's API on workers. Only the networks of tests have none.
     pub object: Option<Arc<Network>>,
 }
 
@@ -72,7 +72,7 @@ pub enum SwarmDriver {
         vni: u32,
     },
     /// Each node derives a local network from the managers' object.
-    NodeLocal(Arc<Network>),
+    NodeLocal,
 }
 
 impl NetworkConfig {
@@ -174,7 +174,7 @@ impl SwarmNetwork {
                 return Err(Error::invalid("driver_state.options.vxlanid_list", 0, "1 to 16777215"));
             }
             (DriverState::Overlay { vni }, false) => SwarmDriver::Overlay { vni },
-            (DriverState::NodeLocal, true) => SwarmDriver::NodeLocal(Arc::new(network.clone())),
+            (DriverState::NodeLocal, true) => SwarmDriver::NodeLocal,
             _ => {
                 let name = &network.spec.driver.name;
                 return Err(Error::invalid("spec.driver_config.name", name, "the driver of driver_state"));

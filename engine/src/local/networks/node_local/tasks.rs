@@ -10,7 +10,7 @@ use crate::Owner;
 use crate::local::networks::options::DEFAULT_INTERFACE_PREFIX;
 use crate::local::networks::{EndpointConfig, Shared};
 use crate::network::{Error, NodeLocalDrivers};
-use crate::network_config::{Attachment, LocalAttachment, SwarmDriver};
+use crate::network_config::{Attachment, LocalAttachment, SwarmDriver, SwarmNetwork};
 
 #[async_trait::async_trait]
 impl NodeLocalDrivers for Shared {
@@ -78,7 +78,10 @@ impl NodeLocalDrivers for Shared {
 
 impl Shared {
     async fn join_with_task(&self, task: &SandboxKey, attachment: &Attachment) -> Result<(), Error> {
-        let SwarmDriver::NodeLocal(network) = &attachment.network.driver else { return Ok(()) };
+        let SwarmNetwork { driver: SwarmDriver::NodeLocal, object: Some(network), .. } = &*attachment.network
+        else {
+            return Ok(());
+        };
         let (config, addresses) = (EndpointConfig::default(), attachment.addresses.clone());
         match self.join_instance(task.as_str(), network, &config, addresses).await {
             Ok(_) => Ok(()),
