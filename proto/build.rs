@@ -5,7 +5,7 @@ use std::path::Path;
 
 use protox::prost_reflect::{DescriptorPool, FieldDescriptor};
 
-const FILES: [&str; 14] = [
+const FILES: [&str; 15] = [
     "types.proto",
     "specs.proto",
     "objects.proto",
@@ -17,6 +17,7 @@ const FILES: [&str; 14] = [
     "swarm/health.proto",
     "swarm/network.proto",
     "swarm/diagnosis.proto",
+    "swarm/requests.proto",
     "swarm/store.proto",
     "swarm/raft.proto",
     "swarm/node.proto",
@@ -34,6 +35,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .btree_map(".")
         .bytes(".swarm.store.v1.Entry")
         .bytes(".swarm.raft.v1")
+        .bytes(".swarm.requests.v1")
         .skip_debug(with_secrets(&compiler.descriptor_pool()))
         .include_file("protocols.rs")
         .compile_fds(compiler.file_descriptor_set())?;

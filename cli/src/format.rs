@@ -7,7 +7,7 @@ use clap::Args;
 use comfy_table::Table;
 use serde_json::Value;
 
-use crate::template::{Template, text};
+use go_template::{Template, text};
 
 /// Output options of commands that list objects.
 #[derive(Debug, Args)]
@@ -106,7 +106,7 @@ fn print_each(out: &mut impl Write, text: &str, objects: &[Value]) -> Result<()>
 
 /// Parses a template. Text without a placeholder is probably a format that does not exist.
 pub fn template(text: &str) -> Result<Template> {
-    let template = Template::parse(text)?;
+    let template = Template::parse(text)?.with_optional_fields(&docker_json::OMITTED_IF_EMPTY);
     if template.is_plain_text() && !text.is_empty() {
         bail!("--format {text:?}: expected json, table or a template such as {{{{.ID}}}}");
     }

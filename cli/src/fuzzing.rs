@@ -5,8 +5,8 @@ use std::time::Duration;
 use fuzz_target::{Target, texts};
 use serde_json::json;
 
-use crate::template::Template;
 use crate::{csv, publish, registry_auth, settings, text_file, units};
+use go_template::Template;
 
 pub const TARGETS: &[Target] = &[
     Target { name: "durations", seeds: duration_seeds, check: duration },

@@ -37,7 +37,6 @@ mod save;
 mod session;
 mod settings;
 mod task_table;
-mod template;
 mod text_file;
 mod units;
 mod unsupported;

@@ -140,8 +140,8 @@ fn group_by_slot(service: &Service, mut tasks: Vec<Task>) -> Slots {
     }
     for task in tasks {
         let key = match service.spec.mode {
-            Mode::Replicated { .. } => SlotKey::Slot(task.slot),
-            Mode::Global => SlotKey::Node(task.node.clone()),
+            Mode::Replicated { .. } | Mode::ReplicatedJob { .. } => SlotKey::Slot(task.slot),
+            Mode::Global | Mode::GlobalJob => SlotKey::Node(task.node.clone()),
         };
         slots.entry(key).or_default().push(task);
     }
@@ -195,8 +195,10 @@ impl Convergence {
         let ended: Vec<&Task> = slots.values().filter_map(|tasks| ended_task(service, tasks)).collect();
         let is_used = |tasks: &&Vec<Task>| current_task(tasks).or(ended_task(service, tasks)).is_some();
         let total = match service.spec.mode {
-            Mode::Replicated { replicas } => usize::try_from(replicas).unwrap_or(usize::MAX),
-            Mode::Global => slots.values().filter(is_used).count(),
+            Mode::Replicated { replicas } | Mode::ReplicatedJob { completions: replicas, .. } => {
+                usize::try_from(replicas).unwrap_or(usize::MAX)
+            }
+            Mode::Global | Mode::GlobalJob => slots.values().filter(is_used).count(),
         };
         let running = slots.values().filter(|tasks| is_running(tasks)).count();
         if running + ended.len() != total || updating || stopping {
@@ -372,6 +374,8 @@ mod tests {
             rollback: None,
             endpoint: EndpointMode::Vip,
             ports: Vec::new(),
+            rebalance_on_join: false,
+            schedule: None,
         };
         Service {
             id: "s1".into(),
@@ -381,6 +385,8 @@ mod tests {
             previous_spec: None,
             endpoint: Endpoint::default(),
             update_status: None,
+            job_status: None,
+            rebalance_status: None,
         }
     }
 
@@ -405,6 +411,8 @@ mod tests {
             attachments: Vec::new(),
             endpoint: None,
             log_driver: None,
+            generic_resources: Default::default(),
+            job_iteration: 0,
         }
     }
 

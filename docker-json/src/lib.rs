@@ -2,6 +2,7 @@
 
 pub mod cluster;
 mod container;
+mod data;
 pub mod detach_keys;
 pub mod event;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -19,6 +20,8 @@ use std::time::SystemTime;
 
 use proto::model::{Annotations, Meta};
 use serde_json::{Map, Value, json};
+
+pub use data::data_object;
 
 /// Fields that objects lack if they are empty, and fields of Docker whose features this version does not have.
 /// Templates read them as empty.

@@ -66,6 +66,11 @@ pub fn spec(spec: &ServiceSpec) -> Value {
     let mode = match spec.mode {
         Mode::Replicated { replicas } => json!({ "Replicated": { "Replicas": replicas } }),
         Mode::Global => json!({ "Global": {} }),
+        Mode::ReplicatedJob { max_concurrent, completions } => {
+            let max_concurrent = if max_concurrent == 0 { completions } else { max_concurrent };
+            json!({ "ReplicatedJob": { "MaxConcurrent": max_concurrent, "TotalCompletions": completions } })
+        }
+        Mode::GlobalJob => json!({ "GlobalJob": {} }),
     };
     let mut json = Value::from(members([
         ("TaskTemplate", task_template(&spec.task)),

@@ -76,6 +76,7 @@ fn options(request: &Request) -> Result<LogSubscriptionOptions, Error> {
         tail: tail.map_or(0, |lines| -i64::from(lines) - 1),
         since: since.map(Into::into),
         can_resubscribe: false,
+        until: None,
     })
 }
 

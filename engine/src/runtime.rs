@@ -36,7 +36,8 @@ use tokio::sync::watch;
 
 pub use auth::RegistryAuth;
 pub use container::{
-    ContainerConfig, Device, HostEntry, Mount, MountKind, Propagation, Resources, TmpfsOptions, Ulimit,
+    BindOptions, ContainerConfig, Device, HostEntry, Mount, MountKind, Propagation, Resources, SecretFile,
+    TmpfsOptions, Ulimit, VolumeOptions,
 };
 pub use error::{Error, Verdict};
 pub use health::{HealthCheck, HealthSettings, Probed};

@@ -9,7 +9,6 @@
 mod clusters;
 pub mod consistency;
 mod filter;
-mod ingress;
 mod network_keys;
 mod networks;
 mod nodes;
@@ -68,6 +67,10 @@ macro_rules! control {
     };
 }
 
+async fn unsupported<Request, Response>(_: &Control, _: Request) -> Result<Response, Status> {
+    Err(Status::unimplemented("this version has no secrets, configs and volumes"))
+}
+
 control! {
     calls {
         get_node(GetNodeRequest) -> GetNodeResponse = nodes::get;
@@ -88,6 +91,19 @@ control! {
         get_cluster(GetClusterRequest) -> GetClusterResponse = clusters::get;
         list_clusters(ListClustersRequest) -> ListClustersResponse = clusters::list;
         update_cluster(UpdateClusterRequest) -> UpdateClusterResponse = clusters::update;
+        rebalance_service(RebalanceServiceRequest) -> RebalanceServiceResponse = services::rebalance;
+        get_secret(GetSecretRequest) -> GetSecretResponse = unsupported;
+        list_secrets(ListSecretsRequest) -> ListSecretsResponse = unsupported;
+        create_secret(CreateSecretRequest) -> CreateSecretResponse = unsupported;
+        update_secret(UpdateSecretRequest) -> UpdateSecretResponse = unsupported;
+        remove_secret(RemoveSecretRequest) -> RemoveSecretResponse = unsupported;
+        get_config(GetConfigRequest) -> GetConfigResponse = unsupported;
+        list_configs(ListConfigsRequest) -> ListConfigsResponse = unsupported;
+        create_config(CreateConfigRequest) -> CreateConfigResponse = unsupported;
+        update_config(UpdateConfigRequest) -> UpdateConfigResponse = unsupported;
+        remove_config(RemoveConfigRequest) -> RemoveConfigResponse = unsupported;
+        list_volume_placements(ListVolumePlacementsRequest) -> ListVolumePlacementsResponse = unsupported;
+        remove_volume_placement(RemoveVolumePlacementRequest) -> RemoveVolumePlacementResponse = unsupported;
     }
     create {
         create_service(CreateServiceRequest) -> CreateServiceResponse = services::create;

@@ -176,6 +176,8 @@ pub fn service(number: u8, networks: &[u8]) -> Service {
             rollback: None,
             endpoint: EndpointMode::Vip,
             ports: Vec::new(),
+            rebalance_on_join: false,
+            schedule: None,
         }),
         spec_version: 1,
         previous_spec: None,
@@ -186,6 +188,8 @@ pub fn service(number: u8, networks: &[u8]) -> Service {
             ports: Vec::new(),
         },
         update_status: None,
+        job_status: None,
+        rebalance_status: None,
     }
 }
 
@@ -212,6 +216,8 @@ pub fn task(number: u8, of: &Service, node: u8, networks: &[u8]) -> Task {
         attachments: attachments.collect(),
         endpoint: None,
         log_driver: None,
+        generic_resources: Default::default(),
+        job_iteration: 0,
     }
 }
 

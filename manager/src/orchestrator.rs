@@ -138,8 +138,8 @@ impl Reconciler for Orchestrator {
 /// Returns how many tasks the service should have now.
 pub fn desired_tasks(view: &Tables, service: &Service) -> u64 {
     match service.spec.mode {
-        Mode::Replicated { replicas } => replicas,
-        Mode::Global => global::desired_tasks(view, service) as u64,
+        Mode::Replicated { replicas } | Mode::ReplicatedJob { completions: replicas, .. } => replicas,
+        Mode::Global | Mode::GlobalJob => global::desired_tasks(view, service) as u64,
     }
 }
 
@@ -182,6 +182,8 @@ fn new_task(tables: &Tables, service: &Service, slot: &SlotId, desired: TaskStat
         attachments: Vec::new(),
         endpoint: None,
         log_driver: service.spec.task.log_driver.clone().or_else(default_log_driver),
+        generic_resources: Default::default(),
+        job_iteration: 0,
     }
 }
 

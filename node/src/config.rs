@@ -3,11 +3,15 @@
 //! A flag takes precedence over the file, and the file over the default. Two daemons with different roots share no
 //! path.
 
+mod description;
+
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use clap::{Parser, Subcommand, ValueEnum};
 use netdriver::SubnetPool;
+use proto::model::GenericResource;
 use serde::Deserialize;
 
 use crate::docker_tcp;
@@ -40,6 +44,10 @@ pub enum Error {
         "--docker-tcp-addr, --tlscacert, --tlscert and --tlskey go together: Docker's API is never served without TLS"
     )]
     DockerTcp,
+    #[error("--label {value:?}: {reason}")]
+    Label { value: String, reason: &'static str },
+    #[error("--node-generic-resource {value:?}: {reason}")]
+    GenericResource { value: String, reason: &'static str },
     #[error("cannot determine the host name; set --hostname")]
     Hostname(#[source] nix::Error),
 }
@@ -110,6 +118,16 @@ pub struct Options {
     /// Name under which the node is listed [default: the machine's host name]
     #[arg(long, value_name = "NAME")]
     hostname: Option<String>,
+
+    /// Label that constraints can name as engine.labels.<key>; may be given several times
+    #[arg(long, value_name = "KEY=VALUE")]
+    #[serde(default, alias = "labels")]
+    label: Vec<String>,
+
+    /// Resource that tasks can reserve, such as ssd=2 or gpu=UUID1; may be given several times
+    #[arg(long, value_name = "KIND=VALUE")]
+    #[serde(default, alias = "node-generic-resources")]
+    node_generic_resource: Vec<String>,
 
     /// cgroup below which those of the tasks are made [default: /swarmd]
     #[arg(long, value_name = "CGROUP")]
@@ -196,6 +214,8 @@ pub struct Settings {
     /// Percent of the disk. None: unused images stay, since their registry may be gone when they are needed again.
     pub image_gc_threshold: Option<u8>,
     pub hostname: String,
+    pub labels: BTreeMap<String, String>,
+    pub generic_resources: Vec<GenericResource>,
     pub cgroup_parent: String,
     /// Empty: the default pools.
     pub address_pools: Vec<SubnetPool>,
@@ -203,6 +223,13 @@ pub struct Settings {
     pub port_status_addr: Option<SocketAddr>,
     pub log_level: LogLevel,
     pub log_format: LogFormat,
+}
+
+impl Settings {
+    /// The socket at which the tunnels of managers end.
+    pub fn tunnel_socket(&self) -> PathBuf {
+        self.exec_root.join("tunnel.sock")
+    }
 }
 
 impl Options {
@@ -244,6 +271,11 @@ impl Options {
                 .map(percentage)
                 .transpose()?,
             hostname: hostname.map_or_else(machine_name, Ok)?,
+            labels: description::labels(file.label, self.label)?,
+            generic_resources: description::generic_resources(
+                file.node_generic_resource,
+                self.node_generic_resource,
+            )?,
             cgroup_parent: self.cgroup_parent.or(file.cgroup_parent).unwrap_or_else(|| CGROUP_PARENT.into()),
             address_pools: address_pools.into_iter().map(address_pool).collect::<Result<_, _>>()?,
             vxlan_checksum_offload: self

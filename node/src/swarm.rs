@@ -13,6 +13,7 @@ mod locked;
 mod restore;
 mod retry;
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -340,7 +341,9 @@ fn worker_config(
     worker::Config {
         node_id: credentials.current().identity().subject().node.clone(),
         hostname: context.settings.hostname.clone(),
-        labels: [(MACHINE_LABEL.into(), machine::id(&context.settings.exec_root))].into(),
+        labels: engine_labels(&context.settings),
+        generic_resources: context.settings.generic_resources.clone(),
+        tunnel_socket: context.settings.tunnel_socket(),
         dial: Some(Arc::new(Dialer::new(credentials.clone()))),
         managers,
         tls,
@@ -349,6 +352,12 @@ fn worker_config(
         data_path_addr: data_path(record, credentials.current().identity().subject().role),
         parallel_starts: worker::PARALLEL_STARTS,
     }
+}
+
+fn engine_labels(settings: &Settings) -> BTreeMap<String, String> {
+    let mut labels = settings.labels.clone();
+    labels.insert(MACHINE_LABEL.into(), machine::id(&settings.exec_root));
+    labels
 }
 
 /// Returns none if the address from which the node reaches its manager is used. The address of a manager is fixed, as

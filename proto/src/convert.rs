@@ -8,9 +8,12 @@
 
 mod cluster;
 mod container;
+mod data;
 mod enums;
 mod error;
+mod generic;
 mod health;
+mod job;
 mod keyring;
 mod network;
 mod node;
@@ -19,6 +22,7 @@ mod scalar;
 mod service;
 mod spec;
 mod task;
+mod volume;
 
 pub use container::refused_settings;
 pub use error::{Error, Within};

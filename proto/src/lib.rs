@@ -1,6 +1,6 @@
 //! The wire protocol, the typed model of the objects, and their conversion.
 //!
-//! `wire`, `health`, `network`, `raft` and `local` are generated from `proto/*.proto`, and are sent between processes.
+//! `wire`, `health`, `network`, `requests`, `raft` and `local` are generated from `proto/*.proto`, and are sent between processes.
 //! `store` is the format of the files of managers. All other code uses `model`. `convert` connects the two: it checks
 //! incoming messages once, and refuses them with an error that names the field.
 //!
@@ -21,6 +21,8 @@ pub use generated::swarm::network::v1 as network;
 pub use generated::swarm::node::v1 as local;
 /// Replication between managers.
 pub use generated::swarm::raft::v1 as raft;
+/// Requests of managers to nodes.
+pub use generated::swarm::requests::v1 as requests;
 /// Log entries and snapshots.
 pub use generated::swarm::store::v1 as store;
 
@@ -29,9 +31,11 @@ mod clock;
 pub mod consistency;
 pub mod convert;
 mod dial;
+pub mod log_driver;
 pub mod log_order;
 pub mod model;
 mod redacted;
+pub mod tunnel;
 pub mod units;
 
 pub use causes::{causes, root_cause, with_causes};

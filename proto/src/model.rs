@@ -7,8 +7,11 @@ pub mod id;
 pub mod template;
 
 mod cluster;
+mod data;
+mod generic;
 mod health;
 mod hosts;
+mod job;
 mod kernel;
 mod keyring;
 mod meta;
@@ -23,14 +26,18 @@ mod signal;
 mod state;
 mod task;
 mod text;
+mod volume;
 
 pub use cluster::{
     CaConfig, Cluster, ClusterSpec, DispatcherConfig, ExternalCa, JoinTokens, OrchestrationConfig,
-    RaftConfig, RootCa, RootRotation,
+    RaftConfig, RootCa, RootRotation, TaskPolicy,
 };
+pub use data::{DataKind, DataObject, DataReference, DataSpec, DataTarget, ENV_TARGET, data_references};
+pub use generic::GenericResource;
 pub use health::{Health, HealthState, Probe};
 pub use hosts::{Family, Hosts, Usage, number};
-pub use id::{ClusterId, ContainerId, KeyringId, NetworkId, NodeId, ServiceId, TaskId};
+pub use id::{ClusterId, ContainerId, DataId, KeyringId, NetworkId, NodeId, ServiceId, TaskId, VolumeName};
+pub use job::{JobState, JobStatus, Missed, Overlap, Schedule};
 pub use kernel::{CAPABILITIES, MIN_LIMIT_MEMORY_BYTES, MIN_LIMIT_NANO_CPUS, ULIMITS, capability};
 pub use keyring::{INCARNATION_BYTES, Keyring, KeyringMember, NetworkKey, SECRET_BYTES};
 pub use meta::{Annotations, Driver, Meta};
@@ -51,12 +58,13 @@ pub use port::{
 pub use registry::Registry;
 pub use secret::Sensitive;
 pub use service::{
-    AttachmentConfig, Endpoint, EndpointMode, FailureAction, Mode, Placement, Preference, Resources,
-    RestartCondition, RestartPolicy, Service, ServiceSpec, TaskSpec, UpdateConfig, UpdateOrder, UpdateState,
-    UpdateStatus, VirtualIp,
+    AttachmentConfig, Endpoint, EndpointMode, FailureAction, Mode, NetworkMode, Placement, Preference,
+    RebalanceStatus, Resources, RestartCondition, RestartPolicy, Service, ServiceSpec, TaskSpec,
+    UpdateConfig, UpdateOrder, UpdateState, UpdateStatus, VirtualIp,
 };
 pub use service_name::default_service_name;
 pub use signal::{Signal, UnknownSignal};
 pub use state::TaskState;
 pub use task::{Attachment, ContainerStatus, Slot, Task, TaskStatus};
 pub use text::Text;
+pub use volume::VolumePlacement;

@@ -5,7 +5,7 @@
 
 use std::fmt::{Debug, Formatter, Result};
 
-use crate::{local, network, raft, store, wire};
+use crate::{local, network, raft, requests, store, wire};
 
 /// Replaces a secret. Its length shows whether there is one, and helps to debug the replication.
 struct Redacted(usize);
@@ -32,6 +32,8 @@ macro_rules! redacted {
 // Fields in the order of their numbers; after the semicolon, the secret ones.
 redacted! {
     wire::CaConfig { node_cert_expiry, external_cas, signing_ca_cert, force_rotate; signing_ca_key }
+    wire::ConfigSpec { annotations, templating; data }
+    wire::SecretSpec { annotations, templating, driver; data }
     wire::GetUnlockKeyResponse { version; unlock_key }
     wire::EncryptionKey { subsystem, algorithm, lamport_time; key }
     wire::IssueNodeCertificateRequest { csr, availability; token }
@@ -44,6 +46,7 @@ redacted! {
     local::ResolveImageRequest { image; registry_auth }
     raft::SnapshotPart { part }
     network::NetworkKey { generation; secret }
+    requests::Chunk { target, end; data }
     store::Entry { log_id, payload }
     store::NetworkKey { generation; secret }
 }

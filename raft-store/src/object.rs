@@ -8,8 +8,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use proto::model::{
-    Cluster, ClusterId, Keyring, KeyringId, Meta, Network, NetworkId, Node, NodeId, Service, ServiceId, Task,
-    TaskId,
+    Cluster, ClusterId, DataId, DataObject, Keyring, KeyringId, Meta, Network, NetworkId, Node, NodeId,
+    Service, ServiceId, Task, TaskId, VolumeName, VolumePlacement,
 };
 
 /// Passes the kinds of objects to the macro `$generate`: the type of the objects, the type of their ids, and the name
@@ -24,6 +24,8 @@ macro_rules! for_all_kinds {
             Node, NodeId, nodes;
             Network, NetworkId, networks;
             Keyring, KeyringId, keyrings;
+            DataObject, DataId, data_objects;
+            VolumePlacement, VolumeName, volume_placements;
             Service, ServiceId, services;
             Task, TaskId, tasks;
         }
@@ -134,6 +136,10 @@ impl Object {
         if let Self::Network(network) = self { Some(network) } else { None }
     }
 
+    pub fn as_data_object(&self) -> Option<&Arc<DataObject>> {
+        if let Self::DataObject(object) = self { Some(object) } else { None }
+    }
+
     pub fn as_service(&self) -> Option<&Arc<Service>> {
         if let Self::Service(service) = self { Some(service) } else { None }
     }
@@ -145,7 +151,11 @@ impl Object {
 
 impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&format!("{self:?}").to_lowercase())
+        match self {
+            Self::DataObject => f.write_str("secret or config"),
+            Self::VolumePlacement => f.write_str("placement of volume"),
+            _ => f.write_str(&format!("{self:?}").to_lowercase()),
+        }
     }
 }
 

@@ -24,8 +24,9 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use ipnet::IpNet;
 use proto::model::{
-    Cluster, ContainerAttachment, ContainerId, Keyring, KeyringId, Network, NetworkId, Node, NodeId, Port,
-    PublishMode, Service, ServiceId, Slot, Task, TaskId, Text,
+    Cluster, ContainerAttachment, ContainerId, DataId, DataObject, Keyring, KeyringId, Network, NetworkId,
+    Node, NodeId, Port, PublishMode, Service, ServiceId, Slot, Task, TaskId, Text, VolumeName,
+    VolumePlacement,
 };
 
 use self::addresses::Addresses;
@@ -113,6 +114,18 @@ impl Tables {
 
     pub fn nodes(&self) -> impl DoubleEndedIterator<Item = &Arc<Node>> + ExactSizeIterator {
         self.objects.nodes.values()
+    }
+
+    pub fn data_object(&self, id: &DataId) -> Option<&Arc<DataObject>> {
+        self.objects.data_objects.get(id)
+    }
+
+    pub fn volume_placement(&self, volume: &VolumeName) -> Option<&Arc<VolumePlacement>> {
+        self.objects.volume_placements.get(volume)
+    }
+
+    pub fn volume_placements(&self) -> impl Iterator<Item = &Arc<VolumePlacement>> {
+        self.objects.volume_placements.values()
     }
 
     pub fn service(&self, id: &ServiceId) -> Option<&Arc<Service>> {

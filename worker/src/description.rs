@@ -65,6 +65,7 @@ pub fn describe(
             ],
         },
         tls: None,
+        generic_resources: Default::default(),
     }
 }
 

@@ -25,7 +25,7 @@ use std::time::Duration;
 use engine::network::{self, CacheWriter, Membership, Networks, Underlay};
 use engine::{Engine, Owner};
 use proto::Dial;
-use proto::model::{NetworkId, NodeId, TaskState, TlsInfo};
+use proto::model::{GenericResource, NetworkId, NodeDescription, NodeId, TaskState, TlsInfo};
 use proto::with_causes;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
@@ -57,6 +57,9 @@ pub struct Config {
     pub hostname: String,
     /// Engine labels, which placement constraints can refer to.
     pub labels: BTreeMap<String, String>,
+    pub generic_resources: Vec<GenericResource>,
+    /// The unix socket at which the tunnels of managers end.
+    pub tunnel_socket: PathBuf,
     /// Connects to managers. Without it the worker has no session: the tasks of the node go on, and none begins.
     pub dial: Option<Arc<dyn Dial>>,
     /// `host:port` of managers, in addition to those that were saved in earlier sessions.
@@ -78,6 +81,8 @@ impl Config {
         let missing = self.engine.networks(OWNER).kernel().missing_for_encryption();
         let description =
             description::describe(&self.hostname, self.labels.clone(), self.data_path_addr, missing);
+        let description =
+            NodeDescription { generic_resources: self.generic_resources.clone(), ..description };
         Arc::new(NodeInfo::new(self.node_id.clone(), description))
     }
 }

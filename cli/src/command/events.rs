@@ -8,8 +8,8 @@ use serde_json::Value;
 
 use crate::engine_api::{EngineApi, pairs};
 use crate::filter::Filters;
-use crate::template::text;
 use crate::{format, units};
+use go_template::text;
 
 #[derive(Debug, Args)]
 pub struct Events {

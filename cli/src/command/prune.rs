@@ -4,8 +4,8 @@ use anyhow::{Result, ensure};
 use clap::Args;
 
 use crate::engine_api::{EngineApi, items};
-use crate::template::text;
 use crate::{confirm, filter, units};
+use go_template::text;
 
 #[derive(Debug, Args)]
 pub struct Prune {

@@ -9,8 +9,8 @@ use super::prune::Prune;
 use crate::engine_api::{EngineApi, items, pairs};
 use crate::filter::Filters;
 use crate::format::ListFormat;
-use crate::template::text;
 use crate::{resolve, units};
+use go_template::text;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {

@@ -123,8 +123,12 @@ impl Mounts {
         match source.filter(|_| is_bind).map(clean) {
             Some(source) => {
                 self.created.push(source.clone());
-                let kind =
-                    MountKind::Bind { source, propagation: propagation.unwrap_or_default(), recursive: true };
+                let kind = MountKind::Bind {
+                    source,
+                    propagation: propagation.unwrap_or_default(),
+                    recursive: true,
+                    options: Default::default(),
+                };
                 self.others.push(Mount { target, read_only, kind });
             }
             None => self.add_volume(source, target, read_only, copy),
@@ -169,7 +173,12 @@ impl Mounts {
         };
         self.created
             .extend((json.get::<bool>("CreateMountpoint")? && source.is_absolute()).then(|| source.clone()));
-        Ok(MountKind::Bind { source, propagation, recursive: !json.get::<bool>("NonRecursive")? })
+        Ok(MountKind::Bind {
+            source,
+            propagation,
+            recursive: !json.get::<bool>("NonRecursive")?,
+            options: Default::default(),
+        })
     }
 
     fn add_those_of(&mut self, other: &Container, read_only: bool) {
@@ -235,8 +244,12 @@ mod tests {
 
     #[test]
     fn the_source_decides_between_a_path_and_a_volume() {
-        let kind =
-            MountKind::Bind { source: "/srv/a".into(), propagation: Propagation::RSlave, recursive: true };
+        let kind = MountKind::Bind {
+            source: "/srv/a".into(),
+            propagation: Propagation::RSlave,
+            recursive: true,
+            options: Default::default(),
+        };
         assert_eq!(
             bind("/srv//a/:/b/:rslave,Z,ro").unwrap().others,
             [Mount { target: "/b".into(), read_only: true, kind }]

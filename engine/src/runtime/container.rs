@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
+use proto::model::Sensitive;
 use serde::{Deserialize, Serialize};
 
 use super::{HealthSettings, Signal};
@@ -48,7 +50,16 @@ pub struct ContainerConfig {
     pub attachable: bool,
     /// `None`: those of the node.
     pub log_limits: Option<Limits>,
+    /// Empty: `json-file`.
+    pub log_driver: String,
+    pub log_options: BTreeMap<String, String>,
     pub mounts: Vec<Mount>,
+    /// These files exist only in memory.
+    #[serde(skip)]
+    pub secret_files: Vec<SecretFile>,
+    /// These variables reach the container's processes, but no disk and no description of the container.
+    #[serde(skip)]
+    pub secret_env: BTreeMap<String, Arc<Sensitive<Vec<u8>>>>,
     #[serde(with = "signal_number")]
     pub stop_signal: Option<Signal>,
     pub stop_grace: Option<Duration>,
@@ -61,7 +72,13 @@ pub struct ContainerConfig {
     pub no_new_privileges: bool,
     /// Runs without the seccomp profile.
     pub unconfined: bool,
+    /// A seccomp profile in Docker's JSON, instead of the default one.
+    pub seccomp_profile: Option<String>,
+    /// The name of a loaded AppArmor profile, or `unconfined`. Empty: the default profile, if the kernel has AppArmor.
+    pub apparmor_profile: String,
     pub devices: Vec<Device>,
+    /// Names of the Container Device Interface, such as `nvidia.com/gpu=all`.
+    pub cdi_devices: Vec<String>,
     /// The size of `/dev/shm`. `None`: 64 MiB.
     pub shm_bytes: Option<u64>,
     pub sysctls: BTreeMap<String, String>,
@@ -79,6 +96,16 @@ pub struct ContainerConfig {
     pub host_pid: bool,
     pub host_ipc: bool,
     pub host_uts: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SecretFile {
+    /// An absolute path in the container.
+    pub target: PathBuf,
+    pub uid: u32,
+    pub gid: u32,
+    pub mode: u32,
+    pub data: Arc<Sensitive<Vec<u8>>>,
 }
 
 /// A device of the node, or a directory of devices, that the container may use.
@@ -105,14 +132,42 @@ pub enum MountKind {
         source: PathBuf,
         propagation: Propagation,
         recursive: bool,
+        #[serde(default)]
+        options: BindOptions,
     },
     /// A local volume, which is created at its first use. Without a name it belongs to the container and is removed
     /// with it. `copy`: an empty volume gets the image's files at the target.
     Volume {
         name: Option<String>,
         copy: bool,
+        #[serde(default)]
+        options: VolumeOptions,
     },
     Tmpfs(TmpfsOptions),
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BindOptions {
+    /// A missing source is created as a directory.
+    pub create_source: bool,
+    /// `Some(true)`: a read-only mount fails unless the mounts below it can be made read-only too. `Some(false)`: they stay
+    /// writable. `None`: they are read-only if the kernel can do that.
+    pub read_only_recursive: Option<bool>,
+}
+
+/// The settings with which a volume is created. One that exists must have the same driver and options, if any are given.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VolumeOptions {
+    /// The name of a plugin; empty: `local`.
+    pub driver: String,
+    /// They may have passwords.
+    #[serde(skip)]
+    pub driver_options: BTreeMap<String, String>,
+    pub labels: BTreeMap<String, String>,
+    /// A relative path within the volume; empty: all of it.
+    pub subpath: PathBuf,
 }
 
 /// Docker's default is `rprivate`.
@@ -173,6 +228,8 @@ pub struct Resources {
     pub cpuset_cpus: String,
     /// The limit of memory and swap together; -1 is unlimited. `None`: twice `memory_bytes`.
     pub memory_swap_bytes: Option<i64>,
+    /// 0 to 100.
+    pub swappiness: Option<u8>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -37,7 +37,7 @@ pub(super) fn place(
 ) -> Result<Vec<Volume>, Error> {
     let mut volumes = Vec::new();
     for mount in mounts {
-        if let MountKind::Volume { name, copy } = &mount.kind {
+        if let MountKind::Volume { name, copy, .. } = &mount.kind {
             let directory = match name {
                 Some(name) => named(data_root, name)?,
                 None => anonymous(container, volumes.len()),
@@ -137,7 +137,8 @@ mod tests {
     use super::*;
 
     fn mount(name: Option<&str>, target: &str) -> Mount {
-        let kind = MountKind::Volume { name: name.map(str::to_owned), copy: true };
+        let kind =
+            MountKind::Volume { name: name.map(str::to_owned), copy: true, options: Default::default() };
         Mount { target: target.into(), read_only: false, kind }
     }
 

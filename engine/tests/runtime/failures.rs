@@ -22,6 +22,7 @@ async fn invalid_settings_are_refused_at_creation() {
             source: "/does/not/exist".into(),
             propagation: Propagation::default(),
             recursive: true,
+            options: Default::default(),
         },
     };
     refused(&|config| config.image = "nope".into(), "No such image: docker.io/library/nope:latest").await;

@@ -63,12 +63,13 @@ async fn mounts_apply() {
             source: source.clone(),
             propagation: Propagation::default(),
             recursive: true,
+            options: Default::default(),
         },
     };
     let volume = |target: &str, name: Option<&str>| Mount {
         target: target.into(),
         read_only: false,
-        kind: MountKind::Volume { name: name.map(str::to_owned), copy: true },
+        kind: MountKind::Volume { name: name.map(str::to_owned), copy: true, options: Default::default() },
     };
     let tmpfs = Mount {
         target: "/scratch".into(),

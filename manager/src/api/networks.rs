@@ -13,12 +13,13 @@ use proto::wire::{
 use raft_store::{Store, Tables, Transaction, UpdateError};
 use tonic::Status;
 
+use super::Control;
 use super::filter::common;
 use super::request_id::RequestId;
-use super::{Control, ingress};
 use crate::directory::describe_attached;
 use crate::error::{Error, status};
 use crate::orphaned_task::orphan;
+use crate::published_ports::ingress;
 use crate::validate;
 
 /// The most lost tasks that one entry of the log gives up, if they do not all fit into one.

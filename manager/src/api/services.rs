@@ -1,12 +1,12 @@
 //! Creates, lists, changes and removes services.
 
 mod attachment;
-mod ports;
+mod rebalance;
 
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use proto::model::{Mode, Service, ServiceId, ServiceSpec, Task, TaskState, UpdateState, UpdateStatus};
+use proto::model::{Service, ServiceId, ServiceSpec, Task, TaskState, UpdateState, UpdateStatus};
 use proto::wire::list_service_statuses_response::ServiceStatus;
 use proto::wire::update_service_request::Rollback;
 use proto::wire::{
@@ -17,12 +17,13 @@ use proto::wire::{
 use raft_store::{Kind, ObjectId, Store, Tables, Transaction, UpdateError, Violation};
 use tonic::Status;
 
-use self::ports::Attempt;
+pub(super) use self::rebalance::rebalance;
 use super::Control;
 use super::filter::{common, matches_any};
 use super::request_id::RequestId;
 use crate::error::{Error, status};
 use crate::orchestrator;
+use crate::published_ports::{self, Attempt};
 use crate::validate::{self, limits};
 
 /// The only runtime of tasks. Filters may ask for it.
@@ -66,7 +67,7 @@ pub(super) async fn create(
             return Err(Error::Exists { kind: "service", name: spec.annotations.name.clone() });
         }
         let spec = attachment::resolve(tx, &id, &spec)?;
-        let endpoint = ports::publish(tx, &id, &spec, None, attempt)?;
+        let endpoint = published_ports::publish(tx, &id, &spec, None, attempt)?;
         tx.create(Service {
             id: id.clone(),
             meta: Default::default(),
@@ -75,6 +76,8 @@ pub(super) async fn create(
             previous_spec: None,
             endpoint,
             update_status: None,
+            job_status: None,
+            rebalance_status: None,
         });
         Ok(())
     });
@@ -104,7 +107,7 @@ pub(super) async fn update(
             Some(spec) => with_spec(tx, current, spec)?,
             None => with_previous_spec(current, tx.now())?,
         };
-        let endpoint = ports::publish(tx, &id, &service.spec, Some(current), attempt)?;
+        let endpoint = published_ports::publish(tx, &id, &service.spec, Some(current), attempt)?;
         tx.update(Service { endpoint, ..service });
         Ok(())
     });
@@ -192,9 +195,9 @@ fn with_spec(tx: &Transaction, current: &Service, spec: &ServiceSpec) -> Result<
     if std::mem::discriminant(&spec.mode) != std::mem::discriminant(&current.spec.mode) {
         let remedy = format!(
             "a service keeps its mode, which is {}: create another service",
-            mode_name(current.spec.mode)
+            current.spec.mode.name()
         );
-        return Err(Error::invalid("spec.mode", mode_name(spec.mode), remedy));
+        return Err(Error::invalid("spec.mode", spec.mode.name(), remedy));
     }
     validate::runnable(spec, Some(&current.spec))?;
     let spec = attachment::resolve(tx, &current.id, spec)?;
@@ -239,13 +242,6 @@ fn with_previous_spec(current: &Service, now: SystemTime) -> Result<Service, Err
         update_status: Some(rollback_started(now)),
         ..current.clone()
     })
-}
-
-const fn mode_name(mode: Mode) -> &'static str {
-    match mode {
-        Mode::Replicated { .. } => "replicated",
-        Mode::Global => "global",
-    }
 }
 
 /// Returns whether the task runs as the current spec of its service says.

@@ -25,8 +25,10 @@ pub(super) fn service(view: &Tables, id: &ServiceId, now: SystemTime) -> Service
     };
     let slots = slots(view, service);
     let goals = match service.spec.mode {
-        Mode::Replicated { replicas } => replicated::goals(view, replicas, &slots),
-        Mode::Global => global::goals(view, service, &slots),
+        Mode::Replicated { replicas } | Mode::ReplicatedJob { completions: replicas, .. } => {
+            replicated::goals(view, replicas, &slots)
+        }
+        Mode::Global | Mode::GlobalJob => global::goals(view, service, &slots),
     };
     Planner { view, service, now, plan, progress: UpdateProgress::default(), stopping: Vec::new() }
         .plan(&slots, &goals)

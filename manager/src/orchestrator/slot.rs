@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use proto::model::{Availability, Mode, Node, NodeId, NodeState, Service, Slot, Task, TaskSpec, TaskState};
+use proto::model::{Availability, Node, NodeId, NodeState, Service, Slot, Task, TaskSpec, TaskState};
 use raft_store::Tables;
 
 use crate::placement;
@@ -41,9 +41,9 @@ pub(super) struct SlotTasks<'a> {
 pub(super) fn slots<'a>(view: &'a Tables, service: &Service) -> BTreeMap<SlotId, SlotTasks<'a>> {
     let mut slots: BTreeMap<SlotId, SlotTasks<'a>> = BTreeMap::new();
     for task in view.tasks_by_service(&service.id) {
-        let id = match (&service.spec.mode, &task.node) {
-            (Mode::Global, Some(node)) => SlotId::Node(node.clone()),
-            (Mode::Global | Mode::Replicated { .. }, _) => SlotId::Number(task.slot),
+        let id = match &task.node {
+            Some(node) if service.spec.mode.is_global() => SlotId::Node(node.clone()),
+            _ => SlotId::Number(task.slot),
         };
         slots.entry(id).or_default().tasks.push(task);
     }

@@ -52,12 +52,12 @@ fn check_chosen_addresses(spec: &ServiceSpec) -> Result<(), Error> {
     });
     let Some((field, address)) = chosen.next() else { return Ok(()) };
     match spec.mode {
-        Mode::Replicated { replicas: 0 | 1 } => {}
-        Mode::Replicated { replicas } => {
+        Mode::Replicated { replicas: 0 | 1 } | Mode::ReplicatedJob { completions: 0 | 1, .. } => {}
+        Mode::Replicated { replicas } | Mode::ReplicatedJob { completions: replicas, .. } => {
             let remedy = format!("it can be the address of one task, not of {replicas}: use --replicas 1");
             return Err(Error::invalid(field, address, remedy));
         }
-        Mode::Global => {
+        Mode::Global | Mode::GlobalJob => {
             let remedy = "it can be the address of one task, but a global service has a task on every node";
             return Err(Error::invalid(field, address, remedy));
         }

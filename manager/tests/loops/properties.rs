@@ -146,6 +146,8 @@ async fn build(given: &Given) -> World {
                 attachments: Vec::new(),
                 endpoint: None,
                 log_driver: None,
+                generic_resources: Default::default(),
+                job_iteration: 0,
             })
             .await;
     }

@@ -150,6 +150,7 @@ pub fn node(id: &str) -> Node {
             memory_bytes: 8 << 30,
             engine: EngineDescription::default(),
             tls: None,
+            generic_resources: Default::default(),
         }),
         status: NodeStatus { state: NodeState::Ready, ..NodeStatus::default() },
         manager: None,
@@ -174,11 +175,15 @@ pub fn service(name: &str, replicas: u64) -> Service {
             rollback: None,
             endpoint: EndpointMode::Vip,
             ports: Vec::new(),
+            rebalance_on_join: false,
+            schedule: None,
         }),
         spec_version: 1,
         previous_spec: None,
         endpoint: Endpoint::default(),
         update_status: None,
+        job_status: None,
+        rebalance_status: None,
     }
 }
 

@@ -48,7 +48,9 @@ impl Worker {
         while tasks.len() < count {
             let message = soon("an assignment", self.assignments.message()).await.unwrap().unwrap();
             let items = message.changes.into_iter().filter_map(|change| change.assignment?.item);
-            let new: Vec<_> = items.map(|Item::Task(task)| task).collect();
+            let new: Vec<_> = items
+                .filter_map(|item| if let Item::Task(task) = item { Some(task) } else { None })
+                .collect();
             let running = |task: &wire::Task| TaskStatusUpdate {
                 task_id: task.id.clone(),
                 status: Some(wire::TaskStatus {

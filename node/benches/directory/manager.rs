@@ -221,6 +221,8 @@ fn service(number: usize) -> Service {
             rollback: None,
             endpoint: EndpointMode::Vip,
             ports: Vec::new(),
+            rebalance_on_join: false,
+            schedule: None,
         }),
         spec_version: 1,
         previous_spec: None,
@@ -231,6 +233,8 @@ fn service(number: usize) -> Service {
             ports: Vec::new(),
         },
         update_status: None,
+        job_status: None,
+        rebalance_status: None,
     }
 }
 
@@ -258,5 +262,7 @@ fn task(id: &str, address: usize, node: usize, of: usize) -> Task {
         attachments: vec![attachment],
         endpoint: None,
         log_driver: None,
+        generic_resources: Default::default(),
+        job_iteration: 0,
     }
 }

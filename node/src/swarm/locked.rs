@@ -37,6 +37,8 @@ pub fn start_locked_worker(context: &Context, node: NodeId) -> Result<Worker, Er
         data_root: context.settings.data_root.clone(),
         data_path_addr: record.and_then(|record| data_path(&record, Role::Manager)),
         parallel_starts: worker::PARALLEL_STARTS,
+        generic_resources: Default::default(),
+        tunnel_socket: Default::default(),
     };
     Ok(Worker::start(config)?)
 }

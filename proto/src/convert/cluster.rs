@@ -9,7 +9,7 @@ use super::scalar::{
 use super::{Error, Within};
 use crate::model::{
     CaConfig, Cluster, ClusterSpec, DispatcherConfig, ExternalCa, JoinTokens, OrchestrationConfig,
-    RaftConfig, RootCa, RootRotation, Sensitive,
+    RaftConfig, RootCa, RootRotation, Sensitive, TaskPolicy,
 };
 use crate::wire;
 use crate::wire::external_ca::CaProtocol;
@@ -78,6 +78,7 @@ impl TryFrom<wire::ClusterSpec> for ClusterSpec {
             ca: ca.within("ca_config")?.unwrap_or_default(),
             default_log_driver: spec.task_defaults.and_then(|defaults| defaults.log_driver).map(Into::into),
             auto_lock_managers: spec.encryption_config.is_some_and(|config| config.auto_lock_managers),
+            task_policy: spec.task_policy.map(Into::into).unwrap_or_default(),
         })
     }
 }
@@ -102,7 +103,20 @@ impl From<&ClusterSpec> for wire::ClusterSpec {
             }),
             task_defaults: Some(wire::TaskDefaults { log_driver }),
             encryption_config: Some(wire::EncryptionConfig { auto_lock_managers: spec.auto_lock_managers }),
+            task_policy: Some(spec.task_policy.into()),
         }
+    }
+}
+
+impl From<wire::TaskPolicy> for TaskPolicy {
+    fn from(policy: wire::TaskPolicy) -> Self {
+        Self { allow_privileged: policy.allow_privileged, allow_devices: policy.allow_devices }
+    }
+}
+
+impl From<TaskPolicy> for wire::TaskPolicy {
+    fn from(policy: TaskPolicy) -> Self {
+        Self { allow_privileged: policy.allow_privileged, allow_devices: policy.allow_devices }
     }
 }
 

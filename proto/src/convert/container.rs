@@ -15,7 +15,7 @@ pub fn refused_settings(container: &wire::ContainerSpec) -> Vec<Error> {
     let score = (!(-1000..=1000).contains(&score))
         .then(|| Error::invalid("oom_score_adj", score, "-1000 (never killed for memory) to 1000"));
     let ulimits = container.ulimits.iter().filter_map(invalid_ulimit);
-    let mounts = container.mounts.iter().enumerate().flat_map(refused_mount_options);
+    let mounts = container.mounts.iter().enumerate().filter_map(invalid_target);
     let settings = unsupported_settings(container).chain(score).chain(unknown_capabilities(container));
     let sysctls = container.sysctls.keys().filter(|name| !is_namespaced(name)).map(|name| {
         let expected = "a parameter that each container has for itself, such as net.*, kernel.shm* or fs.mqueue.*; set \
@@ -37,9 +37,6 @@ fn unsupported_settings(container: &wire::ContainerSpec) -> impl Iterator<Item =
     let privileges = container.privileges.as_ref();
     let has = |is_set: fn(&wire::Privileges) -> bool| privileges.is_some_and(is_set);
     let settings = [
-        ("secrets", "secrets", !container.secrets.is_empty()),
-        ("configs", "configs", !container.configs.is_empty()),
-        ("open_stdin", "open standard inputs", container.open_stdin),
         ("isolation", "isolation modes", container.isolation != 0),
         (
             "privileges.credential_spec",
@@ -51,8 +48,6 @@ fn unsupported_settings(container: &wire::ContainerSpec) -> impl Iterator<Item =
             "SELinux contexts",
             has(|p| p.selinux_context.as_ref().is_some_and(|context| !context.disable)),
         ),
-        ("privileges.seccomp", "seccomp modes", has(|p| p.seccomp.as_ref().is_some_and(|s| s.mode != 0))),
-        ("privileges.no_new_privileges", "tasks that cannot gain privileges", has(|p| p.no_new_privileges)),
     ];
     let used = settings.into_iter().filter(|(.., is_used)| *is_used);
     used.map(|(field, what, _)| Error::unsupported(field, what))
@@ -78,29 +73,17 @@ fn invalid_ulimit(ulimit: &wire::container_spec::Ulimit) -> Option<Error> {
         .then(|| Error::invalid("ulimits", format!("{name}={soft}:{hard}"), expected))
 }
 
-fn refused_mount_options((i, mount): (usize, &wire::Mount)) -> impl Iterator<Item = Error> {
-    // Nodes do not look at these options for other mounts.
-    let is_bind = mount.r#type == i32::from(wire::mount::Type::Bind);
-    let bind = mount.bind_options.filter(|_| is_bind).unwrap_or_default();
-    let options = [
-        ("createmountpoint", bind.createmountpoint),
-        ("readonlynonrecursive", bind.readonlynonrecursive),
-        ("readonlyforcerecursive", bind.readonlyforcerecursive),
-    ];
-    let unsupported = options.into_iter().filter(|(_, is_set)| *is_set);
-    let unsupported = unsupported
-        .map(move |(name, _)| Error::unsupported(format!("mounts[{i}].bind_options.{name}"), "such options"));
+fn invalid_target((i, mount): (usize, &wire::Mount)) -> Option<Error> {
     let goes_up = Path::new(&mount.target).components().any(|part| part == Component::ParentDir);
     let target = format!("mounts[{i}].target");
-    unsupported.chain(goes_up.then(|| Error::invalid(target, &mount.target, "an absolute path without ..")))
+    goes_up.then(|| Error::invalid(target, &mount.target, "an absolute path without .."))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::wire::container_spec::Ulimit;
-    use crate::wire::mount::BindOptions;
-    use crate::wire::privileges::{SeLinuxContext, SeccompOpts};
+    use crate::wire::privileges::SeLinuxContext;
 
     fn errors(change: impl FnOnce(&mut wire::ContainerSpec)) -> Vec<String> {
         let mut container = wire::ContainerSpec::default();
@@ -127,25 +110,10 @@ mod tests {
     #[test]
     fn settings_that_no_node_supports_are_named() {
         for (field, errors) in [
-            ("secrets", errors(|c| c.secrets.push(wire::SecretReference::default()))),
-            ("configs", errors(|c| c.configs.push(wire::ConfigReference::default()))),
-            ("open_stdin", errors(|c| c.open_stdin = true)),
             ("isolation", errors(|c| c.isolation = 1)),
             (
                 "privileges.selinux_context",
                 privileges(|p| p.selinux_context = Some(SeLinuxContext::default())),
-            ),
-            (
-                "privileges.seccomp",
-                privileges(|p| p.seccomp = Some(SeccompOpts { mode: 1, ..Default::default() })),
-            ),
-            ("privileges.no_new_privileges", privileges(|p| p.no_new_privileges = true)),
-            (
-                "mounts[0].bind_options.createmountpoint",
-                errors(|c| {
-                    let bind_options = Some(BindOptions { createmountpoint: true, ..Default::default() });
-                    c.mounts.push(wire::Mount { bind_options, ..Default::default() });
-                }),
             ),
         ] {
             assert_eq!(errors.len(), 1, "{field}: {errors:?}");

@@ -2,8 +2,9 @@
 
 use super::Error;
 use crate::model::{
-    Availability, EndpointMode, FailureAction, HealthState, IssuanceState, Membership, NodeState, Protocol,
-    PublishMode, Reachability, RestartCondition, Role, TaskState, UpdateOrder, UpdateState,
+    Availability, EndpointMode, FailureAction, HealthState, IssuanceState, JobState, Membership, Missed,
+    NodeState, Overlap, Protocol, PublishMode, Reachability, RestartCondition, Role, TaskState, UpdateOrder,
+    UpdateState,
 };
 use crate::{health, wire};
 
@@ -63,6 +64,11 @@ same!(UpdateState, wire::update_status::UpdateState, {
     RollbackStarted = RollbackStarted, RollbackPaused = RollbackPaused,
     RollbackCompleted = RollbackCompleted,
 });
+same!(JobState, wire::job_status::State, {
+    Waiting = Waiting, Running = Running, Complete = Complete, Failed = Failed,
+});
+same!(Overlap, wire::schedule::Overlap, { Skip = Skip, Queue = Queue, Replace = Replace });
+same!(Missed, wire::schedule::Missed, { RunOnce = RunOnce, Skip = Skip });
 same!(EndpointMode, wire::endpoint_spec::ResolutionMode, { Vip = Vip, DnsRoundRobin = Dnsrr });
 same!(Protocol, wire::port_config::Protocol, { Tcp = Tcp, Udp = Udp, Sctp = Sctp });
 same!(PublishMode, wire::port_config::PublishMode, { Ingress = Ingress, Host = Host });

@@ -114,6 +114,7 @@ impl TryFrom<wire::NodeDescription> for NodeDescription {
             platform: description.platform.unwrap_or_default().into(),
             nano_cpus: amount("resources.nano_cpus", resources.nano_cpus)?,
             memory_bytes: amount("resources.memory_bytes", resources.memory_bytes)?,
+            generic_resources: each("resources.generic", resources.generic, TryInto::try_into)?,
             engine: description.engine.unwrap_or_default().into(),
             tls: description.tls_info.map(Into::into),
         })
@@ -128,7 +129,7 @@ impl From<&NodeDescription> for wire::NodeDescription {
             resources: Some(wire::Resources {
                 nano_cpus: amount_out(description.nano_cpus),
                 memory_bytes: amount_out(description.memory_bytes),
-                generic: Vec::new(),
+                generic: description.generic_resources.iter().map(Into::into).collect(),
             }),
             engine: Some((&description.engine).into()),
             tls_info: description.tls.as_ref().map(Into::into),

@@ -9,7 +9,8 @@ use super::scalar::{
 };
 use super::{Error, Within};
 use crate::model::{
-    Endpoint, EndpointMode, Mode, PortConfig, Service, ServiceSpec, UpdateConfig, UpdateStatus, VirtualIp,
+    Endpoint, EndpointMode, Mode, PortConfig, RebalanceStatus, Service, ServiceSpec, UpdateConfig,
+    UpdateStatus, VirtualIp,
 };
 use crate::wire;
 
@@ -28,6 +29,12 @@ impl TryFrom<wire::Service> for Service {
             previous_spec: previous.map(Arc::new),
             endpoint: service.endpoint.unwrap_or_default().try_into().within("endpoint")?,
             update_status: update,
+            job_status: service.job_status.map(TryInto::try_into).transpose().within("job_status")?,
+            rebalance_status: service
+                .rebalance_status
+                .map(TryInto::try_into)
+                .transpose()
+                .within("rebalance_status")?,
         })
     }
 }
@@ -46,6 +53,8 @@ impl From<&Service> for wire::Service {
             }),
             update_status: service.update_status.as_ref().map(Into::into),
             pending_delete: false,
+            job_status: service.job_status.as_ref().map(Into::into),
+            rebalance_status: service.rebalance_status.as_ref().map(Into::into),
         }
     }
 }
@@ -69,6 +78,8 @@ impl TryFrom<wire::ServiceSpec> for ServiceSpec {
             rollback: spec.rollback.map(UpdateConfig::try_from).transpose().within("rollback")?,
             endpoint: endpoint_mode_in(&endpoint).within("endpoint")?,
             ports: each("ports", endpoint.ports, PortConfig::try_from).within("endpoint")?,
+            schedule: spec.schedule.map(TryInto::try_into).transpose().within("schedule")?,
+            rebalance_on_join: spec.rebalance_on_join,
         })
     }
 }
@@ -82,6 +93,8 @@ impl From<&ServiceSpec> for wire::ServiceSpec {
             update: Some((&spec.update).into()),
             rollback: spec.rollback.as_ref().map(Into::into),
             endpoint: Some(endpoint_spec_out(spec.endpoint, &spec.ports)),
+            schedule: spec.schedule.as_ref().map(Into::into),
+            rebalance_on_join: spec.rebalance_on_join,
             ..Default::default()
         }
     }
@@ -94,6 +107,10 @@ impl From<wire::service_spec::Mode> for Mode {
                 Self::Replicated { replicas: replicated.replicas }
             }
             wire::service_spec::Mode::Global(_) => Self::Global,
+            wire::service_spec::Mode::ReplicatedJob(job) => {
+                Self::ReplicatedJob { max_concurrent: job.max_concurrent, completions: job.total_completions }
+            }
+            wire::service_spec::Mode::GlobalJob(_) => Self::GlobalJob,
         }
     }
 }
@@ -103,6 +120,10 @@ impl From<Mode> for wire::service_spec::Mode {
         match mode {
             Mode::Replicated { replicas } => Self::Replicated(wire::ReplicatedService { replicas }),
             Mode::Global => Self::Global(wire::GlobalService {}),
+            Mode::ReplicatedJob { max_concurrent, completions } => {
+                Self::ReplicatedJob(wire::ReplicatedJob { max_concurrent, total_completions: completions })
+            }
+            Mode::GlobalJob => Self::GlobalJob(wire::GlobalJob {}),
         }
     }
 }
@@ -212,6 +233,28 @@ impl From<&UpdateStatus> for wire::UpdateStatus {
             started_at: status.started_at.and_then(time_out),
             completed_at: status.completed_at.and_then(time_out),
             message: status.message.clone(),
+        }
+    }
+}
+
+impl TryFrom<wire::RebalanceStatus> for RebalanceStatus {
+    type Error = Error;
+
+    fn try_from(status: wire::RebalanceStatus) -> Result<Self, Error> {
+        Ok(Self {
+            started_at: required("started_at", time_in("started_at", status.started_at)?)?,
+            completed_at: time_in("completed_at", status.completed_at)?,
+            error: status.error,
+        })
+    }
+}
+
+impl From<&RebalanceStatus> for wire::RebalanceStatus {
+    fn from(status: &RebalanceStatus) -> Self {
+        Self {
+            started_at: time_out(status.started_at),
+            completed_at: status.completed_at.and_then(time_out),
+            error: status.error.clone(),
         }
     }
 }

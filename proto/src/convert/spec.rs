@@ -2,8 +2,10 @@
 
 use super::enums::enum_in;
 use super::scalar::{amount, amount_out, duration, duration_or_zero, duration_out, each, id, required};
-use super::{Error, Within};
-use crate::model::{AttachmentConfig, Placement, Preference, Resources, RestartPolicy, TaskSpec};
+use super::{Error, Within, generic};
+use crate::model::{
+    AttachmentConfig, NetworkMode, Placement, Preference, Resources, RestartPolicy, TaskSpec,
+};
 use crate::wire;
 
 impl TryFrom<wire::TaskSpec> for TaskSpec {
@@ -13,15 +15,25 @@ impl TryFrom<wire::TaskSpec> for TaskSpec {
         let wire::task_spec::Runtime::Container(container) = required("container", spec.runtime)?;
         check_times(&container).within("container")?;
         let resources = spec.resources.unwrap_or_default();
-        refuse_swap(&resources).within("resources")?;
+        let (limits, reservations) =
+            (resources.limits.unwrap_or_default(), resources.reservations.unwrap_or_default());
+        if !limits.generic.is_empty() {
+            return Err(Error::unsupported("resources.limits.generic", "limits of generic resources"));
+        }
+        let (network_mode, networks) = networks_in(spec.networks)?;
         let restart = spec.restart.map(RestartPolicy::try_from).transpose().within("restart")?;
         Ok(Self {
             container,
-            limits: resources_in(resources.limits).within("resources.limits")?,
-            reservations: resources_in(resources.reservations).within("resources.reservations")?,
+            limits: resources_in(&limits).within("resources.limits")?,
+            reservations: resources_in(&reservations).within("resources.reservations")?,
+            generic_resources: generic::reservations_in(reservations.generic)
+                .within("resources.reservations")?,
+            swap_bytes: resources.swap_bytes.map(swap_in).transpose()?,
+            swappiness: resources.memory_swappiness.map(swappiness_in).transpose()?,
             restart: restart.unwrap_or_default(),
             placement: spec.placement.unwrap_or_default().try_into().within("placement")?,
-            networks: each("networks", spec.networks, AttachmentConfig::try_from)?,
+            network_mode,
+            networks,
             log_driver: spec.log_driver.map(Into::into),
             force_update: spec.force_update,
         })
@@ -34,13 +46,17 @@ impl From<&TaskSpec> for wire::TaskSpec {
             runtime: Some(wire::task_spec::Runtime::Container(spec.container.clone())),
             resources: Some(wire::ResourceRequirements {
                 limits: Some(resources_out(spec.limits)),
-                reservations: Some(resources_out(spec.reservations)),
-                ..Default::default()
+                reservations: Some(wire::Resources {
+                    generic: generic::reservations_out(&spec.generic_resources),
+                    ..resources_out(spec.reservations)
+                }),
+                swap_bytes: spec.swap_bytes,
+                memory_swappiness: spec.swappiness.map(Into::into),
             }),
             restart: Some((&spec.restart).into()),
             placement: Some((&spec.placement).into()),
             log_driver: spec.log_driver.as_ref().map(Into::into),
-            networks: spec.networks.iter().map(Into::into).collect(),
+            networks: networks_out(spec),
             force_update: spec.force_update,
         }
     }
@@ -59,21 +75,47 @@ fn check_times(container: &wire::ContainerSpec) -> Result<(), Error> {
     times.into_iter().try_for_each(|(field, time)| duration(field, time).within("healthcheck").map(drop))
 }
 
-fn refuse_swap(resources: &wire::ResourceRequirements) -> Result<(), Error> {
-    if resources.swap_bytes.is_some() {
-        return Err(Error::unsupported("swap_bytes", "limits of swap"));
+fn swap_in(bytes: i64) -> Result<i64, Error> {
+    if bytes >= -1 {
+        Ok(bytes)
+    } else {
+        Err(Error::invalid("resources.swap_bytes", bytes, "-1 (no limit), 0 or more"))
     }
-    if resources.memory_swappiness.is_some() {
-        return Err(Error::unsupported("memory_swappiness", "settings of swap"));
-    }
-    Ok(())
 }
 
-fn resources_in(resources: Option<wire::Resources>) -> Result<Resources, Error> {
-    let resources = resources.unwrap_or_default();
-    if !resources.generic.is_empty() {
-        return Err(Error::unsupported("generic", "generic resources"));
+fn swappiness_in(value: i64) -> Result<u8, Error> {
+    let percent = u8::try_from(value).ok().filter(|percent| *percent <= 100);
+    percent.ok_or_else(|| Error::invalid("resources.memory_swappiness", value, "0 to 100"))
+}
+
+/// Separates `host` and `none` from the networks of the swarm.
+fn networks_in(
+    configs: Vec<wire::NetworkAttachmentConfig>,
+) -> Result<(NetworkMode, Vec<AttachmentConfig>), Error> {
+    let Some(special) =
+        configs.iter().find(|config| NetworkMode::of_network(&config.target).network().is_some())
+    else {
+        return Ok((NetworkMode::Attached, each("networks", configs, AttachmentConfig::try_from)?));
+    };
+    if configs.len() > 1 || !special.addresses.is_empty() {
+        return Err(Error::invalid(
+            "networks",
+            &special.target,
+            "host or none alone, without other networks or addresses",
+        ));
     }
+    // Stack files give each service an alias on each network. No name server would know it here.
+    Ok((NetworkMode::of_network(&special.target), Vec::new()))
+}
+
+fn networks_out(spec: &TaskSpec) -> Vec<wire::NetworkAttachmentConfig> {
+    match spec.network_mode.network() {
+        Some(name) => vec![wire::NetworkAttachmentConfig { target: name.into(), ..Default::default() }],
+        None => spec.networks.iter().map(Into::into).collect(),
+    }
+}
+
+fn resources_in(resources: &wire::Resources) -> Result<Resources, Error> {
     Ok(Resources {
         nano_cpus: amount("nano_cpus", resources.nano_cpus)?,
         memory_bytes: amount("memory_bytes", resources.memory_bytes)?,

@@ -31,6 +31,12 @@ impl TryFrom<wire::Task> for Task {
             attachments: each("networks", task.networks, Attachment::try_from)?,
             endpoint: task.endpoint.map(Endpoint::try_from).transpose().within("endpoint")?,
             log_driver: task.log_driver.map(Into::into),
+            job_iteration: version_in(task.job_iteration),
+            generic_resources: each(
+                "assigned_generic_resources",
+                task.assigned_generic_resources,
+                TryInto::try_into,
+            )?,
         })
     }
 }
@@ -53,6 +59,8 @@ impl From<&Task> for wire::Task {
             networks: task.attachments.iter().map(Into::into).collect(),
             endpoint: task.endpoint.as_ref().map(Into::into),
             log_driver: task.log_driver.as_ref().map(Into::into),
+            job_iteration: version_out(task.job_iteration).filter(|_| task.job_iteration > 0),
+            assigned_generic_resources: task.generic_resources.iter().map(Into::into).collect(),
         }
     }
 }

@@ -33,6 +33,14 @@ pub struct ClusterSpec {
     pub ca: CaConfig,
     pub default_log_driver: Option<Driver>,
     pub auto_lock_managers: bool,
+    pub task_policy: TaskPolicy,
+}
+
+/// The settings that give a task power over its node, and that services may therefore have only on request.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TaskPolicy {
+    pub allow_privileged: bool,
+    pub allow_devices: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

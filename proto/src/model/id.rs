@@ -77,11 +77,15 @@ ids! {
     ClusterId,
     /// A container that a user runs. Its node chooses the id.
     ContainerId,
+    /// One version of a secret or config.
+    DataId,
     KeyringId,
     NetworkId,
     NodeId,
     ServiceId,
     TaskId,
+    /// Users choose it.
+    VolumeName,
 }
 
 impl KeyringId {

@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 
-use super::{Annotations, Attachment, ContainerId, INGRESS_LABEL, Meta, NetworkId, NodeId, TakenPort};
+use super::{
+    Annotations, Attachment, ContainerId, GenericResource, INGRESS_LABEL, Meta, NetworkId, NodeId, TakenPort,
+};
 
 /// Engine label by which a node names the address of its VXLAN tunnel end point, where it is not the address
 /// from which the node reaches the managers.
@@ -187,6 +189,7 @@ pub struct NodeDescription {
     /// Billionths of a CPU.
     pub nano_cpus: u64,
     pub memory_bytes: u64,
+    pub generic_resources: Vec<GenericResource>,
     pub engine: EngineDescription,
     /// `None` if the node has not reported it.
     pub tls: Option<TlsInfo>,

@@ -6,7 +6,9 @@ use std::time::{Duration, SystemTime};
 
 use ipnet::IpNet;
 
-use super::{Annotations, Driver, Meta, NetworkId, Platform, Port, PortConfig, ServiceId};
+use super::{
+    Annotations, Driver, JobStatus, Meta, NetworkId, Platform, Port, PortConfig, Schedule, ServiceId,
+};
 use crate::wire;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -19,6 +21,9 @@ pub struct Service {
     pub previous_spec: Option<Arc<ServiceSpec>>,
     pub endpoint: Endpoint,
     pub update_status: Option<UpdateStatus>,
+    /// Present exactly for jobs.
+    pub job_status: Option<JobStatus>,
+    pub rebalance_status: Option<RebalanceStatus>,
 }
 
 impl Service {
@@ -36,6 +41,10 @@ pub struct ServiceSpec {
     pub rollback: Option<UpdateConfig>,
     pub endpoint: EndpointMode,
     pub ports: Vec<PortConfig>,
+    /// Only jobs have one.
+    pub schedule: Option<Schedule>,
+    /// The tasks are spread evenly again when a node becomes available.
+    pub rebalance_on_join: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +54,62 @@ pub enum Mode {
     },
     /// One task on each node that fits.
     Global,
+    /// One task in each of `completions` slots runs to its end.
+    ReplicatedJob {
+        /// 0: all.
+        max_concurrent: u64,
+        completions: u64,
+    },
+    /// One task on each node that fits runs to its end.
+    GlobalJob,
+}
+
+impl Mode {
+    /// The name as in `--mode`.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Replicated { .. } => "replicated",
+            Self::Global => "global",
+            Self::ReplicatedJob { .. } => "replicated-job",
+            Self::GlobalJob => "global-job",
+        }
+    }
+
+    pub const fn is_job(self) -> bool {
+        matches!(self, Self::ReplicatedJob { .. } | Self::GlobalJob)
+    }
+
+    pub const fn is_global(self) -> bool {
+        matches!(self, Self::Global | Self::GlobalJob)
+    }
+}
+
+/// The network namespace of a task.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum NetworkMode {
+    /// One of its own, with the networks of the spec.
+    #[default]
+    Attached,
+    /// That of its node.
+    Host,
+    /// One of its own, with only the loopback interface.
+    None,
+}
+
+impl NetworkMode {
+    /// Returns the mode that `--network <name>` stands for.
+    pub fn of_network(name: &str) -> Self {
+        [Self::Host, Self::None].into_iter().find(|mode| mode.network() == Some(name)).unwrap_or_default()
+    }
+
+    /// The name by which users choose the mode as if it were a network.
+    pub const fn network(self) -> Option<&'static str> {
+        match self {
+            Self::Attached => None,
+            Self::Host => Some("host"),
+            Self::None => Some("none"),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -62,8 +127,16 @@ pub struct TaskSpec {
     pub container: wire::ContainerSpec,
     pub limits: Resources,
     pub reservations: Resources,
+    /// The reserved number of each kind of generic resource.
+    pub generic_resources: BTreeMap<String, u64>,
+    /// Swap beside the limit of memory; -1: no limit. `None`: as much as that limit.
+    pub swap_bytes: Option<i64>,
+    /// 0 to 100.
+    pub swappiness: Option<u8>,
     pub restart: RestartPolicy,
     pub placement: Placement,
+    pub network_mode: NetworkMode,
+    /// Empty unless the mode is `Attached`.
     pub networks: Vec<AttachmentConfig>,
     pub log_driver: Option<Driver>,
     /// A counter; raising it replaces the tasks though nothing else changed.
@@ -192,6 +265,16 @@ pub enum UpdateState {
     RollbackStarted,
     RollbackPaused,
     RollbackCompleted,
+}
+
+/// The last request to spread the tasks evenly again.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RebalanceStatus {
+    pub started_at: SystemTime,
+    /// `None` while tasks are moved.
+    pub completed_at: Option<SystemTime>,
+    /// The reason why it has ended early; empty if it has not.
+    pub error: String,
 }
 
 /// The addresses and ports that the service was given.

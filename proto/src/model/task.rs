@@ -7,8 +7,8 @@ use std::time::SystemTime;
 use ipnet::IpNet;
 
 use super::{
-    Annotations, Driver, Endpoint, Health, Meta, NetworkId, NodeId, PortConfig, Service, ServiceId, TaskId,
-    TaskSpec, TaskState,
+    Annotations, Driver, Endpoint, GenericResource, Health, Meta, NetworkId, NodeId, PortConfig, Service,
+    ServiceId, TaskId, TaskSpec, TaskState,
 };
 
 /// A task never changes its node; a replacement is another task in the same slot.
@@ -32,6 +32,10 @@ pub struct Task {
     /// The service's endpoint at the time of allocation.
     pub endpoint: Option<Endpoint>,
     pub log_driver: Option<Driver>,
+    /// The run of its job; 0 for other services.
+    pub job_iteration: u64,
+    /// Set by the scheduler, for the reservations of the spec.
+    pub generic_resources: Vec<GenericResource>,
 }
 
 impl Task {
@@ -112,6 +116,8 @@ impl TaskStatus {
     pub const NODE_FAULT: &str = "the node cannot start tasks";
     /// The message of a task that could not start because the registry of its image was away or busy.
     pub const REGISTRY_FAULT: &str = "the registry is not available";
+    /// The message of a task whose node lacks the source of a bind mount. The error names the path.
+    pub const MISSING_PATH: &str = "the node lacks the path of a bind mount";
     /// The beginning of the error of a task whose restarts are used up.
     pub const GIVEN_UP: &str = "given up after ";
     /// The beginning of the message of a task that the managers hold back.
@@ -141,6 +147,10 @@ impl TaskStatus {
 
     pub fn is_registry_fault(&self) -> bool {
         self.state.is_terminal() && self.message == Self::REGISTRY_FAULT
+    }
+
+    pub fn is_missing_path(&self) -> bool {
+        self.state.is_terminal() && self.message == Self::MISSING_PATH
     }
 
     pub fn is_given_up(&self) -> bool {

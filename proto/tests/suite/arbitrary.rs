@@ -1,6 +1,7 @@
 //! Arbitrary objects of the model: all that may be kept and sent.
 
 mod cluster;
+mod data;
 mod keyring;
 mod network;
 mod node;
@@ -9,6 +10,7 @@ mod service;
 mod task;
 
 pub use cluster::cluster;
+pub use data::{data_object, volume_placement};
 pub use keyring::keyring;
 pub use network::network;
 pub use node::node;

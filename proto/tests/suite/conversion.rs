@@ -67,8 +67,14 @@ fn a_wrong_field_is_named_by_its_path() {
 
 #[test]
 fn what_is_not_supported_is_refused_and_not_dropped() {
-    let refused = service_refusal(|_, task| task.resources.as_mut().unwrap().swap_bytes = Some(-1));
-    assert_eq!(refused, "task.resources.swap_bytes: limits of swap are not supported by this version");
+    let refused = service_refusal(|_, task| {
+        let limits = task.resources.get_or_insert_default().limits.get_or_insert_default();
+        limits.generic.push(wire::GenericResource::default());
+    });
+    assert_eq!(
+        refused,
+        "task.resources.limits.generic: limits of generic resources are not supported by this version"
+    );
 
     let refused = network_refusal(|ipam| {
         let options = BTreeMap::from([("mode".into(), "dhcp".into())]);

@@ -73,6 +73,12 @@ proptest! {
     }
 
     #[test]
+    fn secrets_configs_and_placements_come_back(data in arbitrary::data_object(), placement in arbitrary::volume_placement()) {
+        comes_back::<store::DataObject, _>(data);
+        comes_back::<wire::VolumePlacement, _>(placement);
+    }
+
+    #[test]
     fn tasks_come_back(task in arbitrary::task()) {
         comes_back::<wire::Task, _>(task);
     }

@@ -206,7 +206,7 @@ impl Client<'_> {
 fn count(spec: &ServiceSpec) -> u64 {
     match spec.mode {
         Mode::Replicated { replicas } => replicas,
-        Mode::Global => 0,
+        _ => 0,
     }
 }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use proto::model::{
-    Cluster, ClusterId, Keyring, KeyringId, Network, NetworkId, Node, NodeId, Service, ServiceId, Task,
-    TaskId,
+    Cluster, ClusterId, DataId, DataObject, Keyring, KeyringId, Network, NetworkId, Node, NodeId, Service,
+    ServiceId, Task, TaskId, VolumeName, VolumePlacement,
 };
 
 use crate::change::Change;

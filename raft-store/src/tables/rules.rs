@@ -7,7 +7,7 @@ mod node;
 mod service;
 mod task;
 
-use proto::model::{Cluster, Keyring};
+use proto::model::{Cluster, DataObject, Keyring, VolumePlacement};
 
 use super::Tables;
 use super::addresses::HeldAddress;
@@ -76,6 +76,10 @@ macro_rules! generate_dispatch {
 for_all_kinds!(generate_dispatch);
 
 impl Rules for Keyring {}
+
+impl Rules for DataObject {}
+
+impl Rules for VolumePlacement {}
 
 impl Rules for Cluster {
     fn limit(&self) -> usize {

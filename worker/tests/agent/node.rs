@@ -58,6 +58,8 @@ impl Node {
             data_path_addr: None,
             tls: tokio::sync::watch::channel(Default::default()).1,
             parallel_starts: 4,
+            generic_resources: Default::default(),
+            tunnel_socket: Default::default(),
         })
         .unwrap()
     }

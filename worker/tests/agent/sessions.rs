@@ -198,6 +198,8 @@ async fn attempts_are_at_most_four_seconds_apart() {
         data_path_addr: None,
         tls: tokio::sync::watch::channel(Default::default()).1,
         parallel_starts: 1,
+        generic_resources: Default::default(),
+        tunnel_socket: Default::default(),
     })
     .unwrap();
     // The paused clock does not advance by itself while the thread of the local database runs.

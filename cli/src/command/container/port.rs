@@ -5,7 +5,7 @@ use clap::Args;
 use serde_json::Value;
 
 use crate::engine_api::{EngineApi, items, members};
-use crate::template::text;
+use go_template::text;
 
 #[derive(Debug, Args)]
 pub struct Port {

@@ -10,8 +10,8 @@ use super::port::socket_address;
 use crate::engine_api::{EngineApi, items, members, pairs, short_id};
 use crate::filter::Filters;
 use crate::format::{Column, ListFormat};
-use crate::template::text;
 use crate::{image_name, units};
+use go_template::text;
 
 const COLUMNS: [Column; 7] = [
     ("CONTAINER ID", "ID"),

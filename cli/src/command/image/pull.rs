@@ -8,9 +8,9 @@ use console::Term;
 use serde_json::Value;
 
 use crate::engine_api::EngineApi;
-use crate::template::text;
 use crate::warning::warn;
 use crate::{image_name, registry_auth, units};
+use go_template::text;
 
 #[derive(Debug, Args)]
 pub struct Pull {

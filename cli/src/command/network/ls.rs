@@ -15,9 +15,9 @@ use crate::engine_api::{items, short_id};
 use crate::filter::Filters;
 use crate::format::{Column, ListFormat};
 use crate::resolve::Named as _;
-use crate::template::text;
 use crate::units;
 use crate::warning::warn;
+use go_template::text;
 
 const COLUMNS: [Column; 5] = [
     ("NETWORK ID", "ID"),

@@ -9,9 +9,9 @@ use serde_json::Value;
 
 use crate::client::{Answer as _, Client};
 use crate::engine_api::items;
-use crate::template::text;
 use crate::warning::warn;
 use crate::{filter, resolve};
+use go_template::text;
 
 /// The networks that every machine has.
 const BUILT_IN: [&str; 3] = ["bridge", "host", "none"];

@@ -105,6 +105,7 @@ impl Logs {
             tail: if self.tail == ALL { 0 } else { -self.tail - 1 },
             since: self.since.map(Into::into),
             can_resubscribe: true,
+            until: None,
         };
         let (long_lines, position) = (LongLines::default(), Position::default());
         let mut output = Output { selector, options, service_ids, prefixes, long_lines, position };

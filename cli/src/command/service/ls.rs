@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use clap::Args;
 use docker_json::port;
-use proto::model::{Mode, Service};
+use proto::model::Service;
 use proto::wire::ListServiceStatusesRequest;
 use proto::wire::list_service_statuses_response::ServiceStatus;
 use serde_json::{Value, json};
@@ -53,14 +53,10 @@ impl Ls {
 
 fn row(service: &Service, status: Option<&ServiceStatus>) -> Value {
     let (running, desired) = status.map_or((0, 0), |status| (status.running_tasks, status.desired_tasks));
-    let mode = match service.spec.mode {
-        Mode::Replicated { .. } => "replicated",
-        Mode::Global => "global",
-    };
     json!({
         "ID": service.id.as_str(),
         "Name": service.name(),
-        "Mode": mode,
+        "Mode": service.spec.mode.name(),
         "Replicas": format!("{running}/{desired}"),
         "Image": without_digest(&service.spec.task.container.image),
         "Ports": port::list(service.endpoint.mesh_ports()).join(", "),

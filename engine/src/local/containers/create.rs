@@ -133,7 +133,7 @@ impl UserContainers {
         spec.config.mounts.push(Mount {
             target,
             read_only,
-            kind: MountKind::Volume { name: Some(name), copy },
+            kind: MountKind::Volume { name: Some(name), copy, options: Default::default() },
         });
         Ok(())
     }

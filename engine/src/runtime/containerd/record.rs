@@ -31,6 +31,10 @@ pub(super) struct Record {
     pub open_stdin: bool,
     pub attachable: bool,
     pub log_limits: Option<Limits>,
+    #[serde(default)]
+    pub log_driver: String,
+    #[serde(default)]
+    pub log_options: std::collections::BTreeMap<String, String>,
     /// The settings of the image, for a user's container: it may be started again after the image was removed.
     pub image: Option<Value>,
     pub health: Option<HealthCheck>,
@@ -68,6 +72,8 @@ impl Record {
             open_stdin: config.open_stdin && config.attachable,
             attachable: config.attachable,
             log_limits: config.log_limits,
+            log_driver: config.log_driver.clone(),
+            log_options: config.log_options.clone(),
             exit: None,
             ..self
         }

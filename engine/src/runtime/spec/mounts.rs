@@ -106,7 +106,7 @@ fn mounted(mount: &Mount) -> Result<Option<Value>, Error> {
     match &mount.kind {
         MountKind::Volume { .. } => Ok(None),
         MountKind::Tmpfs(options) => Ok(Some(tmpfs(mount, options))),
-        MountKind::Bind { source, propagation, recursive } => {
+        MountKind::Bind { source, propagation, recursive, .. } => {
             if !source.is_absolute() {
                 let reason = format!("{} is not an absolute path", source.display());
                 return Err(Error::config("bind source", reason));
@@ -183,6 +183,7 @@ mod tests {
             source: "/nonexistent/x".into(),
             propagation: Default::default(),
             recursive: true,
+            options: Default::default(),
         };
         let bind = Mount { target: "/b".into(), read_only: true, kind };
         let error = all(&[bind]).unwrap_err();

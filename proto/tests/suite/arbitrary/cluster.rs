@@ -27,7 +27,7 @@ prop_compose! {
         raft in raft(),
         (heartbeat_period, node_cert_expiry) in (duration(), duration()),
         default_log_driver in option::of(driver()),
-        (auto_lock_managers, force_rotate) in any::<(bool, u64)>(),
+        (auto_lock_managers, allow_privileged, allow_devices, force_rotate) in any::<(bool, bool, bool, u64)>(),
         external in few((text(), few(any::<u8>())).prop_map(|(url, root)| ExternalCa { url, root })),
     ) -> ClusterSpec {
         ClusterSpec {
@@ -38,6 +38,7 @@ prop_compose! {
             ca: CaConfig { node_cert_expiry, external, force_rotate },
             default_log_driver,
             auto_lock_managers,
+            task_policy: TaskPolicy { allow_privileged, allow_devices },
         }
     }
 }

@@ -3,7 +3,7 @@ use proptest::prelude::*;
 use proto::model::*;
 use proto::wire;
 
-use super::part::{amount, annotations, few, id, map, meta, text, value};
+use super::part::{amount, annotations, few, generic_resource, id, map, meta, text, value};
 use super::task::attachment;
 
 prop_compose! {
@@ -66,6 +66,7 @@ prop_compose! {
         labels in map(text()),
         plugins in few((text(), text())),
         tls in option::of((few(any::<u8>()), few(any::<u8>()), few(any::<u8>()))),
+        generic_resources in few(generic_resource()),
     ) -> NodeDescription {
         let engine = EngineDescription { version, labels, plugins };
         let tls = tls.map(|(trust_root, issuer_subject, issuer_public_key)| TlsInfo {
@@ -73,7 +74,7 @@ prop_compose! {
             issuer_subject,
             issuer_public_key,
         });
-        NodeDescription { hostname, platform, nano_cpus, memory_bytes, engine, tls }
+        NodeDescription { hostname, platform, nano_cpus, memory_bytes, generic_resources, engine, tls }
     }
 }
 

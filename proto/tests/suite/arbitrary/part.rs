@@ -9,7 +9,7 @@ use ipnet::IpNet;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 use proptest::sample::select;
-use proto::model::{Annotations, Driver, Meta};
+use proto::model::{Annotations, Driver, GenericResource, Meta};
 
 /// Every value of an enum that the protocol has.
 pub fn value<W, M>() -> impl Strategy<Value = M>
@@ -61,6 +61,13 @@ pub fn address() -> impl Strategy<Value = IpAddr> {
 pub fn net() -> impl Strategy<Value = IpNet> {
     let mask = |addr: IpAddr| (Just(addr), 0..=if addr.is_ipv4() { 32 } else { 128u8 });
     address().prop_flat_map(mask).prop_map(|(addr, mask)| IpNet::new(addr, mask).unwrap())
+}
+
+pub fn generic_resource() -> impl Strategy<Value = GenericResource> {
+    prop_oneof![
+        (id(), text()).prop_map(|(kind, name)| GenericResource::Named { kind, name }),
+        (id(), amount()).prop_map(|(kind, count)| GenericResource::Discrete { kind, count }),
+    ]
 }
 
 prop_compose! {

@@ -1,5 +1,6 @@
 use std::sync::Arc;
 
+use proptest::collection::btree_map;
 use proptest::option;
 use proptest::prelude::*;
 use proto::model::*;
@@ -12,32 +13,77 @@ prop_compose! {
     pub fn service()(
         id in id(),
         meta in meta(),
-        spec in spec(),
+        spec in spec().boxed(),
         spec_version: u64,
-        previous_spec in option::of(spec()),
+        previous_spec in option::of(spec().boxed()),
         endpoint in endpoint(),
         update_status in option::of(update_status()),
+        job_status in option::of(job_status()),
+        rebalance_status in option::of(rebalance_status()),
     ) -> Service {
-        Service { id, meta, spec, spec_version, previous_spec, endpoint, update_status }
+        Service { id, meta, spec, spec_version, previous_spec, endpoint, update_status, job_status, rebalance_status }
     }
 }
 
 prop_compose! {
     fn spec()(
         annotations in annotations(),
-        task in task_spec(),
+        task in task_spec().boxed(),
         mode in mode(),
         update in update_config(),
         rollback in option::of(update_config()),
         endpoint in value::<wire::endpoint_spec::ResolutionMode, _>(),
         ports in few(port()),
+        schedule in option::of(schedule()),
+        rebalance_on_join: bool,
     ) -> Arc<ServiceSpec> {
-        Arc::new(ServiceSpec { annotations, task, mode, update, rollback, endpoint, ports })
+        Arc::new(ServiceSpec { annotations, task, mode, update, rollback, endpoint, ports, schedule, rebalance_on_join })
     }
 }
 
 fn mode() -> impl Strategy<Value = Mode> {
-    prop_oneof![Just(Mode::Global), any::<u64>().prop_map(|replicas| Mode::Replicated { replicas })]
+    prop_oneof![
+        Just(Mode::Global),
+        any::<u64>().prop_map(|replicas| Mode::Replicated { replicas }),
+        Just(Mode::GlobalJob),
+        any::<(u64, u64)>()
+            .prop_map(|(max_concurrent, completions)| Mode::ReplicatedJob { max_concurrent, completions }),
+    ]
+}
+
+prop_compose! {
+    fn schedule()(
+        (cron, timezone) in (text(), text()),
+        overlap in value::<wire::schedule::Overlap, _>(),
+        missed in value::<wire::schedule::Missed, _>(),
+    ) -> Schedule {
+        Schedule { cron, timezone, overlap, missed }
+    }
+}
+
+prop_compose! {
+    fn job_status()(
+        iteration: u64,
+        (started_at, scheduled_until) in (option::of(time()), option::of(time())),
+        state in value::<wire::job_status::State, _>(),
+        message in text(),
+    ) -> JobStatus {
+        JobStatus { iteration, started_at, state, message, scheduled_until }
+    }
+}
+
+prop_compose! {
+    fn rebalance_status()(started_at in time(), completed_at in option::of(time()), error in text()) -> RebalanceStatus {
+        RebalanceStatus { started_at, completed_at, error }
+    }
+}
+
+fn networks() -> impl Strategy<Value = (NetworkMode, Vec<AttachmentConfig>)> {
+    prop_oneof![
+        few(attachment_config()).prop_map(|networks| (NetworkMode::Attached, networks)),
+        Just((NetworkMode::Host, Vec::new())),
+        Just((NetworkMode::None, Vec::new())),
+    ]
 }
 
 prop_compose! {
@@ -47,7 +93,9 @@ prop_compose! {
         reservations in resources(),
         restart in restart(),
         placement in placement(),
-        networks in few(attachment_config()),
+        (network_mode, networks) in networks(),
+        generic_resources in btree_map(id(), amount(), 0..3),
+        (swap_bytes, swappiness) in (option::of(-1..i64::MAX), option::of(0..=100u8)),
         log_driver in option::of(driver()),
         force_update: u64,
     ) -> Arc<TaskSpec> {
@@ -60,6 +108,10 @@ prop_compose! {
             networks,
             log_driver,
             force_update,
+            generic_resources,
+            network_mode,
+            swap_bytes,
+            swappiness,
         })
     }
 }

@@ -3,14 +3,14 @@ use proptest::prelude::*;
 use proto::model::*;
 use proto::wire;
 
-use super::part::{annotations, driver, few, id, map, meta, net, text, time, value};
+use super::part::{annotations, driver, few, generic_resource, id, map, meta, net, text, time, value};
 use super::service::{endpoint, task_spec};
 
 prop_compose! {
     pub fn task()(
         id in id(),
         meta in meta(),
-        spec in task_spec(),
+        spec in task_spec().boxed(),
         spec_version: u64,
         (service, slot) in (id(), any::<u64>().prop_map(Slot)),
         node in option::of(id()),
@@ -19,6 +19,7 @@ prop_compose! {
         desired in value::<wire::TaskState, _>(),
         attachments in few(attachment()),
         (endpoint, log_driver) in (option::of(endpoint()), option::of(driver())),
+        (job_iteration, generic_resources) in (any::<u64>(), few(generic_resource())),
     ) -> Task {
         Task {
             id,
@@ -35,6 +36,8 @@ prop_compose! {
             attachments,
             endpoint,
             log_driver,
+            job_iteration,
+            generic_resources,
         }
     }
 }

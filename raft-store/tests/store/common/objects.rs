@@ -78,11 +78,15 @@ pub fn service(id: &str, networks: &[&str]) -> Service {
             rollback: None,
             endpoint: EndpointMode::Vip,
             ports: Vec::new(),
+            rebalance_on_join: false,
+            schedule: None,
         }),
         spec_version: 1,
         previous_spec: None,
         endpoint: Endpoint::default(),
         update_status: None,
+        job_status: None,
+        rebalance_status: None,
     }
 }
 
@@ -140,6 +144,8 @@ pub fn task(id: &str, service: &str, slot: u64) -> Task {
         attachments: Vec::new(),
         endpoint: None,
         log_driver: None,
+        generic_resources: Default::default(),
+        job_iteration: 0,
     }
 }
 

@@ -49,6 +49,7 @@ fn bind(field: &str, source: &str, options: Option<&wire::mount::BindOptions>) -
         source,
         propagation: convert_propagation(propagation),
         recursive: !options.nonrecursive,
+        options: Default::default(),
     })
 }
 
@@ -80,7 +81,11 @@ fn volume(
             ("subpath", !options.subpath.is_empty()),
         ],
     )?;
-    Ok(MountKind::Volume { name: (!source.is_empty()).then(|| source.to_owned()), copy: !options.nocopy })
+    Ok(MountKind::Volume {
+        name: (!source.is_empty()).then(|| source.to_owned()),
+        copy: !options.nocopy,
+        options: Default::default(),
+    })
 }
 
 fn tmpfs(field: &str, options: Option<&wire::mount::TmpfsOptions>) -> Result<MountKind, Error> {
@@ -117,7 +122,10 @@ mod tests {
         let MountKind::Bind { source, recursive: true, .. } = converted(bind).unwrap().kind else { panic!() };
         assert_eq!(source, Path::new("/d/2"));
         let volume = wire::Mount { r#type: Type::Volume.into(), target: "/x".into(), ..Default::default() };
-        assert_eq!(converted(volume).unwrap().kind, MountKind::Volume { name: None, copy: true });
+        assert_eq!(
+            converted(volume).unwrap().kind,
+            MountKind::Volume { name: None, copy: true, options: Default::default() }
+        );
     }
 
     #[test]

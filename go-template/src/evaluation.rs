@@ -26,6 +26,7 @@ struct Evaluation<'a> {
     variables: Vec<(&'a str, Value<'a>)>,
     output: String,
     steps: usize,
+    optional_fields: &'a [&'a str],
 }
 
 /// The flow of control after a node.
@@ -36,10 +37,10 @@ enum Flow {
     Continue,
 }
 
-pub fn render(nodes: &[Node], object: &Json) -> Result<String> {
+pub fn render(nodes: &[Node], object: &Json, optional_fields: &[&str]) -> Result<String> {
     let object = Cow::Borrowed(object);
     let variables = vec![("", object.clone())];
-    let mut evaluation = Evaluation { variables, output: String::new(), steps: 0 };
+    let mut evaluation = Evaluation { variables, output: String::new(), steps: 0, optional_fields };
     evaluation.run(nodes, &object)?;
     Ok(evaluation.output)
 }
@@ -188,7 +189,7 @@ impl<'a> Evaluation<'a> {
             Operand::Field(object, names) => {
                 let (mut value, mut parent) = (self.operand(object, dot)?, "");
                 for name in names {
-                    value = field(value, parent, name)?;
+                    value = field(value, parent, name, self.optional_fields)?;
                     parent = name;
                 }
                 Ok(value)
@@ -246,10 +247,14 @@ fn key(key: impl Into<Json>) -> Value<'static> {
 }
 
 /// `parent` is the field that has `object` as its value, if the template names it in the same operand.
-fn field<'a>(object: Value<'a>, parent: &str, name: &str) -> Result<Value<'a>> {
+fn field<'a>(object: Value<'a>, parent: &str, name: &str, optional: &[&str]) -> Result<Value<'a>> {
     match object {
-        Cow::Borrowed(object) => Ok(find_field(object, parent, name)?.map(Cow::Borrowed).unwrap_or_default()),
-        Cow::Owned(object) => Ok(Cow::Owned(find_field(&object, parent, name)?.cloned().unwrap_or_default())),
+        Cow::Borrowed(object) => {
+            Ok(find_field(object, parent, name, optional)?.map(Cow::Borrowed).unwrap_or_default())
+        }
+        Cow::Owned(object) => {
+            Ok(Cow::Owned(find_field(&object, parent, name, optional)?.cloned().unwrap_or_default()))
+        }
     }
 }
 
@@ -262,7 +267,7 @@ fn is_map(fields: &Map<String, Json>, parent: &str) -> bool {
 
 /// Finds a field by its name, also in other upper and lower case, since Docker has both `ID` and `Id`. Returns none if
 /// it is left out because it is empty.
-fn find_field<'a>(object: &'a Json, parent: &str, name: &str) -> Result<Option<&'a Json>> {
+fn find_field<'a>(object: &'a Json, parent: &str, name: &str, optional: &[&str]) -> Result<Option<&'a Json>> {
     let Some(fields) = object.as_object() else {
         ensure!(object.is_null(), "{object} has no field {name:?}");
         return Ok(None);
@@ -272,7 +277,7 @@ fn find_field<'a>(object: &'a Json, parent: &str, name: &str) -> Result<Option<&
     }
     let similar = || fields.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value);
     let found = fields.get(name).or_else(similar);
-    if found.is_none() && !docker_json::OMITTED_IF_EMPTY.contains(&name) {
+    if found.is_none() && !optional.contains(&name) {
         let known: Vec<&str> = fields.keys().take(MAX_LISTED_FIELDS).map(String::as_str).collect();
         bail!("there is no field {name:?}; there are {}", known.join(", "));
     }

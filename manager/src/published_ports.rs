@@ -3,6 +3,8 @@
 //! So the answer to a request has the ports that were chosen, and a service with a port that is not free is never made.
 //! If two managers take the same port at once, the store refuses the second, which then sees the first.
 
+pub(crate) mod ingress;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::model::{
@@ -11,20 +13,19 @@ use proto::model::{
 };
 use raft_store::{Tables, Transaction};
 
-use crate::api::ingress;
 use crate::error::Error;
 use crate::placement;
 use crate::validate::port_refusal as refusal;
 
 /// The choices of one attempt to write a service. They are the same on each manager that repeats the request.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Attempt {
+pub(crate) struct Attempt {
     pub id: u128,
     pub is_first: bool,
 }
 
 /// Returns the service's endpoint for `spec`. `current` is the service before an update.
-pub(super) fn publish(
+pub(crate) fn publish(
     tx: &mut Transaction,
     id: &ServiceId,
     spec: &ServiceSpec,
@@ -52,7 +53,7 @@ pub(super) fn publish(
 fn replicas(spec: &ServiceSpec) -> u64 {
     match spec.mode {
         Mode::Replicated { replicas } => replicas,
-        Mode::Global => 1,
+        Mode::Global | Mode::ReplicatedJob { .. } | Mode::GlobalJob => 1,
     }
 }
 

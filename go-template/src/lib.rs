@@ -17,6 +17,7 @@ use node::{Node, Operand, Pipeline};
 pub struct Template {
     text: String,
     nodes: Vec<Node>,
+    optional_fields: &'static [&'static str],
 }
 
 impl Template {
@@ -24,7 +25,13 @@ impl Template {
     pub fn parse(text: &str) -> Result<Self> {
         let text = text.replace("\\t", "\t").replace("\\n", "\n");
         let nodes = parser::parse(&text).with_context(|| format!("--format {text:?}"))?;
-        Ok(Self { text, nodes })
+        Ok(Self { text, nodes, optional_fields: &[] })
+    }
+
+    /// An object may lack these fields, which are empty then. Any other field that it lacks is an error.
+    #[must_use]
+    pub fn with_optional_fields(self, optional_fields: &'static [&'static str]) -> Self {
+        Self { optional_fields, ..self }
     }
 
     /// Returns whether the template is the same text for all objects.
@@ -33,7 +40,8 @@ impl Template {
     }
 
     pub fn render(&self, object: &Value) -> Result<String> {
-        evaluation::render(&self.nodes, object).with_context(|| format!("--format {:?}", self.text))
+        evaluation::render(&self.nodes, object, self.optional_fields)
+            .with_context(|| format!("--format {:?}", self.text))
     }
 
     /// Renders the template with the titles of fields instead of their values.
@@ -89,7 +97,7 @@ mod tests {
             "Nodes": [{ "Name": "h1", "Leader": true }, { "Name": "h2", "Leader": false }],
             "Id2": null,
         });
-        Template::parse(template)?.render(&object)
+        Template::parse(template)?.with_optional_fields(&["Ports", "UpdateStatus"]).render(&object)
     }
 
     #[test]

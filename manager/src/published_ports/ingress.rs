@@ -10,7 +10,7 @@ use crate::validate::port_refusal;
 const DEFAULT_NAME: &str = "ingress";
 
 /// Returns the ingress network, which is created with the id `new` if there is none. `needed_by` is named in an error.
-pub(super) fn find_or_create(
+pub(crate) fn find_or_create(
     tx: &mut Transaction,
     new: NetworkId,
     needed_by: &PortConfig,
@@ -39,7 +39,7 @@ pub(super) fn find_or_create(
 }
 
 /// A manager of the first release could not read ports or an ingress network from the log. The error is the reason.
-pub(super) fn check_versions(tables: &Tables) -> Result<(), String> {
+pub(crate) fn check_versions(tables: &Tables) -> Result<(), String> {
     match tables.nodes().find(|node| node.manager.is_some() && !node.can_publish_ports()) {
         Some(node) => Err(format!(
             "manager {} runs a version without published ports: upgrade it first",
@@ -50,7 +50,7 @@ pub(super) fn check_versions(tables: &Tables) -> Result<(), String> {
 }
 
 /// Each node gets routes to the subnets of the ingress network, so these must not be in use there.
-pub(super) fn check_new(tables: &Tables, spec: &NetworkSpec) -> Result<(), Error> {
+pub(crate) fn check_new(tables: &Tables, spec: &NetworkSpec) -> Result<(), Error> {
     check_versions(tables).map_err(|reason| Error::invalid("spec.ingress", true, reason))?;
     for (i, subnet) in spec.ipam.iter().map(|config| config.subnet).enumerate() {
         for node in tables.nodes() {

@@ -1,0 +1,1 @@
+//! Deletes the retired versions of secrets and configs that nothing needs any more.

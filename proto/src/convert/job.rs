@@ -1,0 +1,57 @@
+//! Converts the status and the schedule of jobs.
+
+use super::Error;
+use super::enums::enum_in;
+use super::scalar::{time_in, time_out, version_in, version_out};
+use crate::model::{JobStatus, Schedule};
+use crate::wire;
+
+impl TryFrom<wire::JobStatus> for JobStatus {
+    type Error = Error;
+
+    fn try_from(status: wire::JobStatus) -> Result<Self, Error> {
+        Ok(Self {
+            iteration: version_in(status.job_iteration),
+            started_at: time_in("last_execution", status.last_execution)?,
+            state: enum_in::<wire::job_status::State, _>("state", status.state)?,
+            message: status.message,
+            scheduled_until: time_in("scheduled_until", status.scheduled_until)?,
+        })
+    }
+}
+
+impl From<&JobStatus> for wire::JobStatus {
+    fn from(status: &JobStatus) -> Self {
+        Self {
+            job_iteration: version_out(status.iteration),
+            last_execution: status.started_at.and_then(time_out),
+            state: wire::job_status::State::from(status.state).into(),
+            message: status.message.clone(),
+            scheduled_until: status.scheduled_until.and_then(time_out),
+        }
+    }
+}
+
+impl TryFrom<wire::Schedule> for Schedule {
+    type Error = Error;
+
+    fn try_from(schedule: wire::Schedule) -> Result<Self, Error> {
+        Ok(Self {
+            cron: schedule.cron,
+            timezone: schedule.timezone,
+            overlap: enum_in::<wire::schedule::Overlap, _>("overlap", schedule.overlap)?,
+            missed: enum_in::<wire::schedule::Missed, _>("missed", schedule.missed)?,
+        })
+    }
+}
+
+impl From<&Schedule> for wire::Schedule {
+    fn from(schedule: &Schedule) -> Self {
+        Self {
+            cron: schedule.cron.clone(),
+            timezone: schedule.timezone.clone(),
+            overlap: wire::schedule::Overlap::from(schedule.overlap).into(),
+            missed: wire::schedule::Missed::from(schedule.missed).into(),
+        }
+    }
+}
