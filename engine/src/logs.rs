@@ -1,28 +1,39 @@
-//! The output of containers, as files on disk.
+//! The output of containers, as files on disk and at the destinations of log drivers. See `docs/logs.md`.
 //!
 //! For each container, a process `swarm-logger` writes the files (see [`writer`]), in the format of Docker's
 //! `json-file` driver. It ends with the container, and holds a lock on another file as long as it runs. So readers know
 //! when the output is complete.
 
+mod attributes;
+mod changes;
 mod files;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
+mod lines;
 pub mod live;
+mod origin;
 pub mod program;
 mod reader;
 pub(crate) mod record;
+pub(crate) mod remote;
+mod tail;
 pub mod timestamp;
 pub mod writer;
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
-use futures_util::StreamExt;
-use futures_util::stream::BoxStream;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, TryStreamExt};
+use proto::log_driver::LogConfig;
+use tokio::task::JoinHandle;
 
+pub use attributes::attributes;
+use changes::Changes;
+pub use origin::Origin;
 use reader::{ReadResult, Reader};
-
-/// The pause between the checks of a reader that follows the output.
-const POLL: Duration = Duration::from_millis(100);
 
 /// The lines of both streams, in the order in which they were written.
 pub type LogStream = BoxStream<'static, io::Result<LogLine>>;
@@ -64,50 +75,73 @@ impl Default for LogQuery {
 }
 
 impl LogQuery {
-    fn wants(&self, line: &LogLine) -> bool {
-        let source = match line.source {
+    fn wants(&self, source: LogSource, time: SystemTime) -> bool {
+        let is_selected = match source {
             LogSource::Stdout => self.stdout,
             LogSource::Stderr => self.stderr,
         };
-        source
-            && self.since.is_none_or(|since| line.time >= since)
-            && self.until.is_none_or(|until| line.time <= until)
+        is_selected
+            && self.since.is_none_or(|since| time >= since)
+            && self.until.is_none_or(|until| time <= until)
     }
 }
 
+impl LogSource {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Stdout => "stdout",
+            Self::Stderr => "stderr",
+        }
+    }
+}
+
+/// Reads a log driver and its options like [`LogConfig::parse`], and checks the regular expressions as well.
+pub fn config(driver: &str, options: &BTreeMap<String, String>) -> Result<LogConfig, proto::convert::Error> {
+    let config = LogConfig::parse(driver, options)?;
+    if config.files.is_some() || config.remote.is_some() {
+        attributes::check(options)?;
+    }
+    Ok(config)
+}
+
 /// Reads the output in `directory`. A follower waits for the first output as long as `expected` says that it may come.
+/// That may change only along with an entry of the directory's parent.
 pub fn read(
     directory: PathBuf,
     query: LogQuery,
     expected: impl Fn() -> bool + Send + Sync + 'static,
 ) -> LogStream {
-    async_stream::try_stream! {
+    let batches: BoxStream<'static, io::Result<Vec<LogLine>>> = async_stream::try_stream! {
         let (is_follower, until) = (query.follow, query.until);
-        let mut reader = Reader::new(directory, query);
+        let mut changes = Changes::new(directory.clone());
+        let mut next = start_reading(Reader::new(directory, query));
         loop {
-            let is_over = until.is_some_and(|until| until < SystemTime::now());
-            let result;
-            (reader, result) = blocking(reader).await?;
+            let (reader, result) = next.await.map_err(io::Error::other)??;
             match result {
                 ReadResult::Lines(lines) => {
-                    for line in lines {
-                        yield line;
-                    }
+                    // The next part is read while the caller works on this one.
+                    next = start_reading(reader);
+                    yield lines;
+                    continue;
                 }
-                ReadResult::Idle | ReadResult::Absent if is_over => break,
-                ReadResult::Idle => tokio::time::sleep(POLL).await,
-                ReadResult::Absent if is_follower && expected() => tokio::time::sleep(POLL).await,
+                ReadResult::Idle => {}
+                ReadResult::Absent if is_follower && expected() => {}
                 ReadResult::Absent | ReadResult::End => break,
             }
+            match until {
+                Some(until) => {
+                    let left = until.duration_since(SystemTime::now()).unwrap_or_default();
+                    let _ = tokio::time::timeout(left, changes.next()).await;
+                }
+                None => changes.next().await,
+            }
+            next = start_reading(reader);
         }
     }
-    .boxed()
+    .boxed();
+    batches.map_ok(|lines| stream::iter(lines).map(io::Result::Ok)).try_flatten().boxed()
 }
 
-async fn blocking(mut reader: Reader) -> io::Result<(Reader, ReadResult)> {
-    let result = tokio::task::spawn_blocking(move || {
-        let result = reader.read()?;
-        Ok((reader, result))
-    });
-    result.await.map_err(io::Error::other)?
+fn start_reading(mut reader: Reader) -> JoinHandle<io::Result<(Reader, ReadResult)>> {
+    tokio::task::spawn_blocking(move || reader.read().map(|result| (reader, result)))
 }

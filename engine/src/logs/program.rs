@@ -1,5 +1,5 @@
-//! The program `swarm-logger`, which saves the output of one container and passes it to attached clients. It ends with the
-//! container.
+//! The program `swarm-logger`, which saves the output of one container and passes it to attached clients and to the
+//! destination of its log driver. It ends with the container.
 //!
 //! Usually containerd's shim starts it. The shim passes the container's pipes as descriptors 3 and 4, and waits for a byte on
 //! descriptor 5. The settings are arguments of the form `key value`, which the shim takes from the query of the `binary://`
@@ -12,14 +12,16 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::signal::{SigSet, Signal};
 use parking_lot::Mutex;
 
-use super::LogSource;
 use super::live::Broadcast;
-use super::writer::{Limits, Writer, pump};
+use super::remote::{self, Forwarder};
+use super::writer::{Limits, Writer};
+use super::{LogSource, files, lines};
 
 const STDOUT: &str = "/proc/self/fd/3";
 const STDERR: &str = "/proc/self/fd/4";
@@ -31,6 +33,11 @@ const STACK_BYTES: usize = 128 << 10;
 struct Settings {
     directory: PathBuf,
     limits: Limits,
+    compress: bool,
+    /// No files are written.
+    discard: bool,
+    /// The file with the [`remote::Settings`]. They may have values of variables, which arguments would show to all users.
+    remote: Option<PathBuf>,
     /// The directory of the socket for attached clients.
     attach: Option<PathBuf>,
     /// The named pipes of the output, in place of the shim's descriptors.
@@ -59,7 +66,7 @@ fn run() -> io::Result<()> {
     // The descriptors are opened again by their path, since only unsafe code can take them over by number.
     let stdout = open_pipe(settings.stdout.as_deref().unwrap_or(STDOUT.as_ref()))?;
     let stderr = open_pipe(settings.stderr.as_deref().unwrap_or(STDERR.as_ref()))?;
-    let writer = Mutex::new(Writer::open(&settings.directory, settings.limits)?);
+    let output = Output::open(&settings)?;
     let thread = || std::thread::Builder::new().stack_size(STACK_BYTES);
     let broadcast = settings.attach.as_deref().map(Broadcast::bind).transpose()?.map(Arc::new);
     if let Some(broadcast) = broadcast.clone() {
@@ -69,7 +76,9 @@ fn run() -> io::Result<()> {
         Some(_) => io::stdout().write_all(b"\n")?,
         None => File::options().write(true).open(READY)?.write_all(b"1")?,
     }
-    let copy = |source, pipe| pump(source, Tee { source, pipe, broadcast: broadcast.as_deref() }, &writer);
+    let copy = |source, pipe| {
+        lines::pump(Tee { source, pipe, broadcast: broadcast.as_deref() }, |text| output.write(source, text));
+    };
     std::thread::scope(|scope| {
         if !settings.has_terminal {
             thread().spawn_scoped(scope, || copy(LogSource::Stderr, stderr))?;
@@ -78,7 +87,56 @@ fn run() -> io::Result<()> {
         io::Result::Ok(())
     })?;
     broadcast.iter().for_each(|broadcast| broadcast.end());
+    output.finish();
     Ok(())
+}
+
+/// The files and the destination.
+struct Output {
+    /// `None` if no files are written, or no more.
+    writer: Arc<Mutex<Option<Writer>>>,
+    forwarder: Option<Forwarder>,
+    /// Readers wait for the end of the container, also if it has no files.
+    _lock: files::Lock,
+}
+
+impl Output {
+    fn open(settings: &Settings) -> io::Result<Self> {
+        let lock = files::Lock::acquire(&settings.directory)?;
+        let open = || Writer::open(&settings.directory, settings.limits, settings.compress);
+        let writer = Arc::new(Mutex::new((!settings.discard).then(open).transpose()?));
+        let forwarder = settings.remote.as_deref().and_then(|path| {
+            let shared = writer.clone();
+            let report: remote::Report = Arc::new(move |line: &str| {
+                if let Some(writer) = shared.lock().as_mut() {
+                    writer.write(LogSource::Stderr, SystemTime::now(), line.as_bytes());
+                }
+            });
+            let started = remote::Settings::load(path).and_then(|remote| remote.start(report.clone()));
+            // The container would die of its next write if the logger ended.
+            started.map_err(|error| report(&format!("swarm-logger: no output is sent: {error}\n"))).ok()
+        });
+        Ok(Self { writer, forwarder, _lock: lock })
+    }
+
+    fn write(&self, source: LogSource, text: &[u8]) {
+        // The time is taken under the lock, so that the lines of both streams are in the order of their times.
+        let mut writer = self.writer.lock();
+        let time = SystemTime::now();
+        if let Some(writer) = writer.as_mut() {
+            writer.write(source, time, text);
+        }
+        if let Some(forwarder) = &self.forwarder {
+            forwarder.push(source, time, text);
+        }
+    }
+
+    fn finish(self) {
+        if let Some(forwarder) = self.forwarder {
+            forwarder.finish();
+        }
+        drop(self.writer.lock().take());
+    }
 }
 
 /// Does not wait for a writer, which may have ended already.
@@ -113,7 +171,10 @@ fn settings(mut arguments: impl Iterator<Item = String>) -> io::Result<Settings>
         match key.as_str() {
             "dir" => settings.directory = value.into(),
             "max-size" => settings.limits.max_bytes = number()?,
-            "max-file" => settings.limits.max_files = usize::try_from(number()?).unwrap_or(1).max(1),
+            "max-file" => settings.limits.max_files = usize::try_from(number()?).unwrap_or(usize::MAX).max(1),
+            "compress" => settings.compress = value == "true",
+            "discard" => settings.discard = value == "true",
+            "remote" => settings.remote = Some(value.into()),
             "attach" => settings.attach = Some(value.into()),
             "stdout" => settings.stdout = Some(value.into()),
             "stderr" => settings.stderr = Some(value.into()),

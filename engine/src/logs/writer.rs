@@ -1,23 +1,20 @@
-//! Splits the output of a container into lines, writes them to files, and rotates the files.
+//! Writes the lines of a container to files, and rotates the files.
 //!
 //! This runs in a separate process (`swarm-logger`), so that output is saved while swarmd does not run. If output
 //! cannot be written, it is lost. The container's pipes are read all the same, since the container would block
 //! otherwise.
 
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::thread::JoinHandle;
 use std::time::SystemTime;
 
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::{LogSource, files, record};
-
-/// Longer lines are split, as in Docker.
-const LINE_BYTES: usize = 16 << 10;
-const READ_BYTES: usize = 32 << 10;
+use super::record::Encoder;
+use super::{LogSource, files, lines};
 
 /// Limits how much output is kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,28 +32,40 @@ impl Default for Limits {
 }
 
 #[derive(Debug)]
-pub struct Writer {
+pub(super) struct Writer {
     directory: PathBuf,
     limits: Limits,
+    compress: bool,
     file: File,
     bytes: u64,
     /// The last write has failed, perhaps in the middle of a record.
     is_cut: bool,
-    /// The lock is held as long as the writer exists, so that readers notice its end.
-    _lock: File,
+    /// The thread that compresses the file which was rotated last.
+    compression: Option<JoinHandle<io::Result<()>>>,
 }
 
 impl Writer {
-    pub fn open(directory: &Path, limits: Limits) -> io::Result<Self> {
-        std::fs::create_dir_all(directory)?;
-        let lock = File::options().create(true).append(true).open(files::lock(directory))?;
-        lock.lock()?;
+    /// The caller holds the directory's [`files::Lock`].
+    pub(super) fn open(directory: &Path, limits: Limits, compress: bool) -> io::Result<Self> {
         let file = append(&files::current(directory))?;
         let bytes = file.metadata()?.len();
         // The machine may have failed while an earlier run of the container wrote a record.
         let mut last = [0];
         let is_cut = bytes > 0 && file.read_exact_at(&mut last, bytes - 1).is_ok() && last != *b"\n";
-        Ok(Self { directory: directory.to_owned(), limits, file, bytes, is_cut, _lock: lock })
+        Ok(Self { directory: directory.to_owned(), limits, compress, file, bytes, is_cut, compression: None })
+    }
+
+    /// Writes a record for each of the [`lines::split`] of `text`.
+    pub(super) fn write(&mut self, source: LogSource, time: SystemTime, text: &[u8]) {
+        let (encoder, mut records) = (Encoder::new(source, time), Vec::with_capacity(2 * text.len() + 128));
+        lines::split(text).for_each(|line| encoder.encode(line, &mut records));
+        // Output that cannot be written is lost: see the head of the module.
+        let _ = self.append(&records);
+    }
+
+    #[cfg(test)]
+    pub(super) fn copy(&mut self, source: LogSource, output: &[u8]) {
+        lines::pump(output, |text| self.write(source, SystemTime::now(), text));
     }
 
     /// Appends complete records, and rotates the file when no more fit.
@@ -70,14 +79,14 @@ impl Writer {
             // A record that is larger than the limit gets its own file.
             let (now, later) = records.split_at(if fit > 0 { fit } else { first(records) });
             self.bytes += now.len() as u64;
-            self.write(now)?;
+            self.write_records(now)?;
             records = later;
         }
         Ok(())
     }
 
     /// Begins a new line after a failure. Otherwise readers could not read the next record either.
-    fn write(&mut self, records: &[u8]) -> io::Result<()> {
+    fn write_records(&mut self, records: &[u8]) -> io::Result<()> {
         if std::mem::replace(&mut self.is_cut, true) {
             self.file.write_all(b"\n")?;
         }
@@ -87,27 +96,29 @@ impl Writer {
     }
 
     fn rotate(&mut self) -> io::Result<()> {
-        let (directory, current) = (&self.directory, files::current(&self.directory));
-        for number in (1..self.limits.max_files.saturating_sub(1)).rev() {
-            let from = files::rotated(directory, number);
-            match std::fs::rename(from, files::rotated(directory, number + 1)) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                _ => {}
-            }
-        }
-        let away = match self.limits.max_files {
-            0 | 1 => std::fs::remove_file(&current),
-            _ => std::fs::rename(&current, files::rotated(directory, 1)),
-        };
-        // The file may be missing, if a user has removed it or an earlier rotation has failed.
-        if let Err(error) = away
-            && error.kind() != io::ErrorKind::NotFound
-        {
-            return Err(error);
-        }
-        self.file = append(&current)?;
+        self.finish_compression();
+        let kept = self.limits.max_files.saturating_sub(1);
+        let names = files::hold_names(&self.directory, File::try_lock);
+        files::shift(&self.directory, kept)?;
+        self.file = append(&files::current(&self.directory))?;
         self.bytes = 0;
+        drop(names);
+        if self.compress && kept > 0 {
+            let directory = self.directory.clone();
+            self.compression = std::thread::Builder::new().spawn(move || files::compress(&directory)).ok();
+        }
         Ok(())
+    }
+
+    fn finish_compression(&mut self) {
+        // After a failure the file stays as it is, and readers take both forms.
+        let _ = self.compression.take().map(JoinHandle::join);
+    }
+}
+
+impl Drop for Writer {
+    fn drop(&mut self) {
+        self.finish_compression();
     }
 }
 
@@ -126,69 +137,28 @@ fn append(path: &Path) -> io::Result<File> {
     File::options().create(true).read(true).append(true).open(path)
 }
 
-/// Writes everything from `input` until it ends.
-pub fn pump(source: LogSource, mut input: impl Read, writer: &Mutex<Writer>) {
-    let (mut buffer, mut line, mut records) = (vec![0; READ_BYTES], Vec::new(), Vec::new());
-    loop {
-        let length = match input.read(&mut buffer) {
-            Ok(0) => break,
-            Ok(length) => length,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(_) => break,
-        };
-        let time = SystemTime::now();
-        split(&buffer[..length], &mut line, |line| record::format(source, line, time, &mut records));
-        write(writer, &mut records);
-    }
-    if !line.is_empty() {
-        record::format(source, &line, SystemTime::now(), &mut records);
-        write(writer, &mut records);
-    }
-}
-
-fn write(writer: &Mutex<Writer>, records: &mut Vec<u8>) {
-    if !records.is_empty() {
-        // Output that cannot be written is lost: see the head of the module.
-        let _ = writer.lock().append(records);
-        records.clear();
-    }
-}
-
-/// Calls `emit` for each complete line and each full part of a long line. The rest stays in `line`.
-fn split(mut data: &[u8], line: &mut Vec<u8>, mut emit: impl FnMut(&[u8])) {
-    while !data.is_empty() {
-        let room = LINE_BYTES - line.len();
-        let newline = data.iter().take(room).position(|byte| *byte == b'\n');
-        let length = newline.map_or(room.min(data.len()), |index| index + 1);
-        let (taken, rest) = data.split_at(length);
-        line.extend(taken);
-        data = rest;
-        if newline.is_some() || line.len() == LINE_BYTES {
-            emit(line);
-            line.clear();
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::io::Read;
+
     use super::*;
-    use crate::logs::LogLine;
+    use crate::logs::lines::{LINE_BYTES, READ_BYTES};
+    use crate::logs::{LogLine, record};
 
     fn lines(directory: &Path) -> Vec<LogLine> {
         let mut opened = files::open_all(directory).unwrap();
         opened.reverse();
         let mut text = Vec::new();
         for mut opened in opened {
-            opened.file.read_to_end(&mut text).unwrap();
+            opened.read_to_end(&mut text).unwrap();
         }
         text.split(|byte| *byte == b'\n').filter_map(record::parse).collect()
     }
 
     fn written(output: &[u8], limits: Limits) -> (tempfile::TempDir, Vec<LogLine>) {
         let directory = tempfile::tempdir().unwrap();
-        let writer = Mutex::new(Writer::open(directory.path(), limits).unwrap());
-        pump(LogSource::Stdout, output, &writer);
+        let mut writer = Writer::open(directory.path(), limits, false).unwrap();
+        writer.copy(LogSource::Stdout, output);
         let lines = lines(directory.path());
         (directory, lines)
     }
@@ -208,12 +178,12 @@ mod tests {
         let output: Vec<u8> = (0..1000).flat_map(|number| format!("line {number}\n").into_bytes()).collect();
         let directory = tempfile::tempdir().unwrap();
         let limits = Limits { max_bytes: 4000, max_files: 3 };
-        let writer = Mutex::new(Writer::open(directory.path(), limits).unwrap());
+        let mut writer = Writer::open(directory.path(), limits, false).unwrap();
         for line in output.split_inclusive(|byte| *byte == b'\n') {
-            pump(LogSource::Stderr, line, &writer);
+            writer.copy(LogSource::Stderr, line);
         }
         let names = std::fs::read_dir(directory.path()).unwrap().count();
-        assert_eq!(names, 4, "three files and the lock");
+        assert_eq!(names, 3);
         let lines = lines(directory.path());
         assert!((80..200).contains(&lines.len()), "{}", lines.len());
         assert_eq!(lines.last().unwrap().data, b"line 999\n");
@@ -222,14 +192,34 @@ mod tests {
     }
 
     #[test]
+    fn rotated_files_are_compressed_and_counted() {
+        let names = |max_files| {
+            let directory = tempfile::tempdir().unwrap();
+            let mut writer =
+                Writer::open(directory.path(), Limits { max_bytes: 1, max_files }, true).unwrap();
+            writer.copy(LogSource::Stdout, b"1\n2\n3\n4\n");
+            drop(writer);
+            let entries = std::fs::read_dir(&directory).unwrap();
+            let mut names =
+                Vec::from_iter(entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()));
+            names.sort();
+            let text = lines(directory.path()).into_iter().flat_map(|line| line.data).collect();
+            format!("{}: {}", names.join(" "), String::from_utf8(text).unwrap())
+        };
+        assert_eq!(names(1), "json.log: 4\n");
+        assert_eq!(names(2), "json.log json.log.1.gz: 3\n4\n");
+        assert_eq!(names(usize::MAX), "json.log json.log.1.gz json.log.2.gz json.log.3.gz: 1\n2\n3\n4\n");
+    }
+
+    #[test]
     fn output_is_written_again_after_the_file_was_removed() {
         for max_files in [1, 3] {
             let directory = tempfile::tempdir().unwrap();
             let limits = Limits { max_bytes: 1000, max_files };
-            let writer = Mutex::new(Writer::open(directory.path(), limits).unwrap());
-            pump(LogSource::Stdout, &b"first\n"[..], &writer);
+            let mut writer = Writer::open(directory.path(), limits, false).unwrap();
+            writer.copy(LogSource::Stdout, b"first\n");
             std::fs::remove_file(files::current(directory.path())).unwrap();
-            pump(LogSource::Stdout, &b"more\n".repeat(100)[..], &writer);
+            writer.copy(LogSource::Stdout, &b"more\n".repeat(100));
             assert_eq!(lines(directory.path()).last().unwrap().data, b"more\n");
         }
     }
@@ -237,14 +227,14 @@ mod tests {
     #[test]
     fn output_is_readable_again_after_a_record_was_cut_off() {
         let directory = tempfile::tempdir().unwrap();
-        let writer = Mutex::new(Writer::open(directory.path(), Limits::default()).unwrap());
-        pump(LogSource::Stdout, &b"before\n"[..], &writer);
+        let mut writer = Writer::open(directory.path(), Limits::default(), false).unwrap();
+        writer.copy(LogSource::Stdout, b"before\n");
         let full = File::options().write(true).open("/dev/full").unwrap();
-        let file = std::mem::replace(&mut writer.lock().file, full);
-        pump(LogSource::Stdout, &b"lost\n"[..], &writer);
-        writer.lock().file = file;
+        let file = std::mem::replace(&mut writer.file, full);
+        writer.copy(LogSource::Stdout, b"lost\n");
+        writer.file = file;
         append(&files::current(directory.path())).unwrap().write_all(b"{\"log\":\"lo").unwrap();
-        pump(LogSource::Stdout, &b"after\n"[..], &writer);
+        writer.copy(LogSource::Stdout, b"after\n");
         let lines: Vec<_> = lines(directory.path()).into_iter().map(|line| line.data).collect();
         assert_eq!(lines, [&b"before\n"[..], b"after\n"]);
     }

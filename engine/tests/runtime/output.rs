@@ -1,9 +1,15 @@
 //! The output of containers: both streams, rotation, and readers that follow it.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use engine::logs::writer::Limits;
 use engine::logs::{LogQuery, LogSource};
-use engine::runtime::Runtime;
+use engine::runtime::{ContainerConfig, Runtime};
 use futures_util::StreamExt;
+use futures_util::future::join;
+use proto::model::Sensitive;
+use tokio::io::AsyncReadExt;
 
 use crate::node::{Node, within_limit};
 
@@ -62,4 +68,74 @@ async fn a_terminal_merges_both_streams() {
     let output = node.stdout_of(&config).await;
     assert_eq!(output, "terminal\r\nerr\r\n");
     node.runtime().shutdown().await;
+}
+
+fn with_driver(config: ContainerConfig, driver: &str, options: &[(&str, &str)]) -> ContainerConfig {
+    let log_options = options.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+    ContainerConfig { log_driver: driver.to_owned(), log_options, ..config }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_remote_driver_sends_the_output_and_keeps_the_files() {
+    let node = Node::start().await;
+    let runtime = node.runtime();
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = format!("tcp://{}", listener.local_addr().unwrap());
+    let options = [("gelf-address", &*address), ("tag", "{{.Name}}/{{.ImageID}}"), ("env-regex", "^APP_")];
+    let mut config = with_driver(node.script("gelf", "seq 5000"), "gelf", &options);
+    config.env = vec!["APP_TIER=front".to_owned()];
+    config.secret_env.insert("APP_PASSWORD".to_owned(), Arc::new(Sensitive::new(b"pw-17".to_vec())));
+    runtime.create(&config).await.unwrap();
+    runtime.save_names(&config, "web", "plain", "sha256:0123456789abcdef").unwrap();
+    runtime.start("gelf").await.unwrap();
+    let mut sent = String::new();
+    let (mut stream, _) = within_limit(listener.accept()).await.unwrap();
+    // The shim ends the logger's pipes only when the task is removed.
+    let (read, exit) = within_limit(join(stream.read_to_string(&mut sent), runtime.wait("gelf"))).await;
+    assert!(read.is_ok() && exit.is_ok());
+    let messages = sent.split_terminator('\0').map(|json| serde_json::from_str(json).unwrap());
+    let messages: Vec<serde_json::Value> = messages.collect();
+    assert_eq!((messages.len(), node.output("gelf").await.len()), (5000, 5000));
+    let fields =
+        ["short_message", "_tag", "_APP_TIER", "_container_id"].map(|name| messages[4999][name].clone());
+    assert_eq!(fields, ["5000", "web/0123456789ab", "front", "gelf"]);
+    assert!(!sent.contains("pw-17"));
+
+    let address = format!("unix://{}/away", node.place.root.display());
+    let away = with_driver(node.script("away", "seq 3"), "syslog", &[("syslog-address", &address)]);
+    let (exit, lines) = node.run(&away).await;
+    let report = String::from_utf8_lossy(&lines[3].data);
+    assert!(
+        exit.code == 0 && report.starts_with(&format!("swarm-logger: 3 lines were not sent to {address}"))
+    );
+    runtime.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_container_has_its_own_limits_or_no_files() {
+    let node = Node::start().await;
+    let runtime = node.runtime();
+    let names = |id: &str| {
+        let entries = std::fs::read_dir(node.config.data_root.join(format!("containers/{id}/log"))).unwrap();
+        BTreeSet::from_iter(entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()))
+    };
+    let small =
+        with_driver(node.script("small", "seq 1000"), "local", &[("max-size", "10k"), ("max-file", "2")]);
+    let (_, lines) = node.run(&small).await;
+    assert!((130..300).contains(&lines.len()) && lines.last().unwrap().data == b"1000\n", "{}", lines.len());
+    assert_eq!(Vec::from_iter(names("small")), ["json.log", "json.log.1.gz", "lock"]);
+
+    runtime.create(&with_driver(node.script("none", "echo hello"), "none", &[])).await.unwrap();
+    let attached = runtime.attach("none", false).await;
+    runtime.start("none").await.unwrap();
+    within_limit(runtime.wait("none")).await.unwrap();
+    let chunks = within_limit(attached.await.unwrap().map(|chunk| chunk.unwrap().data).concat()).await;
+    assert_eq!(chunks, b"hello\n");
+    assert!(node.output("none").await.is_empty());
+    assert_eq!(Vec::from_iter(names("none")), ["lock"]);
+
+    runtime.create(&with_driver(node.script("wrong", "true"), "", &[("env-regex", "(")])).await.unwrap();
+    let error = runtime.start("wrong").await.unwrap_err().to_string();
+    assert!(error.starts_with(r#"invalid log driver: options.env-regex has the value "(""#), "{error}");
+    runtime.shutdown().await;
 }

@@ -5,27 +5,47 @@
 //! Invariant: a client that attaches before the start is connected before the first instruction of the container.
 
 use std::collections::HashMap;
-use std::io;
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use containerd_client::services::v1::{CloseIoRequest, CreateTaskRequest, ResizePtyRequest, WaitRequest};
 use futures_util::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
+use proto::log_driver::{LogConfig, Tag};
+use serde::{Deserialize, Serialize};
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 use tokio::process::Command;
 use tokio::sync::oneshot;
 
-use super::record::Record;
+use super::record::{Record, saved_spec};
 use super::{Containerd, end, percent_encode};
-use crate::logs::LogQuery;
+use crate::local::containers::TASK_NAME_LABEL;
 use crate::logs::live::{self, Chunk, Output};
+use crate::logs::{self, LogQuery, Origin, remote, timestamp};
 use crate::runtime::client::{failed, lost, or_absent};
 use crate::runtime::fifo::{self, Fifo};
-use crate::runtime::{Error, Runtime, files};
+use crate::runtime::{ContainerConfig, Error, Runtime, files};
 
 const STDIN: &str = "stdin";
+/// The files with the names of a user's container, and with the settings of a remote log driver.
+const NAMES: &str = "names.json";
+const REMOTE: &str = "remote.json";
+
+/// The part of a specification that log drivers send along.
+#[derive(Default, Deserialize)]
+struct Spec {
+    process: ProcessSpec,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ProcessSpec {
+    args: Vec<String>,
+    env: Vec<String>,
+}
 
 /// The clients that wait for the start of a container, by its id.
 pub(super) type Waiting = Mutex<HashMap<String, Vec<oneshot::Sender<Output>>>>;
@@ -153,17 +173,7 @@ impl Containerd {
         record: &Record,
     ) -> Result<HeldPipes, Error> {
         let process = ProcessId { container: &task.container_id, exec: "" };
-        let limits = record.log_limits.unwrap_or(self.config.log_limits);
-        let text = |path: &Path| path.to_string_lossy().into_owned();
-        let mut settings = vec![
-            ("dir", text(&self.config.log_dir(process.container))),
-            ("max-size", limits.max_bytes.to_string()),
-            ("max-file", limits.max_files.to_string()),
-        ];
-        if record.attachable {
-            settings.push(("attach", text(&self.create_io_dir(process.container)?)));
-            settings.push(("terminal", record.tty.to_string()));
-        }
+        let mut settings = self.logger_settings(process.container, record).await?;
         if record.open_stdin {
             let path = self.pipe_path(process, STDIN);
             fifo::create(&path)?;
@@ -194,6 +204,85 @@ impl Containerd {
         Ok(held)
     }
 
+    async fn logger_settings(&self, id: &str, record: &Record) -> Result<Vec<(&'static str, String)>, Error> {
+        let invalid = |reason: String| Error::config("log driver", reason);
+        let LogConfig { files, remote, tag } = logs::config(&record.log_driver, &record.log_options)
+            .map_err(|error| invalid(error.to_string()))?;
+        let mut settings = vec![("dir", text(&self.config.log_dir(id)))];
+        if let Some(files) = files {
+            let limits = record.log_limits.unwrap_or(self.config.log_limits);
+            settings.push(("max-size", files.max_bytes.unwrap_or(limits.max_bytes).to_string()));
+            settings.push(("max-file", files.max_files.unwrap_or(limits.max_files).to_string()));
+            settings.extend(files.compress.then(|| ("compress", true.to_string())));
+        } else {
+            settings.push(("discard", true.to_string()));
+        }
+        // Without files, the socket is the only way to attach.
+        if record.attachable || files.is_none() {
+            settings.push(("attach", text(&self.create_io_dir(id)?)));
+            settings.push(("terminal", record.tty.to_string()));
+        }
+        if let Some(remote) = remote {
+            remote::check(&remote).map_err(|error| invalid(error.to_string()))?;
+            let saved = self.remote_settings(id, record, &tag.unwrap_or_default()).await?;
+            settings.push(("remote", text(&self.save_json(id, REMOTE, &saved)?)));
+        }
+        Ok(settings)
+    }
+
+    /// The variables are those of the saved specification, which has no secrets.
+    async fn remote_settings(&self, id: &str, record: &Record, tag: &Tag) -> Result<remote::Settings, Error> {
+        let container =
+            self.container(id).await?.ok_or_else(|| Error::NoSuchContainer { id: id.to_owned() })?;
+        let ProcessSpec { args, env } = saved_spec::<Spec>(&container).process;
+        let saved = std::fs::read(self.io_dir(id).join(NAMES)).ok();
+        let names = saved.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_else(|| Origin {
+            name: record.labels.get(TASK_NAME_LABEL).map_or(id, String::as_str).to_owned(),
+            image_id: container.image.split_once('@').unwrap_or_default().1.to_owned(),
+            image: container.image.clone(),
+            ..Origin::default()
+        });
+        let created = container.created_at.and_then(|time| time.try_into().ok()).map(timestamp::format);
+        let origin = Origin {
+            id: id.to_owned(),
+            command: args.join(" "),
+            created: created.unwrap_or_default(),
+            ..names
+        };
+        Ok(remote::Settings {
+            driver: record.log_driver.clone(),
+            options: record.log_options.clone(),
+            tag: origin.expand(tag, &record.labels),
+            attributes: logs::attributes(&record.log_options, &record.labels, &env),
+            origin,
+        })
+    }
+
+    /// Saves the names of a user's container for its log driver, since containerd does not know them. They count from
+    /// the next start on.
+    pub fn save_names(
+        &self,
+        config: &ContainerConfig,
+        name: &str,
+        image: &str,
+        image_id: &str,
+    ) -> Result<(), Error> {
+        if !LogConfig::parse(&config.log_driver, &config.log_options).is_ok_and(|log| log.remote.is_some()) {
+            return Ok(());
+        }
+        let names =
+            Origin { name: name.into(), image: image.into(), image_id: image_id.into(), ..Origin::default() };
+        self.save_json(&config.id, NAMES, &names).map(drop)
+    }
+
+    fn save_json(&self, id: &str, name: &str, value: &impl Serialize) -> Result<PathBuf, Error> {
+        let path = self.create_io_dir(id)?.join(name);
+        let file = std::fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&path);
+        file.and_then(|mut file| file.write_all(&serde_json::to_vec(value)?))
+            .map_err(Error::io("write", &path))?;
+        Ok(path)
+    }
+
     /// Call this when the logger runs and the container does not yet.
     pub(super) async fn connect_waiting(&self, id: &str) {
         let waiters = self.waiting.lock().remove(id);
@@ -204,6 +293,10 @@ impl Containerd {
             let _ = waiter.send(output.unwrap_or_else(failed));
         }
     }
+}
+
+fn text(path: &Path) -> String {
+    path.to_string_lossy().into_owned()
 }
 
 /// Returns when the logger has opened its pipes. Tokio reaps it when it ends.

@@ -1,0 +1,106 @@
+//! The TLS settings for a destination, from the files that the options name.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use proto::log_driver::Tls;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+
+/// The places at which the distributions have the CAs that the machine trusts.
+const SYSTEM_CAS: [&str; 4] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/ssl/cert.pem",
+];
+
+pub(super) fn config(tls: &Tls) -> io::Result<Arc<ClientConfig>> {
+    let provider = Arc::new(ring::default_provider());
+    let unverified = Arc::new(AnyCertificate(provider.signature_verification_algorithms));
+    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+    let builder = builder.map_err(io::Error::other)?;
+    let builder = match tls.skip_verify {
+        true => builder.dangerous().with_custom_certificate_verifier(unverified),
+        false => builder.with_root_certificates(roots(tls.ca.as_deref())?),
+    };
+    let Some((certificate, path)) = &tls.identity else { return Ok(Arc::new(builder.with_no_client_auth())) };
+    let chain = certificates("syslog-tls-cert", certificate)?;
+    let unusable_key = |reason| unusable("syslog-tls-key", path, reason);
+    let key = PrivateKeyDer::from_pem_slice(&read("syslog-tls-key", path)?);
+    let key = key.map_err(|_| unusable_key("expected a private key in PEM format"))?;
+    let config = builder.with_client_auth_cert(chain, key);
+    config.map(Arc::new).map_err(|_| unusable_key("expected the key of syslog-tls-cert"))
+}
+
+fn roots(ca: Option<&Path>) -> io::Result<RootCertStore> {
+    let system = || SYSTEM_CAS.into_iter().map(Path::new).find(|path| path.exists());
+    let missing = || io::Error::other("this node trusts no CA: install the package ca-certificates");
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(certificates(
+        "syslog-tls-ca-cert",
+        ca.or_else(system).ok_or_else(missing)?,
+    )?);
+    Ok(roots)
+}
+
+fn certificates(option: &str, path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&read(option, path)?).collect();
+    let found = found.ok().filter(|found| !found.is_empty());
+    found.ok_or_else(|| unusable(option, path, "expected certificates in PEM format"))
+}
+
+/// A pipe or a device might never end.
+fn read(option: &str, path: &Path) -> io::Result<Vec<u8>> {
+    if !path.metadata().is_ok_and(|file| file.is_file() && file.len() <= 4 << 20) {
+        return Err(unusable(option, path, "expected a file of at most 4 MiB on this node"));
+    }
+    std::fs::read(path).map_err(|error| unusable(option, path, &error.to_string()))
+}
+
+fn unusable(option: &str, path: &Path, reason: &str) -> io::Error {
+    io::Error::other(format!("{option} {path:?}: {reason}"))
+}
+
+/// The verifier for `syslog-tls-skip-verify`. The server still has to own the key of its certificate.
+#[derive(Debug)]
+struct AnyCertificate(WebPkiSupportedAlgorithms);
+
+impl ServerCertVerifier for AnyCertificate {
+    fn verify_server_cert(
+        &self,
+        _certificate: &CertificateDer<'_>,
+        _intermediates: &[CertificateDer<'_>],
+        _name: &ServerName<'_>,
+        _ocsp: &[u8],
+        _now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls12_signature(message, certificate, signature, &self.0)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls13_signature(message, certificate, signature, &self.0)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_schemes()
+    }
+}
