@@ -5,8 +5,8 @@ use std::net::IpAddr;
 
 use docker_json::read::{Error, Object};
 use engine::local::containers::Spec;
-use engine::logs::writer::Limits;
 use engine::runtime::{ContainerConfig, Device, HostEntry, Ulimit};
+use proto::log_driver::canonical_name;
 use serde_json::{Value, json};
 
 /// Fields of Docker whose features swarmd lacks.
@@ -67,7 +67,7 @@ pub fn read(json: &Object<'_>, spec: &mut Spec) -> Result<(), Error> {
         Ok(Ulimit { name: json.get("Name")?, soft: json.get("Soft")?, hard: json.get("Hard")? })
     })?;
     config.devices = json.each("Devices", device)?;
-    config.log_limits = log_limits(&json.object("LogConfig")?)?;
+    log_driver(&json.object("LogConfig")?, config)?;
     security_options(json, config)
 }
 
@@ -93,8 +93,9 @@ pub fn describe(json: &Object<'_>) -> Result<Value, Error> {
             shown[name] = json.optional(name)?.filter(is_set).unwrap_or_else(|| default.clone());
         }
     }
-    let options: BTreeMap<String, String> = json.object("LogConfig")?.get("Config")?;
-    shown["LogConfig"] = json!({ "Type": "json-file", "Config": options });
+    let log = json.object("LogConfig")?;
+    let (driver, options): (String, BTreeMap<String, String>) = (log.get("Type")?, log.get("Config")?);
+    shown["LogConfig"] = json!({ "Type": canonical_name(&driver), "Config": options });
     Ok(shown)
 }
 
@@ -146,25 +147,19 @@ fn device(json: &Object<'_>) -> Result<Device, Error> {
     })
 }
 
-fn log_limits(json: &Object<'_>) -> Result<Option<Limits>, Error> {
-    word(json, "Type", &["json-file"])?;
-    let options: BTreeMap<String, String> = json.get("Config")?;
-    let mut limits = Limits::default();
-    for (name, value) in &options {
-        let invalid = |reason: &str| json.error("Config", format!("{name}={value}: {reason}"));
-        match name.as_str() {
-            "max-size" => {
-                let bytes = docker_json::units::bytes(value).ok().filter(|bytes| *bytes > 0);
-                limits.max_bytes = bytes.ok_or_else(|| invalid("expected a size such as 10m"))?;
-            }
-            "max-file" => {
-                let files = value.parse().ok().filter(|files| *files > 0);
-                limits.max_files = files.ok_or_else(|| invalid("expected 1 or more"))?;
-            }
-            _ => return Err(invalid("swarmd supports only max-size and max-file")),
+fn log_driver(json: &Object<'_>, config: &mut ContainerConfig) -> Result<(), Error> {
+    let (name, options): (String, BTreeMap<String, String>) = (json.get("Type")?, json.get("Config")?);
+    engine::logs::config(&name, &options).map_err(|error| {
+        let message = error.to_string();
+        let reason = message.strip_prefix(error.field()).unwrap_or(&message).trim_start();
+        let reason = reason.strip_prefix("has the value ").unwrap_or(reason);
+        match error.field().strip_prefix("options.") {
+            Some(option) => json.error("Config", format!("{option} {reason}")),
+            None => json.error(if error.field() == "name" { "Type" } else { "Config" }, reason),
         }
-    }
-    Ok((!options.is_empty()).then_some(limits))
+    })?;
+    (config.log_driver, config.log_options) = (canonical_name(&name).unwrap_or_default().to_owned(), options);
+    Ok(())
 }
 
 /// swarmd applies no profile of AppArmor or SELinux, so to switch those off is obeyed as well.
@@ -181,4 +176,30 @@ fn security_options(json: &Object<'_>, config: &mut ContainerConfig) -> Result<(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_driver_is_kept_or_refused_by_name() {
+        let read = |log: Value| {
+            let (host, mut spec) = (json!({ "LogConfig": log }), Spec::default());
+            let read = read(&Object::new(&host).unwrap(), &mut spec).map_err(|error| error.to_string());
+            read.map(|()| (spec.config.log_driver, spec.config.log_options.len()))
+        };
+        assert_eq!(read(json!({ "Type": "Syslog", "Config": { "tag": "a" } })), Ok(("syslog".to_owned(), 1)));
+        for (log, part) in [
+            (json!({ "Type": "splunk" }), r#"LogConfig.Type: "splunk", expected json-file"#),
+            (
+                json!({ "Config": { "max-file": "0" } }),
+                r#"LogConfig.Config: max-file "0", expected 1 or more"#,
+            ),
+            (json!({ "Config": { "env-regex": "(" } }), r#"env-regex "(", expected a regular expression"#),
+        ] {
+            let error = read(log).unwrap_err();
+            assert!(error.contains(part), "{error}");
+        }
+    }
 }

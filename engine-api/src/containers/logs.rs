@@ -2,33 +2,72 @@
 
 use engine::local::Local;
 use engine::local::containers::Container;
-use engine::logs::{LogQuery, LogSource};
+use engine::logs::{LogQuery, LogSource, Origin};
 use futures_util::StreamExt;
+use http::StatusCode;
+use proto::log_driver::LogConfig;
 
+use crate::error::Error;
 use crate::logs::{FAILURE, Format, STDERR, STDOUT, Selection};
 use crate::request::Request;
 use crate::response::{self, Answer};
 
 /// The most lines in one chunk of the answer.
-const BATCH: usize = 256;
+const BATCH: usize = 1024;
 
 pub fn logs(local: &Local, container: &Container, request: &Request) -> Answer {
     let Selection { stdout, stderr, tail, since } = Selection::read(request)?;
     let until = request.time("until")?;
+    let config = &container.spec.config;
+    let log = LogConfig::parse(&config.log_driver, &config.log_options).ok();
+    if let Some(LogConfig { files: None, remote, .. }) = &log {
+        let cause = if remote.is_some() { "--log-opt cache-disabled=true" } else { "--log-driver none" };
+        // Docker's clients recognise the status and the first words.
+        let message = format!(
+            "configured logging driver does not support reading: container {} was created with {cause}",
+            container.name
+        );
+        return Err(Error::new(StatusCode::NOT_IMPLEMENTED, message));
+    }
+    let details =
+        log.filter(|_| request.flag("details")).map(|log| details(container, &log)).unwrap_or_default();
     let follow = request.flag("follow") && container.state.status.has_process();
     let query = LogQuery { tail: tail.map(u64::from), since, until, follow, stdout, stderr };
-    let format = Format::read(request, container.spec.config.tty);
+    let format = Format::read(request, config.tty);
     let parts = local.containers.logs(&container.id, query).ready_chunks(BATCH).map(move |lines| {
-        let frames = lines.into_iter().flat_map(|line| match line {
-            Ok(line) => format.line(
-                if line.source == LogSource::Stderr { STDERR } else { STDOUT },
-                line.time,
-                "",
-                &line.data,
-            ),
-            Err(error) => format.frame(FAILURE, format!("cannot read the output: {error}\n").into_bytes()),
-        });
-        frames.collect()
+        let mut frames = Vec::new();
+        for line in lines {
+            frames.append(&mut match line {
+                Ok(line) => {
+                    let stream = if line.source == LogSource::Stderr { STDERR } else { STDOUT };
+                    format.line(stream, line.time, &details, &line.data)
+                }
+                Err(error) => {
+                    format.frame(FAILURE, format!("cannot read the output: {error}\n").into_bytes())
+                }
+            });
+        }
+        frames.into()
     });
     Ok(response::stream(format.media_type, parts))
+}
+
+/// The attributes before each line. As in Docker, a space follows them even if there are none.
+fn details(container: &Container, log: &LogConfig) -> String {
+    let (spec, config) = (&container.spec, &container.spec.config);
+    let mut attributes = engine::logs::attributes(&config.log_options, &config.labels, &config.env);
+    if let Some(tag) = &log.tag {
+        let origin = Origin {
+            id: container.id.clone(),
+            name: container.name.clone(),
+            image: spec.image.clone(),
+            image_id: super::inspect::image_id(spec).to_owned(),
+            command: [&config.command[..], &config.args].concat().join(" "),
+            ..Origin::default()
+        };
+        attributes.insert("tag".to_owned(), origin.expand(tag, &config.labels));
+    }
+    let escape = |text: &str| String::from_iter(form_urlencoded::byte_serialize(text.as_bytes()));
+    let pairs = attributes.iter().map(|(name, value)| format!("{}={}", escape(name), escape(value)));
+    Vec::from_iter(pairs).join(",") + " "
 }
