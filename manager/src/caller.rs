@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use identity::{Connection, Peer};
-use proto::model::NodeId;
+use proto::model::{NodeId, Role};
 use tonic::{Extensions, Request, Status};
 
 /// The node that sent the request. The access table lets only nodes make the calls that need one.
@@ -17,6 +17,12 @@ pub fn sender(extensions: &Extensions) -> Option<NodeId> {
         Peer::Node { id, .. } => Some(id.clone()),
         Peer::Local | Peer::Anonymous => None,
     }
+}
+
+/// Returns whether a manager has sent the request for a client of its own, and has said so with `mark` in the metadata.
+pub fn is_relayed<T>(request: &Request<T>, mark: &str) -> bool {
+    matches!(Peer::of(request.extensions()), Peer::Node { role: Role::Manager, .. })
+        && request.metadata().contains_key(mark)
 }
 
 /// The address from which the request came. None on the unix socket.

@@ -8,30 +8,30 @@
 
 mod checks;
 mod destination;
-mod node_questions;
 mod target;
 mod trace;
 
-use std::pin::Pin;
+use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::stream::FuturesUnordered;
-use futures_util::{Stream, StreamExt as _};
+use futures_util::stream::{BoxStream, FuturesUnordered};
+use futures_util::{StreamExt as _, TryStreamExt as _};
 use proto::model::NodeId;
 use proto::network::questions_client::QuestionsClient;
 use proto::network::{
     Answer, AnswerRequest, AnswerResponse, Question, QuestionsRequest, RelayRequest, RelayResponse,
     TraceRequest, TraceResponse, answer, diagnosis_server, question, questions_server,
 };
+use proto::requests::node_request::Kind;
 use raft_store::Store;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
 use tonic::{Request, Response, Status};
 
 use crate::caller;
 use crate::dispatcher::Sessions;
 use crate::managers::{Connections, Managers};
-use node_questions::{NodeQuestions, Unanswered};
+use crate::node_requests::{Pending, Registry, Scope, Unanswered};
 
 /// The number of traces at the same time.
 const MAX_TRACES: usize = 8;
@@ -48,19 +48,27 @@ pub struct Diagnosis {
     store: Store,
     sessions: Arc<Sessions>,
     connections: Connections,
-    node_questions: Arc<NodeQuestions>,
+    registry: Arc<Registry>,
+    callers: Pending<oneshot::Sender<Answer>>,
     traces: Arc<Semaphore>,
 }
 
 impl Diagnosis {
     /// `node` is the one on which this manager runs.
-    pub fn new(node: NodeId, store: Store, sessions: Arc<Sessions>, connections: Connections) -> Self {
+    pub fn new(
+        node: NodeId,
+        store: Store,
+        sessions: Arc<Sessions>,
+        registry: Arc<Registry>,
+        connections: Connections,
+    ) -> Self {
         Self {
             node,
             store,
             sessions,
             connections,
-            node_questions: Arc::default(),
+            registry,
+            callers: Pending::default(),
             traces: Arc::new(Semaphore::new(MAX_TRACES)),
         }
     }
@@ -69,7 +77,7 @@ impl Diagnosis {
     async fn ask(&self, node: &NodeId, task: &str, kind: question::Kind) -> Result<answer::Kind, String> {
         let timeout = timeout(&kind);
         let question = Question { id: 0, task_id: task.to_owned(), kind: Some(kind) };
-        let answer = match self.node_questions.ask(node, question.clone(), timeout).await {
+        let answer = match self.ask_here(node, question.clone(), timeout).await {
             Err(Unanswered::NotConnected) => self.relay(node, question, timeout).await?,
             answer => answer.map_err(|unanswered| explain(&unanswered, timeout))?,
         };
@@ -77,6 +85,18 @@ impl Diagnosis {
             Answer { kind: Some(kind), .. } => Ok(kind),
             Answer { refusal, .. } => Err(refusal),
         }
+    }
+
+    async fn ask_here(
+        &self,
+        node: &NodeId,
+        question: Question,
+        timeout: Duration,
+    ) -> Result<Answer, Unanswered> {
+        let (id, (caller, answer)) = (rand::random::<u64>(), oneshot::channel());
+        let _ticket = self.callers.insert(node, &id.to_string(), caller);
+        self.registry.send(node, Kind::Question(Question { id, ..question }))?;
+        tokio::time::timeout(timeout, answer).await.ok().and_then(Result::ok).ok_or(Unanswered::TimedOut)
     }
 
     /// Sends the question through the other managers: one of them has the session of the node.
@@ -132,30 +152,31 @@ impl diagnosis_server::Diagnosis for Diagnosis {
     }
 }
 
-type QuestionStream = Pin<Box<dyn Stream<Item = Result<Question, Status>> + Send>>;
+type QuestionStream = BoxStream<'static, Result<Question, Status>>;
 
 #[tonic::async_trait]
 impl questions_server::Questions for Diagnosis {
     type WatchStream = QuestionStream;
 
+    /// Only nodes of version 0.1 call this.
     async fn watch(&self, request: Request<QuestionsRequest>) -> Result<Response<QuestionStream>, Status> {
         let node = caller::node_id(&request)?;
         let ended = self.sessions.find(&node, &request.get_ref().session_id)?;
-        let mut stream = self.node_questions.open(node);
-        Ok(Response::new(Box::pin(async_stream::stream! {
-            while let Some(Some(question)) = ended.run_until_cancelled(stream.next()).await {
-                yield Ok(question);
-            }
-            yield Err(Status::unavailable("the session has ended: register again"));
-        })))
+        let question =
+            |kind| ready(Ok(if let Kind::Question(question) = kind { Some(question) } else { None }));
+        Ok(Response::new(
+            self.registry.listen(node, Scope::Questions, ended).try_filter_map(question).boxed(),
+        ))
     }
 
     async fn answer(&self, request: Request<AnswerRequest>) -> Result<Response<AnswerResponse>, Status> {
         let node = caller::node_id(&request)?;
         let AnswerRequest { session_id, question_id, answer } = request.into_inner();
         self.sessions.find(&node, &session_id)?;
-        // The caller may have given up.
-        self.node_questions.answer(&node, question_id, answer.unwrap_or_default());
+        if let Some(caller) = self.callers.take(&node, &question_id.to_string()) {
+            // The caller may have given up.
+            let _ = caller.send(answer.unwrap_or_default());
+        }
         Ok(Response::new(AnswerResponse {}))
     }
 
@@ -165,7 +186,7 @@ impl questions_server::Questions for Diagnosis {
         let kind =
             question.kind.as_ref().ok_or_else(|| Status::invalid_argument("question.kind is missing"))?;
         let timeout = timeout(kind);
-        match self.node_questions.ask(&node, question, timeout).await {
+        match self.ask_here(&node, question, timeout).await {
             Ok(answer) => Ok(Response::new(RelayResponse { answer: Some(answer) })),
             Err(Unanswered::NotConnected) => {
                 Err(Status::not_found(format!("node {node} has no session here")))

@@ -28,6 +28,7 @@ mod liveness;
 mod logbroker;
 mod managers;
 mod membership;
+mod node_requests;
 mod node_streams;
 pub mod orchestrator;
 mod orphaned_task;
@@ -50,6 +51,7 @@ use proto::network::directory_server::DirectoryServer;
 use proto::network::keys_server::KeysServer;
 use proto::network::questions_server::QuestionsServer;
 use proto::raft::liveness_server::LivenessServer;
+use proto::requests::node_requests_server::NodeRequestsServer;
 use proto::wire::ca_server::CaServer;
 use proto::wire::control_server::ControlServer;
 use proto::wire::dispatcher_server::DispatcherServer;
@@ -77,6 +79,13 @@ use liveness::Liveness;
 use logbroker::Logs;
 use managers::Connections;
 use membership::Membership;
+use node_requests::{NodeRequests, Registry, Tunnels};
+
+/// The HTTP/2 window that a server of these routes needs for each connection: the largest one (RFC 9113, section 6.9.1).
+///
+/// The unread data of a stalled tunnel or log count against it. With the default, one of them would hold up all calls on its
+/// connection, among them heartbeats. The window of each call still bounds the memory.
+pub const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
 
 /// A spec may have 1 MiB, and a report about many tasks more.
 const MAX_REQUEST_BYTES: usize = 8 << 20;
@@ -118,6 +127,7 @@ struct Services {
     confirmations: ConfirmationsServer<directory::ConfirmationReceiver>,
     diagnosis: DiagnosisServer<Diagnosis>,
     questions: QuestionsServer<Diagnosis>,
+    node_requests: NodeRequestsServer<NodeRequests>,
     ca: CaServer<Ca>,
     node_ca: NodeCaServer<Ca>,
     membership: RaftMembershipServer<Membership>,
@@ -129,16 +139,25 @@ impl Manager {
     pub fn start(config: Config) -> Self {
         let Config { store, cluster, node, dial, ping, clock, signers } = config;
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
-        let connections = Connections::new(dial);
+        let connections = Connections::new(Arc::clone(&dial));
+        let registry = Arc::new(Registry::default());
         let sessions = Arc::new(Sessions::default());
         let liveness = Arc::new(Liveness::default());
         let (dispatcher, dispatcher_tasks) =
             Dispatcher::new(store.clone(), Arc::clone(&sessions), Arc::clone(&liveness));
-        let diagnosis =
-            Diagnosis::new(node.clone(), store.clone(), Arc::clone(&sessions), connections.clone());
+        let diagnosis = Diagnosis::new(
+            node.clone(),
+            store.clone(),
+            sessions.clone(),
+            registry.clone(),
+            connections.clone(),
+        );
         let (directory, directory_tasks) =
-            Directory::new(store.clone(), sessions, node.clone(), connections.clone());
-        let logs = Logs::new(node, store.clone(), connections.clone(), stop.clone());
+            Directory::new(store.clone(), Arc::clone(&sessions), node.clone(), connections.clone());
+        // Logs and tunnels have connections of their own, so that their data do not delay the other calls between managers.
+        let bulk = Connections::new(dial);
+        let logs = Logs::new(node.clone(), store.clone(), registry.clone(), bulk.clone(), stop.clone());
+        let tunnels = Tunnels::new(node, store.clone(), registry.clone(), bulk, stop.clone());
         let ca = Ca::new(store.clone(), clock.clone(), Arc::clone(&signers));
         let control = Control::new(store.clone(), clock, signers);
         let services = Services {
@@ -151,6 +170,8 @@ impl Manager {
             confirmations: ConfirmationsServer::new(directory_tasks.receiver),
             diagnosis: DiagnosisServer::new(diagnosis.clone()),
             questions: QuestionsServer::new(diagnosis),
+            node_requests: NodeRequestsServer::new(NodeRequests { sessions, registry, tunnels })
+                .max_decoding_message_size(node_requests::MAX_MESSAGE_BYTES),
             ca: CaServer::new(ca.clone()).max_decoding_message_size(MAX_ANONYMOUS_REQUEST_BYTES),
             node_ca: NodeCaServer::new(ca).max_decoding_message_size(MAX_ANONYMOUS_REQUEST_BYTES),
             membership: RaftMembershipServer::new(Membership::new(store.clone())),
@@ -183,6 +204,7 @@ impl Manager {
             .add_service(services.confirmations.clone())
             .add_service(services.diagnosis.clone())
             .add_service(services.questions.clone())
+            .add_service(services.node_requests.clone())
             .add_service(services.ca.clone())
             .add_service(services.node_ca.clone())
             .add_service(services.membership.clone())
@@ -198,6 +220,7 @@ impl Manager {
             .add_service(services.keys.clone())
             .add_service(services.diagnosis.clone())
             .add_service(services.ca.clone())
+            .add_service(services.node_requests.clone())
             .add_service(services.logs.clone());
         self.guarded(routes)
     }

@@ -7,17 +7,18 @@
 //! Invariant: buffers are bounded. A client that reads slowly slows the nodes down; when it goes, the nodes stop
 //! sending.
 
-mod broker;
 mod publish;
 mod selection;
 mod subscribe;
 
-use std::pin::Pin;
+use std::future::ready;
 use std::sync::Arc;
+use std::time::SystemTime;
 
-use futures_util::Stream;
-use identity::Peer;
-use proto::model::{NodeId, Role};
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use proto::model::NodeId;
+use proto::requests::node_request::Kind;
 use proto::wire::{
     ListenSubscriptionsRequest, PublishLogsMessage, PublishLogsResponse, SubscribeLogsMessage,
     SubscribeLogsRequest, SubscriptionMessage, log_broker_server, logs_server,
@@ -27,8 +28,10 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::caller;
+use crate::error::Error;
 use crate::managers::{Connections, Managers};
-use broker::Broker;
+use crate::node_requests::{Pending, Registry, Scope};
+use publish::Publisher;
 
 /// Marks a subscription that a manager makes for a client of its own: it is not relayed further.
 const RELAYED: &str = "swarm-logs-relayed";
@@ -38,14 +41,21 @@ pub struct Logs {
     node: NodeId,
     store: Store,
     connections: Connections,
-    broker: Arc<Broker>,
+    registry: Arc<Registry>,
+    publishers: Pending<Publisher>,
     stop: CancellationToken,
 }
 
 impl Logs {
     /// `node` is the one on which this manager runs. All streams end with `stop`.
-    pub fn new(node: NodeId, store: Store, connections: Connections, stop: CancellationToken) -> Self {
-        Self { node, store, connections, broker: Arc::default(), stop }
+    pub fn new(
+        node: NodeId,
+        store: Store,
+        registry: Arc<Registry>,
+        connections: Connections,
+        stop: CancellationToken,
+    ) -> Self {
+        Self { node, store, connections, registry, publishers: Pending::default(), stop }
     }
 
     fn other_managers(&self) -> Vec<String> {
@@ -53,7 +63,7 @@ impl Logs {
     }
 }
 
-type Messages<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+type Messages<T> = BoxStream<'static, Result<T, Status>>;
 
 #[tonic::async_trait]
 impl logs_server::Logs for Logs {
@@ -63,13 +73,22 @@ impl logs_server::Logs for Logs {
         &self,
         request: Request<SubscribeLogsRequest>,
     ) -> Result<Response<Self::SubscribeLogsStream>, Status> {
-        let by_manager = matches!(Peer::of(request.extensions()), Peer::Node { role: Role::Manager, .. });
-        let relayed = by_manager && request.metadata().contains_key(RELAYED);
+        let relayed = caller::is_relayed(&request, RELAYED);
         let SubscribeLogsRequest { selector, options } = request.into_inner();
-        let (selector, options) = (selector.unwrap_or_default(), options.unwrap_or_default());
+        let (selector, mut options) = (selector.unwrap_or_default(), options.unwrap_or_default());
         selection::check(&self.store.view(), &selector)?;
+        let time = |until: prost_types::Timestamp| {
+            SystemTime::try_from(until)
+                .map_err(|_| Error::invalid("options.until", until.seconds, "a time is needed"))
+        };
+        let (until, clock) = (options.until.map(time).transpose()?, self.store.clock());
+        options.follow &= until.is_none_or(|until| until > clock.now());
+        let follow = options.follow;
         let stream = subscribe::stream(self.clone(), selector, options, relayed).await;
-        Ok(Response::new(Box::pin(stream)))
+        Ok(Response::new(match until {
+            Some(until) => subscribe::until::limit(stream, until, follow, clock).boxed(),
+            None => stream.boxed(),
+        }))
     }
 }
 
@@ -77,19 +96,16 @@ impl logs_server::Logs for Logs {
 impl log_broker_server::LogBroker for Logs {
     type ListenSubscriptionsStream = Messages<SubscriptionMessage>;
 
+    /// Only nodes of version 0.1 call this.
     async fn listen_subscriptions(
         &self,
         request: Request<ListenSubscriptionsRequest>,
     ) -> Result<Response<Self::ListenSubscriptionsStream>, Status> {
         let node = caller::node_id(&request)?;
-        let mut listener = self.broker.listen(node, &self.store.view());
-        let stop = self.stop.clone();
-        let stream = async_stream::stream! {
-            while let Some(Some(message)) = stop.run_until_cancelled(listener.next()).await {
-                yield Ok(message);
-            }
-        };
-        Ok(Response::new(Box::pin(stream)))
+        let subscription =
+            |kind| ready(Ok(if let Kind::Logs(message) = kind { Some(message) } else { None }));
+        let requests = self.registry.listen(node, Scope::Logs, self.stop.clone());
+        Ok(Response::new(requests.try_filter_map(subscription).boxed()))
     }
 
     async fn publish_logs(
@@ -97,7 +113,7 @@ impl log_broker_server::LogBroker for Logs {
         request: Request<Streaming<PublishLogsMessage>>,
     ) -> Result<Response<PublishLogsResponse>, Status> {
         let node = caller::node_id(&request)?;
-        let publishing = publish::run(&self.broker, &self.store, &node, request.into_inner());
+        let publishing = publish::run(&self.publishers, &self.store, &node, request.into_inner());
         let stopping = || Status::unavailable("the manager is stopping");
         self.stop.run_until_cancelled(publishing).await.ok_or_else(stopping)??;
         Ok(Response::new(PublishLogsResponse {}))

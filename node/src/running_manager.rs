@@ -108,6 +108,7 @@ impl RunningManager {
             .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
             .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
             .max_concurrent_streams(MAX_STREAMS)
+            .initial_connection_window_size(manager::CONNECTION_WINDOW_BYTES)
             .add_routes(manager.routes_tcp())
             .serve_with_incoming_shutdown(incoming, stop.clone().cancelled_owned());
         let mut tasks = JoinSet::new();

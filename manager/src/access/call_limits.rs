@@ -1,7 +1,7 @@
 //! Limits the number of concurrent calls of workers and of clients without a certificate.
 //!
 //! Calls are counted before their request is read, which bounds the memory that a caller can use. Streams to nodes are
-//! bounded by their services: each service has one stream for a node.
+//! bounded by their services: each service has one stream for a node, and a limited number of tunnels.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};

@@ -130,6 +130,8 @@ const TABLE: &[Service] = &[
     ("swarm.network.v1.Diagnosis", OPERATORS, &["Trace"]),
     ("swarm.network.v1.Questions", NODES, &["Watch", "Answer"]),
     ("swarm.network.v1.Questions", MANAGERS, &["Relay"]),
+    ("swarm.requests.v1.NodeRequests", NODES, &["Watch", "Accept"]),
+    ("swarm.requests.v1.NodeRequests", OPERATORS, &["Open"]),
     ("docker.swarmkit.v1.CA", EVERYONE, &["GetRootCACertificate"]),
     ("docker.swarmkit.v1.CA", OPERATORS, &["GetUnlockKey"]),
     ("docker.swarmkit.v1.NodeCA", EVERYONE, &["IssueNodeCertificate", "NodeCertificateStatus"]),

@@ -4,16 +4,35 @@
 use std::sync::Arc;
 
 use futures_util::{Stream, StreamExt};
+use prost::Message as _;
 use proto::model::NodeId;
 use proto::wire::{LogMessage, LogSelector, PublishLogsMessage};
 use raft_store::{Store, Tables};
+use tokio::sync::mpsc;
 use tonic::Status;
 
-use super::broker::{Broker, Publisher};
 use super::selection;
+use crate::node_requests::Pending;
+
+/// The attributes of a line beyond this size are dropped. So a batch of the longest lines still fits into a message.
+const MAX_ATTRS_BYTES: usize = 8 << 10;
+/// An attribute takes this much beside its content, at most.
+const ATTR_OVERHEAD_BYTES: usize = 4;
+
+pub enum Published {
+    Lines(Vec<LogMessage>),
+    /// The node has sent everything.
+    End,
+}
+
+/// Takes the output of a node for a subscription. If it is dropped before [`Published::End`], output is missing.
+pub struct Publisher {
+    pub selector: Arc<LogSelector>,
+    pub output: mpsc::Sender<Published>,
+}
 
 pub async fn run(
-    broker: &Arc<Broker>,
+    publishers: &Pending<Publisher>,
     store: &Store,
     node: &NodeId,
     mut published: impl Stream<Item = Result<PublishLogsMessage, Status>> + Unpin,
@@ -22,18 +41,19 @@ pub async fn run(
     while let Some(message) = published.next().await {
         let PublishLogsMessage { subscription_id, messages, close } = message?;
         if publisher.as_ref().is_none_or(|(id, _)| *id != subscription_id) {
-            let found = broker.publisher(&subscription_id, node);
+            let found = publishers.take(node, &subscription_id);
             let found =
                 found.ok_or_else(|| Status::not_found("no client waits for this output: stop publishing"))?;
             publisher = Some((subscription_id, found));
         }
         let Some((_, open)) = &publisher else { continue };
         let messages = admitted(&store.view(), node, &open.selector, messages)?;
-        if !messages.is_empty() && !open.send(messages).await {
+        if !messages.is_empty() && open.output.send(Published::Lines(messages)).await.is_err() {
             return Ok(());
         }
         if close && let Some((_, finished)) = publisher.take() {
-            finished.finish().await;
+            // The client may have gone.
+            let _ = finished.output.send(Published::End).await;
         }
     }
     Ok(())
@@ -56,6 +76,11 @@ fn admitted(
         }
         context.node_id = node.to_string();
         context.service_id = task.service.to_string();
+        let mut bytes = 0;
+        message.attrs.retain(|attr| {
+            bytes += attr.encoded_len() + ATTR_OVERHEAD_BYTES;
+            bytes <= MAX_ATTRS_BYTES
+        });
         admitted.push(message);
     }
     Ok(admitted)

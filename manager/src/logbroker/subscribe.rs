@@ -7,6 +7,8 @@
 //! wait until the node is back.
 
 mod gaps;
+mod subscription;
+pub mod until;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,10 +27,10 @@ use tokio::sync::mpsc;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Status, Streaming};
 
-use super::broker::{NodeOutput, Published};
 use super::{Logs, RELAYED, selection};
 use crate::managers::Managers;
 use gaps::Gap;
+use subscription::Subscription;
 
 /// A manager that takes longer to answer is left out: the client should not have to wait for it.
 const RELAY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -51,15 +53,13 @@ pub async fn stream(
     options: LogSubscriptionOptions,
     relayed: bool,
 ) -> impl Stream<Item = Result<SubscribeLogsMessage, Status>> + Send {
-    let (mut watch, follow) = (logs.store.watch(), options.follow);
-    let (subscription, mut outputs) = logs.broker.subscribe(&watch.view, selector.clone(), options.clone());
-    let nodes = subscription.nodes();
+    let (mut watch, mut arrivals, follow) = (logs.store.watch(), logs.registry.arrivals(), options.follow);
     let (gaps, mut found) = mpsc::unbounded_channel();
-    let gaps_of_nodes = (!follow || options.can_resubscribe).then(|| gaps.clone());
+    let mut subscription = Subscription::new(&logs, &selector, &options, &gaps);
     let mut merged = Merged::new(idle_timeout(follow, relayed));
-    while let Ok(output) = outputs.try_recv() {
-        merged.push(of_node(output, gaps_of_nodes.clone()));
-    }
+    let selected = selection::nodes(&watch.view, &selector).into_iter();
+    selected.filter_map(|node| subscription.announce(node)).for_each(|lines| merged.push(lines));
+    let nodes = subscription.nodes();
     if !relayed {
         let others = from_others(&logs, &watch.view, &selector, &options, &nodes, &gaps).await;
         others.into_iter().for_each(|lines| merged.push(lines));
@@ -69,31 +69,30 @@ pub async fn stream(
             yield Ok(node_list(&nodes));
         }
         while follow || !merged.is_empty() {
-            tokio::select! {
+            let candidates = tokio::select! {
                 lines = merged.next(), if !merged.is_empty() => {
                     if let Some(messages) = lines {
                         yield Ok(SubscribeLogsMessage { messages });
                     }
-                }
-                Some(output) = outputs.recv(), if follow => {
-                    merged.push(of_node(output, gaps_of_nodes.clone()));
+                    continue;
                 }
                 Some(gap) = found.recv(), if follow => {
                     let _ = gaps.send(gap);
                     break;
                 }
-                commit = watch.next(), if follow => match commit {
-                    Ok(commit) => subscription.add_nodes(new_nodes(&commit, &selector)),
-                    Err(_) => {
-                        watch = logs.store.watch();
-                        subscription.add_nodes(selection::nodes(&watch.view, &selector));
-                    }
-                },
+                node = arrivals.recv(), if follow => node.ok().map(|node| if_selected(&logs.store.view(), node, &selector)),
+                commit = watch.next(), if follow => commit.ok().map(|commit| new_nodes(&commit, &selector)),
                 () = logs.stop.cancelled() => {
                     let _ = gaps.send(Gap::Other("the manager is stopping".into()));
                     break;
                 }
-            }
+            };
+            // A slow client misses events, and then any node may be new.
+            let candidates = candidates.unwrap_or_else(|| {
+                watch = logs.store.watch();
+                Vec::from_iter(selection::nodes(&watch.view, &selector))
+            });
+            candidates.into_iter().filter_map(|node| subscription.announce(node)).for_each(|lines| merged.push(lines));
         }
         let all = std::iter::from_fn(|| found.try_recv().ok()).collect();
         if let Some(error) = gaps::explain(&logs.store.view(), all) {
@@ -131,23 +130,10 @@ fn idle_timeout(follow: bool, relayed: bool) -> Duration {
     if relayed { idle_timeout / 2 } else { idle_timeout }
 }
 
-/// The output of a node at this manager. It has a gap if the node stops before it has sent everything. `gaps` is none if
-/// that is not to end the stream.
-fn of_node(NodeOutput { node, mut published }: NodeOutput, gaps: Option<Gaps>) -> Lines {
-    let lines = async_stream::stream! {
-        loop {
-            match published.recv().await {
-                Some(Published::Lines(lines)) => yield lines,
-                Some(Published::End) => return,
-                None => {
-                    // The client may have gone.
-                    let _ = gaps.map(|gaps| gaps.send(Gap::Node(node)));
-                    return;
-                }
-            }
-        }
-    };
-    lines.boxed()
+/// The node, if it has tasks that the selector names.
+fn if_selected(tables: &Tables, node: NodeId, selector: &LogSelector) -> Vec<NodeId> {
+    let has_output = tables.tasks_by_node(&node).any(|task| selection::selects(selector, task));
+    Vec::from_iter(has_output.then_some(node))
 }
 
 /// The nodes to which this commit brought tasks that the selector names.

@@ -28,6 +28,7 @@ fn all_calls() -> BTreeSet<String> {
         "raft.proto",
         "swarm/network.proto",
         "swarm/diagnosis.proto",
+        "swarm/requests.proto",
         "swarm/raft.proto",
         "swarm/node.proto",
     ];
@@ -67,6 +68,8 @@ fn workers_may_call_only_the_services_for_nodes() {
         ".NodeCA/",
         ".Questions/Watch",
         ".Questions/Answer",
+        ".NodeRequests/Watch",
+        ".NodeRequests/Accept",
     ];
     for path in paths() {
         let open = rule(&path).unwrap().callers.contains(Callers::of(Role::Worker));

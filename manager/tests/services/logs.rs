@@ -1,10 +1,12 @@
 //! Tests that the output of tasks gets from the nodes to the client, also across managers.
 
+use std::time::{Duration, SystemTime};
+
 use proto::model::{NodeId, TaskState};
 use proto::wire::log_broker_client::LogBrokerClient;
 use proto::wire::logs_client::LogsClient;
 use proto::wire::{
-    ListenSubscriptionsRequest, LogContext, LogMessage, LogSelector, LogSubscriptionOptions,
+    ListenSubscriptionsRequest, LogAttr, LogContext, LogMessage, LogSelector, LogSubscriptionOptions,
     PublishLogsMessage, SubscribeLogsMessage, SubscribeLogsRequest, SubscriptionMessage,
 };
 use tonic::{Code, Status, Streaming};
@@ -243,5 +245,44 @@ async fn a_follower_that_cannot_subscribe_again_gets_the_output_of_a_node_that_i
         tokio::join!(back.publish(&subscription.id, "task1", "more"), soon("a line", lines.message()));
     published.unwrap();
     assert_eq!(line.unwrap().unwrap().messages[0].data, b"more");
+    swarm.stop().await;
+}
+
+/// The node ignores `until`, as those of version 0.1 do.
+#[tokio::test]
+async fn the_output_ends_at_the_time_that_the_client_names() {
+    let swarm = Swarm::start().await;
+    two_tasks(&swarm).await;
+    let mut node = Node::listen(&swarm, &node_id(1)).await;
+    let mut client = LogsClient::new(swarm.local());
+    for until in [SystemTime::now() - Duration::from_secs(60), SystemTime::now() + Duration::from_secs(1)] {
+        let (mut request, until) = (logs_of("service1", true), prost_types::Timestamp::from(until));
+        request.selector = Some(LogSelector { task_ids: vec!["task1".into()], ..Default::default() });
+        request.options.as_mut().unwrap().until = Some(until);
+        let lines = client.subscribe_logs(request).await.unwrap().into_inner();
+        let subscription = node.next().await;
+        assert_eq!(subscription.options.unwrap().until, Some(until));
+        let output = [(until.seconds - 1, "before"), (until.seconds + 1, "after")];
+        node.publish_lines(&subscription.id, "task1", &output).await.unwrap();
+        let (text, end) = text(lines).await;
+        assert_eq!((text.as_str(), end.map(|end| end.to_string())), ("before", None));
+        assert!(node.next().await.close);
+    }
+    swarm.stop().await;
+}
+
+#[tokio::test]
+async fn attributes_arrive_up_to_a_limit() {
+    let swarm = Swarm::start().await;
+    two_tasks(&swarm).await;
+    let mut node = Node::listen(&swarm, &node_id(1)).await;
+    let mut client = LogsClient::new(swarm.local());
+    let mut lines = client.subscribe_logs(logs_of("service1", false)).await.unwrap().into_inner();
+    let attrs = [10, 10_000].map(|bytes| LogAttr { key: "k".into(), value: "v".repeat(bytes) });
+    let context = Some(LogContext { task_id: "task1".into(), ..Default::default() });
+    let messages = vec![LogMessage { context, attrs: attrs.to_vec(), ..Default::default() }];
+    let published = PublishLogsMessage { subscription_id: node.next().await.id, messages, close: true };
+    node.client.publish_logs(tokio_stream::iter([published])).await.unwrap();
+    assert_eq!(soon("a line", lines.message()).await.unwrap().unwrap().messages[0].attrs, attrs[..1]);
     swarm.stop().await;
 }

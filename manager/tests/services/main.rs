@@ -15,3 +15,4 @@ mod membership;
 mod session;
 mod story;
 mod swarm;
+mod tunnels;

@@ -11,10 +11,10 @@ use proto::{Clock, Dial};
 use raft_store::{Leadership, Store};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
-use tokio_stream::wrappers::TcpListenerStream;
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataValue;
 use tonic::service::interceptor::InterceptedService;
+use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Channel, Endpoint, Server};
 use tonic::{Request, Status};
 use tower::util::MapRequestLayer;
@@ -86,9 +86,13 @@ impl Swarm {
         let addr = listener.local_addr().unwrap();
         let stop = CancellationToken::new();
         let serving = Server::builder()
+            .initial_connection_window_size(manager::CONNECTION_WINDOW_BYTES)
             .layer(MapRequestLayer::new(identify))
             .add_routes(manager.routes_tcp())
-            .serve_with_incoming_shutdown(TcpListenerStream::new(listener), stop.clone().cancelled_owned());
+            .serve_with_incoming_shutdown(
+                TcpIncoming::from(listener).with_nodelay(Some(true)),
+                stop.clone().cancelled_owned(),
+            );
         let server = tokio::task::spawn(async move { serving.await.unwrap() });
         Self { store, addr, manager: Some(manager), stop, server: Some(server) }
     }

@@ -1,0 +1,235 @@
+//! Joins an operator's call with that of a node, at this manager or through the one that has the node's stream.
+//!
+//! The answer to each of the two calls reads the request of the other. There is no queue and no task between them, so a slow
+//! reader holds up the writer, and a call that ends breaks the other one.
+
+use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::{self, BoxStream, FuturesUnordered};
+use futures_util::{FutureExt as _, StreamExt as _};
+use proto::model::{Node, NodeId, NodeState, Role, id};
+use proto::requests::Chunk;
+use proto::requests::node_request::Kind;
+use proto::requests::node_requests_client::NodeRequestsClient;
+use proto::tunnel::MAX_CHUNK_BYTES;
+use raft_store::{Store, Tables};
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tonic::metadata::MetadataValue;
+use tonic::transport::Channel;
+use tonic::{Code, Request, Status, Streaming};
+
+use super::{Pending, Registry, Unanswered};
+use crate::error::Error;
+use crate::managers::{Connections, Managers};
+
+/// Marks a call that a manager makes for an operator: it is not passed on again.
+pub const RELAYED: &str = "swarm-tunnel-relayed";
+/// The largest encoded chunk.
+pub const MAX_MESSAGE_BYTES: usize = MAX_CHUNK_BYTES + 16;
+
+const MAX_OF_NODE: usize = 128;
+const MAX_TARGET_BYTES: usize = 64;
+/// A node that takes longer may have moved to another manager, and left a dead stream at this one.
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(3);
+const RELAY_TIMEOUT: Duration = Duration::from_secs(4);
+/// This is enough for a node to find another manager.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(8);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+pub type Chunks = BoxStream<'static, Result<Chunk, Status>>;
+
+pub struct Tunnels {
+    own: NodeId,
+    store: Store,
+    registry: Arc<Registry>,
+    connections: Connections,
+    pending: Pending<oneshot::Sender<NodeEnd>>,
+    stop: CancellationToken,
+}
+
+/// The call of a node, or the call to the manager that has it.
+struct NodeEnd {
+    from_node: Streaming<Chunk>,
+    to_node: oneshot::Sender<Chunks>,
+    /// It is dropped when the node's direction ends.
+    held: Option<Box<dyn Send>>,
+}
+
+impl Tunnels {
+    /// `own` is the node on which this manager runs. All tunnels break with `stop`.
+    pub fn new(
+        own: NodeId,
+        store: Store,
+        registry: Arc<Registry>,
+        connections: Connections,
+        stop: CancellationToken,
+    ) -> Self {
+        Self { own, store, registry, connections, pending: Pending::default(), stop }
+    }
+
+    /// Returns the chunks from the node, once it has accepted.
+    pub async fn open(
+        &self,
+        mut from_operator: Streaming<Chunk>,
+        is_relayed: bool,
+    ) -> Result<Chunks, Status> {
+        let id = NodeId::from(target(&mut from_operator).await?);
+        let node = self.store.view().node(&id).cloned().ok_or_else(|| Error::not_found("node", &id))?;
+        if node.runs_first_release() {
+            let reason = format!("node {} runs version 0.1, which has no tunnels: update it", name(&node));
+            return Err(Status::unimplemented(reason));
+        }
+        let reaching = async { if is_relayed { self.ask_here(&id).await } else { self.reach(&id).await } };
+        let end = self.stop.run_until_cancelled(reaching).await.ok_or_else(stopping)?;
+        let end = end.map_err(|why| explain(&self.store.view(), &node, why, is_relayed))?;
+        // If the node has gone already, its chunks say so.
+        let _ = end.to_node.send(self.forward(from_operator, "the client".into(), None));
+        Ok(self.forward(end.from_node, format!("node {}", name(&node)), end.held))
+    }
+
+    /// Returns the chunks from the operator.
+    pub async fn accept(&self, node: &NodeId, mut from_node: Streaming<Chunk>) -> Result<Chunks, Status> {
+        let unknown = || Status::not_found("no client waits for this tunnel");
+        let operator = self.pending.take(node, &target(&mut from_node).await?).ok_or_else(unknown)?;
+        let (to_node, chunks) = later();
+        operator.send(NodeEnd { from_node, to_node, held: None }).map_err(|_| unknown())?;
+        Ok(chunks)
+    }
+
+    /// Waits for a node that may be between two managers, but not for one that is known to be away.
+    async fn reach(&self, node: &NodeId) -> Result<NodeEnd, Unanswered> {
+        let may_come = || {
+            let state = self.store.view().node(node).map(|node| node.status.state);
+            matches!(state, Some(NodeState::Ready | NodeState::Unknown))
+        };
+        let trying = async {
+            loop {
+                let end = match self.ask_here(node).await {
+                    Err(Unanswered::NotConnected | Unanswered::TimedOut) => self.ask_others(node).await,
+                    end => end,
+                };
+                if matches!(end, Ok(_) | Err(Unanswered::Busy)) || !may_come() {
+                    return end;
+                }
+                drop(end);
+                sleep(RETRY_PAUSE).await;
+            }
+        };
+        timeout(OPEN_TIMEOUT, trying).await.unwrap_or(Err(Unanswered::TimedOut))
+    }
+
+    async fn ask_here(&self, node: &NodeId) -> Result<NodeEnd, Unanswered> {
+        let (id, (operator, accepted)) = (id::encode(rand::random()), oneshot::channel());
+        let ticket = self.pending.insert(node, &id, operator);
+        if self.pending.count(node) > MAX_OF_NODE {
+            return Err(Unanswered::Busy);
+        }
+        let ended = self.registry.send(node, Kind::Tunnel(id))?;
+        match timeout(ACCEPT_TIMEOUT, ended.run_until_cancelled(accepted)).await {
+            Ok(Some(Ok(end))) => Ok(NodeEnd { held: Some(Box::new(ticket)), ..end }),
+            Ok(_) => Err(Unanswered::NotConnected),
+            Err(_) => Err(Unanswered::TimedOut),
+        }
+    }
+
+    /// No manager knows which of the others has the stream of a node, so all are asked at once.
+    async fn ask_others(&self, node: &NodeId) -> Result<NodeEnd, Unanswered> {
+        let others = Managers::of(&self.store).other_addrs(&self.own);
+        let calls = others.iter().map(|addr| relay(self.connections.channel(addr), node.to_string()).boxed());
+        let mut calls = FuturesUnordered::from_iter(calls);
+        while let Some(answer) = calls.next().await {
+            match answer {
+                // The other calls are left to end by themselves: a server closes a connection on which many are cancelled early.
+                Ok(end) => return Ok(NodeEnd { held: Some(Box::new(calls)), ..end }),
+                Err(status) if status.code() == Code::ResourceExhausted => return Err(Unanswered::Busy),
+                Err(status) => tracing::debug!(%node, %status, "another manager has no tunnel to a node"),
+            }
+        }
+        Err(Unanswered::NotConnected)
+    }
+
+    /// Passes one direction on, until its last chunk.
+    fn forward(&self, mut chunks: Streaming<Chunk>, source: String, held: Option<Box<dyn Send>>) -> Chunks {
+        let stop = self.stop.clone();
+        let forwarded = async_stream::stream! {
+            let _held = held;
+            let last = loop {
+                match stop.run_until_cancelled(chunks.message()).await {
+                    Some(Ok(Some(chunk))) if chunk.end => break Ok(chunk),
+                    Some(Ok(Some(chunk))) => yield Ok(chunk),
+                    Some(_) => break Err(Status::unavailable(format!("the connection to {source} has broken"))),
+                    None => break Err(stopping()),
+                }
+            };
+            yield last;
+        };
+        forwarded.boxed()
+    }
+}
+
+/// Reads the first chunk of a call.
+async fn target(chunks: &mut Streaming<Chunk>) -> Result<String, Status> {
+    let late = |_| Status::deadline_exceeded("the first chunk has not arrived");
+    match timeout(OPEN_TIMEOUT, chunks.message()).await.map_err(late)?? {
+        Some(Chunk { target, data, end: false }) if data.is_empty() && target.len() <= MAX_TARGET_BYTES => {
+            Ok(target)
+        }
+        _ => Err(Status::invalid_argument("the first chunk must have an id as its target, and nothing else")),
+    }
+}
+
+/// The operator's chunks go only to the manager whose node accepts.
+async fn relay(manager: Channel, node: String) -> Result<NodeEnd, Status> {
+    let (to_node, chunks) = later();
+    let first = stream::iter([Chunk { target: node, ..Chunk::default() }]);
+    let chunks: BoxStream<'static, Chunk> = first.chain(chunks.filter_map(|chunk| ready(chunk.ok()))).boxed();
+    let mut request = Request::new(chunks);
+    request.metadata_mut().insert(RELAYED, MetadataValue::from_static("1"));
+    let mut client = NodeRequestsClient::new(manager).max_decoding_message_size(MAX_MESSAGE_BYTES);
+    let answer = timeout(RELAY_TIMEOUT, client.open(request).boxed()).await;
+    let from_node = answer.map_err(|_| Status::deadline_exceeded("no answer"))??.into_inner();
+    Ok(NodeEnd { from_node, to_node, held: None })
+}
+
+/// A stream whose source is given later. It is empty if the sender is dropped.
+fn later() -> (oneshot::Sender<Chunks>, Chunks) {
+    let (sender, source) = oneshot::channel::<Chunks>();
+    (sender, source.map(|source| source.unwrap_or_else(|_| stream::empty().boxed())).flatten_stream().boxed())
+}
+
+fn explain(tables: &Tables, node: &Node, why: Unanswered, is_relayed: bool) -> Status {
+    let name = name(node);
+    if why == Unanswered::Busy {
+        return Status::resource_exhausted(format!(
+            "node {name} has {MAX_OF_NODE} tunnels open: end one of them"
+        ));
+    }
+    if is_relayed {
+        return Status::unavailable(format!("node {name} does not answer here"));
+    }
+    let has_old_manager =
+        || tables.nodes().any(|node| node.role == Role::Manager && node.runs_first_release());
+    let reason = match tables.node(&node.id).map(|node| node.status.state) {
+        None => "it was removed",
+        Some(NodeState::Down) => "it is down; start it",
+        Some(NodeState::Disconnected) => "it is disconnected; check its daemon",
+        Some(NodeState::Unknown) => "its state is unknown; try again",
+        Some(NodeState::Ready) if has_old_manager() => {
+            "it is ready, but may be connected to a manager of version 0.1; update the managers"
+        }
+        Some(NodeState::Ready) => "it is ready, but does not answer; try again",
+    };
+    Status::unavailable(format!("cannot reach node {name}: {reason}"))
+}
+
+fn name(node: &Node) -> &str {
+    if node.hostname().is_empty() { node.id.as_str() } else { node.hostname() }
+}
+
+fn stopping() -> Status {
+    Status::unavailable("the manager is stopping")
+}
