@@ -26,13 +26,14 @@ const MAX_HEAD_BYTES: usize = 64 << 10;
 /// It includes the time between two requests, and is longer than clients keep an idle connection.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(300);
 
-pub async fn serve(stream: UnixStream, daemon: Daemon, local: Local) -> io::Result<()> {
+/// A tunnel has no `daemon`.
+pub async fn serve(stream: UnixStream, daemon: Option<Daemon>, local: Local) -> io::Result<()> {
     let duplicate = UnixStream::from_std(stream.as_fd().try_clone_to_owned()?.into())?;
     let (hijacks, mut hijacked) = mpsc::channel(1);
     let service = service_fn(move |request| {
         let (daemon, local, hijacks) = (daemon.clone(), local.clone(), hijacks.clone());
         Box::pin(async move {
-            let mut response = router::answer(&daemon, &local, request).await;
+            let mut response = router::answer(daemon.as_ref(), &local, request).await;
             if let Some(hijack) = Hijack::take(&mut response)
                 && hijacks.send(hijack).await.is_ok()
             {

@@ -23,17 +23,18 @@ use http::StatusCode;
 pub use list::{all, disk_usage};
 pub use networking::{connect, disconnect};
 
+use crate::daemon::Daemon;
 use crate::error::Error;
-use crate::processes;
 use crate::request::Request;
 use crate::response::Answer;
+use crate::{processes, tunnel};
 
 /// The actions that reach into a container.
 const PROCESS_ACTIONS: [&str; 9] =
     ["archive", "attach", "attach/ws", "changes", "exec", "export", "resize", "stats", "top"];
 
 /// `path` is what follows `/containers`.
-pub async fn route(local: &Local, method: &str, path: &[&str], request: Request) -> Answer {
+pub async fn route(daemon: &Daemon, local: &Local, method: &str, path: &[&str], request: Request) -> Answer {
     match (method, path) {
         ("GET", ["json"]) => list::list(local, request).await,
         ("POST", ["create"]) => create::create(local, request).await,
@@ -42,14 +43,27 @@ pub async fn route(local: &Local, method: &str, path: &[&str], request: Request)
         (_, [name, "attach", "ws"]) => {
             act(local, method, find(local, name).await?, "attach/ws", request).await
         }
-        (_, [name, action]) => act(local, method, find(local, name).await?, action, request).await,
+        (_, [name, action]) => match find(local, name).await {
+            Err(missing)
+                if missing.status == StatusCode::NOT_FOUND && tunnel::is_container_action(method, action) =>
+            {
+                Box::pin(tunnel::remote::container(daemon, method, name, action, request, missing)).await
+            }
+            found => act(local, method, found?, action, request).await,
+        },
         // `docker inspect` tries the name of an image here first, which may have slashes.
         ("GET", [name @ .., "json"]) => Err(containers::Error::NotFound(name.join("/")).into()),
         _ => Err(Error::unsupported_endpoint(method, &[&["containers"], path].concat())),
     }
 }
 
-async fn act(local: &Local, method: &str, container: Container, action: &str, request: Request) -> Answer {
+pub async fn act(
+    local: &Local,
+    method: &str,
+    container: Container,
+    action: &str,
+    request: Request,
+) -> Answer {
     match (method, action) {
         ("GET", "json") => inspect::inspect(local, &container, request).await,
         ("GET", "logs") => logs::logs(local, &container, &request),
@@ -65,6 +79,12 @@ async fn act(local: &Local, method: &str, container: Container, action: &str, re
         }
         ("POST", "update") => resources::update(local, &container, request).await,
         ("POST", "wait") => lifecycle::wait(local, &container, &request),
+        // The client would wait for the next start, and a task has none.
+        (_, "attach" | "attach/ws")
+            if is_task(&container) && container.state.status == Status::Exited && request.flag("stream") =>
+        {
+            Err(containers::Error::NotRunning(container.name).into())
+        }
         _ if PROCESS_ACTIONS.contains(&action) => {
             if action == "archive" && !is_task(&container) {
                 local.containers.open_volumes(&container.id).await?;
@@ -103,7 +123,7 @@ fn of_user(container: &Container) -> Result<&str, Error> {
     Err(Error::new(StatusCode::FORBIDDEN, message))
 }
 
-fn target(container: &Container) -> Target {
+pub fn target(container: &Container) -> Target {
     let config = &container.spec.config;
     Target {
         id: container.id.clone(),

@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use http::StatusCode;
 use proto::local::node_client::NodeClient;
-use proto::model::{Cluster, Network, Node, Service, Task};
+use proto::model::{Cluster, Network, Node, NodeId, Service, Task};
+use proto::tunnel::Tunnel;
 use proto::wire::ca_client::CaClient;
 use proto::wire::control_client::ControlClient;
 use proto::wire::logs_client::LogsClient;
@@ -45,6 +46,15 @@ impl Daemon {
     /// Each reader of logs has a connection of its own. One that stops reading would hold up all calls on a shared one.
     pub fn logs(&self) -> LogsClient<Channel> {
         LogsClient::new(connect(self.socket.clone())).max_decoding_message_size(MAX_ANSWER_BYTES)
+    }
+
+    /// Opens a tunnel to the Engine API of a node. It has a connection of its own, like a reader of logs.
+    pub async fn tunnel(&self, node: &NodeId) -> Result<Tunnel, Error> {
+        Tunnel::connect(connect(self.socket.clone()), node).await.map_err(|status| match status.code() {
+            Code::Unimplemented => Error::new(StatusCode::NOT_IMPLEMENTED, status.message()),
+            Code::ResourceExhausted => Error::new(StatusCode::SERVICE_UNAVAILABLE, status.message()),
+            _ => status.into(),
+        })
     }
 
     pub async fn cluster(&self) -> Result<Cluster, Error> {

@@ -5,7 +5,7 @@ use http::StatusCode;
 use proto::NOT_A_MANAGER;
 use tonic::{Code, Status};
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Error {
     pub status: StatusCode,
     pub message: String,

@@ -1,7 +1,7 @@
 //! Docker's Engine API. See `docs/engine-api.md`.
 //!
 //! A request about the swarm becomes calls on the daemon's own socket, so the rules are those of `swarmctl`. All others go to the
-//! engine. Nothing is kept here.
+//! engine, or through a tunnel to the node of a task. Nothing is kept here.
 
 mod connection;
 mod containers;
@@ -22,6 +22,7 @@ mod swarm;
 mod system;
 mod tasks;
 mod time;
+mod tunnel;
 mod version;
 mod volumes;
 
@@ -43,7 +44,16 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Answers until `stop`. `daemon` is the socket that `swarmctl` uses.
 pub async fn serve(listener: UnixListener, daemon: PathBuf, local: Local, stop: CancellationToken) {
-    let (daemon, mut connections) = (Daemon::new(daemon), JoinSet::new());
+    accept(listener, Some(Daemon::new(daemon)), local, stop).await;
+}
+
+/// Answers the requests that managers may make through a tunnel, until `stop`. See `docs/node-requests.md`.
+pub async fn serve_tunnels(listener: UnixListener, local: Local, stop: CancellationToken) {
+    accept(listener, None, local, stop).await;
+}
+
+async fn accept(listener: UnixListener, daemon: Option<Daemon>, local: Local, stop: CancellationToken) {
+    let mut connections = JoinSet::new();
     loop {
         let accepted = tokio::select! {
             () = stop.cancelled() => return connections.shutdown().await,

@@ -4,6 +4,7 @@ mod attach;
 mod exec;
 mod files;
 pub mod hijack;
+pub mod relay;
 mod stats;
 pub mod websocket;
 
@@ -13,6 +14,8 @@ use engine::local::Local;
 use engine::local::processes::{self, Target};
 use http::StatusCode;
 use serde_json::json;
+
+pub use exec::NewExec;
 
 use crate::error::Error;
 use crate::request::Request;
@@ -41,7 +44,7 @@ pub async fn route_container(
         ("POST", "attach") => attach::attach(processes, target, request).await,
         ("GET", "attach/ws") => attach::over_websocket(processes, target, request).await,
         ("POST", "resize") => attach::resize(processes, &target, request).await,
-        ("POST", "exec") => exec::create(processes, target, request).await,
+        ("POST", "exec") => NewExec::read(request).await?.create(processes, target),
         ("GET", "top") => {
             let table = processes.top(&target, request.parameter("ps_args")).await?;
             Ok(response::json(&json!({"Titles": table.titles, "Processes": table.rows})))

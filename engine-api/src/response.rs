@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use crate::error::Error;
 
-type Body = UnsyncBoxBody<Bytes, io::Error>;
+pub type Body = UnsyncBoxBody<Bytes, io::Error>;
 pub type Response = http::Response<Body>;
 pub type Answer = Result<Response, Error>;
 
@@ -103,7 +103,7 @@ fn typed(kind: &'static str, body: Body) -> Response {
     response
 }
 
-fn with_status(status: StatusCode, mut response: Response) -> Response {
+pub fn with_status(status: StatusCode, mut response: Response) -> Response {
     *response.status_mut() = status;
     response
 }

@@ -9,6 +9,7 @@ use crate::daemon::Daemon;
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{self, Answer, Response};
+use crate::tunnel::{remote, restricted};
 use crate::{
     containers, events, images, logs, networks, nodes, processes, services, swarm, system, tasks, version,
     volumes,
@@ -17,10 +18,11 @@ use crate::{
 /// The first segments of Docker's paths of which some or all are not served.
 const UNSUPPORTED: [&str; 5] = ["commit", "configs", "plugins", "secrets", "system"];
 
-pub async fn answer(daemon: &Daemon, local: &Local, request: http::Request<Incoming>) -> Response {
+/// A request that comes through a tunnel has no `daemon`.
+pub async fn answer(daemon: Option<&Daemon>, local: &Local, request: http::Request<Incoming>) -> Response {
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
     let mut response =
-        route(daemon, local, method.as_str(), &path, request).await.unwrap_or_else(response::error);
+        dispatch(daemon, local, method.as_str(), &path, request).await.unwrap_or_else(response::error);
     tracing::debug!(%method, path, status = response.status().as_u16(), "answered a request of Docker's API");
     let headers = response.headers_mut();
     // Clients negotiate the version by this header, also after an error.
@@ -31,8 +33,8 @@ pub async fn answer(daemon: &Daemon, local: &Local, request: http::Request<Incom
     response
 }
 
-async fn route(
-    daemon: &Daemon,
+async fn dispatch(
+    daemon: Option<&Daemon>,
     local: &Local,
     method: &str,
     path: &str,
@@ -42,6 +44,13 @@ async fn route(
     let segments = Vec::from_iter(path.split('/').filter(|segment| !segment.is_empty()));
     let (version, segments) = version::split(&segments)?;
     let request = Request::new(version, request);
+    match daemon {
+        Some(daemon) => Box::pin(route(daemon, local, method, segments, request)).await,
+        None => Box::pin(restricted::route(local, method, segments, request)).await,
+    }
+}
+
+async fn route(daemon: &Daemon, local: &Local, method: &str, segments: &[&str], request: Request) -> Answer {
     match (method, segments) {
         ("GET" | "HEAD", ["_ping"]) => Ok(response::text("OK")),
         ("GET", ["version"]) => system::version(daemon).await,
@@ -71,7 +80,9 @@ async fn route(
         ("GET", ["tasks"]) => tasks::list(daemon, request).await,
         ("GET", ["tasks", name]) => tasks::inspect(daemon, name).await,
         ("GET", ["tasks", name, "logs"]) => logs::of_task(daemon, name, request).await,
-        (_, ["containers", path @ ..]) => Box::pin(containers::route(local, method, path, request)).await,
+        (_, ["containers", path @ ..]) => {
+            Box::pin(containers::route(daemon, local, method, path, request)).await
+        }
         ("POST", ["networks", name, "connect"]) => containers::connect(local, name, request).await,
         ("POST", ["networks", name, "disconnect"]) => containers::disconnect(local, name, request).await,
         (_, ["networks", ..]) => networks::route(daemon, local, method, segments, request).await,
@@ -79,6 +90,9 @@ async fn route(
             images::route(local, method, segments, request).await
         }
         (_, ["volumes", ..]) => volumes::route(local, method, segments, request).await,
+        (_, ["exec", id, action]) if let Some(exec) = remote::Exec::of(method, id, action) => {
+            Box::pin(exec.answer(daemon, method, action, request)).await
+        }
         (_, ["exec", ..]) => processes::route(local, method, segments, request).await,
         // `docker stack` lists them for each stack.
         ("GET", ["secrets" | "configs"]) => daemon.cluster().await.map(|_| response::list([])),

@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 
 use crate::config::{Settings, Switch};
-use crate::docker_api::DockerApi;
+use crate::docker_api::{DockerApi, TunnelApi};
 use crate::info::Machine;
 use crate::local_api::LocalApi;
 use crate::local_router::LocalRouter;
@@ -45,11 +45,10 @@ pub async fn run(settings: Settings) -> Result<()> {
     let mut signals = JoinSet::new();
     signals.spawn(await_signal(terminated.clone())?);
 
-    private_dir(&settings.data_root)?;
-    private_dir(&settings.exec_root)?;
     let _locks = [lock("data-root", &settings.data_root)?, lock("exec-root", &settings.exec_root)?];
     let socket = sockets::listen(&settings.socket).await?;
     let docker_api = DockerApi::listen(&settings).await?;
+    let tunnel_api = TunnelApi::listen(&settings).await?;
     let port_status = listen_for_port_status(&settings).await?;
     let Some(containerd) = terminated.run_until_cancelled(Box::pin(start_containerd(&settings))).await else {
         return Ok(());
@@ -91,6 +90,7 @@ pub async fn run(settings: Settings) -> Result<()> {
     let api = LocalApi::new(membership, engine.images(), netdriver, machine, snapshots.clone());
     tasks.spawn(serve(socket, api, manager, stop.clone()));
     tasks.extend(docker_api.map(|api| api.serve(local.clone(), stop.clone())));
+    tasks.spawn(tunnel_api.serve(local.clone(), stop.clone()));
     tracing::info!(socket = %settings.socket.display(), "swarmd is ready");
 
     terminated.cancelled().await;
@@ -234,8 +234,9 @@ fn private_dir(path: &Path) -> Result<()> {
         .with_context(|| format!("cannot set the mode of {shown}"))
 }
 
-/// Locks the directory for this daemon. The kernel releases the lock when the daemon ends, however that happens.
+/// Creates the directory and locks it for this daemon. The kernel releases the lock when the daemon ends, however that happens.
 fn lock(flag: &str, dir: &Path) -> Result<Flock<File>> {
+    private_dir(dir)?;
     let path = dir.join("swarmd.lock");
     let file = File::options().create(true).truncate(false).write(true).open(&path);
     let file = file.with_context(|| format!("cannot open {}", path.display()))?;
@@ -256,7 +257,9 @@ async fn serve(
 ) {
     let node = NodeServer::new(api).max_decoding_message_size(LARGEST_REQUEST_BYTES);
     let incoming = listener::incoming_local(socket);
-    let server = Server::builder().serve_with_incoming(LocalRouter::new(node, manager), incoming);
+    let server = Server::builder()
+        .initial_connection_window_size(manager::CONNECTION_WINDOW_BYTES)
+        .serve_with_incoming(LocalRouter::new(node, manager), incoming);
     // Does not wait for open requests: some clients wait for something that may never happen.
     if let Some(Err(error)) = stop.run_until_cancelled(server).await {
         tracing::error!(error = %with_causes(&error), "the socket for clients has failed");

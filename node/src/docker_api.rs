@@ -1,6 +1,7 @@
-//! Opens the places at which the daemon serves Docker's API.
+//! Opens the places at which the daemon serves Docker's API: for clients, and a part of it for the tunnels of managers.
 
-use std::os::unix::fs::{FileTypeExt as _, chown, symlink};
+use std::fs::Permissions;
+use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _, chown, symlink};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
@@ -18,6 +19,8 @@ use crate::sockets::listen;
 const DOCKERS_DIRECTORY: &str = "/run";
 /// The members of this group may use the socket, as in Docker.
 const GROUP: &str = "docker";
+/// Only the daemon itself connects to the socket for tunnels.
+const TUNNEL_SOCKET_MODE: u32 = 0o600;
 
 pub struct DockerApi {
     listener: UnixListener,
@@ -63,6 +66,27 @@ impl DockerApi {
         for file in [link, path] {
             let _ = std::fs::remove_file(file);
         }
+    }
+}
+
+/// The socket to which the worker connects the tunnels of managers. It does not depend on the socket for clients.
+pub struct TunnelApi {
+    listener: UnixListener,
+    path: PathBuf,
+}
+
+impl TunnelApi {
+    pub async fn listen(settings: &Settings) -> Result<Self> {
+        let path = settings.tunnel_socket();
+        let listener = listen(&path).await?;
+        std::fs::set_permissions(&path, Permissions::from_mode(TUNNEL_SOCKET_MODE))
+            .with_context(|| format!("cannot set the mode of {}", path.display()))?;
+        Ok(Self { listener, path })
+    }
+
+    pub async fn serve(self, local: Local, stop: CancellationToken) {
+        engine_api::serve_tunnels(self.listener, local, stop).await;
+        let _ = std::fs::remove_file(self.path);
     }
 }
 

@@ -14,30 +14,42 @@ use crate::logs::Format;
 use crate::request::Request;
 use crate::response::{self, Answer};
 
-pub async fn create(processes: &Processes, target: Target, mut request: Request) -> Answer {
-    let body = request.json().await?;
-    let json = Object::new(&body)?;
-    let config = ExecConfig {
-        // Docker also takes a single word.
-        command: json
-            .get("Cmd")
-            .or_else(|error| json.get("Cmd").map(|word| vec![word]).map_err(|_| error))?,
-        env: json.get("Env")?,
-        dir: json.get("WorkingDir")?,
-        user: json.get("User")?,
-        privileged: json.get("Privileged")?,
-        tty: json.get("Tty")?,
-        size: console_size(&json)?,
-        stdin: json.get("AttachStdin")?,
-        stdout: json.get("AttachStdout")?,
-        stderr: json.get("AttachStderr")?,
-    };
-    if config.command.is_empty() {
-        return Err(Error::invalid("No exec command specified"));
+/// The request for an exec.
+pub struct NewExec {
+    pub config: ExecConfig,
+    detach_keys: String,
+}
+
+impl NewExec {
+    pub async fn read(mut request: Request) -> Result<Self, Error> {
+        let body = request.json().await?;
+        let json = Object::new(&body)?;
+        let config = ExecConfig {
+            // Docker also takes a single word.
+            command: json
+                .get("Cmd")
+                .or_else(|error| json.get("Cmd").map(|word| vec![word]).map_err(|_| error))?,
+            env: json.get("Env")?,
+            dir: json.get("WorkingDir")?,
+            user: json.get("User")?,
+            privileged: json.get("Privileged")?,
+            tty: json.get("Tty")?,
+            size: console_size(&json)?,
+            stdin: json.get("AttachStdin")?,
+            stdout: json.get("AttachStdout")?,
+            stderr: json.get("AttachStderr")?,
+        };
+        if config.command.is_empty() {
+            return Err(Error::invalid("No exec command specified"));
+        }
+        let detach_keys: String = json.get("DetachKeys")?;
+        Scanner::parse(&detach_keys)?;
+        Ok(Self { config, detach_keys })
     }
-    let detach_keys: String = json.get("DetachKeys")?;
-    Scanner::parse(&detach_keys)?;
-    Ok(response::created(&json!({"Id": processes.create_exec(target, config, detach_keys)?})))
+
+    pub fn create(self, processes: &Processes, target: Target) -> Answer {
+        Ok(response::created(&json!({"Id": processes.create_exec(target, self.config, self.detach_keys)?})))
+    }
 }
 
 pub async fn start(processes: &Processes, id: &str, mut request: Request) -> Answer {

@@ -21,6 +21,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::sync::{Mutex, mpsc, oneshot};
 
+use super::relay::Relay;
 use super::websocket;
 use crate::logs::{FAILURE, Format, STDERR, STDOUT};
 use crate::request::Request;
@@ -41,27 +42,46 @@ pub struct Session {
 /// An answer that takes its connection over.
 pub struct Hijack {
     head: Vec<u8>,
-    is_websocket: bool,
-    session: Session,
+    process: Process,
+}
+
+/// The other end of the connection.
+enum Process {
+    Local(Session),
+    WebSocket(Session),
+    Remote(Relay),
 }
 
 /// The extensions of a response must be `Clone` and `Sync`.
 #[derive(Clone)]
-struct Extension(Arc<Mutex<Session>>);
+struct Extension(Arc<Mutex<Process>>);
 
-impl Session {
-    pub fn into_response(self, request: &Request) -> Response {
+impl Process {
+    fn into_response(self, media_type: HeaderValue, request: &Request) -> Response {
         let is_upgrade = request.headers.contains_key(header::UPGRADE);
         let mut response =
             response::empty(if is_upgrade { StatusCode::SWITCHING_PROTOCOLS } else { StatusCode::OK });
         let headers = response.headers_mut();
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(self.format.media_type));
+        headers.insert(header::CONTENT_TYPE, media_type);
         if is_upgrade {
             headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
             headers.insert(header::UPGRADE, HeaderValue::from_static("tcp"));
         }
         response.extensions_mut().insert(Extension(Arc::new(Mutex::new(self))));
         response
+    }
+}
+
+impl Relay {
+    pub fn into_response(self, media_type: HeaderValue, request: &Request) -> Response {
+        Process::Remote(self).into_response(media_type, request)
+    }
+}
+
+impl Session {
+    pub fn into_response(self, request: &Request) -> Response {
+        let media_type = HeaderValue::from_static(self.format.media_type);
+        Process::Local(self).into_response(media_type, request)
     }
 
     pub fn into_websocket(self, accept: HeaderValue) -> Response {
@@ -71,7 +91,7 @@ impl Session {
             (header::UPGRADE, HeaderValue::from_static("websocket")),
             (header::SEC_WEBSOCKET_ACCEPT, accept),
         ]);
-        response.extensions_mut().insert(Extension(Arc::new(Mutex::new(self))));
+        response.extensions_mut().insert(Extension(Arc::new(Mutex::new(Process::WebSocket(self)))));
         response
     }
 
@@ -128,10 +148,9 @@ impl Session {
 impl Hijack {
     /// `None` for an ordinary response.
     pub fn take(response: &mut Response) -> Option<Self> {
-        let Extension(session) = response.extensions_mut().remove()?;
-        let session = Arc::into_inner(session)?.into_inner();
-        let is_websocket = response.headers().contains_key(header::SEC_WEBSOCKET_ACCEPT);
-        Some(Self { head: head(response.status(), response.headers()), is_websocket, session })
+        let Extension(process) = response.extensions_mut().remove()?;
+        let process = Arc::into_inner(process)?.into_inner();
+        Some(Self { head: head(response.status(), response.headers()), process })
     }
 
     /// `unread` is the input that came with the request. `hung_up` returns when the client has closed both directions.
@@ -143,11 +162,13 @@ impl Hijack {
     ) -> io::Result<()> {
         let (reader, mut writer) = connection.split();
         let mut reader = (&unread[..]).chain(reader);
-        if self.is_websocket {
-            writer.write_all(&self.head).await?;
-            self.session.run_in_frames(&mut reader, &mut writer, hung_up).await;
-        } else {
-            self.session.run(&mut reader, &mut writer, &self.head, hung_up).await;
+        match self.process {
+            Process::Local(session) => session.run(&mut reader, &mut writer, &self.head, hung_up).await,
+            Process::WebSocket(session) => {
+                writer.write_all(&self.head).await?;
+                session.run_in_frames(&mut reader, &mut writer, hung_up).await;
+            }
+            Process::Remote(relay) => relay.run(&mut reader, &mut writer, &self.head, hung_up).await,
         }
         writer.shutdown().await?;
         tokio::time::timeout(LINGER, tokio::io::copy(&mut reader, &mut tokio::io::sink())).await?.map(drop)
