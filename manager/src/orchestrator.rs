@@ -2,17 +2,22 @@
 //!
 //! One plan covers all of a service, so that scaling, restarts and updates never disagree about a slot. `replicated`
 //! and `global` decide which slots a service has, `restart` when a task that has ended is followed by another one, and
-//! `update` in which order tasks of an earlier spec are replaced. The `reaper`, a separate loop, removes tasks that
-//! have ended. Addresses and nodes are left to the allocator and the scheduler.
+//! `update` in which order tasks of an earlier spec are replaced. `rollback` takes a failed update back,
+//! `rebalance` moves tasks to other nodes, and `job` plans the services that run to an end. The `reaper`, a separate
+//! loop, removes tasks that have ended. Addresses and nodes are left to the allocator and the scheduler.
 //!
 //! A desired state is only ever raised. Nothing is kept but the objects themselves: delays and counts are derived
 //! from the tasks of a slot, so a new leader continues where the old one stopped.
 
+mod action;
 mod global;
+mod job;
 mod plan;
 mod reaper;
+mod rebalance;
 mod replicated;
 mod restart;
+mod rollback;
 mod slot;
 mod update;
 mod wait_reason;
@@ -21,41 +26,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use proto::model::{
-    Annotations, Meta, Mode, Node, Service, ServiceId, Slot, Task, TaskId, TaskState, TaskStatus,
-    UpdateStatus,
-};
+use proto::model::{JobState, Mode, Node, Service, ServiceId, TaskState};
 use raft_store::{Change, Object, Tables, Transaction};
 
+pub use self::action::Action;
 pub use self::reaper::Reaper;
 pub use self::slot::SlotId;
+pub use self::update::is_updating;
 pub use self::wait_reason::wait_reasons;
+use crate::placement::filter::waits_for_path;
 use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
-
-#[derive(Clone, Debug, PartialEq)]
-pub enum Action {
-    /// Creates a task of the service's spec. `desired` is `Ready` if it has to wait for another task, or for a delay.
-    CreateTask {
-        service: ServiceId,
-        spec_version: u64,
-        slot: SlotId,
-        desired: TaskState,
-    },
-    RaiseDesiredState {
-        task: TaskId,
-        desired: TaskState,
-    },
-    /// Puts a note before the error of a task that has ended.
-    AddToError {
-        task: TaskId,
-        note: String,
-    },
-    SetUpdateStatus {
-        service: ServiceId,
-        spec_version: u64,
-        status: UpdateStatus,
-    },
-}
 
 pub struct Orchestrator;
 
@@ -92,111 +72,35 @@ impl Reconciler for Orchestrator {
     }
 
     fn apply(&self, action: &Action, now: SystemTime, tx: &mut Transaction) {
-        match action {
-            Action::CreateTask { service, spec_version, slot, desired } => {
-                let Some(service) = tx.service(service).filter(|s| s.spec_version == *spec_version).cloned()
-                else {
-                    return;
-                };
-                if may_create(tx, &service, slot) {
-                    let task = new_task(tx, &service, slot, *desired, now);
-                    tx.create(task);
-                }
-            }
-            Action::RaiseDesiredState { task, desired } => {
-                let Some(mut task) =
-                    tx.task(task).filter(|task| task.desired < *desired).map(|t| Task::clone(t))
-                else {
-                    return;
-                };
-                task.desired = *desired;
-                tx.update(task);
-            }
-            Action::AddToError { task, note } => {
-                let is_noted = |task: &Task| task.status.err.starts_with(note);
-                let Some(mut task) = tx.task(task).filter(|task| !is_noted(task)).map(|t| Task::clone(t))
-                else {
-                    return;
-                };
-                let separator = if task.status.err.is_empty() { "" } else { ": " };
-                task.status.err = format!("{note}{separator}{}", task.status.err);
-                tx.update(task);
-            }
-            Action::SetUpdateStatus { service, spec_version, status } => {
-                let has_version = |service: &&Arc<Service>| service.spec_version == *spec_version;
-                let Some(mut service) = tx.service(service).filter(has_version).map(|s| Service::clone(s))
-                else {
-                    return;
-                };
-                service.update_status = Some(status.clone());
-                tx.update(service);
-            }
-        }
+        action::apply(action, now, tx);
     }
 }
 
 /// Returns how many tasks the service should have now.
 pub fn desired_tasks(view: &Tables, service: &Service) -> u64 {
     match service.spec.mode {
-        Mode::Replicated { replicas } | Mode::ReplicatedJob { completions: replicas, .. } => replicas,
-        Mode::Global | Mode::GlobalJob => global::desired_tasks(view, service) as u64,
-    }
-}
-
-/// Returns whether the slot still lacks a task of this spec, and its node has not been removed meanwhile.
-fn may_create(tables: &Tables, service: &Service, slot: &SlotId) -> bool {
-    let fills_slot = |task: &Arc<Task>| {
-        task.service == service.id
-            && task.spec_version == service.spec_version
-            && task.desired <= TaskState::Running
-            && !task.status.state.is_terminal()
-    };
-    match slot {
-        SlotId::Number(slot) => !tables.tasks_by_slot(&service.id, *slot).any(fills_slot),
-        SlotId::Node(node) => tables.node(node).is_some() && !tables.tasks_by_node(node).any(fills_slot),
-    }
-}
-
-fn new_task(tables: &Tables, service: &Service, slot: &SlotId, desired: TaskState, now: SystemTime) -> Task {
-    let id = TaskId::from_random(rand::random());
-    let (slot, node, slot_name) = match slot {
-        SlotId::Number(slot) => (*slot, None, slot.0.to_string()),
-        SlotId::Node(node) => (Slot(0), Some(node.clone()), node.to_string()),
-    };
-    let default_log_driver = || tables.cluster().and_then(|cluster| cluster.spec.default_log_driver.clone());
-    Task {
-        annotations: Annotations {
-            name: format!("{}.{slot_name}.{id}", service.name()),
-            ..Annotations::default()
-        },
-        id,
-        meta: Meta::default(),
-        spec: service.spec.task.clone(),
-        spec_version: service.spec_version,
-        service: service.id.clone(),
-        slot,
-        node,
-        service_annotations: service.spec.annotations.clone(),
-        status: TaskStatus::new(TaskState::New, "created", now),
-        desired,
-        attachments: Vec::new(),
-        endpoint: None,
-        log_driver: service.spec.task.log_driver.clone().or_else(default_log_driver),
-        generic_resources: Default::default(),
-        job_iteration: 0,
+        Mode::Replicated { replicas } => replicas,
+        Mode::Global => global::desired_tasks(view, service) as u64,
+        Mode::ReplicatedJob { .. } | Mode::GlobalJob => job::desired_tasks(view, service) as u64,
     }
 }
 
 fn service_matters(change: &Change) -> bool {
     let (Some(before), Some(after)) = versions(change, Object::as_service) else { return true };
-    before.spec_version != after.spec_version || before.update_status != after.update_status
+    before.spec_version != after.spec_version
+        || before.update_status != after.update_status
+        || before.job_status != after.job_status
+        || before.rebalance_status != after.rebalance_status
 }
 
-/// The states on the way to `Running` change no decision.
+/// The states on the way to `Running` change no decision, except that a job releases a task when it is `Ready`. Most
+/// reasons for which a task waits change none either.
 fn task_matters(change: &Change) -> bool {
     let (Some(before), Some(after)) = versions(change, Object::as_task) else { return true };
+    let first_state = if after.job_iteration > 0 { TaskState::Ready } else { TaskState::Running };
     before.desired != after.desired
-        || (before.status.state != after.status.state && after.status.state >= TaskState::Running)
+        || (before.status.state != after.status.state && after.status.state >= first_state)
+        || (before.status.err != after.status.err && (waits_for_path(after) || slot::is_refused_move(after)))
 }
 
 fn node_matters(change: &Change) -> bool {
@@ -207,11 +111,16 @@ fn node_matters(change: &Change) -> bool {
         || before.description != after.description
 }
 
-/// The services with a task on the node, and the global ones, which may want one there.
+/// The services with a task on the node, and those that may want one there.
 fn services_on(node: &Node, view: &Tables) -> Vec<ServiceId> {
-    let global =
-        view.services().filter(|service| service.spec.mode == Mode::Global).map(|service| &service.id);
+    let follows_nodes = |service: &&Arc<Service>| match service.spec.mode {
+        Mode::Replicated { .. } => service.spec.rebalance_on_join,
+        Mode::Global => true,
+        Mode::ReplicatedJob { .. } => false,
+        Mode::GlobalJob => service.job_status.as_ref().is_some_and(|run| run.state == JobState::Running),
+    };
+    let following = view.services().filter(follows_nodes).map(|service| &service.id);
     let with_task = view.tasks_by_node(&node.id).map(|task| &task.service);
-    let services: BTreeSet<&ServiceId> = global.chain(with_task).collect();
+    let services: BTreeSet<&ServiceId> = following.chain(with_task).collect();
     services.into_iter().cloned().collect()
 }

@@ -1,11 +1,22 @@
-//! Decides on which nodes a task may run, as far as that does not depend on other tasks: constraints, platform and
-//! the state of the node.
+//! Decides on which nodes a task may run, and which of them is best.
 //!
-//! It is used by the scheduler before it compares nodes, by the orchestrator for global services and for tasks whose
-//! node has changed, and by the API to refuse constraints that cannot be parsed.
+//! This file has what does not depend on other tasks: constraints, platform and the state of the node. `filter` adds
+//! the room that a `node_set` has left, `rank` compares the nodes that fit, and `moves` plans a rebalance. All of it is
+//! pure, and shared by the scheduler, the orchestrator and the API.
 
 pub mod constraint;
+pub mod filter;
+mod first_release;
+mod generic_resources;
+mod host_ports;
+pub mod missing_paths;
+pub mod moves;
+mod node_faults;
+pub mod node_set;
 pub mod platform;
+pub mod rank;
+mod spread;
+pub mod volumes;
 
 use proto::model::{Availability, Membership, Node, NodeState, TaskSpec};
 

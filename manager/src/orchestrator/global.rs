@@ -1,4 +1,4 @@
-//! Decides on which nodes a global service has a task.
+//! Decides on which nodes a global service or job has a task.
 
 use std::collections::BTreeMap;
 
@@ -30,6 +30,15 @@ pub(super) fn desired_tasks(view: &Tables, service: &Service) -> usize {
         Goal::Stop | Goal::Remove => false,
     });
     desired.count()
+}
+
+/// Returns whether a global job needs a task on the node. The job waits for a daemon that is silent, since that is back
+/// or down within a minute.
+pub(super) fn fits_job(node: &Node, service: &Service) -> bool {
+    matches!(node.status.state, NodeState::Ready | NodeState::Disconnected)
+        && node.spec.availability == Availability::Active
+        && node.spec.membership == Membership::Accepted
+        && placement::is_eligible(&service.spec.task, node)
 }
 
 fn goal_on(node: &Node, service: &Service) -> Goal {

@@ -1,14 +1,14 @@
 //! Plans one service: brings each of its slots to its goal.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::time::SystemTime;
 
-use proto::model::{Mode, Service, ServiceId, Task, TaskState, UpdateOrder};
+use proto::model::{Mode, RestartPolicy, Service, ServiceId, Task, TaskId, TaskState, UpdateOrder};
 use raft_store::Tables;
 
 use super::slot::{Goal, SlotId, SlotTasks, is_up_to_date, is_viable, may_still_run, slots};
 use super::update::{self, Candidate, UpdateProgress};
-use super::{Action, global, replicated, restart};
+use super::{Action, global, job, rebalance, replicated, restart};
 
 #[derive(Debug, Default)]
 pub(super) struct ServicePlan {
@@ -23,25 +23,37 @@ pub(super) fn service(view: &Tables, id: &ServiceId, now: SystemTime) -> Service
         view.tasks_by_service(id).for_each(|task| plan.raise_desired_state(task, TaskState::Remove));
         return plan;
     };
-    let slots = slots(view, service);
-    let goals = match service.spec.mode {
-        Mode::Replicated { replicas } | Mode::ReplicatedJob { completions: replicas, .. } => {
-            replicated::goals(view, replicas, &slots)
-        }
-        Mode::Global | Mode::GlobalJob => global::goals(view, service, &slots),
+    let replicas = match service.spec.mode {
+        Mode::Replicated { replicas } => Some(replicas),
+        Mode::Global => None,
+        Mode::ReplicatedJob { .. } | Mode::GlobalJob => return job::plan(view, service, now),
     };
-    Planner { view, service, now, plan, progress: UpdateProgress::default(), stopping: Vec::new() }
+    let slots = slots(view, service);
+    let goals = match replicas {
+        Some(replicas) => replicated::goals(view, service, replicas, &slots),
+        None => global::goals(view, service, &slots),
+    };
+    let moving = rebalance::follow_moves(view, service, &slots, now, &mut plan);
+    Planner { view, service, now, plan, progress: UpdateProgress::default(), stopping: Vec::new(), moving }
         .plan(&slots, &goals)
 }
 
 impl ServicePlan {
-    fn raise_desired_state(&mut self, task: &Task, desired: TaskState) {
+    pub(super) fn raise_desired_state(&mut self, task: &Task, desired: TaskState) {
         if task.desired < desired {
             self.actions.push(Action::RaiseDesiredState { task: task.id.clone(), desired });
         }
     }
 
-    fn wake_up_at(&mut self, at: SystemTime) {
+    /// Users see the error of the last task, which otherwise would not tell that no other one follows.
+    pub(super) fn say_if_given_up(&mut self, slot: &SlotTasks<'_>, policy: &RestartPolicy) {
+        let given_up = restart::given_up(slot, policy);
+        if let Some((task, note)) = given_up.filter(|(task, note)| !task.status.err.starts_with(note)) {
+            self.actions.push(Action::AddToError { task: task.id.clone(), note });
+        }
+    }
+
+    pub(super) fn wake_up_at(&mut self, at: SystemTime) {
         self.wake_up = Some(self.wake_up.map_or(at, |earlier| earlier.min(at)));
     }
 }
@@ -56,6 +68,8 @@ struct Planner<'a> {
     progress: UpdateProgress<'a>,
     /// The tasks of the current slot that this plan stops: the tasks that follow them have to wait.
     stopping: Vec<&'a Task>,
+    /// The second task of each slot that a rebalance moves. It is left to `rebalance`.
+    moving: HashSet<&'a TaskId>,
 }
 
 impl<'a> Planner<'a> {
@@ -79,14 +93,25 @@ impl<'a> Planner<'a> {
             }
         }
         let steps = update::plan(self.service, &self.progress, self.now);
+        let (service, spec_version) = (self.service.id.clone(), self.service.spec_version);
+        if let Some(cause) = steps.roll_back {
+            // The other actions would restart tasks of the spec that has failed.
+            return ServicePlan {
+                actions: vec![Action::RollBack { service, spec_version, cause }],
+                wake_up: None,
+            };
+        }
         for candidate in &steps.replace {
             self.update(candidate, steps.starts_first(candidate));
         }
         if let Some(status) = steps.status {
-            let (service, spec_version) = (self.service.id.clone(), self.service.spec_version);
             self.plan.actions.push(Action::SetUpdateStatus { service, spec_version, status });
         }
         steps.wake_up.into_iter().for_each(|at| self.plan.wake_up_at(at));
+        let is_at_rest = self.plan.actions.is_empty() && self.moving.is_empty() && !self.progress.is_stopping;
+        if is_at_rest && !self.service.spec.mode.is_global() {
+            rebalance::begin_moves(self.view, self.service, self.now, &mut self.plan);
+        }
         self.plan
     }
 
@@ -125,7 +150,7 @@ impl<'a> Planner<'a> {
             (Some(_), _) => {}
             // The new spec has used up its attempts here, beside the old task.
             (None, Some(task)) if has_failed && !restart::is_allowed(&slot.without(task), policy) => {
-                self.say_if_given_up(&slot.without(task));
+                self.plan.say_if_given_up(&slot.without(task), policy);
             }
             (None, Some(task)) => self.progress.candidates.push(candidate(Some(task))),
             (None, None) if restart::is_allowed(slot, policy) => {
@@ -138,15 +163,7 @@ impl<'a> Planner<'a> {
             {
                 self.progress.candidates.push(candidate(None));
             }
-            (None, None) => self.say_if_given_up(slot),
-        }
-    }
-
-    /// Users see the error of the last task, which otherwise would not tell that no other one follows.
-    fn say_if_given_up(&mut self, slot: &SlotTasks<'a>) {
-        let given_up = restart::given_up(slot, &self.service.spec.task.restart);
-        if let Some((task, note)) = given_up.filter(|(task, note)| !task.status.err.starts_with(note)) {
-            self.plan.actions.push(Action::AddToError { task: task.id.clone(), note });
+            (None, None) => self.plan.say_if_given_up(slot, policy),
         }
     }
 
@@ -177,7 +194,8 @@ impl<'a> Planner<'a> {
     /// Returns the viable task that has come furthest among those that `belongs` accepts, and stops the others: there
     /// are several after an update that was superseded, for example.
     fn furthest(&mut self, slot: &SlotTasks<'a>, belongs: impl Fn(&Task) -> bool) -> Option<&'a Task> {
-        let mut tasks: Vec<&Task> = slot.viable(self.view).filter(|task| belongs(task)).collect();
+        let mut tasks: Vec<&Task> =
+            slot.viable(self.view).filter(|task| belongs(task) && !self.moving.contains(&task.id)).collect();
         // The sort is stable: among equals the oldest stays.
         tasks.sort_by_key(|task| std::cmp::Reverse((task.desired, task.status.state)));
         let mut tasks = tasks.into_iter();

@@ -2,9 +2,11 @@
 //!
 //! A task is removed when its desired state is Remove and it has ended; when it was stopped before it had a node; and
 //! when it has ended and its slot has more ended tasks than the history limit, the oldest first. The last task of a
-//! slot stays, since it shows that the slot has ended for good. A task whose node was removed, or has been down for a
-//! day, becomes orphaned: its last state will never be reported, and its addresses must become free some day.
+//! slot stays, since it shows that the slot has ended for good, and so do those that show which nodes lack a path. A
+//! task whose node was removed, or has been down for a day, becomes orphaned: its last state will never be reported,
+//! and its addresses must become free some day.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -12,7 +14,9 @@ use std::time::{Duration, SystemTime};
 use proto::model::{NodeId, NodeState, ServiceId, Slot, Task, TaskId, TaskState};
 use raft_store::{Change, Object, Tables, Transaction};
 
+use super::job::has_completed;
 use super::restart::history_needed;
+use crate::placement::missing_paths;
 use crate::reconcile::{Plan, Reconciler, WorkItems};
 
 /// The time after which the tasks of a node that is down are given up: long enough for a repair.
@@ -56,7 +60,7 @@ impl Reconciler for Reaper {
         let mut plan = Plan::default();
         for item in items {
             match &item {
-                Item::Service(id) => plan.actions.extend(removals(view, id)),
+                Item::Service(id) => plan.actions.extend(removals(view, id, now)),
                 Item::Node(id) => match orphaned_at(view, id) {
                     Some(at) if at > now => plan.wake_ups.push((at, item)),
                     Some(_) => {
@@ -118,31 +122,38 @@ fn is_over(task: &Task) -> bool {
         || (task.desired > TaskState::Running && task.status.state < TaskState::Assigned)
 }
 
-fn removals(view: &Tables, service: &ServiceId) -> Vec<Action> {
+fn removals(view: &Tables, service: &ServiceId, now: SystemTime) -> Vec<Action> {
     let limit = view.cluster().map_or(0, |cluster| cluster.spec.orchestration.task_history_retention_limit);
     let mut slots: BTreeMap<(Slot, Option<&NodeId>), Vec<&Task>> = BTreeMap::new();
     for task in view.tasks_by_service(service) {
         let node = task.node.as_ref().filter(|_| task.slot == Slot(0));
         slots.entry((task.slot, node)).or_default().push(task);
     }
+    let tasks = view.tasks_by_service(service).map(|task| &**task);
+    let rejections = missing_paths::needed_rejections(tasks, now);
     let removed = slots.into_values().flat_map(|tasks| removed_of_slot(tasks, limit));
+    let removed = removed.filter(|task| task.desired == TaskState::Remove || !rejections.contains(&task.id));
     removed.map(|task| Action::Remove(task.id.clone())).collect()
 }
 
 fn removed_of_slot(mut tasks: Vec<&Task>, history_limit: u64) -> Vec<&Task> {
-    tasks.sort_by(|a, b| (b.meta.created_at, &b.id).cmp(&(a.meta.created_at, &a.id)));
+    tasks.sort_by_key(|&task| {
+        Reverse((task.job_iteration, has_completed(task), task.meta.created_at, &task.id))
+    });
     let last = tasks.iter().find(|task| task.desired < TaskState::Remove).map(|task| task.id.clone());
-    let last_ended = tasks.iter().find(|task| task.status.state.is_terminal());
-    let needed = last_ended.map_or(0, |ended| history_needed(ended, &tasks[0].spec.restart));
-    let limit = history_limit.max(needed);
-    let mut ended = 0;
+    let is_attempt = |task: &Task| task.status.state.is_terminal() && !task.status.is_missing_path();
+    let last_attempt = tasks.iter().find(|task| is_attempt(task));
+    let needed = last_attempt.map_or(0, |ended| history_needed(ended, &tasks[0].spec.restart));
+    let (mut ended, mut attempts) = (0, 0);
     let mut is_removed = |task: &&Task| {
         if task.desired == TaskState::Remove || !task.status.state.is_terminal() {
             return is_over(task);
         }
         ended += 1;
+        attempts += u64::from(is_attempt(task));
+        let is_needed = (is_attempt(task) && attempts <= needed) || Some(&task.id) == last.as_ref();
         // A task that has just ended is still desired to run: the orchestrator has not decided about it yet.
-        ended > limit && task.desired > TaskState::Running && Some(&task.id) != last.as_ref()
+        ended > history_limit && task.desired > TaskState::Running && !is_needed
     };
     tasks.into_iter().filter(|task| is_removed(task)).collect()
 }

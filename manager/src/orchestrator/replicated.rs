@@ -5,21 +5,27 @@
 //!
 //! Surplus slots are removed in this order: those without a running task, then those on the nodes with the most slots
 //! of the service (the rest stays spread), then the highest numbers, so that scaling up again reuses the same numbers.
+//! If the replicas have volumes, only the number counts, so that the name of a volume tells whether it is in use.
 
 use std::collections::{BTreeMap, HashMap};
 
-use proto::model::{NodeId, Slot, TaskState};
+use proto::model::{NodeId, Service, Slot, TaskState};
 use raft_store::Tables;
 
 use super::slot::{Goal, SlotId, SlotTasks};
+use crate::placement::volumes;
 
 pub(super) fn goals(
     view: &Tables,
+    service: &Service,
     replicas: u64,
     slots: &BTreeMap<SlotId, SlotTasks<'_>>,
 ) -> BTreeMap<SlotId, Goal> {
     let replicas = usize::try_from(replicas).unwrap_or(usize::MAX);
     let mut existing = in_order_to_keep(view, slots);
+    if volumes::are_placed(&service.spec.task) {
+        existing.sort();
+    }
     let surplus = existing.split_off(replicas.min(existing.len()));
     let removed = surplus.into_iter().map(|id| (id.clone(), Goal::Remove));
 

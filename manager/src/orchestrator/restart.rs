@@ -121,6 +121,13 @@ pub(super) fn creation_delayed_until(service: &Service, slot: &SlotTasks<'_>) ->
     Some(last.status.since() + delay_after(&earlier))
 }
 
+/// The time until which a slot of a job stays without another task.
+pub(super) fn end_of_delay(slot: &SlotTasks<'_>) -> Option<SystemTime> {
+    let earlier = slot.attempts();
+    let last = earlier.last().filter(|last| ended_by_itself(last))?;
+    Some(last.status.since() + delay_after(&earlier))
+}
+
 /// The time at which a task that is created now may start. `stopping` are the tasks of the slot that the same plan
 /// stops.
 pub(super) fn start_of_new_task(
@@ -133,7 +140,8 @@ pub(super) fn start_of_new_task(
     let earlier = slot.attempts();
     let is_restart = earlier.last().is_some_and(|last| is_up_to_date(service, last) && !was_rejected(last));
     let delay = if is_restart { delay_after(&earlier) } else { Duration::ZERO };
-    now + delay.max(stop_timeout(view, &slot.tasks, stopping))
+    let delayed_since = delayed_since(&earlier, slot.not_removed().next_back()).unwrap_or(now);
+    (delayed_since + delay).max(now + stop_timeout(view, &slot.tasks, stopping))
 }
 
 /// The time at which `task`, whose desired state is `Ready`, may start. `stopping` are the tasks of the slot that the
@@ -146,8 +154,16 @@ pub(super) fn start_of(view: &Tables, slot: &SlotTasks<'_>, task: &Task, stoppin
     let earlier: Vec<&Task> = earlier.collect();
     let is_restart = earlier.last().is_some_and(|last| has_same_spec(last, task) && !was_rejected(last));
     let delay = if is_restart { delay_after(&earlier) } else { Duration::ZERO };
+    let previous = slot.not_removed().rfind(|other| !goes_on(other));
+    let delayed_since = delayed_since(&earlier, previous).unwrap_or(task.meta.created_at);
     // `task` does not wait for itself, since the plan does not stop it.
-    task.meta.created_at + delay.max(stop_timeout(view, &slot.tasks, stopping))
+    (delayed_since + delay).max(task.meta.created_at + stop_timeout(view, &slot.tasks, stopping))
+}
+
+/// The beginning of the delay, if the `previous` task has waited for it already and then found a path missing.
+fn delayed_since(attempts: &[&Task], previous: Option<&Task>) -> Option<SystemTime> {
+    let last = attempts.last().filter(|_| previous.is_some_and(|task| task.status.is_missing_path()));
+    last.map(|last| last.status.since())
 }
 
 /// The time for which the next task waits for the end of those before it.

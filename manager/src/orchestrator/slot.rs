@@ -4,6 +4,7 @@
 //! global service has one for each node.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 
 use proto::model::{Availability, Node, NodeId, NodeState, Service, Slot, Task, TaskSpec, TaskState};
@@ -17,6 +18,16 @@ pub enum SlotId {
     Number(Slot),
     /// The slot that a global service has on this node.
     Node(NodeId),
+}
+
+/// The slot as it stands in the names of its tasks.
+impl fmt::Display for SlotId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Number(slot) => write!(f, "{}", slot.0),
+            Self::Node(node) => write!(f, "{node}"),
+        }
+    }
 }
 
 /// The state to which the orchestrator brings a slot.
@@ -39,8 +50,16 @@ pub(super) struct SlotTasks<'a> {
 }
 
 pub(super) fn slots<'a>(view: &'a Tables, service: &Service) -> BTreeMap<SlotId, SlotTasks<'a>> {
+    group(service, view.tasks_by_service(&service.id).map(|task| &**task))
+}
+
+/// Sorts tasks of the service into their slots.
+pub(super) fn group<'a>(
+    service: &Service,
+    tasks: impl IntoIterator<Item = &'a Task>,
+) -> BTreeMap<SlotId, SlotTasks<'a>> {
     let mut slots: BTreeMap<SlotId, SlotTasks<'a>> = BTreeMap::new();
-    for task in view.tasks_by_service(&service.id) {
+    for task in tasks {
         let id = match &task.node {
             Some(node) if service.spec.mode.is_global() => SlotId::Node(node.clone()),
             _ => SlotId::Number(task.slot),
@@ -78,13 +97,14 @@ impl<'a> SlotTasks<'a> {
 
     /// The tasks by which restarts and updates are judged. A task that its node could not start says nothing about the
     /// service and is left out, so that another node is tried at once. If the next one fares no better, it counts.
+    /// A missing path never counts: the scheduler holds the next task back when no node is left.
     pub(super) fn attempts(&self) -> Vec<&'a Task> {
         let mut follows_fault = false;
         let counts = |task: &&Task| {
             let is_fault = task.status.is_node_fault();
             std::mem::replace(&mut follows_fault, is_fault) || !is_fault
         };
-        self.not_removed().filter(counts).collect()
+        self.not_removed().filter(|task| !task.status.is_missing_path()).filter(counts).collect()
     }
 
     /// The tasks that are desired to run, or to get ready for it.
@@ -101,7 +121,7 @@ impl<'a> SlotTasks<'a> {
 /// Returns whether the task can continue to run: it has not ended, and its node is neither removed, down nor drained,
 /// and still meets the task's constraints.
 pub(super) fn is_viable(view: &Tables, task: &Task) -> bool {
-    if task.status.state.is_terminal() {
+    if task.status.state.is_terminal() || is_refused_move(task) {
         return false;
     }
     match task.node.as_ref().map(|id| view.node(id)) {
@@ -111,6 +131,17 @@ pub(super) fn is_viable(view: &Tables, task: &Task) -> bool {
         }
         Some(None) => false,
     }
+}
+
+/// Returns whether a rebalance has created the task for a node, and it gets no address or no room there.
+pub(super) fn is_refused_move(task: &Task) -> bool {
+    let waits = task.status.state <= TaskState::Pending && !task.status.err.is_empty();
+    waits && task.slot != Slot(0) && task.node.is_some()
+}
+
+/// The reason why the task has ended, or waits.
+pub(super) fn cause(task: &Task) -> &str {
+    if task.status.err.is_empty() { &task.status.message } else { &task.status.err }
 }
 
 /// A node whose daemon is silent keeps the tasks that it has started, but it will not start the others soon.

@@ -5,14 +5,15 @@
 //! are candidates. After another change of the spec other tasks are the candidates, so a newer spec takes over at once.
 //!
 //! A task of the current spec that ends by itself during the update, soon after it was created, has failed. If a larger
-//! part of the slots has failed than allowed, the update pauses and says why (also if the failure action is a rollback,
-//! which is not supported yet). Otherwise the update no longer waits for the failed slot, and the restart policy
-//! decides about its next task. A change of the spec clears the status, which resumes a paused update.
+//! part of the slots has failed than allowed, the update pauses or is rolled back, and says why. A rollback that
+//! fails only pauses. Otherwise the update no longer waits for the failed slot, and the restart policy decides about its
+//! next task. A change of the spec clears the status, which resumes a paused update. A task that waits since all nodes
+//! lack a path has failed too.
 //!
 //! A task that could not get a known version of its image, since the registry was away, has not failed. Its slot stays in
 //! flight, and the update continues when the registry is back.
 //!
-//! A start-first update also pauses if its new tasks find no node beside the old ones: those stay until the new ones
+//! A start-first update also fails if its new tasks find no node beside the old ones: those stay until the new ones
 //! run, so nothing would ever change.
 
 use std::sync::Arc;
@@ -22,9 +23,12 @@ use proto::model::{
     FailureAction, RestartCondition, Service, Task, TaskSpec, TaskState, UpdateConfig, UpdateOrder,
     UpdateState, UpdateStatus,
 };
+use raft_store::Tables;
 
 use super::restart::ended_by_itself;
-use super::slot::{SlotId, SlotTasks, is_same_spec, is_up_to_date};
+use super::rollback;
+use super::slot::{SlotId, SlotTasks, cause, is_same_spec, is_up_to_date};
+use crate::placement::filter::waits_for_path;
 
 /// The time in which a task gets its image and starts, before its monitored time begins.
 const START_UP: Duration = Duration::from_secs(5 * 60);
@@ -70,6 +74,8 @@ pub(super) struct Candidate<'a> {
 pub(super) struct NextSteps<'a> {
     pub(super) replace: Vec<Candidate<'a>>,
     pub(super) status: Option<UpdateStatus>,
+    /// The cause, if the update has failed and is rolled back.
+    pub(super) roll_back: Option<String>,
     pub(super) wake_up: Option<SystemTime>,
     start_first: bool,
 }
@@ -123,10 +129,9 @@ pub(super) fn plan<'a>(service: &Service, progress: &UpdateProgress<'a>, now: Sy
     match state {
         UpdateState::Paused | UpdateState::RollbackPaused => {}
         UpdateState::Updating | UpdateState::RollbackStarted => {
-            let reason =
-                too_many_failures(service, progress).or_else(|| lack_of_room(service, progress, now));
-            if let Some(message) = reason {
-                steps.status = status(service, UpdateState::Paused, now, message);
+            let cause = too_many_failures(service, progress).or_else(|| lack_of_room(service, progress, now));
+            if let Some(cause) = cause {
+                fail(service, cause, now, &mut steps);
             } else if progress.candidates.is_empty() {
                 complete(service, progress, now, &mut steps);
             } else {
@@ -145,8 +150,16 @@ pub(super) fn plan<'a>(service: &Service, progress: &UpdateProgress<'a>, now: Sy
     steps
 }
 
-/// The settings of the update under way: those for rollbacks if the user has requested one. A rollback is an update to
-/// the previous spec.
+/// Returns whether an update or a rollback is under way, paused, or about to begin.
+pub fn is_updating(view: &Tables, service: &Service) -> bool {
+    let state = service.update_status.as_ref().map(|status| status.state);
+    let is_outdated = |task: &Arc<Task>| task.desired <= TaskState::Running && !is_up_to_date(service, task);
+    matches!(state, Some(UpdateState::Updating | UpdateState::Paused))
+        || is_rollback(service)
+        || view.tasks_by_service(&service.id).any(is_outdated)
+}
+
+/// The settings of the update under way, which may be a rollback: an update to the previous spec.
 pub(super) fn config(service: &Service) -> &UpdateConfig {
     let rollback = service.spec.rollback.as_ref().filter(|_| is_rollback(service));
     rollback.unwrap_or(&service.spec.update)
@@ -206,7 +219,16 @@ fn complete(service: &Service, progress: &UpdateProgress<'_>, now: SystemTime, s
     }
 }
 
-/// The message of a paused update, if more slots have failed than allowed.
+/// Ends the update as its failure action says. `cause` continues the sentence of the status.
+fn fail(service: &Service, cause: String, now: SystemTime, steps: &mut NextSteps<'_>) {
+    if config(service).failure_action == FailureAction::Rollback && !is_rollback(service) {
+        steps.roll_back = Some(cause);
+    } else {
+        steps.status = status(service, UpdateState::Paused, now, format!("{} paused {cause}", kind(service)));
+    }
+}
+
+/// The cause of the update's failure, if more slots have failed than allowed.
 fn too_many_failures(service: &Service, progress: &UpdateProgress<'_>) -> Option<String> {
     let config = config(service);
     let last = progress.failed.last()?;
@@ -214,9 +236,7 @@ fn too_many_failures(service: &Service, progress: &UpdateProgress<'_>) -> Option
     if config.failure_action == FailureAction::Continue || ratio <= f64::from(config.max_failure_ratio) {
         return None;
     }
-    let cause = if last.status.err.is_empty() { &last.status.message } else { &last.status.err };
-    let what = kind(service);
-    Some(format!("{what} paused due to failure or early termination of task {}: {cause}", last.id))
+    Some(format!("due to failure or early termination of task {}: {}", last.id, cause(last)))
 }
 
 /// The time by which the new tasks of a start-first update must have a node.
@@ -229,7 +249,7 @@ fn placement_deadline(service: &Service, progress: &UpdateProgress<'_>) -> Optio
     Some(latest + if is_limited { PLACEMENT_TIMEOUT } else { START_UP })
 }
 
-/// The message of a paused update, if no new task finds a node and no old one will make room.
+/// The cause of the update's failure, if no new task finds a node and no old one will make room.
 fn lack_of_room(service: &Service, progress: &UpdateProgress<'_>, now: SystemTime) -> Option<String> {
     let waits = |task: &&Task| task.status.state <= TaskState::Pending && !task.status.err.is_empty();
     let waiting: Vec<&Task> = progress.beside_old.iter().copied().filter(waits).collect();
@@ -237,13 +257,13 @@ fn lack_of_room(service: &Service, progress: &UpdateProgress<'_>, now: SystemTim
     if goes_on || placement_deadline(service, progress).is_none_or(|at| at > now) {
         return None;
     }
-    let (what, task) = (kind(service), waiting.first()?);
+    let task = waiting.first()?;
     let room = match service.spec.task.placement.max_replicas {
         0 => "free what the task lacks".to_owned(),
         limit => format!("allow one more replica on a node with --replicas-max-per-node {}", limit + 1),
     };
     Some(format!(
-        "{what} paused since task {} finds no node while the task that it replaces runs: {}; stop that one first \
+        "since task {} finds no node while the task that it replaces runs: {}; stop that one first \
          with --update-order stop-first, or {room}",
         task.id, task.status.err
     ))
@@ -260,7 +280,9 @@ fn has_failed(service: &Service, task: &Task, update_started: SystemTime) -> boo
     let age = task.status.since().duration_since(task.meta.created_at).unwrap_or_default();
     let ended_soon = age <= config(service).monitor + START_UP || was_never_healthy(task);
     let is_excused = has_completed || waits_for_registry(task);
-    ended_by_itself(task) && !is_excused && ended_soon && task.meta.created_at >= update_started
+    let has_ended_badly = ended_by_itself(task) && !is_excused && ended_soon;
+    let lacks_path = task.desired <= TaskState::Running && waits_for_path(task);
+    (has_ended_badly || lacks_path) && task.meta.created_at >= update_started
 }
 
 /// Returns whether the task's slot tries again until the registry is back. Without a digest, the registry has never
@@ -283,7 +305,9 @@ fn status(service: &Service, state: UpdateState, now: SystemTime, message: Strin
             (before.started_at, UpdateState::RollbackPaused, message)
         }
         (UpdateState::Completed, Some(before)) if is_rollback(service) => {
-            (before.started_at, UpdateState::RollbackCompleted, "rollback completed".into())
+            let is_automatic = before.message.starts_with(rollback::MESSAGE);
+            let message = if is_automatic { &before.message } else { "rollback completed" };
+            (before.started_at, UpdateState::RollbackCompleted, message.into())
         }
         (_, Some(before)) => (before.started_at, state, message),
     };

@@ -7,8 +7,8 @@ use std::time::SystemTime;
 use proto::model::{NodeState, Service, Task, TaskId, TaskState, TaskStatus};
 use raft_store::Tables;
 
-use super::restart;
 use super::slot::{SlotTasks, may_still_run, slots};
+use super::{job, restart};
 
 /// Returns a message for the newest task of each slot that waits.
 pub fn wait_reasons<'a>(
@@ -16,22 +16,33 @@ pub fn wait_reasons<'a>(
     service: &'a Service,
     now: SystemTime,
 ) -> impl Iterator<Item = (&'a TaskId, String)> {
-    slots(view, service).into_values().filter_map(move |slot| {
-        let task = slot.not_removed().next_back()?;
-        let reason = if task.status.state.is_terminal() {
-            let is_restarted = restart::is_allowed(&slot, &service.spec.task.restart);
-            for_restart(restart::creation_delayed_until(service, &slot).filter(|_| is_restarted)?, now)
-        } else if task.desired == TaskState::Ready {
-            for_predecessor(view, &slot)
-                .or_else(|| for_restart(restart::start_of(view, &slot, task, &[]), now))
-        } else {
-            for_node(view, task)
-        };
-        Some((&task.id, format!("{}{}", TaskStatus::WAITS, reason?)))
-    })
+    let reasons = if service.spec.mode.is_job() {
+        job::wait_reasons(view, service, now)
+    } else {
+        slots(view, service).values().filter_map(|slot| of_slot(view, service, slot, now)).collect()
+    };
+    reasons.into_iter().map(|(task, reason)| (&task.id, format!("{}{reason}", TaskStatus::WAITS)))
 }
 
-fn for_restart(at: SystemTime, now: SystemTime) -> Option<String> {
+fn of_slot<'a>(
+    view: &Tables,
+    service: &Service,
+    slot: &SlotTasks<'a>,
+    now: SystemTime,
+) -> Option<(&'a Task, String)> {
+    let task = slot.not_removed().next_back()?;
+    let reason = if task.status.state.is_terminal() {
+        let is_restarted = restart::is_allowed(slot, &service.spec.task.restart);
+        for_restart(restart::creation_delayed_until(service, slot).filter(|_| is_restarted)?, now)
+    } else if task.desired == TaskState::Ready {
+        for_predecessor(view, slot).or_else(|| for_restart(restart::start_of(view, slot, task, &[]), now))
+    } else {
+        for_node(view, task)
+    };
+    Some((task, reason?))
+}
+
+pub(super) fn for_restart(at: SystemTime, now: SystemTime) -> Option<String> {
     let seconds = at.duration_since(now).ok()?.as_millis().div_ceil(1000);
     Some(format!("for its restart in {seconds} s"))
 }
@@ -39,11 +50,15 @@ fn for_restart(at: SystemTime, now: SystemTime) -> Option<String> {
 fn for_predecessor(view: &Tables, slot: &SlotTasks<'_>) -> Option<String> {
     let stopping =
         slot.tasks.iter().find(|task| task.desired > TaskState::Running && may_still_run(view, task))?;
+    for_stop(view, stopping)
+}
+
+pub(super) fn for_stop(view: &Tables, stopping: &Task) -> Option<String> {
     let node = view.node(stopping.node.as_ref()?)?.hostname();
     for_node(view, stopping).or_else(|| Some(format!("for the previous task to stop on {node}")))
 }
 
-fn for_node(view: &Tables, task: &Task) -> Option<String> {
+pub(super) fn for_node(view: &Tables, task: &Task) -> Option<String> {
     let node = view.node(task.node.as_ref()?).filter(|node| node.status.state == NodeState::Disconnected)?;
     let may_be_locked =
         node.manager.is_some() && view.cluster().is_some_and(|cluster| cluster.spec.auto_lock_managers);

@@ -285,6 +285,60 @@ async fn loops_end_with_their_term_and_go_on_in_the_next() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_scheduled_job_starts_at_its_time_and_once_whoever_leads() {
+    let swarm = Swarm::start(2).await;
+    let due = swarm.world.now() + 47 * SECOND;
+    swarm.world.put(crate::schedules::scheduled(&swarm.world, "47 0 * * * *", |_| {})).await;
+    swarm.runs("job", 1).await;
+    assert!(swarm.world.now().duration_since(due).unwrap() < SECOND / 10);
+    for term in 2..5 {
+        swarm.world.store.set_leadership(Leadership { leading: Some(Term(term)), leader: Some(1) });
+        tokio::time::sleep(60 * SECOND).await;
+        swarm.world.observe(&swarm.world.tasks("job")[0].id, TaskState::Complete).await;
+    }
+    assert_eq!(swarm.world.tasks("job").len(), 1);
+    assert_eq!(crate::jobs::run(&swarm.world), (1, JobState::Complete));
+    swarm.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_joins_while_no_manager_leads_gets_its_share() {
+    let swarm = Swarm::start(1).await;
+    let mut web = service("web", 4);
+    spec_of(&mut web).rebalance_on_join = true;
+    swarm.world.put(web).await;
+    swarm.runs("web", 4).await;
+    swarm.world.store.set_leadership(Leadership { leading: None, leader: None });
+    tokio::time::sleep(SECOND).await;
+    swarm.world.put(node("n2")).await;
+    tokio::time::sleep(SECOND).await;
+    let began = swarm.world.now();
+    swarm.world.store.set_leadership(Leadership { leading: Some(Term(3)), leader: Some(1) });
+    let has_ended = |service: &Arc<Service>| {
+        service.rebalance_status.as_ref().is_some_and(|status| status.completed_at.is_some())
+    };
+    swarm.until("the rebalance has ended", |view| view.services().all(has_ended)).await;
+    assert_eq!(swarm.world.running_on("web"), ["n1", "n1", "n2", "n2"]);
+    assert!(swarm.world.now() < began + 11 * SECOND, "each move takes the monitored time");
+    swarm.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn releasing_a_volume_starts_the_task_that_waits_for_it() {
+    let swarm = Swarm::start(1).await;
+    swarm.world.put(crate::volumes::database("db", 1)).await;
+    swarm.runs("db", 1).await;
+    swarm.world.put(node("n2")).await;
+    swarm.world.change_node("n1", |node| node.status.state = NodeState::Down).await;
+    swarm.until("the task waits", |view| view.tasks().any(|task| task.status.err.contains("is down"))).await;
+    let released = swarm.world.now();
+    swarm.world.write(|tx| tx.remove(VolumeName::from("db-1"))).await;
+    swarm.runs("db", 1).await;
+    assert_eq!(swarm.world.now(), released);
+    swarm.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn conflicts_do_not_delay_other_actions() {
     let swarm = Swarm::start(2).await;
     for n in 1..=20 {

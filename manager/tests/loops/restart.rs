@@ -1,15 +1,11 @@
 //! The restart policy: whether and when an ended task is replaced.
 
-use std::time::Duration;
-
 use manager::orchestrator::{Orchestrator, Reaper, wait_reasons};
 use proto::model::*;
 use tokio::time::advance;
 
 use crate::orchestrator::run_all;
 use crate::support::*;
-
-const SECOND: Duration = Duration::from_secs(1);
 
 async fn running(policy: RestartPolicy) -> World {
     let world = World::with_nodes(2).await;

@@ -9,6 +9,8 @@ use proto::Clock;
 use proto::model::*;
 use raft_store::{Object, Store, Transaction};
 
+pub const SECOND: Duration = Duration::from_secs(1);
+
 pub struct World {
     pub store: Store,
     pub clock: Clock,
@@ -96,6 +98,22 @@ impl World {
         .await;
     }
 
+    pub fn service(&self, name: &str) -> Arc<Service> {
+        Arc::clone(self.store.view().service_by_name(name).expect("the service exists"))
+    }
+
+    pub async fn change_service(&self, name: &str, change: impl Fn(&mut Service) + Send + Sync) {
+        let mut service = Service::clone(&self.service(name));
+        change(&mut service);
+        self.write(|tx| tx.update(service.clone())).await;
+    }
+
+    pub async fn set_history_limit(&self, limit: u64) {
+        let mut cluster = Cluster::clone(self.store.view().cluster().expect("the cluster exists"));
+        cluster.spec.orchestration.task_history_retention_limit = limit;
+        self.write(|tx| tx.update(cluster.clone())).await;
+    }
+
     pub fn tasks(&self, service: &str) -> Vec<Arc<Task>> {
         let view = self.store.view();
         view.tasks().filter(|task| task.service.as_str() == service).cloned().collect()
@@ -113,14 +131,20 @@ impl World {
         reconciler.plan(&self.store.view(), &WorkItems::All, self.now()).actions
     }
 
-    /// Plans and commits once, and says how many actions there were. Afterwards there must be none left.
-    pub async fn settle<R: Reconciler>(&self, reconciler: &R) -> usize {
+    /// Plans and commits once, and says how many actions there were.
+    pub async fn step<R: Reconciler>(&self, reconciler: &R) -> usize {
         let actions = self.actions(reconciler);
         let now = self.now();
         self.write(|tx| actions.iter().for_each(|action| reconciler.apply(action, now, tx))).await;
+        actions.len()
+    }
+
+    /// Takes a step, after which there must be no action left.
+    pub async fn settle<R: Reconciler>(&self, reconciler: &R) -> usize {
+        let count = self.step(reconciler).await;
         let again = self.actions(reconciler);
         assert!(again.is_empty(), "{} plans again: {again:?}", R::NAME);
-        actions.len()
+        count
     }
 }
 
@@ -197,6 +221,11 @@ pub fn task_spec_of(service: &mut Service) -> &mut TaskSpec {
 
 pub fn set_image(spec: &mut ServiceSpec, image: &str) {
     Arc::make_mut(&mut spec.task).container.image = image.into();
+}
+
+pub fn mount(service: &mut Service, kind: proto::wire::mount::Type, source: &str) {
+    let mount = proto::wire::Mount { r#type: kind.into(), source: source.into(), ..Default::default() };
+    task_spec_of(service).container.mounts.push(mount);
 }
 
 pub fn attach(service: &mut Service, network: &str) {

@@ -1,7 +1,6 @@
 //! Rolling updates, step by step.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use manager::allocator::Allocator;
 use manager::orchestrator::Orchestrator;
@@ -12,8 +11,6 @@ use tokio::time::advance;
 
 use crate::orchestrator::run_all;
 use crate::support::*;
-
-const SECOND: Duration = Duration::from_secs(1);
 
 async fn running(replicas: u64, update: UpdateConfig) -> World {
     let world = World::with_nodes(3).await;

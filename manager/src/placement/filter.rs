@@ -1,20 +1,25 @@
 //! Decides on which nodes a task fits, and explains why it does not fit on the others.
 //!
-//! Each filter words its own reason. `explain` counts, for every node, the first filter that refuses it.
+//! Each filter words its own reason. `reasons` counts, for every node, the first filter that refuses it.
 
 use std::collections::BTreeSet;
+use std::time::SystemTime;
 
-use proto::model::{Node, OVERLAY_DRIVER, ServiceId, Task, TaskSpec};
+use proto::model::{Node, OVERLAY_DRIVER, ServiceId, Task, TaskSpec, TaskState};
 use raft_store::Tables;
 
+use super::constraint::{self, Constraint};
+use super::missing_paths::{self, MissingPaths};
 use super::node_set::{NodeInfo, NodeSet, TaskCount};
-use crate::placement::constraint::{self, Constraint};
-use crate::placement::{accepts_tasks, has_platform};
+use super::{accepts_tasks, first_release, has_platform};
+
+const NO_NODE: &str = "no suitable node";
 
 /// The requirements of a group of equal tasks, parsed once.
 pub struct Requirements<'a> {
     pub service: &'a ServiceId,
     pub spec: &'a TaskSpec,
+    pub missing_paths: MissingPaths<'a>,
     /// One of the tasks, for its ports.
     task: &'a Task,
     view: &'a Tables,
@@ -25,10 +30,13 @@ pub struct Requirements<'a> {
     has_node_local: bool,
     /// Set if one of the networks is encrypted.
     is_encrypted: bool,
+    /// A feature of the tasks that version 0.1 lacks.
+    new_feature: Option<&'static str>,
+    now: SystemTime,
 }
 
 impl<'a> Requirements<'a> {
-    pub fn of(task: &'a Task, view: &'a Tables) -> Self {
+    pub fn of(task: &'a Task, view: &'a Tables, now: SystemTime) -> Self {
         let constraints = task.spec.placement.constraints.iter().map(|text| constraint::parse(text).ok());
         let ingress = task.endpoint.as_ref().and_then(|endpoint| endpoint.ingress.as_ref());
         let networks = || {
@@ -42,12 +50,15 @@ impl<'a> Requirements<'a> {
         Self {
             service: &task.service,
             spec: &task.spec,
+            missing_paths: MissingPaths::of(view, task, now),
             task,
             view,
             constraints: constraints.collect(),
             has_overlay: networks().any(|network| !network.spec.is_node_local()),
             has_node_local: networks().any(|network| network.spec.is_node_local()),
             is_encrypted: networks().any(|network| network.is_encrypted()),
+            new_feature: first_release::lacks(task),
+            now,
         }
     }
 }
@@ -55,35 +66,38 @@ impl<'a> Requirements<'a> {
 struct Filter {
     fits: fn(&Requirements<'_>, &NodeInfo<'_>, TaskCount) -> bool,
     /// Words the reason for the nodes that the filter refused.
-    explain: fn(&[&Node]) -> String,
+    explain: fn(&Requirements<'_>, &[&NodeInfo<'_>]) -> String,
 }
+
+/// The index of the filter for missing paths. The filters after it are about room that other tasks take.
+const MISSING_PATH: usize = 8;
 
 /// The filters in the order in which they are checked. A node is counted at the first one that refuses it, so the most
 /// useful reasons come first.
-const FILTERS: [Filter; 11] = [
+const FILTERS: [Filter; 14] = [
     Filter {
         fits: |_, info, _| accepts_tasks(info.node),
-        explain: |refused| format!("{} not available for new tasks", count_nodes(refused)),
+        explain: |_, refused| format!("{} not available for new tasks", count_nodes(refused)),
     },
     Filter {
         fits: |requirements, info, _| meets_constraints(&requirements.constraints, info.node),
-        explain: |refused| format!("scheduling constraints not satisfied on {}", count_nodes(refused)),
+        explain: |_, refused| format!("scheduling constraints not satisfied on {}", count_nodes(refused)),
     },
     Filter {
         fits: |requirements, info, _| has_platform(requirements.spec, info.node),
-        explain: |refused| format!("unsupported platform on {}", count_nodes(refused)),
+        explain: |_, refused| format!("unsupported platform on {}", count_nodes(refused)),
     },
     Filter {
         fits: |requirements, info, _| !requirements.has_overlay || has_overlay_driver(info.node),
-        explain: |refused| format!("missing network plugin on {}", count_nodes(refused)),
+        explain: |_, refused| format!("missing network plugin on {}", count_nodes(refused)),
     },
     Filter {
         fits: |requirements, info, _| !requirements.has_node_local || !info.node.runs_first_release(),
-        explain: |refused| format!("a version with only overlay networks on {}", count_nodes(refused)),
+        explain: |_, refused| format!("a version with only overlay networks on {}", count_nodes(refused)),
     },
     Filter {
         fits: |requirements, info, _| !requirements.is_encrypted || info.node.can_encrypt(),
-        explain: |refused| {
+        explain: |_, refused| {
             let missing = missing_for_encryption(refused);
             format!("the kernel lacks {missing} for encrypted networks on {}", count_nodes(refused))
         },
@@ -93,26 +107,50 @@ const FILTERS: [Filter; 11] = [
             info.node.can_publish_ports()
                 || requirements.task.endpoint.as_ref().is_none_or(|own| own.ports.is_empty())
         },
-        explain: |refused| format!("a version without published ports on {}", count_nodes(refused)),
+        explain: |_, refused| format!("a version without published ports on {}", count_nodes(refused)),
+    },
+    Filter {
+        fits: |requirements, info, _| requirements.new_feature.is_none() || !info.node.runs_first_release(),
+        explain: |requirements, refused| {
+            let feature = requirements.new_feature.unwrap_or_default();
+            format!("a version without {feature} on {}", count_nodes(refused))
+        },
+    },
+    Filter {
+        // One task at a time finds out whether the path is there by now.
+        fits: |requirements, info, count| {
+            let retry_at = requirements.missing_paths.retry_at(&info.node.id);
+            retry_at.is_none_or(|at| at <= requirements.now && count.starting == 0)
+        },
+        explain: |requirements, refused| {
+            requirements.missing_paths.explain(refused.iter().map(|info| info.node))
+        },
     },
     Filter {
         fits: |requirements, info, _| info.ports.has_room(requirements.task, requirements.view),
-        explain: |refused| format!("host-mode port already in use on {}", count_nodes(refused)),
+        explain: |_, refused| format!("host-mode port already in use on {}", count_nodes(refused)),
     },
     Filter {
         fits: |requirements, info, _| requirements.spec.reservations.nano_cpus <= info.free.nano_cpus,
-        explain: |refused| format!("insufficient CPUs on {}", count_nodes(refused)),
+        explain: |_, refused| format!("insufficient CPUs on {}", count_nodes(refused)),
     },
     Filter {
         fits: |requirements, info, _| requirements.spec.reservations.memory_bytes <= info.free.memory_bytes,
-        explain: |refused| format!("insufficient memory on {}", count_nodes(refused)),
+        explain: |_, refused| format!("insufficient memory on {}", count_nodes(refused)),
+    },
+    Filter {
+        fits: |requirements, info, _| info.generic_resources.lacking(requirements.spec).next().is_none(),
+        explain: |requirements, refused| {
+            let kinds = refused.iter().flat_map(|info| info.generic_resources.lacking(requirements.spec));
+            format!("insufficient {} on {}", list(kinds), count_nodes(refused))
+        },
     },
     Filter {
         fits: |requirements, _, count| {
             let max_replicas = requirements.spec.placement.max_replicas;
             max_replicas == 0 || count.live < max_replicas
         },
-        explain: |refused| format!("max replicas per node reached on {}", count_nodes(refused)),
+        explain: |_, refused| format!("max replicas per node reached on {}", count_nodes(refused)),
     },
 ];
 
@@ -120,25 +158,40 @@ pub fn fits(requirements: &Requirements<'_>, nodes: &NodeSet<'_>, index: usize) 
     refused_by(requirements, nodes, index).is_none()
 }
 
-/// Explains why none of the nodes at `indexes` fits.
-pub fn explain(
+/// Returns whether the node would fit if other tasks made room.
+pub fn lacks_only_room(requirements: &Requirements<'_>, nodes: &NodeSet<'_>, index: usize) -> bool {
+    refused_by(requirements, nodes, index).is_some_and(|filter| filter > MISSING_PATH)
+}
+
+/// Explains why none of the nodes at `indexes` fits. A missing path comes first if no other node waits for room, and
+/// else last: [`waits_for_path`] tells the two apart.
+pub fn reasons(
     requirements: &Requirements<'_>,
     nodes: &NodeSet<'_>,
     indexes: impl Iterator<Item = usize>,
-) -> String {
+) -> Vec<String> {
     let mut refused = [const { Vec::new() }; FILTERS.len()];
     for index in indexes {
         if let Some(filter) = refused_by(requirements, nodes, index) {
-            refused[filter].push(nodes.info(index).node);
+            refused[filter].push(nodes.info(index));
         }
     }
-    let refusals = FILTERS.iter().zip(&refused).filter(|(_, nodes)| !nodes.is_empty());
-    let reasons: Vec<String> = refusals.map(|(filter, nodes)| (filter.explain)(nodes)).collect();
-    if reasons.is_empty() {
-        "no suitable node".into()
-    } else {
-        format!("no suitable node ({})", reasons.join("; "))
-    }
+    let may_get_room = refused[MISSING_PATH + 1..].iter().any(|nodes| !nodes.is_empty());
+    let mut order: Vec<usize> = (0..FILTERS.len()).filter(|filter| !refused[*filter].is_empty()).collect();
+    order.sort_by_key(|filter| (*filter == MISSING_PATH) == may_get_room);
+    order.into_iter().map(|filter| (FILTERS[filter].explain)(requirements, &refused[filter])).collect()
+}
+
+/// The error of a task that waits for these reasons.
+pub fn no_suitable_node(reasons: &[String]) -> String {
+    if reasons.is_empty() { NO_NODE.into() } else { format!("{NO_NODE} ({})", reasons.join("; ")) }
+}
+
+/// Returns whether the task waits since all nodes that could run it lack the source of a bind mount.
+pub fn waits_for_path(task: &Task) -> bool {
+    let reasons = task.status.err.strip_prefix(NO_NODE).and_then(|rest| rest.strip_prefix(" ("));
+    task.status.state == TaskState::Pending
+        && reasons.is_some_and(|text| text.starts_with(missing_paths::ERROR))
 }
 
 /// The index of the first filter that refuses the node.
@@ -147,7 +200,7 @@ fn refused_by(requirements: &Requirements<'_>, nodes: &NodeSet<'_>, index: usize
     FILTERS.iter().position(|filter| !(filter.fits)(requirements, info, count))
 }
 
-fn count_nodes(nodes: &[&Node]) -> String {
+fn count_nodes(nodes: &[&NodeInfo<'_>]) -> String {
     if nodes.len() == 1 { "1 node".into() } else { format!("{} nodes", nodes.len()) }
 }
 
@@ -156,9 +209,13 @@ fn meets_constraints(constraints: &[Option<Constraint>], node: &Node) -> bool {
 }
 
 /// Lists what the kernel of at least one of the nodes lacks.
-fn missing_for_encryption(nodes: &[&Node]) -> String {
-    let parts = nodes.iter().flat_map(|node| node.missing_for_encryption().split(", "));
-    parts.collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>().join(", ")
+fn missing_for_encryption(nodes: &[&NodeInfo<'_>]) -> String {
+    list(nodes.iter().flat_map(|info| info.node.missing_for_encryption().split(", ")))
+}
+
+/// Lists each of the names once.
+fn list<'a>(names: impl Iterator<Item = &'a str>) -> String {
+    names.collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>().join(", ")
 }
 
 /// A node that reports no network plugin at all is taken to have those that every node has.

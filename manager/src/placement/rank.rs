@@ -11,12 +11,12 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use proto::model::{Node, Preference, ServiceId, Task};
 
+use super::constraint::Key;
 use super::filter::{self, Requirements};
 use super::node_set::{NodeInfo, NodeSet};
-use crate::placement::constraint::Key;
 
 /// From this many recent failures on, a node is taken only if no other fits.
-const TOO_MANY_FAILURES: u64 = 5;
+pub(super) const TOO_MANY_FAILURES: u64 = 5;
 
 /// The smallest rank is the best. The last field is the node's index.
 type Rank = (u64, u64, u64, u64, usize);
@@ -53,7 +53,7 @@ impl Ranking {
     pub fn new(
         requirements: &Requirements<'_>,
         nodes: &NodeSet<'_>,
-        is_candidate: fn(&NodeInfo<'_>) -> bool,
+        is_candidate: impl Fn(&NodeInfo<'_>) -> bool,
     ) -> Self {
         let mut root = Branch::default();
         for index in 0..nodes.len() {
@@ -156,7 +156,7 @@ fn rank(service: &ServiceId, nodes: &NodeSet<'_>, index: usize) -> Rank {
 
 /// The node's value of what the preference spreads over. Nodes without one have the empty value and form a branch of
 /// their own.
-fn label(preference: &Preference, node: &Node) -> String {
+pub(super) fn label(preference: &Preference, node: &Node) -> String {
     let Preference::Spread(descriptor) = preference;
     Key::parse(descriptor).and_then(|key| key.value(node)).unwrap_or_default().to_owned()
 }

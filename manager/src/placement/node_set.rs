@@ -3,9 +3,10 @@
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, SystemTime};
 
-use proto::model::{Node, NodeId, Resources, ServiceId, Task, TaskState};
+use proto::model::{GenericResource, Node, NodeId, Resources, ServiceId, Task, TaskState};
 use raft_store::Tables;
 
+use super::generic_resources::GenericResources;
 use super::host_ports::HostPorts;
 use super::node_faults::NodeFaults;
 
@@ -26,6 +27,7 @@ pub struct NodeInfo<'a> {
     /// The resources that no task has reserved.
     pub free: Resources,
     pub ports: HostPorts<'a>,
+    pub generic_resources: GenericResources<'a>,
     /// The number of live tasks of all services.
     pub live_tasks: u64,
     /// The node could not start tasks lately, and gets only those that fit on no other.
@@ -36,6 +38,8 @@ pub struct NodeInfo<'a> {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TaskCount {
     pub live: u64,
+    /// The live tasks that do not run yet.
+    pub starting: u64,
     pub recent_failures: u64,
 }
 
@@ -61,6 +65,7 @@ impl<'a> NodeSet<'a> {
     fn count(&mut self, index: usize, task: &'a Task, now: SystemTime) {
         if occupies_node(task) {
             self.nodes[index].ports.reserve(task);
+            self.nodes[index].generic_resources.reserve(task);
             self.nodes[index].reserve(&task.spec.reservations);
         }
         let of_service = self.services.get_mut(&task.service).map(|counts| &mut counts[index]);
@@ -68,6 +73,7 @@ impl<'a> NodeSet<'a> {
             self.nodes[index].live_tasks += 1;
             if let Some(count) = of_service {
                 count.live += 1;
+                count.starting += u64::from(task.status.state < TaskState::Running);
             }
         } else if has_failed_recently(task, now)
             && let Some(count) = of_service
@@ -83,12 +89,18 @@ impl<'a> NodeSet<'a> {
         self.nodes[index].live_tasks += 1;
         if let Some(counts) = self.services.get_mut(&task.service) {
             counts[index].live += 1;
+            counts[index].starting += 1;
         }
     }
 
     /// Chooses the ports in host mode that a placed task leaves open.
     pub fn take_ports(&mut self, index: usize, task: &'a Task) -> Vec<u16> {
         self.nodes[index].ports.choose(task, self.view)
+    }
+
+    /// Chooses the generic resources of a placed task.
+    pub fn take_generic_resources(&mut self, index: usize, task: &Task) -> Vec<GenericResource> {
+        self.nodes[index].generic_resources.choose(&task.spec)
     }
 
     pub fn index_of(&self, node: &NodeId) -> Option<usize> {
@@ -114,7 +126,8 @@ impl<'a> NodeInfo<'a> {
             nano_cpus: description.nano_cpus,
             memory_bytes: description.memory_bytes,
         });
-        Self { node, free, ports: HostPorts::default(), live_tasks: 0, is_avoided: false }
+        let (ports, generic_resources) = (HostPorts::default(), GenericResources::of(node));
+        Self { node, free, ports, generic_resources, live_tasks: 0, is_avoided: false }
     }
 
     fn reserve(&mut self, reservations: &Resources) {
@@ -132,5 +145,6 @@ fn has_failed_recently(task: &Task, now: SystemTime) -> bool {
     let has_failed = matches!(task.status.state, TaskState::Failed | TaskState::Rejected);
     has_failed
         && !task.status.is_node_fault()
+        && !task.status.is_missing_path()
         && now.duration_since(task.status.since()).unwrap_or_default() <= FAILURES_COUNT_FOR
 }

@@ -1,0 +1,187 @@
+//! The actions of the orchestrator, and how each is written. One that no longer applies writes nothing.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use proto::model::{
+    Annotations, JobState, JobStatus, Meta, NodeId, RebalanceStatus, Service, ServiceId, Slot, Task, TaskId,
+    TaskState, TaskStatus, UpdateStatus,
+};
+use raft_store::{Tables, Transaction};
+
+use super::slot::SlotId;
+use super::{job, rebalance, rollback};
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Action {
+    /// Creates a task of the service's spec. `desired` is `Ready` if it has to wait for another task, or for a delay.
+    CreateTask {
+        service: ServiceId,
+        spec_version: u64,
+        slot: SlotId,
+        desired: TaskState,
+    },
+    /// Creates a task for a run of a job, with the desired state `Ready`.
+    CreateJobTask {
+        service: ServiceId,
+        spec_version: u64,
+        iteration: u64,
+        slot: SlotId,
+        id: TaskId,
+    },
+    /// Creates a second task in the slot of `task`, on the node.
+    MoveTask {
+        service: ServiceId,
+        spec_version: u64,
+        task: TaskId,
+        node: NodeId,
+    },
+    RaiseDesiredState {
+        task: TaskId,
+        desired: TaskState,
+    },
+    /// Puts a note before the error of a task that has ended.
+    AddToError {
+        task: TaskId,
+        note: String,
+    },
+    SetUpdateStatus {
+        service: ServiceId,
+        spec_version: u64,
+        status: UpdateStatus,
+    },
+    /// Takes a failed update back, or pauses it if that is not possible.
+    RollBack {
+        service: ServiceId,
+        spec_version: u64,
+        cause: String,
+    },
+    SetJobStatus {
+        service: ServiceId,
+        spec_version: u64,
+        before: JobStatus,
+        status: JobStatus,
+    },
+    SetRebalanceStatus {
+        service: ServiceId,
+        before: Option<RebalanceStatus>,
+        status: RebalanceStatus,
+    },
+}
+
+/// Returns `None` if the action no longer applies.
+pub(super) fn apply(action: &Action, now: SystemTime, tx: &mut Transaction) -> Option<()> {
+    match action {
+        Action::CreateTask { service, spec_version, slot, desired } => {
+            let service = find(tx, service, *spec_version).filter(|service| lacks_task(tx, service, slot))?;
+            let task = new_task(tx, &service, slot, random_id(), *desired, now)?;
+            tx.create(task);
+        }
+        Action::CreateJobTask { service, spec_version, iteration, slot, id } => {
+            let service = find(tx, service, *spec_version).filter(|_| tx.task(id).is_none())?;
+            service
+                .job_status
+                .as_ref()
+                .filter(|run| run.iteration == *iteration && run.state == JobState::Running)?;
+            let task = new_task(tx, &service, slot, id.clone(), TaskState::Ready, now)?;
+            tx.create(Task { job_iteration: *iteration, ..task });
+        }
+        Action::MoveTask { service, spec_version, task, node } => {
+            let service = find(tx, service, *spec_version).filter(|s| rebalance::started_at(s).is_some())?;
+            let slot = tx.task(task).filter(|task| is_alone(tx, task) && tx.node(node).is_some())?.slot;
+            let task = new_task(tx, &service, &SlotId::Number(slot), random_id(), TaskState::Running, now)?;
+            tx.create(Task { node: Some(node.clone()), ..task });
+        }
+        Action::RaiseDesiredState { task, desired } => {
+            let task = Task::clone(tx.task(task).filter(|task| task.desired < *desired)?);
+            tx.update(Task { desired: *desired, ..task });
+        }
+        Action::AddToError { task, note } => {
+            let mut task = Task::clone(tx.task(task).filter(|task| !task.status.err.starts_with(note))?);
+            let separator = if task.status.err.is_empty() { "" } else { ": " };
+            task.status.err = format!("{note}{separator}{}", task.status.err);
+            tx.update(task);
+        }
+        Action::SetUpdateStatus { service, spec_version, status } => {
+            let service = Arc::unwrap_or_clone(find(tx, service, *spec_version)?);
+            tx.update(Service { update_status: Some(status.clone()), ..service });
+        }
+        Action::RollBack { service, spec_version, cause } => {
+            let service = Arc::unwrap_or_clone(find(tx, service, *spec_version)?);
+            rollback::apply(tx, service, cause, now);
+        }
+        Action::SetJobStatus { service, spec_version, before, status } => {
+            let service =
+                find(tx, service, *spec_version).filter(|service| job::status(service) == *before)?;
+            tx.update(Service { job_status: Some(status.clone()), ..Arc::unwrap_or_clone(service) });
+        }
+        Action::SetRebalanceStatus { service, before, status } => {
+            let service = Service::clone(tx.service(service).filter(|s| s.rebalance_status == *before)?);
+            tx.update(Service { rebalance_status: Some(status.clone()), ..service });
+        }
+    }
+    Some(())
+}
+
+fn find(tables: &Tables, id: &ServiceId, spec_version: u64) -> Option<Arc<Service>> {
+    tables.service(id).filter(|service| service.spec_version == spec_version).cloned()
+}
+
+fn is_live(task: &Task) -> bool {
+    task.desired <= TaskState::Running && !task.status.state.is_terminal()
+}
+
+/// Returns whether the task is the only live one of its slot.
+fn is_alone(tables: &Tables, task: &Task) -> bool {
+    tables.tasks_by_slot(&task.service, task.slot).all(|other| is_live(other) == (other.id == task.id))
+}
+
+/// Returns whether the slot still lacks a task of this spec.
+fn lacks_task(tables: &Tables, service: &Service, slot: &SlotId) -> bool {
+    let fills_slot = |task: &Arc<Task>| {
+        task.service == service.id && task.spec_version == service.spec_version && is_live(task)
+    };
+    match slot {
+        SlotId::Number(slot) => !tables.tasks_by_slot(&service.id, *slot).any(fills_slot),
+        SlotId::Node(node) => !tables.tasks_by_node(node).any(fills_slot),
+    }
+}
+
+fn random_id() -> TaskId {
+    TaskId::from_random(rand::random())
+}
+
+/// Returns `None` if the node of the slot was removed meanwhile.
+fn new_task(
+    tables: &Tables,
+    service: &Service,
+    slot: &SlotId,
+    id: TaskId,
+    desired: TaskState,
+    now: SystemTime,
+) -> Option<Task> {
+    let name = format!("{}.{slot}.{id}", service.name());
+    let (slot, node) = match slot {
+        SlotId::Number(slot) => (*slot, None),
+        SlotId::Node(node) => (Slot(0), Some(tables.node(node)?.id.clone())),
+    };
+    let default_log_driver = || tables.cluster().and_then(|cluster| cluster.spec.default_log_driver.clone());
+    Some(Task {
+        annotations: Annotations { name, ..Annotations::default() },
+        id,
+        meta: Meta::default(),
+        spec: service.spec.task.clone(),
+        spec_version: service.spec_version,
+        service: service.id.clone(),
+        slot,
+        node,
+        service_annotations: service.spec.annotations.clone(),
+        status: TaskStatus::new(TaskState::New, "created", now),
+        desired,
+        attachments: Vec::new(),
+        endpoint: None,
+        log_driver: service.spec.task.log_driver.clone().or_else(default_log_driver),
+        generic_resources: Vec::new(),
+        job_iteration: 0,
+    })
+}

@@ -1,0 +1,72 @@
+//! Plans a job: the tasks of its present `run`, and the next run by its `schedule`.
+//!
+//! The service has the number and the state of the run, and each task the number of its run. A run that has ended gets
+//! no more tasks, so its tasks are only history.
+
+mod run;
+mod schedule;
+
+use std::time::SystemTime;
+
+use proto::model::{JobState, JobStatus, Service, Task, TaskId, TaskState};
+use raft_store::Tables;
+use ring::digest::{SHA256, digest};
+
+use self::run::Run;
+use super::Action;
+use super::plan::ServicePlan;
+use super::slot::SlotId;
+
+pub(super) fn plan(view: &Tables, service: &Service, now: SystemTime) -> ServicePlan {
+    let before = status(service);
+    let (mut plan, mut status) = Run::of(view, service, &before).plan(now);
+    if let Some(schedule) = &service.spec.schedule {
+        let until = before.scheduled_until.unwrap_or(service.meta.updated_at);
+        let was_running = before.state == JobState::Running;
+        let next = schedule::plan(schedule, status, until, was_running, now);
+        if next.status.iteration == before.iteration {
+            status = next.status;
+        } else {
+            (plan, status) = Run::of(view, service, &next.status).plan(now);
+        }
+        next.wake_up.into_iter().for_each(|at| plan.wake_up_at(at));
+    }
+    if status != before {
+        let (service, spec_version) = (service.id.clone(), service.spec_version);
+        plan.actions.insert(0, Action::SetJobStatus { service, spec_version, before, status });
+    }
+    plan
+}
+
+pub(super) fn status(service: &Service) -> JobStatus {
+    service.job_status.clone().unwrap_or_default()
+}
+
+/// Returns the number of tasks that should run now.
+pub(super) fn desired_tasks(view: &Tables, service: &Service) -> usize {
+    Run::of(view, service, &status(service)).desired_tasks()
+}
+
+/// Returns what the tasks of the present run wait for.
+pub(super) fn wait_reasons<'a>(
+    view: &'a Tables,
+    service: &'a Service,
+    now: SystemTime,
+) -> Vec<(&'a Task, String)> {
+    Run::of(view, service, &status(service)).wait_reasons(now)
+}
+
+/// Returns whether the task of a job has ended with exit code 0. The desired state keeps that even if a node which has
+/// lost its files reports the task as shut down later.
+pub(super) fn has_completed(task: &Task) -> bool {
+    task.job_iteration > 0
+        && (task.status.state == TaskState::Complete || task.desired == TaskState::Complete)
+}
+
+/// The id of the task that follows `previous` in a slot of a run. Each plan arrives at the same id, and the store has an
+/// id only once. The predecessor stands for the attempt, since the reaper removes the tasks that one could count.
+fn task_id(service: &Service, iteration: u64, slot: &SlotId, previous: Option<&Task>) -> TaskId {
+    let previous = previous.map_or("", |task| task.id.as_str());
+    let hash = digest(&SHA256, format!("{}/{iteration}/{slot}/{previous}", service.id).as_bytes());
+    TaskId::from_random(hash.as_ref().iter().take(16).fold(0, |bits, byte| (bits << 8) | u128::from(*byte)))
+}

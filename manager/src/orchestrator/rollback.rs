@@ -1,0 +1,54 @@
+//! Takes a failed update back, in the way of `service rollback`: the spec and the previous spec change places.
+//!
+//! The ports of the previous spec are known only in the transaction, so it is decided here whether the update pauses
+//! instead. The tasks of the rollback are planned after the commit.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use proto::model::{Service, UpdateState, UpdateStatus};
+use raft_store::Transaction;
+
+use crate::published_ports::{self, Attempt};
+
+/// The beginning of the message of an automatic rollback.
+pub(super) const MESSAGE: &str = "update rolled back";
+
+/// `cause` continues the sentence of the status: "due to …".
+pub(super) fn apply(tx: &mut Transaction, service: Service, cause: &str, now: SystemTime) {
+    let status =
+        |state, started_at, message| Some(UpdateStatus { state, started_at, completed_at: None, message });
+    let service = match with_previous_spec(tx, &service) {
+        Ok(previous) => {
+            let message = format!("{MESSAGE} {cause}");
+            Service { update_status: status(UpdateState::RollbackStarted, Some(now), message), ..previous }
+        }
+        Err(reason) => {
+            let started_at = service.update_status.as_ref().and_then(|status| status.started_at);
+            let message = format!("update paused {cause}; it cannot be rolled back: {reason}");
+            Service { update_status: status(UpdateState::Paused, started_at, message), ..service }
+        }
+    };
+    tx.update(service);
+}
+
+/// The error is the reason why the service cannot have that spec.
+fn with_previous_spec(tx: &mut Transaction, service: &Service) -> Result<Service, String> {
+    let previous = service.previous_spec.as_ref().ok_or("the service has no previous spec")?;
+    // After scaling in the middle of an update, going back would only undo the scaling.
+    if previous.task == service.spec.task && previous.ports == service.spec.ports {
+        return Err("the previous spec has the same tasks".into());
+    }
+    if let Some(config) = previous.task.networks.iter().find(|config| tx.network(&config.network).is_none()) {
+        return Err(format!("network {} of the previous spec was removed", config.network));
+    }
+    let attempt = Attempt { id: rand::random(), is_first: true };
+    let endpoint = published_ports::publish(tx, &service.id, previous, Some(service), attempt);
+    Ok(Service {
+        spec: Arc::clone(previous),
+        spec_version: service.spec_version + 1,
+        previous_spec: Some(Arc::clone(&service.spec)),
+        endpoint: endpoint.map_err(|error| error.to_string())?,
+        ..service.clone()
+    })
+}

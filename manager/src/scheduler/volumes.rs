@@ -1,0 +1,130 @@
+//! Keeps the placements of volumes: finds the node to which a task must go back, and records that of a new volume.
+
+use std::collections::HashMap;
+
+use proto::model::{
+    Availability, Meta, Node, NodeId, NodeState, Task, TaskState, VolumeName, VolumePlacement,
+};
+use raft_store::{Tables, Transaction};
+
+use crate::placement::filter::no_suitable_node;
+use crate::placement::volumes::{self, Affinity};
+
+/// The placements as they will be when the plan so far is committed.
+pub struct Placements<'a> {
+    view: &'a Tables,
+    /// `None` stands for a placement that the plan removes.
+    planned: HashMap<VolumeName, Option<&'a NodeId>>,
+}
+
+/// A volume of a task that has a node.
+pub struct PlacedVolume<'a> {
+    pub name: VolumeName,
+    pub affinity: Affinity,
+    pub node: &'a NodeId,
+}
+
+impl<'a> Placements<'a> {
+    pub fn new(view: &'a Tables) -> Self {
+        Self { view, planned: HashMap::new() }
+    }
+
+    /// The task's volumes that have a node, the required ones first.
+    pub fn of(&self, task: &Task) -> Vec<PlacedVolume<'a>> {
+        let placed = volumes::of(task).filter_map(|(name, affinity)| {
+            let stored = || self.view.volume_placement(&name).map(|placement| &placement.node);
+            let node = self.planned.get(&name).copied().unwrap_or_else(stored)?;
+            Some(PlacedVolume { name, affinity, node })
+        });
+        let mut placed: Vec<PlacedVolume<'a>> = placed.collect();
+        placed.sort_by_key(|volume| volume.affinity);
+        placed
+    }
+
+    pub fn place(&mut self, task: &Task, node: &'a NodeId) {
+        self.planned.extend(volumes::of(task).map(|(name, _)| (name, Some(node))));
+    }
+
+    /// Drops and returns the task's placements that an earlier task has made and never used, since its node could not
+    /// start it. They would hold the slot on that node.
+    pub fn release_unused(&mut self, task: &Task) -> Vec<VolumeName> {
+        let is_unused = |name: &VolumeName| {
+            let placement = self.view.volume_placement(name).filter(|_| !self.planned.contains_key(name));
+            placement.is_some_and(|placement| is_unused(self.view, placement, task))
+        };
+        let unused: Vec<VolumeName> = volumes::of(task).map(|(name, _)| name).filter(is_unused).collect();
+        self.planned.extend(unused.iter().map(|name| (name.clone(), None)));
+        unused
+    }
+
+    /// Words why a task waits that `volumes` hold on their nodes. `reasons` are those of the filters.
+    pub fn explain(&self, volumes: &[&PlacedVolume<'_>], mut reasons: Vec<String>) -> String {
+        for volume in volumes {
+            let node = self.view.node(volume.node).map(|node| &**node);
+            let last_name =
+                || self.view.volume_placement(&volume.name).map(|placed| placed.hostname.as_str());
+            let hostname = node.map(Node::hostname).or_else(last_name).unwrap_or_default();
+            reasons.push(format!("volume {} is on node {hostname}, which {}", volume.name, state(node)));
+        }
+        let name = volumes.last().map_or("", |volume| volume.name.as_str());
+        let reasons = no_suitable_node(&reasons);
+        format!(
+            "{reasons}: \"swarmctl volume release {name}\" lets the task start elsewhere, with an empty volume"
+        )
+    }
+}
+
+fn state(node: Option<&Node>) -> &'static str {
+    let Some(node) = node else { return "was removed" };
+    match (node.status.state, node.spec.availability) {
+        (NodeState::Down, _) => "is down",
+        (_, Availability::Drain) => "is drained",
+        (_, Availability::Pause) => "is paused",
+        (NodeState::Disconnected | NodeState::Unknown, _) => "is disconnected",
+        (NodeState::Ready, Availability::Active) => "is ready",
+    }
+}
+
+/// Returns whether the placement came with a task in the slot of `waiting` that the node has refused, and no other task
+/// there has the volume.
+fn is_unused(view: &Tables, placement: &VolumePlacement, waiting: &Task) -> bool {
+    let was_refused = |task: &Task| {
+        task.status.state == TaskState::Rejected
+            && (task.status.is_missing_path() || task.status.is_node_fault())
+    };
+    let has_volume = |task: &Task| volumes::of(task).any(|(name, _)| name == placement.id);
+    let has_placed_it = |task: &Task| {
+        was_refused(task)
+            && task.node.as_ref() == Some(&placement.node)
+            && (task.meta.created_at..=task.status.since()).contains(&placement.meta.updated_at)
+            && has_volume(task)
+    };
+    view.tasks_by_slot(&waiting.service, waiting.slot).any(|task| has_placed_it(task))
+        && view.tasks_by_node(&placement.node).all(|task| was_refused(task) || !has_volume(task))
+}
+
+/// Makes `node` the placement of the task's volumes. Writes nothing and returns false if one is required elsewhere.
+pub fn record(tx: &mut Transaction, task: &Task, node: &Node) -> bool {
+    let is_required_elsewhere = |(name, affinity): (VolumeName, Affinity)| {
+        affinity == Affinity::Required
+            && tx.volume_placement(&name).is_some_and(|placed| placed.node != node.id)
+    };
+    if volumes::of(task).any(is_required_elsewhere) {
+        return false;
+    }
+    for (id, _) in volumes::of(task) {
+        let before = tx.volume_placement(&id).map(|placed| (placed.node == node.id, placed.meta));
+        let placement = VolumePlacement {
+            id,
+            meta: Meta::default(),
+            node: node.id.clone(),
+            hostname: node.hostname().into(),
+        };
+        match before {
+            None => tx.create(placement),
+            Some((false, meta)) => tx.update(VolumePlacement { meta, ..placement }),
+            Some((true, _)) => {}
+        }
+    }
+    true
+}
