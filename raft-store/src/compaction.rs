@@ -28,6 +28,27 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// second.
 const LARGE_SNAPSHOT_OBJECTS: u64 = 10_000;
 
+/// The size of new secrets and configs after which a snapshot is due, however few entries they are. It is more than the
+/// data in a snapshot.
+const MAX_LOGGED_DATA_BYTES: usize = 256 << 20;
+
+/// Counts the bytes of secrets and configs that the log has behind the newest snapshot.
+#[derive(Default)]
+struct LoggedData {
+    snapshot: u64,
+    /// The count of the replica when that snapshot was first seen.
+    created_bytes: usize,
+}
+
+impl LoggedData {
+    fn snapshot_is_due(&mut self, snapshot: u64, created_bytes: usize) -> bool {
+        if snapshot != self.snapshot {
+            *self = Self { snapshot, created_bytes };
+        }
+        created_bytes.saturating_sub(self.created_bytes) >= MAX_LOGGED_DATA_BYTES
+    }
+}
+
 pub(crate) struct Compaction {
     raft: Raft,
     metrics: WatchReceiverOf<Group, Metrics>,
@@ -40,6 +61,7 @@ pub(crate) struct Compaction {
     purging: Option<u64>,
     /// The number of older snapshots that were kept at the last removal.
     trimmed: Option<u64>,
+    logged_data: LoggedData,
 }
 
 /// For each kind of progress, the index of the entry that comes next.
@@ -83,6 +105,7 @@ impl Compaction {
             is_waiting_for_space: false,
             purging: None,
             trimmed: None,
+            logged_data: LoggedData::default(),
         }
     }
 
@@ -106,7 +129,9 @@ impl Compaction {
         if let Some(applied) = progress.applied.checked_sub(1) {
             self.incoming.forget_up_to(applied);
         }
-        if !progress.snapshot_is_due(&config, self.replica.object_count()) {
+        let has_much_data =
+            self.logged_data.snapshot_is_due(progress.snapshot, self.replica.created_data_bytes());
+        if !has_much_data && !progress.snapshot_is_due(&config, self.replica.object_count()) {
             self.requested_at = None;
         } else if self.requested_at.is_none_or(|requested_at| requested_at.elapsed() >= RETRY_INTERVAL) {
             self.requested_at = Some(Instant::now());
@@ -184,6 +209,14 @@ mod tests {
             let found = progress.snapshot_is_due(&config(interval, 0), size);
             assert_eq!(found, due, "{progress:?}, {interval}, {size}");
         }
+    }
+
+    #[test]
+    fn a_snapshot_is_due_after_much_data() {
+        let (mut logged, limit) = (LoggedData::default(), MAX_LOGGED_DATA_BYTES);
+        let steps = [(0, limit - 1), (0, limit), (300, limit), (300, 2 * limit - 1), (300, 2 * limit)];
+        let due = steps.map(|(snapshot, created)| logged.snapshot_is_due(snapshot, created));
+        assert_eq!(due, [false, true, false, false, true]);
     }
 
     #[test]

@@ -278,6 +278,12 @@ impl Store {
         self.0.feed.watch()
     }
 
+    /// Returns a watch that leaves out the commits that only create secrets and configs. Nothing follows from those
+    /// until a service names them, and waking a dozen consumers would be a large part of their cost.
+    pub fn watch_except_new_data(&self) -> Watch {
+        self.0.feed.watch_except_new_data()
+    }
+
     /// Waits until the view includes `index`: a read after it sees that write.
     pub async fn applied(&self, index: u64) {
         self.0.feed.applied(index).await;

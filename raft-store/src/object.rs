@@ -149,6 +149,29 @@ impl Object {
     }
 }
 
+/// The data of a version never change, so an update leaves them out of its entry of the log.
+impl Object {
+    /// Returns the form in which the object is logged as the update of `before`.
+    pub(crate) fn without_data_of(self, before: &Self) -> Self {
+        match (&self, before) {
+            (Self::DataObject(after), Self::DataObject(before)) if after.spec.data == before.spec.data => {
+                after.without_data().into()
+            }
+            _ => self,
+        }
+    }
+
+    /// Reverses [`Self::without_data_of`].
+    pub(crate) fn with_data_of(mut self, before: &Self) -> Self {
+        if let (Self::DataObject(after), Self::DataObject(before)) = (&mut self, before)
+            && after.spec.data.expose().is_empty()
+        {
+            Arc::make_mut(after).spec.data = Arc::clone(&before.spec.data);
+        }
+        self
+    }
+}
+
 impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

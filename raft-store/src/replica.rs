@@ -100,6 +100,11 @@ impl Replica {
         Kind::ALL.iter().map(|kind| tables.count(*kind) as u64).sum()
     }
 
+    /// Returns the size of the secrets and configs that were created since the state was read from a snapshot.
+    pub(crate) fn created_data_bytes(&self) -> usize {
+        self.inner().state.tables.created_data_bytes()
+    }
+
     /// Returns whether the disk has too little space for a snapshot.
     pub(crate) fn lacks_space(&self) -> bool {
         let newest = self.kept().newest.clone();

@@ -166,6 +166,7 @@ fn put(tables: &mut Tables, proposal: Proposal, index: u64, changes: &mut [Chang
                 object.with_meta(Meta { version: index, created_at: proposal.at, updated_at: proposal.at })
             }
             (Write::Update(object), Some(before)) => {
+                let object = object.with_data_of(before);
                 object.rules().check_transition(before)?;
                 let created_at = before.meta().created_at;
                 object.with_meta(Meta { version: index, created_at, updated_at: proposal.at })

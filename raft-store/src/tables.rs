@@ -7,6 +7,7 @@
 mod addresses;
 mod audit;
 mod cursors;
+mod data;
 mod index;
 mod objects;
 pub(crate) mod rules;
@@ -21,17 +22,17 @@ use std::net::IpAddr;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 use ipnet::IpNet;
 use proto::model::{
-    Cluster, ContainerAttachment, ContainerId, DataId, DataObject, Keyring, KeyringId, Network, NetworkId,
-    Node, NodeId, Port, PublishMode, Service, ServiceId, Slot, Task, TaskId, Text, VolumeName,
-    VolumePlacement,
+    Cluster, ContainerAttachment, ContainerId, Keyring, KeyringId, Network, NetworkId, Node, NodeId, Port,
+    PublishMode, Service, ServiceId, Slot, Task, TaskId, Text, VolumeName, VolumePlacement,
 };
 
 use self::addresses::Addresses;
 pub use self::audit::AllocationError;
 use self::cursors::Cursors;
+use self::data::DataIndexes;
 use self::index::Index;
 use self::objects::Objects;
 use self::subnets::Subnets;
@@ -73,6 +74,10 @@ pub struct Tables {
     subnets: Subnets,
     addresses: Addresses,
     cursors: Cursors,
+    data: DataIndexes,
+    /// Tasks whose container exists, by the sources of their volumes as their specs have them.
+    tasks_by_volume: Index<Text, TaskId>,
+    first_release_managers: OrdSet<NodeId>,
 }
 
 impl Tables {
@@ -116,8 +121,9 @@ impl Tables {
         self.objects.nodes.values()
     }
 
-    pub fn data_object(&self, id: &DataId) -> Option<&Arc<DataObject>> {
-        self.objects.data_objects.get(id)
+    /// Returns a manager of version 0.1, if the swarm has one. Nothing may be written that it cannot read.
+    pub fn first_release_manager(&self) -> Option<&Arc<Node>> {
+        self.node(self.first_release_managers.get_min()?)
     }
 
     pub fn volume_placement(&self, volume: &VolumeName) -> Option<&Arc<VolumePlacement>> {
@@ -192,6 +198,13 @@ impl Tables {
 
     pub fn tasks_by_node<'a>(&'a self, node: &NodeId) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
         let ids = self.tasks_by_node.get(node).into_iter().flatten();
+        ids.filter_map(|id| self.objects.tasks.get(id))
+    }
+
+    /// Tasks that have been prepared and have not ended, and that mount a volume with this source. Its placeholders are
+    /// compared as they are written.
+    pub fn tasks_by_volume<'a>(&'a self, source: &str) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
+        let ids = self.tasks_by_volume.get(&source.into()).into_iter().flatten();
         ids.filter_map(|id| self.objects.tasks.get(id))
     }
 

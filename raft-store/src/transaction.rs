@@ -130,11 +130,15 @@ impl Transaction {
     /// Returns `None` if nothing changes.
     pub(crate) fn into_proposal(self, id: ProposalId, term: Option<Term>) -> Option<Proposal> {
         let base = self.base;
-        let changes = |write: &Write| match write {
-            Write::Update(object) => base.get(&object.id()).as_ref() != Some(object),
-            Write::Create(_) | Write::Remove { .. } => true,
+        let logged = |write: Write| match write {
+            Write::Update(object) => match base.get(&object.id()) {
+                Some(before) if before == object => None,
+                Some(before) => Some(Write::Update(object.without_data_of(&before))),
+                None => Some(Write::Update(object)),
+            },
+            Write::Create(_) | Write::Remove { .. } => Some(write),
         };
-        let writes: Vec<Write> = self.writes.into_iter().flatten().filter(changes).collect();
+        let writes: Vec<Write> = self.writes.into_iter().flatten().filter_map(logged).collect();
         if writes.is_empty() {
             return None;
         }

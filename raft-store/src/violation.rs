@@ -56,12 +56,22 @@ pub enum Violation {
     InUse { network: NetworkId, by: Vec<ObjectId> },
     #[error("{by} names {missing}, which does not exist")]
     Missing { missing: ObjectId, by: ObjectId },
-    #[error("a swarm can have at most {limit} {kind}s: remove some first")]
+    #[error("a swarm can have at most {limit} {}: remove some first", plural(*kind))]
     TooMany { kind: Kind, limit: usize },
+    #[error("the secrets and configs of a swarm can have at most {} MiB in all: remove some first", *limit >> 20)]
+    TooMuchData { limit: usize },
     #[error("{field} of {id} cannot be changed")]
     Immutable { id: ObjectId, field: &'static str },
     #[error("task {task} is {from} and cannot become {to}: observed states only move forward")]
     Backwards { task: TaskId, from: TaskState, to: TaskState },
+}
+
+fn plural(kind: Kind) -> String {
+    match kind {
+        Kind::DataObject => "secrets and configs".into(),
+        Kind::VolumePlacement => "placements of volumes".into(),
+        _ => format!("{kind}s"),
+    }
 }
 
 fn list(ids: &[ObjectId]) -> String {

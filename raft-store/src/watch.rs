@@ -11,6 +11,7 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::{broadcast, oneshot};
 
 use crate::change::{self, Change};
+use crate::object::Kind;
 use crate::tables::{Moment, Tables};
 
 /// The number of commits that are kept for a slow consumer.
@@ -44,6 +45,14 @@ pub struct Commit {
     pub moments: Vec<Moment>,
     /// One change for each object, from its form before the first entry to its form after the last one.
     pub changes: Vec<Change>,
+}
+
+impl Commit {
+    fn only_creates_data(&self) -> bool {
+        let creates_data =
+            |change: &Change| change.before.is_none() && change.object().kind() == Kind::DataObject;
+        self.changes.iter().all(creates_data)
+    }
 }
 
 /// The changes that are not published yet.
@@ -106,6 +115,8 @@ impl Watch {
 pub(crate) struct Feed {
     current: RwLock<View>,
     commits: broadcast::Sender<Arc<Commit>>,
+    /// The same, without those that only create secrets and configs.
+    commits_except_new_data: broadcast::Sender<Arc<Commit>>,
     /// The tasks that wait for an index. Only those whose index is applied are woken, since a commit usually concerns
     /// one of hundreds.
     waiting: Mutex<BTreeMap<u64, Vec<oneshot::Sender<()>>>>,
@@ -113,8 +124,12 @@ pub(crate) struct Feed {
 
 impl Feed {
     pub(crate) fn new(view: View) -> Self {
-        let commits = broadcast::Sender::new(MAX_BUFFERED_COMMITS);
-        Self { current: RwLock::new(view), commits, waiting: Mutex::default() }
+        Self {
+            current: RwLock::new(view),
+            commits: broadcast::Sender::new(MAX_BUFFERED_COMMITS),
+            commits_except_new_data: broadcast::Sender::new(MAX_BUFFERED_COMMITS),
+            waiting: Mutex::default(),
+        }
     }
 
     pub(crate) fn view(&self) -> View {
@@ -124,6 +139,11 @@ impl Feed {
     pub(crate) fn watch(&self) -> Watch {
         let current = self.current.read();
         Watch { view: current.clone(), commits: self.commits.subscribe() }
+    }
+
+    pub(crate) fn watch_except_new_data(&self) -> Watch {
+        let current = self.current.read();
+        Watch { view: current.clone(), commits: self.commits_except_new_data.subscribe() }
     }
 
     pub(crate) fn publish(
@@ -137,8 +157,12 @@ impl Feed {
         let mut current = self.current.write();
         *current = view.clone();
         if !moments.is_empty() {
+            let commit = Arc::new(Commit { index: view.index(), view, moments, changes });
             // An error means that there is no watch.
-            let _ = self.commits.send(Arc::new(Commit { index: view.index(), view, moments, changes }));
+            if !commit.only_creates_data() {
+                let _ = self.commits_except_new_data.send(Arc::clone(&commit));
+            }
+            let _ = self.commits.send(commit);
         }
     }
 

@@ -7,6 +7,9 @@ use super::{Malformed, get_id, put_id};
 use crate::state_machine::Outcome;
 use crate::{AddressOwner, Kind, Violation};
 
+/// Stands for a kind of object in the message about too many.
+const DATA_BYTE: &str = "byte of data";
+
 pub(crate) fn put_outcome(outcome: Outcome) -> wire::ProposeResponse {
     use wire::propose_response::Outcome as Wire;
     let outcome = match outcome {
@@ -64,6 +67,9 @@ fn put(violation: &Violation) -> wire::Violation {
         Violation::TooMany { kind, limit } => {
             Kind::TooMany(wire::TooMany { kind: kind.to_string(), limit: *limit as u64 })
         }
+        Violation::TooMuchData { limit } => {
+            Kind::TooMany(wire::TooMany { kind: DATA_BYTE.into(), limit: *limit as u64 })
+        }
         Violation::Immutable { id, field } => {
             Kind::Immutable(wire::Immutable { id: Some(put_id(id)), field: (*field).into() })
         }
@@ -103,6 +109,9 @@ fn get(violation: wire::Violation) -> Result<Violation, Malformed> {
         Kind::Missing(missing) => {
             Violation::Missing { missing: get_id(missing.missing)?, by: get_id(missing.by)? }
         }
+        Kind::TooMany(many) if many.kind == DATA_BYTE => {
+            Violation::TooMuchData { limit: many.limit.try_into().map_err(Malformed::bad)? }
+        }
         Kind::TooMany(many) => Violation::TooMany {
             kind: get_kind(&many.kind)?,
             limit: many.limit.try_into().map_err(Malformed::bad)?,
@@ -140,9 +149,10 @@ fn get_owner(owner: wire::address_taken::By) -> AddressOwner {
     }
 }
 
-/// The fields that `check_transition` names.
+/// The fields that the rules name.
 fn field(name: &str) -> &'static str {
-    ["service", "slot", "node"].into_iter().find(|known| *known == name).unwrap_or("a field")
+    let known = ["service", "slot", "node", "data", "name", "revision", "task_policy"];
+    known.into_iter().find(|known| *known == name).unwrap_or("a field")
 }
 
 fn get_kind(name: &str) -> Result<Kind, Malformed> {
@@ -217,6 +227,8 @@ mod tests {
             Violation::InUse { network: network.clone(), by: vec![service.clone()] },
             Violation::Missing { missing: network.into(), by: service.clone() },
             Violation::TooMany { kind: Kind::Node, limit: 7 },
+            Violation::TooMany { kind: Kind::DataObject, limit: 7 },
+            Violation::TooMuchData { limit: 7 },
             Violation::Immutable { id: service, field: "node" },
             Violation::Backwards { task, from: TaskState::Failed, to: TaskState::Running },
         ];

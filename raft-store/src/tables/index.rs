@@ -36,7 +36,6 @@ impl<K: Ord + Clone, V: Ord + Clone> Index<K, V> {
         self.0.get(key)
     }
 
-    #[cfg(test)]
     pub(super) fn pairs(&self) -> impl Iterator<Item = (&K, &V)> {
         self.0.iter().flat_map(|(key, values)| values.iter().map(move |value| (key, value)))
     }

@@ -2,12 +2,13 @@
 //!
 //! A check looks at tables from which the earlier forms of all objects of the change set were taken out.
 
+mod data;
 mod network;
 mod node;
 mod service;
 mod task;
 
-use proto::model::{Cluster, DataObject, Keyring, VolumePlacement};
+use proto::model::{Cluster, Keyring, VolumePlacement};
 
 use super::Tables;
 use super::addresses::HeldAddress;
@@ -77,8 +78,6 @@ for_all_kinds!(generate_dispatch);
 
 impl Rules for Keyring {}
 
-impl Rules for DataObject {}
-
 impl Rules for VolumePlacement {}
 
 impl Rules for Cluster {
@@ -91,6 +90,22 @@ impl Rules for Cluster {
             Some(cluster) => Err(Violation::Exists { id: ObjectId::from(&cluster.id) }),
             None => Ok(()),
         }
+    }
+
+    /// The manager that narrows the policy may not know a service that another one has just written.
+    fn check_references(&self, before: Option<&Object>, tables: &Tables) -> Check {
+        let Some(Object::Cluster(before)) = before else { return Ok(()) };
+        let (old, new) = (before.spec.task_policy, self.spec.task_policy);
+        let mut containers = tables.services().map(|service| &service.spec.task.container);
+        let is_needed = old != new
+            && containers.any(|container| {
+                (old.allow_privileged && !new.allow_privileged && container.privileged)
+                    || (old.allow_devices && !new.allow_devices && !container.devices.is_empty())
+            });
+        if is_needed {
+            return Err(Violation::Immutable { id: ObjectId::from(&self.id), field: "task_policy" });
+        }
+        Ok(())
     }
 }
 

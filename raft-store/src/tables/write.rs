@@ -37,6 +37,9 @@ impl Tables {
         {
             self.cursors.advance_vni(vni);
         }
+        if let (None, Some(created)) = (before, after.as_data_object()) {
+            self.data.created_bytes += created.spec.data.expose().len();
+        }
         after.rules().add_to_indexes(self);
         self.objects.insert(after);
     }

@@ -5,6 +5,7 @@
 mod common;
 mod crash;
 mod damage;
+mod data;
 mod failover;
 mod force_new_cluster;
 mod formats;

@@ -1,8 +1,11 @@
-//! Services: their names and their ports in the mesh are unique, and the networks that they name exist.
+//! Services: their names and their ports in the mesh are unique, and the networks, secrets and configs that they name
+//! exist.
 
-use proto::model::{NetworkId, Port, PublishMode, Service, VirtualIp};
+use std::collections::BTreeSet;
 
-use super::{Check, Rules};
+use proto::model::{DataId, NetworkId, Port, PublishMode, Service, VirtualIp};
+
+use super::{Check, Rules, data};
 use crate::object::{Kind, Object, ObjectId};
 use crate::tables::Tables;
 use crate::tables::addresses::HeldAddress;
@@ -18,6 +21,21 @@ pub(in crate::tables) fn networks(service: &Service) -> impl Iterator<Item = &Ne
 
 fn ports(service: &Service) -> impl Iterator<Item = (Port, PublishMode)> {
     service.endpoint.ports.iter().filter_map(|config| Some((config.port()?, config.mode)))
+}
+
+/// The versions of secrets and configs in the spec, and those that a rollback needs.
+fn data_versions(service: &Service) -> impl Iterator<Item = DataId> {
+    std::iter::once(&service.spec).chain(&service.previous_spec).flat_map(|spec| data::versions(&spec.task))
+}
+
+/// A version that is new to the service must be the present one: no later update would bring the service along.
+fn check_data(service: &Service, before: Option<&Service>, tables: &Tables) -> Check {
+    let old: BTreeSet<DataId> = before.into_iter().flat_map(data_versions).collect();
+    let is_present = |id: &DataId| tables.data_object(id).is_some_and(|version| !version.is_retired);
+    match data_versions(service).find(|id| !old.contains(id) && !is_present(id)) {
+        Some(missing) => Err(Violation::Missing { missing: missing.into(), by: ObjectId::from(&service.id) }),
+        None => Ok(()),
+    }
 }
 
 impl Rules for Service {
@@ -39,6 +57,9 @@ impl Rules for Service {
         for (port, mode) in ports(self) {
             tables.ports.insert(&port, (mode, self.id.clone()));
         }
+        for version in data_versions(self) {
+            tables.data.services.insert(&version, self.id.clone());
+        }
     }
 
     fn remove_from_indexes(&self, tables: &mut Tables) {
@@ -50,6 +71,9 @@ impl Rules for Service {
         }
         for (port, mode) in ports(self) {
             tables.ports.remove(&port, &(mode, self.id.clone()));
+        }
+        for version in data_versions(self) {
+            tables.data.services.remove(&version, &self.id);
         }
     }
 
@@ -73,6 +97,7 @@ impl Rules for Service {
 
     fn check_references(&self, before: Option<&Object>, tables: &Tables) -> Check {
         let before = before.and_then(Object::as_service);
+        check_data(self, before.map(|before| &**before), tables)?;
         let is_old =
             |id: &NetworkId| before.is_some_and(|before| networks(before).any(|network| network == id));
         match networks(self).find(|id| !is_old(id) && tables.network(id).is_none()) {

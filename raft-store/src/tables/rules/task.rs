@@ -4,9 +4,10 @@
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use proto::model::{NetworkId, Task};
+use proto::model::{DataId, NetworkId, Task, TaskState, Text};
+use proto::wire::mount::Type;
 
-use super::{Check, Rules};
+use super::{Check, Rules, data};
 use crate::object::{Object, ObjectId};
 use crate::tables::Tables;
 use crate::tables::addresses::HeldAddress;
@@ -16,6 +17,19 @@ use crate::violation::{AddressOwner, Violation};
 fn networks(task: &Task) -> impl Iterator<Item = &NetworkId> {
     let requested = task.spec.networks.iter().map(|config| &config.network);
     requested.chain(task.attachments.iter().map(|attachment| &attachment.network))
+}
+
+/// The versions of secrets and configs that the task needs, which is until it has ended.
+fn data_versions(task: &Task) -> impl Iterator<Item = DataId> {
+    data::versions(&task.spec).filter(|_| !task.status.state.is_terminal())
+}
+
+/// The sources of the named volumes that the node has created for the task, as long as the task has not ended.
+fn volumes(task: &Task) -> impl Iterator<Item = Text> {
+    let has_container = task.status.state >= TaskState::Ready && !task.status.state.is_terminal();
+    let mounts = task.spec.container.mounts.iter().filter(move |_| has_container);
+    let named = mounts.filter(|mount| mount.r#type() == Type::Volume && !mount.source.is_empty());
+    named.map(|mount| mount.source.as_str().into())
 }
 
 /// Returns whether the spec of the task requests exactly this address.
@@ -55,6 +69,12 @@ impl Rules for Task {
         for (network, node) in self.placements() {
             tables.placed_tasks.insert(network, (node.clone(), self.id.clone()));
         }
+        for version in data_versions(self) {
+            tables.data.tasks.insert(&version, self.id.clone());
+        }
+        for source in volumes(self) {
+            tables.tasks_by_volume.insert(&source, self.id.clone());
+        }
     }
 
     fn remove_from_indexes(&self, tables: &mut Tables) {
@@ -67,6 +87,12 @@ impl Rules for Task {
         }
         for (network, node) in self.placements() {
             tables.placed_tasks.remove(network, &(node.clone(), self.id.clone()));
+        }
+        for version in data_versions(self) {
+            tables.data.tasks.remove(&version, &self.id);
+        }
+        for source in volumes(self) {
+            tables.tasks_by_volume.remove(&source, &self.id);
         }
     }
 
@@ -94,6 +120,11 @@ impl Rules for Task {
         let missing = |missing: ObjectId| Err(Violation::Missing { missing, by: ObjectId::from(&self.id) });
         if before.is_none() && tables.service(&self.service).is_none() {
             return missing((&self.service).into());
+        }
+        if before.is_none()
+            && let Some(version) = data_versions(self).find(|id| tables.data_object(id).is_none())
+        {
+            return missing(version.into());
         }
         if let Some(node) = &self.node
             && before.is_none_or(|before| before.node.is_none())

@@ -1,0 +1,83 @@
+//! The indexes of secrets and configs: their names, their versions, and the services and tasks that need them.
+
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use proto::model::{
+    DataId, DataKind, DataObject, DataReference, Service, ServiceId, TaskId, Text, data_references,
+};
+
+use super::Tables;
+use super::index::Index;
+
+#[derive(Clone, Default)]
+pub(super) struct DataIndexes {
+    /// The versions that are not retired.
+    pub(super) names: OrdMap<(DataKind, Text), DataId>,
+    /// The retired versions, by their origin.
+    pub(super) retired: Index<DataId, DataId>,
+    /// The services that have a version in their spec or in the previous one.
+    pub(super) services: Index<DataId, ServiceId>,
+    /// The tasks that have a version and have not ended.
+    pub(super) tasks: Index<DataId, TaskId>,
+    /// The size of the data of all versions.
+    pub(super) bytes: usize,
+    /// The size of the versions that were created since the tables were read from a snapshot. It differs between managers.
+    pub(super) created_bytes: usize,
+}
+
+impl Tables {
+    /// Returns a version of a secret or config, which may be retired.
+    pub fn data_object(&self, id: &DataId) -> Option<&Arc<DataObject>> {
+        self.objects.data_objects.get(id)
+    }
+
+    /// Returns the present version.
+    pub fn data_by_name(&self, kind: DataKind, name: &str) -> Option<&Arc<DataObject>> {
+        self.data_object(self.data.names.get(&(kind, Text::from(name)))?)
+    }
+
+    /// Returns the present versions, in the order of their names.
+    pub fn data_objects(&self, kind: DataKind) -> impl Iterator<Item = &Arc<DataObject>> {
+        let names = self.data.names.range((kind, Text::from(""))..);
+        names.take_while(move |((of, _), _)| *of == kind).filter_map(|(_, id)| self.data_object(id))
+    }
+
+    /// Returns the present version of the secret or config of which `version` is one; `None` if it was removed.
+    pub fn present_version(&self, version: &DataObject) -> Option<&Arc<DataObject>> {
+        let named = self.data_by_name(version.spec.kind, version.name());
+        named.filter(|named| named.origin == version.origin)
+    }
+
+    pub fn retired_data(&self) -> impl Iterator<Item = &DataId> {
+        self.data.retired.pairs().map(|(_, id)| id)
+    }
+
+    /// Returns a service or a task that needs the version: a service for its spec or its previous spec, or a task that
+    /// has not ended.
+    pub fn data_user(&self, id: &DataId) -> Option<crate::ObjectId> {
+        let service = self.data.services.get(id).and_then(|services| services.get_min());
+        let task = self.data.tasks.get(id).and_then(|tasks| tasks.get_min());
+        service.map(Into::into).or_else(|| task.map(Into::into))
+    }
+
+    /// Returns each reference of a service's spec to `version` or to a retired version of the same secret or config.
+    pub fn references_to<'a>(
+        &'a self,
+        version: &'a DataObject,
+    ) -> impl Iterator<Item = (&'a Arc<Service>, DataReference<'a>)> {
+        let retired = self.data.retired.get(&version.origin).into_iter().flatten();
+        let versions = std::iter::once(&version.id).chain(retired.filter(|id| **id != version.id));
+        versions.flat_map(move |id| {
+            let services = self.data.services.get(id).into_iter().flatten();
+            services.filter_map(|service| self.service(service)).flat_map(move |service| {
+                let references = data_references(&service.spec.task.container);
+                references.filter(move |found| found.id == id.as_str()).map(move |found| (service, found))
+            })
+        })
+    }
+
+    pub(crate) fn created_data_bytes(&self) -> usize {
+        self.data.created_bytes
+    }
+}
