@@ -8,14 +8,19 @@
 
 mod clusters;
 pub mod consistency;
+mod data;
 mod filter;
+mod first_release;
 mod network_keys;
 mod networks;
 mod nodes;
 mod quorum;
 mod request_id;
 mod services;
+mod task_policy;
 mod tasks;
+mod volume_placements;
+mod write;
 
 use std::sync::Arc;
 
@@ -67,10 +72,6 @@ macro_rules! control {
     };
 }
 
-async fn unsupported<Request, Response>(_: &Control, _: Request) -> Result<Response, Status> {
-    Err(Status::unimplemented("this version has no secrets, configs and volumes"))
-}
-
 control! {
     calls {
         get_node(GetNodeRequest) -> GetNodeResponse = nodes::get;
@@ -92,21 +93,21 @@ control! {
         list_clusters(ListClustersRequest) -> ListClustersResponse = clusters::list;
         update_cluster(UpdateClusterRequest) -> UpdateClusterResponse = clusters::update;
         rebalance_service(RebalanceServiceRequest) -> RebalanceServiceResponse = services::rebalance;
-        get_secret(GetSecretRequest) -> GetSecretResponse = unsupported;
-        list_secrets(ListSecretsRequest) -> ListSecretsResponse = unsupported;
-        create_secret(CreateSecretRequest) -> CreateSecretResponse = unsupported;
-        update_secret(UpdateSecretRequest) -> UpdateSecretResponse = unsupported;
-        remove_secret(RemoveSecretRequest) -> RemoveSecretResponse = unsupported;
-        get_config(GetConfigRequest) -> GetConfigResponse = unsupported;
-        list_configs(ListConfigsRequest) -> ListConfigsResponse = unsupported;
-        create_config(CreateConfigRequest) -> CreateConfigResponse = unsupported;
-        update_config(UpdateConfigRequest) -> UpdateConfigResponse = unsupported;
-        remove_config(RemoveConfigRequest) -> RemoveConfigResponse = unsupported;
-        list_volume_placements(ListVolumePlacementsRequest) -> ListVolumePlacementsResponse = unsupported;
-        remove_volume_placement(RemoveVolumePlacementRequest) -> RemoveVolumePlacementResponse = unsupported;
+        get_secret(GetSecretRequest) -> GetSecretResponse = data::secrets::get;
+        list_secrets(ListSecretsRequest) -> ListSecretsResponse = data::secrets::list;
+        update_secret(UpdateSecretRequest) -> UpdateSecretResponse = data::secrets::update;
+        remove_secret(RemoveSecretRequest) -> RemoveSecretResponse = data::secrets::remove;
+        get_config(GetConfigRequest) -> GetConfigResponse = data::configs::get;
+        list_configs(ListConfigsRequest) -> ListConfigsResponse = data::configs::list;
+        update_config(UpdateConfigRequest) -> UpdateConfigResponse = data::configs::update;
+        remove_config(RemoveConfigRequest) -> RemoveConfigResponse = data::configs::remove;
+        list_volume_placements(ListVolumePlacementsRequest) -> ListVolumePlacementsResponse = volume_placements::list;
+        remove_volume_placement(RemoveVolumePlacementRequest) -> RemoveVolumePlacementResponse = volume_placements::remove;
     }
     create {
         create_service(CreateServiceRequest) -> CreateServiceResponse = services::create;
         create_network(CreateNetworkRequest) -> CreateNetworkResponse = networks::create;
+        create_secret(CreateSecretRequest) -> CreateSecretResponse = data::secrets::create;
+        create_config(CreateConfigRequest) -> CreateConfigResponse = data::configs::create;
     }
 }

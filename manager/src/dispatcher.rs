@@ -4,9 +4,12 @@
 //! This module decides what a node is sent and which of its reports are accepted. The scheduler decides which tasks a
 //! node gets, and `liveness` decides, on the leader, that a silent node is down.
 //!
-//! Invariant: a node is sent its own tasks only, and can move the status of its own tasks only, and only forwards.
+//! Invariant: a node is sent its own tasks and their secrets and configs only, and can move the status of its own tasks
+//! only, and only forwards.
 
 mod assignments;
+mod needed_data;
+mod outbox;
 mod registration;
 mod session_stream;
 mod sessions;

@@ -8,6 +8,9 @@ use std::fmt::Display;
 use raft_store::{UpdateError, Violation};
 use tonic::{Code, Status};
 
+/// The number of objects that an error names.
+const MAX_NAMED: usize = 5;
+
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     #[error(transparent)]
@@ -71,6 +74,15 @@ impl Error {
 impl From<Error> for Status {
     fn from(error: Error) -> Self {
         Self::new(error.code(), error.to_string())
+    }
+}
+
+/// Lists the first names for an error, and counts the others.
+pub fn enumerate(names: &[String]) -> String {
+    let shown = names.iter().take(MAX_NAMED).cloned().collect::<Vec<_>>().join(", ");
+    match names.len().saturating_sub(MAX_NAMED) {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
     }
 }
 

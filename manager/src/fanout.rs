@@ -45,6 +45,9 @@ pub trait PendingChanges: Send + 'static {
 pub trait History: Default + Send {
     type Affected;
 
+    /// True if it must record every commit, also those that only create secrets and configs and affect no stream.
+    const RECORDS_EVERY_COMMIT: bool = true;
+
     /// Starts again at this view. Earlier commits may have been missed; from now on each one is recorded.
     fn restart(&mut self, view: &Tables);
 
@@ -62,6 +65,8 @@ impl<T> Default for NoHistory<T> {
 
 impl<T> History for NoHistory<T> {
     type Affected = T;
+
+    const RECORDS_EVERY_COMMIT: bool = false;
 
     fn restart(&mut self, _: &Tables) {}
 
@@ -107,7 +112,10 @@ impl<C: PendingChanges> Fanout<C> {
     pub async fn run(&self, cancel: &CancellationToken) {
         let following = async {
             loop {
-                let mut watch = self.store.watch();
+                let mut watch = match C::History::RECORDS_EVERY_COMMIT {
+                    true => self.store.watch(),
+                    false => self.store.watch_except_new_data(),
+                };
                 self.resync(&watch.view);
                 while let Ok(commit) = watch.next().await {
                     self.process(&commit);
@@ -117,7 +125,7 @@ impl<C: PendingChanges> Fanout<C> {
         cancel.run_until_cancelled(following).await;
     }
 
-    /// Returns once all subscribers have noted the commits up to `index`.
+    /// Returns once all subscribers have noted the commits up to `index`. The history must record every commit.
     pub async fn wait_for_index(&self, index: u64) {
         // The sender lives as long as `self`, so there is no error.
         let _ = self.processed.subscribe().wait_for(|processed| *processed >= index).await;

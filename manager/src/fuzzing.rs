@@ -4,12 +4,13 @@ use fuzz_target::{Target, texts};
 use proto::model::{Signal, template};
 
 use crate::placement::constraint::{self, KEYS};
-use crate::validate::image;
+use crate::validate::{device, image};
 
 pub const TARGETS: &[Target] = &[
     Target { name: "placeholders", seeds: || texts(PLACEHOLDERS), check: placeholders },
     Target { name: "constraints", seeds: constraint_seeds, check: constraint },
     Target { name: "signals", seeds: || texts(&["SIGTERM", "9", "RTMIN+3", "rtmax-1"]), check: signal },
+    Target { name: "devices", seeds: || texts(DEVICES), check: device },
     IMAGE_REFERENCES,
 ];
 
@@ -18,6 +19,8 @@ pub const IMAGE_REFERENCES: Target = Target {
     seeds: || texts(&["a.example:5000/b/c__d:V1", &format!("[2001:db8::1]/a@sha256:{:064}", 0)]),
     check: image_reference,
 };
+
+const DEVICES: &[&str] = &["/dev/fuse", "/dev/sda:/dev/xvda:rw", "/dev/dri:r", "nvidia.com/gpu=0:1"];
 
 const PLACEHOLDERS: &[&str] = &[
     "web-{{.Task.Slot}}.{{ .Node.Hostname }}",
@@ -56,6 +59,15 @@ fn signal(input: &[u8]) -> Option<()> {
     let signal: Signal = str::from_utf8(input).ok()?.parse().ok()?;
     assert_eq!(signal.to_string().parse(), Ok(signal));
     assert_eq!(signal.number().to_string().parse(), Ok(signal));
+    Some(())
+}
+
+/// A device names no path above its directory, and its first part alone is a device too.
+fn device(input: &[u8]) -> Option<()> {
+    let text = str::from_utf8(input).ok()?;
+    device::check("devices", text).ok()?;
+    assert!(!text.contains('\0') && !text.contains("/../"));
+    assert_eq!(device::check("devices", text.split(':').next()?), Ok(()));
     Some(())
 }
 

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::allocator::Allocator;
 use crate::ca::rotation::Rotation;
+use crate::data_reaper::DataReaper;
 use crate::keymanager::KeyManager;
 use crate::orchestrator::{Orchestrator, Reaper};
 use crate::reconcile::{self, LeaderContext};
@@ -53,6 +54,7 @@ pub fn control_loops() -> Vec<ControlLoop> {
         }),
         ControlLoop::new("scheduler", |context| reconcile::run(context, Scheduler)),
         ControlLoop::new("reaper", |context| reconcile::run(context, Reaper)),
+        ControlLoop::new("data reaper", |context| reconcile::run(context, DataReaper)),
         ControlLoop::new("root rotation", |context| reconcile::run(context, Rotation)),
     ]
 }

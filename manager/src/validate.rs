@@ -3,18 +3,25 @@
 mod annotations;
 mod cluster;
 mod container;
+mod data;
+pub(crate) mod device;
 mod health;
 pub(crate) mod image;
 pub mod limits;
 mod mount;
 mod name_resolution;
 mod network;
+mod network_mode;
 mod ports;
 mod runnable;
 mod service;
 
 pub use annotations::{labels, object_name, service_name};
-pub use cluster::{DEFAULT_CLUSTER_NAME, check as cluster};
+pub use cluster::{DEFAULT_CLUSTER_NAME, check as cluster, check_change as changed_cluster};
+pub use data::{
+    changed as changed_data, new as new_data, spec as data_spec, targets as data_targets, variable_value,
+};
+pub use mount::{AFFINITY_LABEL, LOCAL_VOLUME_DRIVER};
 pub use network::{check as network, subnet};
 pub use ports::refusal as port_refusal;
 pub use runnable::check as runnable;

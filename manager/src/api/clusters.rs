@@ -13,8 +13,8 @@ use raft_store::Tables;
 use tonic::Status;
 use zeroize::Zeroizing;
 
-use super::Control;
 use super::filter::common;
+use super::{Control, task_policy, write};
 use crate::ca::join_token;
 use crate::ca::settings::{self, NextRoot};
 use crate::error::{Error, status};
@@ -51,7 +51,8 @@ pub(super) async fn update(
     let version = request.cluster_version.unwrap_or_default().index;
     let now = api.clock.now();
     let next_root = request.spec.as_ref().map(|spec| given_root(spec, now)).transpose()?.flatten();
-    let spec = validate::cluster(request.spec)?;
+    let current = api.store.view().cluster().cloned();
+    let spec = validate::changed_cluster(request.spec, current.as_ref().map(|cluster| &cluster.spec))?;
     let rotation = request.rotation.unwrap_or_default();
     let expected = |tables: &Tables| {
         let cluster = find(tables, &request.cluster_id)?;
@@ -66,8 +67,8 @@ pub(super) async fn update(
         return Err(Error::invalid("spec.annotations.name", &spec.annotations.name, remedy).into());
     }
     let prepared = settings::prepare(&cluster, spec, next_root, &api.signers, now).await?;
-    let updated = api.store.update(|tx| {
-        expected(tx)?;
+    let updated = write::once(&api.store, rand::random(), |tx, _| {
+        task_policy::check_change(tx, expected(tx)?.spec.task_policy, prepared.spec.task_policy)?;
         let mut cluster = prepared.clone();
         rotate_join_tokens(&mut cluster, rotation)?;
         update_unlock_key(&mut cluster, rotation)?;

@@ -17,16 +17,13 @@ use super::Control;
 use super::filter::common;
 use super::request_id::RequestId;
 use crate::directory::describe_attached;
-use crate::error::{Error, status};
+use crate::error::{Error, enumerate, status};
 use crate::orphaned_task::orphan;
 use crate::published_ports::ingress;
 use crate::validate;
 
 /// The most lost tasks that one entry of the log gives up, if they do not all fit into one.
 const MAX_TASKS_PER_ENTRY: usize = 2000;
-
-/// The number of services or tasks that an error names. The others are counted.
-const MAX_NAMED: usize = 5;
 
 /// A removal waits for tasks that are about to end: twice the default grace period.
 const TASKS_END_TIMEOUT: Duration = Duration::from_secs(20);
@@ -108,9 +105,8 @@ fn copy_settings(tx: &mut Transaction, spec: &mut NetworkSpec, from: &str) -> Re
 
 /// A manager of version 0.1 cannot read the state of a network that has no VXLAN identifier.
 fn check_managers(tables: &Tables, spec: &NetworkSpec) -> Result<(), Error> {
-    let is_old = |node: &Node| node.manager.is_some() && node.runs_first_release();
     if spec.is_node_local()
-        && let Some(old) = tables.nodes().find(|node| is_old(node))
+        && let Some(old) = tables.first_release_manager()
     {
         let name = old.hostname();
         return Err(Error::Precondition(format!(
@@ -281,14 +277,6 @@ fn check_unused(tables: &Tables, network: &Network) -> Result<(), Error> {
     };
     let (name, users) = (network.name(), enumerate(&users));
     Err(Error::Precondition(format!("network {name:?} is in use by {kind} {users}: {remedy}")))
-}
-
-fn enumerate(names: &[String]) -> String {
-    let shown = names.iter().take(MAX_NAMED).cloned().collect::<Vec<_>>().join(", ");
-    match names.len().saturating_sub(MAX_NAMED) {
-        0 => shown,
-        more => format!("{shown} and {more} more"),
-    }
 }
 
 /// Finds the network by id or, as the protocol allows, by name.

@@ -1,7 +1,10 @@
 //! Creates, lists, changes and removes services.
 
 mod attachment;
+mod job;
 mod rebalance;
+pub(super) mod references;
+mod volumes;
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -14,23 +17,20 @@ use proto::wire::{
     ListServiceStatusesRequest, ListServiceStatusesResponse, ListServicesRequest, ListServicesResponse,
     RemoveServiceRequest, RemoveServiceResponse, UpdateServiceRequest, UpdateServiceResponse,
 };
-use raft_store::{Kind, ObjectId, Store, Tables, Transaction, UpdateError, Violation};
+use raft_store::{Tables, Transaction};
 use tonic::Status;
 
 pub(super) use self::rebalance::rebalance;
-use super::Control;
 use super::filter::{common, matches_any};
 use super::request_id::RequestId;
+use super::{Control, first_release, task_policy, write};
 use crate::error::{Error, status};
 use crate::orchestrator;
-use crate::published_ports::{self, Attempt};
+use crate::published_ports;
 use crate::validate::{self, limits};
 
 /// The only runtime of tasks. Filters may ask for it.
 pub(super) const RUNTIME: &str = "container";
-
-/// The attempts to write a service while other requests take its ports, or create the ingress network, at the same time.
-const MAX_ATTEMPTS: u128 = 10;
 
 pub(super) async fn get(api: &Control, request: GetServiceRequest) -> Result<GetServiceResponse, Status> {
     let view = api.store.view();
@@ -58,15 +58,18 @@ pub(super) async fn create(
 ) -> Result<CreateServiceResponse, Status> {
     let spec = validate::service(request.spec)?;
     validate::runnable(&spec, None)?;
+    job::check_schedule(&spec, None, api.clock.now())?;
     let id = ServiceId::from_random(once);
-    let created = write(&api.store, once, |tx, attempt| {
+    let created = write::once(&api.store, once, |tx, attempt| {
         if tx.service(&id).is_some() {
             return Ok(());
         }
         if tx.service_by_name(&spec.annotations.name).is_some() {
             return Err(Error::Exists { kind: "service", name: spec.annotations.name.clone() });
         }
-        let spec = attachment::resolve(tx, &id, &spec)?;
+        let spec = resolve(tx, &id, &spec, None)?;
+        task_policy::check_service(tx, &spec.task)?;
+        let job_status = job::created(&spec, tx.now());
         let endpoint = published_ports::publish(tx, &id, &spec, None, attempt)?;
         tx.create(Service {
             id: id.clone(),
@@ -76,7 +79,7 @@ pub(super) async fn create(
             previous_spec: None,
             endpoint,
             update_status: None,
-            job_status: None,
+            job_status,
             rebalance_status: None,
         });
         Ok(())
@@ -98,51 +101,22 @@ pub(super) async fn update(
         Rollback::None => Some(validate::service(request.spec)?),
         Rollback::Previous => None,
     };
-    let updated = write(&api.store, rand::random(), |tx, attempt| {
+    let updated = write::once(&api.store, rand::random(), |tx, attempt| {
         let current = &Arc::clone(find(tx, id.as_str())?);
         if current.meta.version != version {
             return Err(Error::OutOfSequence { kind: "service", id: id.to_string() });
         }
         let service = match &spec {
             Some(spec) => with_spec(tx, current, spec)?,
-            None => with_previous_spec(current, tx.now())?,
+            None => with_previous_spec(tx, current)?,
         };
+        task_policy::check_service(tx, &service.spec.task)?;
         let endpoint = published_ports::publish(tx, &id, &service.spec, Some(current), attempt)?;
         tx.update(Service { endpoint, ..service });
         Ok(())
     });
     updated.await.map_err(status)?;
     Ok(UpdateServiceResponse { service: current(api, &id) })
-}
-
-/// Makes the change of a request once. If the store refuses it because of another request that this manager did not
-/// know yet, the change is made anew, so that it chooses another port or names the service that has it.
-async fn write(
-    store: &Store,
-    request: u128,
-    mut change: impl FnMut(&mut Transaction, Attempt) -> Result<(), Error> + Send,
-) -> Result<(), UpdateError<Error>> {
-    let mut number = 0;
-    loop {
-        // The store counts the ids of its own attempts up from this one.
-        let attempt = Attempt { id: request.wrapping_add(number << 64), is_first: number == 0 };
-        number += 1;
-        match store.update_once(attempt.id, |tx| change(tx, attempt)).await {
-            Err(UpdateError::Violated(violation)) if is_race(&violation) && number < MAX_ATTEMPTS => {
-                store.linearize().await?;
-            }
-            result => return result,
-        }
-    }
-}
-
-fn is_race(violation: &Violation) -> bool {
-    matches!(
-        violation,
-        Violation::PortTaken { .. }
-            | Violation::NameTaken { kind: Kind::Network, .. }
-            | Violation::Exists { id: ObjectId::Network(_) }
-    )
 }
 
 /// The control loops then stop and remove the tasks of the service.
@@ -171,11 +145,20 @@ pub(super) async fn statuses(
 
 fn service_status(tables: &Tables, service_id: String) -> ServiceStatus {
     let id = ServiceId::from(service_id.as_str());
-    let desired = tables.service(&id).map_or(0, |service| orchestrator::desired_tasks(tables, service));
-    let runs =
-        |task: &&Arc<Task>| task.desired == TaskState::Running && task.status.state == TaskState::Running;
-    let running = tables.tasks_by_service(&id).filter(runs).count() as u64;
-    ServiceStatus { service_id, desired_tasks: desired, running_tasks: running, completed_tasks: 0 }
+    let service = tables.service(&id);
+    let desired_tasks = service.map_or(0, |service| orchestrator::desired_tasks(tables, service));
+    let present_run = service.and_then(|service| service.job_status.as_ref()).map(|job| job.iteration);
+    let mut status = ServiceStatus { service_id, desired_tasks, running_tasks: 0, completed_tasks: 0 };
+    for task in tables.tasks_by_service(&id) {
+        match (task.status.state, task.desired) {
+            (TaskState::Running, TaskState::Running | TaskState::Complete) => status.running_tasks += 1,
+            (TaskState::Complete, _) if present_run == Some(task.job_iteration) => {
+                status.completed_tasks += 1;
+            }
+            _ => {}
+        }
+    }
+    status
 }
 
 fn find<'a>(tables: &'a Tables, id: &str) -> Result<&'a Arc<Service>, Error> {
@@ -200,20 +183,43 @@ fn with_spec(tx: &Transaction, current: &Service, spec: &ServiceSpec) -> Result<
         return Err(Error::invalid("spec.mode", spec.mode.name(), remedy));
     }
     validate::runnable(spec, Some(&current.spec))?;
-    let spec = attachment::resolve(tx, &current.id, spec)?;
+    job::check_schedule(spec, Some(&current.spec), tx.now())?;
+    let spec = resolve(tx, &current.id, spec, Some(current))?;
     if spec == *current.spec {
         return Ok(Service {
             update_status: resume(current.update_status.as_ref(), tx.now()),
             ..current.clone()
         });
     }
-    Ok(Service {
-        spec: Arc::new(spec),
+    let job_status = job::updated(current, &spec, tx.now());
+    Ok(Service { job_status, ..with_new_spec(current, Arc::new(spec)) })
+}
+
+/// Returns the service at the beginning of an update to `spec`.
+pub(super) fn with_new_spec(current: &Service, spec: Arc<ServiceSpec>) -> Service {
+    Service {
+        spec,
         spec_version: current.spec_version + 1,
         previous_spec: Some(Arc::clone(&current.spec)),
         update_status: None,
         ..current.clone()
-    })
+    }
+}
+
+/// Checks the spec against the other objects, and gives it the ids of those that it names. `current` is the service before
+/// an update.
+fn resolve(
+    tables: &Tables,
+    id: &ServiceId,
+    spec: &ServiceSpec,
+    current: Option<&Service>,
+) -> Result<ServiceSpec, Error> {
+    let replaced = current.map(|service| &*service.spec);
+    first_release::check_service(tables, spec, replaced)?;
+    volumes::check(tables, id, spec, replaced)?;
+    let mut spec = attachment::resolve(tables, id, spec)?;
+    references::resolve(tables, &mut spec, current)?;
+    Ok(spec)
 }
 
 /// A paused update continues when the user sends the same spec again.
@@ -231,16 +237,14 @@ fn rollback_started(now: SystemTime) -> UpdateStatus {
     UpdateStatus { state: UpdateState::RollbackStarted, started_at: Some(now), completed_at: None, message }
 }
 
-fn with_previous_spec(current: &Service, now: SystemTime) -> Result<Service, Error> {
+fn with_previous_spec(tx: &Transaction, current: &Service) -> Result<Service, Error> {
     let no_previous =
         || Error::Precondition(format!("service {:?} has no previous spec to go back to", current.name()));
     let previous = current.previous_spec.clone().ok_or_else(no_previous)?;
     Ok(Service {
-        spec: previous,
-        spec_version: current.spec_version + 1,
-        previous_spec: Some(Arc::clone(&current.spec)),
-        update_status: Some(rollback_started(now)),
-        ..current.clone()
+        update_status: Some(rollback_started(tx.now())),
+        job_status: job::rolled_back(current, &previous, tx.now()),
+        ..with_new_spec(current, previous)
     })
 }
 

@@ -3,20 +3,22 @@
 //! A task is assigned to a node from the state `assigned` on until the task is removed from the store. A task that has
 //! ended stays assigned, since the node keeps its output for as long. A task is sent again when something has changed
 //! that the node must know. A change of its status is not sent: that came from the node itself.
+//!
+//! A node has a version of a secret or config while one of its tasks needs it and has not ended. In a difference the
+//! version comes before the task. The full set has only the tasks, and their data follow it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::Stream;
 use proto::model::{Network, NetworkId, NodeId, Task, TaskId, TaskState};
-use proto::wire::assignment::Item;
-use proto::wire::assignment_change::AssignmentAction;
-use proto::wire::assignments_message::Type;
-use proto::wire::{self, Assignment, AssignmentChange, AssignmentsMessage};
+use proto::wire::AssignmentsMessage;
 use raft_store::{Commit, Object, Tables};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
+use super::needed_data::NeededData;
+use super::outbox::{Change, Outbox};
 use crate::fanout::{BatchWindow, NoHistory, PendingChanges, Subscription};
 
 pub fn messages(
@@ -31,16 +33,21 @@ pub fn messages(
             *changed = ChangedTasks::default();
             view
         });
-        yield Ok(assigned.complete(&first));
+        let complete = assigned.complete(&first);
+        // The view would keep the data of deleted versions in memory for as long as the stream lasts.
+        drop(first);
+        yield Ok(complete);
         loop {
+            while !session_ended.is_cancelled() {
+                let Some(message) = assigned.next_message() else { break };
+                yield Ok(message);
+            }
             if let Err(end) = changes.next_batch(&mut window, &session_ended).await {
                 yield Err(end);
                 return;
             }
             let (changed, view) = changes.read(|view, changed, _| (std::mem::take(changed), view));
-            if let Some(message) = assigned.difference(&view, changed) {
-                yield Ok(message);
-            }
+            assigned.update(&view, changed);
         }
     }
 }
@@ -49,11 +56,11 @@ pub fn messages(
 pub struct Assigned {
     node: NodeId,
     tasks: BTreeMap<TaskId, SentTask>,
-    /// The number of the last message.
-    sequence: u64,
+    data: NeededData,
+    outbox: Outbox,
 }
 
-/// A task as it was sent.
+/// A task as it was last looked at. The node knows it in this form, but for the status.
 struct SentTask {
     task: Arc<Task>,
     networks: Vec<Arc<Network>>,
@@ -61,54 +68,56 @@ struct SentTask {
 
 impl Assigned {
     pub fn new(node: NodeId) -> Self {
-        Self { node, tasks: BTreeMap::new(), sequence: 0 }
+        Self { node, tasks: BTreeMap::new(), data: NeededData::default(), outbox: Outbox::default() }
     }
 
+    /// Returns the first message. The data of its tasks are left to [`Self::next_message`].
     pub fn complete(&mut self, tables: &Tables) -> AssignmentsMessage {
-        let tasks: BTreeSet<_> = tables.tasks_by_node(&self.node).map(|task| task.id.clone()).collect();
-        self.tasks.clear();
-        let changes = self.changes(tables, tasks);
-        self.message(Type::Complete, changes)
+        self.update(tables, ChangedTasks { all: true, ..ChangedTasks::default() });
+        self.outbox.complete()
     }
 
-    /// Returns none if nothing has changed for the node.
-    pub fn difference(&mut self, tables: &Tables, changed: ChangedTasks) -> Option<AssignmentsMessage> {
+    /// Queues what has changed for the node.
+    pub fn update(&mut self, tables: &Tables, changed: ChangedTasks) {
         let mut tasks = changed.tasks;
         if changed.all {
             tasks.extend(self.tasks.keys().cloned());
             tasks.extend(tables.tasks_by_node(&self.node).map(|task| task.id.clone()));
         }
-        let changes = self.changes(tables, tasks);
-        (!changes.is_empty()).then(|| self.message(Type::Incremental, changes))
-    }
-
-    fn changes(&mut self, tables: &Tables, tasks: BTreeSet<TaskId>) -> Vec<AssignmentChange> {
-        tasks.into_iter().filter_map(|id| self.change(tables, id)).collect()
-    }
-
-    fn change(&mut self, tables: &Tables, id: TaskId) -> Option<AssignmentChange> {
-        let Some(task) = tables.task(&id).filter(|task| self.is_assigned(task)) else {
-            let sent = self.tasks.remove(&id)?;
-            let removed = wire::Task { id: sent.task.id.to_string(), ..Default::default() };
-            return Some(change(removed, AssignmentAction::Remove));
-        };
-        let sent = SentTask { task: Arc::clone(task), networks: networks(tables, task) };
-        if self.tasks.get(&id).is_some_and(|earlier| earlier.is_same_for_node(&sent)) {
-            return None;
+        tasks.into_iter().for_each(|id| self.update_task(tables, id));
+        for (kind, id) in self.data.take_unneeded() {
+            self.outbox.push(Change::RemovedData(kind, id));
         }
-        let update = change(sent.to_wire(), AssignmentAction::Update);
+    }
+
+    /// Returns none if the node has been sent everything.
+    pub fn next_message(&mut self) -> Option<AssignmentsMessage> {
+        self.outbox.next_message()
+    }
+
+    fn update_task(&mut self, tables: &Tables, id: TaskId) {
+        let earlier = self.tasks.remove(&id);
+        if let Some(earlier) = &earlier {
+            self.data.release(&earlier.task);
+        }
+        let Some(task) = tables.task(&id).filter(|task| self.is_assigned(task)) else {
+            if earlier.is_some() {
+                self.outbox.push(Change::RemovedTask(id));
+            }
+            return;
+        };
+        for version in self.data.add(task).iter().filter_map(|version| tables.data_object(version)) {
+            self.outbox.push(Change::Data(Arc::clone(version)));
+        }
+        let sent = SentTask { task: Arc::clone(task), networks: networks(tables, task) };
+        if !earlier.is_some_and(|earlier| earlier.is_same_for_node(&sent)) {
+            self.outbox.push(Change::Task(Arc::clone(task), sent.networks.clone()));
+        }
         self.tasks.insert(id, sent);
-        Some(update)
     }
 
     fn is_assigned(&self, task: &Task) -> bool {
         task.node.as_ref() == Some(&self.node) && task.status.state >= TaskState::Assigned
-    }
-
-    fn message(&mut self, kind: Type, changes: Vec<AssignmentChange>) -> AssignmentsMessage {
-        let applies_to = if self.sequence == 0 { String::new() } else { self.sequence.to_string() };
-        self.sequence += 1;
-        AssignmentsMessage { r#type: kind.into(), applies_to, results_in: self.sequence.to_string(), changes }
     }
 }
 
@@ -122,33 +131,17 @@ impl SentTask {
             && a.annotations == b.annotations
             && a.service_annotations == b.service_annotations
             && a.log_driver == b.log_driver
+            && a.generic_resources == b.generic_resources
             && (Arc::ptr_eq(&a.spec, &b.spec) || a.spec == b.spec);
         let same_networks = self.networks.len() == other.networks.len()
             && self.networks.iter().zip(&other.networks).all(|(a, b)| a.spec == b.spec && a.state == b.state);
         same_task && same_networks
-    }
-
-    /// The task, with all that the node must know of its networks.
-    fn to_wire(&self) -> wire::Task {
-        let mut task = wire::Task::from(&*self.task);
-        for attachment in &mut task.networks {
-            let named = attachment.network.as_ref().map(|network| network.id.as_str());
-            let network = self.networks.iter().find(|network| Some(network.id.as_str()) == named);
-            if let Some(network) = network {
-                attachment.network = Some(wire::Network::from(&**network));
-            }
-        }
-        task
     }
 }
 
 fn networks(tables: &Tables, task: &Task) -> Vec<Arc<Network>> {
     let attached = task.attachments.iter().map(|attachment| &attachment.network);
     attached.filter_map(|network| tables.network(network).cloned()).collect()
-}
-
-fn change(task: wire::Task, action: AssignmentAction) -> AssignmentChange {
-    AssignmentChange { assignment: Some(Assignment { item: Some(Item::Task(task)) }), action: action.into() }
 }
 
 /// The tasks of a node that may have changed.

@@ -1,9 +1,11 @@
 //! A node is sent its own assignments, as differences, and can move the status of its own tasks forward.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use prost::Message as _;
 use proto::health::{Health, Probe};
-use proto::model::{Task, TaskState};
+use proto::model::{Annotations, DataKind, DataObject, DataSpec, Sensitive, Service, Task, TaskState};
 use proto::wire::assignment::Item;
 use proto::wire::assignment_change::AssignmentAction;
 use proto::wire::assignments_message::Type;
@@ -12,6 +14,7 @@ use proto::wire::{self, AssignmentsMessage};
 use raft_store::Store;
 
 use super::assignments::{Assigned, ChangedTasks};
+use super::outbox::MAX_MESSAGE_BYTES;
 use super::task_status;
 use crate::error::Error;
 use crate::fanout::PendingChanges as _;
@@ -38,7 +41,8 @@ impl Assignments {
                 self.changed.note(&node_id(1), &affected);
             }
         }
-        self.assigned.difference(&store.view(), std::mem::take(&mut self.changed))
+        self.assigned.update(&store.view(), std::mem::take(&mut self.changed));
+        self.assigned.next_message()
     }
 }
 
@@ -134,6 +138,81 @@ async fn after_missed_commits_only_differences_are_sent() {
     assignments.changed.resync();
     let difference = assignments.difference(&store).unwrap();
     assert_eq!(changes(&difference), BTreeMap::from([("task1", AssignmentAction::Remove)]));
+}
+
+/// Creates configs of 500 KB, and a service that has them.
+async fn service_with_configs(store: &Store, count: usize) -> Service {
+    let mut web = service(1, &[]);
+    for name in (0..count).map(|number| format!("config{number}")) {
+        let spec = DataSpec {
+            kind: DataKind::Config,
+            annotations: Annotations { name: name.clone(), ..Annotations::default() },
+            data: Arc::new(Sensitive::new(vec![1; 500_000])),
+            is_template: false,
+        };
+        let (id, origin) = (name.as_str().into(), name.as_str().into());
+        put(
+            store,
+            [DataObject { id, meta: Default::default(), spec, origin, revision: 1, is_retired: false }],
+        )
+        .await;
+        let reference = wire::ConfigReference { config_id: name, ..Default::default() };
+        Arc::make_mut(&mut Arc::make_mut(&mut web.spec).task).container.configs.push(reference);
+    }
+    put(store, [node(1), node(2)]).await;
+    put(store, [web.clone()]).await;
+    web
+}
+
+/// The changes in their order, such as `+task1` and `-config0`.
+fn summary(message: Option<AssignmentsMessage>) -> Vec<String> {
+    let describe = |change: wire::AssignmentChange| {
+        let sign = if change.action() == AssignmentAction::Update { '+' } else { '-' };
+        match change.assignment.unwrap().item.unwrap() {
+            Item::Task(wire::Task { id, .. })
+            | Item::Secret(wire::Secret { id, .. })
+            | Item::Config(wire::Config { id, .. }) => format!("{sign}{id}"),
+        }
+    };
+    message.into_iter().flat_map(|message| message.changes).map(describe).collect()
+}
+
+#[tokio::test]
+async fn a_node_has_data_from_before_its_first_task_until_its_last_one_has_ended() {
+    let store = store().await;
+    let web = service_with_configs(&store, 1).await;
+    let (mut assignments, _) = Assignments::new(&store);
+    let own = |number, state| in_state(task(number, &web, 1, &[]), state);
+    for (tasks, expected) in [
+        (vec![task(9, &web, 2, &[]), own(1, TaskState::Pending)], &[][..]),
+        (vec![own(1, TaskState::Assigned)], &["+config0", "+task1"]),
+        (vec![own(1, TaskState::Running)], &[]),
+        (vec![own(1, TaskState::Failed), own(2, TaskState::Assigned)], &["+task2"]),
+        (vec![own(2, TaskState::Complete)], &["-config0"]),
+        (vec![own(3, TaskState::Assigned)], &["+config0", "+task3"]),
+    ] {
+        put(&store, tasks).await;
+        assert_eq!(summary(assignments.difference(&store)), expected);
+    }
+    remove(&store, task_id(3)).await;
+    assert_eq!(summary(assignments.difference(&store)), ["-task3", "-config0"]);
+}
+
+#[tokio::test]
+async fn much_data_follow_the_complete_set_in_several_messages() {
+    let store = store().await;
+    let web = service_with_configs(&store, 20).await;
+    put(&store, [task(1, &web, 1, &[]), task(2, &web, 1, &[])]).await;
+    let (mut assignments, mut last) = Assignments::new(&store);
+    assert_eq!(summary(Some(last.clone())), ["+task1", "+task2"]);
+    let mut counts = Vec::new();
+    while let Some(message) = assignments.difference(&store) {
+        assert!(message.encoded_len() <= MAX_MESSAGE_BYTES);
+        assert_eq!((message.r#type(), &message.applies_to), (Type::Incremental, &last.results_in));
+        counts.push(message.changes.len());
+        last = message;
+    }
+    assert_eq!(counts, [4; 5]);
 }
 
 fn report(task: &str, state: wire::TaskState) -> TaskStatusUpdate {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proto::convert::Within;
 use proto::model::{ClusterSpec, RaftConfig};
-use proto::{units, wire};
+use proto::{log_driver, units, wire};
 
 use super::{labels, limits, object_name};
 use crate::error::Error;
@@ -26,6 +26,14 @@ const MAX_LOG_ENTRIES: u64 = 1_000_000;
 const MAX_OLD_SNAPSHOTS: u64 = 100;
 
 pub fn check(spec: Option<wire::ClusterSpec>) -> Result<ClusterSpec, Error> {
+    check_change(spec, None)
+}
+
+/// `current` is the spec that an update replaces. Its log driver may stay: earlier versions accepted any.
+pub fn check_change(
+    spec: Option<wire::ClusterSpec>,
+    current: Option<&ClusterSpec>,
+) -> Result<ClusterSpec, Error> {
     let spec = spec.ok_or_else(|| proto::convert::Error::missing("spec"))?;
     limits::spec_size("spec", &spec)?;
     let mut spec = ClusterSpec::try_from(spec).within("spec")?;
@@ -44,7 +52,12 @@ pub fn check(spec: Option<wire::ClusterSpec>) -> Result<ClusterSpec, Error> {
     let lifetime = MIN_CERTIFICATE_LIFETIME..=MAX_CERTIFICATE_LIFETIME;
     check_duration("spec.ca_config.node_cert_expiry", spec.ca.node_cert_expiry, lifetime)?;
     check_raft("spec.raft", spec.raft)?;
-    Ok(spec)
+    let kept = current.and_then(|current| current.default_log_driver.as_ref());
+    let driver = spec.default_log_driver.as_ref().filter(|driver| Some(*driver) != kept);
+    match driver.and_then(log_driver::refused_settings) {
+        Some(error) => Err(error.within("spec.task_defaults.log_driver").into()),
+        None => Ok(spec),
+    }
 }
 
 fn check_raft(field: &str, config: RaftConfig) -> Result<(), Error> {

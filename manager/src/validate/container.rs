@@ -4,7 +4,7 @@
 use proto::model::Signal;
 use proto::wire::ContainerSpec;
 
-use super::{health, image, limits, mount, name_resolution};
+use super::{device, health, image, limits, mount, name_resolution};
 use crate::error::Error;
 
 pub fn check(field: &str, container: &ContainerSpec) -> Result<(), Error> {
@@ -20,6 +20,7 @@ pub fn check(field: &str, container: &ContainerSpec) -> Result<(), Error> {
         ("capability_add", container.capability_add.len()),
         ("capability_drop", container.capability_drop.len()),
         ("ulimits", container.ulimits.len()),
+        ("devices", container.devices.len()),
     ] {
         limits::count(&at(name), entries)?;
     }
@@ -40,6 +41,11 @@ pub fn check(field: &str, container: &ContainerSpec) -> Result<(), Error> {
             container.pids_limit,
             "0 or -1 (no limit) or more is needed",
         ));
+    }
+    for (i, entry) in container.devices.iter().enumerate() {
+        let field = at(&format!("devices[{i}]"));
+        limits::length(&field, entry)?;
+        device::check(&field, entry)?;
     }
     mount::check(&at("mounts"), &container.mounts)
 }
@@ -100,8 +106,9 @@ mod tests {
     }
 
     #[test]
-    fn volumes_are_refused_by_name() {
-        assert!(refusal(|c| c.mounts.push(mount(1, "data", "/data"))).contains("mounts[0].type: volumes"));
+    fn volumes_of_nodes_are_accepted_and_those_of_the_cluster_are_not() {
+        container(|c| c.mounts.push(mount(1, "data", "/data"))).unwrap();
+        assert!(refusal(|c| c.mounts.push(mount(4, "data", "/data"))).contains("docs/volumes.md"));
     }
 
     #[test]

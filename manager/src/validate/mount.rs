@@ -2,11 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use proto::wire::Mount;
-use proto::wire::mount::Type;
+use proto::model::template;
+use proto::wire::mount::{BindOptions, Type, VolumeOptions};
+use proto::wire::{Driver, Mount};
 
 use super::limits;
 use crate::error::Error;
+
+/// The label of a volume that says whether its tasks go back to its node.
+pub const AFFINITY_LABEL: &str = "swarmd.affinity";
+pub const LOCAL_VOLUME_DRIVER: &str = "local";
+/// The name of a volume is that of a directory.
+const MAX_VOLUME_NAME_BYTES: usize = 255;
 
 pub fn check(field: &str, mounts: &[Mount]) -> Result<(), Error> {
     limits::count(field, mounts.len())?;
@@ -37,13 +44,13 @@ fn check_mount(field: &str, mount: &Mount) -> Result<(), Error> {
             Err(Error::invalid(source, &mount.source, "a tmpfs mount has no source"))
         }
         Ok(Type::Tmpfs) => check_tmpfs(field, mount),
-        Ok(Type::Bind) => Ok(()),
-        Ok(Type::Volume | Type::Cluster) => Err(Error::Refused {
+        Ok(Type::Bind | Type::Volume) => Ok(()),
+        Ok(Type::Cluster) => Err(Error::Refused {
             field: format!("{field}.type"),
-            reason: "volumes are not supported by this version: use type=bind or type=tmpfs".into(),
+            reason: "cluster volumes are not supported (see docs/volumes.md): use type=volume, with a plugin or NFS".into(),
         }),
         Ok(Type::Npipe) => Err(Error::unsupported(format!("{field}.type"), "named pipes")),
-        Err(_) => Err(Error::invalid(format!("{field}.type"), mount.r#type, "bind or tmpfs is needed")),
+        Err(_) => Err(Error::invalid(format!("{field}.type"), mount.r#type, "bind, volume or tmpfs is needed")),
     }
 }
 
@@ -53,4 +60,100 @@ fn check_tmpfs(field: &str, mount: &Mount) -> Result<(), Error> {
         return Ok(());
     }
     Err(Error::invalid(format!("{field}.tmpfs_options.size_bytes"), size, "0 or more is needed"))
+}
+
+/// Checks the options of a mount, and the name of a volume. Earlier versions stored them unchecked.
+pub(super) fn check_options(field: &str, mount: &Mount) -> Result<(), Error> {
+    fn is_set<T: Default + PartialEq>(options: Option<&T>) -> bool {
+        options.is_some_and(|options| *options != T::default())
+    }
+    let kinds = [
+        (Type::Bind, "bind", is_set(mount.bind_options.as_ref())),
+        (Type::Volume, "volume", is_set(mount.volume_options.as_ref())),
+        (Type::Tmpfs, "tmpfs", is_set(mount.tmpfs_options.as_ref())),
+    ];
+    if let Some((_, name, _)) = kinds.into_iter().find(|(kind, _, is_set)| *is_set && *kind != mount.r#type())
+    {
+        let reason = format!("only a mount with type={name} has the {name}-… options: leave them out");
+        return Err(Error::Refused { field: format!("{field}.{name}_options"), reason });
+    }
+    if mount.r#type() == Type::Volume {
+        check_volume_name(&format!("{field}.source"), &mount.source)?;
+    }
+    if let Some(options) = &mount.bind_options {
+        check_bind(&format!("{field}.bind_options"), options, mount.readonly)?;
+    }
+    let Some(options) = &mount.volume_options else { return Ok(()) };
+    check_volume(&format!("{field}.volume_options"), options, &mount.source)
+}
+
+fn check_bind(field: &str, options: &BindOptions, is_readonly: bool) -> Result<(), Error> {
+    if options.propagation != i32::from(options.propagation()) {
+        let remedy = "private, shared or slave, or one of them with an r in front, is needed";
+        return Err(Error::invalid(format!("{field}.propagation"), options.propagation, remedy));
+    }
+    if options.readonlyforcerecursive && (options.readonlynonrecursive || !is_readonly) {
+        let remedy = "it needs readonly, and excludes readonlynonrecursive";
+        return Err(Error::invalid(format!("{field}.readonlyforcerecursive"), true, remedy));
+    }
+    Ok(())
+}
+
+/// A volume without a name goes with its task. A placeholder that is not known has an error of its own.
+fn check_volume_name(field: &str, source: &str) -> Result<(), Error> {
+    let Ok(name) = template::outline(field, source) else { return Ok(()) };
+    let is_valid = name.len() <= MAX_VOLUME_NAME_BYTES
+        && name.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c));
+    if source.is_empty() || is_valid {
+        return Ok(());
+    }
+    let remedy = "the name of a volume has up to 255 letters, digits and, after the first, _ . -; use type=bind for a path";
+    Err(Error::invalid(field, source, remedy))
+}
+
+fn check_volume(field: &str, options: &VolumeOptions, source: &str) -> Result<(), Error> {
+    let VolumeOptions { labels, driver_config, subpath, .. } = options;
+    limits::map(&format!("{field}.labels"), labels)?;
+    if let Some(affinity) = labels.get(AFFINITY_LABEL)
+        && !["required", "preferred", "none"].contains(&affinity.as_str())
+    {
+        let field = format!("{field}.labels[{AFFINITY_LABEL}]");
+        return Err(Error::invalid(field, affinity, "required, preferred or none is needed"));
+    }
+    let at = format!("{field}.subpath");
+    limits::length(&at, subpath)?;
+    if subpath.starts_with('/') || subpath.contains('\0') || subpath.split('/').any(|part| part == "..") {
+        return Err(Error::invalid(at, subpath, "a relative path without .. is needed"));
+    }
+    if !subpath.is_empty() && source.is_empty() {
+        return Err(Error::invalid(at, subpath, "a volume without a name has no such path: give a source"));
+    }
+    driver_config.as_ref().map_or(Ok(()), |driver| check_driver(&format!("{field}.driver_config"), driver))
+}
+
+/// No error shows the value of an option, which may hold a password. Only a plugin knows its own options.
+fn check_driver(field: &str, Driver { name, options }: &Driver) -> Result<(), Error> {
+    limits::length(&format!("{field}.name"), name)?;
+    if !name.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(Error::invalid(format!("{field}.name"), name, "local or the name of a plugin is needed"));
+    }
+    limits::count(&format!("{field}.options"), options.len())?;
+    options.keys().try_for_each(|option| limits::length(&format!("{field}.options"), option))?;
+    if options.is_empty() || !["", LOCAL_VOLUME_DRIVER].contains(&name.as_str()) {
+        return Ok(());
+    }
+    let refused = |option: &str, reason: &str| {
+        Err(Error::Refused {
+            field: format!("{field}.options[{}]", option.escape_debug()),
+            reason: reason.into(),
+        })
+    };
+    if let Some(option) = options.keys().find(|option| !["type", "device", "o"].contains(&option.as_str())) {
+        return refused(option, "the driver local has only the options type, device and o");
+    }
+    match ["type", "device"].into_iter().find(|option| !options.contains_key(*option)) {
+        Some(option) => refused(option, "the driver local needs this option together with the others"),
+        None => Ok(()),
+    }
 }

@@ -5,7 +5,8 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use proto::convert::Within;
 use proto::model::{
-    Driver, ENCRYPTED, Hosts, IpamConfig, MAX_IPV4_MASK, MAX_VNI, NetworkSpec, OVERLAY_DRIVER, VXLAN_ID_LIST,
+    Driver, ENCRYPTED, Hosts, IpamConfig, MAX_IPV4_MASK, MAX_VNI, NetworkMode, NetworkSpec, OVERLAY_DRIVER,
+    VXLAN_ID_LIST,
 };
 use proto::wire;
 
@@ -26,6 +27,10 @@ pub fn check(spec: Option<wire::NetworkSpec>) -> Result<NetworkSpec, Error> {
     limits::spec_size("spec", &spec)?;
     let mut spec = NetworkSpec::try_from(spec).within("spec")?;
     object_name("spec.annotations.name", &spec.annotations.name)?;
+    if NetworkMode::of_network(&spec.annotations.name) != NetworkMode::Attached {
+        let remedy = "host and none are the networks that every node has: choose another name";
+        return Err(Error::invalid("spec.annotations.name", &spec.annotations.name, remedy));
+    }
     labels("spec.annotations", &spec.annotations)?;
     check_driver(&mut spec)?;
     check_config_source(&spec)?;

@@ -4,10 +4,14 @@
 //! update adds is refused.
 
 use proto::convert::refused_settings;
-use proto::model::{MIN_LIMIT_MEMORY_BYTES, MIN_LIMIT_NANO_CPUS, Resources, ServiceSpec, template};
-use proto::units;
+use proto::model::{
+    FailureAction, MIN_LIMIT_MEMORY_BYTES, MIN_LIMIT_NANO_CPUS, Resources, ServiceSpec, template,
+};
 use proto::wire::ContainerSpec;
+use proto::wire::privileges::seccomp_opts::SeccompMode;
+use proto::{log_driver, units};
 
+use super::mount;
 use crate::error::Error;
 
 /// `HOST_NAME_MAX` of the kernel.
@@ -23,6 +27,12 @@ pub fn check(spec: &ServiceSpec, current: Option<&ServiceSpec>) -> Result<(), Er
 fn obstacles(spec: &ServiceSpec) -> Vec<Error> {
     let mut obstacles = in_container("spec.task.container", &spec.task.container);
     obstacles.extend(too_small("spec.task.resources.limits", spec.task.limits));
+    let log_driver = spec.task.log_driver.as_ref().and_then(log_driver::refused_settings);
+    obstacles.extend(log_driver.map(|error| Error::from(error.within("spec.task.log_driver"))));
+    if spec.rollback.as_ref().is_some_and(|config| config.failure_action == FailureAction::Rollback) {
+        let remedy = "a rollback cannot be rolled back: use pause or continue";
+        obstacles.push(Error::invalid("spec.rollback.failure_action", "rollback", remedy));
+    }
     obstacles
 }
 
@@ -31,7 +41,27 @@ fn in_container(field: &str, container: &ContainerSpec) -> Vec<Error> {
     let placeholders = template::errors(container)
         .into_iter()
         .map(|error| Error::Refused { field: format!("{field}.{}", error.field()), reason: error.remedy() });
-    settings.chain(placeholders).chain(too_long(&format!("{field}.hostname"), &container.hostname)).collect()
+    let mounts = container.mounts.iter().enumerate();
+    let mounts =
+        mounts.filter_map(|(i, entry)| mount::check_options(&format!("{field}.mounts[{i}]"), entry).err());
+    let hostname = too_long(&format!("{field}.hostname"), &container.hostname);
+    settings
+        .chain(placeholders)
+        .chain(hostname)
+        .chain(mounts)
+        .chain(invalid_seccomp(field, container))
+        .collect()
+}
+
+fn invalid_seccomp(field: &str, container: &ContainerSpec) -> Option<Error> {
+    let seccomp = container.privileges.as_ref()?.seccomp.as_ref();
+    let profile = &seccomp.filter(|seccomp| seccomp.mode() == SeccompMode::Custom)?.profile;
+    let reason = match serde_json::from_slice::<serde_json::Value>(profile) {
+        Ok(profile) if profile.is_object() => return None,
+        Ok(_) => "a JSON object is needed".into(),
+        Err(error) => format!("it is not valid JSON: {error}"),
+    };
+    Some(Error::Refused { field: format!("{field}.privileges.seccomp.profile"), reason })
 }
 
 fn too_long(field: &str, hostname: &str) -> Option<Error> {
@@ -79,8 +109,8 @@ mod tests {
             placeholder.starts_with("spec.task.container.env[F]: placeholder {{ .Extension }} is not known")
         );
         assert_eq!(
-            refusal(|task| task.container.open_stdin = true),
-            "spec.task.container.open_stdin: open standard inputs are not supported by this version"
+            refusal(|task| task.container.isolation = 1),
+            "spec.task.container.isolation: isolation modes are not supported by this version"
         );
         let hostname = refusal(|task| task.container.hostname = "a.".repeat(32) + "a");
         assert!(hostname.contains("container.hostname") && hostname.contains("at most 64"), "{hostname}");

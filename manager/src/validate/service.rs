@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use proto::convert::Within;
 use proto::model::{
-    AttachmentConfig, Driver, Family, Mode, Placement, Preference, Resources, ServiceSpec, TaskSpec,
-    UpdateConfig, UpdateOrder,
+    AttachmentConfig, Family, Mode, Placement, Preference, Resources, ServiceSpec, TaskSpec, UpdateConfig,
+    UpdateOrder,
 };
 use proto::{units, wire};
 
-use super::{container, labels, limits, ports, service_name};
+use super::{container, data, labels, limits, network_mode, ports, service_name};
 use crate::error::Error;
 use crate::placement::constraint::{self, KEYS, Key};
 
@@ -29,20 +29,47 @@ pub fn check(spec: Option<wire::ServiceSpec>) -> Result<ServiceSpec, Error> {
     let spec = ServiceSpec::try_from(spec).within("spec")?;
     service_name("spec.annotations.name", &spec.annotations.name)?;
     labels("spec.annotations", &spec.annotations)?;
-    if let Mode::Replicated { replicas } = spec.mode
-        && replicas > MAX_REPLICAS
-    {
-        let remedy = format!("at most {MAX_REPLICAS} are allowed");
-        return Err(Error::invalid("spec.mode.replicated.replicas", replicas, remedy));
-    }
+    check_mode(&spec)?;
     check_update_config("spec.update", &spec.update)?;
     if let Some(rollback) = &spec.rollback {
         check_update_config("spec.rollback", rollback)?;
     }
     check_task(&spec.task)?;
     check_chosen_addresses(&spec)?;
+    network_mode::check(&spec)?;
     ports::check(&spec)?;
     Ok(spec)
+}
+
+/// Checks the numbers of the mode, and the settings that only some modes have.
+fn check_mode(spec: &ServiceSpec) -> Result<(), Error> {
+    let numbers = match spec.mode {
+        Mode::Replicated { replicas } => &[("replicated.replicas", replicas)][..],
+        Mode::ReplicatedJob { max_concurrent, completions } => &[
+            ("replicated_job.total_completions", completions),
+            ("replicated_job.max_concurrent", max_concurrent),
+        ],
+        Mode::Global | Mode::GlobalJob => &[],
+    };
+    if let Some((field, number)) = numbers.iter().find(|(_, number)| *number > MAX_REPLICAS) {
+        let remedy = format!("at most {MAX_REPLICAS} are allowed");
+        return Err(Error::invalid(format!("spec.mode.{field}"), number, remedy));
+    }
+    let mode = spec.mode.name();
+    if spec.rebalance_on_join && !matches!(spec.mode, Mode::Replicated { .. }) {
+        let remedy = format!("only a replicated service can be rebalanced, and this one is {mode}");
+        return Err(Error::invalid("spec.rebalance_on_join", true, remedy));
+    }
+    let Some(schedule) = &spec.schedule else { return Ok(()) };
+    limits::length("spec.schedule.cron", &schedule.cron)?;
+    limits::length("spec.schedule.timezone", &schedule.timezone)?;
+    if spec.mode.is_job() {
+        return Ok(());
+    }
+    let remedy = format!(
+        "only a job has a schedule, and this service is {mode}: use --mode replicated-job or global-job"
+    );
+    Err(Error::invalid("spec.schedule.cron", &schedule.cron, remedy))
 }
 
 /// Only one task at a time can have an address that the user has chosen.
@@ -80,22 +107,15 @@ fn check_task(spec: &TaskSpec) -> Result<(), Error> {
     check_time("spec.task.restart.window", spec.restart.window)?;
     check_placement("spec.task.placement", &spec.placement)?;
     check_attachments("spec.task.networks", &spec.networks)?;
-    spec.log_driver.as_ref().map_or(Ok(()), check_log_driver)
-}
-
-/// The node keeps the output of a task in files of a fixed size, whatever the options say.
-fn check_log_driver(driver: &Driver) -> Result<(), Error> {
-    if !matches!(driver.name.as_str(), "" | "json-file" | "local") {
-        return Err(Error::invalid(
-            "spec.task.log_driver.name",
-            &driver.name,
-            "the only log driver is json-file",
-        ));
+    data::check_references(&spec.container)?;
+    limits::count("spec.task.resources.reservations.generic", spec.generic_resources.len())?;
+    if let Some(swap) = spec.swap_bytes.filter(|_| spec.limits.memory_bytes == 0) {
+        let remedy = "swap is limited only together with memory: give --limit-memory, too";
+        return Err(Error::invalid("spec.task.resources.swap_bytes", swap, remedy));
     }
-    if driver.options.is_empty() {
-        return Ok(());
-    }
-    Err(Error::unsupported("spec.task.log_driver.options", "options of the log driver"))
+    spec.log_driver
+        .as_ref()
+        .map_or(Ok(()), |driver| limits::map("spec.task.log_driver.options", &driver.options))
 }
 
 fn check_reservations(field: &str, reservations: Resources) -> Result<(), Error> {

@@ -2,10 +2,12 @@
 
 mod addresses;
 mod cluster;
+mod data;
 mod networks;
 mod nodes;
 mod ports;
 mod services;
+mod settings;
 
 use proto::wire::control_client::ControlClient;
 use proto::wire::update_service_request::Rollback;
@@ -60,6 +62,10 @@ fn placement(spec: &mut wire::ServiceSpec) -> &mut wire::Placement {
     spec.task.as_mut().unwrap().placement.get_or_insert_default()
 }
 
+fn mount(kind: wire::mount::Type, source: &str, target: &str) -> wire::Mount {
+    wire::Mount { r#type: kind.into(), source: source.into(), target: target.into(), ..Default::default() }
+}
+
 async fn create_network(control: &mut Control, spec: wire::NetworkSpec) -> Result<wire::Network, Status> {
     let created = control.create_network(wire::CreateNetworkRequest { spec: Some(spec) }).await?;
     Ok(created.into_inner().network.unwrap())
@@ -82,6 +88,17 @@ async fn update_service(
         rollback: Rollback::None.into(),
     };
     Ok(control.update_service(request).await?.into_inner().service.unwrap())
+}
+
+async fn roll_back(swarm: &Swarm, name: &str) -> Result<(), Status> {
+    let service = wire::Service::from(&**swarm.store.view().service_by_name(name).unwrap());
+    let request = wire::UpdateServiceRequest {
+        service_id: service.id,
+        service_version: service.meta.unwrap().version,
+        spec: None,
+        rollback: Rollback::Previous.into(),
+    };
+    control(swarm).update_service(request).await.map(drop)
 }
 
 /// One line, of this code, that says this, and that nothing was written.

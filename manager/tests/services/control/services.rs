@@ -67,14 +67,14 @@ const BAD_SERVICES: [BadService; 17] = [
     (
         |s| container(s).secrets.push(wire::SecretReference::default()),
         Code::InvalidArgument,
-        "secrets are not supported",
+        "secrets[0]: the name or the id of a secret is needed",
     ),
     (
         |s| container(s).env.push("F=backup-{{ .Extension }}".into()),
         Code::InvalidArgument,
         "env[F]: placeholder {{ .Extension }} is not known",
     ),
-    (reserve_a_gpu, Code::InvalidArgument, "generic resources are not supported"),
+    (reserve_nothing, Code::InvalidArgument, "resources.reservations.generic[0]"),
     (
         |s| s.annotations.as_mut().unwrap().labels.extend([("a".into(), "x".repeat(5000))]),
         Code::InvalidArgument,
@@ -93,9 +93,9 @@ fn publish_port_zero(spec: &mut wire::ServiceSpec) {
     spec.endpoint = Some(wire::EndpointSpec { ports: vec![port], ..Default::default() });
 }
 
-fn reserve_a_gpu(spec: &mut wire::ServiceSpec) {
-    let gpu = wire::Resources { generic: vec![wire::GenericResource::default()], ..Default::default() };
-    let requirements = wire::ResourceRequirements { reservations: Some(gpu), ..Default::default() };
+fn reserve_nothing(spec: &mut wire::ServiceSpec) {
+    let empty = wire::Resources { generic: vec![wire::GenericResource::default()], ..Default::default() };
+    let requirements = wire::ResourceRequirements { reservations: Some(empty), ..Default::default() };
     spec.task.as_mut().unwrap().resources = Some(requirements);
 }
 

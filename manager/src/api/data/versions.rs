@@ -1,0 +1,85 @@
+//! Replaces and retires the present version of a secret or config, together with the services that follow it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use proto::model::{DataId, DataObject, DataSpec, DataTarget, Service, ServiceId, ServiceSpec};
+use raft_store::{Tables, Transaction};
+
+use crate::api::services::{references, with_new_spec};
+use crate::error::{Error, enumerate};
+use crate::validate;
+
+/// Writes the labels of `spec`, and if it has other data, a version with the id `next`. Returns the id of the present
+/// version, and those of the services that have followed to it.
+pub(super) fn update(
+    tx: &mut Transaction,
+    current: &DataObject,
+    spec: &DataSpec,
+    next: DataId,
+) -> Result<(DataId, Vec<String>), Error> {
+    let (kind, mut spec) = (current.spec.kind.name(), spec.clone());
+    if !["", current.name()].contains(&spec.annotations.name.as_str()) {
+        let remedy = format!("a {kind} keeps its name, which is {:?}", current.name());
+        return Err(Error::invalid("spec.annotations.name", &spec.annotations.name, remedy));
+    }
+    spec.annotations.name = current.name().into();
+    if spec.data.expose().is_empty() {
+        if spec.is_template && !current.spec.is_template {
+            let remedy = format!("only a new version of the {kind} can be a template: give the data, too");
+            return Err(Error::invalid("spec.templating.name", "golang", remedy));
+        }
+        spec = DataSpec { annotations: spec.annotations, ..current.spec.clone() };
+    }
+    if spec.data == current.spec.data && spec.is_template == current.spec.is_template {
+        tx.update(DataObject { spec, ..current.clone() });
+        return Ok((current.id.clone(), Vec::new()));
+    }
+    let new = DataObject { id: next.clone(), spec, revision: current.revision + 1, ..current.clone() };
+    let followers = followers(tx, current, &new)?;
+    let ids = followers.iter().map(|service| service.id.to_string()).collect();
+    tx.update(DataObject { is_retired: true, ..current.clone() });
+    tx.create(new);
+    followers.into_iter().for_each(|service| tx.update(service));
+    Ok((next, ids))
+}
+
+/// Returns the services that follow, each with `new` in its spec. One that was rolled back to an earlier version than
+/// `current` follows too.
+fn followers(tables: &Tables, current: &DataObject, new: &DataObject) -> Result<Vec<Service>, Error> {
+    let mut followers: BTreeMap<&ServiceId, (&Service, BTreeSet<&str>)> = BTreeMap::new();
+    for (service, reference) in tables.references_to(current).filter(|(_, reference)| !reference.is_pinned) {
+        if let DataTarget::Variable(name) = reference.target() {
+            validate::variable_value(name, &new.spec).map_err(|why| Error::Refused {
+                field: "spec.data".into(),
+                reason: format!("service {:?} has them in the variable {name}, but {why}", service.name()),
+            })?;
+        }
+        followers.entry(&service.id).or_insert_with(|| (service, BTreeSet::new())).1.insert(reference.id);
+    }
+    let follow = |(service, old): (&Service, BTreeSet<&str>)| {
+        let mut spec = ServiceSpec::clone(&service.spec);
+        for reference in references::of(&mut Arc::make_mut(&mut spec.task).container) {
+            if !*reference.is_pinned && old.contains(reference.id.as_str()) {
+                *reference.id = new.id.to_string();
+            }
+        }
+        with_new_spec(service, Arc::new(spec))
+    };
+    Ok(followers.into_values().map(follow).collect())
+}
+
+pub(super) fn remove(tx: &mut Transaction, current: &DataObject) -> Result<(), Error> {
+    let users: BTreeSet<_> =
+        tx.references_to(current).map(|(service, _)| service.name().to_owned()).collect();
+    if !users.is_empty() {
+        let (kind, name, users) =
+            (current.spec.kind.name(), current.name(), enumerate(&Vec::from_iter(users)));
+        return Err(Error::Precondition(format!(
+            "{kind} {name:?} is in use by service {users}: remove the service, or take the {kind} from it with \
+             \"swarmctl service update --{kind}-rm {name}\""
+        )));
+    }
+    tx.update(DataObject { is_retired: true, ..current.clone() });
+    Ok(())
+}

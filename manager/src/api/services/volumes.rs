@@ -1,0 +1,106 @@
+//! Refuses other options for a volume that a task has: its node would reject the new tasks after the old ones have stopped.
+//!
+//! The managers know a volume only by the specs of tasks. If none has it under the same source, the node decides.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto::model::template::Context;
+use proto::model::{Node, ServiceId, ServiceSpec, Task};
+use proto::wire::mount::Type;
+use proto::wire::{Driver, Mount};
+use raft_store::Tables;
+
+use crate::error::Error;
+use crate::placement;
+use crate::validate::LOCAL_VOLUME_DRIVER;
+
+/// `current` is the spec that an update replaces.
+pub(super) fn check(
+    tables: &Tables,
+    id: &ServiceId,
+    spec: &ServiceSpec,
+    current: Option<&ServiceSpec>,
+) -> Result<(), Error> {
+    for (i, mount) in spec.task.container.mounts.iter().enumerate() {
+        // A mount that names neither driver nor options takes the volume as it is.
+        let Some(wanted) = driver(mount).filter(|driver| **driver != Driver::default()) else { continue };
+        let mut kept = current.into_iter().flat_map(|current| &current.task.container.mounts);
+        if kept.any(|old| old.source == mount.source && driver(old) == Some(wanted)) {
+            continue;
+        }
+        if let Some(reason) = conflict(tables, id, spec, &mount.source, wanted) {
+            return Err(Error::Precondition(format!(
+                "spec.task.container.mounts[{i}]: {reason}, and the options of a volume cannot change: use another \
+                 name, or remove the volume"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn driver(mount: &Mount) -> Option<&Driver> {
+    mount.volume_options.as_ref().filter(|_| mount.r#type() == Type::Volume)?.driver_config.as_ref()
+}
+
+/// Describes a volume that a task of `spec` could meet, and that is not as `wanted`.
+fn conflict(
+    tables: &Tables,
+    id: &ServiceId,
+    spec: &ServiceSpec,
+    source: &str,
+    wanted: &Driver,
+) -> Option<String> {
+    let plain = Driver::default();
+    let (mut agreeing, mut differing) = (BTreeSet::new(), BTreeMap::new());
+    for task in tables.tasks_by_volume(source) {
+        let Some(node) = task.node.as_ref().and_then(|node| tables.node(node)) else { continue };
+        let Some(volume) = volume_name(task, node, source) else { continue };
+        let mounts = task.spec.container.mounts.iter();
+        for mount in mounts.filter(|mount| mount.r#type() == Type::Volume && mount.source == source) {
+            let key = (&node.id, volume.clone());
+            match difference(driver(mount).unwrap_or(&plain), wanted) {
+                Some(difference) => _ = differing.insert(key, (task, node, difference)),
+                // The node has accepted this task, so the volume is as wanted, though others may mount it by name alone.
+                None => _ = agreeing.insert(key),
+            }
+        }
+    }
+    differing.into_iter().filter(|(key, _)| !agreeing.contains(key)).find_map(|((_, volume), found)| {
+        let (task, node, difference) = found;
+        let own = volume_name(&successor(task, id, spec), node, source)?;
+        (own == volume && placement::is_eligible(&spec.task, node))
+            .then(|| format!("volume {volume:?} exists on node {} with {difference}", node.hostname()))
+    })
+}
+
+fn volume_name(task: &Task, node: &Node, source: &str) -> Option<String> {
+    Context { task, node: &node.id, description: node.description.as_ref()? }.expand("source", source).ok()
+}
+
+/// Returns a task of `spec` in the slot of `task`, as far as placeholders can tell.
+fn successor(task: &Task, service: &ServiceId, spec: &ServiceSpec) -> Task {
+    Task {
+        id: "".into(),
+        service: service.clone(),
+        annotations: Default::default(),
+        service_annotations: spec.annotations.clone(),
+        ..task.clone()
+    }
+}
+
+/// Names the first setting in which the volume differs. Values of options are left out, since they may hold passwords.
+fn difference(has: &Driver, wanted: &Driver) -> Option<String> {
+    let [own, other] = [has, wanted].map(|driver| match driver.name.as_str() {
+        "" => LOCAL_VOLUME_DRIVER,
+        name => name,
+    });
+    if own != other {
+        return Some(format!("the driver {own}, not {other}"));
+    }
+    if wanted.options.is_empty() {
+        return None;
+    }
+    let mut names = wanted.options.keys().chain(has.options.keys());
+    let option = names.find(|name| has.options.get(*name) != wanted.options.get(*name))?;
+    Some(format!("another value of the option {option:?}"))
+}

@@ -1,0 +1,59 @@
+//! Counts the tasks of a node that need each version of a secret or config, so that it is sent once and taken away after
+//! the last one.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto::model::{DataId, DataKind, DataReference, Task, data_references};
+
+#[derive(Default)]
+pub(super) struct NeededData {
+    /// The versions that the node has, each with the number of references to it.
+    sent: BTreeMap<DataId, (DataKind, usize)>,
+    /// The versions whose number has dropped to zero. Another task of the same batch may need them again.
+    released: BTreeSet<DataId>,
+}
+
+impl NeededData {
+    /// Counts the task's references, and returns the versions that the node does not have yet.
+    pub(super) fn add(&mut self, task: &Task) -> Vec<DataId> {
+        let mut new = Vec::new();
+        for reference in needs(task) {
+            match self.sent.entry(reference.id.into()) {
+                Entry::Occupied(sent) => sent.into_mut().1 += 1,
+                Entry::Vacant(place) => {
+                    new.push(place.key().clone());
+                    place.insert((reference.kind, 1));
+                }
+            }
+        }
+        new
+    }
+
+    /// `task` is the form in which it was added.
+    pub(super) fn release(&mut self, task: &Task) {
+        for reference in needs(task) {
+            let Some((_, count)) = self.sent.get_mut(reference.id) else { continue };
+            *count -= 1;
+            if *count == 0 {
+                self.released.insert(reference.id.into());
+            }
+        }
+    }
+
+    /// Forgets and returns the versions that no task needs any more.
+    pub(super) fn take_unneeded(&mut self) -> Vec<(DataKind, DataId)> {
+        let unneeded = |id| match self.sent.entry(id) {
+            Entry::Occupied(sent) if sent.get().1 == 0 => {
+                let (id, (kind, _)) = sent.remove_entry();
+                Some((kind, id))
+            }
+            _ => None,
+        };
+        std::mem::take(&mut self.released).into_iter().filter_map(unneeded).collect()
+    }
+}
+
+fn needs(task: &Task) -> impl Iterator<Item = DataReference<'_>> {
+    data_references(&task.spec.container).filter(|_| !task.status.state.is_terminal())
+}

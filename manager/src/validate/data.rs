@@ -1,0 +1,162 @@
+//! Checks secrets and configs, and the targets at which a container has them. No error shows any of their data.
+
+use std::collections::BTreeSet;
+use std::path::{Component, Path, PathBuf};
+
+use proto::convert::{self, Within};
+use proto::model::{DataKind, DataReference, DataSpec, DataTarget, data_references};
+use proto::units;
+use proto::wire::{ContainerSpec, config_reference};
+
+use super::{annotations, labels, limits};
+use crate::error::Error;
+
+/// `MAX_ARG_STRLEN` of the kernel, which includes the name, the equals sign and a zero byte.
+const MAX_VARIABLE_BYTES: usize = 128 << 10;
+/// The size limit of all labels. With the largest data they fit into one message to a node.
+const MAX_LABEL_BYTES: usize = 256 << 10;
+const MAX_MODE: u32 = 0o7777;
+
+pub fn spec(spec: Option<impl TryInto<DataSpec, Error = convert::Error>>) -> Result<DataSpec, Error> {
+    Ok(spec.ok_or_else(|| convert::Error::missing("spec"))?.try_into().within("spec")?)
+}
+
+pub fn new(spec: &DataSpec) -> Result<(), Error> {
+    annotations::data_name("spec.annotations.name", &spec.annotations.name)?;
+    if spec.data.expose().is_empty() {
+        let reason = format!("the {} is empty: give it at least one byte", spec.kind.name());
+        return Err(Error::Refused { field: "spec.data".into(), reason });
+    }
+    changed(spec)
+}
+
+/// Checks the spec of an update, which needs neither a name nor data.
+pub fn changed(spec: &DataSpec) -> Result<(), Error> {
+    let (kind, bytes, max) = (spec.kind.name(), spec.data.expose().len(), spec.kind.max_bytes());
+    if bytes > max {
+        let allowed = units::bytes(max as u64);
+        let reason = format!("the {kind} has {bytes} bytes, at most {allowed} ({max} bytes) are allowed");
+        return Err(Error::Refused { field: "spec.data".into(), reason });
+    }
+    limits::length("spec.annotations.name", &spec.annotations.name)?;
+    if spec.annotations.labels.is_empty() {
+        return Ok(());
+    }
+    labels("spec.annotations", &spec.annotations)?;
+    let label_bytes = spec.annotations.labels.iter().map(|(key, value)| key.len() + value.len()).sum();
+    limits::size("spec.annotations.labels", label_bytes, MAX_LABEL_BYTES)
+}
+
+/// Returns the reason why the data cannot be the value of the variable `name`.
+pub fn variable_value(name: &str, spec: &DataSpec) -> Result<(), &'static str> {
+    let data = spec.data.expose();
+    if data.contains(&0) {
+        Err("a variable cannot have a zero byte")
+    } else if name.len() + data.len() + 2 > MAX_VARIABLE_BYTES {
+        Err("a variable can have at most 128 KiB")
+    } else if str::from_utf8(data).is_err() {
+        Err("a variable must be text in UTF-8")
+    } else {
+        Ok(())
+    }
+}
+
+/// Each reference of the container, with its field.
+fn references(container: &ContainerSpec) -> impl Iterator<Item = (String, DataReference<'_>)> {
+    data_references(container).enumerate().map(|(i, reference)| {
+        let i = if reference.kind == DataKind::Secret { i } else { i - container.secrets.len() };
+        (format!("spec.task.container.{}s[{i}]", reference.kind.name()), reference)
+    })
+}
+
+/// Checks the references as far as that is possible before they are resolved.
+pub(super) fn check_references(container: &ContainerSpec) -> Result<(), Error> {
+    limits::count("spec.task.container.secrets", container.secrets.len())?;
+    limits::count("spec.task.container.configs", container.configs.len())?;
+    let mut targets = container.configs.iter().map(|config| &config.target);
+    if let Some(i) = targets.position(|target| matches!(target, Some(config_reference::Target::Runtime(_)))) {
+        return Err(Error::unsupported(
+            format!("spec.task.container.configs[{i}].runtime"),
+            "credential specs",
+        ));
+    }
+    for (field, reference) in references(container) {
+        let kind = reference.kind.name();
+        if reference.id.is_empty() && reference.name.is_empty() {
+            return Err(Error::Refused {
+                field,
+                reason: format!("the name or the id of a {kind} is needed"),
+            });
+        }
+        limits::length(&format!("{field}.{kind}_id"), reference.id)?;
+        limits::length(&format!("{field}.{kind}_name"), reference.name)?;
+        let Some(file) = reference.file else { continue };
+        limits::length(&format!("{field}.file.name"), &file.name)?;
+        for (name, owner) in [("uid", &file.uid), ("gid", &file.gid)] {
+            // The kernel takes the largest number for "unchanged".
+            if !owner.is_empty() && !owner.parse::<u32>().is_ok_and(|number| number < u32::MAX) {
+                return Err(Error::invalid(format!("{field}.file.{name}"), owner, "a number is needed"));
+            }
+        }
+        if file.mode > MAX_MODE {
+            let mode = format!("0{:o}", file.mode);
+            return Err(Error::invalid(format!("{field}.file.mode"), mode, "at most 07777 is allowed"));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that each resolved reference has a file or a variable of its own.
+pub fn targets(container: &ContainerSpec) -> Result<(), Error> {
+    let mut variables: BTreeSet<&str> =
+        container.env.iter().filter_map(|entry| entry.split('=').next()).collect();
+    let mut paths = TakenPaths::default();
+    container.mounts.iter().for_each(|mount| paths.add_with_parents(Path::new(&mount.target)));
+    for (field, reference) in references(container) {
+        let written = reference.file.map_or(reference.name, |file| &file.name);
+        let checked = match reference.target() {
+            DataTarget::Variable(name) if name.is_empty() || name.contains(['=', '\0']) => {
+                Err("env: and the name of a variable are needed")
+            }
+            DataTarget::Variable(name) if !variables.insert(name) => {
+                Err("the service has this variable already: set it once")
+            }
+            DataTarget::Variable(_) => Ok(()),
+            DataTarget::File(_) if !is_file(written) => Err("the path of a file, without .., is needed"),
+            DataTarget::File(path) => paths.add_file(path),
+        };
+        checked.map_err(|remedy| Error::invalid(format!("{field}.file.name"), written, remedy))?;
+    }
+    Ok(())
+}
+
+fn is_file(target: &str) -> bool {
+    let goes_up = Path::new(target).components().any(|part| part == Component::ParentDir);
+    !goes_up && !target.contains('\0') && !matches!(target.rsplit('/').next(), Some("" | "."))
+}
+
+/// The paths of a container at which no further file can be.
+#[derive(Default)]
+struct TakenPaths {
+    /// The targets, and the directories above them.
+    all: BTreeSet<PathBuf>,
+    files: BTreeSet<PathBuf>,
+}
+
+impl TakenPaths {
+    fn add_with_parents(&mut self, path: &Path) {
+        self.all.extend(path.ancestors().map(Path::to_owned));
+    }
+
+    fn add_file(&mut self, path: PathBuf) -> Result<(), &'static str> {
+        if self.all.contains(&path) {
+            return Err("another secret, config or mount is at this target or below it: give each its own");
+        }
+        if path.ancestors().any(|parent| self.files.contains(parent)) {
+            return Err("it is below the file of another secret or config: give each its own target");
+        }
+        self.add_with_parents(&path);
+        self.files.insert(path);
+        Ok(())
+    }
+}
