@@ -68,6 +68,11 @@ async fn create(local: &Local, mut request: Request) -> Answer {
 async fn remove(local: &Local, name: &str, request: Request) -> Answer {
     match local.volumes.remove(name).await {
         Err(volumes::Error::NotFound { .. }) if request.flag("force") => {}
+        Err(error @ (volumes::Error::Driver { .. } | volumes::Error::Plugin { .. }))
+            if request.flag("force") =>
+        {
+            local.volumes.forget(name).await.map_err(|_| error)?;
+        }
         removed => removed?,
     }
     Ok(response::empty(StatusCode::NO_CONTENT))
@@ -82,15 +87,19 @@ async fn prune(local: &Local, request: Request) -> Answer {
 }
 
 fn describe(volume: &Volume) -> Value {
-    json!({
+    let mut shown = json!({
         "Name": volume.name,
         "Driver": volume.driver,
         "Mountpoint": volume.mountpoint.to_string_lossy(),
         "CreatedAt": humantime::format_rfc3339_seconds(volume.created).to_string(),
         "Labels": (!volume.labels.is_empty()).then_some(&volume.labels),
         "Options": (!volume.options.is_empty()).then_some(&volume.options),
-        "Scope": "local",
-    })
+        "Scope": if volume.is_global { "global" } else { "local" },
+    });
+    if volume.status.is_object() {
+        shown["Status"] = volume.status.clone();
+    }
+    shown
 }
 
 impl From<volumes::Error> for Error {
@@ -98,10 +107,10 @@ impl From<volumes::Error> for Error {
         use volumes::Error::*;
         let status = match error {
             NotFound { .. } => StatusCode::NOT_FOUND,
-            Name { .. } | Option { .. } => StatusCode::BAD_REQUEST,
-            Driver { .. } => StatusCode::NOT_IMPLEMENTED,
-            OtherOptions { .. } | InUse { .. } | Mounted { .. } => StatusCode::CONFLICT,
-            Mount { .. } | Io { .. } => StatusCode::INTERNAL_SERVER_ERROR,
+            // With 404 a client that creates a container would look for a missing image.
+            Name { .. } | Option { .. } | Driver { .. } => StatusCode::BAD_REQUEST,
+            OtherOptions { .. } | OtherDriver { .. } | InUse { .. } | Mounted { .. } => StatusCode::CONFLICT,
+            Mount { .. } | Plugin { .. } | Io { .. } => StatusCode::INTERNAL_SERVER_ERROR,
         };
         Self::new(status, proto::with_causes(&error))
     }

@@ -10,6 +10,7 @@ use crate::logs::{LogLine, LogSource, record};
 use crate::resolv_conf::ResolvConf;
 pub use crate::runtime::images::fuzzing::IMAGE_NAMES;
 use crate::runtime::images::fuzzing::{ARCHIVES, MANIFESTS};
+use crate::runtime::{CDI_FILES, SECCOMP_PROFILES};
 
 pub const TARGETS: &[Target] = &[
     QUERIES,
@@ -24,6 +25,8 @@ pub const TARGETS: &[Target] = &[
     MANIFESTS,
     IMAGE_NAMES,
     DOCKERFILES,
+    SECCOMP_PROFILES,
+    CDI_FILES,
 ];
 
 const RESOLV_CONF: &str =

@@ -21,6 +21,7 @@ mod resolv_conf;
 pub mod runtime;
 pub mod timed;
 
+use std::process::ExitCode;
 use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
@@ -34,6 +35,11 @@ use kernel::Kernel;
 use local::events::Events;
 use network::Networks;
 use runtime::Runtime;
+
+/// The program `swarm-logger`. Called by the name `swarm-runc`, it passes the secret variables of a container to runc.
+pub fn logger_main() -> ExitCode {
+    runtime::runc_wrapper::run().unwrap_or_else(logs::program::main)
+}
 
 #[derive(Clone)]
 pub struct Engine {

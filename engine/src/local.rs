@@ -4,6 +4,7 @@ pub mod containers;
 pub mod events;
 pub mod images;
 pub mod networks;
+pub mod plugins;
 pub mod processes;
 pub mod records;
 pub mod volumes;
@@ -42,11 +43,12 @@ impl Local {
         buildkit_host: &str,
     ) -> Result<Self, containers::Error> {
         let events = engine.events();
+        runtime.volumes().publish_to(events.clone());
         let parts = Parts {
             images: ImageStore::new(runtime.clone(), events.clone()),
             networks: LocalNetworks::open(engine.networks(Owner::User), data_root, events.clone()).await?,
             processes: Processes::new(runtime.clone(), events.clone()),
-            volumes: Volumes::open(data_root, events.clone()).await?,
+            volumes: runtime.volumes().clone(),
             events,
             runtime,
         };

@@ -7,6 +7,7 @@
 //! Invariant: an id always means the same container. After a restart of this process, [`Runtime::list`] finds every
 //! container again, and [`Runtime::remove`] leaves nothing of a container but its logs.
 
+mod apparmor;
 mod auth;
 mod cgroup;
 mod client;
@@ -18,10 +19,13 @@ mod fifo;
 mod files;
 mod garbage;
 mod health;
+mod host_mounts;
 mod image;
 pub(crate) mod images;
 mod processes;
 mod rootfs;
+pub(crate) mod runc_wrapper;
+mod secrets;
 mod spec;
 mod state;
 mod supervisor;
@@ -45,6 +49,8 @@ pub use image::{ImageSummary, PullPhase, PullProgress, ResolvedImage};
 pub(crate) use images::Name as ImageName;
 pub use proto::model::Signal;
 pub use rootfs::view::View;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) use spec::{CDI_FILES, SECCOMP_PROFILES};
 pub use state::{ContainerDetails, ContainerState, Exit, Started, Status};
 pub use usage::{CpuUsage, DiskUsage, MemoryUsage, Traffic, Usage};
 

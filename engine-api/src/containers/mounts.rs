@@ -7,7 +7,7 @@ use docker_json::read::{self, Object};
 use engine::local::Local;
 use engine::local::containers::{Container, VolumeMount};
 use engine::local::volumes::VolumeSpec;
-use engine::runtime::{Mount, MountKind, Propagation, TmpfsOptions};
+use engine::runtime::{BindOptions, Mount, MountKind, Propagation, TmpfsOptions};
 use serde_json::{Value, json};
 
 use crate::error::Error;
@@ -90,7 +90,7 @@ impl Mounts {
             driver: self.driver.clone(),
             ..VolumeSpec::default()
         };
-        self.volumes.push(VolumeMount { volume, target, read_only, copy });
+        self.volumes.push(VolumeMount { volume, target, read_only, copy, subpath: PathBuf::new() });
     }
 
     /// Reads `[source:]target[:options]`. A source that is no absolute path is the name of a volume.
@@ -145,7 +145,6 @@ impl Mounts {
             "tmpfs" => return Err(json.error("Source", "a tmpfs has none")),
             "volume" => {
                 let options = json.object("VolumeOptions")?;
-                options.refuse(&["Subpath"])?;
                 let driver = options.object("DriverConfig")?;
                 let (name, labels) = (Some(source).filter(|name| !name.is_empty()), options.get("Labels")?);
                 let volume =
@@ -155,6 +154,7 @@ impl Mounts {
                     target,
                     read_only,
                     copy: !options.get::<bool>("NoCopy")?,
+                    subpath: options.get::<String>("Subpath")?.into(),
                 });
                 return Ok(());
             }
@@ -165,7 +165,14 @@ impl Mounts {
     }
 
     fn bind(&mut self, json: &Object<'_>, source: PathBuf) -> Result<MountKind, read::Error> {
-        json.refuse(&["ReadOnlyForceRecursive"])?;
+        let read_only_recursive =
+            match (json.get("ReadOnlyForceRecursive")?, json.get("ReadOnlyNonRecursive")?) {
+                (true, true) => {
+                    return Err(json.error("ReadOnlyNonRecursive", "it excludes ReadOnlyForceRecursive"));
+                }
+                (false, false) => None,
+                (is_forced, _) => Some(is_forced),
+            };
         let propagation = match json.get::<String>("Propagation")?.as_str() {
             "" => Propagation::default(),
             name => named_propagation(name)
@@ -177,7 +184,7 @@ impl Mounts {
             source,
             propagation,
             recursive: !json.get::<bool>("NonRecursive")?,
-            options: Default::default(),
+            options: BindOptions { read_only_recursive, ..BindOptions::default() },
         })
     }
 
@@ -186,9 +193,13 @@ impl Mounts {
         for mount in other.spec.config.mounts.iter().filter(|mount| !taken.contains(&mount.target)) {
             let read_only = read_only || mount.read_only;
             match &mount.kind {
-                MountKind::Volume { name, .. } => {
-                    self.add_volume(name.as_deref(), mount.target.clone(), read_only, false);
-                }
+                MountKind::Volume { name, options, .. } => self.volumes.push(VolumeMount {
+                    volume: VolumeSpec { name: name.clone(), ..VolumeSpec::default() },
+                    target: mount.target.clone(),
+                    read_only,
+                    copy: false,
+                    subpath: options.subpath.clone(),
+                }),
                 MountKind::Bind { .. } => self.others.push(Mount { read_only, ..mount.clone() }),
                 MountKind::Tmpfs(_) => {}
             }
@@ -219,6 +230,9 @@ pub fn describe(local: &Local, container: &Container) -> Value {
         let mut shown = match &mount.kind {
             MountKind::Bind { source, propagation, .. } => {
                 json!({ "Type": "bind", "Source": source, "Propagation": propagation.as_str() })
+            }
+            MountKind::Volume { name, options, .. } if !options.driver.is_empty() => {
+                json!({ "Type": "volume", "Name": name, "Source": "", "Driver": options.driver, "Propagation": "" })
             }
             MountKind::Volume { name, .. } => {
                 let source = name.as_ref().map(|name| local.volumes.mountpoint(name)).unwrap_or_default();

@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    engine::logs::program::main()
+    engine::logger_main()
 }

@@ -46,12 +46,12 @@ pub use sandbox::Sandbox;
 pub use views::{Attached, ContainerState, EndpointState};
 
 use super::events::{Events, Kind};
+use super::plugins::{Plugins, directories_from_environment};
 use super::records::Records;
 use crate::keyed_locks::KeyedLocks;
 use crate::network::Networks;
 use built_in::{BRIDGE_DEVICE, Seed};
 use container::{Container, Leases};
-use plugins::Plugins;
 use state::{Entry, State};
 
 /// A handle; all clones share the same networks.
@@ -91,7 +91,7 @@ impl LocalNetworks {
             turns: KeyedLocks::default(),
             changes: TaskTracker::new(),
             kernel,
-            plugins: Plugins::from_environment(),
+            plugins: Plugins::new(directories_from_environment()),
             seed: Seed::new(data_root),
             events,
         };

@@ -74,7 +74,7 @@ pub struct Processes {
 }
 
 impl Processes {
-    pub(super) fn new(runtime: Arc<Containerd>, events: Events) -> Self {
+    pub fn new(runtime: Arc<Containerd>, events: Events) -> Self {
         Self { runtime, events, execs: Arc::default(), tasks: Arc::default() }
     }
 

@@ -1,28 +1,38 @@
-//! The named volumes of this machine. See `docs/volumes.md`.
+//! The volumes of this machine, for the containers of all owners. See `docs/volumes.md`.
 //!
 //! The disk has the volumes; only their users are kept in memory. The runtime fills a volume and binds it into containers.
 //!
 //! Invariant: a volume with a user is not removed.
 
+mod containers;
 mod directory;
+mod error;
 mod mount_table;
+mod mounting;
 mod options;
+mod plugin;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use proto::with_causes;
 
+pub(crate) use containers::{Held, digest};
+pub use error::Error;
+
 use super::events::{Events, Kind};
+use super::plugins::Plugins;
 use super::{is_name, random_id};
+use crate::keyed_locks::KeyedLocks;
 use directory::Directory;
 use options::Device;
+use plugin::VolumePlugin;
 
-/// The only driver.
+/// The built-in driver. All others are plugins.
 pub const DRIVER: &str = "local";
 /// Docker's label for a volume whose name was generated.
 const ANONYMOUS: &str = "com.docker.volume.anonymous";
@@ -34,7 +44,7 @@ const MAX_NAME_BYTES: usize = 255;
 pub struct VolumeSpec {
     /// `None`: the volume is anonymous, and gets 64 hexadecimal digits.
     pub name: Option<String>,
-    /// Empty means `local`.
+    /// If it is empty, an existing volume may have any driver, and a new one gets `local`.
     pub driver: String,
     pub options: BTreeMap<String, String>,
     pub labels: BTreeMap<String, String>,
@@ -44,44 +54,49 @@ pub struct VolumeSpec {
 #[derive(Clone, PartialEq, Eq)]
 pub struct Volume {
     pub name: String,
+    /// It is empty if a plugin has not told it.
     pub mountpoint: PathBuf,
     pub driver: String,
     pub is_anonymous: bool,
+    /// The plugin has the same volume on all nodes.
+    pub is_global: bool,
     pub options: BTreeMap<String, String>,
     pub labels: BTreeMap<String, String>,
     pub created: SystemTime,
+    /// The details that a plugin reports.
+    pub status: serde_json::Value,
+    /// The task with which the volume is removed.
+    pub owner: Option<String>,
 }
 
-/// No message has the option `o`, which may have a password.
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    #[error("get {name}: no such volume")]
-    NotFound { name: String },
-    #[error(
-        "invalid volume name {name:?}: up to 255 of the characters [a-zA-Z0-9][a-zA-Z0-9_.-] are allowed; for a directory \
-         of the host, use an absolute path"
-    )]
-    Name { name: String },
-    #[error("volume driver {driver:?} is not supported by this version of swarmd: use \"local\"")]
-    Driver { driver: String },
-    #[error("invalid volume option {option:?}: {reason}")]
-    Option { option: String, reason: &'static str },
-    #[error("volume {name} exists already with other options: remove it first, or choose another name")]
-    OtherOptions { name: String },
-    #[error("remove {name}: volume is in use - [{}]", containers.join(", "))]
-    InUse { name: String, containers: Vec<String> },
-    #[error("remove {name}: a file system is mounted on {}: unmount it first", path.display())]
-    Mounted { name: String, path: PathBuf },
-    #[error("cannot mount volume {name} from {device}")]
-    Mount { name: String, device: String, source: io::Error },
-    #[error("cannot {action} {}", path.display())]
-    Io { action: &'static str, path: PathBuf, source: io::Error },
-}
+impl Volume {
+    pub fn has_plugin(&self) -> bool {
+        self.driver != DRIVER
+    }
 
-impl Error {
-    fn io(action: &'static str, path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Self {
-        let path = path.into();
-        move |source| Self::Io { action, path, source }
+    /// Adds what the plugin knows to what this machine has recorded.
+    fn with_details(self, of_plugin: Self) -> Self {
+        let Self { mountpoint, is_global, status, .. } = of_plugin;
+        Self { mountpoint, is_global, status, ..self }
+    }
+
+    /// A driver or options that `spec` leaves out may be any.
+    fn check_fits(&self, spec: &VolumeSpec) -> Result<(), Error> {
+        let name = self.name.clone();
+        if !spec.driver.is_empty() && spec.driver != self.driver {
+            return Err(Error::OtherDriver {
+                name,
+                driver: self.driver.clone(),
+                wanted: spec.driver.clone(),
+            });
+        }
+        let mut options = spec.options.keys().chain(self.options.keys());
+        match options.find(|option| spec.options.get(*option) != self.options.get(*option)) {
+            Some(option) if !spec.options.is_empty() => {
+                Err(Error::OtherOptions { name, option: option.clone() })
+            }
+            _ => Ok(()),
+        }
     }
 }
 
@@ -89,51 +104,68 @@ impl Error {
 #[derive(Clone)]
 pub struct Volumes {
     root: Arc<Path>,
-    events: Events,
+    plugins: Arc<Plugins>,
+    events: Arc<OnceLock<Events>>,
     users: Arc<Mutex<Users>>,
     /// A lock for each volume that is being changed. A mount that waits for a server delays no other volume.
-    locks: Arc<Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>>,
+    locks: Arc<KeyedLocks>,
 }
 
 #[derive(Default)]
 struct Users {
     by_volume: HashMap<String, BTreeSet<String>>,
     by_container: HashMap<String, BTreeSet<String>>,
+    /// The volumes that are removed with each container.
+    owned: HashMap<String, BTreeSet<String>>,
 }
 
 impl Volumes {
-    pub(super) async fn open(data_root: &Path, events: Events) -> Result<Self, Error> {
+    pub(crate) async fn open(data_root: &Path, plugin_dirs: Vec<PathBuf>) -> Result<Self, Error> {
         let root = data_root.join("volumes");
         let root = blocking(move || directory::open_root(&root)).await?;
-        Ok(Self { root: root.into(), events, users: Arc::default(), locks: Arc::default() })
+        let (events, users, locks) = Default::default();
+        Ok(Self { root: root.into(), plugins: Arc::new(Plugins::new(plugin_dirs)), events, users, locks })
+    }
+
+    /// The runtime opens the volumes before the engine has events.
+    pub(super) fn publish_to(&self, events: Events) {
+        self.events.get_or_init(|| events);
     }
 
     /// Creates a volume, or returns the one with this name. `user` is the id of a container.
     ///
     /// # Errors
-    /// A name, driver or option that is not valid, or options that differ from those of the existing volume.
+    /// A name, driver or option that is not valid, or that differs from that of the existing volume.
     pub async fn create(&self, mut spec: VolumeSpec, user: Option<&str>) -> Result<Volume, Error> {
-        if !["", DRIVER].contains(&spec.driver.as_str()) {
-            return Err(Error::Driver { driver: spec.driver });
-        }
-        Device::parse(&spec.options)?;
         let name = spec.name.take().unwrap_or_else(|| {
             spec.labels.insert(ANONYMOUS.to_owned(), String::new());
             random_id()
         });
-        if !is_name(&name, MAX_NAME_BYTES) {
-            return Err(Error::Name { name });
+        self.ensure(&name, spec, user.map(str::to_owned), None).await
+    }
+
+    async fn ensure(
+        &self,
+        name: &str,
+        spec: VolumeSpec,
+        user: Option<String>,
+        owner: Option<String>,
+    ) -> Result<Volume, Error> {
+        if ["", DRIVER].contains(&spec.driver.as_str()) {
+            Device::parse(&spec.options)?;
         }
-        let user = user.map(str::to_owned);
-        self.change(&name, move |volumes, directory| {
+        if !is_name(name, MAX_NAME_BYTES) {
+            return Err(Error::Name { name: name.to_owned() });
+        }
+        self.change(name, move |volumes, directory| {
             let volume = match directory.read() {
-                Ok(volume) if spec.options.is_empty() || spec.options == volume.options => volume,
-                Ok(volume) => return Err(Error::OtherOptions { name: volume.name }),
-                Err(Error::NotFound { .. }) => {
-                    let volume = directory.create(spec.options, spec.labels)?;
-                    volumes.publish("create", &volume.name, None);
+                Ok(volume) => {
+                    volume.check_fits(&spec)?;
+                    // Another node may have removed a plugin's volume.
+                    volumes.ensure_at_plugin(&volume.name, &spec.driver, &volume.options)?;
                     volume
                 }
+                Err(Error::NotFound { .. }) => volumes.create_missing(directory, spec, owner)?,
                 Err(error) => return Err(error),
             };
             if let Some(user) = user {
@@ -144,13 +176,76 @@ impl Volumes {
         .await
     }
 
-    pub async fn inspect(&self, name: &str) -> Result<Volume, Error> {
-        let directory = Directory::new(&self.root, name)?;
-        blocking(move || directory.read()).await
+    fn create_missing(
+        &self,
+        directory: &Directory,
+        mut spec: VolumeSpec,
+        owner: Option<String>,
+    ) -> Result<Volume, Error> {
+        let name = directory.name();
+        self.ensure_at_plugin(name, &spec.driver, &spec.options)?;
+        if spec.driver.is_empty() {
+            // A name alone may mean a volume that a plugin has from another node.
+            let is_name_alone = spec.options.is_empty() && !spec.labels.contains_key(ANONYMOUS);
+            let found = is_name_alone.then(|| block_on(VolumePlugin::search(&self.plugins, name))).flatten();
+            spec.driver = found.map_or_else(|| DRIVER.to_owned(), |volume| volume.driver);
+        }
+        let volume = directory.create(spec, owner)?;
+        self.publish("create", name, &volume.driver, None);
+        Ok(volume)
     }
 
-    /// All volumes by name, and a warning for each that cannot be read.
+    fn ensure_at_plugin(
+        &self,
+        name: &str,
+        driver: &str,
+        options: &BTreeMap<String, String>,
+    ) -> Result<(), Error> {
+        if ["", DRIVER].contains(&driver) {
+            return Ok(());
+        }
+        block_on(self.plugin(name, driver)?.ensure(name, options)).map_err(Error::plugin(name))
+    }
+
+    /// A volume whose plugin does not answer is shown as this machine has recorded it.
+    pub async fn inspect(&self, name: &str) -> Result<Volume, Error> {
+        let directory = Directory::new(&self.root, name)?;
+        match blocking(move || directory.read()).await {
+            Ok(volume) if volume.has_plugin() => {
+                let details =
+                    async { VolumePlugin::activate(&self.plugins, &volume.driver).await?.get(name).await };
+                Ok(match details.await {
+                    Ok(details) => volume.with_details(details),
+                    Err(_) => volume,
+                })
+            }
+            Err(error @ Error::NotFound { .. }) => {
+                VolumePlugin::search(&self.plugins, name).await.ok_or(error)
+            }
+            read => read,
+        }
+    }
+
+    /// All volumes by name, with those that only a plugin knows, and a warning for each that cannot be read.
     pub async fn list(&self) -> Result<(Vec<Volume>, Vec<String>), Error> {
+        let (recorded, mut warnings) = self.recorded().await?;
+        let mut volumes =
+            BTreeMap::from_iter(recorded.into_iter().map(|volume| (volume.name.clone(), volume)));
+        let plugins = VolumePlugin::all(&self.plugins).await;
+        for listed in join_all(plugins.iter().map(VolumePlugin::list)).await {
+            for listed in listed.inspect_err(|error| warnings.push(error.to_string())).unwrap_or_default() {
+                let volume = match volumes.remove(&listed.name) {
+                    Some(known) if known.driver == listed.driver => known.with_details(listed),
+                    known => known.unwrap_or(listed),
+                };
+                volumes.insert(volume.name.clone(), volume);
+            }
+        }
+        Ok((volumes.into_values().collect(), warnings))
+    }
+
+    /// Like [`list`](Self::list), without asking plugins.
+    async fn recorded(&self) -> Result<(Vec<Volume>, Vec<String>), Error> {
         let root = self.root.clone();
         blocking(move || {
             let (mut volumes, mut warnings) = (Vec::new(), Vec::new());
@@ -166,14 +261,14 @@ impl Volumes {
         .await
     }
 
-    /// The directory with the files of a volume that was created.
+    /// The directory with the files of a volume of the driver `local`.
     pub fn mountpoint(&self, name: &str) -> PathBuf {
         self.root.join(name).join(directory::DATA)
     }
 
     /// The bytes of a volume's files. `None` if they are on another device.
     pub async fn size_bytes(&self, volume: &Volume) -> Option<u64> {
-        let data = volume.options.is_empty().then(|| volume.mountpoint.clone())?;
+        let data = (volume.options.is_empty() && !volume.has_plugin()).then(|| volume.mountpoint.clone())?;
         Some(blocking(move || directory::size_bytes(&data)).await)
     }
 
@@ -200,77 +295,66 @@ impl Volumes {
         self.users.lock().by_volume.get(name).into_iter().flatten().cloned().collect()
     }
 
-    /// Mounts the volume's device, if it has one, until all containers have called [`unmount`](Self::unmount). Idempotent.
-    pub async fn mount(&self, name: &str, container_id: &str) -> Result<(), Error> {
-        let container = container_id.to_owned();
-        self.change(name, move |volumes, directory| {
-            let volume = directory.read()?;
-            if let Some(device) = Device::parse(&volume.options)?
-                && !directory.is_mounted()?
-            {
-                // The holders are those from before a reboot.
-                directory.clear_holders()?;
-                device.mount(&volume)?;
-            }
-            if directory.add_holder(&container)? {
-                volumes.publish("mount", &volume.name, Some(&container));
-            }
-            Ok(())
-        })
-        .await
-    }
-
-    /// Idempotent, also if the volume has gone.
-    pub async fn unmount(&self, name: &str, container_id: &str) -> Result<(), Error> {
-        let container = container_id.to_owned();
-        self.change(name, move |volumes, directory| {
-            if directory.remove_holder(&container)? {
-                volumes.publish("unmount", directory.name(), Some(&container));
-            }
-            if directory.has_holders() { Ok(()) } else { directory.unmount_device() }
-        })
-        .await
-    }
-
-    /// Unmounts for the containers whose creation or removal a crash has interrupted.
-    pub(super) async fn unmount_for_all_but(&self, containers: &BTreeSet<String>) {
-        let root = self.root.clone();
-        let unmounted = async {
-            for (name, holders) in blocking(move || directory::holders(&root)).await? {
-                for stray in holders.difference(containers) {
-                    self.unmount(&name, stray).await?;
-                }
-            }
-            Ok::<_, Error>(())
-        };
-        if let Err(error) = unmounted.await {
-            tracing::warn!(error = with_causes(&error), "cannot unmount the volumes of removed containers");
-        }
-    }
-
     /// Deletes a volume with its files. The files on its device stay.
     ///
     /// # Errors
-    /// The volume has users, or somebody else has mounted a file system in it.
+    /// The volume has users, or somebody else has mounted a file system in it, or its plugin fails.
     pub async fn remove(&self, name: &str) -> Result<(), Error> {
         self.change(name, |volumes, directory| {
-            let (name, containers) = (directory.name(), volumes.users(directory.name()));
-            if !containers.is_empty() {
-                return Err(Error::InUse { name: name.to_owned(), containers });
+            volumes.check_unused(directory.name())?;
+            match directory.read() {
+                Ok(volume) if volume.has_plugin() => volumes.remove_at_plugin(directory, &volume)?,
+                Err(error @ Error::NotFound { .. }) => {
+                    let volume =
+                        block_on(VolumePlugin::search(&volumes.plugins, directory.name())).ok_or(error)?;
+                    volumes.remove_at_plugin(directory, &volume)?;
+                    volumes.publish("destroy", &volume.name, &volume.driver, None);
+                    return Ok(());
+                }
+                _ => {}
             }
-            directory.remove()?;
-            volumes.publish("destroy", name, None);
-            Ok(())
+            volumes.remove_directory(directory)
         })
         .await
+    }
+
+    /// Like [`remove`](Self::remove), but a plugin is not asked, and keeps its volume.
+    pub async fn forget(&self, name: &str) -> Result<(), Error> {
+        self.change(name, |volumes, directory| {
+            volumes.check_unused(directory.name())?;
+            volumes.remove_directory(directory)
+        })
+        .await
+    }
+
+    fn check_unused(&self, name: &str) -> Result<(), Error> {
+        let containers = self.users(name);
+        if containers.is_empty() { Ok(()) } else { Err(Error::InUse { name: name.to_owned(), containers }) }
+    }
+
+    fn remove_at_plugin(&self, directory: &Directory, volume: &Volume) -> Result<(), Error> {
+        let plugin = self.plugin(&volume.name, &volume.driver)?;
+        for holder in directory.holders() {
+            // If the plugin still needs this call, it refuses the next one too.
+            let _ = self.unmount_by_plugin(directory, volume, &holder);
+        }
+        block_on(plugin.remove(&volume.name)).map_err(Error::plugin(&volume.name))
+    }
+
+    fn remove_directory(&self, directory: &Directory) -> Result<(), Error> {
+        let driver = directory.read().map_or_else(|_| DRIVER.to_owned(), |volume| volume.driver);
+        directory.remove()?;
+        self.publish("destroy", directory.name(), &driver, None);
+        Ok(())
     }
 
     /// Removes the volumes without users that are `chosen`. Returns their names and the bytes that they had.
     pub async fn prune(&self, chosen: impl Fn(&Volume) -> bool) -> Result<(Vec<String>, u64), Error> {
         let (mut removed, mut reclaimed_bytes) = (Vec::new(), 0);
-        for volume in self.list().await?.0 {
-            // Docker's prune keeps volumes with a device as well.
-            if !chosen(&volume) || !volume.options.is_empty() || !self.users(&volume.name).is_empty() {
+        for volume in self.recorded().await?.0 {
+            // Docker's prune keeps volumes with a device or a plugin as well.
+            let is_elsewhere = !volume.options.is_empty() || volume.has_plugin();
+            if !chosen(&volume) || is_elsewhere || !self.users(&volume.name).is_empty() {
                 continue;
             }
             let size_bytes = self.size_bytes(&volume).await.unwrap_or(0);
@@ -284,7 +368,7 @@ impl Volumes {
             }
         }
         let attributes = [("reclaimed".to_owned(), reclaimed_bytes.to_string())];
-        self.events.publish(Kind::Volume, "prune", "", attributes.into());
+        self.publish_event("prune", "", attributes.into());
         Ok((removed, reclaimed_bytes))
     }
 
@@ -295,7 +379,7 @@ impl Volumes {
         work: impl FnOnce(&Self, &Directory) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let directory = Directory::new(&self.root, name)?;
-        let (volumes, guard) = (self.clone(), self.lock_of(name).lock_owned().await);
+        let (volumes, guard) = (self.clone(), self.locks.lock(name).await);
         blocking(move || {
             let _guard = guard;
             work(&volumes, &directory)
@@ -303,21 +387,27 @@ impl Volumes {
         .await
     }
 
-    fn lock_of(&self, name: &str) -> Arc<tokio::sync::Mutex<()>> {
-        let mut locks = self.locks.lock();
-        locks.get(name).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let lock = Arc::default();
-            locks.retain(|_, lock| lock.strong_count() > 0);
-            locks.insert(name.to_owned(), Arc::downgrade(&lock));
-            lock
-        })
+    /// Blocks, so it is only for the work of a [`change`](Self::change).
+    fn plugin(&self, name: &str, driver: &str) -> Result<VolumePlugin, Error> {
+        block_on(VolumePlugin::activate(&self.plugins, driver)).map_err(Error::plugin(name))
     }
 
-    fn publish(&self, action: &str, name: &str, container: Option<&str>) {
-        let attributes = [("driver", DRIVER)].into_iter().chain(container.map(|id| ("container", id)));
+    fn publish(&self, action: &str, name: &str, driver: &str, container: Option<&str>) {
+        let attributes = [("driver", driver)].into_iter().chain(container.map(|id| ("container", id)));
         let attributes = attributes.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        self.events.publish(Kind::Volume, action, name, attributes.collect());
+        self.publish_event(action, name, attributes.collect());
     }
+
+    fn publish_event(&self, action: &str, name: &str, attributes: BTreeMap<String, String>) {
+        if let Some(events) = self.events.get() {
+            events.publish(Kind::Volume, action, name, attributes);
+        }
+    }
+}
+
+/// Waits for a plugin on the thread of a change.
+fn block_on<T>(call: impl Future<Output = T>) -> T {
+    tokio::runtime::Handle::current().block_on(call)
 }
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
@@ -325,52 +415,4 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn named(name: &str) -> VolumeSpec {
-        VolumeSpec { name: Some(name.to_owned()), ..VolumeSpec::default() }
-    }
-
-    #[tokio::test]
-    async fn a_volume_stays_until_its_last_user_has_gone() {
-        let root = tempfile::tempdir().unwrap();
-        let volumes = Volumes::open(root.path(), Events::default()).await.unwrap();
-        for container in ["a", "b"] {
-            volumes.create(named("db"), Some(container)).await.unwrap();
-        }
-        volumes.remove_user("a");
-        let refused = volumes.remove("db").await.unwrap_err();
-        assert_eq!(refused.to_string(), "remove db: volume is in use - [b]");
-        assert!(volumes.prune(|_| true).await.unwrap().0.is_empty());
-        volumes.remove_user("b");
-        volumes.remove("db").await.unwrap();
-        assert!(matches!(volumes.remove("db").await, Err(Error::NotFound { .. })));
-        volumes.unmount("db", "b").await.unwrap();
-    }
-
-    #[tokio::test]
-    async fn a_restart_finds_all_volumes_and_finishes_a_removal() {
-        let root = tempfile::tempdir().unwrap();
-        let volumes = Volumes::open(root.path(), Events::default()).await.unwrap();
-        let anonymous = volumes.create(VolumeSpec::default(), None).await.unwrap();
-        for directory in ["volumes/restored/_data", "volumes/.tmp-1/_data"] {
-            std::fs::create_dir_all(root.path().join(directory)).unwrap();
-        }
-        let volumes = Volumes::open(root.path(), Events::default()).await.unwrap();
-        let (listed, warnings) = volumes.list().await.unwrap();
-        assert!(listed[0] == anonymous && anonymous.is_anonymous && warnings.is_empty());
-        assert_eq!((listed.len(), listed[1].name.as_str(), listed[1].is_anonymous), (2, "restored", false));
-        assert!(!root.path().join("volumes/.tmp-1").exists());
-    }
-
-    #[tokio::test]
-    async fn a_name_does_not_lead_out_of_the_directory() {
-        let root = tempfile::tempdir().unwrap();
-        let volumes = Volumes::open(root.path(), Events::default()).await.unwrap();
-        for name in ["", ".", "..", "../volumes", "a/b", &"a".repeat(256)] {
-            assert!(matches!(volumes.create(named(name), None).await, Err(Error::Name { .. })), "{name}");
-            assert!(matches!(volumes.remove(name).await, Err(Error::NotFound { .. })), "{name}");
-        }
-    }
-}
+mod tests;

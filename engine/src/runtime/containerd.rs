@@ -9,6 +9,7 @@ mod exec;
 mod inspection;
 mod lifecycle;
 mod list;
+mod mounts;
 mod options;
 mod probe;
 mod record;
@@ -30,8 +31,10 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tonic::Code;
 
+use super::apparmor::AppArmor;
 use super::cgroup::Cgroups;
 use super::client::{Client, NAMESPACE, failed};
+use super::host_mounts::HostMounts;
 use super::images::{Images, Requester};
 use super::rootfs::RootFs;
 use super::supervisor::Supervisor;
@@ -40,6 +43,8 @@ use super::{
     RegistryAuth, ResolvedImage, Runtime, Signal, Started,
 };
 use crate::keyed_locks::KeyedLocks;
+use crate::local::plugins;
+use crate::local::volumes::Volumes;
 use crate::logs::writer::Limits;
 use crate::logs::{self, LogQuery, LogStream};
 use shims::Shims;
@@ -74,6 +79,10 @@ pub struct Config {
     pub insecure_registries: Vec<String>,
     /// Further CAs to trust, as `<registry>/*.crt`, like `/etc/docker/certs.d`. The directory does not have to exist.
     pub certs_dir: PathBuf,
+    /// The directories with the sockets of volume plugins.
+    pub plugin_dirs: Vec<PathBuf>,
+    /// The directories with the files of the Container Device Interface. A later one takes precedence.
+    pub cdi_dirs: Vec<PathBuf>,
 }
 
 impl Config {
@@ -95,6 +104,8 @@ impl Config {
             logger: logger.into(),
             log_limits: Limits::default(),
             insecure_registries: Vec::new(),
+            plugin_dirs: plugins::directories_from_environment(),
+            cdi_dirs: vec!["/etc/cdi".into(), "/var/run/cdi".into()],
         }
     }
 
@@ -102,7 +113,7 @@ impl Config {
         self.data_root.join("tmp")
     }
 
-    /// The directory for the generated files, the volumes without a name and the output of one container.
+    /// The directory for the generated files and the output of one container.
     fn container_dir(&self, id: &str) -> PathBuf {
         self.data_root.join("containers").join(id)
     }
@@ -126,6 +137,9 @@ pub struct Containerd {
     rootfs: RootFs,
     cgroups: Cgroups,
     shims: Shims,
+    volumes: Volumes,
+    host_mounts: HostMounts,
+    apparmor: AppArmor,
     /// One caller at a time mounts the file system of a container, since an overlay must not be mounted twice.
     mount_locks: KeyedLocks,
     waiting: stdio::Waiting,
@@ -150,7 +164,7 @@ impl Containerd {
         };
         let socket = config.containerd.as_deref().or(supervisor.as_ref().map(Supervisor::socket));
         let socket = socket.expect("one of them is there").to_owned();
-        match Self::open(config, socket).await {
+        match Box::pin(Self::open(config, socket)).await {
             Ok(opened) => Ok(Self { supervisor, ..opened }),
             Err(error) => match supervisor {
                 Some(supervisor) => {
@@ -174,9 +188,14 @@ impl Containerd {
         let images = Images::open(client.clone(), snapshotter.clone(), insecure, certs, scratch).await?;
         let cgroups = Cgroups::detect(&config.cgroup_parent);
         let shims = Shims::open(client.clone(), socket, &config, cgroups.clone()).await?;
+        let runc = config.runtime_binary.as_ref().expect("it was settled at the start");
+        super::runc_wrapper::install(&config.exec_root, &config.logger, runc)?;
         let mut collector = JoinSet::new();
         collector.spawn(super::garbage::collect(client.clone()));
-        Ok(Self {
+        let opened = Self {
+            volumes: Volumes::open(&config.data_root, config.plugin_dirs.clone()).await?,
+            host_mounts: HostMounts::new(&config.exec_root),
+            apparmor: AppArmor::detect(),
             config,
             client,
             version,
@@ -190,7 +209,13 @@ impl Containerd {
             probe_starts: Semaphore::new(probe::STARTS),
             supervisor: None,
             collector: Mutex::new(collector),
-        })
+        };
+        opened.adopt_mounts().await?;
+        Ok(opened)
+    }
+
+    pub fn volumes(&self) -> &Volumes {
+        &self.volumes
     }
 
     /// Cancels pulls, and stops containerd if this process has started it. Containers go on.

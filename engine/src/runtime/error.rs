@@ -42,6 +42,8 @@ pub enum Error {
     NoInit,
     #[error("bind source path does not exist: {}", .0.display())]
     BindSource(PathBuf),
+    #[error("{reason}")]
+    Volume { reason: String },
     /// An error of the OCI runtime, such as `exec: "foo": executable file not found in $PATH`.
     #[error("{reason}")]
     Start { reason: String },
@@ -95,6 +97,8 @@ impl Error {
             ["no space left on device", "quota exceeded", "input/output error", "too many open files"];
         match self {
             Self::NotInstalled { .. } | Self::Unavailable { .. } => true,
+            // It is about a file server or a plugin.
+            Self::Volume { .. } => false,
             // In an error of runc, this is about a mount of the task.
             Self::Io { .. } | Self::Containerd { .. } if text.contains("read-only file system") => true,
             _ => lacks_resources.iter().any(|cause| text.contains(cause)),
@@ -117,6 +121,7 @@ impl Error {
             | Self::NoInit
             | Self::NotOwned(_)
             | Self::BindSource(_)
+            | Self::Volume { .. }
             | Self::Pull { retry: false, .. } => Verdict::Reject,
             Self::Pull { retry: true, .. } | Self::Unavailable { .. } => Verdict::Retry,
             Self::Start { .. }

@@ -1,10 +1,12 @@
 //! Writes the OCI runtime specification of a container, with Docker's defaults.
 //!
 //! Pure, except that it checks the sources of bind mounts, devices and some kernel files. The specification is
-//! built as JSON. `files` and `volumes` have determined the paths of generated files and volumes before.
+//! built as JSON. The paths of generated files, volumes and secrets were determined before.
 
 mod capabilities;
+mod cdi;
 mod devices;
+mod kernel;
 mod mounts;
 mod process;
 mod resources;
@@ -16,10 +18,14 @@ use std::sync::LazyLock;
 
 use serde_json::{Map, Value, json};
 
+pub(super) use cdi::Edits as CdiEdits;
+pub(super) use cdi::files::resolve as resolve_cdi;
 pub(super) use mounts::BindMount;
 pub(super) use process::exec as exec_process;
 pub(super) use resources::changed as changed_resources;
 pub(super) use user::{Accounts, resolve as resolve_user};
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) use {cdi::files::CDI_FILES, seccomp::custom::SECCOMP_PROFILES};
 
 use super::images::ImageConfig;
 use super::{ContainerConfig, Error};
@@ -63,10 +69,13 @@ pub(super) struct Input<'a> {
     pub config: &'a ContainerConfig,
     pub image: &'a ImageConfig,
     pub user: User,
-    pub volumes: Vec<BindMount>,
+    /// The volumes and the secrets.
+    pub provided: Vec<BindMount>,
     pub generated: Vec<BindMount>,
     /// The init program to run as process 1, if the settings want one.
     pub init: Option<PathBuf>,
+    pub cdi: Vec<CdiEdits>,
+    pub apparmor_profile: Option<String>,
     pub cgroup: String,
     pub node: Node,
 }
@@ -75,7 +84,7 @@ pub(super) fn write(input: Input<'_>) -> Result<Value, Error> {
     let Input { config, image, user, node, .. } = input;
     let capabilities = capabilities::effective(&config.cap_add, &config.cap_drop)?;
     let capabilities = if config.privileged { capabilities::available() } else { capabilities };
-    let mounts = mounts::all(config, input.volumes, input.generated, input.init)?;
+    let mounts = mounts::all(config, input.provided, input.generated, input.init)?;
     let devices = devices::all(config)?;
     let mut resources = resources::resources(&config.resources, &node)?;
     resources["devices"] = devices.rules.into();
@@ -99,9 +108,21 @@ pub(super) fn write(input: Input<'_>) -> Result<Value, Error> {
         spec["linux"]["maskedPaths"] = json!(masked_paths());
         spec["linux"]["readonlyPaths"] = json!(READ_ONLY);
     }
-    if !config.privileged && !config.unconfined {
-        spec["linux"]["seccomp"] = seccomp::profile(&capabilities);
+    match &config.seccomp_profile {
+        _ if config.unconfined => {}
+        Some(text) => spec["linux"]["seccomp"] = seccomp::custom::profile(text, &capabilities)?,
+        None if config.privileged => {}
+        None => spec["linux"]["seccomp"] = seccomp::profile(&capabilities),
     }
+    if let Some(profile) = input.apparmor_profile {
+        spec["process"]["apparmorProfile"] = profile.into();
+    }
+    if mounts::has_shared(config) {
+        spec["linux"]["rootfsPropagation"] = "rshared".into();
+    }
+    input.cdi.iter().try_for_each(|edits| edits.apply(&mut spec))?;
+    // The wrapper of runc adds these variables, with their values.
+    process::change_environment(&mut spec["process"], &Vec::from_iter(config.secret_env.keys().cloned()));
     Ok(spec)
 }
 

@@ -20,6 +20,7 @@ pub struct ContainerDetails {
     pub args: Vec<String>,
     pub env: Vec<String>,
     pub tty: bool,
+    pub open_stdin: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

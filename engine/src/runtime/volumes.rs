@@ -1,7 +1,6 @@
-//! Local volumes: directories of this node that are created at their first use.
+//! Turns the volumes of a container into mounts. [`Volumes`](crate::local::volumes::Volumes) keeps the volumes themselves.
 //!
-//! A named volume stays until a user deletes it. A volume without a name is in the directory of its container and is
-//! removed with it. An empty volume gets a copy of the image's files at its target, as in Docker.
+//! An empty volume gets a copy of the image's files at its target, as in Docker.
 //!
 //! Invariant: no container starts with a partly filled volume. An interrupted copy is repeated.
 
@@ -9,56 +8,65 @@ mod copy;
 
 use std::fs::File;
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
-use std::path::{Path, PathBuf};
+use std::os::fd::AsRawFd;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Component, Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
+use nix::mount::{MsFlags, mount};
 
+use super::host_mounts::remove_mount_point;
 use super::spec::BindMount;
-use super::{Error, Mount, MountKind};
+use super::{Error, Mount, MountKind, VolumeOptions};
+use crate::local::volumes::{Held, VolumeSpec, digest};
+
+/// The way in which a container mounts a volume.
+#[derive(Debug, Default)]
+pub(super) struct VolumeMount {
+    pub target: PathBuf,
+    subpath: PathBuf,
+    copy: bool,
+    read_only: bool,
+}
 
 /// The directory of a volume, and its mount in the container.
 #[derive(Debug)]
 pub(super) struct Volume {
-    pub directory: PathBuf,
-    pub target: PathBuf,
-    pub copy: bool,
-    read_only: bool,
+    directory: PathBuf,
+    /// A file that exists while the directory is being filled.
+    mark: PathBuf,
+    mount: VolumeMount,
 }
 
-/// Determines the directories of a container's volumes: those of its settings, and one without a name for each target
-/// that the image declares and no other mount has.
-pub(super) fn place(
-    data_root: &Path,
-    container: &Path,
+/// The volumes of a container: those of its settings, and one without a name for each target that the image declares and no other
+/// mount has.
+pub(super) fn wanted(
     mounts: &[Mount],
     declared: &[PathBuf],
-) -> Result<Vec<Volume>, Error> {
-    let mut volumes = Vec::new();
-    for mount in mounts {
-        if let MountKind::Volume { name, copy, .. } = &mount.kind {
-            let directory = match name {
-                Some(name) => named(data_root, name)?,
-                None => anonymous(container, volumes.len()),
-            };
-            volumes.push(Volume {
-                directory,
-                target: mount.target.clone(),
-                copy: *copy,
-                read_only: mount.read_only,
-            });
+) -> Result<Vec<(VolumeSpec, VolumeMount)>, Error> {
+    let mut wanted = Vec::new();
+    for Mount { target, read_only, kind } in mounts {
+        let MountKind::Volume { name, copy, options } = kind else { continue };
+        let VolumeOptions { driver, driver_options: options, labels, subpath } = options.clone();
+        if subpath.components().any(|part| !matches!(part, Component::Normal(_) | Component::CurDir)) {
+            return Err(Error::config(
+                "volume subpath",
+                format!("{subpath:?}: use a relative path without \"..\""),
+            ));
         }
+        let mount = VolumeMount { target: target.clone(), subpath, copy: *copy, read_only: *read_only };
+        wanted.push((VolumeSpec { name: name.clone(), driver, options, labels }, mount));
     }
     for target in declared.iter().filter(|target| !mounts.iter().any(|mount| mount.target == **target)) {
-        let directory = anonymous(container, volumes.len());
-        volumes.push(Volume { directory, target: target.clone(), copy: true, read_only: false });
+        let mount = VolumeMount { target: target.clone(), copy: true, ..VolumeMount::default() };
+        wanted.push((VolumeSpec::default(), mount));
     }
-    Ok(volumes)
+    Ok(wanted)
 }
 
-/// Removes the volumes of a container that have no name.
-pub(super) fn remove_anonymous(container: &Path) -> Result<(), Error> {
+/// Removes the volumes without a name that version 0.1 has made in the directory of a container.
+pub(super) fn remove_of_first_release(container: &Path) -> Result<(), Error> {
     let directory = container.join("volumes");
     match std::fs::remove_dir_all(&directory) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::io("remove", directory)(error)),
@@ -66,68 +74,101 @@ pub(super) fn remove_anonymous(container: &Path) -> Result<(), Error> {
     }
 }
 
-fn named(data_root: &Path, name: &str) -> Result<PathBuf, Error> {
-    let mut characters = name.chars();
-    let first = characters.next().is_some_and(|first| first.is_ascii_alphanumeric());
-    if !first || !characters.all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c)) {
-        let reason = format!("{name:?}: only letters, digits, '_', '.' and '-' are allowed");
-        return Err(Error::config("volume name", reason));
+impl VolumeMount {
+    pub(super) fn has_subpath(&self) -> bool {
+        self.subpath != Path::new("")
     }
-    Ok(data_root.join("volumes").join(name).join("_data"))
+
+    pub(super) fn of_whole(self, held: &Held) -> Volume {
+        Volume { directory: held.files.clone(), mark: held.state.join("filling"), mount: self }
+    }
+
+    /// Binds the subpath to a place in `mounts`. Otherwise another container could replace it with a link before runc mounts it.
+    pub(super) fn of_part(mut self, held: &Held, mounts: &Path, index: usize) -> Result<Volume, Error> {
+        let part = open_in(&held.files, &self.subpath, ResolveFlag::RESOLVE_BENEATH).map_err(|error| {
+            let reason = match error.kind() {
+                io::ErrorKind::NotFound => "it does not exist; create it first".to_owned(),
+                io::ErrorKind::CrossesDevices => {
+                    "a link leads out of the volume; use a path within it".to_owned()
+                }
+                _ => error.to_string(),
+            };
+            Error::config("volume subpath", format!("{:?} of volume {}: {reason}", self.subpath, held.name))
+        })?;
+        let directory = mounts.join(format!("subpath-{index}"));
+        remove_mount_point(&directory)?;
+        bind(&part, &directory).map_err(Error::io("mount a part of a volume on", &directory))?;
+        self.copy &= directory.is_dir();
+        let mark = held.state.join(format!("filling-{}", digest(&[self.subpath.as_os_str().as_bytes()])));
+        Ok(Volume { directory, mark, mount: self })
+    }
 }
 
-fn anonymous(container: &Path, index: usize) -> PathBuf {
-    container.join("volumes").join(index.to_string()).join("_data")
+fn bind(source: &File, target: &Path) -> io::Result<()> {
+    const NONE: Option<&str> = None;
+    match source.metadata()?.is_dir() {
+        true => std::fs::create_dir(target)?,
+        false => drop(File::create(target)?),
+    }
+    mount(Some(&path_of(source)), target, NONE, MsFlags::MS_BIND, NONE)?;
+    // Otherwise the end of this mount would also unmount what is below its source.
+    Ok(mount(NONE, target, NONE, MsFlags::MS_PRIVATE, NONE)?)
 }
 
 impl Volume {
     /// Creates the directory if it is missing, and fills it from `image`, the root directory of the image, if it is
     /// empty.
     pub(super) fn prepare(&self, image: Option<&Path>) -> Result<BindMount, Error> {
-        let directory = &self.directory;
-        std::fs::create_dir_all(directory).map_err(Error::io("create volume", directory))?;
-        if let Some(image) = image.filter(|_| self.copy) {
+        let Self { directory, mount, .. } = self;
+        if !directory.exists() {
+            std::fs::create_dir_all(directory).map_err(Error::io("create volume", directory))?;
+        }
+        if let Some(image) = image.filter(|_| mount.copy) {
             self.fill(image).map_err(Error::io("fill volume", directory))?;
         }
-        let access = if self.read_only { "ro" } else { "rw" };
-        let options = vec!["rbind", "rprivate", access];
-        Ok(BindMount { target: self.target.clone(), source: directory.clone(), options })
+        let options = vec!["rbind", "rprivate", if mount.read_only { "ro" } else { "rw" }];
+        Ok(BindMount { target: mount.target.clone(), source: directory.clone(), options })
     }
 
     /// Returns whether [`prepare`](Self::prepare) needs the image.
     pub(super) fn needs_image(&self) -> bool {
-        let empty = std::fs::read_dir(&self.directory).map_or(true, |mut entries| entries.next().is_none());
-        self.copy && (empty || self.mark().exists())
-    }
-
-    /// A file that exists while the volume is being filled.
-    fn mark(&self) -> PathBuf {
-        self.directory.with_file_name("filling")
+        let is_empty =
+            || std::fs::read_dir(&self.directory).map_or(true, |mut entries| entries.next().is_none());
+        self.mount.copy && (is_empty() || self.mark.exists())
     }
 
     fn fill(&self, image: &Path) -> io::Result<()> {
-        let lock = File::options().create(true).append(true).open(self.directory.with_file_name("lock"))?;
+        let lock = File::options().create(true).append(true).open(self.mark.with_file_name("lock"))?;
         lock.lock()?;
-        let Some(opened) = open_beneath(image, &self.target).filter(|_| self.needs_image()) else {
+        // Links are followed as in the container, so none leads out of the image.
+        let opened = open_in(image, &self.mount.target, ResolveFlag::RESOLVE_IN_ROOT).ok();
+        let is_directory = |opened: &File| opened.metadata().is_ok_and(|metadata| metadata.is_dir());
+        let Some(opened) = opened.filter(|opened| is_directory(opened) && self.needs_image()) else {
             return Ok(());
         };
-        let source = PathBuf::from(format!("/proc/self/fd/{}/.", opened.as_raw_fd()));
-        File::create(self.mark())?;
-        copy::copy_directory(&source, &File::open(&self.directory)?)?;
-        std::fs::remove_file(self.mark())
+        File::create(&self.mark)?;
+        copy::copy_directory(&path_of(&opened).join("."), &File::open(&self.directory)?)?;
+        std::fs::remove_file(&self.mark)
     }
 }
 
-/// Opens the directory `target` of the image, if there is one. Links are followed as in the container, so none leads out of the image.
-fn open_beneath(image: &Path, target: &Path) -> Option<OwnedFd> {
+/// Opens `path` without reading it. `confinement` keeps it within `root`.
+fn open_in(root: &Path, path: &Path, confinement: ResolveFlag) -> io::Result<File> {
     let how = OpenHow::new()
-        .flags(OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC)
-        .resolve(ResolveFlag::RESOLVE_IN_ROOT | ResolveFlag::RESOLVE_NO_MAGICLINKS);
-    let root = File::open(image).ok()?;
-    // The kernel asks for another attempt if anything on the machine was mounted or renamed meanwhile.
-    std::iter::repeat_with(|| openat2(&root, target, how))
-        .find(|opened| !matches!(opened, Err(Errno::EAGAIN)))?
-        .ok()
+        .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
+        .resolve(confinement | ResolveFlag::RESOLVE_NO_MAGICLINKS);
+    let root = File::open(root)?;
+    loop {
+        match openat2(&root, path, how) {
+            // The kernel asks for another attempt if anything on the machine was mounted or renamed meanwhile.
+            Err(Errno::EAGAIN) => {}
+            opened => return Ok(opened?.into()),
+        }
+    }
+}
+
+fn path_of(file: &File) -> PathBuf {
+    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
 }
 
 #[cfg(test)]
@@ -136,24 +177,24 @@ mod tests {
 
     use super::*;
 
-    fn mount(name: Option<&str>, target: &str) -> Mount {
-        let kind =
-            MountKind::Volume { name: name.map(str::to_owned), copy: true, options: Default::default() };
-        Mount { target: target.into(), read_only: false, kind }
+    fn volume_at(root: &Path, name: &str) -> Volume {
+        let state = root.join("volumes").join(name);
+        let mount = VolumeMount { target: Path::new("/").join(name), copy: true, ..VolumeMount::default() };
+        mount.of_whole(&Held { name: name.to_owned(), files: state.join("_data"), state })
     }
 
     #[test]
-    fn volumes_with_and_without_names_have_their_directories() {
-        let mounts = [mount(Some("db"), "/db"), mount(None, "/tmp/x")];
-        let declared = ["/db".into(), "/cache".into()];
-        let volumes = place(Path::new("/data"), Path::new("/c"), &mounts, &declared).unwrap();
-        let directories: Vec<_> = volumes.iter().map(|volume| volume.directory.to_str().unwrap()).collect();
-        assert_eq!(directories, ["/data/volumes/db/_data", "/c/volumes/1/_data", "/c/volumes/2/_data"]);
-        for name in ["", "../x", "a/b", ".a"] {
-            assert!(
-                place(Path::new("/d"), Path::new("/c"), &[mount(Some(name), "/v")], &[]).is_err(),
-                "{name}"
-            );
+    fn the_image_adds_volumes_at_free_targets_and_a_subpath_stays_within() {
+        let mount = |subpath: &str| {
+            let options = VolumeOptions { subpath: subpath.into(), ..VolumeOptions::default() };
+            let kind = MountKind::Volume { name: Some("db".into()), copy: true, options };
+            [Mount { target: "/db".into(), read_only: false, kind }]
+        };
+        let found = wanted(&mount("./a/b"), &["/db".into(), "/cache".into()]).unwrap();
+        let found = found.iter().map(|(spec, mount)| (spec.name.as_deref(), mount.target.to_str().unwrap()));
+        assert_eq!(Vec::from_iter(found), [(Some("db"), "/db"), (None, "/cache")]);
+        for subpath in ["/a", "..", "a/../../b"] {
+            assert!(wanted(&mount(subpath), &[]).is_err(), "{subpath}");
         }
     }
 
@@ -165,7 +206,7 @@ mod tests {
         for file in 0..200 {
             std::fs::write(image.join(format!("www/{file}")), "x").unwrap();
         }
-        let volume = || place(root.path(), &image, &[mount(Some("www"), "/www")], &[]).unwrap().remove(0);
+        let volume = || volume_at(root.path(), "www");
         let count = || {
             let bound = volume().prepare(volume().needs_image().then_some(image.as_path())).unwrap();
             std::fs::read_dir(bound.source).unwrap().count()
@@ -177,7 +218,7 @@ mod tests {
         // The state after swarmd was killed.
         let directory = volume().directory;
         (100..200).for_each(|file| std::fs::remove_file(directory.join(file.to_string())).unwrap());
-        File::create(volume().mark()).unwrap();
+        File::create(volume().mark).unwrap();
         assert_eq!(count(), 200);
         // A file that a container has removed is not copied again.
         std::fs::remove_file(directory.join("0")).unwrap();
@@ -194,12 +235,7 @@ mod tests {
         std::os::unix::fs::symlink("/etc", image.join("evil")).unwrap();
         std::os::unix::fs::symlink("/www/sub", image.join("linked")).unwrap();
         File::open(image.join("www/sub/a")).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
-        let volume = |target: &str| {
-            let mounts = [mount(Some(target), &format!("/{target}"))];
-            let mut volumes = place(root.path(), &image, &mounts, &[]).unwrap();
-            let bound = volumes.remove(0).prepare(Some(&image)).unwrap();
-            bound.source
-        };
+        let volume = |name: &str| volume_at(root.path(), name).prepare(Some(&image)).unwrap().source;
         let www = volume("www");
         assert_eq!(std::fs::read(www.join("link")).unwrap(), b"a");
         std::fs::remove_file(www.join("link")).unwrap();

@@ -1,6 +1,6 @@
 //! The runtime with a real containerd, runc, registry and control groups.
 //!
-//! Needs root and the Debian packages containerd, runc, docker-registry, busybox-static and iproute2. A missing one
+//! Needs root and the Debian packages containerd, runc, docker-registry, busybox-static, iproute2 and procps. A missing one
 //! fails the tests.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
@@ -14,6 +14,10 @@ mod image;
 mod lifecycle;
 mod node;
 mod output;
+mod plugin;
+mod privileges;
 mod pulling;
 mod registry;
+mod secrets;
 mod settings;
+mod volumes;

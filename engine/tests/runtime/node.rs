@@ -62,7 +62,15 @@ impl Node {
         let (data, exec) = (place.root.join("data"), place.root.join("exec"));
         let mut config = Config::new(data, exec, env!("CARGO_BIN_EXE_test-logger"));
         config.cgroup_parent.clone_from(&place.cgroup);
+        (config.plugin_dirs, config.cdi_dirs) =
+            (vec![place.root.join("plugins")], vec![place.root.join("cdi")]);
         Self { runtime: None, config, netns: Netns::new(name), place }
+    }
+
+    /// Does what a restart of swarmd does to the runtime.
+    pub async fn restart(&mut self) {
+        self.runtime().shutdown().await;
+        self.runtime = Some(Arc::new(Containerd::start(self.config.clone()).await.unwrap()));
     }
 
     pub fn runtime(&self) -> &Containerd {

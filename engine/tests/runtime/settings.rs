@@ -74,7 +74,11 @@ async fn mounts_apply() {
     let tmpfs = Mount {
         target: "/scratch".into(),
         read_only: false,
-        kind: MountKind::Tmpfs(TmpfsOptions { size_bytes: Some(1 << 20), ..TmpfsOptions::default() }),
+        kind: MountKind::Tmpfs(TmpfsOptions {
+            size_bytes: Some(1 << 20),
+            mode: Some(0o1770),
+            options: Vec::new(),
+        }),
     };
     let mut config = node.script(
         "mounts",
@@ -98,12 +102,11 @@ async fn mounts_apply() {
     }
     assert!(lines[3].starts_with("tmpfs 1024 "), "{output}");
     assert!(lines[4].starts_with("shm 65536 "), "{output}");
-    assert_eq!((lines[5], lines[6]), ("1777", "hello"));
+    assert_eq!((lines[5], lines[6]), ("1770", "hello"));
     assert_eq!(lines.len(), 8, "{output}");
     assert!(source.join("made").exists());
-    assert!(node.config.data_root.join("containers/mounts/volumes").exists());
     node.runtime().remove("mounts").await.unwrap();
-    assert!(!node.config.data_root.join("containers/mounts/volumes").exists());
+    assert_eq!(node.runtime().volumes().list().await.unwrap().0.len(), 1);
 
     let mut again = node.script("again", "cat /www/index.html");
     again.mounts = vec![volume("/www", Some("web"))];

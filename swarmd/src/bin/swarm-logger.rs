@@ -1,7 +1,7 @@
-//! Keeps the output of one container.
+//! Keeps the output of one container, or passes its secret variables to runc.
 
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    engine::logs::program::main()
+    engine::logger_main()
 }

@@ -27,7 +27,7 @@ impl UserContainers {
         for stray in present.difference(&known) {
             warn_if_failed(stray, "remove a container without a record", this.remove_stray(stray).await);
         }
-        this.parts.volumes.unmount_for_all_but(&known).await;
+        this.parts.volumes.adopt_holders(Owner::User, &known).await?;
         let runs = |id: &String| matches!(statuses.get(id), Some(runtime::Status::Running { .. }));
         // The sandbox of a container whose record is damaged stays too.
         let mut sandboxes =

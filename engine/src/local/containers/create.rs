@@ -9,7 +9,7 @@ use super::{Container, Error, RestartPolicy, Spec, State, UserContainers, names,
 use crate::dns::SHORT_ID;
 use crate::local::networks::ContainerNetworking;
 use crate::local::volumes::VolumeSpec;
-use crate::runtime::{Mount, MountKind, Runtime};
+use crate::runtime::{Mount, MountKind, Runtime, VolumeOptions};
 
 pub struct NewContainer {
     /// If it is empty, a name is generated.
@@ -28,6 +28,8 @@ pub struct VolumeMount {
     pub read_only: bool,
     /// An empty volume gets the image's files at the target.
     pub copy: bool,
+    /// A relative path within the volume; empty: all of it.
+    pub subpath: PathBuf,
 }
 
 impl UserContainers {
@@ -126,14 +128,16 @@ impl UserContainers {
     }
 
     async fn create_volume(&self, spec: &mut Spec, mount: VolumeMount) -> Result<(), Error> {
-        let VolumeMount { volume, target, read_only, copy } = mount;
+        let VolumeMount { volume, target, read_only, copy, subpath } = mount;
         let is_anonymous = volume.name.is_none();
-        let name = self.parts.volumes.create(volume, Some(&spec.config.id)).await?.name;
+        let volume = self.parts.volumes.create(volume, Some(&spec.config.id)).await?;
+        let driver = if volume.has_plugin() { volume.driver } else { String::new() };
+        let (name, options) = (volume.name, VolumeOptions { driver, subpath, ..VolumeOptions::default() });
         spec.anonymous_volumes.extend(is_anonymous.then(|| name.clone()));
         spec.config.mounts.push(Mount {
             target,
             read_only,
-            kind: MountKind::Volume { name: Some(name), copy, options: Default::default() },
+            kind: MountKind::Volume { name: Some(name), copy, options },
         });
         Ok(())
     }
@@ -142,7 +146,12 @@ impl UserContainers {
     pub async fn open_volumes(&self, id: &str) -> Result<(), Error> {
         self.operate(id, |this, entry| async move {
             let _turn = entry.turn().await?;
-            this.mount_volumes(&entry.get()).await
+            let container = entry.get();
+            this.mount_volumes(&container).await?;
+            if container.spec.has_movable_volumes() && !container.state.status.has_process() {
+                this.parts.runtime.reset(&container.spec.config).await?;
+            }
+            Ok(())
         })
         .await
     }
@@ -155,12 +164,10 @@ impl UserContainers {
     }
 
     pub(super) async fn unmount_volumes(&self, container: &Container) {
+        let id = &container.id;
+        warn_if_failed(id, "unmount a part of a volume", self.parts.runtime.remove_host_mounts(id).await);
         for name in container.spec.volumes() {
-            warn_if_failed(
-                &container.id,
-                "unmount a volume",
-                self.parts.volumes.unmount(name, &container.id).await,
-            );
+            self.parts.volumes.unmount_or_warn(name, id).await;
         }
     }
 }

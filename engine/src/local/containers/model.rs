@@ -1,6 +1,7 @@
 //! The settings and the state of a user's container, as its record has them.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -112,6 +113,16 @@ impl Spec {
         self.config.mounts.iter().filter_map(|mount| match &mount.kind {
             MountKind::Volume { name, .. } => name.as_deref(),
             _ => None,
+        })
+    }
+
+    /// Returns whether the container has a plugin's volume or a part of a volume. Their paths are valid only while they are mounted.
+    pub(super) fn has_movable_volumes(&self) -> bool {
+        self.config.mounts.iter().any(|mount| match &mount.kind {
+            MountKind::Volume { options, .. } => {
+                !options.driver.is_empty() || options.subpath != Path::new("")
+            }
+            _ => false,
         })
     }
 }

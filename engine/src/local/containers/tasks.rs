@@ -131,6 +131,7 @@ fn container(details: ContainerDetails) -> Container {
         args,
         env,
         tty,
+        open_stdin,
     } = details;
     let state = match status {
         runtime::Status::Created => State::default(),
@@ -147,6 +148,7 @@ fn container(details: ContainerDetails) -> Container {
         },
     };
     let name = labels.get(TASK_NAME_LABEL).unwrap_or(&id).clone();
-    let config = ContainerConfig { id: id.clone(), args, env, tty, labels, ..ContainerConfig::default() };
+    let config =
+        ContainerConfig { id: id.clone(), args, env, tty, open_stdin, labels, ..ContainerConfig::default() };
     Container { id, name, created, spec: Arc::new(Spec { config, image, ..Spec::default() }), state }
 }

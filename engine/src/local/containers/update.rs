@@ -43,7 +43,12 @@ impl UserContainers {
                 match entry.status().has_process() {
                     true => this.parts.runtime.set_resources(&entry.id, &spec.config.resources).await?,
                     // This checks the limits now, and not only at the next start.
-                    false => this.parts.runtime.reset(&spec.config).await?,
+                    false => {
+                        // The runtime mounts the volumes for the new specification.
+                        let reset = this.parts.runtime.reset(&spec.config).await;
+                        this.unmount_volumes(&entry.get()).await;
+                        reset?;
+                    }
                 }
             }
             this.commit(&entry, |container| {

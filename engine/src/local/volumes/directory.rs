@@ -1,5 +1,5 @@
 //! A volume on disk: a directory with the files in `_data`, the options and labels in `volume.json`, and a file in `holders` for
-//! each container that has mounted it.
+//! each container that has mounted it. The files of a plugin's volume are elsewhere, and each holder's file says where.
 //!
 //! A directory is made and deleted under a temporary name, so a crash leaves a whole volume or none.
 
@@ -14,10 +14,14 @@ use nix::mount::{MntFlags, umount2};
 use proto::with_causes;
 use serde::{Deserialize, Serialize};
 
-use super::{ANONYMOUS, DRIVER, Error, MAX_NAME_BYTES, Volume, mount_table};
+use super::{ANONYMOUS, DRIVER, Error, MAX_NAME_BYTES, Volume, VolumeSpec, mount_table};
 use crate::local::{is_name, random_id};
 
 const FORMAT: u32 = 1;
+/// A program that knows no plugins must not take their volumes for empty directories.
+const PLUGIN_FORMAT: u32 = 2;
+/// It changes with each start of the machine, which ends all mounts.
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 pub(super) const DATA: &str = "_data";
 const RECORD: &str = "volume.json";
 const HOLDERS: &str = "holders";
@@ -30,6 +34,8 @@ struct Record {
     created: SystemTime,
     options: BTreeMap<String, String>,
     labels: BTreeMap<String, String>,
+    plugin: Option<String>,
+    owner: Option<String>,
 }
 
 /// The place of a volume, which may not exist.
@@ -56,7 +62,7 @@ pub(super) fn list(root: &Path) -> Result<Vec<Directory>, Error> {
 
 /// The name of each volume, with the containers that have mounted it.
 pub(super) fn holders(root: &Path) -> Result<Vec<(String, BTreeSet<String>)>, Error> {
-    let of = |Directory { name, path }| (name, entries(&path.join(HOLDERS)).into_iter().flatten().collect());
+    let of = |directory: Directory| (directory.name.clone(), directory.holders());
     Ok(list(root)?.into_iter().map(of).collect())
 }
 
@@ -86,19 +92,19 @@ impl Directory {
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 let created = metadata.created().or_else(|_| metadata.modified());
                 let created = created.unwrap_or(SystemTime::UNIX_EPOCH);
-                Record { format: FORMAT, created, options: BTreeMap::new(), labels: BTreeMap::new() }
+                let (options, labels, plugin, owner) = Default::default();
+                Record { format: FORMAT, created, options, labels, plugin, owner }
             }
             text => text.and_then(|text| Record::parse(&text)).map_err(Error::io("read", path))?,
         };
         Ok(self.volume(record))
     }
 
-    pub(super) fn create(
-        &self,
-        options: BTreeMap<String, String>,
-        labels: BTreeMap<String, String>,
-    ) -> Result<Volume, Error> {
-        let record = Record { format: FORMAT, created: SystemTime::now(), options, labels };
+    pub(super) fn create(&self, spec: VolumeSpec, owner: Option<String>) -> Result<Volume, Error> {
+        let VolumeSpec { driver, options, labels, .. } = spec;
+        let plugin = Some(driver).filter(|driver| driver != DRIVER);
+        let format = if plugin.is_some() { PLUGIN_FORMAT } else { FORMAT };
+        let record = Record { format, created: SystemTime::now(), options, labels, plugin, owner };
         let temporary = self.temporary();
         let created = temporary.write(&record).and_then(|()| fs::rename(&temporary.path, &self.path));
         if let Err(error) = created {
@@ -149,7 +155,7 @@ impl Directory {
 
     /// Leaves a mount alone that somebody else has put on a volume without a device.
     pub(super) fn unmount_device(&self) -> Result<(), Error> {
-        let has_device = self.read().is_ok_and(|volume| !volume.options.is_empty());
+        let has_device = self.read().is_ok_and(|volume| !volume.options.is_empty() && !volume.has_plugin());
         if has_device && self.is_mounted()? {
             let unmounted = umount2(&self.data(), MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW);
             unmounted.map_err(|errno| Error::io("unmount", self.data())(errno.into()))?;
@@ -177,8 +183,20 @@ impl Directory {
             .map_err(Error::io("remove", holders))
     }
 
-    pub(super) fn has_holders(&self) -> bool {
-        fs::read_dir(self.path.join(HOLDERS)).is_ok_and(|mut holders| holders.next().is_some())
+    pub(super) fn holders(&self) -> BTreeSet<String> {
+        entries(&self.path.join(HOLDERS)).into_iter().flatten().collect()
+    }
+
+    /// The directory on which the plugin has mounted the volume for a holder since the last boot.
+    pub(super) fn mountpoint_of(&self, container: &str) -> Option<PathBuf> {
+        let text = fs::read_to_string(self.path.join(HOLDERS).join(container)).ok()?;
+        text.strip_prefix(&boot_id()).filter(|path| !path.is_empty()).map(PathBuf::from)
+    }
+
+    pub(super) fn set_mountpoint_of(&self, container: &str, path: Option<&Path>) -> Result<(), Error> {
+        let holder = self.path.join(HOLDERS).join(container);
+        let text = path.map(|path| format!("{}{}", boot_id(), path.display())).unwrap_or_default();
+        fs::write(&holder, text).map_err(Error::io("write", holder))
     }
 
     fn metadata(&self) -> Result<fs::Metadata, Error> {
@@ -200,11 +218,14 @@ impl Directory {
         self.path.join(DATA)
     }
 
-    fn volume(&self, Record { created, options, labels, .. }: Record) -> Volume {
+    fn volume(&self, Record { created, options, labels, plugin, owner, .. }: Record) -> Volume {
         Volume {
             name: self.name.clone(),
-            mountpoint: self.data(),
-            driver: DRIVER.to_owned(),
+            mountpoint: if plugin.is_some() { PathBuf::new() } else { self.data() },
+            driver: plugin.unwrap_or_else(|| DRIVER.to_owned()),
+            is_global: false,
+            status: serde_json::Value::Null,
+            owner,
             is_anonymous: labels.contains_key(ANONYMOUS),
             options,
             labels,
@@ -217,10 +238,14 @@ impl Record {
     fn parse(text: &[u8]) -> io::Result<Self> {
         // The error of the library could quote a password.
         match serde_json::from_slice::<Self>(text) {
-            Ok(record) if record.format == FORMAT => Ok(record),
+            Ok(record) if [FORMAT, PLUGIN_FORMAT].contains(&record.format) => Ok(record),
             _ => Err(io::Error::other("it is damaged, or a newer version of swarmd has written it")),
         }
     }
+}
+
+fn boot_id() -> String {
+    fs::read_to_string(BOOT_ID).unwrap_or_default()
 }
 
 /// Returns false for the error that means that there was nothing to do.

@@ -74,6 +74,10 @@ impl Containerd {
         if !self.delete_task(id).await? && first {
             self.shims.kill_lost(id).await;
         }
+        if let Err(error) = self.release_task(id).await {
+            // The removal of the container tries again.
+            tracing::warn!(container = id, error = proto::with_causes(&error), "cannot free a task's mounts");
+        }
         Ok(exit)
     }
 
@@ -174,8 +178,11 @@ impl Containerd {
         snapshot.map_err(failed("remove the container's file system"))?;
         self.cgroups.remove(id).await?;
         failpoint::reached("container: remove files");
+        self.host_mounts.remove(id).await?;
+        self.release_task(id).await?;
+        self.volumes.remove_owned(id).await;
         let directory = self.config.container_dir(id);
-        volumes::remove_anonymous(&directory)?;
+        volumes::remove_of_first_release(&directory)?;
         files::remove(&directory)?;
         // This fails if there is output, which stays.
         let _ = tokio::fs::remove_dir(&directory).await;

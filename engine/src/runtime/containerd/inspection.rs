@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use containerd_client::services::v1::ListPidsRequest;
 use containerd_client::services::v1::snapshots::UsageRequest;
+use containerd_client::services::v1::{Container, ListPidsRequest};
 use serde::Deserialize;
 
 use super::Containerd;
@@ -124,6 +124,10 @@ impl Containerd {
         }
         self.rootfs.enter_image(&record.snapshot, work).await.map(Some)
     }
+}
+
+pub(super) fn mount_sources(container: &Container) -> Vec<PathBuf> {
+    saved_spec::<Spec>(container).mounts.into_iter().map(|mount| mount.source).collect()
 }
 
 fn bind(mount: MountSpec) -> Bind {

@@ -4,7 +4,6 @@
 //! without a reference at any time. The snapshot is created at the start, so a container that never starts needs none.
 
 use std::collections::HashMap;
-use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use containerd_client::services::v1::container::Runtime as Shim;
@@ -21,13 +20,14 @@ use tonic::Code;
 
 use super::record::Record;
 use super::task_error::not_started;
-use super::{Containerd, options};
+use super::{Containerd, mounts, options};
 use crate::Owner;
 use crate::runtime::client::{failed, or_absent};
 use crate::runtime::images::{ImageConfig, ImageInfo, Name, holds_snapshot};
-use crate::runtime::spec::{self, BindMount, Input};
+use crate::runtime::secrets::{self, Secrets};
+use crate::runtime::spec::{self, Input};
 use crate::runtime::supervisor::find_program;
-use crate::runtime::{ContainerConfig, Error, Signal, Started, Status, files, volumes};
+use crate::runtime::{ContainerConfig, Error, Signal, Started, Status, files, runc_wrapper};
 use crate::timed::timed;
 
 const SHIM: &str = "io.containerd.runc.v2";
@@ -50,7 +50,7 @@ impl Containerd {
         let container = Container {
             id: config.id.clone(),
             image: Name::parse(&config.image)?.full(),
-            runtime: Some(self.shim()),
+            runtime: Some(self.shim(config)),
             spec: Some(spec),
             snapshotter: self.snapshotter.clone(),
             snapshot_key: config.id.clone(),
@@ -110,7 +110,7 @@ impl Containerd {
         snapshot.map(|name| (holds_snapshot(&self.snapshotter), name.to_owned())).into_iter().collect()
     }
 
-    /// Determines the user, prepares volumes and files, and writes the specification.
+    /// Determines the user, prepares volumes, files and secrets, and writes the specification.
     async fn spec(
         &self,
         config: &ContainerConfig,
@@ -123,47 +123,46 @@ impl Containerd {
         let user = spec::resolve_user(wanted.unwrap_or_default(), &config.groups, &accounts)?;
         let init = || init_program(self.config.init_binary.as_deref(), find_program);
         let init = config.init.then(init).transpose()?;
-        let declared: Vec<_> = image.volumes.iter().flat_map(|volumes| volumes.keys().cloned()).collect();
-        let volumes = volumes::place(&self.config.data_root, &directory, &config.mounts, &declared)?;
+        let (secrets, cdi) = (Secrets::of(config)?, self.cdi_edits(config).await?);
+        let apparmor_profile = self.apparmor.profile(config).await?;
+        mounts::create_bind_sources(config)?;
+        let mut provided = Box::pin(self.provide_volumes(config, image, snapshot)).await?;
+        provided.extend(secrets::binds(&self.host_mounts.directory(&config.id), &config.secret_files));
         let spec = spec::write(Input {
             config,
             image,
             user,
-            volumes: self.volumes(snapshot, volumes).await?,
+            provided,
             generated: files::generate(&directory, config)?,
             init,
+            cdi,
+            apparmor_profile,
             cgroup: self.cgroups.group(&config.id),
             node: self.cgroups.node(),
         })?;
-        Ok(Any { type_url: SPEC_TYPE.to_owned(), value: spec.to_string().into_bytes() })
+        let value = spec.to_string().into_bytes();
+        if let Some(secrets) = secrets {
+            let spec_bytes = value.len();
+            self.host_mounts.add(&config.id, move |mounts| secrets.write(mounts, spec_bytes)).await?;
+        }
+        Ok(Any { type_url: SPEC_TYPE.to_owned(), value })
     }
 
-    async fn volumes(&self, snapshot: &str, volumes: Vec<volumes::Volume>) -> Result<Vec<BindMount>, Error> {
-        let prepare = |volumes: Vec<volumes::Volume>, image: Option<&Path>| {
-            volumes.iter().map(|volume| volume.prepare(image)).collect()
-        };
-        if volumes.is_empty() {
+    async fn cdi_edits(&self, config: &ContainerConfig) -> Result<Vec<spec::CdiEdits>, Error> {
+        if config.cdi_devices.is_empty() {
             return Ok(Vec::new());
         }
-        // A volume may be on a file server that does not answer.
-        let has_files = !snapshot.is_empty();
-        let without_image = tokio::task::spawn_blocking(move || {
-            match has_files && volumes.iter().any(volumes::Volume::needs_image) {
-                true => ControlFlow::Continue(volumes),
-                false => ControlFlow::Break(prepare(volumes, None)),
-            }
-        });
-        match without_image.await.expect("the work on files does not panic") {
-            ControlFlow::Continue(volumes) => {
-                self.rootfs.look(snapshot, move |image| prepare(volumes, Some(image))).await
-            }
-            ControlFlow::Break(prepared) => prepared,
-        }
+        let (directories, names) = (self.config.cdi_dirs.clone(), config.cdi_devices.clone());
+        let resolved = tokio::task::spawn_blocking(move || spec::resolve_cdi(&directories, &names));
+        resolved.await.expect("reading files does not panic")
     }
 
-    fn shim(&self) -> Shim {
-        let binary = self.config.runtime_binary.as_ref().expect("it was settled at the start");
-        let options = options::options(binary, &self.config.runc_root());
+    fn shim(&self, config: &ContainerConfig) -> Shim {
+        let binary = match config.secret_env.is_empty() {
+            true => self.config.runtime_binary.clone().expect("it was settled at the start"),
+            false => runc_wrapper::path(&self.config.exec_root),
+        };
+        let options = options::options(&binary, &self.config.runc_root());
         Shim { name: SHIM.to_owned(), options: Some(options) }
     }
 
@@ -182,6 +181,9 @@ impl Containerd {
         let record = self.record(id).await?.ok_or_else(|| Error::NoSuchContainer { id: id.to_owned() })?;
         if record.exit.is_some() {
             return Err(Error::Exists { id: id.to_owned() });
+        }
+        if Owner::SwarmTask.has(id) {
+            self.volumes.mount_all(id).await?;
         }
         let _mounting = self.mount_locks.lock(id).await;
         let _starting = self.shims.starting(id);

@@ -56,7 +56,10 @@ impl Containerd {
         Ok(found)
     }
 
-    async fn list_as<T>(&self, convert: fn(&Self, Container, Option<Process>) -> T) -> Result<Vec<T>, Error> {
+    pub(super) async fn list_as<T>(
+        &self,
+        convert: fn(&Self, Container, Option<Process>) -> T,
+    ) -> Result<Vec<T>, Error> {
         let tasks = self.client.tasks().list(ListTasksRequest::default()).await.map_err(failed(ACTION))?;
         let tasks = tasks.into_inner().tasks.into_iter().map(|task| (task.id.clone(), task));
         let mut tasks: HashMap<String, Process> = tasks.collect();
@@ -95,10 +98,11 @@ impl Containerd {
     fn details_of(&self, container: Container, task: Option<Process>) -> ContainerDetails {
         let ProcessSpec { args, env, terminal } = saved_spec::<Spec>(&container).process;
         let created = container.created_at.and_then(|time| time.try_into().ok()).unwrap_or(UNIX_EPOCH);
-        ContainerDetails { state: self.state(container, task), created, args, env, tty: terminal }
+        let open_stdin = Record::of(&container).open_stdin;
+        ContainerDetails { state: self.state(container, task), created, args, env, tty: terminal, open_stdin }
     }
 
-    fn state(&self, container: Container, task: Option<Process>) -> ContainerState {
+    pub(super) fn state(&self, container: Container, task: Option<Process>) -> ContainerState {
         let record = Record::of(&container);
         let status = match (record.exit, task) {
             (Some(exit), _) => Status::Exited(exit.into()),

@@ -1,13 +1,18 @@
 //! Determines the mounts of a container: Docker's defaults, the generated files, and those of its settings.
 
+use std::collections::HashSet;
 use std::path::{Component, Path, PathBuf};
 
 use serde_json::{Value, json};
 
+use super::kernel;
 use super::process::INIT_PATH;
-use crate::runtime::{ContainerConfig, Error, Mount, MountKind, TmpfsOptions};
+use crate::runtime::{ContainerConfig, Error, Mount, MountKind, Propagation, TmpfsOptions};
 
-/// A mount with a known source: that of a volume or a generated file.
+/// The first kernel that can make a whole tree of mounts read-only.
+const RECURSIVE_READ_ONLY: kernel::Version = (5, 12);
+
+/// A mount with a known source: that of a volume, a secret or a generated file.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct BindMount {
     pub target: PathBuf,
@@ -51,15 +56,15 @@ fn defaults(config: &ContainerConfig) -> Vec<Value> {
 /// All mounts of a container. A mount of the user replaces a `generated` one with the same target.
 pub(super) fn all(
     config: &ContainerConfig,
-    volumes: Vec<BindMount>,
+    provided: Vec<BindMount>,
     generated: Vec<BindMount>,
     init: Option<PathBuf>,
 ) -> Result<Vec<Value>, Error> {
     let wanted = &config.mounts;
-    check(wanted)?;
-    let taken = |target: &Path| wanted.iter().any(|mount| mount.target == target);
+    let targets = checked_targets(config)?;
+    let taken = |target: &Path| targets.contains(target);
     let mut own: Vec<(PathBuf, Value)> = Vec::new();
-    for bound in generated.into_iter().filter(|bound| !taken(&bound.target)).chain(volumes) {
+    for bound in generated.into_iter().filter(|bound| !taken(&bound.target)).chain(provided) {
         own.push((bound.target.clone(), bound.value()));
     }
     for mount in wanted {
@@ -84,9 +89,19 @@ impl BindMount {
     }
 }
 
-fn check(wanted: &[Mount]) -> Result<(), Error> {
-    for (index, mount) in wanted.iter().enumerate() {
-        let target = &mount.target;
+/// Returns whether mounts that the container makes may reach the node.
+pub(super) fn has_shared(config: &ContainerConfig) -> bool {
+    use Propagation::{RShared, Shared};
+    config
+        .mounts
+        .iter()
+        .any(|mount| matches!(mount.kind, MountKind::Bind { propagation: Shared | RShared, .. }))
+}
+
+fn checked_targets(config: &ContainerConfig) -> Result<HashSet<&Path>, Error> {
+    let mut targets = HashSet::new();
+    let of_secrets = config.secret_files.iter().map(|file| &file.target);
+    for target in config.mounts.iter().map(|mount| &mount.target).chain(of_secrets) {
         let shown = target.display();
         if !target.is_absolute() || target.components().any(|part| part == Component::ParentDir) {
             return Err(Error::config("mount target", format!("{shown} is not an absolute path")));
@@ -94,11 +109,11 @@ fn check(wanted: &[Mount]) -> Result<(), Error> {
         if target == Path::new("/") {
             return Err(Error::config("mount target", "/ cannot be mounted over"));
         }
-        if wanted[..index].iter().any(|other| other.target == *target) {
+        if !targets.insert(target.as_path()) {
             return Err(Error::config("mount target", format!("{shown} is given twice")));
         }
     }
-    Ok(())
+    Ok(targets)
 }
 
 /// `None` for a volume, which is among the mounts with a known source.
@@ -106,7 +121,7 @@ fn mounted(mount: &Mount) -> Result<Option<Value>, Error> {
     match &mount.kind {
         MountKind::Volume { .. } => Ok(None),
         MountKind::Tmpfs(options) => Ok(Some(tmpfs(mount, options))),
-        MountKind::Bind { source, propagation, recursive, .. } => {
+        MountKind::Bind { source, propagation, recursive, options: given } => {
             if !source.is_absolute() {
                 let reason = format!("{} is not an absolute path", source.display());
                 return Err(Error::config("bind source", reason));
@@ -116,11 +131,28 @@ fn mounted(mount: &Mount) -> Result<Option<Value>, Error> {
             }
             let bind = if *recursive { "rbind" } else { "bind" };
             let access = if mount.read_only { "ro" } else { "rw" };
-            let options = vec![bind, propagation.as_str(), access];
+            let mut options = vec![bind, propagation.as_str(), access];
+            if mount.read_only
+                && *recursive
+                && protects_submounts(given.read_only_recursive, kernel::version())?
+            {
+                options.push("rro");
+            }
             let bound = BindMount { target: mount.target.clone(), source: source.clone(), options };
             Ok(Some(bound.value()))
         }
     }
+}
+
+fn protects_submounts(wanted: Option<bool>, kernel: kernel::Version) -> Result<bool, Error> {
+    let is_possible = kernel >= RECURSIVE_READ_ONLY;
+    if wanted == Some(true) && !is_possible {
+        return Err(Error::config(
+            "bind-recursive",
+            "readonly needs Linux 5.12 on this node; use writable or disabled",
+        ));
+    }
+    Ok(wanted.unwrap_or(is_possible))
 }
 
 fn tmpfs(mount: &Mount, given: &TmpfsOptions) -> Value {
@@ -188,6 +220,14 @@ mod tests {
         let bind = Mount { target: "/b".into(), read_only: true, kind };
         let error = all(&[bind]).unwrap_err();
         assert_eq!(error.to_string(), "bind source path does not exist: /nonexistent/x");
+    }
+
+    #[test]
+    fn an_old_kernel_leaves_submounts_writable_unless_that_is_forbidden() {
+        let outcomes =
+            |kernel| [None, Some(false), Some(true)].map(|wanted| protects_submounts(wanted, kernel).ok());
+        assert_eq!(outcomes((5, 10)), [Some(false), Some(false), None]);
+        assert_eq!(outcomes((6, 1)), [Some(true), Some(false), Some(true)]);
     }
 
     #[test]

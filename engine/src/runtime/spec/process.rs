@@ -103,6 +103,12 @@ fn environment(config: &ContainerConfig, image: &ImageConfig) -> Vec<String> {
     merge(defaults.iter().chain(image.env.iter().flatten()).chain(&config.env).map(String::as_str))
 }
 
+/// `changes` are `NAME=value`, or `NAME` to remove a variable.
+pub(super) fn change_environment(process: &mut Value, changes: &[String]) {
+    let present = process["env"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    process["env"] = merge(present.chain(changes.iter().map(String::as_str))).into();
+}
+
 /// A later variable takes the place of an earlier one with the same name. A name without a value removes it.
 fn merge<'a>(entries: impl Iterator<Item = &'a str>) -> Vec<String> {
     let (mut places, mut merged) = (HashMap::new(), BTreeMap::new());

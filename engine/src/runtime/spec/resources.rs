@@ -65,6 +65,14 @@ fn memory(given: &Resources, node: &Node) -> Result<Value, Error> {
     if let Some(bytes) = given.reserved_memory_bytes.filter(|bytes| *bytes > 0) {
         memory.insert("reservation".into(), bytes.into());
     }
+    match given.swappiness {
+        Some(value @ 101..) => {
+            return Err(Error::config("swappiness", format!("{value} is too much; use 0 to 100")));
+        }
+        // Version 2 of control groups has no such setting.
+        Some(value) if !node.unified => drop(memory.insert("swappiness".into(), value.into())),
+        _ => {}
+    }
     Ok(memory.into())
 }
 
@@ -114,6 +122,13 @@ mod tests {
         assert_eq!(spec["cpu"], json!({"period": 100_000, "quota": 50_000, "shares": 256}));
         assert_eq!(spec["memory"], json!({"limit": 64 << 20, "swap": 128 << 20, "reservation": 32 << 20}));
         assert_eq!(spec["pids"], json!({"limit": 100}));
+    }
+
+    #[test]
+    fn swappiness_is_set_where_the_kernel_has_it() {
+        let given = Resources { swappiness: Some(0), ..Resources::default() };
+        assert_eq!(resources(&given, &NODE).unwrap()["memory"], json!({"swappiness": 0}));
+        assert_eq!(resources(&given, &Node { unified: true, ..NODE }).unwrap()["memory"], json!({}));
     }
 
     #[test]

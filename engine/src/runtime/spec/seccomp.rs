@@ -4,6 +4,7 @@
 //! the list, and this module the rules for calls whose arguments matter. The OCI runtime ignores names that it does not
 //! know.
 
+pub(super) mod custom;
 mod x32;
 
 use std::collections::BTreeSet;

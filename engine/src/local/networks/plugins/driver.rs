@@ -25,11 +25,11 @@ impl Plugins {
     pub async fn scope(&self, driver: &str) -> Result<Scope, Error> {
         let plugin = self.activate(driver, INTERFACE).await?;
         let answer = plugin.call("NetworkDriver.GetCapabilities", Value::Null).await?;
-        answer.require(&["Scope"], |text| match text.to_ascii_lowercase().as_str() {
+        Ok(answer.require(&["Scope"], |text| match text.to_ascii_lowercase().as_str() {
             "local" => Some(Scope::Local),
             "global" => Some(Scope::Global),
             _ => None,
-        })
+        })?)
     }
 
     /// Announces a new network of the swarm. After an error the plugin does not have it.
@@ -40,15 +40,16 @@ impl Plugins {
             return Ok(());
         };
         // The swarm has no place for a state of the plugin, which the other nodes would need.
-        let checked = answer.get::<BTreeMap<String, String>>(&["Options"]).and_then(|state| {
-            let mut added = state.iter().filter(|(key, value)| options.get(*key) != Some(value));
-            added.next().map_or(Ok(()), |(key, value)| {
-                let name = &plugin.name;
-                Err(Error::Unsupported(format!(
-                    "the option {key}={value} that the plugin {name} adds in AllocateNetwork"
-                )))
-            })
-        });
+        let checked =
+            answer.get::<BTreeMap<String, String>>(&["Options"]).map_err(Error::from).and_then(|state| {
+                let mut added = state.iter().filter(|(key, value)| options.get(*key) != Some(value));
+                added.next().map_or(Ok(()), |(key, value)| {
+                    let name = &plugin.name;
+                    Err(Error::Unsupported(format!(
+                        "the option {key}={value} that the plugin {name} adds in AllocateNetwork"
+                    )))
+                })
+            });
         if checked.is_err() {
             self.free_network(&network.spec.driver, &network.id).await;
         }
@@ -70,7 +71,8 @@ impl Plugins {
         if spec.internal {
             options["com.docker.network.internal"] = true.into();
         }
-        plugin.call("NetworkDriver.CreateNetwork", network_request(network, options)).await.map(drop)
+        plugin.call("NetworkDriver.CreateNetwork", network_request(network, options)).await?;
+        Ok(())
     }
 
     pub async fn delete_network(&self, network: &Network) {
@@ -119,7 +121,7 @@ impl Plugins {
     }
 
     async fn driver(&self, network: &Network) -> Result<Plugin, Error> {
-        self.activate(&network.spec.driver, INTERFACE).await
+        Ok(self.activate(&network.spec.driver, INTERFACE).await?)
     }
 }
 

@@ -83,7 +83,7 @@ impl Plugins {
     }
 
     async fn ipam(&self, spec: &NetworkSpec) -> Result<Plugin, Error> {
-        self.activate(&spec.ipam_driver, "IpamDriver").await
+        Ok(self.activate(&spec.ipam_driver, "IpamDriver").await?)
     }
 }
 
@@ -149,7 +149,7 @@ async fn request_address(
 ) -> Result<IpAddr, Error> {
     let request = json!({ "PoolID": pool.plugin_id, "Address": text(wanted), "Options": options });
     let in_pool = |text: &str| bare_address(text).filter(|address| pool.subnet.contains(address));
-    plugin.call("IpamDriver.RequestAddress", request).await?.require(&["Address"], in_pool)
+    Ok(plugin.call("IpamDriver.RequestAddress", request).await?.require(&["Address"], in_pool)?)
 }
 
 async fn release_address(plugin: &Plugin, pool: &Pool, address: IpAddr) {

@@ -1,0 +1,103 @@
+//! Gives a container its volumes, and takes them back. The runtime calls this.
+//!
+//! A task has no record of its own in the engine, so the volume that it gets for a mount without a name has the task as its *owner*.
+
+use std::collections::BTreeSet;
+use std::fmt::Write;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+use proto::with_causes;
+use sha2::{Digest, Sha256};
+
+use super::{ANONYMOUS, Error, VolumeSpec, Volumes};
+
+/// A volume that a container holds.
+pub(crate) struct Held {
+    pub name: String,
+    /// The directory with the files.
+    pub files: PathBuf,
+    /// The directory with what this machine knows about the volume.
+    pub state: PathBuf,
+}
+
+impl Volumes {
+    /// Creates the volume if it is missing, and mounts it. Idempotent. [`release`](Self::release) must follow, also after an error.
+    pub(crate) async fn acquire(
+        &self,
+        mut spec: VolumeSpec,
+        container: &str,
+        target: &Path,
+    ) -> Result<Held, Error> {
+        let owner = spec.name.is_none().then(|| container.to_owned());
+        let name = spec.name.take().unwrap_or_else(|| {
+            spec.labels.insert(ANONYMOUS.to_owned(), String::new());
+            digest(&[container.as_bytes(), target.as_os_str().as_bytes()])
+        });
+        // This comes first, so that a release waits for the work of a call that was cancelled.
+        self.add_user(&name, container);
+        if owner.is_some() {
+            self.add_owned(&name, container);
+        }
+        self.ensure(&name, spec, None, owner).await?;
+        Ok(Held { files: self.mount(&name, container).await?, state: self.root.join(&name), name })
+    }
+
+    /// Mounts again what a reboot has taken from a container that was created before it.
+    pub(crate) async fn mount_all(&self, container: &str) -> Result<(), Error> {
+        for name in self.used_by(container) {
+            self.mount(&name, container).await?;
+        }
+        Ok(())
+    }
+
+    /// Unmounts the volumes of a container, which can then be removed.
+    pub(crate) async fn release(&self, container: &str) {
+        for name in self.used_by(container) {
+            self.unmount_or_warn(&name, container).await;
+        }
+        self.remove_user(container);
+    }
+
+    /// Removes the volumes that belong to a container. After a failure, the next start of swarmd tries again.
+    pub(crate) async fn remove_owned(&self, container: &str) {
+        let owned = self.users.lock().owned.get(container).cloned().unwrap_or_default();
+        for name in owned {
+            match self.remove(&name).await {
+                Ok(()) | Err(Error::NotFound { .. }) => {}
+                Err(error) => {
+                    tracing::warn!(container, error = with_causes(&error), "cannot remove a task's volume");
+                }
+            }
+        }
+        self.users.lock().owned.remove(container);
+    }
+
+    /// Learns the owners of volumes, and removes those whose owner is not among `containers`.
+    pub(crate) async fn adopt_owned(&self, containers: &BTreeSet<String>) -> Result<(), Error> {
+        for volume in self.recorded().await?.0 {
+            let Some(owner) = volume.owner else { continue };
+            self.add_owned(&volume.name, &owner);
+            if !containers.contains(&owner) {
+                self.remove_owned(&owner).await;
+            }
+        }
+        Ok(())
+    }
+
+    fn add_owned(&self, name: &str, container: &str) {
+        self.users.lock().owned.entry(container.to_owned()).or_default().insert(name.to_owned());
+    }
+
+    fn used_by(&self, container: &str) -> BTreeSet<String> {
+        self.users.lock().by_container.get(container).cloned().unwrap_or_default()
+    }
+}
+
+/// 64 hexadecimal digits that depend only on `parts`.
+pub(crate) fn digest(parts: &[&[u8]]) -> String {
+    Sha256::digest(parts.join(&0)).iter().fold(String::new(), |mut text, byte| {
+        let _ = write!(text, "{byte:02x}");
+        text
+    })
+}

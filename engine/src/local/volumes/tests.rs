@@ -1,0 +1,49 @@
+//! Volumes without devices and plugins, in a temporary directory.
+
+use super::*;
+
+fn named(name: &str) -> VolumeSpec {
+    VolumeSpec { name: Some(name.to_owned()), ..VolumeSpec::default() }
+}
+
+#[tokio::test]
+async fn a_volume_stays_until_its_last_user_has_gone() {
+    let root = tempfile::tempdir().unwrap();
+    let volumes = Volumes::open(root.path(), Vec::new()).await.unwrap();
+    for container in ["a", "b"] {
+        volumes.create(named("db"), Some(container)).await.unwrap();
+    }
+    volumes.remove_user("a");
+    let refused = volumes.remove("db").await.unwrap_err();
+    assert_eq!(refused.to_string(), "remove db: volume is in use - [b]");
+    assert!(volumes.prune(|_| true).await.unwrap().0.is_empty());
+    volumes.remove_user("b");
+    volumes.remove("db").await.unwrap();
+    assert!(matches!(volumes.remove("db").await, Err(Error::NotFound { .. })));
+    volumes.unmount("db", "b").await.unwrap();
+}
+
+#[tokio::test]
+async fn a_restart_finds_all_volumes_and_finishes_a_removal() {
+    let root = tempfile::tempdir().unwrap();
+    let volumes = Volumes::open(root.path(), Vec::new()).await.unwrap();
+    let anonymous = volumes.create(VolumeSpec::default(), None).await.unwrap();
+    for directory in ["volumes/restored/_data", "volumes/.tmp-1/_data"] {
+        std::fs::create_dir_all(root.path().join(directory)).unwrap();
+    }
+    let volumes = Volumes::open(root.path(), Vec::new()).await.unwrap();
+    let (listed, warnings) = volumes.list().await.unwrap();
+    assert!(listed[0] == anonymous && anonymous.is_anonymous && warnings.is_empty());
+    assert_eq!((listed.len(), listed[1].name.as_str(), listed[1].is_anonymous), (2, "restored", false));
+    assert!(!root.path().join("volumes/.tmp-1").exists());
+}
+
+#[tokio::test]
+async fn a_name_does_not_lead_out_of_the_directory() {
+    let root = tempfile::tempdir().unwrap();
+    let volumes = Volumes::open(root.path(), Vec::new()).await.unwrap();
+    for name in ["", ".", "..", "../volumes", "a/b", &"a".repeat(256)] {
+        assert!(matches!(volumes.create(named(name), None).await, Err(Error::Name { .. })), "{name}");
+        assert!(matches!(volumes.remove(name).await, Err(Error::NotFound { .. })), "{name}");
+    }
+}

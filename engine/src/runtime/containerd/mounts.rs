@@ -1,0 +1,128 @@
+//! Provides what a container mounts, and frees it when the container has ended.
+//!
+//! A user's container can run again, so its owner frees its volumes. For a task that is done here.
+//!
+//! Invariant: after the start of this process, a container that has ended or does not exist has no secrets on the node.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+
+use proto::with_causes;
+
+use super::Containerd;
+use super::inspection::mount_sources;
+use crate::Owner;
+use crate::runtime::images::ImageConfig;
+use crate::runtime::spec::BindMount;
+use crate::runtime::volumes::{self, Volume};
+use crate::runtime::{ContainerConfig, Error, MountKind, Status};
+
+impl Containerd {
+    /// Creates, mounts and fills the volumes of a container.
+    pub(super) async fn provide_volumes(
+        &self,
+        config: &ContainerConfig,
+        image: &ImageConfig,
+        snapshot: &str,
+    ) -> Result<Vec<BindMount>, Error> {
+        let declared: Vec<_> = image.volumes.iter().flat_map(|volumes| volumes.keys().cloned()).collect();
+        let mut placed = Vec::new();
+        for (index, (spec, mount)) in volumes::wanted(&config.mounts, &declared)?.into_iter().enumerate() {
+            let held = self.volumes.acquire(spec, &config.id, &mount.target).await?;
+            placed.push(match mount.has_subpath() {
+                true => self.host_mounts.add(&config.id, move |to| mount.of_part(&held, to, index)).await?,
+                false => mount.of_whole(&held),
+            });
+        }
+        self.fill_volumes(snapshot, placed).await
+    }
+
+    async fn fill_volumes(&self, snapshot: &str, volumes: Vec<Volume>) -> Result<Vec<BindMount>, Error> {
+        let prepare = |volumes: Vec<Volume>, image: Option<&Path>| {
+            volumes.iter().map(|volume| volume.prepare(image)).collect()
+        };
+        if volumes.is_empty() {
+            return Ok(Vec::new());
+        }
+        // A volume may be on a file server that does not answer.
+        let has_files = !snapshot.is_empty();
+        let without_image =
+            tokio::task::spawn_blocking(move || match has_files && volumes.iter().any(Volume::needs_image) {
+                true => ControlFlow::Continue(volumes),
+                false => ControlFlow::Break(prepare(volumes, None)),
+            });
+        match without_image.await.expect("the work on files does not panic") {
+            ControlFlow::Continue(volumes) => {
+                self.rootfs.look(snapshot, move |image| prepare(volumes, Some(image))).await
+            }
+            ControlFlow::Break(prepared) => prepared,
+        }
+    }
+
+    /// Unmounts the secrets of a container, and the parts of volumes that it sees.
+    pub(crate) async fn remove_host_mounts(&self, id: &str) -> Result<(), Error> {
+        self.host_mounts.remove(id).await
+    }
+
+    /// Frees the secrets and volumes of a task that has ended.
+    pub(super) async fn release_task(&self, id: &str) -> Result<(), Error> {
+        if Owner::SwarmTask.has(id) {
+            self.host_mounts.remove(id).await?;
+            self.volumes.release(id).await;
+        }
+        Ok(())
+    }
+
+    /// Takes over the mounts of the containers that have not ended, and frees all others.
+    pub(super) async fn adopt_mounts(&self) -> Result<(), Error> {
+        let containers = self
+            .list_as(|this, container, task| (mount_sources(&container), this.state(container, task)))
+            .await?;
+        let (mut existing, mut live) = (BTreeSet::new(), BTreeSet::new());
+        for (sources, state) in containers {
+            if !matches!(state.status, Status::Exited(_)) {
+                self.adopt_unheld_volumes(&state.id, &sources);
+                live.insert(state.id.clone());
+            }
+            existing.insert(state.id);
+        }
+        for id in self.host_mounts.containers().iter().filter(|id| !live.contains(*id)) {
+            if let Err(error) = self.host_mounts.remove(id).await {
+                tracing::warn!(
+                    container = id,
+                    error = with_causes(&error),
+                    "cannot remove a container's mounts"
+                );
+            }
+        }
+        self.volumes.adopt_holders(Owner::SwarmTask, &live).await?;
+        Ok(self.volumes.adopt_owned(&existing).await?)
+    }
+
+    /// The tasks that version 0.1 has started use their volumes without holding them.
+    fn adopt_unheld_volumes(&self, id: &str, sources: &[PathBuf]) {
+        let root = self.config.data_root.join("volumes");
+        for source in sources.iter().filter(|_| Owner::SwarmTask.has(id)) {
+            let name = source.strip_prefix(&root).ok().and_then(|path| path.to_str()?.strip_suffix("/_data"));
+            if let Some(name) = name.filter(|name| !name.contains('/') && source.exists()) {
+                self.volumes.add_user(name, id);
+            }
+        }
+    }
+}
+
+pub(super) fn create_bind_sources(config: &ContainerConfig) -> Result<(), Error> {
+    for mount in &config.mounts {
+        if let MountKind::Bind { source, options, .. } = &mount.kind
+            && options.create_source
+            && source.is_absolute()
+            && !source.exists()
+        {
+            let failed =
+                |error| Error::config("bind source", format!("cannot create {}: {error}", source.display()));
+            std::fs::create_dir_all(source).map_err(failed)?;
+        }
+    }
+    Ok(())
+}
