@@ -20,4 +20,5 @@ mod pulling;
 mod registry;
 mod secrets;
 mod settings;
+mod user_volumes;
 mod volumes;
