@@ -2,18 +2,20 @@
 
 use std::borrow::Cow;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use serde_json::{Map, Value as Json};
 
+use super::error::{Located, plain, quoting};
 use super::functions::{self, is_true};
 use super::node::{Block, Node, Operand, Pipeline};
-use super::text;
+use super::{Function, text};
 
 /// Enough for a list of some 100,000 objects.
 const MAX_STEPS: usize = 1_000_000;
-const MAX_OUTPUT_BYTES: usize = 256 << 20;
 /// Fields of an object that the error for an unknown one lists.
 const MAX_LISTED_FIELDS: usize = 30;
+
+const UNDECLARED: &str = "the variable is not declared";
 
 /// Fields whose keys are chosen by users.
 const MAPS: [&str; 5] = ["Labels", "Options", "DriverOpts", "Sysctls", "Attributes"];
@@ -21,12 +23,29 @@ const MAPS: [&str; 5] = ["Labels", "Options", "DriverOpts", "Sysctls", "Attribut
 /// Most values are parts of the object.
 type Value<'a> = Cow<'a, Json>;
 
+#[derive(Clone, Copy)]
+pub struct Limits {
+    pub output_bytes: usize,
+    /// The sizes of all values that are computed or passed on, together. It limits memory and time.
+    pub work_bytes: Option<usize>,
+}
+
+#[derive(Clone, Copy)]
+pub struct Settings<'a> {
+    pub optional_fields: &'a [&'a str],
+    pub functions: &'a [Function<'a>],
+    pub limits: Limits,
+}
+
 struct Evaluation<'a> {
     /// The variables in the order of their declaration, without those of blocks that have ended. The first one is `$`.
     variables: Vec<(&'a str, Value<'a>)>,
     output: String,
     steps: usize,
-    optional_fields: &'a [&'a str],
+    work_bytes: usize,
+    /// The offset of the action that was begun last.
+    action: usize,
+    settings: Settings<'a>,
 }
 
 /// The flow of control after a node.
@@ -37,11 +56,12 @@ enum Flow {
     Continue,
 }
 
-pub fn render(nodes: &[Node], object: &Json, optional_fields: &[&str]) -> Result<String> {
+pub fn render(nodes: &[Node], object: &Json, settings: Settings<'_>) -> Result<String, Located> {
     let object = Cow::Borrowed(object);
     let variables = vec![("", object.clone())];
-    let mut evaluation = Evaluation { variables, output: String::new(), steps: 0, optional_fields };
-    evaluation.run(nodes, &object)?;
+    let mut evaluation =
+        Evaluation { variables, output: String::new(), steps: 0, work_bytes: 0, action: 0, settings };
+    evaluation.run(nodes, &object).map_err(|error| Located { offset: evaluation.action, error })?;
     Ok(evaluation.output)
 }
 
@@ -126,6 +146,7 @@ impl<'a> Evaluation<'a> {
     }
 
     fn value(&mut self, pipeline: &'a Pipeline, dot: &Value<'a>) -> Result<Value<'a>> {
+        self.action = pipeline.offset;
         let mut value = None;
         for command in &pipeline.commands {
             value = Some(self.command(command, dot, value)?);
@@ -154,7 +175,20 @@ impl<'a> Evaluation<'a> {
         }
         values.extend(piped);
         let values: Vec<&Json> = values.iter().map(|value| &**value).collect();
-        functions::call(name, &values).map(Cow::Owned)
+        let result = self.call(name, &values)?;
+        self.count_work(&result)?;
+        Ok(Cow::Owned(result))
+    }
+
+    fn call(&self, name: &str, arguments: &[&Json]) -> Result<Json> {
+        match self.settings.functions.iter().find(|function| function.name == name) {
+            Some(function) => match (function.call)(&functions::texts(arguments)) {
+                Ok(text) => Ok(text.into()),
+                Err(reason) => Err(plain(format!("{name}: {reason}"))),
+            },
+            None => functions::call(name, arguments)
+                .map_err(|error| quoting(format!("{name} cannot use these arguments"), format!("{error:#}"))),
+        }
     }
 
     /// The first argument that is `decisive`, or the last one. The arguments behind it are not evaluated.
@@ -177,11 +211,13 @@ impl<'a> Evaluation<'a> {
     }
 
     fn operand(&mut self, operand: &'a Operand, dot: &Value<'a>) -> Result<Value<'a>> {
-        match operand {
+        let value = match operand {
             Operand::Dot => Ok(dot.clone()),
             Operand::Variable(name) => {
                 let variable = self.variables.iter().rev().find(|(known, _)| *known == name.as_str());
-                variable.map(|(_, value)| value.clone()).with_context(|| format!("${name} is not declared"))
+                variable
+                    .map(|(_, value)| value.clone())
+                    .ok_or_else(|| quoting(UNDECLARED, format!("${name} is not declared")))
             }
             Operand::Literal(value) => Ok(Cow::Borrowed(value)),
             Operand::Function(_) => self.command(std::slice::from_ref(operand), dot, None),
@@ -189,12 +225,14 @@ impl<'a> Evaluation<'a> {
             Operand::Field(object, names) => {
                 let (mut value, mut parent) = (self.operand(object, dot)?, "");
                 for name in names {
-                    value = field(value, parent, name, self.optional_fields)?;
+                    value = field(value, parent, name, self.settings.optional_fields)?;
                     parent = name;
                 }
                 Ok(value)
             }
-        }
+        }?;
+        self.count_work(&value)?;
+        Ok(value)
     }
 
     fn set(&mut self, name: &'a str, value: Value<'a>, declares: bool) -> Result<()> {
@@ -203,23 +241,43 @@ impl<'a> Evaluation<'a> {
             return Ok(());
         }
         let variable = self.variables.iter_mut().rev().find(|(known, _)| *known == name);
-        let (_, present) =
-            variable.with_context(|| format!("${name} is not declared: use := for the first value"))?;
+        let (_, present) = variable.ok_or_else(|| {
+            quoting(UNDECLARED, format!("${name} is not declared: use := for the first value"))
+        })?;
         *present = value;
         Ok(())
     }
 
     fn print(&mut self, text: &str) -> Result<Flow> {
         self.output.push_str(text);
-        ensure!(self.output.len() <= MAX_OUTPUT_BYTES, "the output has more than {MAX_OUTPUT_BYTES} bytes");
+        let limit = self.settings.limits.output_bytes;
+        ensure!(self.output.len() <= limit, plain(format!("the output has more than {limit} bytes")));
         Ok(Flow::Next)
     }
 
     fn count_step(&mut self) -> Result<()> {
         self.steps += 1;
-        ensure!(self.steps <= MAX_STEPS, "the template takes more than {MAX_STEPS} steps");
+        ensure!(self.steps <= MAX_STEPS, plain(format!("the template takes more than {MAX_STEPS} steps")));
         Ok(())
     }
+
+    fn count_work(&mut self, value: &Json) -> Result<()> {
+        let Some(limit) = self.settings.limits.work_bytes else { return Ok(()) };
+        // The search for a variable passes all later ones.
+        self.work_bytes += size_bytes(value) + self.variables.len();
+        ensure!(self.work_bytes <= limit, plain(format!("the template works on more than {limit} bytes")));
+        Ok(())
+    }
+}
+
+/// The fields of objects do not count, since no template can make or enlarge an object.
+fn size_bytes(value: &Json) -> usize {
+    size_of::<Json>()
+        + match value {
+            Json::String(text) => text.len(),
+            Json::Array(items) => items.iter().map(size_bytes).sum(),
+            _ => 0,
+        }
 }
 
 /// The elements of a list with their positions, or the fields of an object with their names.
@@ -238,7 +296,10 @@ fn items(value: Value<'_>) -> Result<Vec<(Value<'_>, Value<'_>)>> {
             fields.into_iter().map(|(name, item)| (key(name), Cow::Owned(item))).collect()
         }
         value if value.is_null() => Vec::new(),
-        value => bail!("range needs a list or an object, not {value}"),
+        value => {
+            let summary = "range needs a list or an object";
+            return Err(quoting(summary, format!("{summary}, not {value}")));
+        }
     })
 }
 
@@ -269,7 +330,10 @@ fn is_map(fields: &Map<String, Json>, parent: &str) -> bool {
 /// it is left out because it is empty.
 fn find_field<'a>(object: &'a Json, parent: &str, name: &str, optional: &[&str]) -> Result<Option<&'a Json>> {
     let Some(fields) = object.as_object() else {
-        ensure!(object.is_null(), "{object} has no field {name:?}");
+        ensure!(
+            object.is_null(),
+            quoting("only objects have fields", format!("{object} has no field {name:?}"))
+        );
         return Ok(None);
     };
     if is_map(fields, parent) {
@@ -279,7 +343,9 @@ fn find_field<'a>(object: &'a Json, parent: &str, name: &str, optional: &[&str])
     let found = fields.get(name).or_else(similar);
     if found.is_none() && !optional.contains(&name) {
         let known: Vec<&str> = fields.keys().take(MAX_LISTED_FIELDS).map(String::as_str).collect();
-        bail!("there is no field {name:?}; there are {}", known.join(", "));
+        let known = known.join(", ");
+        let summary = format!("there is no such field; there are {known}");
+        return Err(quoting(summary, format!("there is no field {name:?}; there are {known}")));
     }
     Ok(found)
 }

@@ -5,13 +5,14 @@ use std::cmp::Ordering;
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
 
+use super::escapes;
 use super::printf::{MAX_SPACES, printf};
 use super::text;
 
 /// The names of all functions. `and` and `or` are part of the evaluation, since they do not evaluate all arguments.
-pub const NAMES: [&str; 23] = [
-    "and", "eq", "ge", "gt", "index", "join", "json", "le", "len", "lower", "lt", "ne", "not", "or", "pad",
-    "print", "printf", "println", "slice", "split", "title", "truncate", "upper",
+pub const NAMES: [&str; 26] = [
+    "and", "eq", "ge", "gt", "html", "index", "join", "js", "json", "le", "len", "lower", "lt", "ne", "not",
+    "or", "pad", "print", "printf", "println", "slice", "split", "title", "truncate", "upper", "urlquery",
 ];
 
 /// Texts double quickly in a loop.
@@ -47,6 +48,9 @@ pub fn call(name: &str, arguments: &[&Value]) -> Result<Value> {
         ("print", values) => print(values).into(),
         ("println", values) => (texts(values).join(" ") + "\n").into(),
         ("printf", [format, values @ ..]) => printf(&text(format), values)?.into(),
+        ("html", values) => escapes::html(&print(values)).into(),
+        ("js", values) => escapes::javascript(&print(values)).into(),
+        ("urlquery", values) => escapes::url_query(&print(values)).into(),
         ("join", [list, separator]) => join(list, &text(separator))?.into(),
         ("split", [value, separator]) => split(&text(value), &text(separator)),
         ("lower", [value]) => text(value).to_lowercase().into(),
@@ -66,7 +70,7 @@ pub fn call(name: &str, arguments: &[&Value]) -> Result<Value> {
     Ok(result)
 }
 
-fn check_length(name: &str, bytes: usize) -> Result<()> {
+pub fn check_length(name: &str, bytes: usize) -> Result<()> {
     ensure!(bytes <= MAX_TEXT_BYTES, "{name}: the text gets too long, more than {MAX_TEXT_BYTES} bytes");
     Ok(())
 }
@@ -153,7 +157,7 @@ fn print(values: &[&Value]) -> String {
     printed
 }
 
-fn texts(values: &[&Value]) -> Vec<String> {
+pub fn texts(values: &[&Value]) -> Vec<String> {
     values.iter().map(|value| text(value)).collect()
 }
 

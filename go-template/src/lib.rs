@@ -1,8 +1,12 @@
-//! The template language of `--format`: that of Go, as far as it is used with Docker's commands.
+//! Go's template language, as far as it is used with Docker: a [`Template`] for `--format`, and [`render_document`] for
+//! secrets and configs.
 //!
 //! `parser` turns the text into nodes, `evaluation` applies them to an object, and `functions` are what they can call.
 //! The nesting, the steps and the output are limited, so that a mistake in a template cannot use up the machine.
 
+mod document;
+mod error;
+mod escapes;
 mod evaluation;
 mod functions;
 mod node;
@@ -12,7 +16,22 @@ mod printf;
 use anyhow::{Context as _, Result};
 use serde_json::Value;
 
+pub use document::{DocumentError, render_document};
+
+use evaluation::{Limits, Settings};
 use node::{Node, Operand, Pipeline};
+
+/// The object of `--format` may be a list of all objects of a swarm.
+const LIMITS: Limits = Limits { output_bytes: 256 << 20, work_bytes: None };
+
+/// A function that the caller adds to the language. It replaces one with the same name.
+pub struct Function<'a> {
+    pub name: &'static str,
+    pub call: &'a Call<'a>,
+}
+
+/// Gets the texts of the arguments. Its error is shown as it is, so it must not quote them.
+pub type Call<'a> = dyn Fn(&[String]) -> Result<String, String> + 'a;
 
 pub struct Template {
     text: String,
@@ -24,7 +43,8 @@ impl Template {
     /// Parses a template. As in Docker, `\t` and `\n` stand for a tab and a newline.
     pub fn parse(text: &str) -> Result<Self> {
         let text = text.replace("\\t", "\t").replace("\\n", "\n");
-        let nodes = parser::parse(&text).with_context(|| format!("--format {text:?}"))?;
+        let nodes = parser::parse(&text, &[]).map_err(|located| located.error);
+        let nodes = nodes.with_context(|| format!("--format {text:?}"))?;
         Ok(Self { text, nodes, optional_fields: &[] })
     }
 
@@ -40,8 +60,9 @@ impl Template {
     }
 
     pub fn render(&self, object: &Value) -> Result<String> {
-        evaluation::render(&self.nodes, object, self.optional_fields)
-            .with_context(|| format!("--format {:?}", self.text))
+        let settings = Settings { optional_fields: self.optional_fields, functions: &[], limits: LIMITS };
+        let rendered = evaluation::render(&self.nodes, object, settings);
+        rendered.map_err(|located| located.error).with_context(|| format!("--format {:?}", self.text))
     }
 
     /// Renders the template with the titles of fields instead of their values.
@@ -133,6 +154,10 @@ mod tests {
             ("a {{- /* trimmed */ -}} b {{- \" c\" }}", "ab c"),
             ("{{range .Env}}{{println .}}{{end}}", "A=1\nB=2\n"),
             ("{{json .Labels}} {{.Env}}", r#"{"a.b":"1","tier":"front"} ["A=1","B=2"]"#),
+            (
+                r#"{{html "<a>&'"}} {{js "a='b'"}} {{urlquery "a b/" 1}}"#,
+                r"&lt;a&gt;&amp;&#39; a\u003D\'b\' a+b%2F1",
+            ),
             ("{{.id}}{{.Id2}}", "abcdef0123456789"),
             (r"{{.Name}}\t{{.Replicas}}\n", "web\t3\n"),
         ] {

@@ -24,6 +24,8 @@ pub struct Block {
 
 #[derive(Debug)]
 pub struct Pipeline {
+    /// The place in the text at which its action begins.
+    pub offset: usize,
     /// The names of the variables that get the value, without `$`.
     pub variables: Vec<String>,
     /// True if the variables are new.

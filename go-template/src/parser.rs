@@ -1,21 +1,27 @@
 //! Parses templates.
 
-use anyhow::{Context as _, Result, bail, ensure};
+use std::str::Chars;
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use serde_json::Value;
 
+use super::error::{Located, plain, quoting};
 use super::functions;
 use super::node::{Block, Node, Operand, Pipeline};
 
 /// Evaluation recurses as deep as blocks and parentheses are nested.
 const MAX_DEPTH: usize = 100;
 
-pub fn parse(text: &str) -> Result<Vec<Node>> {
-    let mut parser = Parser { rest: text, depth: 0, loops: 0 };
-    match parser.nodes()? {
-        (nodes, End::OfText) => Ok(nodes),
-        (_, End::OfBlock) => bail!("{{{{end}}}} belongs to no block"),
-        (_, End::AtElse) => bail!("{{{{else}}}} belongs to no block"),
-    }
+/// `added` are the names of the functions that the caller adds.
+pub fn parse(text: &str, added: &[&str]) -> Result<Vec<Node>, Located> {
+    let mut parser = Parser { added, length: text.len(), rest: text, action: 0, depth: 0, loops: 0 };
+    let error = match parser.nodes() {
+        Ok((nodes, End::OfText)) => return Ok(nodes),
+        Ok((_, End::OfBlock)) => anyhow!("{{{{end}}}} belongs to no block"),
+        Ok((_, End::AtElse)) => anyhow!("{{{{else}}}} belongs to no block"),
+        Err(error) => error,
+    };
+    Err(Located { offset: parser.action, error })
 }
 
 /// The place where a sequence of nodes ends.
@@ -28,8 +34,13 @@ enum End {
 }
 
 struct Parser<'t> {
+    added: &'t [&'t str],
+    /// The length of the whole text.
+    length: usize,
     /// The text that is not parsed yet.
     rest: &'t str,
+    /// The offset of the present action.
+    action: usize,
     depth: usize,
     /// The number of `range` blocks around the present place.
     loops: usize,
@@ -49,6 +60,7 @@ impl<'t> Parser<'t> {
                 self.rest = "";
                 return Ok((nodes, End::OfText));
             };
+            self.action = self.length - self.rest.len() + text.len();
             let trimmed = action.strip_prefix('-').filter(|action| action.starts_with(char::is_whitespace));
             add_text(&mut nodes, if trimmed.is_some() { text.trim_end() } else { text });
             self.rest = trimmed.unwrap_or(action).trim_start();
@@ -80,12 +92,12 @@ impl<'t> Parser<'t> {
                 self.block(word)
             }
             "break" | "continue" => {
-                ensure!(self.loops > 0, "{{{{{word}}}}} is in no {{{{range}}}}");
+                ensure!(self.loops > 0, plain(format!("{{{{{word}}}}} is in no {{{{range}}}}")));
                 self.skip(word);
                 self.close()?;
                 Ok(if word == "break" { Node::Break } else { Node::Continue })
             }
-            "define" | "template" | "block" => bail!("{{{{{word}}}}} is not supported"),
+            "define" | "template" | "block" => Err(plain(format!("{{{{{word}}}}} is not supported"))),
             _ => {
                 let pipeline = self.pipeline(1)?;
                 self.close()?;
@@ -105,7 +117,10 @@ impl<'t> Parser<'t> {
         let otherwise = match end {
             End::OfBlock => Vec::new(),
             End::AtElse => self.otherwise()?,
-            End::OfText => bail!("{{{{{keyword}}}}} has no {{{{end}}}}"),
+            End::OfText => {
+                self.action = pipeline.offset;
+                return Err(plain(format!("{{{{{keyword}}}}} has no {{{{end}}}}")));
+            }
         };
         self.depth -= 1;
         let block = Block { pipeline, body, otherwise };
@@ -140,7 +155,7 @@ impl<'t> Parser<'t> {
             self.rest = rest;
             commands.push(self.command()?);
         }
-        Ok(Pipeline { variables, declares, commands })
+        Ok(Pipeline { offset: self.action, variables, declares, commands })
     }
 
     /// Parses `$name :=`, `$name =` or `$key, $value :=`, if the pipeline begins so.
@@ -233,23 +248,26 @@ impl<'t> Parser<'t> {
         match word {
             "true" | "false" => Ok(Operand::Literal((word == "true").into())),
             "nil" => Ok(Operand::Literal(Value::Null)),
-            _ if functions::NAMES.contains(&word) => Ok(Operand::Function(word.to_owned())),
-            _ => bail!("there is no function {word}: for a field, write .{word}"),
+            _ if functions::NAMES.contains(&word) || self.added.contains(&word) => {
+                Ok(Operand::Function(word.to_owned()))
+            }
+            _ => Err(quoting(
+                "there is no such function",
+                format!("there is no function {word}: for a field, write .{word}"),
+            )),
         }
     }
 
     fn string(&mut self, quote: char) -> Result<String> {
-        let text = &self.rest[1..];
         let mut value = String::new();
-        let mut chars = text.char_indices();
-        while let Some((at, c)) = chars.next() {
+        let mut chars = self.rest[1..].chars();
+        while let Some(c) = chars.next() {
             match c {
                 _ if c == quote => {
-                    self.rest = &text[at + 1..];
+                    self.rest = chars.as_str();
                     return Ok(value);
                 }
-                // The template's `\t` and `\n` are replaced already.
-                '\\' if quote == '"' => value.extend(chars.next().map(|(_, escaped)| escaped)),
+                '\\' if quote == '"' => value.push(escaped(&mut chars)?),
                 _ => value.push(c),
             }
         }
@@ -279,7 +297,10 @@ impl<'t> Parser<'t> {
 
     fn enter(&mut self) -> Result<()> {
         self.depth += 1;
-        ensure!(self.depth <= MAX_DEPTH, "blocks and parentheses are nested more than {MAX_DEPTH} times");
+        ensure!(
+            self.depth <= MAX_DEPTH,
+            plain(format!("blocks and parentheses are nested more than {MAX_DEPTH} times"))
+        );
         Ok(())
     }
 
@@ -295,6 +316,23 @@ impl<'t> Parser<'t> {
     fn start_of_rest(&self) -> String {
         self.rest.chars().take(10).collect()
     }
+}
+
+/// Reads what follows a backslash in a string. A character that has no meaning there stands for itself.
+fn escaped(chars: &mut Chars<'_>) -> Result<char> {
+    let digits = match chars.next().context("a string is not closed")? {
+        'n' => return Ok('\n'),
+        'r' => return Ok('\r'),
+        't' => return Ok('\t'),
+        'x' => 2,
+        'u' => 4,
+        'U' => 8,
+        other => return Ok(other),
+    };
+    let code = (0..digits).try_fold(0, |code, _| Some(code << 4 | chars.next()?.to_digit(16)?));
+    // In Go, `\x` stands for a byte, which is a character only in ASCII.
+    let character = code.and_then(char::from_u32).filter(|c| digits > 2 || c.is_ascii());
+    character.context("an escape in a string is no character")
 }
 
 /// The letters and digits with which `text` begins.

@@ -3,6 +3,7 @@
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
 
+use super::functions::check_length;
 use super::text;
 
 /// The most spaces that `pad` and `printf` add.
@@ -22,6 +23,7 @@ pub fn printf(format: &str, values: &[&Value]) -> Result<String> {
         }
         let value = values.next().with_context(|| format!("printf {format:?}: a value is missing"))?;
         printed += &placeholder.fill(value)?;
+        check_length("printf", printed.len())?;
     }
     ensure!(values.next().is_none(), "printf {format:?}: there are more values than places for them");
     Ok(printed + rest)
