@@ -66,12 +66,18 @@ fn settings(container: &mut wire::ContainerSpec) -> impl Iterator<Item = (String
         (format!("env[{variable}]"), entry)
     });
     let mounts = mounts.iter_mut().enumerate().flat_map(|(i, mount)| {
-        [
-            (format!("mounts[{i}].source"), &mut mount.source),
-            (format!("mounts[{i}].target"), &mut mount.target),
-        ]
+        let paths = [("source".to_owned(), &mut mount.source), ("target".to_owned(), &mut mount.target)];
+        let settings = paths.into_iter().chain(mount.volume_options.iter_mut().flat_map(volume_settings));
+        settings.map(move |(field, text)| (format!("mounts[{i}].{field}"), text))
     });
     std::iter::once(("hostname".to_owned(), hostname)).chain(env).chain(mounts)
+}
+
+fn volume_settings(volume: &mut wire::mount::VolumeOptions) -> impl Iterator<Item = (String, &mut String)> {
+    let labels =
+        volume.labels.iter_mut().map(|(name, text)| (format!("volume_options.labels[{name}]"), text));
+    let options = volume.driver_config.iter_mut().flat_map(|driver| &mut driver.options);
+    labels.chain(options.map(|(name, text)| (format!("volume_options.driver_config.options[{name}]"), text)))
 }
 
 /// Returns `text` with an `x` for each placeholder, or an error if one is unknown.
@@ -103,6 +109,11 @@ impl Context<'_> {
             *text = self.expand(&field, text)?;
         }
         Ok(container)
+    }
+
+    /// Each placeholder with its value, except for the labels of the service.
+    pub fn fields(&self) -> impl Iterator<Item = (&'static str, String)> {
+        FIELDS.into_iter().filter_map(|field| Some((field, self.value(field)?)))
     }
 
     fn value(&self, placeholder: &str) -> Option<String> {
@@ -229,9 +240,7 @@ mod tests {
         ] {
             assert_eq!(context.expand("env", text).unwrap(), value, "{text}");
         }
-        for field in FIELDS {
-            assert!(context.value(field).is_some(), "{field}");
-        }
+        assert_eq!(context.fields().count(), FIELDS.len());
         assert_eq!(outline("env", "a-{{.Task.Slot}}.{{.Service.Labels.b}}").unwrap(), "a-x.x");
         for text in
             ["{{.Task.Slot", "{{if .Task}}x{{end}}", "{{.Nope}}", r#"{{"}}"#, r#"{{"a"b"}}"#, r#"{{"\n"}}"#]
@@ -252,6 +261,14 @@ mod tests {
             mounts: vec![wire::Mount {
                 source: format!("/a/{slot}"),
                 target: format!("/b/{slot}"),
+                volume_options: Some(wire::mount::VolumeOptions {
+                    labels: [("slot".into(), slot.into())].into(),
+                    driver_config: Some(wire::Driver {
+                        name: String::new(),
+                        options: [("device".into(), format!(":/c/{slot}"))].into(),
+                    }),
+                    ..Default::default()
+                }),
                 ..Default::default()
             }],
             ..Default::default()
@@ -262,7 +279,9 @@ mod tests {
         let unknown = container("{{ .Extension }}");
         let errors = errors(&unknown);
         let fields: Vec<&str> = errors.iter().map(Error::field).collect();
-        assert_eq!(fields, ["hostname", "env[F]", "mounts[0].source", "mounts[0].target"]);
+        assert_eq!(fields[..4], ["hostname", "env[F]", "mounts[0].source", "mounts[0].target"]);
+        let of_volume = ["labels[slot]", "driver_config.options[device]"];
+        assert_eq!(fields[4..], of_volume.map(|field| format!("mounts[0].volume_options.{field}")));
         assert_eq!(context.expand_container(&unknown).as_ref(), Err(&errors[0]));
         let message = errors[1].to_string();
         assert!(message.starts_with("env[F]: placeholder {{ .Extension }} is not known"), "{message}");
