@@ -27,6 +27,8 @@ pub struct NetworkConfig {
     /// Servers for names that the task's networks do not know; if empty, the node's own servers are used.
     pub nameservers: Vec<IpAddr>,
     pub resolver: Dns,
+    /// The sandbox of a task has only its loopback device: no route to the outside, and no name server.
+    pub loopback_only: bool,
     /// The sandbox of a user has this instead of the swarm's ports and gateway.
     pub local: Option<LocalSandbox>,
     /// The interfaces of a task for those `attachments` that are no overlays. [`Networks`](crate::network::Networks) adds them.
@@ -94,12 +96,15 @@ impl NetworkConfig {
     }
 
     pub fn has_resolver(&self) -> bool {
-        self.local.as_ref().is_none_or(|local| local.has_resolver)
+        !self.loopback_only && self.local.as_ref().is_none_or(|local| local.has_resolver)
     }
 
     /// Returns whether the task may reach addresses outside its networks: every task may, except one that has internal
-    /// networks only.
+    /// networks or the loopback device only.
     pub fn has_outbound_access(&self) -> bool {
+        if self.loopback_only {
+            return false;
+        }
         if self.local.is_some() {
             return self.local_attachments().any(|attachment| !attachment.network.internal);
         }
