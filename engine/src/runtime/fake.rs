@@ -13,7 +13,7 @@ use super::{
     ContainerConfig, ContainerState, Error, Exit, HealthCheck, HealthSettings, ImageSummary, OnExit, Probed,
     PullPhase, PullProgress, RegistryAuth, ResolvedImage, Runtime, Signal, Started, Status,
 };
-use crate::logs::{LogQuery, LogStream};
+use crate::logs::{LogLine, LogQuery, LogStream};
 
 /// A method of [`Runtime`] that can be made to fail or to hang.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,6 +57,7 @@ struct Records {
     images: Vec<ImageSummary>,
     /// The results of health checks, by container. Other health checks succeed.
     health: BTreeMap<String, Probed>,
+    logs: BTreeMap<String, Vec<LogLine>>,
     next_pid: u32,
 }
 
@@ -85,6 +86,11 @@ impl Fake {
     pub fn set_health(&self, id: &str, exit_code: u32, output: &str) {
         let probed = Probed { exit_code: Some(exit_code), output: output.to_owned() };
         self.lock().health.insert(id.to_owned(), probed);
+    }
+
+    /// Sets the output of a container. Of a query, only `until` has an effect.
+    pub fn set_logs(&self, id: &str, lines: Vec<LogLine>) {
+        self.lock().logs.insert(id.to_owned(), lines);
     }
 
     /// Ends a running container.
@@ -347,8 +353,10 @@ impl Runtime for Fake {
         Ok(())
     }
 
-    fn logs(&self, _id: &str, _query: LogQuery) -> LogStream {
-        futures_util::stream::empty().boxed()
+    fn logs(&self, id: &str, query: LogQuery) -> LogStream {
+        let mut lines = self.lock().logs.get(id).cloned().unwrap_or_default();
+        lines.retain(|line| query.until.is_none_or(|until| line.time <= until));
+        futures_util::stream::iter(lines).map(Ok).boxed()
     }
 
     async fn remove_logs(&self, _id: &str) -> Result<(), Error> {
