@@ -5,7 +5,8 @@
 //! transaction, and a change is on disk once [`Database::write`] has returned without an error. What could not be
 //! written, since the disk was full for example, is written as soon as that is possible again.
 //!
-//! Invariant: neither registry credentials nor encryption keys are written; managers send them again after a restart.
+//! Invariant: no secret, config, registry credential, option of a volume or encryption key is written; managers send them
+//! again after a restart.
 
 mod unwritten;
 

@@ -24,13 +24,11 @@ use parking_lot::Mutex;
 use proto::model::{NetworkId, TaskId};
 use proto::network::question::Kind;
 use proto::network::questions_client::QuestionsClient;
-use proto::network::{self as wire, Answer, AnswerRequest, Question, QuestionsRequest, answer};
+use proto::network::{self as wire, Answer, AnswerRequest, Question, answer};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
-use tonic::Code;
 use tonic::transport::Channel;
-
-use crate::manager_call::{Error, next_message};
 
 /// A trace asks about up to 16 tasks of a service at the same time. Further questions wait.
 const MAX_QUESTIONS: usize = 16;
@@ -47,24 +45,17 @@ type Captures = Arc<Mutex<BTreeMap<u16, (Instant, Capture)>>>;
 /// Answers the questions of a session until it ends.
 pub(crate) async fn serve(
     networks: &Networks,
+    mut questions: mpsc::Receiver<Question>,
     channel: Channel,
     session_id: &str,
-) -> Result<Infallible, Error> {
-    const CALL: &str = "Questions.Watch";
-    let mut client = QuestionsClient::new(channel);
-    let request = QuestionsRequest { session_id: session_id.to_owned() };
-    let mut questions = match client.watch(request).await {
-        Ok(questions) => questions.into_inner(),
-        // Managers of other implementations do not have this call.
-        Err(status) if status.code() == Code::Unimplemented => return pending().await,
-        Err(status) => return Err(Error::failed(CALL, status)),
-    };
+) -> Infallible {
+    let client = QuestionsClient::new(channel);
     let (mut answers, captures) = (JoinSet::new(), Captures::default());
     loop {
         tokio::select! {
-            question = next_message(CALL, &mut questions), if answers.len() < MAX_QUESTIONS => {
+            Some(question) = questions.recv(), if answers.len() < MAX_QUESTIONS => {
                 let responder = Responder { networks: networks.clone(), captures: captures.clone() };
-                answers.spawn(respond(responder, client.clone(), session_id.to_owned(), question?));
+                answers.spawn(respond(responder, client.clone(), session_id.to_owned(), question));
             }
             Some(_) = answers.join_next() => {}
             () = close_expired(&captures) => {}

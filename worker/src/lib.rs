@@ -4,6 +4,7 @@
 //! over a restart of this process; the next manager gets their statuses.
 
 mod agent;
+mod connections;
 mod database;
 pub mod description;
 mod diagnosis;
@@ -15,6 +16,7 @@ mod task;
 pub mod task_network;
 mod task_statuses;
 mod tunnel_address;
+mod tunnels;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -43,6 +45,7 @@ use log_publisher::LogPublisher;
 use task::{Instruction, LocalTasks, RunnerContext, Supervisor};
 use task_statuses::TaskStatuses;
 use tunnel_address::TunnelAddressMonitor;
+use tunnels::Tunnels;
 
 const OWNER: Owner = Owner::SwarmTask;
 /// Instructions that may wait for the supervisor of tasks.
@@ -114,7 +117,7 @@ pub struct Worker {
     database: Database,
     instructions: mpsc::Sender<Instruction>,
     tracker: TaskTracker,
-    /// Ends only the session.
+    /// Ends only the session and the tunnels.
     stop_agent: CancellationToken,
     /// Ends everything.
     stop: CancellationToken,
@@ -170,6 +173,7 @@ impl Worker {
             draining: self.draining.clone(),
             statuses: self.statuses.clone(),
             database: self.database.clone(),
+            data: Default::default(),
             node,
             starts: Arc::new(Semaphore::new(config.parallel_starts.max(1))),
         }
@@ -200,6 +204,11 @@ impl Worker {
             networks: self.networks.clone(),
             draining: self.draining.clone(),
             logs,
+            tunnels: Tunnels::new(
+                config.tunnel_socket.clone(),
+                self.tracker.clone(),
+                self.stop_agent.clone(),
+            ),
             tls: config.tls.clone(),
             database: self.database.clone(),
             route_reports: Default::default(),

@@ -6,28 +6,32 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
+use std::future::pending;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use engine::Containers;
 use engine::logs::{LogLine, LogQuery, LogSource};
-use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
+use futures_util::{FutureExt, StreamExt};
 use proto::log_order::{MAX_LINES, Merged};
 use proto::model::{NodeId, ServiceId, TaskId};
 use proto::wire::log_broker_client::LogBrokerClient;
 use proto::wire::{
-    ListenSubscriptionsRequest, LogContext, LogMessage, LogSelector, LogStream, LogSubscriptionOptions,
-    PublishLogsMessage, SubscriptionMessage,
+    LogContext, LogMessage, LogSelector, LogStream, LogSubscriptionOptions, PublishLogsMessage,
+    SubscriptionMessage,
 };
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
+use tonic::Status;
 use tonic::transport::Channel;
 
-use crate::manager_call::{Error, next_message};
+use crate::connections::Connections;
 use crate::task::LocalTasks;
 
 /// Each client that reads logs has a subscription. The limit bounds the memory for lines that wait to be sent.
@@ -37,7 +41,13 @@ const MAX_SUBSCRIPTIONS: usize = 64;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 const FOLLOW_IDLE_TIMEOUT: Duration = Duration::from_millis(150);
 /// Messages that wait to be sent to the manager.
-const MAX_MESSAGES: usize = 8;
+const MAX_MESSAGES: usize = 4;
+/// A message is full at this size. The last lines that are added may take it to 2 MiB, and managers accept 4 MiB.
+const BATCH_BYTES: usize = 128 << 10;
+/// The encoded ids and time of a line.
+const LINE_OVERHEAD_BYTES: usize = 100;
+/// The time for the manager to end the call of a closed subscription. Then its connection is given up.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Serves the log subscriptions of sessions.
 #[derive(Clone)]
@@ -50,66 +60,77 @@ pub(crate) struct LogPublisher {
 type Lines = Merged<BoxStream<'static, Vec<LogMessage>>>;
 
 impl LogPublisher {
-    /// Serves until the manager ends the stream of subscriptions. All subscriptions end with it.
-    pub async fn serve(&self, channel: Channel) -> Result<Infallible, Error> {
-        const CALL: &str = "ListenSubscriptions";
-        let mut broker = LogBrokerClient::new(channel);
-        let listening = broker.listen_subscriptions(ListenSubscriptionsRequest {}).await;
-        let mut stream = listening.map_err(|status| Error::failed(CALL, status))?.into_inner();
+    /// Serves the subscriptions of a session, whose connection is `session`. They all end when the future is dropped.
+    pub async fn serve(
+        &self,
+        mut subscriptions: mpsc::Receiver<SubscriptionMessage>,
+        session: Channel,
+        connections: &Connections,
+    ) -> Infallible {
         let mut running = JoinSet::new();
         let mut open: BTreeMap<String, CancellationToken> = BTreeMap::new();
         loop {
-            tokio::select! {
-                message = next_message(CALL, &mut stream) => {
-                    self.handle(message?, &broker, &mut running, &mut open);
-                }
+            let subscription = tokio::select! {
+                Some(subscription) = subscriptions.recv() => subscription,
                 Some(ended) = running.join_next() => {
                     if let Ok(id) = ended {
                         open.remove(&id);
                     }
+                    continue;
                 }
+                else => return pending().await,
+            };
+            let (id, session) = (subscription.id.clone(), session.clone());
+            if subscription.close {
+                if let Some(close) = open.remove(&id) {
+                    close.cancel();
+                }
+            } else if open.contains_key(&id) {
+                continue;
+            } else if open.len() >= MAX_SUBSCRIPTIONS {
+                tracing::warn!(
+                    subscription = id,
+                    "too many log subscriptions at once: this one gets no output"
+                );
+                running.spawn(report_gap(id, session));
+            } else {
+                let close = CancellationToken::new();
+                open.insert(id.clone(), close.clone());
+                let (publisher, connections) = (self.clone(), connections.clone());
+                running.spawn(async move {
+                    match publisher.publish(subscription, &connections, &close).await {
+                        Err(status) if !close.is_cancelled() => {
+                            tracing::debug!(reason = status.message(), "a log subscription ended early");
+                            report_gap(id, session).await
+                        }
+                        _ => id,
+                    }
+                });
             }
         }
     }
 
-    fn handle(
+    async fn publish(
         &self,
-        message: SubscriptionMessage,
-        broker: &LogBrokerClient<Channel>,
-        running: &mut JoinSet<String>,
-        open: &mut BTreeMap<String, CancellationToken>,
-    ) {
-        let id = message.id.clone();
-        if message.close {
-            if let Some(close) = open.remove(&id) {
-                close.cancel();
-            }
-        } else if open.len() >= MAX_SUBSCRIPTIONS {
-            tracing::warn!(subscription = id, "too many log subscriptions at once: this one gets no output");
-            // The client waits for the output, and learns that it is missing.
-            let (mut broker, nothing) = (broker.clone(), publication(id.clone(), Vec::new(), false));
-            running.spawn(async move {
-                let _ = broker.publish_logs(futures_util::stream::iter([nothing])).await;
-                id
-            });
-        } else if !open.contains_key(&id) {
-            let close = CancellationToken::new();
-            open.insert(id.clone(), close.clone());
-            let (publisher, broker) = (self.clone(), broker.clone());
-            running.spawn(async move {
-                close.run_until_cancelled(publisher.publish(message, broker)).await;
-                id
-            });
-        }
-    }
-
-    async fn publish(&self, subscription: SubscriptionMessage, mut broker: LogBrokerClient<Channel>) {
+        subscription: SubscriptionMessage,
+        connections: &Connections,
+        close: &CancellationToken,
+    ) -> Result<(), Status> {
+        let connection = connections.take();
+        let mut broker = LogBrokerClient::new(connection.clone());
         let (sender, messages) = mpsc::channel(MAX_MESSAGES);
-        let reading = self.read(subscription, sender);
+        let reading = close.run_until_cancelled(self.read(subscription, sender));
         let sending = broker.publish_logs(ReceiverStream::new(messages));
-        let ((), sent) = tokio::join!(reading, sending);
-        if let Err(status) = sent {
-            tracing::debug!(reason = status.message(), "a log subscription ended early");
+        let closing = async {
+            close.cancelled().await;
+            sleep(CLOSE_TIMEOUT).await;
+        };
+        tokio::select! {
+            (_, sent) = async { tokio::join!(reading, sending) } => {
+                connections.give_back(connection);
+                sent.map(drop)
+            }
+            () = closing => Ok(()),
         }
     }
 
@@ -120,28 +141,34 @@ impl LogPublisher {
         let mut joined = BTreeSet::new();
         let mut lines = Lines::new(if options.follow { FOLLOW_IDLE_TIMEOUT } else { IDLE_TIMEOUT });
         let is_complete = Arc::new(AtomicBool::new(true));
-        loop {
-            let tasks = local_tasks.borrow_and_update().clone();
+        let mut add_tasks = |lines: &mut Lines, tasks: &LocalTasks| {
             for (task, service) in tasks {
-                if selects(&selector, &self.node, &task, &service) && joined.insert(task.clone()) {
-                    lines.push(self.lines(&task, service, &options, is_complete.clone()));
+                if selects(&selector, &self.node, task, service) && joined.insert(task.clone()) {
+                    lines.push(self.lines(task, service.clone(), &options, is_complete.clone()));
                 }
             }
+        };
+        add_tasks(&mut lines, &local_tasks.borrow_and_update());
+        let (mut is_following, mut end) = (options.follow, pin!(until(query(&options).until)));
+        loop {
             tokio::select! {
-                Some(messages) = lines.next() => {
+                Some(first) = lines.next() => {
+                    let messages = fill_batch(first, &mut lines);
                     if sender.send(publication(subscription.id.clone(), messages, false)).await.is_err() {
                         return;
                     }
                 }
-                Ok(()) = local_tasks.changed(), if options.follow => {}
-                () = sender.closed(), if options.follow => return,
+                Ok(()) = local_tasks.changed(), if is_following => {
+                    add_tasks(&mut lines, &local_tasks.borrow_and_update());
+                }
+                () = &mut end, if is_following => is_following = false,
+                () = sender.closed(), if is_following => return,
                 else => break,
             }
         }
-        // A follower ends here only because this node is stopping.
-        let is_complete = !options.follow && is_complete.load(Ordering::Relaxed);
         // The client may be gone.
-        let _ = sender.send(publication(subscription.id, Vec::new(), is_complete)).await;
+        let _ =
+            sender.send(publication(subscription.id, Vec::new(), is_complete.load(Ordering::Relaxed))).await;
     }
 
     /// The output of a task. `is_complete` becomes false if some of it cannot be read.
@@ -167,6 +194,35 @@ impl LogPublisher {
             std::future::ready(line.ok().map(|line| message(&context, line)))
         });
         messages.ready_chunks(MAX_LINES).boxed()
+    }
+}
+
+/// Tells the client, which waits for the output, that it is missing. Returns the id of the subscription.
+async fn report_gap(id: String, session: Channel) -> String {
+    let nothing = publication(id.clone(), Vec::new(), false);
+    let _ = LogBrokerClient::new(session).publish_logs(futures_util::stream::iter([nothing])).await;
+    id
+}
+
+/// Adds the lines that are there without waiting, since each message costs the node and the manager some wake-ups.
+fn fill_batch(mut batch: Vec<LogMessage>, lines: &mut Lines) -> Vec<LogMessage> {
+    let bytes =
+        |lines: &[LogMessage]| lines.iter().map(|line| line.data.len() + LINE_OVERHEAD_BYTES).sum::<usize>();
+    let mut total = bytes(&batch);
+    while total < BATCH_BYTES
+        && let Some(Some(more)) = lines.next().now_or_never()
+    {
+        total += bytes(&more);
+        batch.extend(more);
+    }
+    batch
+}
+
+/// Resolves at `time`; never if there is none.
+async fn until(time: Option<SystemTime>) {
+    match time {
+        Some(time) => sleep(time.duration_since(SystemTime::now()).unwrap_or_default()).await,
+        None => pending().await,
     }
 }
 
@@ -202,7 +258,7 @@ fn query(options: &LogSubscriptionOptions) -> LogQuery {
     LogQuery {
         tail: (options.tail < 0).then(|| options.tail.unsigned_abs() - 1),
         since: options.since.and_then(|since| since.try_into().ok()),
-        until: None,
+        until: options.until.and_then(|until| until.try_into().ok()),
         follow: options.follow,
         stdout: wants(LogStream::Stdout),
         stderr: wants(LogStream::Stderr),

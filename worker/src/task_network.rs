@@ -12,10 +12,18 @@ use engine::runtime::Dns;
 use ipnet::IpNet;
 use netdriver::{HostPort, SandboxKey};
 use proto::convert::{Error, Within};
-use proto::model::{PortConfig, TaskId};
+use proto::model::{NetworkMode, PortConfig, TaskId};
 use proto::wire;
 
 pub fn from_task(task: &wire::Task) -> Result<NetworkConfig, Error> {
+    let names =
+        NetworkConfig { nameservers: nameservers(task)?, resolver: resolver(task), ..Default::default() };
+    match mode(task) {
+        NetworkMode::Attached => {}
+        // The task binds its ports on the node itself, so they need no rules.
+        NetworkMode::Host => return Ok(names),
+        NetworkMode::None => return Ok(NetworkConfig { loopback_only: true, ..names }),
+    }
     let numbered = task.networks.iter().enumerate();
     let attachments = numbered.map(|(i, wire)| attachment(wire).within(&format!("networks[{i}]")));
     let mut attachments = attachments.collect::<Result<Vec<_>, _>>()?;
@@ -24,15 +32,12 @@ pub fn from_task(task: &wire::Task) -> Result<NetworkConfig, Error> {
         return Err(Error::invalid("networks", &repeated.network.id, "each network once"));
     }
     let ingress = attachments.extract_if(.., |attachment| attachment.network.ingress).last();
-    let (nameservers, host_ports) = (nameservers(task)?, host_ports(task)?);
-    Ok(NetworkConfig {
-        attachments,
-        ingress,
-        host_ports,
-        nameservers,
-        resolver: resolver(task),
-        ..Default::default()
-    })
+    Ok(NetworkConfig { attachments, ingress, host_ports: host_ports(task)?, ..names })
+}
+
+fn mode(task: &wire::Task) -> NetworkMode {
+    let first = task.spec.as_ref().and_then(|spec| spec.networks.first());
+    first.map(|network| NetworkMode::of_network(&network.target)).unwrap_or_default()
 }
 
 fn attachment(wire: &wire::NetworkAttachment) -> Result<Attachment, Error> {

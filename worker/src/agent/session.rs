@@ -1,7 +1,7 @@
 //! One session with one manager, from registration to the first failure.
 //!
 //! A session consists of several calls that start and end together: the session stream, heartbeats, assignments, task
-//! statuses, the network directory, the attachments of containers, log subscriptions and questions for traces. If one
+//! statuses, the network directory, the attachments of containers, and the requests of the manager. If one
 //! fails, all end, and the next session sends everything again. Tasks are not affected.
 
 mod assignments;
@@ -9,6 +9,7 @@ mod containers;
 mod directory;
 mod drain_requests;
 mod registered_routes;
+mod requests;
 mod status_reporter;
 
 use std::convert::Infallible;
@@ -28,13 +29,13 @@ use tonic::{Code, Streaming};
 
 use crate::database::{Change, Database};
 use crate::description::{NodeInfo, with_routes};
-use crate::diagnosis;
 use crate::draining::DrainingTasks;
 use crate::log_publisher::LogPublisher;
 use crate::manager_call::{self, next_message};
 use crate::task::Instruction;
 use crate::task_statuses::TaskStatuses;
 use crate::tunnel_address::{self, TunnelAddressMonitor};
+use crate::tunnels::Tunnels;
 use assignments::AssignmentStream;
 use containers::SessionManager;
 use registered_routes::{RegisteredRoutes, RouteReports};
@@ -46,7 +47,7 @@ const HEARTBEAT_PERIOD: Duration = Duration::from_secs(1);
 /// Bounds of the timeout of a heartbeat. Between them it is the time between two heartbeats, so that the node leaves a
 /// silent manager before the other managers consider the node down, but not one that is only busy.
 const HEARTBEAT_TIMEOUT: (Duration, Duration) = (Duration::from_millis(2500), Duration::from_secs(10));
-/// A set of assignments, or the directory of a network, may be larger than tonic's default of 4 MiB.
+/// The complete set of a node's tasks, or the directory of a network, may be larger than tonic's default of 4 MiB.
 const MESSAGE_BYTES: usize = 64 << 20;
 
 #[derive(Debug, thiserror::Error)]
@@ -119,6 +120,7 @@ pub(crate) struct SessionContext {
     pub networks: Networks,
     pub draining: DrainingTasks,
     pub logs: LogPublisher,
+    pub tunnels: Tunnels,
     pub tls: watch::Receiver<TlsInfo>,
     pub database: Database,
     pub route_reports: RouteReports,
@@ -213,8 +215,7 @@ impl<'a> Session<'a> {
         let drains = async { Ok(drain_requests::serve(&context.draining, channel.clone(), &id).await) };
         let manager_of_claims = Arc::new(SessionManager::new(channel.clone(), &id));
         let claims = async { Ok(networks.claims().serve(manager_of_claims, containers.subscribe()).await) };
-        let questions = diagnosis::serve(networks, channel.clone(), &id).err_into();
-        let logs = context.logs.serve(channel.clone()).err_into();
+        let requests = Box::pin(requests::serve(context, &manager, channel.clone(), &id)).err_into();
         let address_change = context.tunnel_address.until_changed(&manager, tunnel_address).err_into();
         let renewal = async {
             if tls.changed().await.is_err() {
@@ -225,8 +226,7 @@ impl<'a> Session<'a> {
         };
         let network =
             async { tokio::try_join!(directory, confirmations, keys, ports, drains, claims, address_change) };
-        let others =
-            async { tokio::try_join!(questions, logs, renewal, routes.until_new(&context.route_reports)) };
+        let others = async { tokio::try_join!(requests, renewal, routes.until_new(&context.route_reports)) };
         tokio::try_join!(messages, heartbeats, assignments, statuses, network, others)
             .map(|(never, ..)| never)
     }

@@ -81,6 +81,9 @@ fn without_credentials(mut task: wire::Task) -> wire::Task {
     let runtime = task.spec.as_mut().and_then(|spec| spec.runtime.as_mut());
     if let Some(wire::task_spec::Runtime::Container(container)) = runtime {
         container.pull_options = None;
+        // Only the creation of the container needs the options of volumes, which have the passwords of file servers.
+        let volumes = container.mounts.iter_mut().filter_map(|mount| mount.volume_options.as_mut());
+        volumes.for_each(|volume| volume.driver_config = None);
     }
     task
 }

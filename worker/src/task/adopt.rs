@@ -1,7 +1,7 @@
 //! Decides after a restart how the saved tasks of this node go on, given the containers that exist.
 //!
 //! Pure. Tasks that run go on without a manager. Tasks that were never started wait until a manager confirms them:
-//! their registry credentials are not saved, and the managers may have removed them meanwhile.
+//! their credentials and secrets are not saved, and the managers may have removed them meanwhile.
 //!
 //! A container that exists and does not run was either never started, or it ran when the machine went down. Its label
 //! with the boot id shows which.

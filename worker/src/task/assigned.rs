@@ -4,7 +4,7 @@ use crate::task_network;
 use engine::Owner;
 use engine::network_config::NetworkConfig;
 use proto::convert::{Error, Within};
-use proto::model::{Task, TaskId, TaskState};
+use proto::model::{NetworkMode, Task, TaskId, TaskState};
 use proto::wire;
 
 #[derive(Debug, Clone)]
@@ -16,6 +16,11 @@ pub struct AssignedTask {
 impl AssignedTask {
     pub fn id(&self) -> &TaskId {
         &self.task.id
+    }
+
+    /// Returns whether the task has a network namespace of its own.
+    pub fn has_sandbox(&self) -> bool {
+        self.task.spec.network_mode != NetworkMode::Host
     }
 
     pub fn goal(&self) -> Goal {

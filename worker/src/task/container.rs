@@ -1,29 +1,27 @@
 //! Converts a task to the settings of its container. A field of the spec that cannot be converted is refused by its
 //! name.
 
+mod data;
 mod mounts;
+mod network;
+mod privileges;
 mod unsupported;
 
-use std::net::{IpAddr, Ipv4Addr};
-use std::path::PathBuf;
+use std::collections::BTreeMap;
 
-use engine::dns::SHORT_ID;
-use engine::runtime::{self, ContainerConfig, Dns, HealthSettings, HostEntry, Resources, Ulimit};
+use engine::runtime::{self, ContainerConfig, HealthSettings, Resources, Ulimit};
 use proto::model::template::{self, Context};
-use proto::model::{HOST_GATEWAY, Task, TaskId};
+use proto::model::{Driver, GenericResource, HOST_GATEWAY, Task};
 use proto::wire;
+
+pub use data::add_data;
+pub use network::{Netns, names_of_node};
 
 use super::assigned::AssignedTask;
 use crate::description::NodeInfo;
 
 /// The label with the boot id during which a container was created: see `adopt`.
 pub const BOOT_LABEL: &str = "swarm.boot-id";
-
-/// The address of a task's own host name if the task has no network. Debian uses it as well.
-const NO_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 1, 1));
-
-/// The form that an entry of the spec for `/etc/hosts` must have.
-const HOSTS_LINE: &str = "an IP address and names, as in /etc/hosts";
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
@@ -35,6 +33,8 @@ pub enum Error {
         "--host with {HOST_GATEWAY} needs a route to the node: attach the service to a network that is not internal"
     )]
     NoHostGateway,
+    #[error("{kind} {name}: {reason}")]
+    Data { kind: &'static str, name: String, reason: String },
     #[error(transparent)]
     Setting(#[from] proto::convert::Error),
     #[error(transparent)]
@@ -48,19 +48,20 @@ impl Error {
 }
 
 /// The image in the settings is the one that the user has named. The caller replaces it by the one that was pulled.
-/// The entries of `/etc/hosts` lack the names of this node, see [`names_of_node`].
-pub fn config(assigned: &AssignedTask, node: &NodeInfo, netns: PathBuf) -> Result<ContainerConfig, Error> {
+/// The entries of `/etc/hosts` lack the names of this node, see [`names_of_node`], and [`add_data`] adds the secrets
+/// and configs.
+pub fn config(assigned: &AssignedTask, node: &NodeInfo, netns: Netns) -> Result<ContainerConfig, Error> {
     let task = &assigned.task;
     unsupported::refuse(task)?;
     let context = Context { task, node: &node.node_id, description: &node.description };
     let spec = &context.expand_container(&task.spec.container)?;
-    let hostname = if spec.hostname.is_empty() { short_id(&task.id) } else { spec.hostname.as_str() };
-    Ok(ContainerConfig {
+    let log_driver = log_driver(task).cloned().unwrap_or_default();
+    let mut config = ContainerConfig {
         id: task.id.to_string(),
         image: spec.image.clone(),
         command: spec.command.clone(),
         args: spec.args.clone(),
-        env: spec.env.clone(),
+        env: spec.env.iter().cloned().chain(resource_variables(&task.generic_resources)).collect(),
         dir: spec.dir.clone(),
         user: spec.user.clone(),
         groups: spec.groups.clone(),
@@ -68,6 +69,10 @@ pub fn config(assigned: &AssignedTask, node: &NodeInfo, netns: PathBuf) -> Resul
         read_only: spec.read_only,
         init: spec.init.unwrap_or(false),
         tty: spec.tty,
+        open_stdin: spec.open_stdin,
+        attachable: spec.open_stdin,
+        log_driver: log_driver.name,
+        log_options: log_driver.options,
         mounts: mounts::read(&spec.mounts)?,
         stop_signal: stop_signal(spec)?,
         stop_grace: grace(spec)?,
@@ -78,12 +83,12 @@ pub fn config(assigned: &AssignedTask, node: &NodeInfo, netns: PathBuf) -> Resul
         sysctls: spec.sysctls.clone(),
         ulimits: spec.ulimits.iter().map(ulimit).collect(),
         oom_score_adj: oom_score(spec.oom_score_adj)?,
-        hosts: hosts(assigned, hostname)?,
-        dns: dns(spec.dns_config.as_ref()),
-        hostname: hostname.to_owned(),
-        netns,
+        hostname: spec.hostname.clone(),
         ..ContainerConfig::default()
-    })
+    };
+    network::apply(&mut config, assigned, node, netns)?;
+    privileges::apply(&mut config, spec)?;
+    Ok(config)
 }
 
 /// Returns the time that a task may take to stop. `None` means Docker's default.
@@ -116,12 +121,25 @@ fn health(config: &wire::HealthConfig) -> Result<HealthSettings, Error> {
     })
 }
 
-fn short_id(id: &TaskId) -> &str {
-    id.as_str().get(..SHORT_ID).unwrap_or(id.as_str())
+/// The driver of the task is that of its spec, or else the swarm's default.
+fn log_driver(task: &Task) -> Option<&Driver> {
+    task.log_driver.as_ref().or(task.spec.log_driver.as_ref())
+}
+
+/// Tells the task its generic resources as Docker does: `DOCKER_RESOURCE_GPU=UUID1,UUID2`.
+fn resource_variables(resources: &[GenericResource]) -> impl Iterator<Item = String> {
+    let mut kinds: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for resource in resources {
+        kinds.entry(resource.kind().to_uppercase()).or_default().push(match resource {
+            GenericResource::Named { name, .. } => name.clone(),
+            GenericResource::Discrete { count, .. } => count.to_string(),
+        });
+    }
+    kinds.into_iter().map(|(kind, values)| format!("DOCKER_RESOURCE_{kind}={}", values.join(",")))
 }
 
 /// The user's labels, and those that Docker gives to the containers of a swarm.
-fn labels(task: &Task, node: &NodeInfo) -> std::collections::BTreeMap<String, String> {
+fn labels(task: &Task, node: &NodeInfo) -> BTreeMap<String, String> {
     let mut labels = task.spec.container.labels.clone();
     let node_id = task.node.as_ref().map(ToString::to_string).unwrap_or_default();
     let own = [
@@ -159,8 +177,16 @@ fn resources(task: &Task) -> Result<Resources, Error> {
         pids: u64::try_from(pids).ok().and_then(given),
         reserved_nano_cpus: given(reservations.nano_cpus),
         reserved_memory_bytes: given(reservations.memory_bytes),
+        memory_swap_bytes: memory_and_swap(limits.memory_bytes, task.spec.swap_bytes),
+        swappiness: task.spec.swappiness,
         ..Resources::default()
     })
+}
+
+/// The spec limits swap alone, the engine memory and swap together. Without a limit of memory there is no such sum.
+fn memory_and_swap(memory_bytes: u64, swap_bytes: Option<i64>) -> Option<i64> {
+    let swap = swap_bytes.filter(|_| memory_bytes > 0)?;
+    Some(if swap < 0 { -1 } else { swap.saturating_add_unsigned(memory_bytes) })
 }
 
 fn ulimit(limit: &wire::container_spec::Ulimit) -> Ulimit {
@@ -175,60 +201,17 @@ fn oom_score(score: i64) -> Result<Option<i32>, Error> {
     }
 }
 
-/// The task's own addresses with its host name, and the entries of the spec: `address name [alias…]`. Those with the
-/// address `host-gateway` are checked and left out.
-fn hosts(assigned: &AssignedTask, hostname: &str) -> Result<Vec<HostEntry>, Error> {
-    let mut own: Vec<_> = assigned.network.addresses().collect();
-    if own.is_empty() {
-        own.push(NO_ADDRESS);
-    }
-    let mut entries: Vec<HostEntry> =
-        own.into_iter().map(|address| HostEntry { address, names: vec![hostname.to_owned()] }).collect();
-    for line in &assigned.task.spec.container.hosts {
-        let refuse = |expected| Err(Error::invalid("hosts", line, expected));
-        let mut words = line.split_whitespace();
-        let (address, names) =
-            (words.next().unwrap_or_default(), words.map(str::to_owned).collect::<Vec<_>>());
-        match address.parse() {
-            _ if names.is_empty() => return refuse(HOSTS_LINE),
-            Ok(address) => entries.push(HostEntry { address, names }),
-            Err(_) if address != HOST_GATEWAY => return refuse(HOSTS_LINE),
-            Err(_) if assigned.network.has_outbound_access() => {}
-            Err(_) => return Err(Error::NoHostGateway),
-        }
-    }
-    Ok(entries)
-}
-
-/// The names that stand for this node in the task's `/etc/hosts`. The address for them is known once the task has its
-/// network.
-pub fn names_of_node(assigned: &AssignedTask) -> Vec<String> {
-    let entries = assigned.task.spec.container.hosts.iter().map(|line| line.split_whitespace());
-    let of_node = entries.filter_map(|mut words| (words.next() == Some(HOST_GATEWAY)).then_some(words));
-    of_node.flatten().map(str::to_owned).collect()
-}
-
-/// The servers are left out: the task sends queries to the name server of this node, which forwards them.
-fn dns(config: Option<&wire::container_spec::DnsConfig>) -> Dns {
-    let Some(config) = config else { return Dns::default() };
-    Dns { search: config.search.clone(), options: config.options.clone() }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::task::samples;
 
-    fn assigned(change: impl FnOnce(&mut wire::ContainerSpec)) -> AssignedTask {
-        let mut task = samples::wire_task("t1234567890abcdef");
-        let spec = task.spec.as_mut().unwrap().runtime.as_mut().unwrap();
-        let wire::task_spec::Runtime::Container(container) = spec;
-        change(container);
-        task.try_into().unwrap()
+    fn converted(change: impl FnOnce(&mut wire::ContainerSpec)) -> Result<ContainerConfig, Error> {
+        of_task(&samples::assigned(change))
     }
 
-    fn converted(change: impl FnOnce(&mut wire::ContainerSpec)) -> Result<ContainerConfig, Error> {
-        config(&assigned(change), &samples::node(), "/netns/t1".into())
+    fn of_task(assigned: &AssignedTask) -> Result<ContainerConfig, Error> {
+        config(assigned, &samples::node(), Netns::Sandbox("/netns/t1".into()))
     }
 
     #[test]
@@ -251,25 +234,40 @@ mod tests {
     }
 
     #[test]
-    fn names_of_the_node_are_those_with_the_address_host_gateway() {
-        let hosts = ["10.1.1.1 db", "host-gateway node n", "host-gateway host"].map(str::to_owned).to_vec();
-        assert_eq!(names_of_node(&assigned(|spec| spec.hosts = hosts)), ["node", "n", "host"]);
-        assert!(converted(|spec| spec.hosts = vec!["host-gateway".into()]).is_err(), "it names nothing");
+    fn settings_beside_the_container_are_converted() {
+        let mut assigned = samples::assigned(|spec| spec.open_stdin = true);
+        let resources = ["gpu=a", "ssd=3", "gpu=b"].map(|text| GenericResource::parse(text).unwrap());
+        assigned.task.generic_resources = resources.into();
+        assigned.task.log_driver = Some(Driver { name: "local".into(), options: BTreeMap::new() });
+        let config = of_task(&assigned).unwrap();
+        assert_eq!(config.env, ["DOCKER_RESOURCE_GPU=a,b", "DOCKER_RESOURCE_SSD=3"]);
+        assert!(config.open_stdin && config.attachable && config.log_driver == "local");
+        assigned.task.log_driver = Some(Driver { name: "nope".into(), options: BTreeMap::new() });
+        assert!(of_task(&assigned).unwrap_err().to_string().starts_with("log_driver.name"));
+    }
+
+    #[test]
+    fn swap_is_added_to_the_limit_of_memory() {
+        for (memory, swap, sum) in [
+            (100, None, None),
+            (100, Some(0), Some(100)),
+            (100, Some(50), Some(150)),
+            (100, Some(-1), Some(-1)),
+            (100, Some(i64::MAX), Some(i64::MAX)),
+            (0, Some(50), None),
+        ] {
+            assert_eq!(memory_and_swap(memory, swap), sum, "{memory} {swap:?}");
+        }
     }
 
     #[test]
     fn errors_name_the_invalid_field() {
         type Case = (&'static str, fn(&mut wire::ContainerSpec));
-        let cases: [Case; 7] = [
+        let cases: [Case; 4] = [
             ("stop_signal", |spec| spec.stop_signal = "SIGNOPE".into()),
             ("pids_limit", |spec| spec.pids_limit = -2),
             ("oom_score_adj", |spec| spec.oom_score_adj = 1001),
             ("hosts", |spec| spec.hosts = vec!["db:10.1.1.1".into()]),
-            ("secrets", |spec| spec.secrets = vec![wire::SecretReference::default()]),
-            ("open_stdin", |spec| spec.open_stdin = true),
-            ("privileges.no_new_privileges", |spec| {
-                spec.privileges = Some(wire::Privileges { no_new_privileges: true, ..Default::default() });
-            }),
         ];
         for (field, change) in cases {
             let error = converted(change).unwrap_err().to_string();

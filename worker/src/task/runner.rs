@@ -4,6 +4,7 @@
 //! stops waiting when the goal changes. If a runner is dropped, the container stays as it is, and a later process
 //! adopts it.
 
+mod data;
 mod health;
 mod prepare;
 
@@ -22,6 +23,7 @@ use proto::with_causes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::assigned::{AssignedTask, Goal};
+use super::data::{DataStore, TaskData};
 use super::health_check::HealthChecker;
 use super::step::{Cause, Container, ContainerHealth, Ending, Failure, Progress, TaskAction, step};
 use crate::database::{Change, Database};
@@ -41,6 +43,7 @@ pub struct RunnerContext {
     pub draining: DrainingTasks,
     pub statuses: TaskStatuses,
     pub database: Database,
+    pub data: DataStore,
     pub node: Arc<NodeInfo>,
     /// Limits how many containers are created and started at the same time.
     pub starts: Arc<Semaphore>,
@@ -51,6 +54,8 @@ pub struct Runner {
     assigned: AssignedTask,
     goal: watch::Receiver<Goal>,
     progress: Progress,
+    /// The secrets and configs that have arrived. The runner has them only until it creates the container.
+    data: TaskData,
     /// The runner has a permit from the creation of the container until it runs, so that a busy node completes the
     /// tasks that it has begun.
     permit: Option<OwnedSemaphorePermit>,
@@ -67,7 +72,18 @@ impl Runner {
         goal: watch::Receiver<Goal>,
         progress: Progress,
     ) -> Self {
-        Self { context, assigned, goal, progress, permit: None, checker: None, since: SystemTime::now() }
+        let mut data = TaskData::default();
+        context.data.collect(&assigned.task.spec.container, &mut data);
+        Self {
+            context,
+            assigned,
+            goal,
+            progress,
+            data,
+            permit: None,
+            checker: None,
+            since: SystemTime::now(),
+        }
     }
 
     /// Returns when the task is no longer assigned and nothing is left of it.
@@ -78,7 +94,7 @@ impl Runner {
             tracing::debug!(task = %self.id(), step = ?next, "next step");
             failpoint::reached(format_args!("task: {next:?}"));
             if !matches!(next, TaskAction::Report(_) | TaskAction::Prepare | TaskAction::Start) {
-                self.permit = None;
+                (self.permit, self.data) = (None, TaskData::default());
             }
             match next {
                 TaskAction::Report(state) => self.report(state).await,
@@ -104,10 +120,11 @@ impl Runner {
     }
 
     async fn prepare(&mut self) {
+        let (data, is_left_over) = (std::mem::take(&mut self.data), self.progress.has_container);
         (self.progress.has_network, self.progress.has_container) = (true, true);
         let mut goal = self.goal.clone();
         let prepared = tokio::select! {
-            prepared = prepare::prepare(&self.context, &self.assigned) => prepared,
+            prepared = prepare::prepare(&self.context, &self.assigned, data, is_left_over) => prepared,
             () = until_it_must_end(&mut goal) => return,
         };
         match prepared {
@@ -301,7 +318,9 @@ impl Runner {
     async fn detach(&mut self) {
         let mut pauses = RETRY.build();
         let (task, network) = (sandbox_key(self.id()), self.assigned.network.clone());
-        while let Err(error) = self.context.networks.detach(task.clone(), network.clone()).await {
+        while self.assigned.has_sandbox()
+            && let Err(error) = self.context.networks.detach(task.clone(), network.clone()).await
+        {
             tracing::warn!(%task, %error, "cannot remove the task's network");
             backoff::sleep(&mut pauses).await;
         }
@@ -396,6 +415,7 @@ impl Runner {
             Cause::Task => message,
             Cause::Node => TaskStatus::NODE_FAULT,
             Cause::Registry => TaskStatus::REGISTRY_FAULT,
+            Cause::MissingPath => TaskStatus::MISSING_PATH,
         };
         TaskStatus { message: message.into(), err, ..self.status(state) }
     }

@@ -1,9 +1,13 @@
 //! Tasks for unit tests, as a manager would send them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use proto::model::{DataKind, DataSpec, Sensitive};
 use proto::wire;
 
+use super::assigned::AssignedTask;
+use super::data::DataChange;
 use crate::description::{NodeInfo, describe};
 
 pub(crate) fn node() -> NodeInfo {
@@ -34,6 +38,28 @@ pub(crate) fn wire_task(id: &str) -> wire::Task {
         }],
         ..Default::default()
     }
+}
+
+pub(super) fn assigned(change: impl FnOnce(&mut wire::ContainerSpec)) -> AssignedTask {
+    let mut task = wire_task("t1234567890abcdef");
+    let spec = task.spec.as_mut().unwrap().runtime.as_mut().unwrap();
+    let wire::task_spec::Runtime::Container(container) = spec;
+    change(container);
+    task.try_into().unwrap()
+}
+
+/// A reference to the secret with the id `id-<name>`.
+pub(super) fn secret(name: &str, target: &str) -> wire::SecretReference {
+    let file = wire::FileTarget { name: target.into(), mode: 0o400, ..Default::default() };
+    let target = Some(wire::secret_reference::Target::File(file));
+    wire::SecretReference { secret_id: format!("id-{name}"), secret_name: name.into(), target, pinned: false }
+}
+
+/// The arrival of the object with the id `id-<name>`.
+pub(super) fn data(kind: DataKind, name: &str, data: &[u8], is_template: bool) -> DataChange {
+    let data = Arc::new(Sensitive::new(data.to_vec()));
+    let spec = DataSpec { kind, annotations: Default::default(), data, is_template };
+    DataChange { kind, id: format!("id-{name}").into(), data: Some(Ok(spec)) }
 }
 
 fn network(id: &str) -> wire::Network {

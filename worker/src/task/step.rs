@@ -70,6 +70,8 @@ pub enum Cause {
     Node,
     /// The task could probably start later.
     Registry,
+    /// The task could start on a node that has the source of its bind mount.
+    MissingPath,
 }
 
 impl Failure {
@@ -86,6 +88,7 @@ impl From<runtime::Error> for Failure {
     fn from(error: runtime::Error) -> Self {
         let rejected = error.verdict() != Verdict::Fail;
         let cause = match error {
+            runtime::Error::BindSource(_) => Cause::MissingPath,
             _ if error.is_node_fault() => Cause::Node,
             runtime::Error::Unreachable { .. } | runtime::Error::Busy { .. } => Cause::Registry,
             _ => Cause::Task,

@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::adopt::{self, Adoption, ReportedStatus};
 use super::assigned::{AssignedTask, Goal};
+use super::data::DataChange;
 use super::runner::{Runner, RunnerContext};
 use super::step::{Container, Progress};
 use crate::database::Change;
@@ -31,11 +32,15 @@ const RETRY: ExponentialBuilder = backoff::between(Duration::from_millis(100), D
 const STRAY_ATTEMPTS: u32 = 5;
 
 pub enum Instruction {
-    /// All tasks that are assigned to this node.
-    Complete(Vec<wire::Task>),
+    /// All tasks that are assigned to this node. The manager sends their data again, with the set or after it.
+    Complete {
+        tasks: Vec<wire::Task>,
+        data: Vec<DataChange>,
+    },
     Difference {
         update: Vec<wire::Task>,
         remove: Vec<TaskId>,
+        data: Vec<DataChange>,
     },
     /// Stops all tasks. Later assignments are ignored.
     StopAll,
@@ -158,9 +163,15 @@ impl Supervisor {
 
     async fn follow(&mut self, instruction: Instruction) {
         match instruction {
-            Instruction::Complete(_) | Instruction::Difference { .. } if self.is_leaving => {}
-            Instruction::Complete(tasks) => self.replace_all(tasks).await,
-            Instruction::Difference { update, remove } => {
+            Instruction::Complete { .. } | Instruction::Difference { .. } if self.is_leaving => {}
+            Instruction::Complete { tasks, data } => {
+                // New runners take their share of the earlier data first.
+                self.replace_all(tasks).await;
+                self.context.data.clear();
+                self.context.data.apply(data);
+            }
+            Instruction::Difference { update, remove, data } => {
+                self.context.data.apply(data);
                 self.assign(update).await;
                 for task in &remove {
                     self.remove(task);
@@ -263,7 +274,7 @@ impl Supervisor {
     }
 
     fn adopt_network(&self, assigned: &AssignedTask, progress: &Progress) {
-        if matches!(progress.container, Container::Running { .. }) {
+        if assigned.has_sandbox() && matches!(progress.container, Container::Running { .. }) {
             self.context.networks.adopt(sandbox_key(assigned.id()), assigned.network.clone());
         }
     }

@@ -1,5 +1,7 @@
 //! The answers of a node to the questions that managers ask for a trace.
 
+use std::sync::atomic::Ordering;
+
 use proto::network::question::Kind;
 use proto::network::{Answer, Heard, Look, Question};
 use proto::wire::TaskState;
@@ -16,6 +18,16 @@ async fn answer(manager: &Manager, id: u64, task_id: &str, kind: Kind) -> Answer
         answered.answer.clone()
     })
     .await
+}
+
+#[tokio::test]
+async fn a_manager_of_the_first_release_gets_answers() {
+    let (node, manager) = (Node::new(), Manager::start("m1").await);
+    manager.state.is_first_release.store(true, Ordering::Relaxed);
+    let worker = node.start(&[&manager]);
+    let answer = answer(&manager, 1, "t1", Kind::Heard(Heard { token: 7 })).await;
+    assert_eq!(answer.refusal, "it does not listen for this probe any more");
+    worker.stop().await;
 }
 
 #[tokio::test]

@@ -101,12 +101,11 @@ async fn tasks_that_cannot_be_prepared_are_rejected_with_the_reason() {
     assert_eq!(manager.reported("t1", TaskState::Rejected).await.err, "No such image: nginx");
 
     let (mut unsupported, mut damaged) = (task("t2", 4), task("t3", 5));
-    container(&mut unsupported).tty = true;
-    container(&mut unsupported).open_stdin = true;
+    container(&mut unsupported).isolation = 2;
     damaged.networks[0].network.as_mut().unwrap().driver_state = None;
     manager.assign(vec![unsupported, damaged]);
     let rejected = manager.reported("t2", TaskState::Rejected).await;
-    assert_eq!(rejected.err, "open_stdin: open standard inputs are not supported by this version");
+    assert_eq!(rejected.err, "isolation: isolation modes are not supported by this version");
     let damaged = manager.reported("t3", TaskState::Rejected).await;
     assert_eq!(damaged.err, "networks[0].network.driver_state is missing");
     node.kernel
@@ -114,6 +113,18 @@ async fn tasks_that_cannot_be_prepared_are_rejected_with_the_reason() {
             kernel_state.sandboxes.is_empty() && kernel_state.networks.is_empty()
         })
         .await;
+    worker.stop().await;
+}
+
+#[tokio::test]
+async fn the_managers_learn_that_the_node_lacks_a_path() {
+    let (node, manager) = (Node::new(), Manager::start("m1").await);
+    node.runtime.fail(Call::Create, Fault::Error(Error::BindSource("/srv/data".into())));
+    manager.assign(vec![task("t1", 3)]);
+    let worker = node.start(&[&manager]);
+    let rejected = manager.reported("t1", TaskState::Rejected).await;
+    assert_eq!(rejected.message, proto::model::TaskStatus::MISSING_PATH);
+    assert!(rejected.err.contains("/srv/data"), "{}", rejected.err);
     worker.stop().await;
 }
 

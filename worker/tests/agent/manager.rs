@@ -1,5 +1,7 @@
 //! A fake manager, which sends what a test sets and records what it receives.
 
+mod requests;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -10,26 +12,27 @@ use futures_util::{Stream, StreamExt};
 use proto::model::ROUTES_LABEL;
 use proto::network::directory_server::{Directory, DirectoryServer};
 use proto::network::network_update::Kind;
-use proto::network::questions_server::{Questions, QuestionsServer};
+use proto::network::questions_server::QuestionsServer;
 use proto::network::{
-    AnswerRequest, AnswerResponse, AttachContainersRequest, AttachContainersResponse, ConfirmRequest,
-    ConfirmResponse, Confirmed, DrainRequest, DrainResponse, Encryption, Endpoint, FindAttachableRequest,
+    AnswerRequest, AttachContainersRequest, AttachContainersResponse, ConfirmRequest, ConfirmResponse,
+    Confirmed, DrainRequest, DrainResponse, Encryption, Endpoint, FindAttachableRequest,
     FindAttachableResponse, KeysReport, Known, Member, Moment, NetworkDirectory, NetworkUpdate, Question,
-    QuestionsRequest, RelayRequest, RelayResponse, ReportKeysRequest, ReportKeysResponse, ReportPortsRequest,
-    ReportPortsResponse, WatchRequest, WatchResponse,
+    ReportKeysRequest, ReportKeysResponse, ReportPortsRequest, ReportPortsResponse, WatchRequest,
+    WatchResponse,
 };
+use proto::requests::node_requests_server::NodeRequestsServer;
 use proto::wire;
 use proto::wire::assignments_message::Type;
 use proto::wire::dispatcher_server::{Dispatcher, DispatcherServer};
-use proto::wire::log_broker_server::{LogBroker, LogBrokerServer};
+use proto::wire::log_broker_server::LogBrokerServer;
 use proto::wire::{assignment::Item, assignment_change::AssignmentAction};
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{oneshot, watch};
 use tokio_stream::wrappers::{TcpListenerStream, WatchStream};
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 
-use super::wait::wait_for;
+use super::wait::{wait_for, wait_until};
 
 type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
@@ -41,9 +44,13 @@ pub struct Manager {
 }
 
 /// The state that the manager sends, and the messages that it has received.
+#[derive(Default)]
 pub struct ManagerState {
     name: &'static str,
     tasks: watch::Sender<Vec<wire::Task>>,
+    /// The last changes of secrets and configs. Each stream of assignments gets them after its complete set.
+    pub data: watch::Sender<Vec<wire::AssignmentChange>>,
+    tunnels: requests::Tunnels,
     managers: watch::Sender<Vec<wire::WeightedPeer>>,
     subscriptions: watch::Sender<Option<wire::SubscriptionMessage>>,
     /// The endpoints of every network.
@@ -54,6 +61,10 @@ pub struct ManagerState {
     pub directory_index: AtomicU64,
     pub question: watch::Sender<Option<Question>>,
 
+    /// The manager has a stream for each kind of request.
+    pub is_first_release: AtomicBool,
+    /// Published logs are not read.
+    pub stalls_logs: AtomicBool,
     /// The directory stream sends nothing.
     pub withholds_directory: AtomicBool,
     /// Heartbeats get no answer.
@@ -89,38 +100,12 @@ pub struct ManagerState {
 
 impl Manager {
     pub async fn start(name: &'static str) -> Self {
-        let state = Arc::new(ManagerState {
-            name,
-            tasks: watch::Sender::default(),
-            managers: watch::Sender::default(),
-            subscriptions: watch::Sender::default(),
-            endpoints: watch::Sender::default(),
-            encryption: watch::Sender::default(),
-            directory_index: AtomicU64::new(1),
-            question: watch::Sender::default(),
-            withholds_directory: AtomicBool::new(false),
-            ignores_heartbeats: AtomicBool::new(false),
-            rejects_node: AtomicBool::new(false),
-            rejects_statuses: AtomicBool::new(false),
-            skips_assignments: AtomicBool::new(false),
-            delays_drains: watch::Sender::default(),
-            sessions: watch::Sender::default(),
-            routes: watch::Sender::default(),
-            heartbeats: AtomicUsize::new(0),
-            status_calls: watch::Sender::default(),
-            statuses: watch::Sender::default(),
-            known_indexes: watch::Sender::default(),
-            known_networks: watch::Sender::default(),
-            confirmed: watch::Sender::default(),
-            drain_requests: watch::Sender::default(),
-            key_reports: watch::Sender::default(),
-            published_logs: watch::Sender::default(),
-            answers: watch::Sender::default(),
-        });
+        let state = Arc::new(ManagerState { name, directory_index: AtomicU64::new(1), ..Default::default() });
         let router = tonic::transport::Server::builder()
             .add_service(DispatcherServer::from_arc(state.clone()))
             .add_service(DirectoryServer::from_arc(state.clone()))
             .add_service(QuestionsServer::from_arc(state.clone()))
+            .add_service(NodeRequestsServer::from_arc(state.clone()))
             .add_service(LogBrokerServer::from_arc(state.clone()));
         // The manager has its own runtime, so that its connections end when it is dropped.
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
@@ -173,6 +158,14 @@ impl Manager {
         wait_for(&self.state.statuses, &what, found).await
     }
 
+    /// Waits for some more heartbeats of the first session.
+    pub async fn keeps_its_session(&self) {
+        let heartbeats = || self.state.heartbeats.load(Ordering::Relaxed);
+        let before = heartbeats();
+        wait_until("heartbeats arrive", || heartbeats() >= before + 5).await;
+        assert_eq!(*self.state.sessions.borrow(), 1);
+    }
+
     pub async fn sessions(&self, count: usize) {
         wait_for(&self.state.sessions, "session", |sessions| (*sessions >= count).then_some(())).await;
     }
@@ -216,8 +209,8 @@ fn directory(
     WatchResponse { updates: ids.into_iter().map(update).collect(), moment }
 }
 
-fn change(action: AssignmentAction, task: wire::Task) -> wire::AssignmentChange {
-    let assignment = Some(wire::Assignment { item: Some(Item::Task(task)) });
+pub fn change(action: AssignmentAction, item: Item) -> wire::AssignmentChange {
+    let assignment = Some(wire::Assignment { item: Some(item) });
     wire::AssignmentChange { assignment, action: action.into() }
 }
 
@@ -285,22 +278,25 @@ impl Dispatcher for ManagerState {
         &self,
         _: Request<wire::AssignmentsRequest>,
     ) -> Result<Response<Self::AssignmentsStream>, Status> {
-        let mut before: Option<Vec<wire::Task>> = None;
-        let mut number = 0;
+        let mut before: Vec<wire::Task> = Vec::new();
+        let tasks = WatchStream::new(self.tasks.subscribe()).map(move |tasks| {
+            let gone = before.iter().filter(|old| !tasks.iter().any(|task| task.id == old.id));
+            let gone = gone.cloned().map(|task| change(AssignmentAction::Remove, Item::Task(task)));
+            let updates =
+                tasks.iter().cloned().map(|task| change(AssignmentAction::Update, Item::Task(task)));
+            let changes: Vec<_> = updates.chain(gone).collect();
+            before = tasks;
+            changes
+        });
+        let data =
+            WatchStream::new(self.data.subscribe()).filter(|data| std::future::ready(!data.is_empty()));
         let skip = self.skips_assignments.load(Ordering::Relaxed);
-        let messages = WatchStream::new(self.tasks.subscribe()).map(move |tasks| {
-            let gone = before.iter().flatten().filter(|old| !tasks.iter().any(|task| task.id == old.id));
-            let gone = gone.cloned().map(|task| change(AssignmentAction::Remove, task));
-            let updates = tasks.iter().cloned().map(|task| change(AssignmentAction::Update, task));
-            let kind = if before.is_none() { Type::Complete } else { Type::Incremental };
-            let applies_to = if skip && before.is_some() { "elsewhere".into() } else { number.to_string() };
-            let changes = updates.chain(gone).collect();
-            number += 1;
-            before = Some(tasks);
+        // The first item is that of the tasks.
+        let messages = futures_util::stream::select(tasks, data).enumerate().map(move |(number, changes)| {
             Ok(wire::AssignmentsMessage {
-                r#type: kind.into(),
-                applies_to,
-                results_in: number.to_string(),
+                r#type: if number == 0 { Type::Complete } else { Type::Incremental }.into(),
+                applies_to: if skip && number > 0 { "elsewhere".into() } else { number.to_string() },
+                results_in: (number + 1).to_string(),
                 changes,
             })
         });
@@ -392,49 +388,5 @@ impl Directory for ManagerState {
         }
         self.key_reports.send_modify(|all| all.extend(reports));
         Ok(Response::new(ReportKeysResponse {}))
-    }
-}
-
-#[tonic::async_trait]
-impl LogBroker for ManagerState {
-    type ListenSubscriptionsStream = ResponseStream<wire::SubscriptionMessage>;
-
-    async fn listen_subscriptions(
-        &self,
-        _: Request<wire::ListenSubscriptionsRequest>,
-    ) -> Result<Response<Self::ListenSubscriptionsStream>, Status> {
-        let messages = WatchStream::new(self.subscriptions.subscribe());
-        Ok(Response::new(messages.filter_map(|message| async { message.map(Ok) }).boxed()))
-    }
-
-    async fn publish_logs(
-        &self,
-        request: Request<Streaming<wire::PublishLogsMessage>>,
-    ) -> Result<Response<wire::PublishLogsResponse>, Status> {
-        let mut messages = request.into_inner();
-        while let Some(message) = messages.message().await? {
-            self.published_logs.send_modify(|published| published.push(message));
-        }
-        Ok(Response::new(wire::PublishLogsResponse {}))
-    }
-}
-
-#[tonic::async_trait]
-impl Questions for ManagerState {
-    type WatchStream = ResponseStream<Question>;
-
-    async fn watch(&self, request: Request<QuestionsRequest>) -> Result<Response<Self::WatchStream>, Status> {
-        assert_eq!(request.into_inner().session_id, format!("session-{}", self.name));
-        let questions = WatchStream::new(self.question.subscribe());
-        Ok(Response::new(questions.filter_map(|question| async { question.map(Ok) }).boxed()))
-    }
-
-    async fn answer(&self, request: Request<AnswerRequest>) -> Result<Response<AnswerResponse>, Status> {
-        self.answers.send_modify(|answers| answers.push(request.into_inner()));
-        Ok(Response::new(AnswerResponse {}))
-    }
-
-    async fn relay(&self, _: Request<RelayRequest>) -> Result<Response<RelayResponse>, Status> {
-        Err(Status::unimplemented("only managers call this"))
     }
 }

@@ -59,9 +59,13 @@ impl Node {
             tls: tokio::sync::watch::channel(Default::default()).1,
             parallel_starts: 4,
             generic_resources: Default::default(),
-            tunnel_socket: Default::default(),
+            tunnel_socket: self.tunnel_socket(),
         })
         .unwrap()
+    }
+
+    pub fn tunnel_socket(&self) -> std::path::PathBuf {
+        self.dir.path().join("tunnel.sock")
     }
 
     pub fn database(&self) -> std::path::PathBuf {

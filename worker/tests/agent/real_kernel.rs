@@ -1,4 +1,4 @@
-//! The networks of a node on a real kernel, over a restart. Needs root and `ip`.
+//! The networks of a node on a real kernel, over a restart. Needs root, `ip` and `nsenter`.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -203,6 +203,26 @@ fn container(number: u8, host_port: u16) -> (SandboxKey, NetworkConfig) {
     };
     let local = LocalSandbox { attachments: vec![attachment], has_resolver: true, ..LocalSandbox::default() };
     (format!("{number:064x}").into(), NetworkConfig { local: Some(local), ..NetworkConfig::default() })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_task_without_a_network_reaches_only_itself() {
+    let (host, dir) = (Host::new("none"), tempfile::Builder::new().prefix("ag-").tempdir().unwrap());
+    let driver = host.driver(dir.path()).await;
+    let mut node = actor(driver.clone(), None);
+    node.networks.finish_adoption();
+    let network = NetworkConfig { loopback_only: true, ..NetworkConfig::default() };
+    node.networks.attach("t1".into(), network).await.unwrap();
+    let netns = format!("--net={}", node.networks.sandbox_path(&"t1".into()).display());
+    let addresses = Command::new("nsenter").args([&netns, "ip", "-4", "-br", "address"]).output().unwrap();
+    let addresses = String::from_utf8(addresses.stdout).unwrap();
+    assert_eq!(Vec::from_iter(addresses.split_whitespace()), ["lo", "UNKNOWN", "127.0.0.1/8"]);
+    assert!(!host.ip(&["-n", &host.0, "-br", "link"]).contains("swarm_gwbridge"));
+    assert_eq!(node.networks.audit().await.unwrap(), Vec::<String>::new());
+    node.networks.clear().await.unwrap();
+    node.running.shutdown().await;
+    drop(node);
+    Arc::into_inner(driver).unwrap().remove_netns_dir().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,7 +4,7 @@ use engine::runtime::fake::Call;
 use engine::runtime::{ContainerConfig, Runtime, Status};
 use netdriver::SandboxKey;
 use proto::network::Endpoint;
-use proto::wire::TaskState;
+use proto::wire::{self, TaskState};
 
 use super::dns::{Found, ask};
 use super::manager::Manager;
@@ -127,12 +127,22 @@ async fn tasks_missing_from_the_first_set_are_stopped_and_removed() {
 }
 
 #[tokio::test]
-async fn registry_credentials_are_not_saved() {
+async fn credentials_for_registries_and_volumes_are_not_saved() {
     const SECRET: &str = "eyJ1c2VybmFtZSI6InUiLCJwYXNzd29yZCI6InAifQ==";
     let (node, manager) = (Node::new(), Manager::start("m1").await);
     let mut private = task("t1", 3);
     let registry_auth = SECRET.to_owned();
-    container(&mut private).pull_options = Some(proto::wire::container_spec::PullOptions { registry_auth });
+    container(&mut private).pull_options = Some(wire::container_spec::PullOptions { registry_auth });
+    let driver = wire::Driver { name: String::new(), options: [("o".into(), SECRET.into())].into() };
+    container(&mut private).mounts = vec![wire::Mount {
+        r#type: wire::mount::Type::Volume.into(),
+        target: "/d".into(),
+        volume_options: Some(wire::mount::VolumeOptions {
+            driver_config: Some(driver),
+            ..Default::default()
+        }),
+        ..Default::default()
+    }];
     manager.assign(vec![private]);
     let worker = node.start(&[&manager]);
     manager.reported("t1", TaskState::Running).await;

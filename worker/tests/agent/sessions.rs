@@ -8,7 +8,6 @@ use engine::runtime::fake::Call;
 use parking_lot::Mutex;
 use proto::Dial;
 use proto::wire::TaskState;
-use proto::wire::{LogSelector, SubscriptionMessage};
 use tokio::time::Instant;
 use tonic::transport::Channel;
 use worker::{Config, Worker};
@@ -152,25 +151,6 @@ async fn a_change_out_of_order_ends_only_the_session() {
     manager.reported("t2", TaskState::Running).await;
     assert_eq!(*manager.state.sessions.borrow(), 2);
     assert!(node.runtime.calls().iter().all(|(call, _)| *call != Call::Stop));
-    worker.stop().await;
-}
-
-#[tokio::test]
-async fn output_is_published_completely() {
-    let (node, manager) = (Node::new(), Manager::start("m1").await);
-    manager.assign(vec![task("t1", 3)]);
-    let worker = node.start(&[&manager]);
-    manager.reported("t1", TaskState::Running).await;
-    let selector = LogSelector { task_ids: vec!["t1".into()], ..Default::default() };
-    manager.subscribe(SubscriptionMessage {
-        id: "sub".into(),
-        selector: Some(selector),
-        ..Default::default()
-    });
-    wait_for(&manager.state.published_logs, "end of the subscription", |published| {
-        published.iter().any(|message| message.subscription_id == "sub" && message.close).then_some(())
-    })
-    .await;
     worker.stop().await;
 }
 

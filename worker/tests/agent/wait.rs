@@ -7,6 +7,10 @@ use tokio::sync::watch;
 /// The time that a test waits for a condition.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
+pub async fn within<T>(what: &str, waiting: impl Future<Output = T>) -> T {
+    tokio::time::timeout(TIMEOUT, waiting).await.unwrap_or_else(|_| panic!("no {what}"))
+}
+
 /// Waits until `find` returns something for the watched value.
 pub async fn wait_for<T, U>(sender: &watch::Sender<T>, what: &str, find: impl Fn(&T) -> Option<U>) -> U {
     let mut receiver = sender.subscribe();
@@ -18,7 +22,7 @@ pub async fn wait_for<T, U>(sender: &watch::Sender<T>, what: &str, find: impl Fn
             receiver.changed().await.unwrap();
         }
     };
-    tokio::time::timeout(TIMEOUT, waiting).await.unwrap_or_else(|_| panic!("no {what}"))
+    within(what, waiting).await
 }
 
 /// Waits until a condition holds that no channel announces.

@@ -1,16 +1,18 @@
-//! Reads the stream of assignments: first a complete set of this node's tasks, then changes of it.
+//! Reads the stream of assignments: first a complete set of this node's tasks, then changes of it and the tasks' secrets
+//! and configs.
 //!
 //! Pure. Each change names the version of the set that it applies to and the version that results.
 //!
 //! Invariant: a change is passed on only if it applies to the version that the node has.
 
-use proto::model::TaskId;
+use proto::convert;
+use proto::model::{DataKind, DataObject, TaskId};
 use proto::wire::AssignmentsMessage;
 use proto::wire::assignment::Item;
 use proto::wire::assignment_change::AssignmentAction;
 use proto::wire::assignments_message::Type;
 
-use crate::task::Instruction;
+use crate::task::{DataChange, Instruction};
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
@@ -45,26 +47,39 @@ impl AssignmentStream {
                 return Err(Error::OutOfOrder { applies_to: message.applies_to, current });
             }
         }
-        let (mut update, mut remove) = (Vec::new(), Vec::new());
+        let (mut update, mut remove, mut data) = (Vec::new(), Vec::new(), Vec::new());
         for change in message.changes {
             let action = AssignmentAction::try_from(change.action);
-            let action = action.map_err(|_| Error::Action(change.action))?;
-            // Other kinds of assignments, such as those of later versions, are ignored.
-            let Some(Item::Task(task)) = change.assignment.and_then(|assignment| assignment.item) else {
-                continue;
-            };
-            match action {
-                AssignmentAction::Update => update.push(task),
-                AssignmentAction::Remove => remove.push(TaskId::from(task.id)),
+            let is_update = action.map_err(|_| Error::Action(change.action))? == AssignmentAction::Update;
+            match change.assignment.and_then(|assignment| assignment.item) {
+                Some(Item::Task(task)) if is_update => update.push(task),
+                Some(Item::Task(task)) => remove.push(TaskId::from(task.id)),
+                Some(Item::Secret(secret)) => {
+                    data.push(data_change(DataKind::Secret, secret.id.clone(), is_update.then_some(secret)));
+                }
+                Some(Item::Config(config)) => {
+                    data.push(data_change(DataKind::Config, config.id.clone(), is_update.then_some(config)));
+                }
+                // Other kinds of assignments, such as those of later versions, are ignored.
+                None => {}
             }
         }
         self.version = Some(message.results_in);
         match kind {
-            Type::Incremental => Ok(Instruction::Difference { update, remove }),
-            Type::Complete if remove.is_empty() => Ok(Instruction::Complete(update)),
+            Type::Incremental => Ok(Instruction::Difference { update, remove, data }),
+            Type::Complete if remove.is_empty() => Ok(Instruction::Complete { tasks: update, data }),
             Type::Complete => Err(Error::RemovalInCompleteSet),
         }
     }
+}
+
+fn data_change(
+    kind: DataKind,
+    id: String,
+    object: Option<impl TryInto<DataObject, Error = convert::Error>>,
+) -> DataChange {
+    let data = object.map(|object| object.try_into().map(|object: DataObject| object.spec));
+    DataChange { kind, id: id.into(), data }
 }
 
 #[cfg(test)]
@@ -102,9 +117,9 @@ mod tests {
         let mut stream = AssignmentStream::default();
         assert_eq!(stream.next(message(Type::Incremental, "", "1", &[])).err(), Some(Error::NoCompleteSet));
         let set = stream.next(message(Type::Complete, "", "1", &[("a", Update)]));
-        assert!(matches!(set, Ok(Instruction::Complete(tasks)) if ids(&tasks) == ["a"]));
+        assert!(matches!(set, Ok(Instruction::Complete { tasks, .. }) if ids(&tasks) == ["a"]));
         let next = stream.next(message(Type::Incremental, "1", "2", &[("b", Update), ("a", Remove)]));
-        let Ok(Instruction::Difference { update, remove }) = next else { panic!() };
+        let Ok(Instruction::Difference { update, remove, .. }) = next else { panic!() };
         assert_eq!((ids(&update), remove), (vec!["b"], vec![TaskId::from("a")]));
         let skipped = stream.next(message(Type::Incremental, "3", "4", &[]));
         assert!(matches!(skipped, Err(Error::OutOfOrder { current, .. }) if current == "2"));

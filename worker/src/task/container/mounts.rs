@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use engine::runtime::{Mount, MountKind, Propagation, TmpfsOptions};
+use engine::runtime::{BindOptions, Mount, MountKind, Propagation, TmpfsOptions, VolumeOptions};
 use proto::wire;
 use wire::mount::Type;
 use wire::mount::bind_options::Propagation as WirePropagation;
@@ -18,7 +18,7 @@ fn read_one(field: &str, mount: &wire::Mount) -> Result<Mount, Error> {
     let source = &mount.source;
     let kind = match Type::try_from(mount.r#type) {
         Ok(Type::Bind) => bind(field, source, mount.bind_options.as_ref())?,
-        Ok(Type::Volume) => volume(field, source, mount.volume_options.as_ref())?,
+        Ok(Type::Volume) => volume(source, mount.volume_options.as_ref()),
         Ok(Type::Tmpfs) => tmpfs(field, mount.tmpfs_options.as_ref())?,
         Ok(Type::Npipe | Type::Cluster) => {
             return Err(Error::Unsupported(format!("{field}.type npipe or cluster")));
@@ -45,11 +45,19 @@ fn bind(field: &str, source: &str, options: Option<&wire::mount::BindOptions>) -
         let field = format!("{field}.bind_options.propagation");
         Error::invalid(field, options.propagation, "rprivate, private, rshared, shared, rslave or slave")
     })?;
+    let read_only_recursive = match (options.readonlyforcerecursive, options.readonlynonrecursive) {
+        (false, false) => None,
+        (true, true) => {
+            let field = format!("{field}.bind_options.readonlyforcerecursive");
+            return Err(Error::invalid(field, true, "false beside readonlynonrecursive"));
+        }
+        (is_forced, _) => Some(is_forced),
+    };
     Ok(MountKind::Bind {
         source,
         propagation: convert_propagation(propagation),
         recursive: !options.nonrecursive,
-        options: Default::default(),
+        options: BindOptions { create_source: options.createmountpoint, read_only_recursive },
     })
 }
 
@@ -64,28 +72,15 @@ fn convert_propagation(propagation: WirePropagation) -> Propagation {
     }
 }
 
-fn volume(
-    field: &str,
-    source: &str,
-    options: Option<&wire::mount::VolumeOptions>,
-) -> Result<MountKind, Error> {
-    let options = options.cloned().unwrap_or_default();
-    let driver = options.driver_config.unwrap_or_default();
-    refuse(
-        field,
-        "volume_options",
-        &[
-            ("driver_config.name", !matches!(driver.name.as_str(), "" | "local")),
-            ("driver_config.options", !driver.options.is_empty()),
-            ("labels", !options.labels.is_empty()),
-            ("subpath", !options.subpath.is_empty()),
-        ],
-    )?;
-    Ok(MountKind::Volume {
+fn volume(source: &str, options: Option<&wire::mount::VolumeOptions>) -> MountKind {
+    let wire::mount::VolumeOptions { nocopy, labels, driver_config, subpath } =
+        options.cloned().unwrap_or_default();
+    let wire::Driver { name: driver, options: driver_options } = driver_config.unwrap_or_default();
+    MountKind::Volume {
         name: (!source.is_empty()).then(|| source.to_owned()),
-        copy: !options.nocopy,
-        options: Default::default(),
-    })
+        copy: !nocopy,
+        options: VolumeOptions { driver, driver_options, labels, subpath: subpath.into() },
+    }
 }
 
 fn tmpfs(field: &str, options: Option<&wire::mount::TmpfsOptions>) -> Result<MountKind, Error> {
@@ -99,13 +94,6 @@ fn tmpfs(field: &str, options: Option<&wire::mount::TmpfsOptions>) -> Result<Mou
         mode: (options.mode > 0).then_some(options.mode),
         options: further.map(str::to_owned).collect(),
     }))
-}
-
-fn refuse(field: &str, options: &str, options_set: &[(&str, bool)]) -> Result<(), Error> {
-    match options_set.iter().find(|(_, is_set)| *is_set) {
-        Some((name, _)) => Err(Error::Unsupported(format!("{field}.{options}.{name}"))),
-        None => Ok(()),
-    }
 }
 
 #[cfg(test)]
@@ -126,6 +114,38 @@ mod tests {
             converted(volume).unwrap().kind,
             MountKind::Volume { name: None, copy: true, options: Default::default() }
         );
+    }
+
+    #[test]
+    fn options_are_passed_on() {
+        let bind_options = Some(wire::mount::BindOptions {
+            createmountpoint: true,
+            readonlynonrecursive: true,
+            ..Default::default()
+        });
+        let mount = wire::Mount { source: "/d".into(), target: "/x".into(), ..Default::default() };
+        let bind = converted(wire::Mount { bind_options, ..mount.clone() }).unwrap();
+        let MountKind::Bind { options, .. } = bind.kind else { panic!() };
+        assert_eq!(options, BindOptions { create_source: true, read_only_recursive: Some(false) });
+
+        let expected = VolumeOptions {
+            driver: "rexray".into(),
+            driver_options: [("size".into(), "1".into())].into(),
+            labels: [("a".into(), "b".into())].into(),
+            subpath: "sub".into(),
+        };
+        let volume_options = Some(wire::mount::VolumeOptions {
+            nocopy: true,
+            labels: expected.labels.clone(),
+            driver_config: Some(wire::Driver {
+                name: "rexray".into(),
+                options: expected.driver_options.clone(),
+            }),
+            subpath: "sub".into(),
+        });
+        let volume = wire::Mount { r#type: Type::Volume.into(), source: "v".into(), volume_options, ..mount };
+        let kind = MountKind::Volume { name: Some("v".into()), copy: false, options: expected };
+        assert_eq!(converted(volume).unwrap().kind, kind);
     }
 
     #[test]

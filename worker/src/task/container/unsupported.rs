@@ -2,6 +2,7 @@
 //! harmful and stay unnoticed. Managers refuse such services as well, but earlier versions accepted more of them.
 
 use proto::convert::refused_settings;
+use proto::log_driver;
 use proto::model::Task;
 
 use super::Error;
@@ -10,13 +11,8 @@ pub(super) fn refuse(task: &Task) -> Result<(), Error> {
     if let Some(error) = refused_settings(&task.spec.container).into_iter().next() {
         return Err(error.into());
     }
-    let log_driver = task.log_driver.as_ref();
-    let driver = log_driver.map_or("", |driver| driver.name.as_str());
-    if !matches!(driver, "" | "json-file" | "local") {
-        return Err(Error::invalid("log_driver.name", driver, "json-file"));
-    }
-    match log_driver.and_then(|driver| driver.options.keys().next()) {
-        Some(option) => Err(Error::Unsupported(format!("log_driver.options {option}"))),
+    match super::log_driver(task).and_then(log_driver::refused_settings) {
+        Some(error) => Err(error.within("log_driver").into()),
         None => Ok(()),
     }
 }

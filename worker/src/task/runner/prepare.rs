@@ -1,11 +1,14 @@
-//! Prepares a task: creates its network, and at the same time pulls its image and creates its container.
+//! Prepares a task: waits for its secrets and configs, then creates its network, and at the same time pulls its image and
+//! creates its container.
 
 use std::convert::Infallible;
 use std::time::{Duration, SystemTime};
 
 use crate::task_network::sandbox_key;
 use backon::{BackoffBuilder, ExponentialBuilder};
-use engine::runtime::{self, ContainerConfig, HostEntry, PullPhase, PullProgress, RegistryAuth, Verdict};
+use engine::runtime::{
+    self, ContainerConfig, HostEntry, PullPhase, PullProgress, RegistryAuth, Status, Verdict,
+};
 use engine::timed::timed;
 use engine::{backoff, network};
 use proto::model::{TaskState, TaskStatus};
@@ -13,9 +16,10 @@ use proto::with_causes;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Instant, sleep_until};
 
-use super::RunnerContext;
+use super::{RunnerContext, data};
 use crate::task::assigned::AssignedTask;
-use crate::task::container;
+use crate::task::container::{self, Netns};
+use crate::task::data::TaskData;
 use crate::task::step::{Cause, Failure};
 
 /// Attempts to pull an image after errors that may pass. Then the task is rejected, and the managers try another node.
@@ -26,18 +30,27 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the permit to start the container. There is none if the container had to wait for its network, since other
 /// tasks may start meanwhile.
+///
+/// `data` are those that have arrived so far. `is_left_over`: an earlier process may have created the container.
 pub(super) async fn prepare(
     context: &RunnerContext,
     assigned: &AssignedTask,
+    data: TaskData,
+    is_left_over: bool,
 ) -> Result<Option<OwnedSemaphorePermit>, Failure> {
     let id = assigned.id().as_str();
-    let netns = context.networks.sandbox_path(&sandbox_key(assigned.id()));
-    let config = container::config(assigned, &context.node, netns);
+    let config = container::config(assigned, &context.node, netns(context, assigned).await);
     // The spec is checked before anything is pulled.
     let config = config.map_err(|error| Failure::rejected(error.to_string()))?;
+    let config = Box::pin(data::add(context, assigned, data, config)).await?;
+    if is_left_over && !(config.secret_files.is_empty() && config.secret_env.is_empty()) {
+        remove_created(context, id).await?;
+    }
     let (attached, is_attached) = watch::channel(false);
     let attaching = async {
-        timed(id, "network", attach(context, assigned)).await?;
+        if assigned.has_sandbox() {
+            timed(id, "network", attach(context, assigned)).await?;
+        }
         attached.send_replace(true);
         Ok(())
     };
@@ -56,6 +69,31 @@ pub(super) async fn prepare(
     let (permit, ()) = tokio::try_join!(creating, attaching)?;
     failpoint::reached("task: prepared");
     Ok(permit)
+}
+
+async fn netns(context: &RunnerContext, assigned: &AssignedTask) -> Netns {
+    if assigned.has_sandbox() {
+        return Netns::Sandbox(context.networks.sandbox_path(&sandbox_key(assigned.id())));
+    }
+    // A node need not have the file.
+    let hosts = tokio::fs::read("/etc/hosts").await.unwrap_or_default();
+    let nameservers = context.networks.resolver().node_servers();
+    Netns::Node { nameservers, hosts: String::from_utf8_lossy(&hosts).into_owned() }
+}
+
+/// Removes a container that was never started, since its secrets may have ended with the process that created it.
+async fn remove_created(context: &RunnerContext, id: &str) -> Result<(), Failure> {
+    let mut pauses = RETRY.build();
+    loop {
+        let removed = match context.containers.inspect(id).await {
+            Ok(Some(container)) if container.status == Status::Created => context.containers.remove(id).await,
+            other => other.map(drop),
+        };
+        match removed {
+            Err(error) if error.verdict() == Verdict::Retry => backoff::sleep(&mut pauses).await,
+            removed => return Ok(removed?),
+        }
+    }
 }
 
 /// The entry of `/etc/hosts` by which the task reaches this node, if it has one. Waits until the task is attached to its

@@ -1,0 +1,146 @@
+//! Converts the settings that depend on the network namespace of a task: its host name, `/etc/hosts` and
+//! `/etc/resolv.conf`.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::PathBuf;
+
+use engine::dns::SHORT_ID;
+use engine::runtime::{ContainerConfig, HostEntry};
+use proto::model::HOST_GATEWAY;
+
+use super::Error;
+use crate::description::NodeInfo;
+use crate::task::assigned::AssignedTask;
+
+/// The address of a task's own host name if the task has no network. Debian uses it as well.
+const NO_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 1, 1));
+/// The form that an entry of the spec for `/etc/hosts` must have.
+const HOSTS_LINE: &str = "an IP address and names, as in /etc/hosts";
+/// The settings of a container are saved with it, and the file of a node that blocks advertisements has megabytes.
+const MAX_HOSTS_OF_NODE: usize = 1000;
+
+/// The network namespace in which a task runs.
+pub enum Netns {
+    Sandbox(PathBuf),
+    /// That of the node, with the node's name servers and the text of its `/etc/hosts`.
+    Node {
+        nameservers: Vec<IpAddr>,
+        hosts: String,
+    },
+}
+
+/// `config` has the host name of the spec, which may be empty.
+pub(super) fn apply(
+    config: &mut ContainerConfig,
+    assigned: &AssignedTask,
+    node: &NodeInfo,
+    netns: Netns,
+) -> Result<(), Error> {
+    config.dns = assigned.network.resolver.clone();
+    if config.hostname.is_empty() {
+        config.hostname = match netns {
+            Netns::Sandbox(_) => config.id.get(..SHORT_ID).unwrap_or(&config.id).to_owned(),
+            Netns::Node { .. } => node.description.hostname.clone(),
+        };
+    }
+    match netns {
+        // The task sends queries to the name server of this node, which forwards them to the servers of the spec.
+        Netns::Sandbox(path) => {
+            config.netns = path;
+            config.hosts = own_entries(assigned, &config.hostname);
+            config.hosts.extend(entries_of_spec(assigned)?);
+        }
+        Netns::Node { nameservers, hosts } => {
+            let own = &assigned.network.nameservers;
+            config.host_network = true;
+            config.nameservers = Some(if own.is_empty() { nameservers } else { own.clone() });
+            config.hosts = entries_of_spec(assigned)?;
+            config.hosts.extend(hosts.lines().filter_map(entry_of_node).take(MAX_HOSTS_OF_NODE));
+        }
+    }
+    Ok(())
+}
+
+fn own_entries(assigned: &AssignedTask, hostname: &str) -> Vec<HostEntry> {
+    let mut own: Vec<_> = assigned.network.addresses().collect();
+    if own.is_empty() {
+        own.push(NO_ADDRESS);
+    }
+    own.into_iter().map(|address| HostEntry { address, names: vec![hostname.to_owned()] }).collect()
+}
+
+/// Entries have the form `address name [alias…]`. In a sandbox, those with the address `host-gateway` are checked and left
+/// out.
+fn entries_of_spec(assigned: &AssignedTask) -> Result<Vec<HostEntry>, Error> {
+    let mut entries = Vec::new();
+    for line in &assigned.task.spec.container.hosts {
+        let refuse = |expected| Err(Error::invalid("hosts", line, expected));
+        let mut words = line.split_whitespace();
+        let (address, names) =
+            (words.next().unwrap_or_default(), words.map(str::to_owned).collect::<Vec<_>>());
+        match address.parse() {
+            _ if names.is_empty() => return refuse(HOSTS_LINE),
+            Ok(address) => entries.push(HostEntry { address, names }),
+            Err(_) if address != HOST_GATEWAY => return refuse(HOSTS_LINE),
+            Err(_) if !assigned.has_sandbox() => {
+                entries.push(HostEntry { address: Ipv4Addr::LOCALHOST.into(), names });
+            }
+            Err(_) if assigned.network.has_outbound_access() => {}
+            Err(_) => return Err(Error::NoHostGateway),
+        }
+    }
+    Ok(entries)
+}
+
+/// Reads a line of the node's `/etc/hosts`, without the names that the file of every container has.
+fn entry_of_node(line: &str) -> Option<HostEntry> {
+    let mut words = line.split('#').next()?.split_whitespace();
+    let address = words.next()?.parse().ok()?;
+    let names = words.filter(|name| *name != "localhost" && !name.starts_with("ip6-"));
+    let names: Vec<_> = names.map(str::to_owned).collect();
+    (!names.is_empty()).then_some(HostEntry { address, names })
+}
+
+/// The names that stand for this node in the `/etc/hosts` of a task with a sandbox. The address for them is known once the
+/// task has its network.
+pub fn names_of_node(assigned: &AssignedTask) -> Vec<String> {
+    let lines = assigned.task.spec.container.hosts.iter().filter(|_| assigned.has_sandbox());
+    let entries = lines.map(|line| line.split_whitespace());
+    let of_node = entries.filter_map(|mut words| (words.next() == Some(HOST_GATEWAY)).then_some(words));
+    of_node.flatten().map(str::to_owned).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::model::NetworkMode;
+
+    use super::*;
+    use crate::task::samples;
+
+    #[test]
+    fn names_of_the_node_are_those_with_the_address_host_gateway() {
+        let hosts = ["10.1.1.1 db", "host-gateway node n", "host-gateway host"].map(str::to_owned).to_vec();
+        assert_eq!(names_of_node(&samples::assigned(|spec| spec.hosts = hosts)), ["node", "n", "host"]);
+        let nameless = samples::assigned(|spec| spec.hosts = vec!["host-gateway".into()]);
+        assert!(entries_of_spec(&nameless).is_err());
+    }
+
+    #[test]
+    fn a_task_in_the_namespace_of_the_node_has_its_names() {
+        let mut assigned = samples::assigned(|spec| spec.hosts = vec!["host-gateway node".into()]);
+        std::sync::Arc::make_mut(&mut assigned.task.spec).network_mode = NetworkMode::Host;
+        let nameservers = vec![IpAddr::from([127, 0, 0, 53])];
+        let hosts =
+            "127.0.0.1 localhost\n::1 ip6-loopback\n# 10.0.0.1 a\n\n192.0.2.1\th1 h1.lab # own\n".into();
+        let (mut config, netns) =
+            (ContainerConfig::default(), Netns::Node { nameservers: nameservers.clone(), hosts });
+        apply(&mut config, &assigned, &samples::node(), netns).unwrap();
+        assert_eq!(
+            (config.host_network, &*config.hostname, config.nameservers),
+            (true, "h1", Some(nameservers))
+        );
+        let hosts = config.hosts.iter().map(|entry| format!("{} {}", entry.address, entry.names.join(" ")));
+        assert_eq!(hosts.collect::<Vec<_>>(), ["127.0.0.1 node", "192.0.2.1 h1 h1.lab"]);
+        assert!(names_of_node(&assigned).is_empty());
+    }
+}

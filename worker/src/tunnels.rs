@@ -1,0 +1,163 @@
+//! The node's end of the tunnels that operators open through the managers. See `docs/node-requests.md`.
+//!
+//! The bytes of a tunnel are copied to and from a unix socket, whose server decides what a tunnel may do. A tunnel has a
+//! connection of its own, so it does not depend on the session that has asked for it.
+//!
+//! Invariant: a tunnel is dropped only when it has broken, or when the manager has read all that the server wrote.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use proto::requests::Chunk;
+use proto::requests::node_requests_client::NodeRequestsClient;
+use proto::tunnel::{MAX_CHUNK_BYTES, Tunnel};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::UnixStream;
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tonic::Status;
+use tonic::transport::Channel;
+
+use crate::connections::Connections;
+
+/// Each tunnel has two file descriptors, and buffers some megabytes if it stalls.
+const MAX_TUNNELS: usize = 128;
+/// Further tunnels are accepted only to tell their clients the reason.
+const MAX_REFUSALS: usize = 16;
+/// The time for the manager to answer, and for a refused client to send its request.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time for the server to read the rest of its input after the client has gone.
+const LINGER: Duration = Duration::from_secs(30);
+
+pub(crate) struct Tunnels {
+    socket: PathBuf,
+    tunnels: Arc<Semaphore>,
+    refusals: Arc<Semaphore>,
+    tracker: TaskTracker,
+    stop: CancellationToken,
+}
+
+impl Tunnels {
+    /// The tunnels end at `socket`. They run on `tracker` until `stop`.
+    pub fn new(socket: PathBuf, tracker: TaskTracker, stop: CancellationToken) -> Self {
+        let (tunnels, refusals) = (Semaphore::new(MAX_TUNNELS), Semaphore::new(MAX_REFUSALS));
+        Self { socket, tunnels: tunnels.into(), refusals: refusals.into(), tracker, stop }
+    }
+
+    /// Begins to serve the tunnel that a manager has announced.
+    pub fn start(&self, id: String, connections: Connections) {
+        let permit = self.tunnels.clone().try_acquire_owned();
+        let socket = permit.is_ok().then(|| self.socket.clone());
+        let Ok(permit) = permit.or_else(|_| self.refusals.clone().try_acquire_owned()) else {
+            return tracing::warn!("too many tunnels at once: this one is not accepted");
+        };
+        self.tracker.spawn(self.stop.clone().run_until_cancelled_owned(async move {
+            let connection = connections.take();
+            match serve(&id, connection.clone(), socket).await {
+                Ok(()) => connections.give_back(connection),
+                Err(error) => tracing::warn!(error, "cannot serve a tunnel"),
+            }
+            drop(permit);
+        }));
+    }
+}
+
+/// Without a `socket`, the node has no room for the tunnel.
+async fn serve(id: &str, connection: Channel, socket: Option<PathBuf>) -> Result<(), String> {
+    let accepted = timeout(OPEN_TIMEOUT, accept(id, connection)).await;
+    let accepted = accepted.map_err(|_| format!("the manager did not answer within {OPEN_TIMEOUT:?}"))?;
+    let (mut tunnel, call_ended) = accepted.map_err(|status| identity::dial::explain(&status))?;
+    let reason = match socket {
+        None => format!("the node serves {MAX_TUNNELS} connections of operators already: end some of them"),
+        Some(socket) => match UnixStream::connect(&socket).await {
+            Ok(server) => {
+                carry(tunnel, server, &call_ended).await;
+                return Ok(());
+            }
+            Err(error) => format!("the node cannot connect to {}: {error}", socket.display()),
+        },
+    };
+    let refusing = async {
+        // A client of HTTP takes no answer before its request.
+        if tunnel.read_u8().await.is_ok() {
+            let answer = unavailable(&reason);
+            carry(tunnel, tokio::io::join(answer.as_bytes(), tokio::io::sink()), &call_ended).await;
+        }
+    };
+    let _ = timeout(OPEN_TIMEOUT, refusing).await;
+    Err(reason)
+}
+
+/// Returns the tunnel, and a token that is cancelled when the manager reads no more of it.
+async fn accept(id: &str, connection: Channel) -> Result<(Tunnel, CancellationToken), Status> {
+    let mut client = NodeRequestsClient::new(connection);
+    let call_ended = CancellationToken::new();
+    // The transport drops the outgoing stream, and this guard with it, when the call has ended.
+    let guard = call_ended.clone().drop_guard();
+    let guarded = move |chunk: Chunk| {
+        let _ = &guard;
+        chunk
+    };
+    let tunnel = Tunnel::open(id, |chunks| client.accept(chunks.map(guarded))).await?;
+    Ok((tunnel, call_ended))
+}
+
+/// An error in the form of the Engine API.
+fn unavailable(reason: &str) -> String {
+    let body = serde_json::json!({ "message": reason }).to_string();
+    let headers =
+        format!("content-type: application/json\r\ncontent-length: {}\r\nconnection: close", body.len());
+    format!("HTTP/1.1 503 Service Unavailable\r\n{headers}\r\n\r\n{body}")
+}
+
+/// Copies in both directions, until both have ended and the manager has ended the call, or until the tunnel breaks.
+async fn carry(tunnel: Tunnel, server: impl AsyncRead + AsyncWrite, call_ended: &CancellationToken) {
+    // The halves outlive the copies, since the tunnel is dropped with them.
+    let (mut from_client, mut to_client) = tokio::io::split(tunnel);
+    let (from_server, to_server) = tokio::io::split(server);
+    let output = async {
+        // The client may go while the server is silent, and after its own direction has ended.
+        let copied = call_ended.run_until_cancelled(copy_output(from_server, &mut to_client)).await;
+        call_ended.cancelled().await;
+        copied.unwrap_or_else(|| Err(io::ErrorKind::ConnectionReset.into()))
+    };
+    let lingering = async {
+        call_ended.cancelled().await;
+        sleep(LINGER).await;
+    };
+    tokio::select! {
+        // Many clients just go when they have their answer, so an error is no news.
+        _ = async { tokio::try_join!(copy_input(&mut from_client, to_server), output) } => {}
+        () = lingering => {}
+    }
+}
+
+/// Fails only if the tunnel breaks. The output of a server that reads no more must still arrive, so its input is discarded.
+async fn copy_input(
+    mut client: impl AsyncRead + Unpin,
+    mut server: impl AsyncWrite + Unpin,
+) -> io::Result<()> {
+    let (mut buffer, mut is_reading) = (vec![0; MAX_CHUNK_BYTES], true);
+    while let length @ 1.. = client.read(&mut buffer).await? {
+        is_reading = is_reading && server.write_all(&buffer[..length]).await.is_ok();
+    }
+    let _ = server.shutdown().await;
+    Ok(())
+}
+
+/// Fails only if the tunnel breaks. A server that closes with unread input ends with an error, after all its output.
+async fn copy_output(
+    mut server: impl AsyncRead + Unpin,
+    mut client: impl AsyncWrite + Unpin,
+) -> io::Result<()> {
+    let mut buffer = vec![0; MAX_CHUNK_BYTES];
+    while let Ok(length @ 1..) = server.read(&mut buffer).await {
+        client.write_all(&buffer[..length]).await?;
+    }
+    client.shutdown().await
+}
