@@ -33,6 +33,12 @@ pub struct Settings {
     /// Log entries that are kept after a Raft snapshot, for managers that were away [default: 500]
     #[arg(long, value_name = "N")]
     log_entries_for_slow_followers: Option<u64>,
+    /// Let services have --privileged, with which a task can do anything to its node [default: false]
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", value_parser = BoolishValueParser::new())]
+    allow_privileged: Option<bool>,
+    /// Let services have --device and --gpus [default: false]
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", value_parser = BoolishValueParser::new())]
+    allow_devices: Option<bool>,
 }
 
 impl Settings {
@@ -44,6 +50,8 @@ impl Settings {
             && self.snapshot_interval.is_none()
             && self.max_snapshots.is_none()
             && self.log_entries_for_slow_followers.is_none()
+            && self.allow_privileged.is_none()
+            && self.allow_devices.is_none()
     }
 
     /// Applies the settings that were given to `spec`; the others stay as they are.
@@ -67,5 +75,8 @@ impl Settings {
         raft.log_entries_for_slow_followers =
             self.log_entries_for_slow_followers.unwrap_or(raft.log_entries_for_slow_followers);
         spec.raft = Some(raft);
+        let policy = spec.task_policy.get_or_insert_default();
+        policy.allow_privileged = self.allow_privileged.unwrap_or(policy.allow_privileged);
+        policy.allow_devices = self.allow_devices.unwrap_or(policy.allow_devices);
     }
 }
