@@ -13,6 +13,8 @@ pub const TARGETS: &[Target] = &[
     Target { name: "sizes", seeds: || texts(&[12, 3456, 1 << 30, 1 << 60].map(units::size)), check: size },
     Target { name: "csv", seeds: || texts(&["a=1,b,", &quoted(&["a,\"b\"", ""])]), check: csv_fields },
     Target { name: "mounts", seeds: || texts(MOUNTS), check: mount },
+    Target { name: "secret-flags", seeds: || texts(SECRETS), check: secret },
+    Target { name: "devices", seeds: || texts(DEVICES), check: devices },
     Target { name: "networks", seeds: || texts(NETWORKS), check: network },
     Target { name: "ports", seeds: || texts(PORTS), check: ports },
     Target { name: "hosts", seeds: || texts(HOSTS), check: host },
@@ -26,7 +28,11 @@ const MOUNTS: &[&str] = &[
     r#"type=bind,"source=/a,b",target=/x,readonly=true,bind-propagation=rslave"#,
     "type=tmpfs,dst=/tmp,tmpfs-size=64m,tmpfs-mode=1770",
     "src=data,destination=/data,ro,consistency=cached",
+    "src=db,dst=/d,volume-nocopy,volume-label=a=1,volume-driver=local,volume-opt=type=nfs,volume-subpath=a",
+    "type=bind,src=./a,dst=/a,ro,bind-create-src,bind-recursive=writable",
 ];
+const SECRETS: &[&str] = &["db", "source=db,target=/a,uid=1,gid=2,mode=0440", "src=db,env=A,follow=false"];
+const DEVICES: &[&str] = &["/dev/sda:/dev/disk:rw", "nvidia.com/gpu=all", "count=2", "\"device=0,GPU-1\""];
 const NETWORKS: &[&str] = &["name=front,alias=web,ip=192.0.2.7,ip6=2001:db8::7,driver-opt=a=1"];
 const PORTS: &[&str] =
     &["80", "[::1]:8000-8002:80-82/udp", "published=53,target=53,mode=host,host-ip=192.0.2.0/24,allow=::1"];
@@ -84,12 +90,59 @@ fn mount(input: &[u8]) -> Option<()> {
         format!("type={:?}", mount.r#type()),
     ];
     if let Some(bind) = &mount.bind_options {
-        fields.push(format!("bind-propagation={:?}", bind.propagation()).to_lowercase());
+        fields.push(format!("bind-propagation={:?}", bind.propagation()));
+        fields.push(format!("bind-create-src={}", bind.createmountpoint));
+        let recursions = [
+            (bind.nonrecursive, "disabled"),
+            (bind.readonlynonrecursive, "writable"),
+            (bind.readonlyforcerecursive, "readonly"),
+        ];
+        fields.extend(
+            recursions.iter().filter(|(is_set, _)| *is_set).map(|(_, word)| format!("bind-recursive={word}")),
+        );
+    }
+    if let Some(volume) = &mount.volume_options {
+        fields.extend([
+            format!("volume-nocopy={}", volume.nocopy),
+            format!("volume-subpath={}", volume.subpath),
+        ]);
+        fields.extend(volume.labels.iter().map(|(key, value)| format!("volume-label={key}={value}")));
+        if let Some(driver) = &volume.driver_config {
+            fields.push(format!("volume-driver={}", driver.name));
+            fields.extend(driver.options.iter().map(|(key, value)| format!("volume-opt={key}={value}")));
+        }
     }
     if let Some(tmpfs) = &mount.tmpfs_options {
         fields.extend([format!("tmpfs-mode={:o}", tmpfs.mode), format!("tmpfs-size={}", tmpfs.size_bytes)]);
     }
     assert_eq!(settings::mount(&quoted(&fields)), Ok(mount));
+    Some(())
+}
+
+/// A secret has a name and a target, and is the same with all its keys written out.
+fn secret(input: &[u8]) -> Option<()> {
+    let flag = settings::data(str::from_utf8(input).ok()?).ok()?;
+    let proto::wire::FileTarget { name, uid, gid, mode } = &flag.file;
+    assert!(!flag.name.is_empty() && !name.is_empty());
+    let fields = [
+        format!("follow={}", !flag.is_pinned),
+        format!("mode=0{mode:o}"),
+        format!("gid={gid}"),
+        format!("uid={uid}"),
+        format!("target={name}"),
+        format!("SRC={}", flag.name),
+    ];
+    assert_eq!(settings::data(&quoted(&fields)), Ok(flag));
+    Some(())
+}
+
+/// All that `--gpus` yields is a device, and a device is one word.
+fn devices(input: &[u8]) -> Option<()> {
+    let text = str::from_utf8(input).ok()?;
+    for device in settings::gpus(text).or_else(|_| settings::device(text).map(|device| vec![device])).ok()? {
+        assert!(device.split_whitespace().eq([device.as_str()]));
+        assert_eq!(settings::device(&device).as_ref(), Ok(&device));
+    }
     Some(())
 }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use clap::Args;
+use clap::builder::BoolishValueParser;
 use proto::wire;
 use serde_json::{Value, json};
 
@@ -31,7 +32,7 @@ pub struct Health {
     #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     health_start_interval: Option<Duration>,
     /// Disable the health check, even if the image has one
-    #[arg(long)]
+    #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", hide_default_value = true, value_name = "BOOL", value_parser = BoolishValueParser::new(), action = clap::ArgAction::Set)]
     no_healthcheck: bool,
 }
 

@@ -5,18 +5,12 @@ use std::num::{IntErrorKind, ParseFloatError, ParseIntError};
 
 use clap::error::ContextKind;
 
-use crate::unsupported;
-
 /// Names the flag and the value once, and says what is expected.
 pub fn explain(error: &clap::Error) -> String {
     let (flag, value) = (error.get(ContextKind::InvalidArg), error.get(ContextKind::InvalidValue));
-    if let Some((flag, value)) = flag.zip(value)
-        && let Some(text) = unsupported::explain_value(&flag.to_string(), &value.to_string())
-    {
-        return text;
-    }
     if let (Some(flag), Some(value), Some(cause)) = (flag, value, error.source()) {
-        let reason = expected(cause).map_or_else(|| without_value(cause, &value.to_string()), str::to_owned);
+        let value = value.to_string();
+        let reason = expected(cause, &value).map_or_else(|| without_value(cause, &value), str::to_owned);
         return format!("invalid value '{value}' for '{flag}': {reason}").replace('\n', " ");
     }
     let text = error.to_string();
@@ -25,9 +19,10 @@ pub fn explain(error: &clap::Error) -> String {
 }
 
 /// The parsers of libraries say what they stumbled over, and not what they accept.
-fn expected(cause: &(dyn Error + 'static)) -> Option<&'static str> {
+fn expected(cause: &(dyn Error + 'static), value: &str) -> Option<&'static str> {
     match cause.downcast_ref::<ParseIntError>().map(ParseIntError::kind) {
         Some(IntErrorKind::PosOverflow) => Some("the number is too large"),
+        Some(_) if value.parse::<i64>().is_ok() => Some("expected a whole number, 0 or more"),
         Some(_) => Some("expected a whole number such as 3"),
         None if cause.is::<ParseFloatError>() => Some("expected a decimal such as 0.5"),
         None if cause.is::<std::net::AddrParseError>() => Some("expected an IP address such as 10.0.9.1"),
@@ -68,13 +63,6 @@ mod tests {
             command.get_subcommands().for_each(check);
         }
         check(&<Cli as clap::CommandFactory>::command());
-    }
-
-    #[test]
-    fn a_value_that_only_docker_has_is_not_supported_yet() {
-        let error =
-            Cli::try_parse_from(["swarmctl", "service", "create", "--mode=global-job", "x"]).unwrap_err();
-        assert_eq!(explain(&error), "--mode global-job is not supported yet");
     }
 
     #[test]

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use proto::wire::container_spec::Ulimit;
+
 /// Adds and removes environment variables. An added one replaces that with the same key; `removed` has keys
 /// only.
 pub fn change_environment(list: &mut Vec<String>, added: &[String], removed: &[String]) {
@@ -18,10 +20,34 @@ pub fn change_map(map: &mut BTreeMap<String, String>, added: &[(String, String)]
 }
 
 /// Removes values from a list and adds those that it does not have yet.
-pub fn change_list(list: &mut Vec<String>, added: &[String], removed: &[String]) {
+pub fn change_list<T: Clone + PartialEq>(list: &mut Vec<T>, added: &[T], removed: &[T]) {
     list.retain(|entry| !removed.contains(entry));
-    let new: Vec<String> = added.iter().filter(|entry| !list.contains(entry)).cloned().collect();
-    list.extend(new);
+    change_by_key(list, added.iter().cloned(), T::clone);
+}
+
+/// Adds entries. One whose key the list has already takes the place of that entry, since another order would replace the
+/// tasks.
+pub fn change_by_key<T, K: PartialEq>(
+    list: &mut Vec<T>,
+    added: impl IntoIterator<Item = T>,
+    key: impl Fn(&T) -> K,
+) {
+    for new in added {
+        let wanted = key(&new);
+        match list.iter_mut().find(|entry| key(entry) == wanted) {
+            Some(entry) => *entry = new,
+            None => list.push(new),
+        }
+    }
+}
+
+/// Adds, changes and removes resource limits. They are sorted, since Docker's client sorts them in each update.
+pub fn change_ulimits(list: &mut Vec<Ulimit>, added: &[Ulimit], removed: &[String]) {
+    list.retain(|limit| !removed.contains(&limit.name));
+    change_by_key(list, added.iter().cloned(), |limit| limit.name.clone());
+    if !added.is_empty() {
+        list.sort_by(|a, b| a.name.cmp(&b.name));
+    }
 }
 
 #[cfg(test)]

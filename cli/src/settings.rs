@@ -1,111 +1,21 @@
 //! Parses options that have a syntax of their own, such as `--mount`.
 
+mod data;
+mod device;
+mod mount;
+
 use std::fmt::Display;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
-use proto::model::HOST_GATEWAY;
+use proto::model::{GenericResource, HOST_GATEWAY};
 use proto::wire;
-use proto::wire::mount::{TmpfsOptions, Type};
 
 use crate::csv;
 use crate::text_file::is_blank;
-
-/// The keys of `--mount` in Docker whose features this version does not have.
-const UNSUPPORTED_MOUNT_KEYS: [&str; 10] = [
-    "bind-create-src",
-    "bind-nonrecursive",
-    "bind-recursive",
-    "image-subpath",
-    "tmpfs-options",
-    "volume-driver",
-    "volume-label",
-    "volume-nocopy",
-    "volume-opt",
-    "volume-subpath",
-];
-
-/// Parses the value of `--mount`, such as `type=bind,source=/a,target=/b,readonly`.
-pub fn mount(text: &str) -> Result<wire::Mount, String> {
-    mount_with(text, |_, _| Ok(false))
-}
-
-/// Like `mount`. `other` gets each further key with its value, and returns whether it knows the key.
-pub fn mount_with(
-    text: &str,
-    mut other: impl FnMut(&str, &str) -> Result<bool, String>,
-) -> Result<wire::Mount, String> {
-    let mut mount = wire::Mount { r#type: Type::Volume.into(), ..Default::default() };
-    let mut tmpfs = TmpfsOptions::default();
-    for field in csv::fields(text)?.iter().flat_map(|field| split_off_type(field)) {
-        let (key, value) = field.split_once('=').unwrap_or((field, ""));
-        let key = key.trim().to_ascii_lowercase();
-        match key.as_str() {
-            "type" => mount.r#type = mount_type(value)?.into(),
-            "source" | "src" => mount.source = value.into(),
-            "target" | "dst" | "destination" => mount.target = value.into(),
-            "readonly" | "ro" => mount.readonly = boolean(&key, value)?,
-            // Only Docker on macOS has a use for it.
-            "consistency" => {}
-            "bind-propagation" => {
-                let propagation = propagation(value)?.into();
-                mount.bind_options = Some(wire::mount::BindOptions { propagation, ..Default::default() });
-            }
-            "tmpfs-size" => tmpfs.size_bytes = i64::try_from(crate::units::bytes(value)?).unwrap_or(i64::MAX),
-            "tmpfs-mode" => {
-                tmpfs.mode = u32::from_str_radix(value, 8)
-                    .map_err(|_| format!("tmpfs-mode={value}: expected an octal mode such as 1777"))?;
-            }
-            _ if other(&key, value)? => {}
-            _ => return Err(unknown_mount_key(&key)),
-        }
-    }
-    if mount.target.is_empty() {
-        return Err(format!("{text:?} has no target: expected target=<path in the container>"));
-    }
-    if mount.r#type == i32::from(Type::Tmpfs) {
-        mount.tmpfs_options = Some(tmpfs);
-    }
-    Ok(mount)
-}
-
-/// No type has a comma, so the quotes in `"type=bind,source=/a,b"` are there for the field behind it.
-fn split_off_type(field: &str) -> impl Iterator<Item = &str> {
-    field.splitn(if field.starts_with("type=") { 2 } else { 1 }, ',')
-}
-
-fn unknown_mount_key(key: &str) -> String {
-    if UNSUPPORTED_MOUNT_KEYS.contains(&key) {
-        return format!("{key} is not supported yet");
-    }
-    format!(
-        "unknown key {key:?}: expected type, source, target, readonly, bind-propagation, tmpfs-size or tmpfs-mode"
-    )
-}
-
-fn mount_type(value: &str) -> Result<Type, String> {
-    match value.to_ascii_lowercase().as_str() {
-        "bind" => Ok(Type::Bind),
-        "volume" => Ok(Type::Volume),
-        "tmpfs" => Ok(Type::Tmpfs),
-        _ => Err(format!("type={value}: expected bind, volume or tmpfs")),
-    }
-}
-
-fn propagation(value: &str) -> Result<wire::mount::bind_options::Propagation, String> {
-    use wire::mount::bind_options::Propagation;
-    match value {
-        "rprivate" => Ok(Propagation::Rprivate),
-        "private" => Ok(Propagation::Private),
-        "rshared" => Ok(Propagation::Rshared),
-        "shared" => Ok(Propagation::Shared),
-        "rslave" => Ok(Propagation::Rslave),
-        "slave" => Ok(Propagation::Slave),
-        _ => Err(format!(
-            "bind-propagation={value}: expected rprivate, private, rshared, shared, rslave or slave"
-        )),
-    }
-}
+pub use data::{DataFlag, data};
+pub use device::{GPU_PREFIX, device, gpus, path_in_container};
+pub use mount::{mount, mount_with};
 
 pub fn boolean(key: &str, value: &str) -> Result<bool, String> {
     match value.to_ascii_lowercase().as_str() {
@@ -170,6 +80,16 @@ pub fn preference(text: &str) -> Result<wire::PlacementPreference, String> {
             })
         }
         _ => Err(format!("{text:?}: expected spread=<label>, such as spread=node.labels.zone")),
+    }
+}
+
+/// Parses the reservation of a generic resource: `<kind>=<number>`.
+pub fn generic_resource(text: &str) -> Result<wire::GenericResource, String> {
+    match GenericResource::parse(text) {
+        Some(resource @ GenericResource::Discrete { count: 1.., .. }) => Ok((&resource).into()),
+        _ => Err(format!(
+            "{text:?}: expected <kind>=<number>, such as gpu=1; the scheduler chooses which ones"
+        )),
     }
 }
 
@@ -276,26 +196,6 @@ pub fn environment_warning(variable: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_quotes_around_a_path_may_include_the_type() {
-        let bind = mount(r#""type=bind,source=/a,b",target=/x"#).unwrap();
-        assert_eq!(bind, mount(r#"type=bind,"source=/a,b",target=/x"#).unwrap());
-    }
-
-    #[test]
-    fn mounts_are_key_value_lists() {
-        let bind = mount("type=bind,src=/data,dst=/var/data,ro").unwrap();
-        assert_eq!((bind.r#type(), bind.source.as_str(), bind.readonly), (Type::Bind, "/data", true));
-        let tmpfs = mount("type=tmpfs,target=/tmp,tmpfs-size=64m,tmpfs-mode=1770").unwrap();
-        assert_eq!(tmpfs.tmpfs_options.unwrap().mode, 0o1770);
-        for wrong in ["type=bind,source=/a", "type=nfs,target=/a", "target=/a,foo=1"] {
-            assert!(mount(wrong).is_err(), "{wrong}");
-        }
-        let quoted = mount(r#""type=bind","source=/a,b",Target=/x, ReadOnly=True"#).unwrap();
-        assert_eq!((quoted.source.as_str(), quoted.target.as_str(), quoted.readonly), ("/a,b", "/x", true));
-        assert_eq!(mount("target=/a,volume-nocopy").unwrap_err(), "volume-nocopy is not supported yet");
-    }
 
     #[test]
     fn networks_have_a_short_and_a_long_form() {

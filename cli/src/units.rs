@@ -19,6 +19,12 @@ pub fn nano_cpus(text: &str) -> Result<u64, String> {
     Ok((cpus * 1e9).round() as u64)
 }
 
+/// Parses a share of a whole, such as `0.2`.
+pub fn ratio(text: &str) -> Result<f32, String> {
+    let ratio = text.parse().ok().filter(|ratio| (0.0..=1.0).contains(ratio));
+    ratio.ok_or_else(|| format!("{text:?}: expected a decimal from 0 to 1, such as 0.2"))
+}
+
 /// Parses a duration such as `10s`, `1h30m` or `500ms`.
 pub fn duration(text: &str) -> Result<Duration, String> {
     if text == "0" {

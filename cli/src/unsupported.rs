@@ -5,28 +5,19 @@ use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 /// Flags of Docker whose features this version does not have, by command. The word `container` is left out.
-const FLAGS: [(&str, &[&str]); 21] = [
+const FLAGS: [(&str, &[&str]); 12] = [
     ("create", &CONTAINER_FLAGS),
     ("image ls", &["--all", "--digests", "--filter", "--no-trunc", "--tree", "-a", "-f"]),
-    ("image prune", &["--filter"]),
     ("image rm", &["--no-prune"]),
     ("inspect", &["--size", "-s"]),
     ("logs", &["--details"]),
     ("ls", &["--size", "-s"]),
     ("network connect", &["--link-local-ip"]),
     ("network rm", &["--force", "-f"]),
-    ("node inspect", &["--pretty"]),
-    ("node ls", &["--filter", "-f"]),
-    ("node ps", &["--filter", "-f"]),
     ("ps", &["--size", "-s"]),
     ("pull", &["--all-tags", "-a"]),
     ("rm", &["--link", "-l"]),
     ("run", &CONTAINER_FLAGS),
-    ("service create", &SERVICE_FLAGS),
-    ("service inspect", &["--pretty"]),
-    ("service logs", &["--details", "--no-task-ids", "--no-trunc"]),
-    ("service ls", &["--filter", "-f"]),
-    ("service ps", &["--filter", "-f"]),
 ];
 
 /// Flags of `docker run` and `docker create`.
@@ -60,46 +51,8 @@ const CONTAINER_FLAGS: [&str; 27] = [
     "--volume-driver",
 ];
 
-/// Flags of `docker service create`, and of `docker service update`.
-const SERVICE_FLAGS: [&str; 12] = [
-    "--credential-spec",
-    "--generic-resource",
-    "--isolation",
-    "--max-concurrent",
-    "--memory-swap",
-    "--memory-swappiness",
-    "--rollback-delay",
-    "--rollback-failure-action",
-    "--rollback-max-failure-ratio",
-    "--rollback-monitor",
-    "--rollback-order",
-    "--rollback-parallelism",
-];
-
-/// Flags that only `docker service update` has.
-const UPDATE_FLAGS: [&str; 14] = [
-    "--cap-add",
-    "--cap-drop",
-    "--config-rm",
-    "--generic-resource-add",
-    "--generic-resource-rm",
-    "--group-add",
-    "--group-rm",
-    "--placement-pref-add",
-    "--placement-pref-rm",
-    "--secret-rm",
-    "--sysctl-add",
-    "--sysctl-rm",
-    "--ulimit-add",
-    "--ulimit-rm",
-];
-
-/// Values that Docker takes for flags that this version has.
-const VALUES: [(&str, &str); 3] =
-    [("--mode", "replicated-job"), ("--mode", "global-job"), ("--update-failure-action", "rollback")];
-
 /// Flags of `docker run`, and the flags of services that do the same.
-const FLAGS_OF_RUN: [(&str, &str); 15] = [
+const FLAGS_OF_RUN: [(&str, &str); 14] = [
     ("--add-host", "--host"),
     ("--cpus", "--limit-cpu"),
     ("--ip", "--network name=<network>,ip=<address>"),
@@ -108,20 +61,18 @@ const FLAGS_OF_RUN: [(&str, &str); 15] = [
     ("--net", "--network"),
     ("--network-alias", "--network name=<network>,alias=<name>"),
     ("--pids-limit", "--limit-pids"),
-    ("--privileged", "--cap-add"),
     ("--restart", "--restart-condition"),
     ("--rm", "--restart-condition none"),
     ("--stop-timeout", "--stop-grace-period"),
     ("--tmpfs", "--mount type=tmpfs,target=<path>"),
-    ("--volume", "--mount type=bind,source=<path>,target=<path>"),
-    ("-v", "--mount type=bind,source=<path>,target=<path>"),
+    ("--volume", "--mount type=bind|volume,source=<path|name>,target=<path>"),
+    ("-v", "--mount type=bind|volume,source=<path|name>,target=<path>"),
 ];
 
 /// Commands of Docker, and what to use here. Nothing: this version does not have the feature.
-const COMMANDS: [(&str, &str); 18] = [
+const COMMANDS: [(&str, &str); 15] = [
     ("build", ""),
     ("commit", ""),
-    ("config", ""),
     ("context", ""),
     ("cp", ""),
     ("diff", ""),
@@ -129,9 +80,7 @@ const COMMANDS: [(&str, &str); 18] = [
     ("images", "image ls"),
     ("load", "image load"),
     ("login", ""),
-    ("network prune", ""),
     ("rmi", "image rm"),
-    ("secret", ""),
     ("stack", ""),
     ("stats", ""),
     ("system", "info"),
@@ -155,12 +104,6 @@ pub fn explain(error: &clap::Error, root: &Command, arguments: &[String]) -> Opt
     }
 }
 
-/// Explains why a value is refused, if Docker takes it. `usage` is the flag with the placeholder of its value.
-pub fn explain_value(usage: &str, value: &str) -> Option<String> {
-    let flag = usage.split(' ').next()?;
-    VALUES.contains(&(flag, value)).then(|| format!("{flag} {value} is not supported yet"))
-}
-
 /// Returns the command that `arguments` name, and its name with those of the commands above it.
 pub fn find_command<'c>(
     root: &'c Command,
@@ -177,12 +120,11 @@ pub fn find_command<'c>(
 }
 
 fn explain_flag(path: &str, command: &Command, flag: &str) -> Option<String> {
-    let of_command = FLAGS
+    let mut of_command = FLAGS
         .iter()
         .filter(|(name, _)| *name == path.trim_start_matches("container "))
         .flat_map(|(_, flags)| *flags);
-    let of_update = SERVICE_FLAGS.iter().chain(&UPDATE_FLAGS).filter(|_| path == "service update");
-    if of_command.chain(of_update).any(|known| *known == flag) {
+    if of_command.any(|known| *known == flag) {
         return Some(format!("{path}: {flag} is not supported yet"));
     }
     if path.starts_with("service ") && matches!(flag, "-i" | "--interactive") {
@@ -232,23 +174,21 @@ mod tests {
     #[test]
     fn flags_of_docker_are_explained() {
         for (line, expected) in [
-            ("service create --memory-swap 1g nginx", "service create: --memory-swap is not supported yet"),
-            ("service update --rollback-order=stop-first web", "--rollback-order is not supported yet"),
-            ("service update --ulimit-add nofile=1 web", "--ulimit-add is not supported yet"),
-            ("service ls --filter name=web", "service ls: --filter is not supported yet"),
+            ("image rm --no-prune web", "image rm: --no-prune is not supported yet"),
+            ("service update --device /dev/fuse web", "use --device-add or --device-rm"),
             ("service update --env A=1 web", "use --env-add or --env-rm"),
             ("service create --env-add A=1 nginx", "use --env"),
             ("service create -v /a:/b nginx", "use --mount type=bind"),
             ("service create -it nginx", "tasks have no standard input"),
             ("service create --rm nginx", "use --restart-condition none"),
-            ("service create --restart-delay -1s nginx", "a value is negative"),
+            ("swarm update --cert-expiry -1s", "a value is negative"),
             ("service update --name other web", "a service keeps its name"),
-            ("secret ls", "\"secret\" is not supported yet"),
+            ("context ls", "\"context\" is not supported yet"),
             ("images", "use \"swarmctl image ls\""),
             ("container run --gpus all nginx", "container run: --gpus is not supported yet"),
             ("container top web", "\"container top\" is not supported yet"),
             ("system info", "use \"swarmctl info\""),
-            ("-H unix:///x network prune", "\"network prune\" is not supported yet"),
+            ("-H unix:///x commit", "\"commit\" is not supported yet"),
         ] {
             let text = explained(line).unwrap_or_default();
             assert!(text.contains(expected), "{line}: {text}");

@@ -8,10 +8,13 @@ mod ls;
 mod name_resolution;
 mod options;
 mod ps;
+mod rebalance;
 mod restart;
 mod rm;
 mod rollback;
 mod scale;
+#[cfg(test)]
+mod tests;
 mod update;
 
 use anyhow::Result;
@@ -34,8 +37,10 @@ pub enum Command {
     Inspect(inspect::Inspect),
     /// Restore the settings that a service had before its last update
     Rollback(rollback::Rollback),
-    /// Change the number of replicas of services
+    /// Change the number of replicas of services or jobs
     Scale(scale::Scale),
+    /// Spread the tasks of services evenly over the nodes again
+    Rebalance(rebalance::Rebalance),
     /// Remove services
     #[command(visible_alias = "remove")]
     Rm(rm::Rm),
@@ -53,6 +58,7 @@ impl Command {
             Self::Inspect(command) => command.run(client).await,
             Self::Rollback(command) => command.run(client).await,
             Self::Scale(command) => command.run(client).await,
+            Self::Rebalance(command) => command.run(client).await,
             Self::Rm(command) => command.run(client).await,
             Self::Logs(command) => command.run(client).await,
         }

@@ -1,32 +1,37 @@
 //! `service create`: creates a service.
 
+use std::time::SystemTime;
+
 use anyhow::Result;
 use clap::{Args, ValueEnum};
-use proto::model::default_service_name;
+use proto::model::{Mode, default_service_name};
 use proto::wire;
-use proto::wire::service_spec::Mode;
 
-use super::options::{Options, container};
+use super::options::{self, Options, container};
 use super::restart;
 use crate::client::Client;
 use crate::environment::Environment;
 use crate::idempotent;
-use crate::progress::WaitOptions;
+use crate::list_changes::change_ulimits;
+use crate::progress::{Change, WaitOptions, service_of};
 use crate::publish::{self, Publish};
-use crate::warning::warn;
-use crate::{settings, units};
+use crate::settings::{self, DataFlag};
+use crate::units;
+use crate::warning::{note, warn};
 
 #[derive(Debug, Args)]
+#[command(args_override_self = true, mut_args = options::with_any_value)]
 pub struct Create {
     /// Name of the service [default: the name of the image and a random suffix]
     #[arg(long)]
     name: Option<String>,
-    /// Service mode: replicated (--replicas tasks) or global (one task on each node)
+    /// Service mode: replicated (--replicas tasks), global (one task on each node), or a job of either kind, whose
+    /// tasks run to their end
     #[arg(long, value_enum, ignore_case = true, default_value_t)]
     mode: ServiceMode,
     #[command(flatten)]
     options: Options,
-    /// Attach to a network: a name, or
+    /// Attach to a network: a name, host, none, or
     /// name=<network>,alias=<name>,ip=<address>,ip6=<address>,driver-opt=<key>=<value>
     #[arg(long, value_name = "NETWORK", value_parser = settings::network)]
     network: Vec<wire::NetworkAttachmentConfig>,
@@ -42,9 +47,23 @@ pub struct Create {
     /// Label of the containers
     #[arg(long, value_name = "KEY=VALUE", value_parser = units::pair)]
     container_label: Vec<(String, String)>,
-    /// Mount: type=bind|tmpfs,source=…,target=…; a field with a comma in it needs double quotes around it
+    /// Mount: type=volume|bind|tmpfs,source=…,target=…,readonly,…; a field with a comma in it needs double quotes around it
     #[arg(long, value_parser = settings::mount)]
     mount: Vec<wire::Mount>,
+    /// Secret for the containers: a name, or source=<name>,target=<file>,uid=…,gid=…,mode=…; env=<variable> instead
+    /// of a file; follow=false keeps this version
+    #[arg(long, value_parser = settings::data)]
+    secret: Vec<DataFlag>,
+    /// Config for the containers, written like --secret
+    #[arg(long, value_parser = settings::data)]
+    config: Vec<DataFlag>,
+    /// Device of the node: <path>[:<path in the container>][:<r, w and m>], or a CDI name; needs "swarm update
+    /// --allow-devices"
+    #[arg(long, value_parser = settings::device)]
+    device: Vec<String>,
+    /// Generic resource that is reserved for each task: <kind>=<number>
+    #[arg(long, value_name = "RESOURCE", value_parser = settings::generic_resource)]
+    generic_resource: Vec<wire::GenericResource>,
     /// Placement constraint that a node must meet to run the tasks, such as node.labels.zone==east
     #[arg(long, value_name = "EXPRESSION")]
     constraint: Vec<String>,
@@ -66,12 +85,6 @@ pub struct Create {
     /// DNS resolver option
     #[arg(long, value_name = "OPTION")]
     dns_option: Vec<String>,
-    /// Add a Linux capability
-    #[arg(long, value_name = "CAPABILITY")]
-    cap_add: Vec<String>,
-    /// Drop a Linux capability
-    #[arg(long, value_name = "CAPABILITY")]
-    cap_drop: Vec<String>,
     /// Kernel parameter (sysctl) of the containers
     #[arg(long, value_name = "KEY=VALUE", value_parser = units::pair)]
     sysctl: Vec<(String, String)>,
@@ -90,6 +103,19 @@ enum ServiceMode {
     #[default]
     Replicated,
     Global,
+    ReplicatedJob,
+    GlobalJob,
+}
+
+impl From<ServiceMode> for Mode {
+    fn from(mode: ServiceMode) -> Self {
+        match mode {
+            ServiceMode::Replicated => Self::Replicated { replicas: 1 },
+            ServiceMode::Global => Self::Global,
+            ServiceMode::ReplicatedJob => Self::ReplicatedJob { max_concurrent: 0, completions: 1 },
+            ServiceMode::GlobalJob => Self::GlobalJob,
+        }
+    }
 }
 
 impl Create {
@@ -100,26 +126,20 @@ impl Create {
         let request = wire::CreateServiceRequest { spec: Some(spec) };
         let created =
             idempotent::send(request, async |request| client.control().create_service(request).await);
-        let id = {
-            let service = created.await?.service.unwrap_or_default();
-            restart::warning(&service).into_iter().for_each(warn);
-            service.id
-        };
+        let service = service_of(created.await?.service)?;
+        restart::warning(&service.spec.task.restart).into_iter().for_each(warn);
         warning.show();
-        try_println!("{id}")?;
-        wait_options.wait_for(client, &id).await
+        try_println!("{}", service.id)?;
+        options::announcement(None, &service, SystemTime::now()).into_iter().for_each(note);
+        wait_options.wait_for_change(client, &Change::new(None, service)).await
     }
 
-    fn spec(self) -> Result<wire::ServiceSpec> {
+    pub(super) fn spec(self) -> Result<wire::ServiceSpec> {
         let mut args = self.image.into_iter();
         let image = args.next().unwrap_or_default();
         let name = self.name.unwrap_or_else(|| default_service_name(&image, rand::random()));
         let mut spec = wire::ServiceSpec {
             annotations: Some(wire::Annotations { name, labels: units::map(&self.label) }),
-            mode: Some(match self.mode {
-                ServiceMode::Replicated => Mode::Replicated(wire::ReplicatedService { replicas: 1 }),
-                ServiceMode::Global => Mode::Global(wire::GlobalService {}),
-            }),
             ..Default::default()
         };
         let ports = self.publish.iter().flat_map(Publish::ports);
@@ -128,6 +148,8 @@ impl Create {
         let env = self.environment.variables()?;
         let task = spec.task.get_or_insert_default();
         task.networks = self.network;
+        task.resources.get_or_insert_default().reservations.get_or_insert_default().generic =
+            self.generic_resource;
         let placement = task.placement.get_or_insert_default();
         placement.constraints = self.constraint;
         placement.preferences = self.placement_pref;
@@ -145,13 +167,14 @@ impl Create {
             groups: self.group,
             hosts: self.host,
             dns_config: Some(dns),
-            capability_add: self.cap_add,
-            capability_drop: self.cap_drop,
+            secrets: self.secret.iter().map(Into::into).collect(),
+            configs: self.config.iter().map(Into::into).collect(),
+            devices: self.device,
             sysctls: units::map(&self.sysctl),
-            ulimits: self.ulimit,
             ..Default::default()
         };
-        options.apply(&mut spec)?;
+        change_ulimits(&mut container(task).ulimits, &self.ulimit, &[]);
+        options.apply(self.mode.into(), &mut spec)?;
         Ok(spec)
     }
 }

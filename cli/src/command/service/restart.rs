@@ -1,17 +1,16 @@
 //! Finds a limit for restarts that is never reached.
 
 use proto::model::{RestartCondition, RestartPolicy};
-use proto::{units, wire};
+use proto::units;
 
 /// Restarts are counted within a window. If they take longer than that, a task that always fails is restarted forever.
-pub fn warning(service: &wire::Service) -> Option<String> {
-    let policy = service.spec.as_ref()?.task.as_ref()?.restart?;
-    let RestartPolicy { condition, delay, max_attempts, window } = RestartPolicy::try_from(policy).ok()?;
+pub fn warning(policy: &RestartPolicy) -> Option<String> {
+    let RestartPolicy { condition, delay, max_attempts, window } = *policy;
     let least = delay.saturating_mul(u32::try_from(max_attempts).unwrap_or(u32::MAX));
     let is_endless =
         condition != RestartCondition::None && max_attempts > 0 && !window.is_zero() && least >= window;
     is_endless.then(|| {
-let (least, window) = (units::duration(least), units::duration(window));
+        let (least, window) = (units::duration(least), units::duration(window));
         format!(
             "tasks that always fail are restarted forever, since {max_attempts} restarts take {least} or longer: \
              use a longer --restart-window than {window}, or 0 to count all restarts"
@@ -32,10 +31,7 @@ mod tests {
         {
             let window = Duration::from_secs(window_s);
             let policy = RestartPolicy { max_attempts, window, ..RestartPolicy::default() };
-            let task = wire::TaskSpec { restart: Some((&policy).into()), ..Default::default() };
-            let spec = wire::ServiceSpec { task: Some(task), ..Default::default() };
-            let service = wire::Service { spec: Some(spec), ..Default::default() };
-            assert_eq!(warning(&service).is_some(), is_endless, "{policy:?}");
+            assert_eq!(warning(&policy).is_some(), is_endless, "{policy:?}");
         }
     }
 }

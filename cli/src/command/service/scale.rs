@@ -1,13 +1,13 @@
 //! `service scale`: changes the number of replicas.
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
 use clap::Args;
-use proto::model::Service;
+use proto::model::{Mode, Service};
 use proto::wire;
-use proto::wire::service_spec::Mode;
 
+use super::options::scaled;
 use crate::client::Client;
-use crate::progress::Detach;
+use crate::progress::{Change, Detach, service_of};
 use crate::resolve;
 use crate::save::save;
 
@@ -27,13 +27,16 @@ impl Scale {
             let Ok(replicas) = replicas.parse() else {
                 bail!("{name}={replicas}: the replicas must be a number, 0 or more");
             };
-            targets.push((resolve::find::<Service>(client, name).await?, name, replicas));
+            let service: Service = resolve::find(client, name).await?;
+            check_mode(&service, replicas)?;
+            targets.push((service, name, replicas));
         }
+        let mut changes = Vec::new();
         for (service, name, replicas) in &targets {
-            scale(client, service.id.as_str(), *replicas).await?;
+            changes.push(scale(client, service.id.as_str(), *replicas).await?);
             try_println!("{name} scaled to {replicas}")?;
         }
-        self.detach.wait_for_all(client, targets.iter().map(|(service, ..)| service.id.as_str())).await
+        self.detach.wait_for_changes(client, &changes).await
     }
 }
 
@@ -44,26 +47,28 @@ fn target(text: &str) -> Result<(String, String), String> {
     Ok((name.into(), replicas.into()))
 }
 
-async fn scale(client: &Client, id: &str, replicas: u64) -> Result<()> {
-    let scaled = save(async || {
+fn check_mode(service: &Service, replicas: u64) -> Result<Mode> {
+    scaled(service.spec.mode, replicas).with_context(|| {
+        let (name, mode) = (service.name(), service.spec.mode.name());
+        format!("service {name} is {mode}: it has one task on each node and cannot be scaled")
+    })
+}
+
+async fn scale(client: &Client, id: &str, replicas: u64) -> Result<Change> {
+    let mut before = None;
+    let answer = save(async || {
         let service: Service = resolve::find(client, id).await?;
         let mut spec = wire::ServiceSpec::from(service.spec.as_ref());
-        match &mut spec.mode {
-            Some(Mode::Replicated(replicated)) => replicated.replicas = replicas,
-            _ => {
-                bail!(
-                    "service {} is global: it has one task on each node and cannot be scaled",
-                    service.name()
-                )
-            }
-        }
+        spec.mode = Some(check_mode(&service, replicas)?.into());
         let request = wire::UpdateServiceRequest {
             service_id: service.id.to_string(),
             service_version: Some(wire::Version { index: service.meta.version }),
             spec: Some(spec),
             rollback: 0,
         };
+        before = Some(service);
         Ok(client.control().update_service(request).await)
     });
-    scaled.await.map(drop)
+    let service = service_of(answer.await?.service)?;
+    Ok(Change::new(before, service))
 }

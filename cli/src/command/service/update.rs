@@ -1,23 +1,29 @@
 //! `service update`: changes a service.
 
+mod lists;
+
+use std::time::SystemTime;
+
 use anyhow::{Result, bail};
 use clap::Args;
-use proto::model::{Network, Service};
+use clap::builder::BoolishValueParser;
+use proto::model::{Network, NetworkMode, Service};
 use proto::wire;
 use proto::wire::update_service_request::Rollback;
 
 use super::name_resolution::NameResolution;
-use super::options::{Options, container};
+use super::options::{self, Options, container};
 use super::{image, restart};
 use crate::client::Client;
-use crate::list_changes::{change_environment, change_list, change_map};
-use crate::progress::WaitOptions;
+use crate::list_changes::{change_by_key, change_environment, change_map};
+use crate::progress::{Change, WaitOptions, service_of};
 use crate::publish::{self, Publish};
 use crate::save::save;
-use crate::warning::warn;
+use crate::warning::{note, warn};
 use crate::{resolve, settings, units};
 
 #[derive(Debug, Args)]
+#[command(args_override_self = true, mut_args = options::with_any_value)]
 pub struct Update {
     /// New image
     #[arg(long)]
@@ -25,15 +31,15 @@ pub struct Update {
     /// Arguments for the image's program
     #[arg(long, value_name = "COMMAND", value_parser = settings::words)]
     args: Option<std::vec::Vec<String>>,
-    /// Replace all tasks even if nothing else changes
-    #[arg(long)]
+    /// Replace all tasks even if nothing else changes; a job runs again
+    #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", hide_default_value = true, value_name = "BOOL", value_parser = BoolishValueParser::new(), action = clap::ArgAction::Set)]
     force: bool,
     /// Restore the settings before the last update; no other settings can be changed with it
-    #[arg(long)]
+    #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", hide_default_value = true, value_name = "BOOL", value_parser = BoolishValueParser::new(), action = clap::ArgAction::Set)]
     rollback: bool,
     #[command(flatten)]
     options: Options,
-    /// Attach to a network: a name, or name=<network>,alias=<name>
+    /// Attach to a network: a name, host, none, or name=<network>,alias=<name>
     #[arg(long, value_name = "NETWORK", value_parser = settings::network)]
     network_add: Vec<wire::NetworkAttachmentConfig>,
     /// Detach from a network
@@ -63,18 +69,12 @@ pub struct Update {
     /// Remove a label of the containers
     #[arg(long, value_name = "KEY")]
     container_label_rm: Vec<String>,
-    /// Add a mount, or replace the one with the same target
-    #[arg(long, value_name = "MOUNT", value_parser = settings::mount)]
-    mount_add: Vec<wire::Mount>,
-    /// Remove the mount with this target
-    #[arg(long, value_name = "TARGET")]
-    mount_rm: Vec<String>,
-    /// Add a placement constraint, such as node.labels.zone==east
-    #[arg(long, value_name = "EXPRESSION")]
-    constraint_add: Vec<String>,
-    /// Remove a placement constraint
-    #[arg(long, value_name = "EXPRESSION")]
-    constraint_rm: Vec<String>,
+    #[command(flatten)]
+    files: lists::Files,
+    #[command(flatten)]
+    process: lists::Process,
+    #[command(flatten)]
+    placement: lists::Placement,
     #[command(flatten)]
     name_resolution: NameResolution,
     #[command(flatten)]
@@ -85,13 +85,13 @@ pub struct Update {
 
 /// Restores the settings that the service `name` had before its last update.
 pub async fn roll_back(client: &Client, name: &str, wait_options: WaitOptions) -> Result<()> {
-    let mut undone = None;
+    let mut undone: Option<Service> = None;
     let answer = save(async || {
         let service: Service = resolve::find(client, name).await?;
         if service.previous_spec.is_none() {
             bail!("service {name} has not been updated yet: there is nothing to return to");
         }
-        if *undone.get_or_insert(service.spec_version) != service.spec_version {
+        if undone.get_or_insert_with(|| service.clone()).spec_version != service.spec_version {
             bail!(
                 "service {name} was updated by somebody else meanwhile: look at it, and repeat the rollback"
             );
@@ -104,9 +104,9 @@ pub async fn roll_back(client: &Client, name: &str, wait_options: WaitOptions) -
         };
         Ok(client.control().update_service(request).await)
     });
-    let id = answer.await?.service.unwrap_or_default().id;
+    let service = service_of(answer.await?.service)?;
     try_println!("{name}")?;
-    wait_options.wait_for(client, &id).await
+    wait_options.wait_for_change(client, &Change::new(undone, service)).await
 }
 
 impl Update {
@@ -121,7 +121,7 @@ impl Update {
             }
             return roll_back(client, &self.service, self.wait_options).await;
         }
-        let mut resolved = None;
+        let (mut resolved, mut before) = (None, None);
         let answer = save(async || {
             let service: Service = resolve::find(client, &self.service).await?;
             let mut spec = wire::ServiceSpec::from(service.spec.as_ref());
@@ -137,21 +137,26 @@ impl Update {
                 spec: Some(spec),
                 rollback: Rollback::None.into(),
             };
+            before = Some(service);
             Ok(client.control().update_service(request).await)
         });
-        let id = {
-            let service = answer.await?.service.unwrap_or_default();
-            restart::warning(&service).into_iter().for_each(warn);
-            service.id
-        };
+        let service = service_of(answer.await?.service)?;
+        restart::warning(&service.spec.task.restart).into_iter().for_each(warn);
         if let Some((_, warning)) = resolved {
             warning.show();
         }
         try_println!("{}", self.service)?;
-        self.wait_options.wait_for(client, &id).await
+        options::announcement(before.as_ref(), &service, SystemTime::now()).into_iter().for_each(note);
+        self.wait_options.wait_for_change(client, &Change::new(before, service)).await
     }
 
     async fn change(&self, client: &Client, service: &Service, spec: &mut wire::ServiceSpec) -> Result<()> {
+        self.change_networks(client, &mut spec.task.get_or_insert_default().networks).await?;
+        self.change_settings(service, spec)
+    }
+
+    /// Makes the changes that need no other objects.
+    pub(super) fn change_settings(&self, service: &Service, spec: &mut wire::ServiceSpec) -> Result<()> {
         self.change_ports(service, spec);
         let annotations = spec.annotations.get_or_insert_default();
         change_map(&mut annotations.labels, &self.label_add, &self.label_rm);
@@ -159,11 +164,9 @@ impl Update {
         if self.force {
             task.force_update += 1;
         }
-        let placement = task.placement.get_or_insert_default();
-        change_list(&mut placement.constraints, &self.constraint_add, &self.constraint_rm);
-        self.change_networks(client, &mut task.networks).await?;
-        self.change_container(container(task));
-        self.options.apply(spec)
+        self.placement.change(task)?;
+        self.change_container(container(task))?;
+        self.options.apply(service.spec.mode, spec)
     }
 
     /// Docker removes nothing if no port matches, and scripts rely on that.
@@ -199,22 +202,22 @@ impl Update {
         networks: &mut Vec<wire::NetworkAttachmentConfig>,
     ) -> Result<()> {
         for name in &self.network_rm {
-            let network: Network = resolve::find(client, name).await?;
+            let target = network_target(client, name).await?;
             let before = networks.len();
-            networks.retain(|attachment| attachment.target != network.id.as_str());
+            networks.retain(|attachment| attachment.target != target);
             if networks.len() == before {
                 bail!("--network-rm {name}: the service is not attached to it");
             }
         }
         for added in &self.network_add {
-            let network: Network = resolve::find(client, &added.target).await?;
-            networks.retain(|attachment| attachment.target != network.id.as_str());
-            networks.push(wire::NetworkAttachmentConfig { target: network.id.to_string(), ..added.clone() });
+            let target = network_target(client, &added.target).await?;
+            let added = wire::NetworkAttachmentConfig { target, ..added.clone() };
+            change_by_key(networks, [added], |attachment| attachment.target.clone());
         }
         Ok(())
     }
 
-    fn change_container(&self, container: &mut wire::ContainerSpec) {
+    fn change_container(&self, container: &mut wire::ContainerSpec) -> Result<()> {
         if let Some(image) = &self.image {
             image::change(container, image);
         }
@@ -223,12 +226,16 @@ impl Update {
         }
         change_environment(&mut container.env, &self.env_add, &self.env_rm);
         change_map(&mut container.labels, &self.container_label_add, &self.container_label_rm);
-        let replaced = |mount: &wire::Mount| {
-            self.mount_rm.contains(&mount.target)
-                || self.mount_add.iter().any(|added| added.target == mount.target)
-        };
-        container.mounts.retain(|mount| !replaced(mount));
-        container.mounts.extend(self.mount_add.iter().cloned());
         self.name_resolution.change(container);
+        self.process.change(container);
+        self.files.change(container)
     }
+}
+
+/// Returns the id of the network. `host` and `none` have none, and a spec has them by name.
+async fn network_target(client: &Client, name: &str) -> Result<String> {
+    if NetworkMode::of_network(name) != NetworkMode::Attached {
+        return Ok(name.into());
+    }
+    Ok(resolve::find::<Network>(client, name).await?.id.to_string())
 }

@@ -1,0 +1,75 @@
+//! The options for the number of tasks and their spread, each of which fits only some modes.
+
+use anyhow::{Result, bail};
+use clap::{Args, ValueEnum};
+use proto::model::Mode;
+use proto::wire;
+
+#[derive(Debug, Args)]
+pub struct Scaling {
+    /// Number of tasks; for a replicated job, the number that must complete
+    #[arg(long, value_name = "N")]
+    replicas: Option<String>,
+    /// Maximum number of tasks on one node; 0 for no limit
+    #[arg(long, value_name = "N")]
+    replicas_max_per_node: Option<u64>,
+    /// Number of tasks of a replicated job that run at the same time; 0 for all
+    #[arg(long, value_name = "N")]
+    max_concurrent: Option<u64>,
+    /// Spread the tasks evenly again when a node becomes available (on-join), or only on request (never)
+    #[arg(long, value_enum, ignore_case = true, value_name = "WHEN")]
+    rebalance: Option<Rebalance>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Rebalance {
+    OnJoin,
+    Never,
+}
+
+/// Returns the mode with another number of replicas. None if it has one task on each node.
+pub const fn scaled(mode: Mode, replicas: u64) -> Option<Mode> {
+    match mode {
+        Mode::Replicated { .. } => Some(Mode::Replicated { replicas }),
+        Mode::ReplicatedJob { max_concurrent, .. } => {
+            Some(Mode::ReplicatedJob { max_concurrent, completions: replicas })
+        }
+        Mode::Global | Mode::GlobalJob => None,
+    }
+}
+
+impl Scaling {
+    pub fn apply(&self, mut mode: Mode, spec: &mut wire::ServiceSpec) -> Result<()> {
+        let name = mode.name();
+        let global = format!("a {name} service has one task on each node");
+        if let Some(replicas) = &self.replicas {
+            let Ok(replicas) = replicas.parse() else {
+                bail!("--replicas {replicas}: expected a number, 0 or more");
+            };
+            let Some(scaled) = scaled(mode, replicas) else {
+                bail!("--replicas {replicas}: {global}; leave --replicas out");
+            };
+            mode = scaled;
+        }
+        if let Some(max) = self.max_concurrent {
+            let Mode::ReplicatedJob { max_concurrent, .. } = &mut mode else {
+                bail!("--max-concurrent {max}: it is only for --mode replicated-job, and the mode is {name}");
+            };
+            *max_concurrent = max;
+        }
+        if let Some(max) = self.replicas_max_per_node {
+            if max > 0 && mode.is_global() {
+                bail!("--replicas-max-per-node {max}: {global}; leave --replicas-max-per-node out");
+            }
+            spec.task.get_or_insert_default().placement.get_or_insert_default().max_replicas = max;
+        }
+        if let Some(when) = self.rebalance {
+            spec.rebalance_on_join = when == Rebalance::OnJoin;
+            if spec.rebalance_on_join && !matches!(mode, Mode::Replicated { .. }) {
+                bail!("--rebalance on-join: it is only for --mode replicated, and the mode is {name}");
+            }
+        }
+        spec.mode = Some(mode.into());
+        Ok(())
+    }
+}
