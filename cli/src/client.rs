@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, anyhow};
 use hyper_util::rt::TokioIo;
 use nix::unistd::{Gid, Group};
+use proto::local::InfoRequest;
 use proto::local::node_client::NodeClient;
+use proto::model::NodeId;
 use proto::network::diagnosis_client::DiagnosisClient;
 use proto::network::keys_client::KeysClient;
 use proto::wire::ca_client::CaClient;
@@ -64,6 +66,16 @@ impl Client {
 
     pub const fn engine(&self) -> &EngineApi {
         &self.engine
+    }
+
+    /// The Engine API of any node, through the managers.
+    pub fn engine_of(&self, node: &NodeId) -> EngineApi {
+        EngineApi::through_tunnels(self.channel.clone(), node.clone())
+    }
+
+    /// Returns false also if the daemon does not say.
+    pub async fn is_manager(&self) -> bool {
+        self.node().info(InfoRequest {}).await.is_ok_and(|info| info.get_ref().control_available)
     }
 
     pub fn node(&self) -> NodeClient<Channel> {

@@ -36,7 +36,7 @@ pub enum Command {
     /// Manage services
     #[command(subcommand)]
     Service(service::Command),
-    /// List and inspect tasks
+    /// List and inspect tasks, and reach into them on any node
     #[command(subcommand)]
     Task(task::Command),
     /// Manage the images on this node
@@ -45,7 +45,7 @@ pub enum Command {
     /// Manage the containers on this machine
     #[command(subcommand)]
     Container(container::Command),
-    /// Manage the volumes on this machine
+    /// Manage the volumes on this machine or on other nodes
     #[command(subcommand)]
     Volume(volume::Command),
     #[command(flatten)]
@@ -56,7 +56,7 @@ pub enum Command {
     Inspect(inspect::Inspect),
     /// Fetch an image from its registry
     Pull(image::pull::Pull),
-    /// Show what happens on this machine, as it happens
+    /// Show what happens on this machine and in the swarm, as it happens
     Events(events::Events),
     /// Show the state of this node
     Info(info::Info),
@@ -84,7 +84,7 @@ impl Command {
             Self::Image(command) => command.run(&Client::connect(host).await?).await,
             Self::Container(command) => command.run(&EngineApi::new(host)?).await,
             Self::OfContainers(command) => command.run(&EngineApi::new(host)?).await,
-            Self::Volume(command) => command.run(&EngineApi::new(host)?).await,
+            Self::Volume(command) => command.run(&Client::connect(host).await?).await,
             Self::Ps(command) => command.run(&EngineApi::new(host)?).await,
             Self::Inspect(command) => command.run(&EngineApi::new(host)?).await,
             Self::Pull(command) => command.run(&EngineApi::new(host)?).await,

@@ -1,24 +1,28 @@
-//! The connection to the daemon's Engine API, which serves the containers, networks and volumes of this machine.
+//! Requests to an Engine API: that of this machine, or the part that another node serves through a tunnel.
 //!
-//! The daemon keeps the link `<socket>.docker` beside its own socket. Only that path is used, since a `docker.sock` may
-//! belong to another daemon. Each request has a connection of its own.
+//! Each request has a connection of its own.
 
 pub mod frames;
+mod route;
 
-use std::path::PathBuf;
+use std::convert::Infallible;
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
+use futures_util::StreamExt as _;
 use http::header::{CONNECTION, CONTENT_TYPE, HOST, UPGRADE};
 use http::{Method, StatusCode};
-use http_body_util::{BodyExt as _, Full};
-use hyper::body::{Bytes, Incoming};
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt as _, Full, StreamBody};
+use hyper::body::{Bytes, Frame, Incoming};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use proto::model::NodeId;
 use serde_json::Value;
-use tokio::net::UnixStream;
 use tokio::task::JoinSet;
+use tonic::transport::Channel;
 
+use self::route::Route;
 use crate::client::{self, MAX_ANSWER_BYTES};
 
 /// The characters that RFC 3986 does not call unreserved.
@@ -30,8 +34,7 @@ pub type Stream = TokioIo<Upgraded>;
 
 #[derive(Clone, Debug)]
 pub struct EngineApi {
-    daemon_socket: PathBuf,
-    socket: PathBuf,
+    route: Route,
 }
 
 /// An answer with the status of an error.
@@ -57,13 +60,23 @@ fn has_status(error: &anyhow::Error, status: StatusCode) -> bool {
 impl EngineApi {
     /// `host` is the daemon's own socket: `unix://<path>`.
     pub fn new(host: &str) -> Result<Self> {
-        let daemon_socket = client::socket_path(host)?;
-        Ok(Self { socket: daemon_socket.with_added_extension("docker"), daemon_socket })
+        Ok(Self { route: Route::beside(client::socket_path(host)?) })
+    }
+
+    /// The API of `node`, through the manager at the end of `channel`.
+    pub const fn through_tunnels(channel: Channel, node: NodeId) -> Self {
+        Self { route: Route::Tunnel { channel, node } }
+    }
+
+    /// The error for a connection that has broken. The cause is left out, so that it is not taken for a closed standard
+    /// output.
+    pub fn broken(&self) -> anyhow::Error {
+        anyhow!(self.route.broken_message())
     }
 
     /// Returns false for a daemon of a version without this API.
     pub fn is_served(&self) -> bool {
-        self.socket.is_symlink()
+        self.route.is_served()
     }
 
     pub fn get(&self, path: &[&str]) -> Request<'_> {
@@ -72,6 +85,14 @@ impl EngineApi {
 
     pub fn post(&self, path: &[&str]) -> Request<'_> {
         self.request(Method::POST, path)
+    }
+
+    pub fn head(&self, path: &[&str]) -> Request<'_> {
+        self.request(Method::HEAD, path)
+    }
+
+    pub fn put(&self, path: &[&str]) -> Request<'_> {
+        self.request(Method::PUT, path)
     }
 
     pub fn delete(&self, path: &[&str]) -> Request<'_> {
@@ -85,24 +106,7 @@ impl EngineApi {
             // `inspect` shows the names of containers with a slash in front.
             path: path.iter().map(|segment| escape(segment.trim_start_matches('/'))).collect(),
             query: Vec::new(),
-            body: Bytes::new(),
-        }
-    }
-
-    async fn connect(&self) -> Result<UnixStream> {
-        let error = match UnixStream::connect(&self.socket).await {
-            Ok(stream) => return Ok(stream),
-            Err(error) => error,
-        };
-        if self.is_served() {
-            return Err(client::connection_error(&self.socket, &error));
-        }
-        match UnixStream::connect(&self.daemon_socket).await {
-            Ok(_) => bail!(
-                "the daemon has no socket {}; does it have the same version as swarmctl?",
-                self.socket.display()
-            ),
-            Err(error) => Err(client::connection_error(&self.daemon_socket, &error)),
+            body: Full::default().boxed_unsync(),
         }
     }
 }
@@ -113,7 +117,7 @@ pub struct Request<'a> {
     head: http::request::Builder,
     path: Vec<String>,
     query: Vec<String>,
-    body: Bytes,
+    body: UnsyncBoxBody<Bytes, Infallible>,
 }
 
 impl Request<'_> {
@@ -134,7 +138,14 @@ impl Request<'_> {
 
     pub fn body(mut self, json: &Value) -> Self {
         self.head = self.head.header(CONTENT_TYPE, "application/json");
-        self.body = json.to_string().into();
+        self.body = Full::from(json.to_string()).boxed_unsync();
+        self
+    }
+
+    /// Sends a tar archive of any size, part by part.
+    pub fn archive(mut self, parts: impl futures_util::Stream<Item = Vec<u8>> + Send + 'static) -> Self {
+        self.head = self.head.header(CONTENT_TYPE, "application/x-tar");
+        self.body = StreamBody::new(parts.map(|part| Ok(Frame::data(Bytes::from(part))))).boxed_unsync();
         self
     }
 
@@ -150,8 +161,9 @@ impl Request<'_> {
     /// Turns the connection into a stream in both directions.
     pub async fn upgrade(mut self) -> Result<Stream> {
         self.head = self.head.header(CONNECTION, "Upgrade").header(UPGRADE, "tcp");
+        let api = self.api;
         let mut response = self.send().await?;
-        Ok(TokioIo::new(hyper::upgrade::on(&mut response.http).await.map_err(broken)?))
+        Ok(TokioIo::new(hyper::upgrade::on(&mut response.http).await.map_err(|_| api.broken())?))
     }
 
     /// Returns as soon as the head of the answer has come.
@@ -162,13 +174,15 @@ impl Request<'_> {
     pub async fn send(self) -> Result<Response> {
         ensure!(!self.path.iter().any(String::is_empty), "a name is empty");
         let uri = format!("/{}?{}", self.path.join("/"), self.query.join("&"));
-        let request = self.head.uri(uri.trim_end_matches('?')).body(Full::new(self.body))?;
-        let stream = TokioIo::new(self.api.connect().await?);
+        let request = self.head.uri(uri.trim_end_matches('?')).body(self.body)?;
+        let stream = TokioIo::new(Box::pin(self.api.route.connect()).await?);
+        let broken = |_: hyper::Error| self.api.broken();
         let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await.map_err(broken)?;
         let mut tasks = JoinSet::new();
         tasks.spawn(connection.with_upgrades());
         let http = sender.send_request(request).await.map_err(broken)?;
-        let (status, response) = (http.status(), Response { http, _connection: tasks });
+        let status = http.status();
+        let response = Response { http, broken_message: self.api.route.broken_message(), _connection: tasks };
         if !status.is_client_error() && !status.is_server_error() {
             return Ok(response);
         }
@@ -182,14 +196,20 @@ impl Request<'_> {
 
 pub struct Response {
     http: http::Response<Incoming>,
+    broken_message: &'static str,
     /// An error of the connection is also one of the body.
     _connection: JoinSet<hyper::Result<()>>,
 }
 
 impl Response {
+    pub fn header(&self, name: &str) -> Option<&[u8]> {
+        self.http.headers().get(name).map(http::HeaderValue::as_bytes)
+    }
+
     /// Returns the next part of the body, or `None` at its end.
     pub async fn chunk(&mut self) -> Result<Option<Bytes>> {
-        let frame = self.http.body_mut().frame().await.transpose().map_err(broken)?;
+        let frame =
+            self.http.body_mut().frame().await.transpose().map_err(|_| anyhow!(self.broken_message))?;
         Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
     }
 
@@ -228,11 +248,6 @@ fn parse(json: &[u8]) -> Result<Value> {
 
 fn escape(text: &str) -> String {
     utf8_percent_encode(text, ESCAPED).to_string()
-}
-
-/// The cause is left out, so that it is not taken for a closed standard output.
-pub fn broken<E>(_cause: E) -> anyhow::Error {
-    anyhow!(client::BROKEN_CONNECTION)
 }
 
 /// The elements of a list in an answer, where an empty list may be `null`.

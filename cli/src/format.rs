@@ -2,12 +2,15 @@
 
 use std::io::{self, Write};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use clap::Args;
 use comfy_table::Table;
 use serde_json::Value;
 
 use go_template::{Template, text};
+
+use crate::pretty::Page;
+use crate::warning::warn;
 
 /// Output options of commands that list objects.
 #[derive(Debug, Args)]
@@ -29,6 +32,16 @@ pub struct InspectFormat {
     format: String,
 }
 
+/// Output options of the `inspect` commands that can also print a page for people.
+#[derive(Debug, Args)]
+pub struct PrettyFormat {
+    #[command(flatten)]
+    inspect: InspectFormat,
+    /// Print a page for people instead of JSON
+    #[arg(long)]
+    pretty: bool,
+}
+
 /// Output options of commands that print text, such as `info`.
 #[derive(Debug, Args)]
 pub struct TextFormat {
@@ -41,6 +54,23 @@ pub struct TextFormat {
 pub type Column = (&'static str, &'static str);
 
 impl ListFormat {
+    /// The format of a command that has no `--quiet`.
+    pub fn new(format: &str) -> Self {
+        Self { format: format.into(), quiet: false }
+    }
+
+    pub const fn is_quiet(&self) -> bool {
+        self.quiet
+    }
+
+    /// Lets `--quiet` count before `--format`, as Docker does for containers only.
+    pub fn prefer_quiet(&mut self) {
+        if self.quiet && self.format != "table" {
+            warn("--format is ignored, since --quiet is given");
+            self.format = "table".into();
+        }
+    }
+
     /// Returns whether the output is the usual table, in which long values are shortened.
     pub fn is_table(&self) -> bool {
         self.format == "table" && !self.quiet
@@ -80,6 +110,26 @@ impl TextFormat {
             Some(text) => print_each(&mut out, text, std::slice::from_ref(object))?,
         }
         Ok(())
+    }
+}
+
+impl PrettyFormat {
+    /// Docker also takes `--format pretty`.
+    pub fn is_pretty(&self) -> bool {
+        self.pretty || self.inspect.format == "pretty"
+    }
+
+    pub fn print<T>(&self, objects: &[T], json: fn(&T) -> Value, page: impl Fn(&T) -> Page) -> Result<()> {
+        if !self.is_pretty() {
+            return self.inspect.print(&Vec::from_iter(objects.iter().map(json)));
+        }
+        let format = self.inspect.format.as_str();
+        ensure!(
+            matches!(format, "json" | "pretty"),
+            "--pretty conflicts with --format {format:?}: give one of them"
+        );
+        let pages = Vec::from_iter(objects.iter().map(|object| page(object).into_text()));
+        Ok(io::stdout().write_all(pages.join("\n").as_bytes())?)
     }
 }
 
@@ -129,7 +179,7 @@ fn templated_table(template: &Template, columns: &[Column], rows: &[Value]) -> R
     Ok(aligned_table(cells(template.titles(title)), rows))
 }
 
-fn aligned_table(
+pub fn aligned_table(
     titles: impl IntoIterator<Item = String>,
     rows: impl IntoIterator<Item = Vec<String>>,
 ) -> Table {

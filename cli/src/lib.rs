@@ -28,6 +28,8 @@ mod image_name;
 mod interrupt;
 mod invalid_value;
 mod list_changes;
+mod node_choice;
+mod pretty;
 mod progress;
 mod publish;
 mod refusal;
@@ -38,6 +40,7 @@ mod session;
 mod settings;
 mod task_table;
 mod text_file;
+mod time;
 mod units;
 mod unsupported;
 mod warning;
@@ -167,6 +170,11 @@ mod tests {
     use super::*;
 
     #[test]
+    fn no_command_has_a_flag_twice() {
+        Cli::command().debug_assert();
+    }
+
+    #[test]
     fn arguments_after_the_image_belong_to_its_program() {
         let line = [
             "swarmctl",
@@ -217,8 +225,7 @@ mod tests {
         };
         assert!(is_invalid_value(&["service", "create", "--limit-memory", "much", "nginx"]));
         assert!(is_invalid_value(&["service", "create", "--mode", "sideways", "nginx"]));
-        assert!(is_invalid_value(&["service", "create", "--secret", "db", "nginx"]));
-        assert!(is_invalid_value(&["service", "update", "--secret-add", "key", "web"]));
+        assert!(is_invalid_value(&["secret", "create", "--template-driver", "jinja", "db", "-"]));
         assert!(!is_invalid_value(&["service", "dance"]));
         assert!(!is_invalid_value(&["service", "create", "--name"]));
         assert!(!is_invalid_value(&["node", "ls", "--no-such-flag"]));

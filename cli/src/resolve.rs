@@ -1,6 +1,7 @@
 //! Finds objects by id, by name, or by the beginning of their id if it is unique.
 
 use anyhow::{Context as _, Result, bail};
+use futures_util::future::try_join;
 use futures_util::{StreamExt as _, stream};
 use proto::model::{Cluster, Network, Node, Service, Task};
 use proto::wire::{
@@ -31,20 +32,30 @@ pub async fn find<T: Named>(client: &Client, wanted: &str) -> Result<T> {
 
 /// Like `find`, but returns `None` if there is no such object.
 pub async fn find_optional<T: Named>(client: &Client, wanted: &str) -> Result<Option<T>> {
-    let by_id = T::list(client, vec![], vec![wanted.into()]).await?;
+    find_with(T::KIND, wanted, T::id, |names, prefixes| T::list(client, names, prefixes)).await
+}
+
+/// Like `find_optional`, for objects whose type does not tell their kind. `list` is like [`Named::list`].
+pub async fn find_with<T, F: Future<Output = Result<Vec<T>>>>(
+    kind: &str,
+    wanted: &str,
+    id: fn(&T) -> &str,
+    list: impl Fn(Vec<String>, Vec<String>) -> F,
+) -> Result<Option<T>> {
+    let (by_id, by_name) = (list(vec![], vec![wanted.into()]), list(vec![wanted.into()], vec![]));
+    let (by_id, by_name) = Box::pin(try_join(by_id, by_name)).await?;
     if wanted.is_empty() {
-        bail!("the name of a {} is empty", T::KIND);
+        bail!("the name of a {kind} is empty");
     }
-    let (exact, by_prefix): (Vec<T>, Vec<T>) = by_id.into_iter().partition(|object| object.id() == wanted);
-    let by_name = if exact.is_empty() { T::list(client, vec![wanted.into()], vec![]).await? } else { vec![] };
+    let (exact, by_prefix): (Vec<T>, Vec<T>) = by_id.into_iter().partition(|object| id(object) == wanted);
     let candidates = [exact, by_name, by_prefix].into_iter().find(|found| !found.is_empty());
     let mut candidates = candidates.unwrap_or_default();
     match (candidates.pop(), candidates.as_slice()) {
         (only, []) => Ok(only),
         (last, others) => {
             let count = others.len() + 1;
-            let ids: Vec<&str> = others.iter().chain(&last).take(MAX_NAMED).map(T::id).collect();
-            bail!("{wanted} matches {count} {}s: use the id of one, such as {}", T::KIND, ids.join(" or "))
+            let ids: Vec<&str> = others.iter().chain(&last).take(MAX_NAMED).map(id).collect();
+            bail!("{wanted} matches {count} {kind}s: use the id of one, such as {}", ids.join(" or "))
         }
     }
 }
@@ -83,7 +94,12 @@ pub async fn for_each_concurrently(
             }
         }
     }
-    if failed.is_empty() { Ok(()) } else { bail!(failed.join("\n")) }
+    fail_with(&failed)
+}
+
+/// Ends a command that has gone on after errors.
+pub fn fail_with(failures: &[String]) -> Result<()> {
+    if failures.is_empty() { Ok(()) } else { bail!(failures.join("\n")) }
 }
 
 /// Finds a node; `self` is the node whose daemon answers.
@@ -110,7 +126,7 @@ pub async fn nodes(client: &Client) -> Result<Vec<Node>> {
 }
 
 /// Converts objects from their form in the protocol.
-fn model<W, M>(objects: Vec<W>) -> Result<Vec<M>>
+pub fn model<W, M>(objects: Vec<W>) -> Result<Vec<M>>
 where
     M: TryFrom<W, Error = proto::convert::Error>,
 {

@@ -10,6 +10,7 @@ use std::future::pending;
 use std::io::{self, IsTerminal as _, Read as _};
 
 use anyhow::{Result, ensure};
+use nix::errno::Errno;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
@@ -18,7 +19,7 @@ pub use self::detach_keys::DetachKeys;
 pub use self::signals::Signals;
 use self::terminal::RawMode;
 use crate::engine_api::frames::Printer;
-use crate::engine_api::{EngineApi, Stream, broken};
+use crate::engine_api::{EngineApi, Stream};
 
 /// The capacity of a pipe.
 const BUFFER_BYTES: usize = 64 << 10;
@@ -71,21 +72,22 @@ impl Session {
         let _raw = (self.tty && self.stdin).then(RawMode::enter).transpose()?;
         let (output, input) = tokio::io::split(stream);
         tokio::select! {
-            printed = self.print_output(output) => printed.map(|()| End::OutputClosed),
+            printed = self.print_output(api, output) => printed.map(|()| End::OutputClosed),
             () = self.send_input_until_detached(input), if self.stdin => Ok(End::Detached),
             Err(error) = follow_size(api, resize), if self.tty => Err(error.into()),
         }
     }
 
-    async fn print_output(&self, mut output: ReadHalf<Stream>) -> Result<()> {
+    async fn print_output(&self, api: &EngineApi, mut output: ReadHalf<Stream>) -> Result<()> {
         let (mut printer, mut buffer) = (Printer::new(self.tty), vec![0; BUFFER_BYTES]);
         loop {
             match output.read(&mut buffer).await {
                 Ok(0) => return Ok(()),
                 Ok(length) => printer.print(&buffer[..length]).await?,
-                // The process has ended before it has read all of its input.
-                Err(error) if error.kind() == io::ErrorKind::ConnectionReset => return Ok(()),
-                Err(error) => return Err(broken(error)),
+                // The process has ended before it has read all of its input. Only a socket has this number: a tunnel
+                // that is reset has lost output.
+                Err(error) if error.raw_os_error() == Some(Errno::ECONNRESET as i32) => return Ok(()),
+                Err(_) => return Err(api.broken()),
             }
         }
     }

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use crate::client::Client;
 use crate::consistency::ReadOptions;
+use crate::filter::{self, Conditions, without_second_sign};
 use crate::format::{Column, ListFormat};
 use crate::image_name::without_digest;
 use crate::resolve::{self, Named as _};
@@ -20,6 +21,8 @@ use crate::units;
 /// Options of the commands that print a table of tasks.
 #[derive(Debug, Args)]
 pub struct TaskTable {
+    #[command(flatten)]
+    filters: filter::Filters,
     #[command(flatten)]
     format: ListFormat,
     #[command(flatten)]
@@ -45,6 +48,9 @@ const COLUMNS: [Column; 9] = [
     ("ADDRESSES", "Addresses"),
 ];
 
+const FILTERS: [&str; 7] = ["desired-state", "id", "label", "name", "node", "runtime", "service"];
+const DESIRED_STATES: [&str; 6] = ["accepted", "ready", "running", "complete", "shutdown", "remove"];
+
 /// Length to which ids are shortened in the table, as in Docker.
 const SHORT_ID: usize = 12;
 /// Length to which errors are shortened in the table: enough to recognise the error.
@@ -58,8 +64,9 @@ impl TaskTable {
         client.for_reads(self.read_options)
     }
 
+    /// Prints the tasks that match `filters` and the user's conditions.
     pub async fn print(&self, client: &Client, filters: Filters) -> Result<()> {
-        let mut tasks = resolve::tasks(client, filters).await?;
+        let mut tasks = Box::pin(matching_tasks(client, filters, self.filters.conditions(&FILTERS)?)).await?;
         let names = Names::read(client).await?;
         sort(&mut tasks, &names);
         let now = SystemTime::now();
@@ -74,7 +81,7 @@ impl TaskTable {
         let image = task.spec.container.image.as_str();
         json!({
             "ID": self.shortened(task.id.as_str(), SHORT_ID),
-            "Name": if self.no_resolve { task.annotations.name.clone() } else { names.task(task) },
+            "Name": if self.no_resolve { task.annotations.name.clone() } else { short_name(names.service(task), task) },
             "Image": if self.no_trunc { image } else { without_digest(image) },
             "Node": if self.no_resolve { node } else { names.node(node) },
             "DesiredState": capitalized(task.desired.name()),
@@ -108,6 +115,56 @@ impl TaskTable {
         }
         let cut: String = text.chars().take(length).collect();
         if length == SHORT_ID { cut } else { with_cause(&cut, text) }
+    }
+}
+
+async fn matching_tasks(
+    client: &Client,
+    mut filters: Filters,
+    conditions: Conditions<'_>,
+) -> Result<Vec<Task>> {
+    conditions.check_words("desired-state", &DESIRED_STATES)?;
+    let (mut nodes, mut services) = (Vec::new(), Vec::new());
+    for name in conditions.values("node").map(without_second_sign) {
+        nodes.push(resolve::node(client, name).await?.id);
+    }
+    for name in conditions.values("service").map(without_second_sign) {
+        services.push(resolve::find::<Service>(client, name).await?.id);
+    }
+    // The managers have an index for each of these.
+    if filters.node_ids.is_empty() {
+        filters.node_ids.extend(nodes.iter().map(ToString::to_string));
+    }
+    if filters.service_ids.is_empty() {
+        filters.service_ids.extend(services.iter().map(ToString::to_string));
+    }
+    let mut tasks = resolve::tasks(client, filters).await?;
+    tasks.retain(|task| {
+        let labels = [&task.annotations.labels, &task.service_annotations.labels];
+        (nodes.is_empty() || task.node.as_ref().is_some_and(|node| nodes.contains(node)))
+            && (services.is_empty() || services.contains(&task.service))
+            && conditions.has_text("id", task.id.as_str())
+            && conditions.any("name", |wanted| has_name(&task.annotations.name, wanted))
+            && conditions.has_word("desired-state", task.desired.name())
+            && conditions.has_word("runtime", "container")
+            && labels.iter().any(|labels| conditions.has_labels("label", labels))
+    });
+    Ok(tasks)
+}
+
+/// A task such as `web.1.<id>` has exactly the names `web`, `web.1` and `web.1.<id>`.
+fn has_name(name: &str, wanted: &str) -> bool {
+    match wanted.strip_prefix('=') {
+        Some(whole) => name.strip_prefix(whole).is_some_and(|rest| rest.is_empty() || rest.starts_with('.')),
+        None => name.starts_with(wanted),
+    }
+}
+
+/// The name of a task in tables: `web.1`, or `web.<node>` for a global service.
+pub fn short_name(service: &str, task: &Task) -> String {
+    match (task.slot, &task.node) {
+        (Slot(0), Some(node)) => format!("{service}.{node}"),
+        (Slot(slot), _) => format!("{service}.{slot}"),
     }
 }
 
@@ -147,15 +204,6 @@ impl Names {
     fn service<'a>(&'a self, task: &'a Task) -> &'a str {
         self.services.get(task.service.as_str()).unwrap_or(&task.service_annotations.name)
     }
-
-    /// The name of a task: `web.1`, or `web.<node>` for a global service.
-    fn task(&self, task: &Task) -> String {
-        let service = self.service(task);
-        match (task.slot, &task.node) {
-            (Slot(0), Some(node)) => format!("{service}.{node}"),
-            (Slot(slot), _) => format!("{service}.{slot}"),
-        }
-    }
 }
 
 /// Sorts by service and slot; within a slot the newest task comes first.
@@ -169,6 +217,16 @@ fn sort(tasks: &mut [Task], names: &Names) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_exact_name_ends_at_a_dot() {
+        let found = |wanted| ["web.1.abc", "web.10.abd", "web2.1.abe"].map(|name| has_name(name, wanted));
+        assert_eq!(found("web"), [true, true, true]);
+        assert_eq!(found("web.1"), [true, true, false]);
+        assert_eq!(found("=web"), [true, true, false]);
+        assert_eq!(found("=web.1"), [true, false, false]);
+        assert_eq!(found("=web.1.ab"), [false, false, false]);
+    }
 
     #[test]
     fn a_shortened_error_keeps_its_cause() {

@@ -2,6 +2,7 @@
 
 mod attach;
 mod config;
+mod cp;
 mod create;
 mod exec;
 mod lifecycle;
@@ -10,13 +11,20 @@ mod port;
 mod ps;
 mod run;
 mod start;
+mod stats;
+mod top;
 
 use anyhow::Result;
 use clap::builder::BoolishValueParser;
 use clap::{Arg, ArgAction, Subcommand};
 
+pub use self::attach::AttachOptions;
 pub use self::config::{Endpoint, EndpointOptions};
+pub use self::cp::{CopyOptions, Transfer};
+pub use self::exec::{ExecOptions, split_command};
 pub use self::ps::Ps;
+pub use self::stats::{StatsOptions, Subject};
+pub use self::top::print_processes;
 use super::inspect::{InspectObjects, Kind};
 use super::prune::Prune;
 use crate::engine_api::EngineApi;
@@ -68,6 +76,12 @@ pub enum Common {
     Attach(attach::Attach),
     /// Run a command in a running container
     Exec(exec::Exec),
+    /// List the processes of a container
+    Top(top::Top),
+    /// Show the resources that containers use
+    Stats(stats::Stats),
+    /// Copy files between a container and this machine
+    Cp(cp::Cp),
 }
 
 impl Command {
@@ -99,6 +113,9 @@ impl Common {
             Self::Port(command) => command.run(api).await,
             Self::Attach(command) => command.run(api).await,
             Self::Exec(command) => command.run(api).await,
+            Self::Top(command) => command.run(api).await,
+            Self::Stats(command) => command.run(api).await,
+            Self::Cp(command) => command.run(api).await,
         }
     }
 }

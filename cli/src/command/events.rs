@@ -1,4 +1,4 @@
-//! `events`: prints what happens on this machine, as it happens.
+//! `events`: prints what happens on this machine and in the swarm, as it happens.
 
 use std::time::{Duration, SystemTime};
 
@@ -30,7 +30,8 @@ impl Events {
     pub async fn run(self, api: &EngineApi) -> Result<()> {
         let template = self.format.as_deref().map(|text| if text == "json" { "{{json .}}" } else { text });
         let template = template.map(format::template).transpose()?;
-        let request = api.get(&["events"]).optional("filters", self.filters.parameter());
+        // Docker's clients get no events of tasks, which they do not know.
+        let request = api.get(&["events"]).query("tasks", 1).optional("filters", self.filters.parameter());
         let events = request.optional("since", self.since).optional("until", self.until).send().await?;
         let print = |event: Value| {
             let line =

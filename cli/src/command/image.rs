@@ -1,22 +1,22 @@
 //! `image load`, `image ls`, `image rm` and `image prune`, for the images on this node.
 
+mod ls;
 pub mod pull;
 
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
-use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
 use futures_util::StreamExt as _;
-use proto::local::{ListImagesRequest, LoadImageRequest, PruneImagesRequest, RemoveImageRequest};
-use serde_json::{Value, json};
+use proto::local::{LoadImageRequest, PruneImagesRequest, RemoveImageRequest};
 use tokio::io::AsyncRead;
 
+use super::prune::Prune;
 use crate::chunks::{self, chunks};
 use crate::client::{Answer as _, Client};
-use crate::format::ListFormat;
-use crate::{confirm, resolve, units};
+use crate::node_choice::NodeChoice;
+use crate::resolve;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -26,12 +26,12 @@ pub enum Command {
     Pull(pull::Pull),
     /// List the images on this node
     #[command(visible_alias = "list")]
-    Ls(Ls),
+    Ls(ls::Ls),
     /// Remove images from this node
     #[command(visible_alias = "remove")]
     Rm(Rm),
-    /// Remove the images on this node that no container uses
-    Prune(Prune),
+    /// Remove the images that no container uses, on this node or on others
+    Prune(PruneImages),
 }
 
 impl Command {
@@ -78,24 +78,6 @@ impl Load {
 }
 
 #[derive(Debug, Args)]
-pub struct Ls {
-    #[command(flatten)]
-    format: ListFormat,
-}
-
-impl Ls {
-    async fn run(self, client: &Client) -> Result<()> {
-        let answer = client.node().list_images(ListImagesRequest {}).await.answer()?;
-        let now = SystemTime::now();
-        let rows: Vec<Value> = answer.images.into_iter().map(|image| row(image, now)).collect();
-        self.format.print(
-            &[("DIGEST", "Digest"), ("IMAGE", "Name"), ("CREATED", "CreatedSince"), ("SIZE", "Size")],
-            &rows,
-        )
-    }
-}
-
-#[derive(Debug, Args)]
 pub struct Rm {
     /// Also remove images that containers use; the containers go on
     #[arg(short, long)]
@@ -116,33 +98,32 @@ impl Rm {
 }
 
 #[derive(Debug, Args)]
-pub struct Prune {
+pub struct PruneImages {
     /// Also remove images with a tag, such as those from archives
     #[arg(short, long)]
     all: bool,
-    /// Do not ask for confirmation
-    #[arg(short, long)]
-    force: bool,
+    #[command(flatten)]
+    prune: Prune,
+    #[command(flatten)]
+    nodes: NodeChoice,
 }
 
-impl Prune {
-    async fn run(self, client: &Client) -> Result<()> {
+impl PruneImages {
+    async fn run(mut self, client: &Client) -> Result<()> {
         let which = if self.all { "all images" } else { "all images without a tag" };
-        if !self.force && !confirm::removal_of(&format!("{which} that no container on this node uses"))? {
-            bail!("no image was removed");
+        let place = if self.nodes.is_local() { "this node".into() } else { self.nodes.describe() };
+        self.prune.conditions(&["dangling", "label", "label!", "until"])?;
+        self.prune.confirm("images", &format!("{which} that no container uses on {place}"))?;
+        if self.nodes.is_local() && !self.prune.has_filter() {
+            let answer = client.node().prune_images(PruneImagesRequest { all: self.all }).await.answer()?;
+            return Ok(answer.removed.iter().try_for_each(|image| try_println!("{}", image.name))?);
         }
-        let answer = client.node().prune_images(PruneImagesRequest { all: self.all }).await.answer()?;
-        answer.removed.iter().try_for_each(|image| try_println!("{}", image.name))?;
-        Ok(())
+        if self.all {
+            self.prune.add_filter("dangling", "false");
+        }
+        if self.nodes.is_local() {
+            return self.prune.on_this_machine(client.engine(), "Images").await;
+        }
+        resolve::fail_with(&self.prune.on_nodes(client, &self.nodes, "Images").await?.failures)
     }
-}
-
-fn row(image: proto::local::Image, now: SystemTime) -> Value {
-    let created = image.created_at.and_then(|time| SystemTime::try_from(time).ok());
-    json!({
-        "Digest": image.digest,
-        "Name": image.name,
-        "CreatedSince": created.map(|created| units::ago(created, now)).unwrap_or_default(),
-        "Size": units::size(u64::try_from(image.size_bytes).unwrap_or_default()),
-    })
 }

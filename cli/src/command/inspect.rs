@@ -1,6 +1,6 @@
 //! `inspect`: prints objects of this machine as JSON.
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use clap::{Args, ValueEnum};
 use serde_json::Value;
 
@@ -28,9 +28,16 @@ pub enum Kind {
 #[derive(Debug, Args)]
 pub struct InspectObjects {
     #[command(flatten)]
-    format: InspectFormat,
+    pub format: InspectFormat,
     #[arg(required = true, value_name = "NAME|ID")]
-    names: Vec<String>,
+    pub names: Vec<String>,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("No such {kind}: {names}")]
+pub struct NotFound {
+    kind: &'static str,
+    names: String,
 }
 
 impl Inspect {
@@ -51,16 +58,17 @@ impl InspectObjects {
             }
         }
         self.format.print(&objects)?;
-        match (kinds, missing.join(", ")) {
-            _ if missing.is_empty() => Ok(()),
-            ([Kind::Container], names) => bail!("No such container: {names}"),
-            ([Kind::Volume], names) => bail!("No such volume: {names}"),
-            (_, names) => bail!("No such object: {names}"),
-        }
+        let kind = match kinds {
+            _ if missing.is_empty() => return Ok(()),
+            [Kind::Container] => "container",
+            [Kind::Volume] => "volume",
+            _ => "object",
+        };
+        Err(NotFound { kind, names: missing.join(", ") }.into())
     }
 }
 
-async fn find(api: &EngineApi, kinds: &[Kind], name: &str) -> Result<Option<Value>> {
+pub async fn find(api: &EngineApi, kinds: &[Kind], name: &str) -> Result<Option<Value>> {
     for kind in kinds {
         let request = match kind {
             Kind::Image => api.get(&["images", name, "json"]),

@@ -13,6 +13,7 @@ mod trace;
 use anyhow::Result;
 use clap::Subcommand;
 
+use super::prune::Prune;
 use crate::client::Client;
 
 #[derive(Debug, Subcommand)]
@@ -27,6 +28,8 @@ pub enum Command {
     /// Remove networks
     #[command(visible_alias = "remove")]
     Rm(rm::Rm),
+    /// Remove the networks of the swarm and of this machine that nothing uses
+    Prune(Prune),
     /// Connect a container of this machine to a network
     Connect(connect::Connect),
     /// Disconnect a container of this machine from a network
@@ -46,6 +49,7 @@ impl Command {
             Self::Ls(command) => command.run(client).await,
             Self::Inspect(command) => command.run(client).await,
             Self::Rm(command) => command.run(client).await,
+            Self::Prune(command) => command.networks(client.engine()).await,
             Self::Connect(command) => command.run(client.engine()).await,
             Self::Disconnect(command) => command.run(client.engine()).await,
             Self::RotateKey(command) => command.run(client).await,

@@ -1,11 +1,15 @@
-//! `container prune` and `volume prune`: remove what nothing uses.
+//! The options and the output that all `prune` commands have, and the prunes that an Engine API carries out.
 
 use anyhow::{Result, ensure};
 use clap::Args;
-
-use crate::engine_api::{EngineApi, items};
-use crate::{confirm, filter, units};
 use go_template::text;
+use serde_json::Value;
+
+use crate::client::Client;
+use crate::engine_api::{EngineApi, items};
+use crate::filter::Conditions;
+use crate::node_choice::{self, Answers, NodeChoice, REMOVAL_TIMEOUT};
+use crate::{confirm, filter, units};
 
 #[derive(Debug, Args)]
 pub struct Prune {
@@ -17,29 +21,100 @@ pub struct Prune {
     force: bool,
 }
 
+/// The result of a prune on one machine.
+pub struct Pruned {
+    pub removed: Vec<String>,
+    /// `None` for objects that take no space.
+    bytes: Option<u64>,
+}
+
 impl Prune {
-    pub async fn containers(self, api: &EngineApi) -> Result<()> {
-        self.run(api, "Containers", "all stopped containers").await
+    pub const fn has_filter(&self) -> bool {
+        !self.filter.is_empty()
     }
 
-    /// `all`: also those with a name.
-    pub async fn volumes(mut self, api: &EngineApi, all: bool) -> Result<()> {
-        self.filter.extend(all.then(|| ("all".into(), "true".into())));
-        let which = if all { "all volumes" } else { "all anonymous volumes" };
-        self.run(api, "Volumes", &format!("{which} that no container uses")).await
+    pub fn add_filter(&mut self, key: &str, value: &str) {
+        self.filter.push((key.into(), value.into()));
+    }
+
+    pub fn conditions(&self, known: &[&str]) -> Result<Conditions<'_>> {
+        Conditions::new(&self.filter, known)
+    }
+
+    /// Fails unless the user agrees to remove `description`. `objects` is the word for them.
+    pub fn confirm(&self, objects: &str, description: &str) -> Result<()> {
+        let limit = if self.has_filter() { ", as far as they match the filter" } else { "" };
+        ensure!(
+            self.force || confirm::removal_of(&format!("{description}{limit}"))?,
+            "no {objects} were removed"
+        );
+        Ok(())
+    }
+
+    pub async fn containers(self, api: &EngineApi) -> Result<()> {
+        self.confirm("containers", "all stopped containers")?;
+        self.on_this_machine(api, "Containers").await
+    }
+
+    pub async fn networks(self, api: &EngineApi) -> Result<()> {
+        self.confirm("networks", "all networks that no service and no container uses")?;
+        self.on_this_machine(api, "Networks").await
     }
 
     /// `kind` is the word for the objects in the daemon's answer.
-    async fn run(self, api: &EngineApi, kind: &str, description: &str) -> Result<()> {
-        let objects = kind.to_lowercase();
-        ensure!(self.force || confirm::removal_of(description)?, "no {objects} were removed");
-        let request = api.post(&[&objects, "prune"]).optional("filters", filter::parameter(&self.filter));
-        let answer = request.json().await?;
-        let removed = Vec::from_iter(items(&answer[format!("{kind}Deleted")]).iter().map(text));
-        if !removed.is_empty() {
-            try_println!("Deleted {kind}:\n{}\n", removed.join("\n"))?;
+    pub async fn on_this_machine(&self, api: &EngineApi, kind: &str) -> Result<()> {
+        self.request(api, kind).await?.print(kind)
+    }
+
+    /// Prints what the nodes have removed, each line with its node.
+    pub async fn on_nodes(
+        &self,
+        client: &Client,
+        choice: &NodeChoice,
+        kind: &str,
+    ) -> Result<Answers<Pruned>> {
+        let prune = async |api: &EngineApi| self.request(api, kind).await;
+        let answers = node_choice::ask(client, choice.nodes(client).await?, REMOVAL_TIMEOUT, prune).await;
+        let mut all = Pruned { removed: Vec::new(), bytes: None };
+        for (node, pruned) in &answers.received {
+            all.removed
+                .extend(pruned.removed.iter().map(|name| format!("{}: {name}", node_choice::name(node))));
+            all.bytes = Some(all.bytes.unwrap_or(0).saturating_add(pruned.bytes.unwrap_or(0)));
         }
-        let bytes = answer["SpaceReclaimed"].as_u64().unwrap_or_default();
-        Ok(try_println!("Total reclaimed space: {}", units::size(bytes))?)
+        all.print(kind)?;
+        Ok(answers)
+    }
+
+    async fn request(&self, api: &EngineApi, kind: &str) -> Result<Pruned> {
+        let request = api.post(&[&kind.to_lowercase(), "prune"]);
+        let answer = request.optional("filters", filter::parameter(&self.filter)).json().await?;
+        let removed = items(&answer[format!("{kind}Deleted")]).iter().map(describe).collect();
+        Ok(Pruned { removed, bytes: answer["SpaceReclaimed"].as_u64() })
+    }
+}
+
+impl Pruned {
+    fn print(&self, kind: &str) -> Result<()> {
+        print_deleted(kind, &self.removed)?;
+        if let Some(bytes) = self.bytes {
+            try_println!("Total reclaimed space: {}", units::size(bytes))?;
+        }
+        Ok(())
+    }
+}
+
+pub fn print_deleted(kind: &str, names: &[String]) -> Result<()> {
+    if !names.is_empty() {
+        try_println!("Deleted {kind}:\n{}\n", names.join("\n"))?;
+    }
+    Ok(())
+}
+
+/// An image is listed as `{"Untagged": <name>}` or `{"Deleted": <id>}`, and any other object by its name.
+fn describe(removed: &Value) -> String {
+    match (removed["Untagged"].as_str(), removed["Deleted"].as_str()) {
+        (Some(name), _) => format!("untagged: {name}"),
+        (None, Some(id)) => format!("deleted: {id}"),
+        (None, None) => text(removed),
     }
 }

@@ -14,8 +14,15 @@ use crate::session::{DetachKeys, End, Session, Signals};
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
-#[command(mut_args = super::with_boolean_value)]
 pub struct Attach {
+    #[command(flatten)]
+    options: AttachOptions,
+    container: String,
+}
+
+#[derive(Debug, Args)]
+#[command(mut_args = super::with_boolean_value)]
+pub struct AttachOptions {
     #[command(flatten)]
     detach_keys: DetachKeys,
     /// Do not pass standard input on
@@ -24,12 +31,16 @@ pub struct Attach {
     /// Pass the signals that this command gets on to a container without a terminal
     #[arg(long, default_value = "true")]
     sig_proxy: bool,
-    container: String,
 }
 
 impl Attach {
     pub async fn run(self, api: &EngineApi) -> Result<()> {
-        let name = &self.container;
+        self.options.run(api, &self.container).await
+    }
+}
+
+impl AttachOptions {
+    pub async fn run(self, api: &EngineApi, name: &str) -> Result<()> {
         let container = api.get(&["containers", name, "json"]).json().await?;
         let (state, config) = (&container["State"], &container["Config"]);
         ensure!(state["Running"] == true, "cannot attach to the stopped container {name}: start it first");

@@ -1,6 +1,6 @@
 //! `exec`: runs a command in a running container.
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use serde_json::json;
 
@@ -10,8 +10,17 @@ use crate::exit;
 use crate::session::{DetachKeys, End, Session, Signals};
 
 #[derive(Debug, Args)]
-#[command(mut_args = super::with_boolean_value, args_override_self = true)]
 pub struct Exec {
+    #[command(flatten)]
+    options: ExecOptions,
+    /// The container, and the command: everything after the container belongs to the command
+    #[arg(value_names = ["CONTAINER", "COMMAND"], num_args = 2.., required = true, trailing_var_arg = true)]
+    container: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+#[command(mut_args = super::with_boolean_value, args_override_self = true)]
+pub struct ExecOptions {
     /// Run the command in the background
     #[arg(short, long)]
     detach: bool,
@@ -34,15 +43,28 @@ pub struct Exec {
     /// Working directory in the container
     #[arg(short, long, value_name = "DIR")]
     workdir: Option<String>,
-    /// The container, and the command: everything after the container belongs to the command
-    #[arg(value_names = ["CONTAINER", "COMMAND"], num_args = 2.., required = true, trailing_var_arg = true)]
-    container: Vec<String>,
 }
 
 impl Exec {
     pub async fn run(self, api: &EngineApi) -> Result<()> {
+        let (container, command) = split_command(&self.container)?;
+        self.options.run(api, container, command).await
+    }
+}
+
+/// Splits the arguments into the container or task and the command, which may follow `--`.
+pub fn split_command(arguments: &[String]) -> Result<(&str, &[String])> {
+    let (target, command) = arguments.split_first().context("a command is needed")?;
+    let command = if command.first().is_some_and(|word| word == "--") { &command[1..] } else { command };
+    let program = command.first().with_context(|| format!("a command is needed after {target}"))?;
+    ensure!(!program.starts_with('-'), "{program} is not a command: put flags before {target}");
+    Ok((target, command))
+}
+
+impl ExecOptions {
+    pub async fn run(&self, api: &EngineApi, container: &str, command: &[String]) -> Result<()> {
         let session = Session::new(self.tty, self.interactive && !self.detach, self.detach_keys.clone())?;
-        let id = self.create(api, &session).await?;
+        let id = self.create(api, container, command, &session).await?;
         let body = json!({ "Detach": self.detach, "Tty": self.tty, "ConsoleSize": session.console_size() });
         let start = api.post(&["exec", &id, "start"]).body(&body);
         if self.detach {
@@ -63,8 +85,13 @@ impl Exec {
         exit::with_code(code.context("the connection has ended, but the command still runs")?)
     }
 
-    async fn create(&self, api: &EngineApi, session: &Session) -> Result<String> {
-        let (container, command) = self.container.split_first().context("a container is needed")?;
+    async fn create(
+        &self,
+        api: &EngineApi,
+        container: &str,
+        command: &[String],
+        session: &Session,
+    ) -> Result<String> {
         let body = json!({
             "Cmd": command,
             "Env": self.environment.variables()?,
@@ -80,5 +107,40 @@ impl Exec {
         });
         let answer = api.post(&["containers", container, "exec"]).body(&body).json().await?;
         Ok(answer["Id"].as_str().context("the daemon's answer has no id")?.to_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        exec: Exec,
+    }
+
+    fn command(line: &str) -> Result<String> {
+        let exec = Line::try_parse_from(line.split(' '))?.exec;
+        let (container, command) = split_command(&exec.container)?;
+        Ok(format!("{container}: {}", command.join(" ")))
+    }
+
+    #[test]
+    fn the_command_may_follow_two_dashes() {
+        for line in [
+            "exec -it web git log -t -- a",
+            "exec -i=false web -- git log -t -- a",
+            "exec -- web git log -t -- a",
+        ] {
+            assert_eq!(command(line).unwrap(), "web: git log -t -- a", "{line}");
+        }
+        assert!(command("exec web --").is_err());
+        assert_eq!(
+            command("exec web -it -- sh").unwrap_err().to_string(),
+            "-it is not a command: put flags before web"
+        );
     }
 }

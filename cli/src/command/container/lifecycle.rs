@@ -1,7 +1,7 @@
 //! The commands that send one request for each container: `stop`, `restart`, `kill`, `pause`, `unpause`, `wait`,
 //! `rename` and `rm`.
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use clap::Args;
 
 use super::attach::exit_code;
@@ -39,7 +39,7 @@ impl Containers {
                 Err(error) => failed.push(format!("{error:#}")),
             }
         }
-        if failed.is_empty() { Ok(()) } else { bail!(failed.join("\n")) }
+        resolve::fail_with(&failed)
     }
 }
 

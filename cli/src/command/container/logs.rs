@@ -9,6 +9,9 @@ use crate::units;
 
 #[derive(Debug, Args)]
 pub struct Logs {
+    /// Show the labels and variables that the options of the log driver select
+    #[arg(long)]
+    details: bool,
     /// Go on with new output until the container stops
     #[arg(short, long)]
     follow: bool,
@@ -36,6 +39,7 @@ impl Logs {
             .query("stderr", true)
             .query("follow", self.follow)
             .query("timestamps", self.timestamps)
+            .query("details", self.details)
             .query("tail", &self.tail)
             .optional("since", self.since.as_ref())
             .optional("until", self.until.as_ref());

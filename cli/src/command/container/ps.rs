@@ -13,7 +13,8 @@ use crate::format::{Column, ListFormat};
 use crate::{image_name, units};
 use go_template::text;
 
-const COLUMNS: [Column; 7] = [
+/// The last one is shown only with `--size`.
+const COLUMNS: [Column; 8] = [
     ("CONTAINER ID", "ID"),
     ("IMAGE", "Image"),
     ("COMMAND", "Command"),
@@ -21,6 +22,7 @@ const COLUMNS: [Column; 7] = [
     ("STATUS", "Status"),
     ("PORTS", "Ports"),
     ("NAMES", "Names"),
+    ("SIZE", "Size"),
 ];
 const COMMAND_WIDTH: usize = 20;
 
@@ -40,19 +42,24 @@ pub struct Ps {
     /// Do not shorten ids, images and commands
     #[arg(long)]
     no_trunc: bool,
+    /// Show the size of the files that each container has written
+    #[arg(short, long)]
+    size: bool,
     #[command(flatten)]
     format: ListFormat,
 }
 
 impl Ps {
-    pub async fn run(self, api: &EngineApi) -> Result<()> {
+    pub async fn run(mut self, api: &EngineApi) -> Result<()> {
+        self.format.prefer_quiet();
         let limit = self.last.filter(|last| *last > 0).or(self.latest.then_some(1));
         let request = api.get(&["containers", "json"]).query("all", self.all).optional("limit", limit);
-        let containers = request.optional("filters", self.filters.parameter()).json().await?;
+        let containers =
+            request.query("size", self.size).optional("filters", self.filters.parameter()).json().await?;
         let now = SystemTime::now();
         let rows =
             Vec::from_iter(items(&containers).iter().map(|container| row(container, !self.no_trunc, now)));
-        self.format.print(&COLUMNS, &rows)
+        self.format.print(&COLUMNS[..COLUMNS.len() - usize::from(!self.size)], &rows)
     }
 }
 
@@ -77,6 +84,7 @@ fn row(container: &Value, is_short: bool, now: SystemTime) -> Value {
         name => name,
     });
     let networks = members(&container["NetworkSettings"]["Networks"]).map(|(name, _)| name.as_str());
+    let [written, all] = ["SizeRw", "SizeRootFs"].map(|name| container[name].as_u64().map(units::size));
     json!({
         "ID": id,
         "Image": image,
@@ -87,6 +95,7 @@ fn row(container: &Value, is_short: bool, now: SystemTime) -> Value {
         "Status": container["Status"],
         "Ports": ports(items(&container["Ports"])).join(", "),
         "Names": names.join(","),
+        "Size": written.zip(all).map(|(written, all)| format!("{written} (virtual {all})")).unwrap_or_default(),
         "Labels": pairs(&container["Labels"]).join(","),
         "Mounts": Vec::from_iter(mounts).join(","),
         "Networks": Vec::from_iter(networks).join(","),

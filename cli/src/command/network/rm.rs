@@ -4,12 +4,15 @@ use anyhow::Result;
 use clap::Args;
 use proto::wire::RemoveNetworkRequest;
 
-use super::scope::{self, Found};
+use super::scope::{self, Found, NotFound};
 use crate::client::Client;
 use crate::{idempotent, resolve};
 
 #[derive(Debug, Args)]
 pub struct Rm {
+    /// Accept names that do not exist
+    #[arg(short, long)]
+    force: bool,
     #[arg(required = true, value_name = "NETWORK")]
     networks: Vec<String>,
 }
@@ -18,7 +21,11 @@ impl Rm {
     pub async fn run(self, client: &Client) -> Result<()> {
         let local = scope::local_networks_if_served(client).await;
         let remove = async |name: &str| {
-            let network = match scope::find(client, &local, name).await? {
+            let found = match scope::find(client, &local, name).await {
+                Err(error) if self.force && error.is::<NotFound>() => return Ok(()),
+                found => found?,
+            };
+            let network = match found {
                 // The engine also tells the network's plugin.
                 Found::Swarm(network) if network.spec.is_node_local() => {
                     return client.engine().delete(&["networks", network.id.as_str()]).call().await;

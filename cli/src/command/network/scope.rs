@@ -21,6 +21,10 @@ pub enum Found {
     Local { id: String },
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct NotFound(String);
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     Standalone,
@@ -79,8 +83,10 @@ pub async fn find(client: &Client, local: &[Value], wanted: &str) -> Result<Foun
     let by_prefix = Vec::from_iter(local.iter().filter(|network| text(&network["Id"]).starts_with(wanted)));
     match (&by_prefix[..], refusal) {
         ([network], _) => found_locally(network),
-        ([], None) => bail!("no such network: {wanted}"),
-        ([], Some(refusal)) => Err(refusal.context(format!("no such network on this machine: {wanted}"))),
+        ([], None) => Err(NotFound(format!("no such network: {wanted}")).into()),
+        ([], Some(refusal)) => {
+            Err(refusal.context(NotFound(format!("no such network on this machine: {wanted}"))))
+        }
         (several, _) => bail!("{wanted} matches {} networks: use the name or a longer id", several.len()),
     }
 }

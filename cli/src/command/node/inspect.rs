@@ -1,17 +1,23 @@
-//! `node inspect`: prints nodes as JSON.
+//! `node inspect`: prints nodes as JSON, or as a page for people.
+
+use std::collections::BTreeMap;
 
 use anyhow::Result;
 use clap::Args;
+use docker_json::capitalized;
+use docker_json::node::{availability, state};
+use proto::model::{Node, NodeDescription};
 
 use crate::client::Client;
 use crate::consistency::ReadOptions;
-use crate::format::InspectFormat;
-use crate::resolve;
+use crate::format::PrettyFormat;
+use crate::pretty::{Page, binary_size};
+use crate::{resolve, units};
 
 #[derive(Debug, Args)]
 pub struct Inspect {
     #[command(flatten)]
-    format: InspectFormat,
+    format: PrettyFormat,
     #[command(flatten)]
     read_options: ReadOptions,
     /// Names or ids; "self" is this node
@@ -22,10 +28,60 @@ pub struct Inspect {
 impl Inspect {
     pub async fn run(self, client: &Client) -> Result<()> {
         let client = &client.for_reads(self.read_options);
-        let mut objects = Vec::new();
+        let mut nodes = Vec::new();
         for name in &self.nodes {
-            objects.push(docker_json::node::inspect(&resolve::node(client, name).await?));
+            nodes.push(resolve::node(client, name).await?);
         }
-        self.format.print(&objects)
+        self.format.print(&nodes, docker_json::node::inspect, page)
     }
+}
+
+fn page(node: &Node) -> Page {
+    let mut page = Page::new(24);
+    page.field("ID", &node.id);
+    page.field("Name", &node.spec.annotations.name);
+    page.labels("Labels", " - ", &node.spec.annotations.labels);
+    page.field("Hostname", node.hostname());
+    page.field("Joined at", units::timestamp(node.meta.created_at));
+    page.section("Status", |page| {
+        page.field(" State", capitalized(state(node.status.state)));
+        page.field(" Message", &node.status.message);
+        page.field(" Availability", capitalized(availability(node.spec.availability)));
+        page.field(" Address", &node.status.addr);
+    });
+    if let Some(manager) = &node.manager {
+        page.section("Manager Status", |page| {
+            page.field(" Address", &manager.addr);
+            page.field(" Raft Status", format_args!("{:?}", manager.reachability));
+            page.field(" Leader", if manager.leader { "Yes" } else { "No" });
+            page.optional(" Lag", manager.lag);
+        });
+    }
+    if let Some(description) = &node.description {
+        describe(&mut page, description);
+    }
+    page
+}
+
+fn describe(page: &mut Page, description: &NodeDescription) {
+    page.section("Platform", |page| {
+        page.field(" Operating System", &description.platform.os);
+        page.field(" Architecture", &description.platform.architecture);
+    });
+    page.section("Resources", |page| {
+        page.field(" CPUs", description.nano_cpus as f64 / 1e9);
+        page.field(" Memory", binary_size(description.memory_bytes));
+        page.words(" Generic resources", &description.generic_resources);
+    });
+    let mut plugins: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (kind, name) in &description.engine.plugins {
+        plugins.entry(kind).or_default().push(name);
+    }
+    page.section("Plugins", |page| {
+        for (kind, names) in &plugins {
+            page.field(&format!(" {kind}"), names.join(", "));
+        }
+    });
+    page.field("Engine Version", &description.engine.version);
+    page.labels("Engine Labels", " - ", &description.engine.labels);
 }

@@ -1,18 +1,25 @@
 //! `node ls`: lists the nodes.
 
+use std::collections::BTreeMap;
+
 use anyhow::Result;
 use clap::Args;
 use proto::local::InfoRequest;
-use proto::model::{Node, Reachability};
+use proto::model::{Membership, Node, Reachability};
 use serde_json::{Value, json};
 
 use crate::client::{Answer as _, Client};
 use crate::consistency::ReadOptions;
+use crate::filter::{Conditions, Filters};
 use crate::format::ListFormat;
 use crate::resolve::Named as _;
 
+const FILTERS: [&str; 6] = ["id", "label", "membership", "name", "node.label", "role"];
+
 #[derive(Debug, Args)]
 pub struct Ls {
+    #[command(flatten)]
+    filters: Filters,
     #[command(flatten)]
     format: ListFormat,
     #[command(flatten)]
@@ -22,7 +29,11 @@ pub struct Ls {
 impl Ls {
     pub async fn run(self, client: &Client) -> Result<()> {
         let client = &client.for_reads(self.read_options);
+        let conditions = self.filters.conditions(&FILTERS)?;
+        conditions.check_words("role", &["manager", "worker"])?;
+        conditions.check_words("membership", &["accepted", "pending"])?;
         let mut nodes = Node::list(client, vec![], vec![]).await?;
+        nodes.retain(|node| matches(node, conditions));
         nodes.sort_by(|a, b| (a.hostname(), &a.id).cmp(&(b.hostname(), &b.id)));
         let own = client.node().info(InfoRequest {}).await.answer()?.node_id;
         let mut rows: Vec<Value> = nodes.iter().map(|node| row(node, node.id.as_str() == own)).collect();
@@ -44,6 +55,18 @@ impl Ls {
             &rows,
         )
     }
+}
+
+/// As in Docker, `label` means the labels of the engine, and `node.label` those of `node update`.
+fn matches(node: &Node, conditions: Conditions<'_>) -> bool {
+    let of_engine = node.description.as_ref().map(|description| &description.engine.labels);
+    let membership = if node.spec.membership == Membership::Accepted { "accepted" } else { "pending" };
+    conditions.has_text("id", node.id.as_str())
+        && conditions.has_text("name", node.hostname())
+        && conditions.has_labels("label", of_engine.unwrap_or(&BTreeMap::new()))
+        && conditions.has_labels("node.label", &node.spec.annotations.labels)
+        && conditions.has_word("role", docker_json::node::role(node.role))
+        && conditions.has_word("membership", membership)
 }
 
 fn row(node: &Node, is_self: bool) -> Value {

@@ -1,18 +1,21 @@
-//! `service inspect`: prints services as JSON.
+//! `service inspect`: prints services as JSON, or as a page for people.
+
+mod container;
+mod page;
 
 use anyhow::Result;
 use clap::Args;
-use proto::model::Service;
+use proto::model::{Network, Service};
 
 use crate::client::Client;
 use crate::consistency::ReadOptions;
-use crate::format::InspectFormat;
-use crate::resolve;
+use crate::format::PrettyFormat;
+use crate::resolve::{self, Named as _};
 
 #[derive(Debug, Args)]
 pub struct Inspect {
     #[command(flatten)]
-    format: InspectFormat,
+    format: PrettyFormat,
     #[command(flatten)]
     read_options: ReadOptions,
     #[arg(required = true, value_name = "SERVICE")]
@@ -23,6 +26,8 @@ impl Inspect {
     pub async fn run(self, client: &Client) -> Result<()> {
         let client = &client.for_reads(self.read_options);
         let services: Vec<Service> = resolve::find_all(client, &self.services).await?;
-        self.format.print(&services.iter().map(docker_json::service::inspect).collect::<Vec<_>>())
+        let networks =
+            if self.format.is_pretty() { Network::list(client, vec![], vec![]).await? } else { Vec::new() };
+        self.format.print(&services, docker_json::service::inspect, |service| page::page(service, &networks))
     }
 }

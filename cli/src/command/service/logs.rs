@@ -5,27 +5,23 @@
 
 mod long_lines;
 mod position;
+mod printer;
 
-use std::collections::BTreeMap;
-use std::io::Write as _;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Result, bail};
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use clap::Args;
-use proto::model::{Node, Service, Slot, Task};
-use proto::wire::list_tasks_request::Filters;
-use proto::wire::{
-    LogMessage, LogSelector, LogStream, LogSubscriptionOptions, SubscribeLogsMessage, SubscribeLogsRequest,
-};
+use proto::model::{Service, ServiceId, Task};
+use proto::wire::{LogSelector, LogSubscriptionOptions, SubscribeLogsMessage, SubscribeLogsRequest};
 use tokio::time::Instant;
 use tonic::{Code, Status, Streaming};
 
 use crate::client::{Client, explain};
-use crate::resolve::{self, Named as _};
-use crate::units;
+use crate::{resolve, time, units};
 use long_lines::LongLines;
 use position::Position;
+use printer::{LineFormat, Printer};
 
 /// The pause before a follower that was interrupted subscribes again. It doubles while subscriptions do not last.
 const PAUSES: ExponentialBuilder = ExponentialBuilder::new()
@@ -45,18 +41,14 @@ pub struct Logs {
     /// Number of lines to show from the end of each task's output, or "all"
     #[arg(short = 'n', long, default_value = "all", value_name = "LINES", value_parser = tail)]
     tail: i64,
-    /// Only show output since this time: a time in RFC 3339, or a duration such as 10m
-    #[arg(long, value_name = "TIME", value_parser = since)]
+    /// Only show output since this time: a time in RFC 3339, seconds since 1970, or a duration such as 10m
+    #[arg(long, value_name = "TIME", value_parser = time::parse)]
     since: Option<SystemTime>,
-    /// Print the time of each line
-    #[arg(short, long)]
-    timestamps: bool,
-    /// Do not print the task's name before each line
-    #[arg(long)]
-    raw: bool,
-    /// Print ids instead of names
-    #[arg(long)]
-    no_resolve: bool,
+    /// Only show output before this time
+    #[arg(long, value_name = "TIME", value_parser = time::parse)]
+    until: Option<SystemTime>,
+    #[command(flatten)]
+    format: LineFormat,
     /// A service or a task
     #[arg(value_name = "SERVICE|TASK")]
     target: String,
@@ -73,28 +65,21 @@ fn tail(text: &str) -> Result<i64, String> {
     Ok(lines.into())
 }
 
-fn since(text: &str) -> Result<SystemTime, String> {
-    let time = humantime::parse_rfc3339_weak(text).ok();
-    let before_now = || SystemTime::now().checked_sub(units::duration(text).ok()?);
-    time.or_else(before_now)
-        .ok_or_else(|| format!("{text:?}: expected a time in RFC 3339 or a duration such as 10m"))
-}
-
 /// The state of the printed output. It stays when the command subscribes again.
 struct Output {
     selector: LogSelector,
     options: LogSubscriptionOptions,
-    service_ids: Vec<String>,
-    /// The prefix of the lines of each task, by task id. None if they are not wanted.
-    prefixes: Option<BTreeMap<String, String>>,
     long_lines: LongLines,
     position: Position,
 }
 
 impl Logs {
     pub async fn run(self, client: &Client) -> Result<()> {
-        let (selector, service_ids) = self.select(client).await?;
-        let prefixes = if self.raw { None } else { Some(self.prefixes(client, service_ids.clone()).await?) };
+        if let Some((since, until)) = self.since.zip(self.until).filter(|(since, until)| since > until) {
+            let [since, until] = [since, until].map(units::timestamp);
+            bail!("--since {since} is later than --until {until}: swap them");
+        }
+        let (selector, service) = self.select(client).await?;
         if self.tail == 0 && !self.follow {
             return Ok(());
         }
@@ -105,25 +90,27 @@ impl Logs {
             tail: if self.tail == ALL { 0 } else { -self.tail - 1 },
             since: self.since.map(Into::into),
             can_resubscribe: true,
-            until: None,
+            until: self.until.map(Into::into),
         };
         let (long_lines, position) = (LongLines::default(), Position::default());
-        let mut output = Output { selector, options, service_ids, prefixes, long_lines, position };
-        let ended = self.print_all(client, &mut output).await;
-        for line in output.long_lines.rest() {
-            self.print(&line, output.prefixes.as_ref())?;
-        }
+        let (mut output, mut printer) =
+            (Output { selector, options, long_lines, position }, Printer::new(self.format, service));
+        let ended = Box::pin(self.print_all(client, &mut output, &mut printer)).await;
+        output.long_lines.rest().try_for_each(|line| printer.push(&line))?;
+        printer.flush()?;
         ended
     }
 
     /// Prints until everything has come, or until a follower cannot continue.
-    async fn print_all(&self, client: &Client, output: &mut Output) -> Result<()> {
+    async fn print_all(&self, client: &Client, output: &mut Output, printer: &mut Printer) -> Result<()> {
         let (begun, mut pauses) = (SystemTime::now(), PAUSES.build());
-        let mut messages = subscribe(client, output).await.map_err(explain)?;
+        // The names are read while the nodes send the first lines.
+        let first = async { subscribe(client, output).await.map_err(explain) };
+        let (mut messages, ()) = tokio::try_join!(first, printer.read_names(client))?;
         loop {
             let subscribed = Instant::now();
-            let status = match self.print_messages(client, &mut messages, output).await? {
-                None if !self.follow => return Ok(()),
+            let status = match self.print_messages(client, &mut messages, output, printer).await? {
+                None if !self.follow || self.until.is_some() => return Ok(()),
                 None => Status::unavailable("the output has ended"),
                 Some(status) => status,
             };
@@ -144,6 +131,7 @@ impl Logs {
         client: &Client,
         messages: &mut Streaming<SubscribeLogsMessage>,
         output: &mut Output,
+        printer: &mut Printer,
     ) -> Result<Option<Status>> {
         loop {
             let batch = match messages.message().await {
@@ -151,30 +139,18 @@ impl Logs {
                 Ok(None) => return Ok(None),
                 Err(status) => return Ok(Some(status)),
             };
-            self.name_new_tasks(client, &batch, output).await;
+            printer.name_new_tasks(client, &batch).await;
+            let now = Instant::now();
             for message in batch {
-                if output.position.advance(&message, Instant::now())
+                // Nodes of version 0.1 do not know `until`.
+                if self.until.is_none_or(|until| position::time(&message) < until)
+                    && (!self.follow || output.position.advance(&message, now))
                     && let Some(line) = output.long_lines.join(message)
                 {
-                    self.print(&line, output.prefixes.as_ref())?;
+                    printer.push(&line)?;
                 }
             }
-        }
-    }
-
-    /// Finds the prefixes of tasks that were created after the command had started.
-    async fn name_new_tasks(&self, client: &Client, messages: &[LogMessage], output: &mut Output) {
-        let Some(prefixes) = &mut output.prefixes else { return };
-        let tasks = messages.iter().filter_map(|message| Some(&message.context.as_ref()?.task_id));
-        let new: Vec<&String> = tasks.filter(|task| !prefixes.contains_key(*task)).collect();
-        // If the managers do not answer, the lines have the ids of their tasks.
-        if !new.is_empty()
-            && let Ok(current) = self.prefixes(client, output.service_ids.clone()).await
-        {
-            prefixes.extend(current);
-            for task in new {
-                prefixes.entry(task.clone()).or_insert_with(|| task.clone());
-            }
+            printer.flush()?;
         }
     }
 
@@ -190,58 +166,16 @@ impl Logs {
 
     /// Finds the service or task whose logs are wanted, and the id of the service. A service takes
     /// precedence.
-    async fn select(&self, client: &Client) -> Result<(LogSelector, Vec<String>)> {
+    async fn select(&self, client: &Client) -> Result<(LogSelector, ServiceId)> {
         if let Some(service) = resolve::find_optional::<Service>(client, &self.target).await? {
             let service_ids = vec![service.id.to_string()];
-            return Ok((LogSelector { service_ids: service_ids.clone(), ..Default::default() }, service_ids));
+            return Ok((LogSelector { service_ids, ..Default::default() }, service.id));
         }
         let Some(task) = resolve::find_optional::<Task>(client, &self.target).await? else {
             bail!("no such service or task: {}", self.target);
         };
         let selector = LogSelector { task_ids: vec![task.id.to_string()], ..Default::default() };
-        Ok((selector, vec![task.service.to_string()]))
-    }
-
-    /// The prefix of the lines of each task, by task id.
-    async fn prefixes(&self, client: &Client, service_ids: Vec<String>) -> Result<BTreeMap<String, String>> {
-        let nodes = Node::list(client, vec![], vec![]).await?;
-        let hostname = |task: &Task| {
-            let node = task.node.as_ref()?;
-            nodes.iter().find(|known| &known.id == node).map(|known| known.hostname().to_owned())
-        };
-        let tasks = resolve::tasks(client, Filters { service_ids, ..Default::default() }).await?;
-        let named = tasks.iter().map(|task| {
-            let short = &task.id.as_str()[..task.id.as_str().len().min(12)];
-            let name = match task.slot {
-                Slot(0) => task.service_annotations.name.clone(),
-                Slot(slot) => format!("{}.{slot}", task.service_annotations.name),
-            };
-            let node = hostname(task).unwrap_or_default();
-            let prefix = if self.no_resolve { task.id.to_string() } else { format!("{name}.{short}@{node}") };
-            (task.id.to_string(), prefix)
-        });
-        Ok(named.collect())
-    }
-
-    fn print(&self, message: &LogMessage, prefixes: Option<&BTreeMap<String, String>>) -> Result<()> {
-        let mut line = String::new();
-        if self.timestamps {
-            line += &units::timestamp(position::time(message));
-            line.push(' ');
-        }
-        if let Some(prefixes) = prefixes {
-            let task = message.context.as_ref().map_or("", |context| &context.task_id);
-            line += prefixes.get(task).map_or(task, String::as_str);
-            line += "    | ";
-        }
-        let mut bytes = line.into_bytes();
-        bytes.extend_from_slice(message.data.strip_suffix(b"\n").unwrap_or(&message.data));
-        bytes.push(b'\n');
-        match message.stream() {
-            LogStream::Stderr => std::io::stderr().lock().write_all(&bytes)?,
-            _ => std::io::stdout().lock().write_all(&bytes)?,
-        }
-        Ok(())
+        Ok((selector, task.service))
     }
 }
 
@@ -288,12 +222,5 @@ mod tests {
     fn the_tail_is_a_number_or_everything() {
         assert_eq!((tail("all"), tail("7")), (Ok(ALL), Ok(7)));
         assert!(tail("-7").is_err());
-    }
-
-    #[test]
-    fn since_is_a_time_or_a_duration() {
-        assert_eq!(since("1970-01-01T00:00:10Z"), Ok(SystemTime::UNIX_EPOCH + Duration::from_secs(10)));
-        assert!(since("10m").unwrap() < SystemTime::now());
-        assert!(since("yesterday").is_err());
     }
 }

@@ -5,19 +5,37 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use clap::Args;
 use docker_json::port;
-use proto::model::Service;
+use docker_json::service::update_state;
+use proto::model::{Mode, Service, UpdateState, UpdateStatus};
 use proto::wire::ListServiceStatusesRequest;
 use proto::wire::list_service_statuses_response::ServiceStatus;
 use serde_json::{Value, json};
 
 use crate::client::{Answer as _, Client};
 use crate::consistency::ReadOptions;
-use crate::format::ListFormat;
+use crate::filter::Filters;
+use crate::format::{Column, ListFormat};
 use crate::image_name::without_digest;
 use crate::resolve::Named as _;
+use crate::warning::warn;
+
+const FILTERS: [&str; 5] = ["id", "label", "mode", "name", "runtime"];
+const MODES: [&str; 4] = ["replicated", "global", "replicated-job", "global-job"];
+const COLUMNS: [Column; 6] = [
+    ("ID", "ID"),
+    ("NAME", "Name"),
+    ("MODE", "Mode"),
+    ("REPLICAS", "Replicas"),
+    ("IMAGE", "Image"),
+    ("PORTS", "Ports"),
+];
+/// The managers count the tasks of so many services in one call.
+const STATUSES_PER_CALL: usize = 1000;
 
 #[derive(Debug, Args)]
 pub struct Ls {
+    #[command(flatten)]
+    filters: Filters,
     #[command(flatten)]
     format: ListFormat,
     #[command(flatten)]
@@ -27,38 +45,105 @@ pub struct Ls {
 impl Ls {
     pub async fn run(self, client: &Client) -> Result<()> {
         let client = &client.for_reads(self.read_options);
+        let conditions = self.filters.conditions(&FILTERS)?;
+        conditions.check_words("mode", &MODES)?;
         let mut services = Service::list(client, vec![], vec![]).await?;
+        services.retain(|service| {
+            conditions.has_text("id", service.id.as_str())
+                && conditions.has_text("name", service.name())
+                && conditions.has_labels("label", &service.spec.annotations.labels)
+                && conditions.has_word("mode", service.spec.mode.name())
+                && conditions.has_word("runtime", "container")
+        });
         services.sort_by(|a, b| a.name().cmp(b.name()));
-        let request = ListServiceStatusesRequest {
-            services: services.iter().map(|service| service.id.to_string()).collect(),
-        };
-        let statuses = client.control().list_service_statuses(request).await.answer()?.statuses;
-        let statuses: BTreeMap<String, ServiceStatus> =
-            statuses.into_iter().map(|status| (status.service_id.clone(), status)).collect();
-        let rows: Vec<Value> =
-            services.iter().map(|service| row(service, statuses.get(service.id.as_str()))).collect();
-        self.format.print(
-            &[
-                ("ID", "ID"),
-                ("NAME", "Name"),
-                ("MODE", "Mode"),
-                ("REPLICAS", "Replicas"),
-                ("IMAGE", "Image"),
-                ("PORTS", "Ports"),
-            ],
-            &rows,
-        )
+        let (statuses, none) = (statuses(client, &services).await?, ServiceStatus::default());
+        let rows =
+            services.iter().map(|service| row(service, statuses.get(service.id.as_str()).unwrap_or(&none)));
+        self.format.print(&COLUMNS, &Vec::from_iter(rows))?;
+        if self.format.is_table() {
+            services.iter().filter_map(|it| way_out(it.name(), it.update_status.as_ref()?)).for_each(warn);
+        }
+        Ok(())
     }
 }
 
-fn row(service: &Service, status: Option<&ServiceStatus>) -> Value {
-    let (running, desired) = status.map_or((0, 0), |status| (status.running_tasks, status.desired_tasks));
+async fn statuses(client: &Client, services: &[Service]) -> Result<BTreeMap<String, ServiceStatus>> {
+    let mut all = BTreeMap::new();
+    for some in services.chunks(STATUSES_PER_CALL) {
+        let request =
+            ListServiceStatusesRequest { services: some.iter().map(|it| it.id.to_string()).collect() };
+        let statuses = client.control().list_service_statuses(request).await.answer()?.statuses;
+        all.extend(statuses.into_iter().map(|status| (status.service_id.clone(), status)));
+    }
+    Ok(all)
+}
+
+fn row(service: &Service, status: &ServiceStatus) -> Value {
+    let update = service.update_status.as_ref();
     json!({
         "ID": service.id.as_str(),
         "Name": service.name(),
-        "Mode": service.spec.mode.name(),
-        "Replicas": format!("{running}/{desired}"),
+        // Docker's table has "replicated job".
+        "Mode": service.spec.mode.name().replace('-', " "),
+        "Replicas": replicas(service.spec.mode, status),
         "Image": without_digest(&service.spec.task.container.image),
         "Ports": port::list(service.endpoint.mesh_ports()).join(", "),
+        "UpdateState": update.map_or("", |update| update_state(update.state)),
+        "UpdateMessage": update.map_or("", |update| &update.message),
+        "Schedule": service.spec.schedule.as_ref().map_or("", |schedule| &schedule.cron),
     })
+}
+
+fn replicas(mode: Mode, status: &ServiceStatus) -> String {
+    let ServiceStatus { running_tasks: running, desired_tasks: desired, completed_tasks: completed, .. } =
+        *status;
+    let total = match mode {
+        Mode::Replicated { .. } | Mode::Global => return format!("{running}/{desired}"),
+        Mode::ReplicatedJob { completions, .. } => completions,
+        Mode::GlobalJob => completed + desired,
+    };
+    format!("{running}/{desired} ({completed}/{total} completed)")
+}
+
+/// Says what to do if an update or a rollback is paused.
+fn way_out(name: &str, update: &UpdateStatus) -> Option<String> {
+    let (reason, resume) = (&update.message, format!("\"swarmctl service update {name}\""));
+    match update.state {
+        UpdateState::Paused => Some(format!(
+            "the update of service {name} is paused ({reason}): go back with \"swarmctl service rollback {name}\", or \
+             go on with {resume}"
+        )),
+        UpdateState::RollbackPaused => {
+            Some(format!("the rollback of service {name} is paused ({reason}): go on with {resume}"))
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn jobs_show_their_completions() {
+        let status =
+            ServiceStatus { running_tasks: 1, desired_tasks: 2, completed_tasks: 3, ..Default::default() };
+        for (mode, expected) in [
+            (Mode::Global, "1/2"),
+            (Mode::ReplicatedJob { max_concurrent: 2, completions: 9 }, "1/2 (3/9 completed)"),
+            (Mode::GlobalJob, "1/2 (3/5 completed)"),
+        ] {
+            assert_eq!(replicas(mode, &status), expected);
+        }
+    }
+
+    #[test]
+    fn only_a_pause_needs_a_way_out() {
+        let text = |state| {
+            way_out("web", &UpdateStatus { state, started_at: None, completed_at: None, message: "m".into() })
+        };
+        assert!(text(UpdateState::Paused).unwrap().contains("swarmctl service rollback web"));
+        assert!(text(UpdateState::RollbackPaused).unwrap().contains("swarmctl service update web"));
+        assert_eq!(text(UpdateState::RollbackCompleted), None);
+    }
 }

@@ -19,6 +19,9 @@ impl LongLines {
     /// Returns the whole line once its last part has come.
     pub fn join(&mut self, message: LogMessage) -> Option<LogMessage> {
         let is_last = message.data.len() != PART_BYTES || message.data.ends_with(b"\n");
+        if is_last && self.0.is_empty() {
+            return Some(message);
+        }
         let source = source(&message);
         let line = match self.0.remove(&source) {
             Some(mut line) => {

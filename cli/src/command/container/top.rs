@@ -1,0 +1,33 @@
+//! `top`: lists the processes of a container.
+
+use anyhow::{Context as _, Result};
+use clap::Args;
+use go_template::text;
+use serde_json::Value;
+
+use crate::engine_api::{EngineApi, items};
+use crate::format::aligned_table;
+
+#[derive(Debug, Args)]
+pub struct Top {
+    /// The container, and options for the program ps
+    #[arg(value_names = ["CONTAINER", "PS OPTIONS"], num_args = 1.., required = true, trailing_var_arg = true)]
+    container: Vec<String>,
+}
+
+impl Top {
+    pub async fn run(self, api: &EngineApi) -> Result<()> {
+        let (container, options) = self.container.split_first().context("a container is needed")?;
+        print_processes(api, container, options).await
+    }
+}
+
+/// `options` are those of `ps`, and may follow `--`.
+pub async fn print_processes(api: &EngineApi, container: &str, options: &[String]) -> Result<()> {
+    let options = Vec::from_iter(options.iter().map(String::as_str).skip_while(|option| *option == "--"));
+    let request = api.get(&["containers", container, "top"]);
+    let answer = request.optional("ps_args", (!options.is_empty()).then(|| options.join(" "))).json().await?;
+    let cells = |row: &Value| Vec::from_iter(items(row).iter().map(text));
+    let table = aligned_table(cells(&answer["Titles"]), items(&answer["Processes"]).iter().map(cells));
+    Ok(try_println!("{}", table.trim_fmt())?)
+}

@@ -1,0 +1,78 @@
+//! `image ls`: lists the images on this node.
+
+use std::time::SystemTime;
+
+use anyhow::Result;
+use clap::Args;
+use proto::local::{Image, ListImagesRequest};
+use serde_json::{Value, json};
+
+use crate::client::{Answer as _, Client};
+use crate::engine_api::items;
+use crate::filter::Filters;
+use crate::format::{Column, ListFormat};
+use crate::units;
+
+const COLUMNS: [Column; 4] =
+    [("DIGEST", "Digest"), ("IMAGE", "Name"), ("CREATED", "CreatedSince"), ("SIZE", "Size")];
+
+#[derive(Debug, Args)]
+pub struct Ls {
+    #[command(flatten)]
+    filters: Filters,
+    #[command(flatten)]
+    format: ListFormat,
+}
+
+impl Ls {
+    pub async fn run(self, client: &Client) -> Result<()> {
+        let mut images = client.node().list_images(ListImagesRequest {}).await.answer()?.images;
+        // Only the Engine API knows the labels and the patterns.
+        if let Some(filters) = self.filters.parameter() {
+            let matching = client.engine().get(&["images", "json"]).query("filters", filters).json().await?;
+            let by_name = self.filters.has("reference");
+            images.retain(|image| items(&matching).iter().any(|listed| is_listed(image, listed, by_name)));
+        }
+        let now = SystemTime::now();
+        self.format.print(&COLUMNS, &Vec::from_iter(images.into_iter().map(|image| row(image, now))))
+    }
+}
+
+/// An image has a row for each of its names. `by_name`: the Engine API has listed only the tags that were asked for.
+fn is_listed(image: &Image, listed: &Value, by_name: bool) -> bool {
+    let has_tag = || {
+        let mut tags = items(&listed["RepoTags"]).iter().filter_map(Value::as_str);
+        tags.any(|tag| without_hub(tag) == without_hub(&image.name))
+    };
+    listed["Id"] == image.digest && (!by_name || image.name.contains('@') || has_tag())
+}
+
+fn without_hub(name: &str) -> &str {
+    name.strip_prefix("docker.io/").map_or(name, |name| name.strip_prefix("library/").unwrap_or(name))
+}
+
+fn row(image: Image, now: SystemTime) -> Value {
+    let created = image.created_at.and_then(|time| SystemTime::try_from(time).ok());
+    json!({
+        "Digest": image.digest,
+        "Name": image.name,
+        "CreatedSince": created.map(|created| units::ago(created, now)).unwrap_or_default(),
+        "Size": units::size(u64::try_from(image.size_bytes).unwrap_or_default()),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reference_chooses_among_the_names_of_an_image() {
+        let listed = json!({ "Id": "sha256:1", "RepoTags": ["web:1"] });
+        let image =
+            |name: &str, digest: &str| Image { name: name.into(), digest: digest.into(), ..Image::default() };
+        assert!(is_listed(&image("docker.io/library/web:1", "sha256:1"), &listed, true));
+        assert!(!is_listed(&image("docker.io/library/web:2", "sha256:1"), &listed, true));
+        assert!(is_listed(&image("docker.io/library/web:2", "sha256:1"), &listed, false));
+        assert!(!is_listed(&image("docker.io/library/web:1", "sha256:2"), &listed, false));
+    }
+}

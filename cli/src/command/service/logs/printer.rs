@@ -1,0 +1,170 @@
+//! Turns messages into lines, and writes many of them at once.
+
+use std::collections::HashMap;
+use std::io::{self, Write};
+
+use anyhow::Result;
+use clap::Args;
+use proto::model::{Node, ServiceId, Slot, Task};
+use proto::wire::list_tasks_request::Filters;
+use proto::wire::{LogMessage, LogStream};
+
+use super::position;
+use crate::client::Client;
+use crate::engine_api::short_id;
+use crate::resolve;
+use crate::units;
+
+/// The options that decide what stands before each line.
+#[derive(Clone, Copy, Debug, Default, Args)]
+pub struct LineFormat {
+    /// Print the time of each line
+    #[arg(short, long)]
+    timestamps: bool,
+    /// Do not print the task's name before each line
+    #[arg(long)]
+    raw: bool,
+    /// Print ids instead of names
+    #[arg(long)]
+    no_resolve: bool,
+    /// Leave the ids of tasks out of their names
+    #[arg(long)]
+    no_task_ids: bool,
+    /// Do not shorten the ids of tasks
+    #[arg(long)]
+    no_trunc: bool,
+    /// Print the labels and variables that the options of the log driver select
+    #[arg(long)]
+    details: bool,
+}
+
+impl LineFormat {
+    fn name(self, task: &Task, hostname: &str) -> String {
+        let slot = if task.slot == Slot(0) { String::new() } else { format!(".{}", task.slot.0) };
+        let (service, id) = (&task.service_annotations.name, task.id.as_str());
+        match (self.no_resolve, self.no_task_ids) {
+            (true, true) => {
+                format!("{}{slot}@{}", task.service, task.node.as_ref().map_or("", |node| node.as_str()))
+            }
+            (true, false) => id.into(),
+            (false, true) => format!("{service}{slot}@{hostname}"),
+            (false, false) => {
+                format!("{service}{slot}.{}@{hostname}", if self.no_trunc { id } else { short_id(id) })
+            }
+        }
+    }
+}
+
+pub struct Printer {
+    format: LineFormat,
+    service: ServiceId,
+    /// The names of the tasks, by their ids.
+    names: HashMap<String, String>,
+    /// The lines that are not written yet. They belong to one stream, so that the order holds if both go to one file.
+    buffer: Vec<u8>,
+    is_stderr: bool,
+}
+
+impl Printer {
+    pub fn new(format: LineFormat, service: ServiceId) -> Self {
+        Self { format, service, names: HashMap::new(), buffer: Vec::new(), is_stderr: false }
+    }
+
+    pub async fn read_names(&mut self, client: &Client) -> Result<()> {
+        if self.format.raw {
+            return Ok(());
+        }
+        let filters = Filters { service_ids: vec![self.service.to_string()], ..Default::default() };
+        let (nodes, tasks) = tokio::try_join!(resolve::nodes(client), resolve::tasks(client, filters))?;
+        let hostnames: HashMap<_, _> = nodes.iter().map(|node| (&node.id, Node::hostname(node))).collect();
+        // A task without a node has no output yet, and would keep a name without one.
+        for (task, node) in tasks.iter().filter_map(|task| Some((task, task.node.as_ref()?))) {
+            let hostname = hostnames.get(node).copied().unwrap_or_default();
+            self.names.insert(task.id.to_string(), self.format.name(task, hostname));
+        }
+        Ok(())
+    }
+
+    /// Finds the names of tasks that were created after the command had started.
+    pub async fn name_new_tasks(&mut self, client: &Client, messages: &[LogMessage]) {
+        if self.format.raw || messages.iter().all(|message| self.names.contains_key(task_id(message))) {
+            return;
+        }
+        // If the managers do not answer, the lines have the ids of their tasks.
+        if self.read_names(client).await.is_ok() {
+            for id in messages.iter().map(task_id) {
+                self.names.entry(id.into()).or_insert_with(|| id.into());
+            }
+        }
+    }
+
+    pub fn push(&mut self, message: &LogMessage) -> io::Result<()> {
+        let is_stderr = message.stream() == LogStream::Stderr;
+        if is_stderr != self.is_stderr {
+            self.flush()?;
+            self.is_stderr = is_stderr;
+        }
+        let line = &mut self.buffer;
+        if self.format.timestamps {
+            write!(line, "{} ", units::timestamp(position::time(message)))?;
+        }
+        if !self.format.raw {
+            let id = task_id(message);
+            line.extend_from_slice(self.names.get(id).map_or(id, String::as_str).as_bytes());
+            line.extend_from_slice(b"    | ");
+        }
+        if self.format.details && !message.attrs.is_empty() {
+            let mut pairs =
+                Vec::from_iter(message.attrs.iter().map(|attr| format!("{}={}", attr.key, attr.value)));
+            pairs.sort();
+            write!(line, "{} ", pairs.join(","))?;
+        }
+        line.extend_from_slice(message.data.strip_suffix(b"\n").unwrap_or(&message.data));
+        line.push(b'\n');
+        Ok(())
+    }
+
+    pub fn flush(&mut self) -> io::Result<()> {
+        let written = if self.is_stderr {
+            io::stderr().write_all(&self.buffer)
+        } else {
+            io::stdout().write_all(&self.buffer)
+        };
+        self.buffer.clear();
+        written
+    }
+}
+
+fn task_id(message: &LogMessage) -> &str {
+    message.context.as_ref().map_or("", |context| &context.task_id)
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::wire::{LogAttr, LogContext};
+
+    use super::*;
+
+    #[test]
+    fn the_details_stand_between_name_and_text() {
+        let attr = |key: &str| LogAttr { key: key.into(), value: "1".into() };
+        let message = LogMessage {
+            context: Some(LogContext { task_id: "t1".into(), ..LogContext::default() }),
+            data: b"text".into(),
+            attrs: vec![attr("b"), attr("a")],
+            ..LogMessage::default()
+        };
+        let line = |format| {
+            let mut printer = Printer::new(format, "s1".into());
+            printer.names.insert("t1".into(), "web.1@h1".into());
+            printer.push(&message).unwrap();
+            String::from_utf8(printer.buffer).unwrap()
+        };
+        assert_eq!(line(LineFormat::default()), "web.1@h1    | text\n");
+        assert_eq!(
+            line(LineFormat { details: true, ..LineFormat::default() }),
+            "web.1@h1    | a=1,b=1 text\n"
+        );
+        assert_eq!(line(LineFormat { raw: true, ..LineFormat::default() }), "text\n");
+    }
+}

@@ -1,0 +1,50 @@
+//! The placements of volumes: `volume release`, and their removal together with the volumes.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, Result};
+use clap::Args;
+use proto::model::{NodeId, VolumeName, VolumePlacement};
+use proto::wire::{ListVolumePlacementsRequest, RemoveVolumePlacementRequest};
+use tonic::Code;
+
+use crate::client::{Answer as _, Client, explain};
+use crate::{idempotent, resolve};
+
+pub type Placements = BTreeMap<VolumeName, VolumePlacement>;
+
+#[derive(Debug, Args)]
+pub struct Release {
+    #[arg(required = true, value_name = "VOLUME")]
+    volumes: Vec<String>,
+}
+
+impl Release {
+    pub async fn run(self, client: &Client) -> Result<()> {
+        let release = async |volume: &str| {
+            let request = RemoveVolumePlacementRequest { volume: volume.into(), node_id: String::new() };
+            idempotent::remove(request, async |request| {
+                client.control().remove_volume_placement(request).await
+            })
+            .await
+        };
+        resolve::for_each(&self.volumes, release).await
+    }
+}
+
+pub async fn list(client: &Client) -> Result<Placements> {
+    let answer = client.control().list_volume_placements(ListVolumePlacementsRequest {}).await.answer()?;
+    let placements: Vec<VolumePlacement> = resolve::model(answer.placements)?;
+    Ok(placements.into_iter().map(|placement| (placement.id.clone(), placement)).collect())
+}
+
+/// Drops the placement of a volume that was removed from `node`, unless it names another node.
+pub async fn forget(client: &Client, node: &NodeId, volume: &str) -> Result<()> {
+    let request = RemoveVolumePlacementRequest { volume: volume.into(), node_id: node.to_string() };
+    match client.control().remove_volume_placement(request).await {
+        Err(status) if status.code() != Code::NotFound => Err(explain(status)).with_context(|| {
+            format!("volume {volume} is removed, but its placement stays until \"swarmctl volume release {volume}\"")
+        }),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,47 @@
+//! `volume prune`: removes the volumes that no container uses.
+
+use anyhow::Result;
+use clap::Args;
+
+use super::placements;
+use crate::client::Client;
+use crate::command::prune::Prune;
+use crate::node_choice::{Answers, NodeChoice};
+use crate::resolve;
+
+#[derive(Debug, Args)]
+pub struct PruneVolumes {
+    /// Also remove volumes with a name
+    #[arg(short, long)]
+    all: bool,
+    #[command(flatten)]
+    prune: Prune,
+    #[command(flatten)]
+    nodes: NodeChoice,
+}
+
+impl PruneVolumes {
+    pub async fn run(mut self, client: &Client) -> Result<()> {
+        let which = if self.all { "all volumes" } else { "all anonymous volumes" };
+        let place =
+            if self.nodes.is_local() { String::new() } else { format!(" on {}", self.nodes.describe()) };
+        self.prune.conditions(&["all", "label", "label!"])?;
+        self.prune.confirm("volumes", &format!("{which} that no container uses{place}"))?;
+        if self.all {
+            self.prune.add_filter("all", "true");
+        }
+        if self.nodes.is_local() {
+            return self.prune.on_this_machine(client.engine(), "Volumes").await;
+        }
+        let placements = placements::list(client).await?;
+        let Answers { received, mut failures } = self.prune.on_nodes(client, &self.nodes, "Volumes").await?;
+        for (node, pruned) in &received {
+            for name in pruned.removed.iter().filter(|name| placements.contains_key(name.as_str())) {
+                failures.extend(
+                    placements::forget(client, &node.id, name).await.err().map(|error| format!("{error:#}")),
+                );
+            }
+        }
+        resolve::fail_with(&failures)
+    }
+}

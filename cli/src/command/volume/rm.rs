@@ -1,0 +1,85 @@
+//! `volume rm`: removes volumes.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use clap::Args;
+
+use super::{placements, with_hint};
+use crate::client::Client;
+use crate::engine_api::{EngineApi, Refused, is_not_found};
+use crate::node_choice::{self, Answers, NodeChoice, REMOVAL_TIMEOUT};
+use crate::resolve;
+
+#[derive(Debug, Args)]
+pub struct Rm {
+    /// Accept names that do not exist
+    #[arg(short, long)]
+    force: bool,
+    #[command(flatten)]
+    nodes: NodeChoice,
+    #[arg(required = true, value_name = "VOLUME")]
+    volumes: Vec<String>,
+}
+
+impl Rm {
+    pub async fn run(self, client: &Client) -> Result<()> {
+        if !self.nodes.is_local() {
+            return self.on_nodes(client).await;
+        }
+        let remove = async |name: &str| match client
+            .engine()
+            .delete(&["volumes", name])
+            .query("force", self.force)
+            .call()
+            .await
+        {
+            Err(error) if is_not_found(&error) => Err(with_hint(client, error).await),
+            removed => removed,
+        };
+        resolve::for_each(&self.volumes, remove).await
+    }
+
+    /// A volume is missing only if none of the nodes has it.
+    async fn on_nodes(&self, client: &Client) -> Result<()> {
+        let names = BTreeSet::from_iter(self.volumes.iter().map(String::as_str));
+        let nodes = self.nodes.nodes(client).await?;
+        let answers =
+            node_choice::ask(client, nodes, REMOVAL_TIMEOUT, async |api| Ok(remove_all(api, &names).await));
+        let Answers { received, mut failures } = answers.await;
+        let mut missing = if self.force || received.is_empty() { BTreeSet::new() } else { names.clone() };
+        for (node, results) in received {
+            for (name, result) in results {
+                missing.remove(name);
+                if result.is_ok() {
+                    try_println!("{}: {name}", node_choice::name(&node))?;
+                }
+                let result = async {
+                    result?;
+                    placements::forget(client, &node.id, name).await
+                };
+                failures.extend(
+                    result.await.err().map(|error| format!("node {}: {error:#}", node_choice::name(&node))),
+                );
+            }
+        }
+        failures.extend(missing.iter().map(|name| self.nodes.not_found("volume", name)));
+        resolve::fail_with(&failures)
+    }
+}
+
+/// Returns the results for the volumes that the node has. It ends early if the node does not answer.
+async fn remove_all<'a>(api: &EngineApi, names: &BTreeSet<&'a str>) -> Vec<(&'a str, Result<()>)> {
+    let mut results = Vec::new();
+    for &name in names {
+        let result = api.delete(&["volumes", name]).call().await;
+        let is_silent = result.as_ref().is_err_and(|error| !error.is::<Refused>());
+        if !result.as_ref().is_err_and(is_not_found) {
+            results.push((name, result));
+        }
+        if is_silent {
+            break;
+        }
+    }
+    results
+}

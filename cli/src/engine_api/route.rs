@@ -1,0 +1,93 @@
+//! Opens the connection for one request to an Engine API.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Result, anyhow, bail};
+use proto::model::NodeId;
+use proto::tunnel::Tunnel;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::UnixStream;
+use tonic::Code;
+use tonic::transport::Channel;
+
+use crate::client;
+
+/// The managers give up on a node sooner, and say why. This limit is for a manager that does not answer either.
+const TUNNEL_TIMEOUT: Duration = Duration::from_secs(20);
+const BROKEN_TUNNEL: &str =
+    "the connection through the managers broke: check whether the command took effect before you repeat it";
+
+pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
+
+#[derive(Clone, Debug)]
+pub enum Route {
+    /// The daemon keeps the link `<socket>.docker` beside its own socket. Only that path is used, since a `docker.sock`
+    /// may belong to another daemon.
+    Socket {
+        daemon_socket: PathBuf,
+        socket: PathBuf,
+    },
+    Tunnel {
+        channel: Channel,
+        node: NodeId,
+    },
+}
+
+impl Route {
+    pub fn beside(daemon_socket: PathBuf) -> Self {
+        Self::Socket { socket: daemon_socket.with_added_extension("docker"), daemon_socket }
+    }
+
+    pub fn is_served(&self) -> bool {
+        match self {
+            Self::Socket { socket, .. } => socket.is_symlink(),
+            Self::Tunnel { .. } => true,
+        }
+    }
+
+    pub const fn broken_message(&self) -> &'static str {
+        match self {
+            Self::Socket { .. } => client::BROKEN_CONNECTION,
+            Self::Tunnel { .. } => BROKEN_TUNNEL,
+        }
+    }
+
+    pub async fn connect(&self) -> Result<Box<dyn Connection>> {
+        match self {
+            Self::Socket { daemon_socket, socket } => Ok(Box::new(open_socket(daemon_socket, socket).await?)),
+            Self::Tunnel { channel, node } => Ok(Box::new(open_tunnel(channel, node).await?)),
+        }
+    }
+}
+
+async fn open_socket(daemon_socket: &Path, socket: &Path) -> Result<UnixStream> {
+    let error = match UnixStream::connect(socket).await {
+        Ok(stream) => return Ok(stream),
+        Err(error) => error,
+    };
+    if socket.is_symlink() {
+        return Err(client::connection_error(socket, &error));
+    }
+    match UnixStream::connect(daemon_socket).await {
+        Ok(_) => {
+            bail!("the daemon has no socket {}; does it have the same version as swarmctl?", socket.display())
+        }
+        Err(error) => Err(client::connection_error(daemon_socket, &error)),
+    }
+}
+
+async fn open_tunnel(channel: &Channel, node: &NodeId) -> Result<Tunnel> {
+    let opened = tokio::time::timeout(TUNNEL_TIMEOUT, Tunnel::connect(channel.clone(), node)).await;
+    let opened =
+        opened.map_err(|_| anyhow!("no answer within {TUNNEL_TIMEOUT:?}; see \"swarmctl node ls\""))?;
+    opened.map_err(|status| match (status.code(), status.message()) {
+        (Code::Unimplemented, "") => {
+            anyhow!("a manager on the way runs a version without tunnels: upgrade it")
+        }
+        (Code::Unimplemented, message) => anyhow!("{message}"),
+        _ => client::explain(status),
+    })
+}
