@@ -2,6 +2,9 @@
 
 mod inspect;
 mod ls;
+mod reach;
+mod stats;
+mod target;
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -15,6 +18,16 @@ pub enum Command {
     Ls(ls::Ls),
     /// Show tasks in detail
     Inspect(inspect::Inspect),
+    /// Run a command in a task on any node
+    Exec(reach::Exec),
+    /// Connect this terminal with the program of a task
+    Attach(reach::Attach),
+    /// List the processes of a task
+    Top(reach::Top),
+    /// Show the resources that tasks use
+    Stats(stats::Stats),
+    /// Copy files between a task and this machine
+    Cp(reach::Cp),
 }
 
 impl Command {
@@ -22,6 +35,11 @@ impl Command {
         match self {
             Self::Ls(command) => command.run(client).await,
             Self::Inspect(command) => command.run(client).await,
+            Self::Exec(command) => command.run(client).await,
+            Self::Attach(command) => command.run(client).await,
+            Self::Top(command) => command.run(client).await,
+            Self::Stats(command) => command.run(client).await,
+            Self::Cp(command) => command.run(client).await,
         }
     }
 }
