@@ -2,6 +2,7 @@
 
 mod completion;
 mod container;
+mod data;
 mod events;
 mod image;
 mod info;
@@ -18,6 +19,7 @@ mod volume;
 
 use anyhow::Result;
 use clap::Subcommand;
+use proto::model::DataKind;
 
 use crate::client::Client;
 use crate::engine_api::EngineApi;
@@ -39,6 +41,12 @@ pub enum Command {
     /// List and inspect tasks, and reach into them on any node
     #[command(subcommand)]
     Task(task::Command),
+    /// Manage secrets
+    #[command(subcommand)]
+    Secret(data::Command),
+    /// Manage configs
+    #[command(subcommand)]
+    Config(data::Command),
     /// Manage the images on this node
     #[command(subcommand)]
     Image(image::Command),
@@ -81,6 +89,8 @@ impl Command {
             Self::Network(command) => command.run(&Client::connect(host).await?).await,
             Self::Service(command) => command.run(&Client::connect(host).await?).await,
             Self::Task(command) => command.run(&Client::connect(host).await?).await,
+            Self::Secret(command) => command.run(&Client::connect(host).await?, DataKind::Secret).await,
+            Self::Config(command) => command.run(&Client::connect(host).await?, DataKind::Config).await,
             Self::Image(command) => command.run(&Client::connect(host).await?).await,
             Self::Container(command) => command.run(&EngineApi::new(host)?).await,
             Self::OfContainers(command) => command.run(&EngineApi::new(host)?).await,

@@ -1,0 +1,44 @@
+//! `secret prune` and `config prune`: remove those that no service uses.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use futures_util::{StreamExt as _, stream};
+use proto::model::{DataKind, Service, data_references};
+
+use super::control;
+use crate::client::Client;
+use crate::command::prune::{Prune, print_deleted};
+use crate::resolve::{self, Named as _};
+
+const FILTERS: [&str; 3] = ["label", "label!", "until"];
+/// The managers commit removals that come at the same time together.
+const PARALLELISM: usize = 16;
+
+pub async fn run(options: &Prune, client: &Client, kind: DataKind) -> Result<()> {
+    let conditions = options.conditions(&FILTERS)?;
+    let (until, objects) = (conditions.until()?, format!("{}s", kind.name()));
+    options.confirm(&objects, &format!("all {objects} that no service uses"))?;
+    let mut unused = control::list(client, kind, vec![], vec![]).await?;
+    let services = Service::list(client, vec![], vec![]).await?;
+    // A service with an earlier version has the same name.
+    let references = services.iter().flat_map(|service| data_references(&service.spec.task.container));
+    let used = BTreeSet::from_iter(references.filter(|it| it.kind == kind).map(|it| it.name));
+    unused.retain(|object| {
+        !used.contains(object.name())
+            && conditions.has_prune_labels(&object.spec.annotations.labels)
+            && until.is_none_or(|until| object.meta.created_at < until)
+    });
+    unused.sort_by(|a, b| a.name().cmp(b.name()));
+    let removals = stream::iter(&unused).map(|object| control::remove(client, object)).buffered(PARALLELISM);
+    let results: Vec<_> = removals.collect().await;
+    let (mut removed, mut failures) = (Vec::new(), Vec::new());
+    for (object, result) in unused.iter().zip(results) {
+        match result {
+            Ok(()) => removed.push(object.name().to_owned()),
+            Err(error) => failures.push(format!("{}: {error:#}", object.name())),
+        }
+    }
+    print_deleted(&docker_json::capitalized(&objects), &removed)?;
+    resolve::fail_with(&failures)
+}
