@@ -161,7 +161,7 @@ pub fn explain(status: Status) -> anyhow::Error {
             anyhow!("the daemon does not support this request; does it have the same version as swarmctl?")
         }
         (code, "") => anyhow!("the daemon refused the request: {code}"),
-        (Code::InvalidArgument, message) => Refusal(message.to_owned()).into(),
+        (Code::InvalidArgument | Code::FailedPrecondition, message) => Refusal(message.to_owned()).into(),
         (_, message) => anyhow!("{message}"),
     }
 }

@@ -71,7 +71,6 @@ impl WaitOptions {
     }
 
     /// Waits for the present update of the service, unless `--detach` is set. A job has none.
-    #[allow(dead_code, reason = "for the services that follow a new version of a secret")]
     pub async fn wait_for(self, client: &Client, service: &str) -> Result<()> {
         if self.detach.detach {
             return Ok(());

@@ -17,8 +17,3 @@ macro_rules! try_println {
 pub fn write_line(text: fmt::Arguments<'_>) -> io::Result<()> {
     writeln!(io::stdout(), "{text}")
 }
-
-/// Prints a line for people to standard error, so that programs can still parse standard output.
-pub fn note(text: impl fmt::Display) {
-    let _ = writeln!(io::stderr(), "{text}");
-}

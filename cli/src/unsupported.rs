@@ -5,19 +5,16 @@ use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 /// Flags of Docker whose features this version does not have, by command. The word `container` is left out.
-const FLAGS: [(&str, &[&str]); 12] = [
+const FLAGS: [(&str, &[&str]); 9] = [
     ("create", &CONTAINER_FLAGS),
-    ("image ls", &["--all", "--digests", "--filter", "--no-trunc", "--tree", "-a", "-f"]),
+    ("image ls", &["--all", "--digests", "--no-trunc", "--tree", "-a"]),
     ("image rm", &["--no-prune"]),
     ("inspect", &["--size", "-s"]),
-    ("logs", &["--details"]),
-    ("ls", &["--size", "-s"]),
     ("network connect", &["--link-local-ip"]),
-    ("network rm", &["--force", "-f"]),
-    ("ps", &["--size", "-s"]),
     ("pull", &["--all-tags", "-a"]),
     ("rm", &["--link", "-l"]),
     ("run", &CONTAINER_FLAGS),
+    ("secret create", &["--driver", "-d"]),
 ];
 
 /// Flags of `docker run` and `docker create`.
@@ -70,11 +67,10 @@ const FLAGS_OF_RUN: [(&str, &str); 14] = [
 ];
 
 /// Commands of Docker, and what to use here. Nothing: this version does not have the feature.
-const COMMANDS: [(&str, &str); 15] = [
+const COMMANDS: [(&str, &str); 12] = [
     ("build", ""),
     ("commit", ""),
     ("context", ""),
-    ("cp", ""),
     ("diff", ""),
     ("export", ""),
     ("images", "image ls"),
@@ -82,9 +78,7 @@ const COMMANDS: [(&str, &str); 15] = [
     ("login", ""),
     ("rmi", "image rm"),
     ("stack", ""),
-    ("stats", ""),
     ("system", "info"),
-    ("top", ""),
     ("update", ""),
 ];
 
@@ -186,7 +180,7 @@ mod tests {
             ("context ls", "\"context\" is not supported yet"),
             ("images", "use \"swarmctl image ls\""),
             ("container run --gpus all nginx", "container run: --gpus is not supported yet"),
-            ("container top web", "\"container top\" is not supported yet"),
+            ("container diff web", "\"container diff\" is not supported yet"),
             ("system info", "use \"swarmctl info\""),
             ("-H unix:///x commit", "\"commit\" is not supported yet"),
         ] {

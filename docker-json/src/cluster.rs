@@ -3,14 +3,15 @@
 use proto::model::Cluster;
 use serde_json::{Value, json};
 
-use super::{annotated, driver, nanos, object};
+use super::{annotated, driver, labels, nanos, object, with_settings};
 
 /// With the join tokens and all settings, as `GET /swarm` has it.
 pub fn inspect(cluster: &Cluster) -> Value {
     let (spec, tokens) = (&cluster.spec, &cluster.root_ca.join_tokens);
     let mut json = info(cluster);
     object(cluster.id.as_str(), &cluster.meta).into_iter().for_each(|(name, value)| json[name] = value);
-    json["Spec"] = annotated(&spec.annotations, json["Spec"].take());
+    json["Spec"] =
+        with_settings(annotated(&spec.annotations, json["Spec"].take()), labels::of_policy(spec.task_policy));
     json["Spec"]["Raft"]["HeartbeatTick"] = spec.raft.heartbeat_tick.into();
     json["Spec"]["Raft"]["ElectionTick"] = spec.raft.election_tick.into();
     json["Spec"]["CAConfig"]["ForceRotate"] = spec.ca.force_rotate.into();

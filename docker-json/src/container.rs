@@ -1,9 +1,13 @@
 //! The JSON of the container of a service.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use proto::model::{DataKind, data_references};
 use proto::wire;
 use proto::wire::mount::bind_options::Propagation;
 use proto::wire::mount::{Consistency, Type};
 use proto::wire::privileges::app_armor_opts::AppArmorMode;
+use proto::wire::privileges::seccomp_opts::SeccompMode;
 use serde_json::{Value, json};
 
 use super::{driver, filled, nanos, without_empty};
@@ -26,6 +30,11 @@ pub const PROPAGATIONS: [(&str, Propagation); 6] = [
 ];
 pub const APP_ARMOR_MODES: [(&str, AppArmorMode); 2] =
     [("default", AppArmorMode::Default), ("disabled", AppArmorMode::Disabled)];
+pub const SECCOMP_MODES: [(&str, SeccompMode); 3] = [
+    ("default", SeccompMode::Default),
+    ("unconfined", SeccompMode::Unconfined),
+    ("custom", SeccompMode::Custom),
+];
 
 /// Leaves out the registry credentials that the spec may contain.
 pub fn inspect(spec: &wire::ContainerSpec) -> Value {
@@ -49,6 +58,7 @@ pub fn inspect(spec: &wire::ContainerSpec) -> Value {
         ("User", json!(spec.user)),
         ("Groups", json!(spec.groups)),
         ("TTY", json!(spec.tty)),
+        ("OpenStdin", json!(spec.open_stdin)),
         ("Privileges", spec.privileges.as_ref().map(privileges).into()),
         ("ReadOnly", json!(spec.read_only)),
         ("StopSignal", json!(spec.stop_signal)),
@@ -56,6 +66,8 @@ pub fn inspect(spec: &wire::ContainerSpec) -> Value {
         ("Mounts", spec.mounts.iter().map(mount).collect()),
         ("Hosts", json!(spec.hosts)),
         ("DNSConfig", dns.into()),
+        ("Secrets", references(spec, DataKind::Secret, ["SecretID", "SecretName"])),
+        ("Configs", references(spec, DataKind::Config, ["ConfigID", "ConfigName"])),
         ("Sysctls", json!(spec.sysctls)),
         ("CapabilityAdd", json!(spec.capability_add)),
         ("CapabilityDrop", json!(spec.capability_drop)),
@@ -69,6 +81,14 @@ pub fn inspect(spec: &wire::ContainerSpec) -> Value {
         }
     }
     container
+}
+
+fn references(spec: &wire::ContainerSpec, kind: DataKind, [id, name]: [&str; 2]) -> Value {
+    let references = data_references(spec).filter(|reference| reference.kind == kind);
+    let file = |file: &wire::FileTarget| json!({ "Name": file.name, "UID": file.uid, "GID": file.gid, "Mode": file.mode });
+    references
+        .map(|reference| json!({ "File": reference.file.map(file), id: reference.id, name: reference.name }))
+        .collect()
 }
 
 fn healthcheck(health: &wire::HealthConfig) -> Value {
@@ -89,6 +109,10 @@ fn privileges(privileges: &wire::Privileges) -> Value {
     json!({
         "SELinuxContext": { "Disable": privileges.selinux_context.as_ref().map(|context| context.disable) },
         "AppArmor": { "Mode": privileges.apparmor.and_then(|options| word(&APP_ARMOR_MODES, options.mode)) },
+        "Seccomp": privileges.seccomp.as_ref().map(|options| {
+            json!({ "Mode": word(&SECCOMP_MODES, options.mode), "Profile": STANDARD.encode(&options.profile) })
+        }),
+        "NoNewPrivileges": privileges.no_new_privileges,
     })
 }
 
@@ -100,7 +124,15 @@ fn mount(mount: &wire::Mount) -> Value {
         Type::Npipe => "npipe",
         Type::Cluster => "cluster",
     };
-    let bind = mount.bind_options.map(|bind| json!({ "Propagation": word(&PROPAGATIONS, bind.propagation), "NonRecursive": bind.nonrecursive }));
+    let bind = mount.bind_options.map(|bind| {
+        json!({
+            "Propagation": word(&PROPAGATIONS, bind.propagation),
+            "NonRecursive": bind.nonrecursive,
+            "CreateMountpoint": bind.createmountpoint,
+            "ReadOnlyNonRecursive": bind.readonlynonrecursive,
+            "ReadOnlyForceRecursive": bind.readonlyforcerecursive,
+        })
+    });
     let volume = mount.volume_options.as_ref().map(|volume| {
         json!({
             "NoCopy": volume.nocopy,

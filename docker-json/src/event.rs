@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use proto::model::{Mode, Network, Node, Service};
+use proto::model::{DataObject, Mode, Network, Node, Service, Task};
 
 use crate::node::{availability, role, state};
-use crate::service::update_state;
+use crate::service::{job_state, update_state};
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Event {
@@ -27,7 +27,16 @@ pub fn service(before: Option<&Service>, after: Option<&Service>) -> Option<Even
         };
         let update = service.update_status.as_ref().map(|status| update_state(status.state).to_owned());
         let image = service.spec.task.container.image.clone();
-        vec![("image", Some(image)), ("replicas", replicas), ("updatestate", update)]
+        let job = service.job_status.as_ref();
+        let (run, state) =
+            (job.map(|job| job.iteration.to_string()), job.map(|job| job_state(job.state).to_owned()));
+        vec![
+            ("image", Some(image)),
+            ("replicas", replicas),
+            ("updatestate", update),
+            ("jobiteration", run),
+            ("jobstate", state),
+        ]
     };
     Some(event(after.or(before)?.name(), before.map(values), after.map(values)))
 }
@@ -58,6 +67,54 @@ fn looks_the_same(one: &Node, other: &Node) -> bool {
 
 pub fn network(before: Option<&Network>, after: Option<&Network>) -> Option<Event> {
     Some(event(after.or(before)?.name(), before.map(|_| Vec::new()), after.map(|_| Vec::new())))
+}
+
+/// A new version is an update of the secret or config, although the store has another object for it. `is_replaced` says that
+/// the name has a present version after the change.
+pub fn data_object(
+    before: Option<&DataObject>,
+    after: Option<&DataObject>,
+    is_replaced: bool,
+) -> Option<Event> {
+    let is_present = |object: &&DataObject| !object.is_retired;
+    let revision = |number: u64| vec![("revision", Some(number.to_string()))];
+    match (before.filter(is_present), after.filter(is_present)) {
+        (None, None) => None,
+        (Some(before), None) => (!is_replaced).then(|| event(before.name(), Some(Vec::new()), None)),
+        (before, Some(after)) => {
+            let earlier = before.map_or(after.revision - 1, |before| before.revision);
+            Some(event(
+                after.name(),
+                (earlier > 0).then(|| revision(earlier)),
+                Some(revision(after.revision)),
+            ))
+        }
+    }
+}
+
+/// Docker has no events of tasks.
+pub fn task(before: Option<&Task>, after: Option<&Task>) -> Option<Event> {
+    let values = |task: &Task| {
+        vec![
+            ("state", Some(task.status.state.name().to_owned())),
+            ("desiredstate", Some(task.desired.name().to_owned())),
+        ]
+    };
+    let (task, before, after) = (after.or(before)?, before.map(values), after.map(values));
+    if before == after {
+        return None;
+    }
+    let mut event = event(&task.annotations.name, before, after);
+    let ended = task.status.container.as_ref().filter(|_| task.status.state.is_terminal());
+    let details = [
+        ("service", Some(task.service_annotations.name.clone())),
+        ("serviceid", Some(task.service.to_string())),
+        ("nodeid", task.node.as_ref().map(ToString::to_string)),
+        ("exitCode", ended.map(|container| container.exit_code.to_string())),
+        ("error", Some(task.status.err.clone()).filter(|error| !error.is_empty())),
+    ];
+    event.attributes.extend(details.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))));
+    Some(event)
 }
 
 fn event(name: &str, before: Option<Values>, after: Option<Values>) -> Event {

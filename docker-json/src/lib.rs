@@ -7,6 +7,7 @@ pub mod detach_keys;
 pub mod event;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
+pub mod labels;
 pub mod network;
 pub mod node;
 pub mod port;
@@ -18,17 +19,18 @@ pub mod units;
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use proto::model::{Annotations, Meta};
+use proto::model::{Annotations, GenericResource, Meta};
 use serde_json::{Map, Value, json};
 
 pub use data::data_object;
 
 /// Fields that objects lack if they are empty, and fields of Docker whose features this version does not have.
 /// Templates read them as empty.
-pub const OMITTED_IF_EMPTY: [&str; 70] = [
+pub const OMITTED_IF_EMPTY: [&str; 81] = [
     "Addresses",
     "Aliases",
     "Args",
+    "AssignedGenericResources",
     "AuxiliaryAddresses",
     "BindOptions",
     "CapabilityAdd",
@@ -40,7 +42,9 @@ pub const OMITTED_IF_EMPTY: [&str; 70] = [
     "Constraints",
     "ContainerStatus",
     "DNSConfig",
+    "Data",
     "Dir",
+    "Driver",
     "DriverOpts",
     "Env",
     "Err",
@@ -56,17 +60,22 @@ pub const OMITTED_IF_EMPTY: [&str; 70] = [
     "Init",
     "Interval",
     "Isolation",
+    "JobIteration",
+    "JobStatus",
     "Labels",
+    "LastExecution",
     "LogDriver",
     "ManagerStatus",
     "MaxReplicas",
     "MemoryBytes",
+    "MemorySwappiness",
     "Message",
     "Mode",
     "Mounts",
     "Nameservers",
     "NanoCPUs",
     "OomScoreAdj",
+    "OpenStdin",
     "Options",
     "Pids",
     "Platforms",
@@ -75,6 +84,7 @@ pub const OMITTED_IF_EMPTY: [&str; 70] = [
     "PreviousSpec",
     "Privileges",
     "ReadOnly",
+    "RebalanceStatus",
     "Retries",
     "RollbackConfig",
     "Search",
@@ -86,9 +96,11 @@ pub const OMITTED_IF_EMPTY: [&str; 70] = [
     "StartedAt",
     "StopGracePeriod",
     "StopSignal",
+    "SwapBytes",
     "Sysctls",
     "TTY",
     "Target",
+    "Templating",
     "Test",
     "Timeout",
     "TmpfsOptions",
@@ -133,6 +145,23 @@ fn annotated(annotations: &Annotations, mut members: Value) -> Value {
 
 fn driver(name: &str, options: &BTreeMap<String, String>) -> Value {
     without_empty(json!({ "Name": name, "Options": options }))
+}
+
+fn generic_resource(resource: &GenericResource) -> Value {
+    match resource {
+        GenericResource::Named { kind, name } => {
+            json!({ "NamedResourceSpec": { "Kind": kind, "Value": name } })
+        }
+        GenericResource::Discrete { kind, count } => {
+            json!({ "DiscreteResourceSpec": { "Kind": kind, "Value": count } })
+        }
+    }
+}
+
+/// Adds the labels that stand for [settings](labels).
+fn with_settings(mut spec: Value, settings: BTreeMap<String, String>) -> Value {
+    settings.into_iter().for_each(|(key, value)| spec["Labels"][key] = value.into());
+    spec
 }
 
 /// Converts a duration to nanoseconds, as Docker's API has it.

@@ -3,7 +3,7 @@
 use proto::model::{Availability, Node, NodeState, Reachability, Role};
 use serde_json::{Value, json};
 
-use super::{annotated, object};
+use super::{annotated, generic_resource, object};
 
 pub const fn state(state: NodeState) -> &'static str {
     match state {
@@ -67,10 +67,14 @@ fn description(node: &Node) -> Value {
     let Some(description) = &node.description else { return json!({}) };
     let plugins = description.engine.plugins.iter();
     let plugins: Vec<Value> = plugins.map(|(kind, name)| json!({ "Type": kind, "Name": name })).collect();
+    let mut resources = json!({ "NanoCPUs": description.nano_cpus, "MemoryBytes": description.memory_bytes });
+    if !description.generic_resources.is_empty() {
+        resources["GenericResources"] = description.generic_resources.iter().map(generic_resource).collect();
+    }
     json!({
         "Hostname": description.hostname,
         "Platform": { "Architecture": description.platform.architecture, "OS": description.platform.os },
-        "Resources": { "NanoCPUs": description.nano_cpus, "MemoryBytes": description.memory_bytes },
+        "Resources": resources,
         "Engine": {
             "EngineVersion": description.engine.version,
             "Labels": description.engine.labels,

@@ -5,6 +5,7 @@
 
 mod cluster;
 mod container;
+mod data;
 mod network;
 mod object;
 mod service;
@@ -12,6 +13,7 @@ mod service;
 use proto::wire::{self, NodeRole, node_spec};
 
 pub use cluster::{change_cluster, init, join};
+pub use data::{config_spec, secret_spec};
 pub use network::network_spec;
 pub use object::{Error, Object};
 pub use service::service_spec;

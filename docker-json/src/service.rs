@@ -1,12 +1,15 @@
 //! The JSON of a service, as `service inspect` prints it.
 
 use proto::model::{
-    EndpointMode, FailureAction, Mode, PortConfig, Resources, RestartCondition, Service, ServiceSpec,
-    TaskSpec, UpdateConfig, UpdateOrder, UpdateState,
+    EndpointMode, FailureAction, GenericResource, JobState, JobStatus, Mode, PortConfig, RestartCondition,
+    Service, ServiceSpec, TaskSpec, UpdateConfig, UpdateOrder, UpdateState,
 };
 use serde_json::{Value, json};
 
-use super::{annotated, container, driver, filled, members, nanos, object, port, without_empty};
+use super::{
+    annotated, container, driver, filled, generic_resource, labels, members, nanos, object, port,
+    with_settings, without_empty,
+};
 use crate::timestamp;
 
 pub fn inspect(service: &Service) -> Value {
@@ -26,7 +29,36 @@ pub fn inspect(service: &Service) -> Value {
         });
         json.insert("UpdateStatus".into(), without_empty(status));
     }
+    if let Some(status) = &service.job_status {
+        json.insert("JobStatus".into(), job_status(status));
+    }
+    if let Some(status) = &service.rebalance_status {
+        let (started, completed) = (timestamp(status.started_at), status.completed_at.map(timestamp));
+        let status = json!({ "StartedAt": started, "CompletedAt": completed, "Err": status.error });
+        // Docker has no such field.
+        json.insert("RebalanceStatus".into(), without_empty(status));
+    }
     json.into()
+}
+
+/// Docker has neither the state nor the message.
+fn job_status(status: &JobStatus) -> Value {
+    let mut json = filled([
+        ("LastExecution", status.started_at.map(timestamp).into()),
+        ("State", job_state(status.state).into()),
+        ("Message", status.message.as_str().into()),
+    ]);
+    json["JobIteration"] = json!({ "Index": status.iteration });
+    json
+}
+
+pub const fn job_state(state: JobState) -> &'static str {
+    match state {
+        JobState::Waiting => "waiting",
+        JobState::Running => "running",
+        JobState::Complete => "complete",
+        JobState::Failed => "failed",
+    }
 }
 
 pub const fn update_state(state: UpdateState) -> &'static str {
@@ -81,7 +113,7 @@ pub fn spec(spec: &ServiceSpec) -> Value {
     if let Some(rollback) = &spec.rollback {
         json["RollbackConfig"] = update_config(rollback);
     }
-    annotated(&spec.annotations, json)
+    with_settings(annotated(&spec.annotations, json), labels::of_service(spec))
 }
 
 fn update_config(config: &UpdateConfig) -> Value {
@@ -114,11 +146,7 @@ pub fn task_template(spec: &TaskSpec) -> Value {
             "Addresses": attachment.addresses,
         }))
     });
-    let limits = filled([
-        ("NanoCPUs", spec.limits.nano_cpus.into()),
-        ("MemoryBytes", spec.limits.memory_bytes.into()),
-        ("Pids", spec.container.pids_limit.into()),
-    ]);
+    let networks = networks.chain(spec.network_mode.network().map(|name| json!({ "Target": name })));
     let restart = json!({
         "Condition": match spec.restart.condition {
             RestartCondition::None => "none",
@@ -131,10 +159,7 @@ pub fn task_template(spec: &TaskSpec) -> Value {
     });
     let mut template = Value::from(members([
         ("ContainerSpec", container::inspect(&spec.container)),
-        (
-            "Resources",
-            members([("Limits", limits), ("Reservations", reservations(spec.reservations))]).into(),
-        ),
+        ("Resources", resources(spec)),
         ("RestartPolicy", restart),
         ("Placement", placement(spec)),
         ("Networks", networks.collect()),
@@ -147,8 +172,25 @@ pub fn task_template(spec: &TaskSpec) -> Value {
     template
 }
 
-fn reservations(resources: Resources) -> Value {
-    filled([("NanoCPUs", resources.nano_cpus.into()), ("MemoryBytes", resources.memory_bytes.into())])
+fn resources(spec: &TaskSpec) -> Value {
+    let limits = filled([
+        ("NanoCPUs", spec.limits.nano_cpus.into()),
+        ("MemoryBytes", spec.limits.memory_bytes.into()),
+        ("Pids", spec.container.pids_limit.into()),
+    ]);
+    let generic = spec.generic_resources.iter();
+    let generic =
+        generic.map(|(kind, count)| GenericResource::Discrete { kind: kind.clone(), count: *count });
+    let reservations = filled([
+        ("NanoCPUs", spec.reservations.nano_cpus.into()),
+        ("MemoryBytes", spec.reservations.memory_bytes.into()),
+        ("GenericResources", generic.map(|resource| generic_resource(&resource)).collect()),
+    ]);
+    let mut resources = members([("Limits", limits), ("Reservations", reservations)]);
+    // For these, 0 differs from the default.
+    resources.extend(spec.swap_bytes.map(|bytes| ("SwapBytes".into(), bytes.into())));
+    resources.extend(spec.swappiness.map(|percent| ("MemorySwappiness".into(), percent.into())));
+    resources.into()
 }
 
 fn placement(spec: &TaskSpec) -> Value {

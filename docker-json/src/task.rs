@@ -3,7 +3,7 @@
 use proto::model::{Health, Task, TaskState};
 use serde_json::{Value, json};
 
-use super::{members, object, port, service};
+use super::{generic_resource, members, object, port, service};
 use crate::timestamp;
 
 pub fn inspect(task: &Task) -> Value {
@@ -25,6 +25,15 @@ pub fn inspect(task: &Task) -> Value {
         ("DesiredState", task.desired.name().into()),
         ("NetworksAttachments", attachments.collect()),
     ]));
+    if task.job_iteration > 0 {
+        json.insert("JobIteration".into(), json!({ "Index": task.job_iteration }));
+    }
+    if !task.generic_resources.is_empty() {
+        json.insert(
+            "AssignedGenericResources".into(),
+            task.generic_resources.iter().map(generic_resource).collect(),
+        );
+    }
     json.into()
 }
 

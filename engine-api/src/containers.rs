@@ -43,14 +43,23 @@ pub async fn route(daemon: &Daemon, local: &Local, method: &str, path: &[&str], 
         (_, [name, "attach", "ws"]) => {
             act(local, method, find(local, name).await?, "attach/ws", request).await
         }
-        (_, [name, action]) => match find(local, name).await {
-            Err(missing)
-                if missing.status == StatusCode::NOT_FOUND && tunnel::is_container_action(method, action) =>
-            {
-                Box::pin(tunnel::remote::container(daemon, method, name, action, request, missing)).await
+        (_, [name, action]) => {
+            let response = match find(local, name).await {
+                Err(missing)
+                    if missing.status == StatusCode::NOT_FOUND
+                        && tunnel::is_container_action(method, action) =>
+                {
+                    Box::pin(tunnel::remote::container(daemon, method, name, action, request, missing))
+                        .await?
+                }
+                found => act(local, method, found?, action, request).await?,
+            };
+            if *action == "json" {
+                tunnel::remote::with_task(daemon, name, response).await
+            } else {
+                Ok(response)
             }
-            found => act(local, method, found?, action, request).await,
-        },
+        }
         // `docker inspect` tries the name of an image here first, which may have slashes.
         ("GET", [name @ .., "json"]) => Err(containers::Error::NotFound(name.join("/")).into()),
         _ => Err(Error::unsupported_endpoint(method, &[&["containers"], path].concat())),

@@ -78,12 +78,15 @@ impl Daemon {
         if found.is_empty() && !wanted.is_empty() {
             found = T::list(self, T::filters(Vec::new(), vec![wanted.into()])).await?;
         }
-        match found.len() {
-            0 | 1 => found.pop().ok_or_else(|| Error::not_found(T::KIND, wanted)),
-            count => {
-                Err(Error::invalid(format!("{} {wanted} is ambiguous ({count} matches found)", T::KIND)))
-            }
-        }
+        only_one(T::KIND, wanted, found)
+    }
+}
+
+/// Returns the object that the search for `wanted` has found, if there is exactly one.
+pub fn only_one<T>(kind: &str, wanted: &str, mut found: Vec<T>) -> Result<T, Error> {
+    match found.len() {
+        0 | 1 => found.pop().ok_or_else(|| Error::not_found(kind, wanted)),
+        count => Err(Error::invalid(format!("{kind} {wanted} is ambiguous ({count} matches found)"))),
     }
 }
 

@@ -7,13 +7,15 @@ use async_stream::stream;
 use bytes::Bytes;
 use engine::local::Local;
 use engine::local::events::{Event, Kind};
+use futures_util::future::OptionFuture;
 use serde_json::json;
+use tokio::sync::broadcast::Receiver;
 
 use crate::filters::Filters;
 use crate::request::Request;
 use crate::response::{self, Answer};
 
-const FILTERS: [&str; 14] = [
+const FILTERS: [&str; 15] = [
     "config",
     "container",
     "daemon",
@@ -26,18 +28,37 @@ const FILTERS: [&str; 14] = [
     "scope",
     "secret",
     "service",
+    "task",
     "type",
     "volume",
 ];
 /// The filters that name an object.
-const OBJECTS: [&str; 10] =
-    ["config", "container", "daemon", "image", "network", "node", "plugin", "secret", "service", "volume"];
+const OBJECTS: [&str; 11] = [
+    "config",
+    "container",
+    "daemon",
+    "image",
+    "network",
+    "node",
+    "plugin",
+    "secret",
+    "service",
+    "task",
+    "volume",
+];
 
 pub fn events(local: &Local, request: &Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &FILTERS)?;
     let since = request.time("since")?;
     let until = request.time("until")?;
-    let (past, mut live) = local.events.subscribe();
+    let (mut past, mut live) = local.events.subscribe();
+    // Docker has no events of tasks, so its clients get them only by a filter.
+    let with_tasks = request.flag("tasks")
+        || !filters.values("task").is_empty()
+        || filters.values("type").iter().any(|kind| kind.eq_ignore_ascii_case("task"));
+    let (past_of_tasks, mut of_tasks) = with_tasks.then(|| local.events.subscribe_to_tasks()).unzip();
+    past.extend(past_of_tasks.into_iter().flatten());
+    past.sort_by_key(|event| event.time);
     let is_wanted = move |event: &Event| {
         since.is_none_or(|since| event.time >= since)
             && until.is_none_or(|until| event.time <= until)
@@ -51,6 +72,7 @@ pub fn events(local: &Local, request: &Request) -> Answer {
             let received = tokio::select! {
                 biased;
                 received = live.recv() => received,
+                Some(received) = OptionFuture::from(of_tasks.as_mut().map(Receiver::recv)) => received,
                 () = reached(until) => break,
             };
             // A client that has fallen too far behind sees the end, and can ask again with `since`.
@@ -76,6 +98,9 @@ fn matches(filters: &Filters, event: &Event) -> bool {
         "image" => [event.id.as_str(), attribute("name"), attribute("image")].iter().any(|image| {
             image.strip_prefix(wanted).is_some_and(|rest| rest.is_empty() || rest.starts_with([':', '@']))
         }),
+        "service" if event.kind == Kind::Task => {
+            attribute("service") == wanted || attribute("serviceid").starts_with(wanted)
+        }
         _ => filter == kind(event) && (event.id.starts_with(wanted) || attribute("name") == wanted),
     };
     // Actions such as `exec_start: sh` have details after a colon.
@@ -94,13 +119,16 @@ fn kind(event: &Event) -> &'static str {
         Kind::Volume => "volume",
         Kind::Node => "node",
         Kind::Service => "service",
+        Kind::Secret => "secret",
+        Kind::Config => "config",
+        Kind::Task => "task",
     }
 }
 
 fn scope(event: &Event) -> &'static str {
     match event.kind {
         Kind::Container | Kind::Image | Kind::Network | Kind::Volume => "local",
-        Kind::Node | Kind::Service | Kind::SwarmNetwork => "swarm",
+        Kind::Node | Kind::Service | Kind::SwarmNetwork | Kind::Secret | Kind::Config | Kind::Task => "swarm",
     }
 }
 

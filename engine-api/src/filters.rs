@@ -59,10 +59,26 @@ impl Filters {
             && (self.values("label!").is_empty() || !self.has_labels("label!", labels))
     }
 
-    /// The filter `name`, whose values are regular expressions. Without it, all names match.
+    /// The values of the filter `name` for the managers, who know only beginnings. `has_name` has the last word.
+    pub fn name_prefixes(&self) -> Vec<String> {
+        self.values("name").iter().map(|wanted| exact(wanted).unwrap_or(wanted).to_owned()).collect()
+    }
+
+    /// Returns whether the filter `name`, whose values are beginnings or whole names, admits this name.
+    pub fn has_name(&self, name: &str) -> bool {
+        self.any("name", |wanted| {
+            exact(wanted).map_or_else(|| name.starts_with(wanted), |whole| name == whole)
+        })
+    }
+
+    /// The filter `name`, whose values are regular expressions or whole names. Without it, all names match.
     pub fn names(&self) -> Result<RegexSet, Error> {
         let patterns = if self.values("name").is_empty() { &[String::new()] } else { self.values("name") };
-        RegexSet::new(patterns)
+        // The name of a container begins with a slash.
+        let pattern = |wanted: &String| {
+            exact(wanted).map_or(wanted.clone(), |whole| format!("^/?{}$", regex::escape(whole)))
+        };
+        RegexSet::new(patterns.iter().map(pattern))
             .map_err(|_| Error::invalid("invalid filter 'name': expected a regular expression"))
     }
 
@@ -96,6 +112,11 @@ impl Filters {
     }
 }
 
+/// Clients split `name==web` at the first sign.
+fn exact(wanted: &str) -> Option<&str> {
+    wanted.strip_prefix('=')
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -111,6 +132,15 @@ mod tests {
         let labels = |b: &str| [("a".to_owned(), "1".to_owned()), ("b".to_owned(), b.to_owned())].into();
         assert!(filters.has_labels("label", &labels("")) && !filters.has_labels("label", &labels("2")));
         assert_eq!(parse(""), parse("null"));
+    }
+
+    #[test]
+    fn a_second_sign_asks_for_the_whole_name() {
+        let filters = Filters::parse(r#"{"name":["=web.1","db"]}"#, &["name"]).unwrap();
+        let names = filters.names().unwrap();
+        for (name, is_listed) in [("web.1", true), ("web.12", false), ("webs1", false), ("db2", true)] {
+            assert_eq!((filters.has_name(name), names.is_match(name)), (is_listed, is_listed), "{name}");
+        }
     }
 
     #[test]

@@ -6,6 +6,7 @@
 mod connection;
 mod containers;
 mod daemon;
+mod data;
 mod error;
 mod events;
 mod filters;

@@ -76,7 +76,7 @@ fn options(request: &Request) -> Result<LogSubscriptionOptions, Error> {
         tail: tail.map_or(0, |lines| -i64::from(lines) - 1),
         since: since.map(Into::into),
         can_resubscribe: false,
-        until: None,
+        until: request.time("until")?.map(Into::into),
     })
 }
 
@@ -84,7 +84,11 @@ fn task_line(format: Format, message: &LogMessage, with_ids: bool) -> Vec<u8> {
     let time = message.timestamp.and_then(|time| time.try_into().ok()).unwrap_or(UNIX_EPOCH);
     let details = message.context.as_ref().filter(|_| with_ids).map(|context| {
         let ids = [("node", &context.node_id), ("service", &context.service_id), ("task", &context.task_id)];
-        ids.map(|(kind, id)| format!("com.docker.swarm.{kind}.id={id}")).join(",") + " "
+        let ids = ids.map(|(kind, id)| format!("com.docker.swarm.{kind}.id={id}"));
+        let escaped = |text: &str| String::from_iter(form_urlencoded::byte_serialize(text.as_bytes()));
+        let attributes =
+            message.attrs.iter().map(|attr| format!("{}={}", escaped(&attr.key), escaped(&attr.value)));
+        Vec::from_iter(ids.into_iter().chain(attributes)).join(",") + " "
     });
     let stream = if message.stream() == LogStream::Stderr { STDERR } else { STDOUT };
     format.line(stream, time, &details.unwrap_or_default(), &message.data)

@@ -11,7 +11,7 @@ use docker_json::read;
 use engine::local::Local;
 use engine::local::networks::{self, LocalNetworks, Scope};
 use http::StatusCode;
-use proto::model::{Network, OVERLAY_DRIVER, is_node_local_driver};
+use proto::model::{Network, NetworkMode, OVERLAY_DRIVER, is_node_local_driver};
 use serde_json::json;
 
 use crate::daemon::Daemon;
@@ -114,10 +114,13 @@ enum Found {
 /// A whole name or id counts before the beginning of an id, and then this machine before the swarm. An empty scope means both.
 async fn find(daemon: &Daemon, local: &Local, wanted: &str, scope: &str) -> Result<Found, Error> {
     let missing = || Error::not_found("network", wanted);
-    let of_machine = if ["", LOCAL].contains(&scope) {
-        local.networks.find(wanted).map_err(Error::from)
-    } else {
-        Err(missing())
+    // Docker's client looks for the networks of a service in the scope of the swarm, also for `host` and `none`.
+    let of_machine = match local.networks.find(wanted) {
+        found if ["", LOCAL].contains(&scope) => found.map_err(Error::from),
+        Ok(network) if scope == SWARM && NetworkMode::of_network(network.name()).network().is_some() => {
+            Ok(network)
+        }
+        _ => Err(missing()),
     };
     let is_whole = of_machine.as_ref().is_ok_and(|network| network.name() == wanted || network.id == wanted);
     if is_whole || !["", SWARM].contains(&scope) {

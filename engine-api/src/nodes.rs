@@ -21,17 +21,18 @@ pub async fn list(daemon: &Daemon, request: Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &FILTERS)?;
     let wanted = list_nodes_request::Filters {
         id_prefixes: filters.values("id").to_vec(),
-        name_prefixes: filters.values("name").to_vec(),
+        name_prefixes: filters.name_prefixes(),
         roles: filters.choices("role", &read::ROLES)?.into_iter().map(Into::into).collect(),
         memberships: filters.choices("membership", &MEMBERSHIPS)?.into_iter().map(Into::into).collect(),
         ..Default::default()
     };
-    let has_labels = |node: &&Node| {
+    let matches = |node: &&Node| {
         let of_engine = node.description.as_ref().map(|description| &description.engine.labels);
-        filters.has_labels("label", of_engine.unwrap_or(&Default::default()))
+        filters.has_name(node.hostname())
+            && filters.has_labels("label", of_engine.unwrap_or(&Default::default()))
             && filters.has_labels("node.label", &node.spec.annotations.labels)
     };
-    Ok(response::list(Node::list(daemon, wanted).await?.iter().filter(has_labels).map(describe)))
+    Ok(response::list(Node::list(daemon, wanted).await?.iter().filter(matches).map(describe)))
 }
 
 pub async fn inspect(daemon: &Daemon, name: &str) -> Answer {

@@ -26,6 +26,7 @@ pub async fn route(local: &Local, method: &str, path: &[&str], request: Request)
     match (method, path) {
         ("POST", ["exec", id, "start"]) => exec::start(processes, id, request).await,
         ("POST", ["exec", id, "resize"]) => exec::resize(processes, id, request).await,
+        ("POST", ["exec", id, "kill"]) => exec::kill(processes, id, &request).await,
         ("GET", ["exec", id, "json"]) => exec::inspect(processes, id),
         _ => Err(Error::unsupported_endpoint(method, path)),
     }

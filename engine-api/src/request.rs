@@ -6,6 +6,7 @@ use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::{Body as _, Incoming};
+use proto::model::Signal;
 use proto::wire;
 use serde_json::Value;
 
@@ -52,6 +53,13 @@ impl Request {
     pub fn time(&self, name: &str) -> Result<Option<SystemTime>, Error> {
         let text = Some(self.parameter(name)).filter(|text| !["", "0"].contains(text));
         text.map(|text| time::parse(name, text)).transpose()
+    }
+
+    pub fn signal(&self) -> Result<Option<Signal>, Error> {
+        let name = self.parameter("signal");
+        let invalid =
+            |_| Error::invalid(format!("invalid signal: {name}: use a name such as SIGTERM, or a number"));
+        (!name.is_empty()).then(|| name.parse().map_err(invalid)).transpose()
     }
 
     /// The version of the object that an update replaces.

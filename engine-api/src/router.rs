@@ -4,6 +4,7 @@ use engine::local::Local;
 use http::{HeaderValue, StatusCode};
 use hyper::body::Incoming;
 use percent_encoding::percent_decode_str;
+use proto::model::DataKind;
 
 use crate::daemon::Daemon;
 use crate::error::Error;
@@ -11,12 +12,12 @@ use crate::request::Request;
 use crate::response::{self, Answer, Response};
 use crate::tunnel::{remote, restricted};
 use crate::{
-    containers, events, images, logs, networks, nodes, processes, services, swarm, system, tasks, version,
-    volumes,
+    containers, data, events, images, logs, networks, nodes, processes, services, swarm, system, tasks,
+    version, volumes,
 };
 
 /// The first segments of Docker's paths of which some or all are not served.
-const UNSUPPORTED: [&str; 5] = ["commit", "configs", "plugins", "secrets", "system"];
+const UNSUPPORTED: [&str; 3] = ["commit", "plugins", "system"];
 
 /// A request that comes through a tunnel has no `daemon`.
 pub async fn answer(daemon: Option<&Daemon>, local: &Local, request: http::Request<Incoming>) -> Response {
@@ -72,10 +73,10 @@ async fn route(daemon: &Daemon, local: &Local, method: &str, segments: &[&str], 
         ("DELETE", ["nodes", name]) => nodes::remove(daemon, name, request).await,
         ("POST", ["nodes", name, "update"]) => nodes::update(daemon, name, request).await,
         ("GET", ["services"]) => services::list(daemon, request).await,
-        ("POST", ["services", "create"]) => services::create(daemon, request).await,
-        ("GET", ["services", name]) => services::inspect(daemon, name, request).await,
+        ("POST", ["services", "create"]) => services::create(daemon, local, request).await,
+        ("GET", ["services", name]) => services::inspect(daemon, local, name, request).await,
         ("DELETE", ["services", name]) => services::remove(daemon, name).await,
-        ("POST", ["services", name, "update"]) => services::update(daemon, name, request).await,
+        ("POST", ["services", name, "update"]) => services::update(daemon, local, name, request).await,
         ("GET", ["services", name, "logs"]) => logs::of_service(daemon, name, request).await,
         ("GET", ["tasks"]) => tasks::list(daemon, request).await,
         ("GET", ["tasks", name]) => tasks::inspect(daemon, name).await,
@@ -94,8 +95,8 @@ async fn route(daemon: &Daemon, local: &Local, method: &str, segments: &[&str], 
             Box::pin(exec.answer(daemon, method, action, request)).await
         }
         (_, ["exec", ..]) => processes::route(local, method, segments, request).await,
-        // `docker stack` lists them for each stack.
-        ("GET", ["secrets" | "configs"]) => daemon.cluster().await.map(|_| response::list([])),
+        (_, ["secrets", path @ ..]) => data::route(daemon, DataKind::Secret, method, path, request).await,
+        (_, ["configs", path @ ..]) => data::route(daemon, DataKind::Config, method, path, request).await,
         // Portainer lists them before it offers a form for a network, a volume or a service.
         ("GET", ["plugins"]) => Ok(response::list([])),
         (_, [first, ..]) if UNSUPPORTED.contains(first) => Err(Error::unsupported_endpoint(method, segments)),

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use docker_json::read;
 use docker_json::service::task_template;
+use docker_json::{labels, read};
+use engine::local::Local;
 use http::StatusCode;
-use proto::model::{Mode, Service, ServiceSpec, TaskSpec, default_service_name};
+use proto::model::{NetworkMode, Service, ServiceSpec, TaskSpec, default_service_name};
 use proto::wire::container_spec::PullOptions;
 use proto::wire::update_service_request::Rollback;
 use proto::wire::{self, list_services_request};
@@ -25,15 +26,15 @@ pub async fn list(daemon: &Daemon, request: Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &FILTERS)?;
     let wanted = list_services_request::Filters {
         id_prefixes: filters.values("id").to_vec(),
-        name_prefixes: filters.values("name").to_vec(),
+        name_prefixes: filters.name_prefixes(),
         runtimes: filters.values("runtime").to_vec(),
         ..Default::default()
     };
     let mut services = Service::list(daemon, wanted).await?;
     services.retain(|service| {
-        let mode = if service.spec.mode == Mode::Global { "global" } else { "replicated" };
-        filters.has_labels("label", &service.spec.annotations.labels)
-            && filters.any("mode", |wanted| wanted.eq_ignore_ascii_case(mode))
+        filters.has_name(service.name())
+            && filters.has_labels("label", &service.spec.annotations.labels)
+            && filters.any("mode", |wanted| wanted.eq_ignore_ascii_case(service.spec.mode.name()))
     });
     let statuses = if request.flag("status") { statuses(daemon, &services).await? } else { BTreeMap::new() };
     Ok(response::long_list(services, move |service| {
@@ -63,8 +64,15 @@ async fn statuses(daemon: &Daemon, services: &[Service]) -> Result<BTreeMap<Stri
     Ok(statuses)
 }
 
-pub async fn inspect(daemon: &Daemon, name: &str, request: Request) -> Answer {
-    let mut json = docker_json::service::inspect(&daemon.find(name).await?);
+pub async fn inspect(daemon: &Daemon, local: &Local, name: &str, request: Request) -> Answer {
+    let service: Service = daemon.find(name).await?;
+    let mut json = docker_json::service::inspect(&service);
+    // Docker's client compares ids for `--network-rm`.
+    if let Some(network) =
+        service.spec.task.network_mode.network().and_then(|name| local.networks.find(name).ok())
+    {
+        json["Spec"]["TaskTemplate"]["Networks"][0]["Target"] = network.id.as_str().into();
+    }
     // Terraform plans a change for ever if the isolation is missing, or if there are resources that it has not sent.
     let template = &mut json["Spec"]["TaskTemplate"];
     template["ContainerSpec"]["Isolation"] = "default".into();
@@ -75,8 +83,9 @@ pub async fn inspect(daemon: &Daemon, name: &str, request: Request) -> Answer {
     Ok(response::json(&json))
 }
 
-pub async fn create(daemon: &Daemon, mut request: Request) -> Answer {
+pub async fn create(daemon: &Daemon, local: &Local, mut request: Request) -> Answer {
     let mut spec = read::service_spec(&read::Object::new(&request.json().await?)?, &Default::default())?;
+    name_built_in_networks(local, &mut spec)?;
     let image = container(&mut spec).image.clone();
     let name = &mut spec.annotations.get_or_insert_default().name;
     if name.is_empty() {
@@ -89,11 +98,11 @@ pub async fn create(daemon: &Daemon, mut request: Request) -> Answer {
     ))
 }
 
-pub async fn update(daemon: &Daemon, name: &str, mut request: Request) -> Answer {
+pub async fn update(daemon: &Daemon, local: &Local, name: &str, mut request: Request) -> Answer {
     let (json, service) = (request.json().await?, daemon.find::<Service>(name).await?);
     let (rollback, spec) = match request.parameter("rollback") {
         "previous" => (Rollback::Previous, None),
-        "" | "none" => (Rollback::None, Some(new_spec(&json, &service, &request)?)),
+        "" | "none" => (Rollback::None, Some(new_spec(local, &json, &service, &request)?)),
         other => {
             return Err(Error::invalid(format!("invalid rollback {other:?}: expected previous or none")));
         }
@@ -108,13 +117,20 @@ pub async fn update(daemon: &Daemon, name: &str, mut request: Request) -> Answer
     Ok(response::json(&json!({ "Warnings": [] })))
 }
 
-fn new_spec(json: &Value, service: &Service, request: &Request) -> Result<wire::ServiceSpec, Error> {
+fn new_spec(
+    local: &Local,
+    json: &Value,
+    service: &Service,
+    request: &Request,
+) -> Result<wire::ServiceSpec, Error> {
     let current = wire::ServiceSpec::from(&*service.spec);
     let mut spec = read::service_spec(&read::Object::new(json)?, &current)?;
+    name_built_in_networks(local, &mut spec)?;
     // The protocol has several forms for one setting, such as none and an empty one. A change between them would replace the
     // tasks.
     let sent = spec.task.clone().and_then(|task| TaskSpec::try_from(task).ok());
-    if sent.is_some_and(|sent| task_template(&sent) == task_template(&service.spec.task)) {
+    let shown = |task: &TaskSpec| (task_template(task), labels::of_container(&task.container));
+    if sent.is_some_and(|sent| shown(&sent) == shown(&service.spec.task)) {
         spec.task = current.task;
     }
     let earlier: Option<&ServiceSpec> = match request.parameter("registryAuthFrom") {
@@ -129,6 +145,25 @@ fn new_spec(json: &Value, service: &Service, request: &Request) -> Result<wire::
     container(&mut spec).pull_options =
         login(request).or_else(|| earlier?.task.container.pull_options.clone());
     Ok(spec)
+}
+
+/// Docker's client sends the id that `host` or `none` has on this machine, and the managers know them by name.
+fn name_built_in_networks(local: &Local, spec: &mut wire::ServiceSpec) -> Result<(), Error> {
+    for config in spec.task.iter_mut().flat_map(|task| &mut task.networks) {
+        let Some(network) =
+            local.networks.find(&config.target).ok().filter(|network| network.id == config.target)
+        else {
+            continue;
+        };
+        let name = &network.spec.name;
+        if NetworkMode::of_network(name) == NetworkMode::Attached {
+            return Err(Error::invalid(format!(
+                "network {name} exists only on this machine: a service needs a network of the swarm, host or none"
+            )));
+        }
+        config.target.clone_from(name);
+    }
+    Ok(())
 }
 
 fn login(request: &Request) -> Option<PullOptions> {

@@ -89,7 +89,7 @@ pub async fn info(daemon: &Daemon, local: &Local) -> Answer {
         "Plugins": {
             "Volume": ["local"],
             "Network": ["bridge", "host", "ipvlan", "macvlan", "null", "overlay"],
-            "Log": ["json-file"],
+            "Log": proto::log_driver::DRIVERS,
         },
         "Images": images.len(),
         "Labels": [],

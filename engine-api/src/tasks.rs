@@ -27,7 +27,7 @@ pub async fn list(daemon: &Daemon, request: Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &FILTERS)?;
     let mut wanted = list_tasks_request::Filters {
         id_prefixes: filters.values("id").to_vec(),
-        name_prefixes: filters.values("name").to_vec(),
+        name_prefixes: filters.name_prefixes(),
         runtimes: filters.values("runtime").to_vec(),
         desired_states: filters
             .choices("desired-state", &DESIRED_STATES)?
@@ -49,6 +49,11 @@ pub async fn list(daemon: &Daemon, request: Request) -> Answer {
         [&task.annotations, &task.service_annotations]
             .iter()
             .any(|of| filters.has_labels("label", &of.labels))
+    });
+    // Users know a task as `<service>.<slot>`, without the id at the end of its name.
+    tasks.retain(|task| {
+        let name = &task.annotations.name;
+        filters.has_name(name) || name.rsplit_once('.').is_some_and(|(short, _)| filters.has_name(short))
     });
     let networks = networks(daemon).await?;
     Ok(response::long_list(tasks, move |task| describe(task, &networks)))

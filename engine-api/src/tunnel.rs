@@ -20,5 +20,5 @@ pub fn is_container_action(method: &str, action: &str) -> bool {
 
 /// The request is `/exec/{id}/{action}`.
 fn is_exec_action(method: &str, action: &str) -> bool {
-    matches!((method, action), ("GET", "json") | ("POST", "start" | "resize"))
+    matches!((method, action), ("GET", "json") | ("POST", "start" | "resize" | "kill"))
 }

@@ -2,6 +2,7 @@
 
 mod events;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -81,6 +82,10 @@ impl Containers {
     /// For a container of another owner, the stream ends at once.
     pub fn logs(&self, id: &str, query: LogQuery) -> LogStream {
         self.runtime_for(id).map_or_else(|_| stream::empty().boxed(), |runtime| runtime.logs(id, query))
+    }
+
+    pub fn log_attributes(&self, id: &str) -> BTreeMap<String, String> {
+        self.runtime_for(id).map(|runtime| runtime.log_attributes(id)).unwrap_or_default()
     }
 
     pub async fn list(&self) -> Result<Vec<ContainerState>, Error> {

@@ -6,6 +6,7 @@ use fuzz_target::{Target, texts};
 
 use crate::dns::fuzzing::{QUERIES, REPLIES};
 use crate::local::images::DOCKERFILES;
+use crate::logs::fuzzing::{LOG_DECODERS, LOG_OPTIONS};
 use crate::logs::{LogLine, LogSource, record};
 use crate::resolv_conf::ResolvConf;
 pub use crate::runtime::images::fuzzing::IMAGE_NAMES;
@@ -15,6 +16,8 @@ use crate::runtime::{CDI_FILES, SECCOMP_PROFILES};
 pub const TARGETS: &[Target] = &[
     QUERIES,
     REPLIES,
+    LOG_OPTIONS,
+    LOG_DECODERS,
     Target { name: "resolv-conf", seeds: || texts(&[RESOLV_CONF]), check: resolv_conf },
     Target {
         name: "log-records",

@@ -32,6 +32,7 @@ mod supervisor;
 mod usage;
 mod volumes;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -138,6 +139,9 @@ pub trait Runtime: Send + Sync + 'static {
     /// The output of a container. It exists until [`remove_logs`](Runtime::remove_logs), also after the container was
     /// removed. For an unknown id the stream ends at once.
     fn logs(&self, id: &str, query: LogQuery) -> LogStream;
+
+    /// The labels and variables that the options of the log driver select. They are kept as long as the output.
+    fn log_attributes(&self, id: &str) -> BTreeMap<String, String>;
 
     /// Deletes the output of a removed container. Succeeds if there is none.
     async fn remove_logs(&self, id: &str) -> Result<(), Error>;

@@ -165,6 +165,8 @@ fn endpoint(uri: Uri) -> Endpoint {
         .http2_keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT)
         .keep_alive_while_idle(true)
+        // Each call has a window of its own. With a small one for the connection, calls that stall would block the others.
+        .initial_connection_window_size(i32::MAX.unsigned_abs())
 }
 
 async fn open(addr: &str) -> Result<TcpStream, Error> {

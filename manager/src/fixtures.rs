@@ -190,6 +190,7 @@ pub fn service(number: u8, networks: &[u8]) -> Service {
         update_status: None,
         job_status: None,
         rebalance_status: None,
+        spec_written_after: 0,
     }
 }
 

@@ -104,7 +104,7 @@ pub struct LeaderContext {
 pub async fn run<R: Reconciler>(context: LeaderContext, reconciler: R) {
     let term_ended = context.term_ended.clone();
     let driver = Driver {
-        watch: context.store.watch(),
+        watch: context.store.watch_except_new_data(),
         context,
         reconciler,
         queue: WorkItems::All,
@@ -194,7 +194,7 @@ impl<R: Reconciler> Driver<R> {
             }
             Err(lagged) => {
                 tracing::debug!("{} {lagged}: it plans everything", R::NAME);
-                self.watch = self.context.store.watch();
+                self.watch = self.context.store.watch_except_new_data();
                 self.queue = WorkItems::All;
             }
         }

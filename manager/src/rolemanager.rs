@@ -109,7 +109,7 @@ pub async fn run(context: LeaderContext, group: impl RaftGroup) {
 }
 
 async fn reconcile(context: &LeaderContext, group: &impl RaftGroup) {
-    let mut watch = context.store.watch();
+    let mut watch = context.store.watch_except_new_data();
     loop {
         let actions = plan(&context.store.view(), &group.members());
         let mut all_done = true;
@@ -126,7 +126,7 @@ async fn reconcile(context: &LeaderContext, group: &impl RaftGroup) {
                     return;
                 }
             }
-            watch = context.store.watch();
+            watch = context.store.watch_except_new_data();
         };
         let _ = tokio::time::timeout(PERIOD, node_changed).await;
         // Nodes change often: a refused step is not repeated each time.

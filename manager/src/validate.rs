@@ -21,7 +21,7 @@ pub use cluster::{DEFAULT_CLUSTER_NAME, check as cluster, check_change as change
 pub use data::{
     changed as changed_data, new as new_data, spec as data_spec, targets as data_targets, variable_value,
 };
-pub use mount::{AFFINITY_LABEL, LOCAL_VOLUME_DRIVER};
+pub use mount::LOCAL_VOLUME_DRIVER;
 pub use network::{check as network, subnet};
 pub use ports::refusal as port_refusal;
 pub use runnable::check as runnable;

@@ -15,7 +15,7 @@ pub async fn run(store: Store, open: NodeConnections, stop: CancellationToken) {
     let following = async {
         let mut known = store.view();
         loop {
-            let mut watch = store.watch();
+            let mut watch = store.watch_except_new_data();
             // Finds the changes of commits that were missed. A node that is new to this replica has to connect again.
             open.close(|node| {
                 watch.view.node(node).is_some_and(|now| !has_lost_access(known.node(node), Some(now)))

@@ -57,7 +57,7 @@ impl Sealing {
     async fn follow(&self) {
         loop {
             // A watch that falls behind begins anew.
-            let mut watch = self.store.watch();
+            let mut watch = self.store.watch_except_new_data();
             let mut cluster = watch.view.cluster().cloned();
             loop {
                 if let Some(change) = cluster.and_then(|cluster| self.plan(&cluster)) {

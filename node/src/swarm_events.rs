@@ -1,4 +1,4 @@
-//! Publishes the changes of the swarm's services, nodes and networks among the events of this machine.
+//! Publishes the changes of the swarm's objects among the events of this machine.
 //!
 //! A manager has one watch on its own replica for this, however many clients read the events and whichever manager leads.
 
@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use docker_json::event;
 use engine::local::events::{Events, Kind};
-use raft_store::{Change, Object, Store};
+use proto::model::DataKind;
+use raft_store::{Change, Object, Store, Tables};
 use tokio_util::sync::CancellationToken;
 
 use crate::running_manager::wait_until_caught_up;
@@ -20,10 +21,10 @@ pub async fn run(store: Store, events: Events, stop: CancellationToken) {
         loop {
             let mut watch = store.watch();
             // Finds the changes of commits that were missed.
-            known.diff(&watch.view).iter().for_each(|change| publish(&events, change));
+            known.diff(&watch.view).iter().for_each(|change| publish(&events, change, &watch.view));
             known = watch.view.clone();
             while let Ok(commit) = watch.next().await {
-                commit.changes.iter().for_each(|change| publish(&events, change));
+                commit.changes.iter().for_each(|change| publish(&events, change, &commit.view));
                 known = commit.view.clone();
             }
         }
@@ -31,11 +32,23 @@ pub async fn run(store: Store, events: Events, stop: CancellationToken) {
     let _ = stop.run_until_cancelled(following).await;
 }
 
-fn publish(events: &Events, change: &Change) {
+/// `view` has the change.
+fn publish(events: &Events, change: &Change, view: &Tables) {
     let (kind, event) = match change.object() {
         Object::Service(_) => (Kind::Service, describe(change, Object::as_service, event::service)),
         Object::Node(_) => (Kind::Node, describe(change, Object::as_node, event::node)),
         Object::Network(_) => (Kind::SwarmNetwork, describe(change, Object::as_network, event::network)),
+        Object::Task(_) => (Kind::Task, describe(change, Object::as_task, event::task)),
+        Object::DataObject(object) => {
+            let kind = if object.spec.kind == DataKind::Secret { Kind::Secret } else { Kind::Config };
+            let is_replaced = view.present_version(object).is_some();
+            (
+                kind,
+                describe(change, Object::as_data_object, |before, after| {
+                    event::data_object(before, after, is_replaced)
+                }),
+            )
+        }
         _ => return,
     };
     if let Some(event) = event {
@@ -46,7 +59,7 @@ fn publish(events: &Events, change: &Change) {
 fn describe<T>(
     change: &Change,
     cast: fn(&Object) -> Option<&Arc<T>>,
-    event: fn(Option<&T>, Option<&T>) -> Option<event::Event>,
+    event: impl Fn(Option<&T>, Option<&T>) -> Option<event::Event>,
 ) -> Option<event::Event> {
     let [before, after] = [&change.before, &change.after].map(|object| object.as_ref().and_then(cast));
     event(before.map(AsRef::as_ref), after.map(AsRef::as_ref))

@@ -9,12 +9,25 @@ use std::mem;
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, Stream, StreamExt, StreamFuture};
+use prost::Message as _;
 use tokio::time::{Instant, sleep_until};
 
-use crate::wire::LogMessage;
+use crate::wire::{LogAttr, LogMessage};
 
 /// Lines in one batch at most.
 pub const MAX_LINES: usize = 100;
+/// The attributes of a line beyond this size are dropped. So a batch of the longest lines still fits into a message.
+const MAX_ATTRS_BYTES: usize = 8 << 10;
+/// An attribute takes this much beside its content, at most.
+const ATTR_OVERHEAD_BYTES: usize = 4;
+
+pub fn limit_attributes(attributes: &mut Vec<LogAttr>) {
+    let mut bytes = 0;
+    attributes.retain(|attribute| {
+        bytes += attribute.encoded_len() + ATTR_OVERHEAD_BYTES;
+        bytes <= MAX_ATTRS_BYTES
+    });
+}
 
 /// The lines of sources of the type `S`, in the order of time.
 pub struct Merged<S> {

@@ -20,8 +20,8 @@ use crate::requests::node_requests_client::NodeRequestsClient;
 pub const MAX_CHUNK_BYTES: usize = 64 << 10;
 const QUEUED_CHUNKS: usize = 4;
 
-/// Dropping a tunnel breaks it, and the other end may miss what was written last. A server therefore shuts its direction down and
-/// then reads to the end.
+/// Dropping a tunnel breaks it, and the other end may miss what was written last. The end that writes last therefore keeps it until
+/// the call has ended.
 pub struct Tunnel {
     outgoing: PollSender<Chunk>,
     incoming: Streaming<Chunk>,

@@ -50,6 +50,7 @@ pub fn describe(
         labels.insert(VTEP_LABEL.into(), addr.to_string());
     }
     let plugin = |kind: &str, name: &str| (kind.to_owned(), name.to_owned());
+    let log_drivers = proto::log_driver::DRIVERS.map(|driver| plugin("Log", driver));
     NodeDescription {
         hostname: hostname.to_owned(),
         platform: Platform { architecture: std::env::consts::ARCH.into(), os: std::env::consts::OS.into() },
@@ -58,11 +59,9 @@ pub fn describe(
         engine: EngineDescription {
             version: env!("CARGO_PKG_VERSION").into(),
             labels,
-            plugins: vec![
-                plugin("Log", "json-file"),
-                plugin("Network", OVERLAY_DRIVER),
-                plugin("Volume", "local"),
-            ],
+            plugins: Vec::from_iter(
+                log_drivers.into_iter().chain([plugin("Network", OVERLAY_DRIVER), plugin("Volume", "local")]),
+            ),
         },
         tls: None,
         generic_resources: Default::default(),

@@ -16,11 +16,11 @@ use engine::Containers;
 use engine::logs::{LogLine, LogQuery, LogSource};
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt};
-use proto::log_order::{MAX_LINES, Merged};
+use proto::log_order::{MAX_LINES, Merged, limit_attributes};
 use proto::model::{NodeId, ServiceId, TaskId};
 use proto::wire::log_broker_client::LogBrokerClient;
 use proto::wire::{
-    LogContext, LogMessage, LogSelector, LogStream, LogSubscriptionOptions, PublishLogsMessage,
+    LogAttr, LogContext, LogMessage, LogSelector, LogStream, LogSubscriptionOptions, PublishLogsMessage,
     SubscriptionMessage,
 };
 use tokio::sync::{mpsc, watch};
@@ -36,16 +36,13 @@ use crate::task::LocalTasks;
 
 /// Each client that reads logs has a subscription. The limit bounds the memory for lines that wait to be sent.
 const MAX_SUBSCRIPTIONS: usize = 64;
-/// The time for which a task without output holds back that of the others. Their files are read at once, and those that
-/// a client follows are read again after 100 ms.
+/// The time for which a task without output holds back that of the others. Their files are read at once.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
-const FOLLOW_IDLE_TIMEOUT: Duration = Duration::from_millis(150);
+const FOLLOW_IDLE_TIMEOUT: Duration = Duration::from_millis(30);
 /// Messages that wait to be sent to the manager.
 const MAX_MESSAGES: usize = 4;
 /// A message is full at this size. The last lines that are added may take it to 2 MiB, and managers accept 4 MiB.
 const BATCH_BYTES: usize = 128 << 10;
-/// The encoded ids and time of a line.
-const LINE_OVERHEAD_BYTES: usize = 100;
 /// The time for the manager to end the call of a closed subscription. Then its connection is given up.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -186,12 +183,20 @@ impl LogPublisher {
         };
         let lines = self.containers.logs(task.as_str(), query(options));
         let lines = lines.skip(usize::try_from(options.tail).unwrap_or(0));
+        // A task that is followed from its beginning has no attributes yet.
+        let (containers, mut attributes) = (self.containers.clone(), None);
         let messages = lines.filter_map(move |line| {
+            let attributes: &Vec<LogAttr> = attributes.get_or_insert_with(|| {
+                let attributes = containers.log_attributes(&context.task_id).into_iter();
+                let mut attributes = attributes.map(|(key, value)| LogAttr { key, value }).collect();
+                limit_attributes(&mut attributes);
+                attributes
+            });
             let line = line.inspect_err(|error| {
                 tracing::warn!(task = context.task_id, %error, "cannot read the output of a task");
                 is_complete.store(false, Ordering::Relaxed);
             });
-            std::future::ready(line.ok().map(|line| message(&context, line)))
+            std::future::ready(line.ok().map(|line| message(&context, attributes, line)))
         });
         messages.ready_chunks(MAX_LINES).boxed()
     }
@@ -206,8 +211,7 @@ async fn report_gap(id: String, session: Channel) -> String {
 
 /// Adds the lines that are there without waiting, since each message costs the node and the manager some wake-ups.
 fn fill_batch(mut batch: Vec<LogMessage>, lines: &mut Lines) -> Vec<LogMessage> {
-    let bytes =
-        |lines: &[LogMessage]| lines.iter().map(|line| line.data.len() + LINE_OVERHEAD_BYTES).sum::<usize>();
+    let bytes = |lines: &[LogMessage]| lines.iter().map(prost::Message::encoded_len).sum::<usize>();
     let mut total = bytes(&batch);
     while total < BATCH_BYTES
         && let Some(Some(more)) = lines.next().now_or_never()
@@ -230,7 +234,7 @@ fn publication(subscription_id: String, messages: Vec<LogMessage>, close: bool) 
     PublishLogsMessage { subscription_id, messages, close }
 }
 
-fn message(context: &LogContext, line: LogLine) -> LogMessage {
+fn message(context: &LogContext, attributes: &[LogAttr], line: LogLine) -> LogMessage {
     let stream = match line.source {
         LogSource::Stdout => LogStream::Stdout,
         LogSource::Stderr => LogStream::Stderr,
@@ -240,7 +244,7 @@ fn message(context: &LogContext, line: LogLine) -> LogMessage {
         timestamp: Some(line.time.into()),
         stream: stream.into(),
         data: line.data,
-        attrs: Vec::new(),
+        attrs: attributes.to_vec(),
     }
 }
 

@@ -32,6 +32,7 @@ pub fn service(condition: RestartCondition, mode: Mode) -> Service {
         update_status: None,
         job_status: None,
         rebalance_status: None,
+        spec_written_after: 0,
     }
 }
 

@@ -35,12 +35,12 @@ impl Signals {
         exit::with_code(128 + self.next().await as i64)
     }
 
-    /// Sends each signal to a container. If the daemon cannot be reached, the signal ends this process instead.
-    pub async fn forward(&mut self, api: &EngineApi, container: &str) -> Result<()> {
+    /// Sends each signal to `path`, which ends with `kill`. If the daemon cannot be reached, the signal ends this process instead.
+    pub async fn forward(&mut self, api: &EngineApi, path: &[&str]) -> Result<()> {
         loop {
             let signal = self.next().await;
-            let sent = api.post(&["containers", container, "kill"]).query("signal", signal).call().await;
-            // The daemon refuses if the container has just ended, and the container's exit code follows.
+            let sent = api.post(path).query("signal", signal).call().await;
+            // The daemon refuses if the process has just ended, and its exit code follows.
             if sent.is_err_and(|error| !error.is::<Refused>()) {
                 return exit::with_code(128 + signal as i64);
             }

@@ -5,6 +5,7 @@ use proto::wire::mount::bind_options::Propagation;
 use proto::wire::mount::{BindOptions, TmpfsOptions, Type, VolumeOptions};
 
 use super::boolean;
+use crate::warning::warn;
 use crate::{csv, units};
 
 /// The keys of `--mount` in Docker that only services, or nothing here, can have.
@@ -78,6 +79,7 @@ pub fn mount_with(
         return Err(format!("{text:?} has no target: expected target=<path in the container>"));
     }
     keys.iter().try_for_each(|key| check_type(key, mount.r#type()))?;
+    mount.bind_options = mount.bind_options.filter(|_| mount.r#type == i32::from(Type::Bind));
     if mount.r#type() == Type::Tmpfs {
         mount.tmpfs_options = Some(tmpfs);
     }
@@ -89,11 +91,17 @@ fn split_off_type(field: &str) -> impl Iterator<Item = &str> {
     field.splitn(if field.starts_with("type=") { 2 } else { 1 }, ',')
 }
 
-/// A key with a hyphen begins with the type to which it belongs.
+/// A key with a hyphen begins with the type to which it belongs. Version 0.1 ignored its own keys in other types, so
+/// they are no error.
 fn check_type(key: &str, of_mount: Type) -> Result<(), String> {
     match key.split_once('-') {
         Some((name, _)) if mount_type(name).is_ok_and(|of_key| of_key != of_mount) => {
-            Err(format!("the keys that begin with {name}- are only for type={name}"))
+            let rule = format!("the keys that begin with {name}- are only for type={name}");
+            if !["bind-propagation", "tmpfs-size", "tmpfs-mode"].contains(&key) {
+                return Err(rule);
+            }
+            warn(format_args!("--mount: {key} has no effect: {rule}"));
+            Ok(())
         }
         _ => Ok(()),
     }
@@ -206,7 +214,6 @@ mod tests {
             ("type=bind,source=/a", "has no target"),
             ("type=nfs,target=/a", "bind, volume or tmpfs"),
             ("target=/a,foo=1", "volume-nocopy"),
-            ("target=/a,tmpfs-size=1m", "only for type=tmpfs"),
             ("type=bind,target=/a,volume-nocopy", "only for type=volume"),
             ("target=/a,bind-create-src", "only for type=bind"),
             ("type=bind,target=/a,bind-recursive=yes", "enabled, disabled, writable or readonly"),

@@ -1,15 +1,15 @@
 //! Reads the container of a service.
 
+use proto::wire;
 use proto::wire::container_spec::{DnsConfig, Isolation, Ulimit};
 use proto::wire::mount::{BindOptions, TmpfsOptions, VolumeOptions};
-use proto::wire::privileges::{AppArmorOpts, SeLinuxContext};
-use proto::wire::{self, privileges};
+use proto::wire::privileges::{AppArmorOpts, SeLinuxContext, SeccompOpts};
 
+use super::data::{config_reference, secret_reference};
 use super::{Error, Object, driver, unless_default};
-use crate::container::{APP_ARMOR_MODES, CONSISTENCIES, MOUNT_TYPES, PROPAGATIONS};
+use crate::container::{APP_ARMOR_MODES, CONSISTENCIES, MOUNT_TYPES, PROPAGATIONS, SECCOMP_MODES};
 
 pub(super) fn container(json: &Object<'_>) -> Result<wire::ContainerSpec, Error> {
-    json.refuse(&["Secrets", "Configs", "OpenStdin"])?;
     json.choice("Isolation", &[("default", Isolation::IsolationDefault)])?;
     let dns = json.object("DNSConfig")?;
     let ulimit = |json: &Object<'_>| {
@@ -28,6 +28,9 @@ pub(super) fn container(json: &Object<'_>) -> Result<wire::ContainerSpec, Error>
         privileges: unless_default(privileges(&json.object("Privileges")?)?),
         init: json.optional("Init")?,
         tty: json.get("TTY")?,
+        open_stdin: json.get("OpenStdin")?,
+        secrets: json.each("Secrets", secret_reference)?,
+        configs: json.each("Configs", config_reference)?,
         read_only: json.get("ReadOnly")?,
         stop_signal: json.get("StopSignal")?,
         mounts: json.each("Mounts", mount)?,
@@ -49,12 +52,11 @@ pub(super) fn container(json: &Object<'_>) -> Result<wire::ContainerSpec, Error>
     })
 }
 
-/// Only settings that switch off what swarmd does not have can be obeyed.
+/// Of SELinux, only the setting that switches it off can be obeyed.
 fn privileges(json: &Object<'_>) -> Result<wire::Privileges, Error> {
-    json.refuse(&["CredentialSpec", "NoNewPrivileges"])?;
+    json.refuse(&["CredentialSpec"])?;
     let (selinux, seccomp) = (json.object("SELinuxContext")?, json.object("Seccomp")?);
     selinux.refuse(&["User", "Role", "Type", "Level"])?;
-    seccomp.choice("Mode", &[("default", privileges::seccomp_opts::SeccompMode::Default)])?;
     let app_armor = json.object("AppArmor")?.choice("Mode", &APP_ARMOR_MODES)?.unwrap_or_default();
     Ok(wire::Privileges {
         selinux_context: unless_default(SeLinuxContext {
@@ -62,7 +64,12 @@ fn privileges(json: &Object<'_>) -> Result<wire::Privileges, Error> {
             ..SeLinuxContext::default()
         }),
         apparmor: unless_default(AppArmorOpts { mode: app_armor }),
-        ..wire::Privileges::default()
+        seccomp: unless_default(SeccompOpts {
+            mode: seccomp.choice("Mode", &SECCOMP_MODES)?.unwrap_or_default(),
+            profile: seccomp.bytes("Profile")?,
+        }),
+        no_new_privileges: json.get("NoNewPrivileges")?,
+        credential_spec: None,
     })
 }
 
@@ -82,7 +89,6 @@ fn healthcheck(json: &Object<'_>) -> Result<wire::HealthConfig, Error> {
 fn mount(json: &Object<'_>) -> Result<wire::Mount, Error> {
     let (bind, volume, tmpfs) =
         (json.object("BindOptions")?, json.object("VolumeOptions")?, json.object("TmpfsOptions")?);
-    bind.refuse(&["CreateMountpoint", "ReadOnlyNonRecursive", "ReadOnlyForceRecursive"])?;
     let tmpfs_options: Vec<Vec<String>> = tmpfs.get("Options")?;
     Ok(wire::Mount {
         r#type: json.choice("Type", &MOUNT_TYPES)?.unwrap_or_default(),
@@ -93,7 +99,9 @@ fn mount(json: &Object<'_>) -> Result<wire::Mount, Error> {
         bind_options: unless_default(BindOptions {
             propagation: bind.choice("Propagation", &PROPAGATIONS)?.unwrap_or_default(),
             nonrecursive: bind.get("NonRecursive")?,
-            ..BindOptions::default()
+            createmountpoint: bind.get("CreateMountpoint")?,
+            readonlynonrecursive: bind.get("ReadOnlyNonRecursive")?,
+            readonlyforcerecursive: bind.get("ReadOnlyForceRecursive")?,
         }),
         volume_options: unless_default(VolumeOptions {
             nocopy: volume.get("NoCopy")?,

@@ -1,5 +1,7 @@
 //! One object of a request, whose errors name the path of the field.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
@@ -70,6 +72,17 @@ impl<'a> Object<'a> {
         items.iter().enumerate().map(item).collect()
     }
 
+    /// Reads base 64 in either alphabet, with or without padding and line breaks. An error has no part of the value.
+    pub fn bytes(&self, name: &str) -> Result<Vec<u8>, Error> {
+        let Some(value) = self.member(name)? else { return Ok(Vec::new()) };
+        let decoded = value.as_str().and_then(|text| {
+            let digits = text.replace(['\r', '\n'], "");
+            let digits = digits.trim_end_matches('=');
+            STANDARD_NO_PAD.decode(digits).or_else(|_| URL_SAFE_NO_PAD.decode(digits)).ok()
+        });
+        decoded.ok_or_else(|| self.error(name, "expected a text in base 64"))
+    }
+
     /// Reads a number of nanoseconds.
     pub fn duration(&self, name: &str) -> Result<Option<prost_types::Duration>, Error> {
         let Some(nanos) = self.optional::<i64>(name)? else { return Ok(None) };
@@ -106,6 +119,11 @@ impl<'a> Object<'a> {
 
     pub fn unsupported(&self, name: &str) -> Error {
         self.error(name, "this version of swarmd does not support it")
+    }
+
+    /// An error of the object as a whole.
+    pub fn invalid(&self, reason: &str) -> Error {
+        Error { field: self.path.clone(), reason: reason.into() }
     }
 
     pub fn error(&self, name: &str, reason: impl Into<String>) -> Error {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use proto::wire::endpoint_spec::ResolutionMode;
+use proto::wire::generic_resource::Resource;
 use proto::wire::placement_preference::Preference;
 use proto::wire::port_config::{Protocol, PublishMode};
 use proto::wire::restart_policy::RestartCondition;
@@ -11,7 +12,8 @@ use proto::wire::update_config::{FailureAction, UpdateOrder};
 use proto::wire::{self, NetworkAttachmentConfig, PortConfig};
 
 use super::container::container;
-use super::{Error, Object, annotations, driver};
+use super::{Error, Object, driver};
+use crate::labels::Settings;
 
 const CONDITIONS: [(&str, RestartCondition); 3] = [
     ("none", RestartCondition::None),
@@ -45,9 +47,12 @@ pub fn service_spec(json: &Object<'_>, current: &wire::ServiceSpec) -> Result<wi
     let ports = current.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
     let ports = ports.map(|config| (identity(config), config)).collect();
     let endpoint = json.object("EndpointSpec")?;
+    let mut settings = Settings::new(json)?;
     Ok(wire::ServiceSpec {
-        annotations: Some(annotations(json)?),
-        task: Some(wire::TaskSpec { networks, ..task(&template)? }),
+        task: Some(wire::TaskSpec { networks, ..task(&template, &mut settings)? }),
+        schedule: settings.schedule()?,
+        rebalance_on_join: settings.rebalance_on_join()?,
+        annotations: Some(wire::Annotations { name: json.get("Name")?, labels: settings.labels }),
         mode: Some(mode(&json.object("Mode")?)?),
         update: json.nested("UpdateConfig", update_config)?,
         rollback: json.nested("RollbackConfig", update_config)?,
@@ -60,35 +65,45 @@ pub fn service_spec(json: &Object<'_>, current: &wire::ServiceSpec) -> Result<wi
 }
 
 fn mode(json: &Object<'_>) -> Result<Mode, Error> {
-    for job in ["ReplicatedJob", "GlobalJob"] {
-        json.nested(job, |_| Err::<(), _>(json.unsupported(job)))?;
-    }
-    let replicated = json.object("Replicated")?;
-    match (replicated.is_present(), json.object("Global")?.is_present()) {
-        (true, true) => Err(json.error("Global", "a service is either replicated or global")),
-        (false, true) => Ok(Mode::Global(wire::GlobalService {})),
-        (_, false) => {
-            let replicas = replicated.optional("Replicas")?.unwrap_or(1);
-            Ok(Mode::Replicated(wire::ReplicatedService { replicas }))
-        }
+    let replicated = |json: &Object<'_>| Ok(json.optional("Replicas")?.unwrap_or(1));
+    let replicas = |replicas| Mode::Replicated(wire::ReplicatedService { replicas });
+    let modes = [
+        json.nested("Replicated", replicated)?.map(replicas),
+        json.nested("Global", |_| Ok(Mode::Global(wire::GlobalService {})))?,
+        json.nested("ReplicatedJob", replicated_job)?.map(Mode::ReplicatedJob),
+        json.nested("GlobalJob", |_| Ok(Mode::GlobalJob(wire::GlobalJob {})))?,
+    ];
+    match Vec::from_iter(modes.into_iter().flatten())[..] {
+        [] => Ok(replicas(1)),
+        [mode] => Ok(mode),
+        _ => Err(json.invalid("expected only one of Replicated, Global, ReplicatedJob and GlobalJob")),
     }
 }
 
-fn task(json: &Object<'_>) -> Result<wire::TaskSpec, Error> {
+/// Docker has no number for "all at a time", and repeats the number of completions.
+fn replicated_job(json: &Object<'_>) -> Result<wire::ReplicatedJob, Error> {
+    let max_concurrent = json.optional("MaxConcurrent")?.unwrap_or(1);
+    let total_completions = json.optional("TotalCompletions")?.unwrap_or(max_concurrent);
+    let max_concurrent = if max_concurrent == total_completions { 0 } else { max_concurrent };
+    Ok(wire::ReplicatedJob { max_concurrent, total_completions })
+}
+
+fn task(json: &Object<'_>, settings: &mut Settings<'_>) -> Result<wire::TaskSpec, Error> {
     json.refuse(&["PluginSpec", "NetworkAttachmentSpec"])?;
     json.choice("Runtime", &[("container", 0)])?;
     let needs = json.object("Resources")?;
-    needs.refuse(&["SwapBytes", "MemorySwappiness"])?;
     let limits = needs.object("Limits")?;
     let missing = || json.error("ContainerSpec", "it is missing");
     let container = json.nested("ContainerSpec", container)?.ok_or_else(missing)?;
-    let container = wire::ContainerSpec { pids_limit: limits.get("Pids")?, ..container };
+    let mut container = wire::ContainerSpec { pids_limit: limits.get("Pids")?, ..container };
+    settings.apply_to(&mut container)?;
     Ok(wire::TaskSpec {
         runtime: Some(wire::task_spec::Runtime::Container(container)),
         resources: Some(wire::ResourceRequirements {
             limits: Some(resources(&limits)?),
             reservations: Some(resources(&needs.object("Reservations")?)?),
-            ..wire::ResourceRequirements::default()
+            swap_bytes: needs.optional("SwapBytes")?,
+            memory_swappiness: needs.optional("MemorySwappiness")?,
         }),
         restart: json.nested("RestartPolicy", restart_policy)?,
         placement: json.nested("Placement", placement)?,
@@ -99,12 +114,25 @@ fn task(json: &Object<'_>) -> Result<wire::TaskSpec, Error> {
 }
 
 fn resources(json: &Object<'_>) -> Result<wire::Resources, Error> {
-    json.refuse(&["GenericResources"])?;
     Ok(wire::Resources {
         nano_cpus: json.get("NanoCPUs")?,
         memory_bytes: json.get("MemoryBytes")?,
-        generic: Vec::new(),
+        generic: json.each("GenericResources", generic_resource)?,
     })
+}
+
+fn generic_resource(json: &Object<'_>) -> Result<wire::GenericResource, Error> {
+    let named = json.nested("NamedResourceSpec", |json| {
+        Ok(Resource::NamedResourceSpec(wire::NamedGenericResource {
+            kind: json.get("Kind")?,
+            value: json.get("Value")?,
+        }))
+    })?;
+    let discrete = json.nested("DiscreteResourceSpec", |json| {
+        let (kind, value) = (json.get("Kind")?, json.get("Value")?);
+        Ok(Resource::DiscreteResourceSpec(wire::DiscreteGenericResource { kind, value }))
+    })?;
+    Ok(wire::GenericResource { resource: named.or(discrete) })
 }
 
 fn restart_policy(json: &Object<'_>) -> Result<wire::RestartPolicy, Error> {
@@ -216,7 +244,10 @@ mod tests {
                 json!({ "Mounts": [{}, { "Type": "npipe" }] }),
                 "Mounts[1].Type: \"npipe\" is not one of bind, volume, tmpfs",
             ),
-            (json!({ "Secrets": [{}] }), "Secrets: this version of swarmd does not support it"),
+            (
+                json!({ "Configs": [{ "Runtime": {} }] }),
+                "Configs[0].Runtime: this version of swarmd does not support it",
+            ),
         ] {
             assert_eq!(
                 with_container(container),

@@ -162,13 +162,14 @@ fn log_driver(json: &Object<'_>, config: &mut ContainerConfig) -> Result<(), Err
     Ok(())
 }
 
-/// swarmd applies no profile of AppArmor or SELinux, so to switch those off is obeyed as well.
+/// swarmd applies no labels of SELinux, so to switch those off is obeyed as well.
 fn security_options(json: &Object<'_>, config: &mut ContainerConfig) -> Result<(), Error> {
     for option in json.get::<Vec<String>>("SecurityOpt")? {
         match option.split_once(['=', ':']).unwrap_or((&option, "true")) {
             ("no-new-privileges", value @ ("true" | "false")) => config.no_new_privileges = value == "true",
             ("seccomp", "unconfined") => config.unconfined = true,
-            ("seccomp", "builtin") | ("apparmor", "unconfined") | ("label", "disable") => {}
+            ("apparmor", "unconfined") => config.apparmor_profile = "unconfined".to_owned(),
+            ("seccomp", "builtin") | ("label", "disable") => {}
             (name, _) => {
                 let known = "no-new-privileges, seccomp=unconfined, apparmor=unconfined and label=disable";
                 return Err(json.error("SecurityOpt", format!("{name}: swarmd supports only {known}")));

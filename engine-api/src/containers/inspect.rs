@@ -6,6 +6,7 @@ use docker_json::timestamp;
 use engine::local::Local;
 use engine::local::containers::{Container, Health, Spec, State, Status};
 use engine::local::images::ImageDetails;
+use proto::log_driver::canonical_name;
 use serde_json::{Map, Value, json};
 
 use super::{mounts, resources};
@@ -45,7 +46,8 @@ pub async fn inspect(local: &Local, container: &Container, request: Request) -> 
             .unwrap_or_default()
             .into();
         shown["HostConfig"]["NetworkMode"] = "default".into();
-        shown["HostConfig"]["LogConfig"] = json!({ "Type": "json-file", "Config": {} });
+        shown["HostConfig"]["LogConfig"] =
+            json!({ "Type": canonical_name(&spec.config.log_driver), "Config": spec.config.log_options });
     }
     if request.flag("size") {
         add_sizes(local, container, &mut shown).await?;

@@ -39,7 +39,7 @@ pub async fn restart(local: &Local, container: &Container, request: Request) -> 
 }
 
 pub async fn kill(local: &Local, container: &Container, request: Request) -> Answer {
-    let signal = signal(&request)?.unwrap_or(Signal::KILL);
+    let signal = request.signal()?.unwrap_or(Signal::KILL);
     done(match is_task(container) {
         true => local.tasks.kill(&container.id, signal).await,
         false => local.containers.kill(&container.id, signal).await,
@@ -121,12 +121,5 @@ fn stop_options(request: &Request) -> Result<StopOptions, Error> {
     let seconds = request.parameter("t");
     let invalid = |_| Error::invalid(format!("invalid t {seconds:?}: expected seconds"));
     let seconds = (!seconds.is_empty()).then(|| seconds.parse().map_err(invalid)).transpose()?;
-    Ok(StopOptions { signal: signal(request)?, grace: seconds.map(config::grace) })
-}
-
-fn signal(request: &Request) -> Result<Option<Signal>, Error> {
-    let name = request.parameter("signal");
-    let invalid =
-        |_| Error::invalid(format!("invalid signal: {name}: use a name such as SIGTERM, or a number"));
-    (!name.is_empty()).then(|| name.parse().map_err(invalid)).transpose()
+    Ok(StopOptions { signal: request.signal()?, grace: seconds.map(config::grace) })
 }

@@ -3,6 +3,7 @@
 use docker_json::detach_keys::Scanner;
 use docker_json::read::Object;
 use engine::local::processes::{ExecState, Processes, Target};
+use engine::runtime::Signal;
 use engine::runtime::containerd::{ExecConfig, TerminalSize};
 use http::StatusCode;
 use serde_json::json;
@@ -72,6 +73,13 @@ pub async fn resize(processes: &Processes, id: &str, request: Request) -> Answer
     let exec = processes.exec(id)?;
     processes.resize_exec(&exec, terminal_size(&request)?).await?;
     Ok(response::empty(StatusCode::OK))
+}
+
+/// Docker has no such endpoint.
+pub async fn kill(processes: &Processes, id: &str, request: &Request) -> Answer {
+    let (exec, signal) = (processes.exec(id)?, request.signal()?.unwrap_or(Signal::KILL));
+    processes.kill_exec(&exec, signal).await?;
+    Ok(response::empty(StatusCode::NO_CONTENT))
 }
 
 pub fn inspect(processes: &Processes, id: &str) -> Answer {

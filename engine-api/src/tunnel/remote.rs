@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use http::{HeaderValue, StatusCode, header};
 use http_body_util::{BodyExt, Limited};
-use proto::model::{NodeId, TaskId};
+use proto::model::{NodeId, Task, TaskId};
 use proto::tunnel::Tunnel;
 use serde_json::Value;
 
 use super::client::{self, Reply};
 use super::is_exec_action;
 use super::task_name::{TaskName, is_id};
-use crate::daemon::Daemon;
+use crate::daemon::{Daemon, Object as _};
 use crate::error::Error;
 use crate::processes::relay::Relay;
 use crate::request::Request;
@@ -23,8 +23,8 @@ use crate::response::{self, Answer, Response};
 /// The manager answers from its own replica. It takes longer only while it starts.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 const EXEC_ID_DIGITS: usize = 64;
-/// The description of an exec repeats the request that has created it.
-const MAX_EXEC_BYTES: usize = 8 << 20;
+/// The description of an exec or a container repeats the request that has created it.
+const MAX_JSON_BYTES: usize = 8 << 20;
 
 /// An exec on another node.
 pub struct Exec<'a> {
@@ -116,15 +116,40 @@ async fn with_node(response: Response, field: &str, node: &NodeId) -> Answer {
     if !status.is_success() {
         return Ok(response);
     }
-    let body = Limited::new(response.into_body(), MAX_EXEC_BYTES)
-        .collect()
-        .await
-        .map_err(|error| broken(&*error))?;
-    let mut exec: Value = serde_json::from_slice(&body.to_bytes()).map_err(|error| broken(&error))?;
+    let mut exec = json_of(response).await?;
     if let Some(Value::String(id)) = exec.get_mut(field) {
         *id = format!("{id}-{node}");
     }
     Ok(response::with_status(status, response::json(&exec)))
+}
+
+/// Adds the fields of the task to the description of its container, if `name` is the task's id and this node is a manager.
+///
+/// Both have the same id, so `docker inspect <task>` finds the container first, where in Docker it finds the task.
+pub async fn with_task(daemon: &Daemon, name: &str, response: Response) -> Answer {
+    if !is_id(name) || !response.status().is_success() {
+        return Ok(response);
+    }
+    let Ok(Ok(Some(task))) = tokio::time::timeout(LOOKUP_TIMEOUT, Task::get(daemon, name)).await else {
+        return Ok(response);
+    };
+    let mut container = json_of(response).await?;
+    if let (Some(fields), Value::Object(of_task)) =
+        (container.as_object_mut(), docker_json::task::inspect(&task))
+    {
+        for (field, value) in of_task {
+            fields.entry(field).or_insert(value);
+        }
+    }
+    Ok(response::json(&container))
+}
+
+async fn json_of(response: Response) -> Result<Value, Error> {
+    let body = Limited::new(response.into_body(), MAX_JSON_BYTES)
+        .collect()
+        .await
+        .map_err(|error| broken(&*error))?;
+    serde_json::from_slice(&body.to_bytes()).map_err(|error| broken(&error))
 }
 
 fn broken(error: &(dyn std::error::Error + 'static)) -> Error {

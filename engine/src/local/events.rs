@@ -19,6 +19,9 @@ pub enum Kind {
     Node,
     Service,
     SwarmNetwork,
+    Secret,
+    Config,
+    Task,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,13 +34,20 @@ pub struct Event {
     pub attributes: BTreeMap<String, String>,
 }
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct Events {
+    objects: Feed,
+    /// One large service has thousands of these, which must not displace the others.
+    tasks: Feed,
+}
+
+#[derive(Clone)]
+struct Feed {
     past: Arc<Mutex<VecDeque<Arc<Event>>>>,
     live: broadcast::Sender<Arc<Event>>,
 }
 
-impl Default for Events {
+impl Default for Feed {
     fn default() -> Self {
         Self { past: Arc::default(), live: broadcast::Sender::new(KEPT) }
     }
@@ -45,7 +55,8 @@ impl Default for Events {
 
 impl Events {
     pub fn publish(&self, kind: Kind, action: &str, id: &str, attributes: BTreeMap<String, String>) {
-        let mut past = self.past.lock();
+        let feed = if kind == Kind::Task { &self.tasks } else { &self.objects };
+        let mut past = feed.past.lock();
         let (action, id) = (action.to_owned(), id.to_owned());
         let event = Arc::new(Event { time: SystemTime::now(), kind, action, id, attributes });
         if past.len() == KEPT {
@@ -53,11 +64,24 @@ impl Events {
         }
         past.push_back(event.clone());
         // There may be no subscriber.
-        let _ = self.live.send(event);
+        let _ = feed.live.send(event);
     }
 
-    /// The past events, oldest first, and a receiver for exactly those that follow them.
-    pub fn subscribe(&self) -> (Vec<Arc<Event>>, broadcast::Receiver<Arc<Event>>) {
+    /// Subscribes to all events but those of tasks.
+    pub fn subscribe(&self) -> Subscription {
+        self.objects.subscribe()
+    }
+
+    pub fn subscribe_to_tasks(&self) -> Subscription {
+        self.tasks.subscribe()
+    }
+}
+
+/// The past events, oldest first, and a receiver for exactly those that follow them.
+pub type Subscription = (Vec<Arc<Event>>, broadcast::Receiver<Arc<Event>>);
+
+impl Feed {
+    fn subscribe(&self) -> Subscription {
         let past = self.past.lock();
         (past.iter().cloned().collect(), self.live.subscribe())
     }

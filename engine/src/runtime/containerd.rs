@@ -17,6 +17,7 @@ mod shims;
 mod stdio;
 mod task_error;
 
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::os::unix::fs::DirBuilderExt;
@@ -272,7 +273,7 @@ impl Runtime for Containerd {
     }
 
     async fn kill(&self, id: &str, signal: Signal) -> Result<(), Error> {
-        self.kill_container(id, signal).await
+        self.signal(ProcessId { container: id, exec: "" }, signal).await
     }
 
     async fn stop(&self, id: &str, signal: Option<Signal>, grace: Duration) -> Result<(), Error> {
@@ -312,6 +313,11 @@ impl Runtime for Containerd {
 
     async fn remove_image(&self, image: &str) -> Result<(), Error> {
         self.images.remove(image).await
+    }
+
+    fn log_attributes(&self, id: &str) -> BTreeMap<String, String> {
+        let saved = std::fs::read(self.config.log_dir(id).join(stdio::ATTRIBUTES)).ok();
+        saved.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default()
     }
 
     fn logs(&self, id: &str, query: LogQuery) -> LogStream {

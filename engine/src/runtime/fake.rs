@@ -353,6 +353,10 @@ impl Runtime for Fake {
         Ok(())
     }
 
+    fn log_attributes(&self, _: &str) -> BTreeMap<String, String> {
+        BTreeMap::new()
+    }
+
     fn logs(&self, id: &str, query: LogQuery) -> LogStream {
         let mut lines = self.lock().logs.get(id).cloned().unwrap_or_default();
         lines.retain(|line| query.until.is_none_or(|until| line.time <= until));

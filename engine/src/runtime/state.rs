@@ -21,6 +21,8 @@ pub struct ContainerDetails {
     pub env: Vec<String>,
     pub tty: bool,
     pub open_stdin: bool,
+    pub log_driver: String,
+    pub log_options: BTreeMap<String, String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

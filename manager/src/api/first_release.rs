@@ -1,12 +1,10 @@
 //! Keeps from the log what a manager of version 0.1 could not apply, or would drop when it writes the object again.
 
 use proto::model::{NetworkMode, Node, ServiceSpec, TaskPolicy, data_references};
-use proto::wire::Mount;
-use proto::wire::mount::Type;
 use raft_store::{Kind, Tables};
 
 use crate::error::Error;
-use crate::validate::AFFINITY_LABEL;
+use crate::placement::volumes;
 
 /// Refuses `feature` while the swarm has such a manager.
 pub(super) fn check(tables: &Tables, feature: &str) -> Result<(), Error> {
@@ -52,7 +50,7 @@ fn features(spec: &ServiceSpec) -> impl Iterator<Item = &'static str> + use<> {
         (spec.mode.is_job(), "jobs"),
         (spec.rebalance_on_join, "rebalancing"),
         (data_references(container).next().is_some(), "secrets and configs"),
-        (container.mounts.iter().any(may_be_placed), "placements of volumes"),
+        (volumes::are_placed(task), "placements of volumes"),
         (container.privileged, "privileged tasks"),
         (!container.devices.is_empty(), "devices"),
         (!task.generic_resources.is_empty(), "generic resources"),
@@ -60,11 +58,4 @@ fn features(spec: &ServiceSpec) -> impl Iterator<Item = &'static str> + use<> {
         (task.network_mode != NetworkMode::Attached, "the networks host and none"),
     ];
     features.into_iter().filter_map(|(is_used, feature)| is_used.then_some(feature))
-}
-
-/// Returns whether the scheduler may record a node for the volume.
-fn may_be_placed(mount: &Mount) -> bool {
-    let affinity = mount.volume_options.as_ref().and_then(|options| options.labels.get(AFFINITY_LABEL));
-    mount.r#type() == Type::Volume
-        && affinity.map_or_else(|| mount.source.contains(".Task.Slot"), |affinity| affinity != "none")
 }

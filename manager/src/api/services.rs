@@ -76,6 +76,7 @@ pub(super) async fn create(
             meta: Default::default(),
             spec: Arc::new(spec),
             spec_version: 1,
+            spec_written_after: tx.index(),
             previous_spec: None,
             endpoint,
             update_status: None,
@@ -103,7 +104,7 @@ pub(super) async fn update(
     };
     let updated = write::once(&api.store, rand::random(), |tx, attempt| {
         let current = &Arc::clone(find(tx, id.as_str())?);
-        if current.meta.version != version {
+        if !current.has_spec_of_version(version) {
             return Err(Error::OutOfSequence { kind: "service", id: id.to_string() });
         }
         let service = match &spec {
@@ -192,18 +193,7 @@ fn with_spec(tx: &Transaction, current: &Service, spec: &ServiceSpec) -> Result<
         });
     }
     let job_status = job::updated(current, &spec, tx.now());
-    Ok(Service { job_status, ..with_new_spec(current, Arc::new(spec)) })
-}
-
-/// Returns the service at the beginning of an update to `spec`.
-pub(super) fn with_new_spec(current: &Service, spec: Arc<ServiceSpec>) -> Service {
-    Service {
-        spec,
-        spec_version: current.spec_version + 1,
-        previous_spec: Some(Arc::clone(&current.spec)),
-        update_status: None,
-        ..current.clone()
-    }
+    Ok(Service { job_status, ..current.with_spec(Arc::new(spec)) })
 }
 
 /// Checks the spec against the other objects, and gives it the ids of those that it names. `current` is the service before
@@ -244,7 +234,7 @@ fn with_previous_spec(tx: &Transaction, current: &Service) -> Result<Service, Er
     Ok(Service {
         update_status: Some(rollback_started(tx.now())),
         job_status: job::rolled_back(current, &previous, tx.now()),
-        ..with_new_spec(current, previous)
+        ..current.with_spec(previous)
     })
 }
 

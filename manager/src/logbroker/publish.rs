@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use futures_util::{Stream, StreamExt};
-use prost::Message as _;
+use proto::log_order::limit_attributes;
 use proto::model::NodeId;
 use proto::wire::{LogMessage, LogSelector, PublishLogsMessage};
 use raft_store::{Store, Tables};
@@ -13,11 +13,6 @@ use tonic::Status;
 
 use super::selection;
 use crate::node_requests::Pending;
-
-/// The attributes of a line beyond this size are dropped. So a batch of the longest lines still fits into a message.
-const MAX_ATTRS_BYTES: usize = 8 << 10;
-/// An attribute takes this much beside its content, at most.
-const ATTR_OVERHEAD_BYTES: usize = 4;
 
 pub enum Published {
     Lines(Vec<LogMessage>),
@@ -76,11 +71,7 @@ fn admitted(
         }
         context.node_id = node.to_string();
         context.service_id = task.service.to_string();
-        let mut bytes = 0;
-        message.attrs.retain(|attr| {
-            bytes += attr.encoded_len() + ATTR_OVERHEAD_BYTES;
-            bytes <= MAX_ATTRS_BYTES
-        });
+        limit_attributes(&mut message.attrs);
         admitted.push(message);
     }
     Ok(admitted)

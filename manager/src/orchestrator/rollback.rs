@@ -42,13 +42,17 @@ fn with_previous_spec(tx: &mut Transaction, service: &Service) -> Result<Service
     if let Some(config) = previous.task.networks.iter().find(|config| tx.network(&config.network).is_none()) {
         return Err(format!("network {} of the previous spec was removed", config.network));
     }
+    let policy = tx.cluster().map(|cluster| cluster.spec.task_policy).unwrap_or_default();
+    let container = &previous.task.container;
+    if (container.privileged && !policy.allow_privileged)
+        || !(container.devices.is_empty() || policy.allow_devices)
+    {
+        return Err("the swarm no longer allows the privileges or devices of the previous spec".into());
+    }
     let attempt = Attempt { id: rand::random(), is_first: true };
     let endpoint = published_ports::publish(tx, &service.id, previous, Some(service), attempt);
     Ok(Service {
-        spec: Arc::clone(previous),
-        spec_version: service.spec_version + 1,
-        previous_spec: Some(Arc::clone(&service.spec)),
         endpoint: endpoint.map_err(|error| error.to_string())?,
-        ..service.clone()
+        ..service.with_spec(Arc::clone(previous))
     })
 }

@@ -6,7 +6,7 @@ use proto::wire::Mount;
 use proto::wire::mount::Type;
 
 /// The label of a volume by which users choose its affinity.
-const AFFINITY_LABEL: &str = "swarmd.affinity";
+pub const AFFINITY_LABEL: &str = "swarmd.affinity";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Affinity {

@@ -40,7 +40,7 @@ pub(crate) fn find_or_create(
 
 /// A manager of the first release could not read ports or an ingress network from the log. The error is the reason.
 pub(crate) fn check_versions(tables: &Tables) -> Result<(), String> {
-    match tables.nodes().find(|node| node.manager.is_some() && !node.can_publish_ports()) {
+    match tables.first_release_manager() {
         Some(node) => Err(format!(
             "manager {} runs a version without published ports: upgrade it first",
             node.hostname()

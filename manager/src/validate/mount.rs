@@ -8,9 +8,8 @@ use proto::wire::{Driver, Mount};
 
 use super::limits;
 use crate::error::Error;
+use crate::placement::volumes::AFFINITY_LABEL;
 
-/// The label of a volume that says whether its tasks go back to its node.
-pub const AFFINITY_LABEL: &str = "swarmd.affinity";
 pub const LOCAL_VOLUME_DRIVER: &str = "local";
 /// The name of a volume is that of a directory.
 const MAX_VOLUME_NAME_BYTES: usize = 255;
@@ -62,29 +61,19 @@ fn check_tmpfs(field: &str, mount: &Mount) -> Result<(), Error> {
     Err(Error::invalid(format!("{field}.tmpfs_options.size_bytes"), size, "0 or more is needed"))
 }
 
-/// Checks the options of a mount, and the name of a volume. Earlier versions stored them unchecked.
+/// Checks the options of the mount's own type, and the name of a volume. Earlier versions stored them unchecked.
 pub(super) fn check_options(field: &str, mount: &Mount) -> Result<(), Error> {
-    fn is_set<T: Default + PartialEq>(options: Option<&T>) -> bool {
-        options.is_some_and(|options| *options != T::default())
+    match (mount.r#type(), &mount.bind_options, &mount.volume_options) {
+        (Type::Bind, Some(options), _) => {
+            check_bind(&format!("{field}.bind_options"), options, mount.readonly)
+        }
+        (Type::Volume, _, options) => {
+            check_volume_name(&format!("{field}.source"), &mount.source)?;
+            let field = format!("{field}.volume_options");
+            options.as_ref().map_or(Ok(()), |options| check_volume(&field, options, &mount.source))
+        }
+        _ => Ok(()),
     }
-    let kinds = [
-        (Type::Bind, "bind", is_set(mount.bind_options.as_ref())),
-        (Type::Volume, "volume", is_set(mount.volume_options.as_ref())),
-        (Type::Tmpfs, "tmpfs", is_set(mount.tmpfs_options.as_ref())),
-    ];
-    if let Some((_, name, _)) = kinds.into_iter().find(|(kind, _, is_set)| *is_set && *kind != mount.r#type())
-    {
-        let reason = format!("only a mount with type={name} has the {name}-… options: leave them out");
-        return Err(Error::Refused { field: format!("{field}.{name}_options"), reason });
-    }
-    if mount.r#type() == Type::Volume {
-        check_volume_name(&format!("{field}.source"), &mount.source)?;
-    }
-    if let Some(options) = &mount.bind_options {
-        check_bind(&format!("{field}.bind_options"), options, mount.readonly)?;
-    }
-    let Some(options) = &mount.volume_options else { return Ok(()) };
-    check_volume(&format!("{field}.volume_options"), options, &mount.source)
 }
 
 fn check_bind(field: &str, options: &BindOptions, is_readonly: bool) -> Result<(), Error> {

@@ -4,9 +4,7 @@
 //! update adds is refused.
 
 use proto::convert::refused_settings;
-use proto::model::{
-    FailureAction, MIN_LIMIT_MEMORY_BYTES, MIN_LIMIT_NANO_CPUS, Resources, ServiceSpec, template,
-};
+use proto::model::{MIN_LIMIT_MEMORY_BYTES, MIN_LIMIT_NANO_CPUS, Resources, ServiceSpec, template};
 use proto::wire::ContainerSpec;
 use proto::wire::privileges::seccomp_opts::SeccompMode;
 use proto::{log_driver, units};
@@ -29,10 +27,6 @@ fn obstacles(spec: &ServiceSpec) -> Vec<Error> {
     obstacles.extend(too_small("spec.task.resources.limits", spec.task.limits));
     let log_driver = spec.task.log_driver.as_ref().and_then(log_driver::refused_settings);
     obstacles.extend(log_driver.map(|error| Error::from(error.within("spec.task.log_driver"))));
-    if spec.rollback.as_ref().is_some_and(|config| config.failure_action == FailureAction::Rollback) {
-        let remedy = "a rollback cannot be rolled back: use pause or continue";
-        obstacles.push(Error::invalid("spec.rollback.failure_action", "rollback", remedy));
-    }
     obstacles
 }
 

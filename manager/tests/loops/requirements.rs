@@ -32,7 +32,7 @@ async fn no_generic_resource_is_given_twice() {
 async fn a_node_of_the_first_release_gets_only_tasks_that_it_can_run() {
     type Change = fn(&mut Service);
     let changes: [(Change, &str); 5] = [
-        (|web| task_spec_of(web).container.secrets.push(Default::default()), "secrets"),
+        (|web| task_spec_of(web).container.privileged = true, "privileged tasks"),
         (|web| mount(web, Type::Volume, "data"), "volumes"),
         (|web| task_spec_of(web).network_mode = NetworkMode::Host, "the networks host and none"),
         (

@@ -208,6 +208,7 @@ pub fn service(name: &str, replicas: u64) -> Service {
         update_status: None,
         job_status: None,
         rebalance_status: None,
+        spec_written_after: 0,
     }
 }
 

@@ -235,6 +235,7 @@ fn service(number: usize) -> Service {
         update_status: None,
         job_status: None,
         rebalance_status: None,
+        spec_written_after: 0,
     }
 }
 

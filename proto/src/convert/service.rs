@@ -26,6 +26,7 @@ impl TryFrom<wire::Service> for Service {
             meta: meta_in(service.meta)?,
             spec: Arc::new(required("spec", service.spec)?.try_into().within("spec")?),
             spec_version: version_in(service.spec_version),
+            spec_written_after: service.spec_written_after,
             previous_spec: previous.map(Arc::new),
             endpoint: service.endpoint.unwrap_or_default().try_into().within("endpoint")?,
             update_status: update,
@@ -46,6 +47,7 @@ impl From<&Service> for wire::Service {
             meta: meta_out(&service.meta),
             spec: Some(service.spec.as_ref().into()),
             spec_version: version_out(service.spec_version),
+            spec_written_after: service.spec_written_after,
             previous_spec: service.previous_spec.as_deref().map(Into::into),
             endpoint: Some(wire::Endpoint {
                 spec: Some(endpoint_spec_out(service.endpoint.mode, &service.spec.ports)),

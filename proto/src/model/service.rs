@@ -18,6 +18,8 @@ pub struct Service {
     pub spec: Arc<ServiceSpec>,
     /// Grows with every change of the spec. Tasks carry the one they were made from.
     pub spec_version: u64,
+    /// All versions of the service above this one have the present spec; 0 if that is not known.
+    pub spec_written_after: u64,
     pub previous_spec: Option<Arc<ServiceSpec>>,
     pub endpoint: Endpoint,
     pub update_status: Option<UpdateStatus>,
@@ -29,6 +31,26 @@ pub struct Service {
 impl Service {
     pub fn name(&self) -> &str {
         &self.spec.annotations.name
+    }
+
+    /// Returns whether a client that has read this version of the service has seen the present spec. The managers make new
+    /// versions for each change of the status, which must not fail its update.
+    pub fn has_spec_of_version(&self, version: u64) -> bool {
+        let is_known = self.spec_written_after > 0 && version > self.spec_written_after;
+        version == self.meta.version || (is_known && version < self.meta.version)
+    }
+
+    /// Returns the service at the beginning of an update to `spec`.
+    #[must_use]
+    pub fn with_spec(&self, spec: Arc<ServiceSpec>) -> Self {
+        Self {
+            spec,
+            spec_version: self.spec_version + 1,
+            spec_written_after: self.meta.version,
+            previous_spec: Some(Arc::clone(&self.spec)),
+            update_status: None,
+            ..self.clone()
+        }
     }
 }
 

@@ -110,7 +110,11 @@ impl Attachment<'_> {
             exit::with_code(exit_code(end).await?)
         };
         let until_signal = async {
-            if self.forwards_signals { signals.forward(api, self.id).await } else { signals.exit().await }
+            if self.forwards_signals {
+                signals.forward(api, &["containers", self.id, "kill"]).await
+            } else {
+                signals.exit().await
+            }
         };
         tokio::select! {
             ended = until_exit => ended,

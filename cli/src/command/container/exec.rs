@@ -72,10 +72,13 @@ impl ExecOptions {
         }
         let stream = start.upgrade().await.map_err(exit::of_failed_start)?;
         let (mut signals, resize) = (Signals::catch()?, ["exec", &id, "resize"]);
+        // A terminal sends its own signals. One for this process ends it, so that the terminal is restored.
+        let signalled = async {
+            if self.tty { signals.exit().await } else { signals.forward(api, &["exec", &id, "kill"]).await }
+        };
         let ended = tokio::select! {
             ended = session.relay(api, stream, &resize) => ended?,
-            // The API cannot send a signal to such a command.
-            ended = signals.exit() => return ended,
+            ended = signalled => return ended,
         };
         if ended == End::Detached {
             return Ok(());

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, ensure};
 use proto::model::{DataKind, Sensitive};
 
-use crate::stdout::note;
+use crate::warning::note;
 
 /// The path `-` is standard input.
 pub fn read(kind: DataKind, path: &Path) -> Result<Arc<Sensitive<Vec<u8>>>> {

@@ -15,8 +15,8 @@ use crate::list_changes::change_map;
 use crate::progress::WaitOptions;
 use crate::resolve::{self, Named as _};
 use crate::save::save;
-use crate::stdout::note;
 use crate::units;
+use crate::warning::note;
 
 #[derive(Debug, Args)]
 pub struct Update {

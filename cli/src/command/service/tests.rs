@@ -167,8 +167,8 @@ fn an_update_leads_to_the_spec_of_a_new_service() {
 #[test]
 fn capabilities_move_one_step_at_a_time() {
     for (first, change, added, dropped) in [
-        ("--cap-add net_admin --cap-add BPF --cap-drop BPF", "", "CAP_BPF CAP_NET_ADMIN", ""),
-        ("--cap-drop ALL --cap-drop KILL --cap-add KILL", "", "CAP_KILL", "ALL"),
+        ("--cap-add net_admin --cap-drop ALL", "", "net_admin", "ALL"),
+        ("--cap-add net_admin", "--cap-add BPF --cap-drop BPF", "CAP_BPF CAP_NET_ADMIN", ""),
         ("--cap-add BPF --cap-drop KILL", "--cap-drop BPF --cap-add KILL", "", ""),
         ("--cap-add BPF", "--cap-drop KILL --cap-add all", "ALL", "CAP_KILL"),
         ("--cap-add BPF --cap-drop KILL", "--cap-add RESET --cap-add LEASE", "CAP_LEASE", "CAP_KILL"),
@@ -236,7 +236,6 @@ fn an_error_names_the_flag_its_value_and_what_is_allowed() {
         ("", "--rollback-delay", "-1s", "10s"),
         ("", "--schedule", "@daily", "replicated-job"),
         ("--mode global", "--rebalance", "on-join", "--mode replicated"),
-        ("--mode global", "--replicas-max-per-node", "1", "one task on each node"),
         (job, "--replicas", "2", "one task on each node"),
         (job, "--update-order", "start-first", "replicated or global"),
         (job, "--schedule", "daily", "0 3 * * *"),

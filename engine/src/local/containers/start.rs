@@ -68,6 +68,7 @@ impl UserContainers {
         self.mount_volumes(&container).await?;
         let sandbox = self.enter_sandbox(&container).await?;
         let config = self.config_in(&container, &sandbox);
+        runtime.save_names(&config, &container.name, &container.spec.image, &container.spec.image_id)?;
         // A volume may be in another place each time it is mounted.
         if is_unchanged && container.spec.links.is_empty() && !container.spec.has_movable_volumes() {
             runtime.write_files(&config)?;

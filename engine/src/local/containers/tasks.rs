@@ -132,6 +132,8 @@ fn container(details: ContainerDetails) -> Container {
         env,
         tty,
         open_stdin,
+        log_driver,
+        log_options,
     } = details;
     let state = match status {
         runtime::Status::Created => State::default(),
@@ -148,7 +150,16 @@ fn container(details: ContainerDetails) -> Container {
         },
     };
     let name = labels.get(TASK_NAME_LABEL).unwrap_or(&id).clone();
-    let config =
-        ContainerConfig { id: id.clone(), args, env, tty, open_stdin, labels, ..ContainerConfig::default() };
+    let config = ContainerConfig {
+        id: id.clone(),
+        args,
+        env,
+        tty,
+        open_stdin,
+        labels,
+        log_driver,
+        log_options,
+        ..ContainerConfig::default()
+    };
     Container { id, name, created, spec: Arc::new(Spec { config, image, ..Spec::default() }), state }
 }

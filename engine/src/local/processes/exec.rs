@@ -128,6 +128,13 @@ impl Processes {
         }
     }
 
+    pub async fn kill_exec(&self, exec: &Exec, signal: runtime::Signal) -> Result<(), Error> {
+        match exec.wait_for(|state| *state != ExecState::Starting).await {
+            ExecState::Running { .. } => Ok(self.runtime.signal(exec.process(), signal).await?),
+            _ => Err(Error::ExecNotRunning { id: exec.id.clone() }),
+        }
+    }
+
     /// The receiver gets the error of the start, and is closed if there is none.
     async fn begin(
         &self,

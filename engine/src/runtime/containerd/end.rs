@@ -12,8 +12,8 @@ use containerd_client::services::v1::{
 use prost_types::FieldMask;
 use tonic::Code;
 
-use super::Containerd;
 use super::record::Record;
+use super::{Containerd, ProcessId};
 use crate::runtime::client::{failed, lost, or_absent};
 use crate::runtime::{Error, Exit, OnExit, Signal, files, volumes};
 
@@ -100,9 +100,14 @@ impl Containerd {
         Exit { code, oom, at }
     }
 
-    pub(super) async fn kill_container(&self, id: &str, signal: Signal) -> Result<(), Error> {
+    pub async fn signal(
+        &self,
+        ProcessId { container: id, exec }: ProcessId<'_>,
+        signal: Signal,
+    ) -> Result<(), Error> {
         let request = KillRequest {
             container_id: id.to_owned(),
+            exec_id: exec.to_owned(),
             signal: signal.number().into(),
             ..KillRequest::default()
         };
@@ -143,7 +148,7 @@ impl Containerd {
 
     /// Sends a signal. Returns false if the container did not run.
     async fn send_signal(&self, id: &str, signal: Signal) -> Result<bool, Error> {
-        match self.kill_container(id, signal).await {
+        match self.signal(ProcessId { container: id, exec: "" }, signal).await {
             Ok(()) => Ok(true),
             Err(Error::NotRunning { .. }) => Ok(false),
             Err(error) => Err(error),

@@ -98,8 +98,17 @@ impl Containerd {
     fn details_of(&self, container: Container, task: Option<Process>) -> ContainerDetails {
         let ProcessSpec { args, env, terminal } = saved_spec::<Spec>(&container).process;
         let created = container.created_at.and_then(|time| time.try_into().ok()).unwrap_or(UNIX_EPOCH);
-        let open_stdin = Record::of(&container).open_stdin;
-        ContainerDetails { state: self.state(container, task), created, args, env, tty: terminal, open_stdin }
+        let Record { open_stdin, log_driver, log_options, .. } = Record::of(&container);
+        ContainerDetails {
+            state: self.state(container, task),
+            created,
+            args,
+            env,
+            tty: terminal,
+            open_stdin,
+            log_driver,
+            log_options,
+        }
     }
 
     pub(super) fn state(&self, container: Container, task: Option<Process>) -> ContainerState {

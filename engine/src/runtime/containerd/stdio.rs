@@ -33,6 +33,8 @@ const STDIN: &str = "stdin";
 /// The files with the names of a user's container, and with the settings of a remote log driver.
 const NAMES: &str = "names.json";
 const REMOTE: &str = "remote.json";
+/// This file is beside the output, which outlives the container.
+pub(super) const ATTRIBUTES: &str = "attributes.json";
 
 /// The part of a specification that log drivers send along.
 #[derive(Default, Deserialize)]
@@ -208,6 +210,9 @@ impl Containerd {
         let invalid = |reason: String| Error::config("log driver", reason);
         let LogConfig { files, remote, tag } = logs::config(&record.log_driver, &record.log_options)
             .map_err(|error| invalid(error.to_string()))?;
+        if !record.log_options.is_empty() {
+            self.save_attributes(id, record).await?;
+        }
         let mut settings = vec![("dir", text(&self.config.log_dir(id)))];
         if let Some(files) = files {
             let limits = record.log_limits.unwrap_or(self.config.log_limits);
@@ -228,6 +233,15 @@ impl Containerd {
             settings.push(("remote", text(&self.save_json(id, REMOTE, &saved)?)));
         }
         Ok(settings)
+    }
+
+    async fn save_attributes(&self, id: &str, record: &Record) -> Result<(), Error> {
+        let container =
+            self.container(id).await?.ok_or_else(|| Error::NoSuchContainer { id: id.to_owned() })?;
+        let env = saved_spec::<Spec>(&container).process.env;
+        let directory = self.config.log_dir(id);
+        std::fs::create_dir_all(&directory).map_err(Error::io("create", &directory))?;
+        write_json(&directory.join(ATTRIBUTES), &logs::attributes(&record.log_options, &record.labels, &env))
     }
 
     /// The variables are those of the saved specification, which has no secrets.
@@ -277,9 +291,7 @@ impl Containerd {
 
     fn save_json(&self, id: &str, name: &str, value: &impl Serialize) -> Result<PathBuf, Error> {
         let path = self.create_io_dir(id)?.join(name);
-        let file = std::fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&path);
-        file.and_then(|mut file| file.write_all(&serde_json::to_vec(value)?))
-            .map_err(Error::io("write", &path))?;
+        write_json(&path, value)?;
         Ok(path)
     }
 
@@ -293,6 +305,11 @@ impl Containerd {
             let _ = waiter.send(output.unwrap_or_else(failed));
         }
     }
+}
+
+fn write_json(path: &Path, value: &impl Serialize) -> Result<(), Error> {
+    let file = std::fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
+    file.and_then(|mut file| file.write_all(&serde_json::to_vec(value)?)).map_err(Error::io("write", path))
 }
 
 fn text(path: &Path) -> String {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use proto::model::{DataId, DataObject, DataSpec, DataTarget, Service, ServiceId, ServiceSpec};
 use raft_store::{Tables, Transaction};
 
-use crate::api::services::{references, with_new_spec};
+use crate::api::services::references;
 use crate::error::{Error, enumerate};
 use crate::validate;
 
@@ -64,7 +64,7 @@ fn followers(tables: &Tables, current: &DataObject, new: &DataObject) -> Result<
                 *reference.id = new.id.to_string();
             }
         }
-        with_new_spec(service, Arc::new(spec))
+        service.with_spec(Arc::new(spec))
     };
     Ok(followers.into_values().map(follow).collect())
 }

@@ -43,7 +43,7 @@ fn start(
 }
 
 fn check(tables: &Tables, service: &Service) -> Result<(), Error> {
-    let old_manager = tables.nodes().find(|node| node.manager.is_some() && node.runs_first_release());
+    let old_manager = tables.first_release_manager();
     let reason = if !matches!(service.spec.mode, Mode::Replicated { .. }) {
         format!(
             "its mode is {}, and only the tasks of a replicated service can move",

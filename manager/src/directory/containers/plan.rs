@@ -87,7 +87,7 @@ impl Granting<'_> {
             return Err(format!("a container with the same id runs on node {}", other.hostname()));
         }
         // Such a manager would drop the attachments from its replica, and give their addresses to tasks.
-        if let Some(old) = tables.nodes().find(|node| node.manager.is_some() && node.runs_first_release()) {
+        if let Some(old) = tables.first_release_manager() {
             return Err(format!(
                 "manager {} runs a version without attachable networks: upgrade it",
                 old.hostname()

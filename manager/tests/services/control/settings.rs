@@ -58,19 +58,11 @@ const BAD_SETTINGS: &[(Change, &str)] = {
         (|s| s.schedule = changed(|s| scheduled(s, "@daily")).schedule, "only a job has a schedule"),
         (|s| scheduled(s, "61 * * * *"), "spec.schedule.cron has the value \"61 * * * *\""),
         (|s| *s = wire::ServiceSpec { rebalance_on_join: true, ..changed(job) }, "only a replicated service"),
-        (|s| s.rollback.get_or_insert_default().failure_action = 2, "cannot be rolled back"),
         (|s| _ = volume(s, "./data"), "the name of a volume"),
         (|s| volume(s, "v").subpath = "../a".into(), "a relative path without .."),
         (
             |s| _ = volume(s, "v").labels.insert("swarmd.affinity".into(), "yes".into()),
             "required, preferred or none",
-        ),
-        (
-            |s| {
-                volume(s, "/srv").nocopy = true;
-                container(s).mounts[0].set_type(Type::Bind);
-            },
-            "mounts[0].volume_options: only a mount with type=volume",
         ),
         (|s| container(s).devices.push("fuse".into()), "devices[0] has the value \"fuse\""),
         (

@@ -14,14 +14,14 @@ prop_compose! {
         id in id(),
         meta in meta(),
         spec in spec().boxed(),
-        spec_version: u64,
+        (spec_version, spec_written_after) in any::<(u64, u64)>(),
         previous_spec in option::of(spec().boxed()),
         endpoint in endpoint(),
         update_status in option::of(update_status()),
         job_status in option::of(job_status()),
         rebalance_status in option::of(rebalance_status()),
     ) -> Service {
-        Service { id, meta, spec, spec_version, previous_spec, endpoint, update_status, job_status, rebalance_status }
+        Service { id, meta, spec, spec_version, spec_written_after, previous_spec, endpoint, update_status, job_status, rebalance_status }
     }
 }
 

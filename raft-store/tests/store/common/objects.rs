@@ -87,6 +87,7 @@ pub fn service(id: &str, networks: &[&str]) -> Service {
         update_status: None,
         job_status: None,
         rebalance_status: None,
+        spec_written_after: 0,
     }
 }
 

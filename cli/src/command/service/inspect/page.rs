@@ -217,6 +217,7 @@ mod tests {
             update_status: None,
             job_status: Some(Default::default()),
             rebalance_status: None,
+            spec_written_after: 0,
         };
         let text = page(&service, &[]).into_text();
         for part in [

@@ -58,9 +58,6 @@ impl Scaling {
             *max_concurrent = max;
         }
         if let Some(max) = self.replicas_max_per_node {
-            if max > 0 && mode.is_global() {
-                bail!("--replicas-max-per-node {max}: {global}; leave --replicas-max-per-node out");
-            }
             spec.task.get_or_insert_default().placement.get_or_insert_default().max_replicas = max;
         }
         if let Some(when) = self.rebalance {

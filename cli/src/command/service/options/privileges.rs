@@ -51,10 +51,11 @@ fn capability(text: &str) -> Result<String, String> {
         return Ok(RESET.into());
     }
     normalized(text)
+        .map(|_| text.to_owned())
         .ok_or_else(|| format!("{text:?}: expected a capability such as NET_ADMIN, or ALL or RESET"))
 }
 
-/// Spells a capability as Docker's client does, so that both make the same spec.
+/// Spells a capability as Docker's client does.
 fn normalized(name: &str) -> Option<String> {
     proto::model::capability(name).map(|name| if name == ALL { name.into() } else { format!("CAP_{name}") })
 }
@@ -66,7 +67,15 @@ impl Privileges {
             container.devices.retain(|device| !device.starts_with(GPU_PREFIX) || gpus.contains(device));
             change_list(&mut container.devices, gpus, &[]);
         }
-        if !self.cap_add.is_empty() || !self.cap_drop.is_empty() {
+        let mut given = self.cap_add.iter().chain(&self.cap_drop);
+        if container.capability_add.is_empty()
+            && container.capability_drop.is_empty()
+            && given.all(|name| name != RESET)
+        {
+            // The first capabilities keep their spelling, which `inspect` has always shown.
+            (container.capability_add, container.capability_drop) =
+                (self.cap_add.clone(), self.cap_drop.clone());
+        } else if !self.cap_add.is_empty() || !self.cap_drop.is_empty() {
             self.change_capabilities(container);
         }
     }
@@ -91,9 +100,12 @@ impl Privileges {
 }
 
 fn present_and_given(present: &[String], given: &[String]) -> (BTreeSet<String>, BTreeSet<String>) {
-    let mut given: BTreeSet<String> = given.iter().cloned().collect();
+    let set = |names: &[String]| {
+        BTreeSet::from_iter(names.iter().map(|name| normalized(name).unwrap_or(name.clone())))
+    };
+    let mut given = set(given);
     let present = if given.remove(RESET) { &[] } else { present };
-    (present.iter().map(|name| normalized(name).unwrap_or_else(|| name.clone())).collect(), reduced(given))
+    (set(present), reduced(given))
 }
 
 fn reduced(names: BTreeSet<String>) -> BTreeSet<String> {

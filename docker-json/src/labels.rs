@@ -1,0 +1,151 @@
+//! Writes the settings that Docker's client lacks as labels, and reads them back. See `docs/engine-api.md`.
+//!
+//! The labels exist only in the JSON: the managers keep the settings.
+
+use std::collections::BTreeMap;
+
+use proto::model::{DataKind, Missed, Overlap, ServiceSpec, TaskPolicy, data_references};
+use proto::wire;
+
+use crate::read::{Error, Object};
+
+type Labels = BTreeMap<String, String>;
+
+const SCHEDULE: &str = "swarmd.schedule";
+const TIMEZONE: &str = "swarmd.schedule-timezone";
+const OVERLAP: &str = "swarmd.schedule-overlap";
+const MISSED: &str = "swarmd.schedule-missed";
+const REBALANCE: &str = "swarmd.rebalance";
+const PINNED_SECRETS: &str = "swarmd.pinned-secrets";
+const PINNED_CONFIGS: &str = "swarmd.pinned-configs";
+const PRIVILEGED: &str = "swarmd.privileged";
+const DEVICES: &str = "swarmd.devices";
+const ALLOW_PRIVILEGED: &str = "swarmd.allow-privileged";
+const ALLOW_DEVICES: &str = "swarmd.allow-devices";
+
+const OVERLAPS: [(&str, Overlap); 3] =
+    [("skip", Overlap::Skip), ("queue", Overlap::Queue), ("replace", Overlap::Replace)];
+const MISSED_RUNS: [(&str, Missed); 2] = [("run-once", Missed::RunOnce), ("skip", Missed::Skip)];
+const REBALANCING: [(&str, bool); 2] = [("on-join", true), ("never", false)];
+const SWITCH: [(&str, bool); 2] = [("true", true), ("false", false)];
+
+/// A setting that has its default gets no label.
+pub fn of_service(spec: &ServiceSpec) -> Labels {
+    let mut labels = of_container(&spec.task.container);
+    if let Some(schedule) = &spec.schedule {
+        labels.extend(filled([
+            (SCHEDULE, schedule.cron.clone()),
+            (TIMEZONE, schedule.timezone.clone()),
+            (OVERLAP, word(&OVERLAPS, schedule.overlap)),
+            (MISSED, word(&MISSED_RUNS, schedule.missed)),
+        ]));
+    }
+    labels.extend(filled([(REBALANCE, word(&REBALANCING, spec.rebalance_on_join))]));
+    labels
+}
+
+pub fn of_container(container: &wire::ContainerSpec) -> Labels {
+    let pinned = |kind| {
+        let pinned =
+            data_references(container).filter(|reference| reference.kind == kind && reference.is_pinned);
+        Vec::from_iter(pinned.map(|reference| reference.name)).join(",")
+    };
+    filled([
+        (PINNED_SECRETS, pinned(DataKind::Secret)),
+        (PINNED_CONFIGS, pinned(DataKind::Config)),
+        (PRIVILEGED, word(&SWITCH, container.privileged)),
+        (DEVICES, container.devices.join(" ")),
+    ])
+}
+
+pub(crate) fn of_policy(policy: TaskPolicy) -> Labels {
+    filled([
+        (ALLOW_PRIVILEGED, word(&SWITCH, policy.allow_privileged)),
+        (ALLOW_DEVICES, word(&SWITCH, policy.allow_devices)),
+    ])
+}
+
+fn filled<const N: usize>(labels: [(&str, String); N]) -> Labels {
+    labels
+        .into_iter()
+        .filter(|(_, value)| !value.is_empty())
+        .map(|(key, value)| (key.into(), value))
+        .collect()
+}
+
+/// Returns the empty word for the default.
+fn word<T: Default + PartialEq>(choices: &[(&str, T)], value: T) -> String {
+    let found = choices.iter().find(|(_, choice)| *choice == value && value != T::default());
+    found.map(|(word, _)| (*word).to_owned()).unwrap_or_default()
+}
+
+/// The labels of a request, from which the settings are taken out one by one.
+pub(crate) struct Settings<'a> {
+    json: &'a Object<'a>,
+    /// The user's own labels remain here.
+    pub labels: Labels,
+}
+
+impl<'a> Settings<'a> {
+    pub fn new(json: &'a Object<'a>) -> Result<Self, Error> {
+        Ok(Self { json, labels: json.get("Labels")? })
+    }
+
+    pub fn schedule(&mut self) -> Result<Option<wire::Schedule>, Error> {
+        let schedule = wire::Schedule {
+            cron: self.text(SCHEDULE),
+            timezone: self.text(TIMEZONE),
+            overlap: wire::schedule::Overlap::from(self.choice(OVERLAP, &OVERLAPS)?).into(),
+            missed: wire::schedule::Missed::from(self.choice(MISSED, &MISSED_RUNS)?).into(),
+        };
+        match (schedule == wire::Schedule::default(), schedule.cron.is_empty()) {
+            (true, _) => Ok(None),
+            (false, true) => Err(self.error(SCHEDULE, "it is missing, but other labels describe it".into())),
+            (false, false) => Ok(Some(schedule)),
+        }
+    }
+
+    pub fn rebalance_on_join(&mut self) -> Result<bool, Error> {
+        self.choice(REBALANCE, &REBALANCING)
+    }
+
+    /// A pinned name that the container lacks is no error, since `--secret-rm` leaves the label as it is.
+    pub fn apply_to(&mut self, container: &mut wire::ContainerSpec) -> Result<(), Error> {
+        let (secrets, configs) = (self.text(PINNED_SECRETS), self.text(PINNED_CONFIGS));
+        let has = |names: &str, name: &str| {
+            !name.is_empty() && names.split(',').any(|listed| listed.trim() == name)
+        };
+        container.secrets.iter_mut().for_each(|secret| secret.pinned = has(&secrets, &secret.secret_name));
+        container.configs.iter_mut().for_each(|config| config.pinned = has(&configs, &config.config_name));
+        container.privileged = self.choice(PRIVILEGED, &SWITCH)?;
+        container.devices = self.text(DEVICES).split_whitespace().map(Into::into).collect();
+        Ok(())
+    }
+
+    pub fn policy(&mut self) -> Result<wire::TaskPolicy, Error> {
+        Ok(wire::TaskPolicy {
+            allow_privileged: self.choice(ALLOW_PRIVILEGED, &SWITCH)?,
+            allow_devices: self.choice(ALLOW_DEVICES, &SWITCH)?,
+        })
+    }
+
+    fn text(&mut self, key: &str) -> String {
+        self.labels.remove(key).unwrap_or_default().trim().to_owned()
+    }
+
+    fn choice<T: Copy + Default>(&mut self, key: &str, choices: &[(&str, T)]) -> Result<T, Error> {
+        let given = self.text(key);
+        match choices.iter().find(|(word, _)| word.eq_ignore_ascii_case(&given)) {
+            Some((_, value)) => Ok(*value),
+            None if given.is_empty() => Ok(T::default()),
+            None => {
+                let words = Vec::from_iter(choices.iter().map(|(word, _)| *word)).join(", ");
+                Err(self.error(key, format!("{given:?} is not one of {words}")))
+            }
+        }
+    }
+
+    fn error(&self, key: &str, reason: String) -> Error {
+        self.json.error(&format!("Labels[{key}]"), reason)
+    }
+}
