@@ -1,4 +1,4 @@
-//! Measures how many objects three managers create in a second, and how long each takes, with 1, 32 and 256
+//! Measures how many configs three managers create in a second, and how long each takes, with 1, 32 and 256
 //! concurrent clients and real fsync.
 //!
 //! Every client has a connection of its own to each member and uses them in turn, as etcd's own client does.
@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use writers::{Connection, Members};
 
 const SPAN: Duration = Duration::from_millis(500);
-/// 20 rounds stay below the limit of 131,072 services in a swarm.
+/// 20 rounds stay below the limit of 131,072 configs in a swarm.
 const ROUNDS: usize = 20;
 /// A turn ends early once this many objects were created.
 const MOST: usize = 4_000;
@@ -92,7 +92,7 @@ fn wait_ready(runtime: &Runtime, side: &Members) {
         wait(&format!("member {number} of {} to take a write", side.name), Duration::from_secs(60), || {
             runtime.block_on(async {
                 let mut connection = side.connect(number).await?;
-                let created = connection.create(&format!("first-{number}")).await;
+                let created = connection.create_config(&format!("first-{number}")).await;
                 created.or_else(|refusal| if refusal.contains("exist") { Ok(()) } else { Err(refusal) })
             })
         });
@@ -155,7 +155,8 @@ async fn write(
         if begun >= end || requested.fetch_add(1, Ordering::Relaxed) >= MOST {
             break;
         }
-        let created = connections[(client + number) % members].create(&format!("{prefix}-{number}")).await;
+        let created =
+            connections[(client + number) % members].create_config(&format!("{prefix}-{number}")).await;
         created.unwrap_or_else(|error| panic!("{side} refused {prefix}-{number}: {error}"));
         took.push(begun.elapsed());
     }

@@ -1,6 +1,6 @@
 //! Creates objects in each of the compared systems, one at a time, with payloads of the same size.
 //!
-//! An object is a service without replicas, a key of etcd or a config of Docker. The service is the largest
+//! An object is a config or a service without replicas, a key of etcd or a config of Docker. The service is the largest
 //! of them, and the only one that control loops process. All members are called over their unix socket,
 //! without TLS, by HTTP/2 (gRPC) or, in Docker's case, HTTP/1.1.
 
@@ -113,6 +113,14 @@ impl Connection {
             Self::Swarmd(client) => client.create_service(name).await,
             Self::Etcd(client) => client.put(name).await,
             Self::Docker(client) => client.create_config(name).await,
+        }
+    }
+
+    /// Like `create`, but the object of swarmd is a config.
+    pub async fn create_config(&mut self, name: &str) -> Result<(), String> {
+        match self {
+            Self::Swarmd(client) => client.create_config(name).await,
+            other => other.create(name).await,
         }
     }
 }

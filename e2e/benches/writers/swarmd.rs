@@ -1,11 +1,11 @@
-//! Calls swarmd's API as `service create` does.
+//! Calls swarmd's API as `service create` and `config create` do.
 
 use std::collections::BTreeMap;
 
 use proto::wire::control_client::ControlClient;
 use proto::wire::{
-    Annotations, ContainerSpec, CreateServiceRequest, ReplicatedService, ServiceSpec, TaskSpec, service_spec,
-    task_spec,
+    Annotations, ConfigSpec, ContainerSpec, CreateConfigRequest, CreateServiceRequest, ReplicatedService,
+    ServiceSpec, TaskSpec, service_spec, task_spec,
 };
 use tonic::transport::Channel;
 
@@ -22,6 +22,16 @@ impl Client {
     pub async fn create_service(&mut self, name: &str) -> Result<(), String> {
         let request = CreateServiceRequest { spec: Some(spec(name)) };
         self.0.create_service(request).await.map(|_| ()).map_err(|status| status.to_string())
+    }
+
+    pub async fn create_config(&mut self, name: &str) -> Result<(), String> {
+        let annotations = Some(Annotations { name: name.to_owned(), ..Default::default() });
+        let spec = Some(ConfigSpec { annotations, data: payload(name).into(), templating: None });
+        self.0
+            .create_config(CreateConfigRequest { spec })
+            .await
+            .map(|_| ())
+            .map_err(|status| status.to_string())
     }
 }
 
