@@ -247,6 +247,10 @@ impl Host {
     fn spawn(&self, mut command: Command) {
         let mut daemon = self.daemon();
         assert!(daemon.is_none(), "swarmd of {} runs already", self.name);
+        // The plugins of the machine are not those of the lab.
+        if command.get_envs().all(|(name, _)| name != "SWARMD_PLUGIN_PATH") {
+            command.env("SWARMD_PLUGIN_PATH", self.folder.join("plugins"));
+        }
         *daemon = Some(start_logged(&mut command, &self.log_file("swarmd.log")));
     }
 

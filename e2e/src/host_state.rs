@@ -36,6 +36,7 @@ pub(crate) fn container_state(folder: &Path, cgroup: &str) -> BTreeSet<String> {
         ("container's folder", "data/containers/*"),
         ("volume", "data/volumes/*"),
         ("shim's folder", "run/containerd/state/io.containerd.runtime.v2.task/*/*"),
+        ("container's mounts", "run/mounts/*"),
         ("runc's folder", "run/runc/*/*"),
         ("snapshot", "data/containerd/io.containerd.snapshotter.v1.overlayfs/snapshots/*"),
     ];

@@ -35,6 +35,7 @@ mod process;
 pub mod registry;
 pub mod round_trips;
 mod rows;
+mod shell;
 mod swarm;
 mod task;
 mod wait;

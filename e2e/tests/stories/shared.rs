@@ -6,6 +6,7 @@ use std::thread;
 use e2e::Lab;
 
 use crate::published_ports::{self, host_mode, mesh};
+use crate::services::{everyday, jobs, reach, secrets, volumes};
 use crate::{addresses, bad_input, commands, engine_api, main_job, names, placement, registry, tasks};
 
 type Story = (&'static str, fn(&Lab));
@@ -84,4 +85,28 @@ fn on_two_hosts() {
         tasks::a_task_waits_if_no_node_has_the_reserved_memory,
     ];
     run(&Lab::swarm("stories on two hosts", 1, 1), &stories);
+}
+
+#[test]
+fn with_secrets_volumes_and_jobs() {
+    let stories = stories![
+        everyday::lists_are_filtered_by_beginnings_or_whole_names,
+        everyday::a_task_has_the_network_of_its_node_or_none,
+        everyday::devices_need_the_consent_of_the_swarm,
+        jobs::a_job_runs_as_often_as_asked,
+        jobs::a_failed_job_ends_the_command_with_its_exit_code,
+        jobs::a_job_runs_on_its_schedule,
+        jobs::a_failed_update_goes_back_or_pauses_and_the_command_fails,
+        jobs::tasks_are_spread_again_on_request,
+        reach::commands_reach_a_task_through_any_manager,
+        reach::logs_have_details_and_reach_a_syslog_server,
+        secrets::a_secret_is_a_file_or_a_variable_and_on_no_disk,
+        secrets::services_follow_a_new_version_and_roll_back_with_it,
+        secrets::a_stack_gets_the_new_content_of_its_files,
+        secrets::wrong_secrets_are_refused,
+        volumes::each_replica_finds_its_volume_again,
+        volumes::other_options_for_a_volume_are_refused,
+        volumes::a_task_goes_to_the_node_that_has_its_path,
+    ];
+    run(&Lab::swarm("stories of services", 2, 1), &stories);
 }

@@ -1,0 +1,83 @@
+//! Services with secrets, volumes and schedules, and the commands that reach into their tasks.
+//!
+//! The functions of the modules below run side by side in `shared`, on the managers h1 and h2 and the worker h3.
+
+pub mod everyday;
+pub mod jobs;
+pub mod reach;
+pub mod secrets;
+pub mod volumes;
+
+use e2e::{Lab, TIMEOUT, wait};
+
+/// Flags with which updates do not wait for a task that ignores its signal, or for the monitor.
+const QUICK: &str = "--stop-grace-period 0s --update-monitor 1s --update-parallelism 0";
+
+/// Waits until the lines of the service, in any order, are these.
+#[track_caller]
+fn wait_lines(lab: &Lab, service: &str, expected: &[&str]) {
+    wait(&format!("{service} to print {expected:?}"), TIMEOUT, || {
+        let output = lab.host(1).ctl(&["service", "logs", "--raw", service]);
+        let mut lines = Vec::from_iter(output.stdout.lines());
+        lines.sort_unstable();
+        if lines == expected { Ok(()) } else { Err(output.to_string()) }
+    });
+}
+
+/// Waits until the error of a task of the service has all these words.
+#[track_caller]
+fn wait_error(lab: &Lab, service: &str, words: &[&str]) {
+    lab.host(1).wait_tasks(&format!("an error with {words:?}"), TIMEOUT, service, |tasks| {
+        tasks.iter().any(|task| words.iter().all(|word| task.error.contains(word))).then_some(())
+    });
+}
+
+#[track_caller]
+fn assert_has(text: &str, words: &[&str]) {
+    assert!(words.iter().all(|word| text.contains(word)), "expected {words:?} in: {text}");
+}
+
+#[test]
+fn jobs_volumes_and_configs_outlast_the_loss_of_a_node() {
+    let lab = Lab::swarm("services and a lost node", 3, 0);
+    lab.shell(
+        1,
+        &format!(
+            r"head -c 499000 /dev/zero | tr '\0' x > big
+            for i in $(seq 20); do swarmctl config create big$i big; done
+            swarmctl service create --name big --mode global {QUICK} $(seq -f '--config big%g' 20) $IMG sh -c 'cat /big* | wc -c; sleep 1d'
+            swarmctl service create --name db --replicas 3 {QUICK} --mount 'src=db-{{{{.Task.Slot}}}},dst=/d' $IMG sleep 1d
+            swarmctl service create --name spread --replicas 3 --rebalance on-join {QUICK} $IMG sleep 1d
+            swarmctl service create -d --name once --mode replicated-job --constraint node.hostname==h3 \
+                --mount type=bind,src=$PWD,dst=/lab $IMG sh -c 'echo ran >> /lab/runs; until test -e /lab/end; do sleep 0.1; done'"
+        ),
+    )
+    .ok();
+    wait_lines(&lab, "big", &["9980000"; 3]);
+    let (h1, h2) = (lab.host(1), lab.host(2));
+    h1.wait_running("once", 1);
+    let lost = h1.running("db").into_iter().find(|task| task.node == "h1").unwrap();
+    let volume = format!("db-{}", lost.slot);
+
+    // h1 is the leader.
+    h1.power_off();
+    h2.wait_tasks("the replica to wait for its volume", TIMEOUT, "db", |tasks| {
+        tasks.iter().any(|task| task.error.contains(&volume) && task.error.contains("h1")).then_some(())
+    });
+    h2.wait_tasks("the other tasks to move", TIMEOUT, "spread", |tasks| {
+        (tasks.iter().filter(|task| task.running() && task.node != "h1").count() == 3).then_some(())
+    });
+    lab.shell(2, &format!("touch end; swarmctl volume release {volume}")).ok();
+    assert!(h2.wait_running("db", 3).iter().all(|task| task.node != "h1"));
+
+    h1.power_on();
+    h1.start();
+    for service in ["spread", "big"] {
+        h2.wait_tasks("a task on h1 again", TIMEOUT, service, |tasks| {
+            tasks.iter().any(|task| task.running() && task.node == "h1").then_some(())
+        });
+    }
+    h2.wait_running("spread", 3);
+    let job = lab.shell(2, "cat runs; swarmctl service inspect --format '{{.JobStatus.State}}' once").ok();
+    assert_eq!(job, "ran\ncomplete");
+}

@@ -1,0 +1,77 @@
+//! Commands that reach the tasks of other nodes.
+
+use e2e::{Lab, TIMEOUT, wait};
+
+use super::{QUICK, assert_has, wait_lines};
+
+pub fn commands_reach_a_task_through_any_manager(lab: &Lab) {
+    let create = format!(
+        "swarmctl service create --name far --constraint node.hostname==h3 --hostname far {QUICK} $IMG \
+            sh -c 'trap \"exit 9\" USR1; while :; do echo tick; sleep 0.2; done'"
+    );
+    lab.shell(
+        1,
+        &format!("{create}; head -c 20000000 /dev/urandom > noise; mkdir -p tree/a; echo leaf > tree/a/b"),
+    )
+    .ok();
+    let digest = lab.shell(1, "md5sum < noise").ok();
+    // One of the managers has the worker's stream, and the other has to pass requests on.
+    for (manager, client) in [(1, "swarmctl task"), (2, "swarmctl task"), (1, "docker"), (2, "docker")] {
+        let run = |line: &str| lab.shell(manager, &line.replace("CLIENT", client));
+        assert_eq!(run("CLIENT exec far.1 hostname").ok(), "far");
+        assert_eq!(run("CLIENT exec far.1 sh -c 'exit 7'").code, 7);
+        assert_eq!(run("CLIENT exec -i far.1 md5sum < noise").ok(), digest);
+        assert_has(&run("CLIENT exec -t far.1 tty").ok(), &["/dev/pts/"]);
+        assert_has(&run("CLIENT top far.1").ok(), &["PID", "tick"]);
+        assert_has(&run("CLIENT stats --no-stream far.1").ok(), &["far.1", "iB / "]);
+        assert_eq!(
+            run("rm -rf back; CLIENT cp tree far.1:/tmp/; CLIENT cp far.1:/tmp/tree back; cat back/a/b").ok(),
+            "leaf"
+        );
+    }
+    let inspected = "docker inspect --format '{{.Status.State}} {{.Config.Hostname}}' $(docker service ps -q --no-trunc far)";
+    assert_eq!(lab.shell(1, inspected).ok(), "running far");
+    let signalled = "mkfifo pid; swarmctl task exec far -- sh -c 'trap \"exit 5\" TERM; echo ready; sleep 60 >&- 2>&- & wait' > pid &
+        read ready < pid; pkill -TERM -P $!; wait $!";
+    assert_eq!(lab.shell(1, signalled).code, 5);
+    assert_eq!(lab.shell(2, "swarmctl task attach far | head -1").ok(), "tick");
+    assert_has(&lab.shell(1, "swarmctl task exec far.2 -- true").refused(), &["far"]);
+    assert_has(&lab.shell(3, "swarmctl task exec far -- true").refused(), &["manager"]);
+    lab.shell(1, "swarmctl service rm far").ok();
+}
+
+pub fn logs_have_details_and_reach_a_syslog_server(lab: &Lab) {
+    let server = lab.host(3).bind_udp(("127.0.0.1", 5514));
+    server.set_read_timeout(Some(TIMEOUT)).unwrap();
+    lab.shell(
+        1,
+        &format!(
+            "swarmctl service create --name logged --constraint node.hostname==h3 {QUICK} --env TIER=front --log-driver syslog \
+                --log-opt syslog-address=udp://127.0.0.1:5514 --log-opt env=TIER $IMG sh -c 'echo hello; sleep 1d'"
+        ),
+    )
+    .ok();
+    let mut message = [0; 1024];
+    let length = server.recv(&mut message).unwrap();
+    assert_has(&String::from_utf8_lossy(&message[..length]), &["hello"]);
+    wait_lines(lab, "logged", &["hello"]);
+
+    let logs = |line: &str| lab.shell(1, &format!("{line} logged")).ok();
+    assert_has(&logs("swarmctl service logs --details"), &["TIER=front"]);
+    assert_has(&logs("docker service logs --details"), &["TIER=front"]);
+    assert_has(&logs("swarmctl service logs --no-trunc"), &[&lab.host(1).running("logged")[0].id]);
+    assert!(logs("swarmctl service logs --no-task-ids").starts_with("logged.1@h3"));
+    assert_eq!(logs("swarmctl service logs --until 1h"), "");
+    let refused =
+        lab.shell(1, "swarmctl service update --log-opt max-size=huge --log-driver local logged").refused();
+    assert_has(&refused, &["max-size", "huge"]);
+
+    lab.shell(1, "swarmctl service rm logged").ok();
+    wait("the events of the service and its task", TIMEOUT, || {
+        let events = lab.shell(2, "swarmctl events --since 1h --until 0s --filter service=logged").ok();
+        let has_all = ["service create", "task create", "state.new=running", "service remove"]
+            .iter()
+            .all(|word| events.contains(word));
+        if has_all { Ok(()) } else { Err(events) }
+    });
+}

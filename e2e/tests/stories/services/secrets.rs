@@ -1,0 +1,84 @@
+//! Secrets and configs.
+
+use e2e::{Lab, TIMEOUT, wait};
+
+use super::{QUICK, assert_has, wait_lines};
+
+pub fn a_secret_is_a_file_or_a_variable_and_on_no_disk(lab: &Lab) {
+    let shown = lab.shell(
+        1,
+        &format!(
+            r#"printf pw-%s 17 | swarmctl secret create db -
+            printf 'url={{{{secret "pass"}}}}@{{{{.Service.Name}}}}' | docker config create --template-driver golang url -
+            swarmctl service create --name hidden --constraint node.hostname==h3 --read-only {QUICK} --config url \
+                --secret source=db,env=DB_PASSWORD --secret source=db,target=pass,uid=7,gid=8,mode=0440 \
+                --health-cmd 'test -n "$DB_PASSWORD"' --health-interval 200ms \
+                $IMG sh -c 'echo $DB_PASSWORD | wc -c; stat -c "%u %g %a" /run/secrets/pass; sleep 1d'
+            swarmctl service inspect hidden; swarmctl secret inspect db; docker secret inspect db
+            docker inspect $(swarmctl service ps -q hidden)"#
+        ),
+    );
+    assert!(!shown.ok().contains("pw-17"));
+    wait_lines(lab, "hidden", &["6", "7 8 440"]);
+    let inside = lab.shell(1, "swarmctl task exec hidden -- sh -c 'echo $DB_PASSWORD; cat /url'").ok();
+    assert_eq!(inside, "pw-17\nurl=pw-17@hidden");
+
+    // Other file systems, such as the task's tmpfs, are left out.
+    let on_disk = lab
+        .shell(1, "find h1 h2 h3 -xdev -type f -size -100M -exec grep -laF pw-17 {} + 2>/dev/null || true");
+    assert_eq!(on_disk.ok(), "");
+    assert!(lab.hosts().iter().all(|host| !host.read_log().contains("pw-17")));
+    assert_has(&lab.shell(1, "swarmctl secret rm db").refused(), &["db", "hidden"]);
+    lab.shell(1, "swarmctl service rm hidden; swarmctl secret rm db; docker config rm url").ok();
+}
+
+pub fn services_follow_a_new_version_and_roll_back_with_it(lab: &Lab) {
+    let read =
+        |service: &str| lab.shell(1, &format!("swarmctl task exec {service} -- cat /run/secrets/key")).ok();
+    let first = lab.shell(1, "printf one | swarmctl secret create key -").ok();
+    lab.shell(
+        1,
+        &format!(
+            "swarmctl service create --name follows --secret key {QUICK} $IMG sleep 1d
+            swarmctl service create --name stays --secret source=key,follow=false {QUICK} $IMG sleep 1d
+            docker service update --detach --label-add a=b stays
+            printf two | swarmctl secret update key -"
+        ),
+    )
+    .ok();
+    assert_eq!([read("follows"), read("stays")], ["two", "one"]);
+    lab.shell(1, "swarmctl service rollback follows").ok();
+    assert_eq!(read("follows"), "one");
+
+    lab.shell(1, "swarmctl service rm follows stays").ok();
+    wait("the first version to be deleted", TIMEOUT, || {
+        let (status, _) = lab.host(1).request(&format!("GET /secrets/{first}"), "");
+        if status == 404 { Ok(()) } else { Err(status) }
+    });
+}
+
+pub fn a_stack_gets_the_new_content_of_its_files(lab: &Lab) {
+    for (content, lines) in [("old", &["old"][..]), ("new", &["new", "old"])] {
+        let deploy = format!(
+            r#"echo {content} > token
+            echo "{{version: '3.8', secrets: {{token: {{file: token}}}}, services: {{app: {{image: $IMG, stop_grace_period: 0s,
+                command: [sh, -c, 'echo \$\$TOKEN; sleep 1d'], secrets: [{{source: token, target: 'env:TOKEN'}}]}}}}}}" > files.yml
+            docker stack deploy -c files.yml files"#
+        );
+        lab.shell(1, &deploy).ok();
+        wait_lines(lab, "files_app", lines);
+    }
+    lab.shell(1, "docker stack rm files").ok();
+}
+
+pub fn wrong_secrets_are_refused(lab: &Lab) {
+    for (line, words) in [
+        ("head -c 512001 /dev/zero | swarmctl secret create large -", &["500 KiB"][..]),
+        ("echo a | swarmctl secret create a/b -", &["a/b"]),
+        ("echo a | swarmctl config create --template-driver jinja a -", &["jinja", "golang"]),
+        ("swarmctl service create --secret nothing $IMG", &["nothing"]),
+        ("swarmctl service create --secret source=a,mode=rw $IMG", &["--secret", "mode"]),
+    ] {
+        assert_has(&lab.shell(1, line).refused(), words);
+    }
+}
