@@ -56,7 +56,15 @@ pub async fn list(daemon: &Daemon, request: Request) -> Answer {
         filters.has_name(name) || name.rsplit_once('.').is_some_and(|(short, _)| filters.has_name(short))
     });
     let networks = networks(daemon).await?;
-    Ok(response::long_list(tasks, move |task| describe(task, &networks)))
+    // Docker's client waits with this filter, and counts the slots of a job from 0.
+    let is_for_progress = !filters.values("_up-to-date").is_empty();
+    Ok(response::long_list(tasks, move |task| {
+        let mut json = describe(task, &networks);
+        if is_for_progress && task.job_iteration > 0 {
+            json["Slot"] = task.slot.0.saturating_sub(1).into();
+        }
+        json
+    }))
 }
 
 pub async fn inspect(daemon: &Daemon, name: &str) -> Answer {

@@ -59,13 +59,12 @@ impl Change {
         shows_rollback(&self.after) && self.before.as_ref().is_some_and(is_own)
     }
 
-    /// Scaling does not replace an update of the tasks, nor the other way round.
+    /// A later update builds on this one, unless it sets the same image, scale or ports anew.
     fn is_overwritten_in(&self, now: &Service) -> bool {
         let (after, now) = (&self.after.spec, &now.spec);
-        let Some(before) = self.before.as_ref().map(|before| &before.spec) else {
-            return now.task != after.task;
-        };
-        (before.task != after.task && now.task != after.task)
+        let Some(before) = self.before.as_ref().map(|before| &before.spec) else { return false };
+        let [old_image, image, present_image] = [before, after, now].map(|spec| &spec.task.container.image);
+        (old_image != image && present_image != image)
             || (before.mode != after.mode && now.mode != after.mode)
             || (before.ports != after.ports && now.ports != after.ports)
     }
@@ -93,6 +92,12 @@ mod tests {
         scaled
     }
 
+    fn with_image(service: &Service, image: &str) -> Service {
+        let mut service = service.clone();
+        Arc::make_mut(&mut Arc::make_mut(&mut service.spec).task).container.image = image.into();
+        service
+    }
+
     #[test]
     fn an_update_is_told_from_later_ones() {
         let first = service(RestartCondition::Any, Mode::Replicated { replicas: 1 });
@@ -106,7 +111,8 @@ mod tests {
             (None, &completed, &completed, Fate::RolledBack),
             (Some(&second), &started, &completed, Fate::InForce),
             (Some(&completed), &completed, &completed, Fate::InForce),
-            (Some(&first), &second, &updated(&second), Fate::Replaced),
+            (Some(&first), &second, &updated(&second), Fate::InForce),
+            (Some(&first), &with_image(&second, "a"), &with_image(&updated(&second), "b"), Fate::Replaced),
             (Some(&first), &second, &scaled(&second, 2), Fate::InForce),
             (Some(&first), &more, &updated(&more), Fate::InForce),
             (Some(&first), &more, &scaled(&more, 3), Fate::Replaced),

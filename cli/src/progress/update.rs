@@ -2,6 +2,7 @@
 //! was replaced.
 
 use std::collections::BTreeSet;
+use std::io::IsTerminal as _;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -57,7 +58,8 @@ impl Awaited for Update<'_> {
         let Count { done, total } = Count::of(service, &slots);
         let title = if fate == Fate::RolledBack { "rollback" } else { "overall" };
         // The old tasks run for a moment before the managers begin the update.
-        if done != total || is_updating(service) || display.has_summary() {
+        let is_watched = fate == Fate::RolledBack || std::io::stderr().is_terminal();
+        if done != total || is_updating(service) || (display.has_summary() && is_watched) {
             display.summarize(title, done, total)?;
         }
         display.show_slots(&slots, total);

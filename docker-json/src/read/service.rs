@@ -53,7 +53,7 @@ pub fn service_spec(json: &Object<'_>, current: &wire::ServiceSpec) -> Result<wi
         schedule: settings.schedule()?,
         rebalance_on_join: settings.rebalance_on_join()?,
         annotations: Some(wire::Annotations { name: json.get("Name")?, labels: settings.labels }),
-        mode: Some(mode(&json.object("Mode")?)?),
+        mode: Some(mode(&json.object("Mode")?, current.mode)?),
         update: json.nested("UpdateConfig", update_config)?,
         rollback: json.nested("RollbackConfig", update_config)?,
         endpoint: Some(wire::EndpointSpec {
@@ -64,13 +64,13 @@ pub fn service_spec(json: &Object<'_>, current: &wire::ServiceSpec) -> Result<wi
     })
 }
 
-fn mode(json: &Object<'_>) -> Result<Mode, Error> {
+fn mode(json: &Object<'_>, current: Option<Mode>) -> Result<Mode, Error> {
     let replicated = |json: &Object<'_>| Ok(json.optional("Replicas")?.unwrap_or(1));
     let replicas = |replicas| Mode::Replicated(wire::ReplicatedService { replicas });
     let modes = [
         json.nested("Replicated", replicated)?.map(replicas),
         json.nested("Global", |_| Ok(Mode::Global(wire::GlobalService {})))?,
-        json.nested("ReplicatedJob", replicated_job)?.map(Mode::ReplicatedJob),
+        json.nested("ReplicatedJob", |json| replicated_job(json, current))?.map(Mode::ReplicatedJob),
         json.nested("GlobalJob", |_| Ok(Mode::GlobalJob(wire::GlobalJob {})))?,
     ];
     match Vec::from_iter(modes.into_iter().flatten())[..] {
@@ -81,10 +81,11 @@ fn mode(json: &Object<'_>) -> Result<Mode, Error> {
 }
 
 /// Docker has no number for "all at a time", and repeats the number of completions.
-fn replicated_job(json: &Object<'_>) -> Result<wire::ReplicatedJob, Error> {
+fn replicated_job(json: &Object<'_>, current: Option<Mode>) -> Result<wire::ReplicatedJob, Error> {
     let max_concurrent = json.optional("MaxConcurrent")?.unwrap_or(1);
     let total_completions = json.optional("TotalCompletions")?.unwrap_or(max_concurrent);
-    let max_concurrent = if max_concurrent == total_completions { 0 } else { max_concurrent };
+    let is_kept = matches!(current, Some(Mode::ReplicatedJob(job)) if job.max_concurrent == max_concurrent);
+    let max_concurrent = if max_concurrent == total_completions && !is_kept { 0 } else { max_concurrent };
     Ok(wire::ReplicatedJob { max_concurrent, total_completions })
 }
 
@@ -103,7 +104,7 @@ fn task(json: &Object<'_>, settings: &mut Settings<'_>) -> Result<wire::TaskSpec
             limits: Some(resources(&limits)?),
             reservations: Some(resources(&needs.object("Reservations")?)?),
             swap_bytes: needs.optional("SwapBytes")?,
-            memory_swappiness: needs.optional("MemorySwappiness")?,
+            memory_swappiness: needs.optional("MemorySwappiness")?.filter(|percent| *percent != -1),
         }),
         restart: json.nested("RestartPolicy", restart_policy)?,
         placement: json.nested("Placement", placement)?,

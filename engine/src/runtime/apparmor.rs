@@ -4,12 +4,14 @@ use std::io;
 use std::path::Path;
 use std::process::Stdio;
 
+use proto::model::capability;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 use tokio::sync::Mutex;
 
 use super::supervisor::find_program;
 use super::{ContainerConfig, Error};
+use crate::Owner;
 
 const DEFAULT: &str = "swarmd-default";
 const PROFILE: &str = include_str!("apparmor.txt");
@@ -37,7 +39,7 @@ impl AppArmor {
         match config.apparmor_profile.as_str() {
             _ if !self.is_enabled => Ok(None),
             UNCONFINED => Ok(None),
-            "" if config.privileged => Ok(None),
+            "" if config.privileged || is_task_that_mounts(config) => Ok(None),
             "" | DEFAULT => Ok(self.ensure_default().await.then(|| DEFAULT.to_owned())),
             name if is_missing(name) => Err(Error::config(
                 "AppArmor profile",
@@ -58,6 +60,12 @@ impl AppArmor {
         }
         *was_loaded == Some(true)
     }
+}
+
+/// The default profile forbids mounts, and no flag of a service switches it off.
+fn is_task_that_mounts(config: &ContainerConfig) -> bool {
+    let mut added = config.cap_add.iter().filter_map(|name| capability(name));
+    Owner::SwarmTask.has(&config.id) && added.any(|name| matches!(name, "SYS_ADMIN" | "ALL"))
 }
 
 /// False if the list cannot be read. The OCI runtime then reports a profile that is missing.

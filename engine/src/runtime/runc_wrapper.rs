@@ -50,6 +50,8 @@ pub(crate) fn run() -> Option<ExitCode> {
     if link.file_name()? != WRAPPER {
         return None;
     }
+    // This process has the values in its memory.
+    let _ = nix::sys::prctl::set_dumpable(false);
     let arguments = Vec::from_iter(arguments);
     let Err(error) = execute(&link, arguments.clone());
     let message = format!("cannot pass the secret variables to runc: {error}");

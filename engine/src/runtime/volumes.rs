@@ -147,8 +147,11 @@ impl Volume {
             return Ok(());
         };
         File::create(&self.mark)?;
-        copy::copy_directory(&path_of(&opened).join("."), &File::open(&self.directory)?)?;
-        std::fs::remove_file(&self.mark)
+        match copy::copy_directory(&path_of(&opened).join("."), &File::open(&self.directory)?) {
+            Err(error) if error.kind() != io::ErrorKind::ReadOnlyFilesystem => Err(error),
+            // A read-only device is taken as it is.
+            _ => std::fs::remove_file(&self.mark),
+        }
     }
 }
 

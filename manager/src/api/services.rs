@@ -232,7 +232,8 @@ fn with_previous_spec(tx: &Transaction, current: &Service) -> Result<Service, Er
         || Error::Precondition(format!("service {:?} has no previous spec to go back to", current.name()));
     let previous = current.previous_spec.clone().ok_or_else(no_previous)?;
     Ok(Service {
-        update_status: Some(rollback_started(tx.now())),
+        // A job has no rolling updates, so nothing would end this one.
+        update_status: current.job_status.is_none().then(|| rollback_started(tx.now())),
         job_status: job::rolled_back(current, &previous, tx.now()),
         ..current.with_spec(previous)
     })

@@ -4,7 +4,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::model::{DataId, DataKind, DataReference, Task, data_references};
+use proto::model::{DataId, DataKind, DataReference, Task, TaskState, data_references};
 
 #[derive(Default)]
 pub(super) struct NeededData {
@@ -55,5 +55,6 @@ impl NeededData {
 }
 
 fn needs(task: &Task) -> impl Iterator<Item = DataReference<'_>> {
-    data_references(&task.spec.container).filter(|_| !task.status.state.is_terminal())
+    let may_start = task.desired <= TaskState::Running && !task.status.state.is_terminal();
+    data_references(&task.spec.container).filter(move |_| may_start)
 }

@@ -7,6 +7,7 @@ use proto::model::{
 };
 use raft_store::{Tables, Transaction};
 
+use crate::placement::accepts_tasks;
 use crate::placement::filter::no_suitable_node;
 use crate::placement::volumes::{self, Affinity};
 
@@ -33,12 +34,23 @@ impl<'a> Placements<'a> {
     pub fn of(&self, task: &Task) -> Vec<PlacedVolume<'a>> {
         let placed = volumes::of(task).filter_map(|(name, affinity)| {
             let stored = || self.view.volume_placement(&name).map(|placement| &placement.node);
-            let node = self.planned.get(&name).copied().unwrap_or_else(stored)?;
+            let known = || stored().or_else(|| self.node_before_affinity(task, &name));
+            let node = self.planned.get(&name).copied().unwrap_or_else(known)?;
             Some(PlacedVolume { name, affinity, node })
         });
         let mut placed: Vec<PlacedVolume<'a>> = placed.collect();
         placed.sort_by_key(|volume| volume.affinity);
         placed
+    }
+
+    /// The node on which the last task of the slot had the volume, before that got an affinity.
+    fn node_before_affinity(&self, task: &Task, name: &VolumeName) -> Option<&'a NodeId> {
+        let earlier = self.view.tasks_by_slot(&task.service, task.slot).filter(|other| other.node.is_some());
+        let last = earlier.max_by_key(|other| other.meta.created_at)?;
+        let had_it = last.spec.container.mounts.iter().any(|mount| mount.source == name.as_str())
+            && volumes::of(last).all(|(placed, _)| placed != *name);
+        let is_there = |id: &&NodeId| self.view.node(id).is_some_and(|node| accepts_tasks(node));
+        last.node.as_ref().filter(|_| had_it).filter(is_there)
     }
 
     pub fn place(&mut self, task: &Task, node: &'a NodeId) {

@@ -52,9 +52,15 @@ impl Node {
         id
     }
 
+    /// A manager that has waited too long for the node gives the tunnel up, and asks for another one.
     async fn accept_next(&mut self) -> Tunnel {
-        let id = self.next_tunnel().await;
-        accept(self.client.clone(), &id).await.unwrap()
+        loop {
+            let id = self.next_tunnel().await;
+            match accept(self.client.clone(), &id).await {
+                Err(status) if status.code() == Code::NotFound => {}
+                accepted => return accepted.unwrap(),
+            }
+        }
     }
 }
 

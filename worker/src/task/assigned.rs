@@ -26,6 +26,20 @@ impl AssignedTask {
     pub fn goal(&self) -> Goal {
         Goal::new(self.task.desired, self.task.status.state)
     }
+
+    pub fn has_volume_of_plugin(&self) -> bool {
+        self.volume_drivers().any(|driver| !matches!(driver.name.as_str(), "" | "local"))
+    }
+
+    /// Returns whether mounting its volumes depends on another program or machine.
+    pub fn has_remote_volume(&self) -> bool {
+        self.has_volume_of_plugin() || self.volume_drivers().any(|driver| !driver.options.is_empty())
+    }
+
+    fn volume_drivers(&self) -> impl Iterator<Item = &wire::Driver> {
+        let mounts = self.task.spec.container.mounts.iter();
+        mounts.filter_map(|mount| mount.volume_options.as_ref()?.driver_config.as_ref())
+    }
 }
 
 impl TryFrom<wire::Task> for AssignedTask {

@@ -88,9 +88,14 @@ impl Runner {
 
     /// Returns when the task is no longer assigned and nothing is left of it.
     pub async fn run(mut self) -> TaskId {
+        let mut was_stopped = false;
         loop {
-            let goal = *self.goal.borrow_and_update();
+            let mut goal = *self.goal.borrow_and_update();
+            // The task of a job that has ended by itself reports that end, or it would run again.
+            let has_exited = !was_stopped && matches!(self.progress.container, Container::Exited(_));
+            goal.stop &= !(has_exited && self.assigned.task.job_iteration > 0);
             let next = step(goal, &self.progress);
+            was_stopped |= next == TaskAction::Stop;
             tracing::debug!(task = %self.id(), step = ?next, "next step");
             failpoint::reached(format_args!("task: {next:?}"));
             if !matches!(next, TaskAction::Report(_) | TaskAction::Prepare | TaskAction::Start) {
@@ -120,6 +125,13 @@ impl Runner {
     }
 
     async fn prepare(&mut self) {
+        // The earlier task of the slot may still have the disk on another node. The task of a job is released only when it is ready.
+        if self.assigned.has_volume_of_plugin()
+            && self.assigned.task.job_iteration == 0
+            && !self.goal.borrow().run
+        {
+            return self.until_goal_changes().await;
+        }
         let (data, is_left_over) = (std::mem::take(&mut self.data), self.progress.has_container);
         (self.progress.has_network, self.progress.has_container) = (true, true);
         let mut goal = self.goal.clone();

@@ -42,7 +42,7 @@ pub struct Logs {
     #[arg(short = 'n', long, default_value = "all", value_name = "LINES", value_parser = tail)]
     tail: i64,
     /// Only show output since this time: a time in RFC 3339, seconds since 1970, or a duration such as 10m
-    #[arg(long, value_name = "TIME", value_parser = time::parse)]
+    #[arg(long, value_name = "TIME", value_parser = since)]
     since: Option<SystemTime>,
     /// Only show output before this time
     #[arg(long, value_name = "TIME", value_parser = time::parse)]
@@ -71,6 +71,11 @@ struct Output {
     options: LogSubscriptionOptions,
     long_lines: LongLines,
     position: Position,
+}
+
+/// Docker reads 0 as the year 1970. Here it has always been a duration, so it means now.
+fn since(text: &str) -> Result<SystemTime, String> {
+    time::parse(if text == "0" { "0s" } else { text })
 }
 
 impl Logs {

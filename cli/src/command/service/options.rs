@@ -17,6 +17,7 @@ use proto::wire::endpoint_spec::ResolutionMode;
 
 use super::image::ImageOptions;
 use crate::health::Health;
+use crate::warning::warn;
 use crate::{settings, units};
 pub use mode::scaled;
 pub use schedule::announcement;
@@ -121,6 +122,12 @@ enum RestartCondition {
 impl Options {
     /// Applies the options that were given to `spec`, whose image must be set already. `mode` is its mode so far.
     pub fn apply(&self, mode: Mode, spec: &mut wire::ServiceSpec) -> Result<()> {
+        let keys = spec.annotations.iter().flat_map(|annotations| annotations.labels.keys());
+        for key in keys.filter(|key| key.starts_with("swarmd.")) {
+            warn(format_args!(
+                "the label {key} is a setting only with Docker's client: use the flag, see docs/engine-api.md"
+            ));
+        }
         self.scaling.apply(mode, spec)?;
         self.scheduling.apply(mode, spec)?;
         self.rolling.apply(mode, spec)?;

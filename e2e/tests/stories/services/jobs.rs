@@ -12,6 +12,7 @@ pub fn a_job_runs_as_often_as_asked(lab: &Lab) {
             --mount type=bind,src=$PWD,dst=/lab $IMG sh -c 'mkdir /lab/turn && sleep 0.3 && rmdir /lab/turn && echo ran'
         docker service update --detach --label-add a=b batch
         swarmctl service update --force batch
+        docker service create --name twice --mode replicated-job --replicas 2 $IMG true
         docker service create --name everywhere --mode global-job $IMG echo ran",
     )
     .ok();

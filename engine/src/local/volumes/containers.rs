@@ -73,10 +73,18 @@ impl Volumes {
         self.users.lock().owned.remove(container);
     }
 
-    /// Learns the owners of volumes, and removes those whose owner is not among `containers`.
-    pub(crate) async fn adopt_owned(&self, containers: &BTreeSet<String>) -> Result<(), Error> {
+    /// Learns the owners of volumes, and removes those whose owner is not among `containers`. One whose directory is among
+    /// `mounted` stays, since a user's container has taken it over.
+    pub(crate) async fn adopt_owned(
+        &self,
+        containers: &BTreeSet<String>,
+        mounted: &BTreeSet<PathBuf>,
+    ) -> Result<(), Error> {
         for volume in self.recorded().await?.0 {
             let Some(owner) = volume.owner else { continue };
+            if !containers.contains(&owner) && mounted.contains(&volume.mountpoint) {
+                continue;
+            }
             self.add_owned(&volume.name, &owner);
             if !containers.contains(&owner) {
                 self.remove_owned(&owner).await;

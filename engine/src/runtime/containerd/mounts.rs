@@ -80,6 +80,7 @@ impl Containerd {
             .list_as(|this, container, task| (mount_sources(&container), this.state(container, task)))
             .await?;
         let (mut existing, mut live) = (BTreeSet::new(), BTreeSet::new());
+        let mounted = containers.iter().flat_map(|(sources, _)| sources.clone()).collect();
         for (sources, state) in containers {
             if !matches!(state.status, Status::Exited(_)) {
                 self.adopt_unheld_volumes(&state.id, &sources);
@@ -97,7 +98,7 @@ impl Containerd {
             }
         }
         self.volumes.adopt_holders(Owner::SwarmTask, &live).await?;
-        Ok(self.volumes.adopt_owned(&existing).await?)
+        Ok(self.volumes.adopt_owned(&existing, &mounted).await?)
     }
 
     /// The tasks that version 0.1 has started use their volumes without holding them.
@@ -105,7 +106,7 @@ impl Containerd {
         let root = self.config.data_root.join("volumes");
         for source in sources.iter().filter(|_| Owner::SwarmTask.has(id)) {
             let name = source.strip_prefix(&root).ok().and_then(|path| path.to_str()?.strip_suffix("/_data"));
-            if let Some(name) = name.filter(|name| !name.contains('/') && source.exists()) {
+            if let Some(name) = name.filter(|name| !name.contains('/') && root.join(name).exists()) {
                 self.volumes.add_user(name, id);
             }
         }

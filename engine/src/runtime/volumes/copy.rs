@@ -10,12 +10,14 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::Path;
 
 use nix::errno::Errno;
-use nix::fcntl::{AtFlags, OFlag, openat};
+use nix::fcntl::{AtFlags, OFlag, openat, renameat};
 use nix::sys::stat::{Mode, SFlag, UtimensatFlags, fstatat, mkdirat, utimensat};
 use nix::sys::time::TimeSpec;
 use nix::unistd::{UnlinkatFlags, fchownat, symlinkat, unlinkat};
 
-/// Files of an earlier attempt are written again. A file of another kind belongs to a container and stays.
+use crate::local::volumes::digest;
+
+/// A file that exists stays as it is, since a container may have written it after an earlier attempt, also from another node.
 pub(super) fn copy_directory(from: &Path, to: &File) -> io::Result<()> {
     for entry in std::fs::read_dir(from)? {
         let entry = entry?;
@@ -38,16 +40,22 @@ pub(super) fn copy_directory(from: &Path, to: &File) -> io::Result<()> {
                 symlinkat(&std::fs::read_link(&source)?, to, &*name)?;
             }
             copy_link_metadata(&metadata, to, &name)?;
-        } else if metadata.is_file() {
-            if there.is_some() {
-                unlinkat(to, &*name, UnlinkatFlags::NoRemoveDir)?;
-            }
-            let mut file = open(to, &name, OFlag::O_WRONLY | OFlag::O_CREAT | OFlag::O_EXCL)?;
-            io::copy(&mut File::open(&source)?, &mut file)?;
-            copy_metadata(&metadata, &file)?;
+        } else if metadata.is_file() && there.is_none() {
+            copy_file(&source, &metadata, to, &name)?;
         }
     }
     copy_metadata(&from.metadata()?, to)
+}
+
+/// The file gets its name when it is complete.
+fn copy_file(source: &Path, metadata: &Metadata, to: &File, name: &OsStr) -> io::Result<()> {
+    let part = format!(".swarmd-{}", digest(&[name.as_encoded_bytes()]));
+    let discard = || _ = unlinkat(to, &*part, UnlinkatFlags::NoRemoveDir);
+    discard();
+    let mut file = open(to, OsStr::new(&part), OFlag::O_WRONLY | OFlag::O_CREAT | OFlag::O_EXCL)?;
+    let copied = io::copy(&mut File::open(source)?, &mut file).and_then(|_| copy_metadata(metadata, &file));
+    copied.inspect_err(|_| discard())?;
+    Ok(renameat(to, &*part, to, name)?)
 }
 
 fn open(directory: &File, name: &OsStr, flags: OFlag) -> io::Result<File> {

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto::model::{DataId, DataObject, DataSpec, DataTarget, Service, ServiceId, ServiceSpec};
+use crate::orchestrator;
+use proto::model::{DataId, DataObject, DataSpec, DataTarget, Service, ServiceId, ServiceSpec, UpdateState};
 use raft_store::{Tables, Transaction};
 
 use crate::api::services::references;
@@ -64,7 +65,16 @@ fn followers(tables: &Tables, current: &DataObject, new: &DataObject) -> Result<
                 *reference.id = new.id.to_string();
             }
         }
-        service.with_spec(Arc::new(spec))
+        let next = service.with_spec(Arc::new(spec));
+        // While an update has not succeeded, a rollback must lead to the spec before it.
+        let is_unproven = match service.update_status.as_ref().map(|status| status.state) {
+            Some(state) => matches!(state, UpdateState::Updating | UpdateState::Paused),
+            None => !service.spec.mode.is_job() && orchestrator::is_updating(tables, service),
+        };
+        match service.previous_spec.clone().filter(|_| is_unproven) {
+            Some(proven) => Service { previous_spec: Some(proven), ..next },
+            None => next,
+        }
     };
     Ok(followers.into_values().map(follow).collect())
 }

@@ -28,7 +28,7 @@ pub(super) struct Run<'a> {
     status: JobStatus,
     /// The slots that have a task of this run, while it lasts.
     begun: BTreeMap<SlotId, BegunSlot<'a>>,
-    /// The tasks of runs that have ended or were replaced, and of nodes that were removed.
+    /// The tasks of runs that have ended or were replaced.
     history: BTreeMap<SlotId, SlotTasks<'a>>,
 }
 
@@ -54,12 +54,8 @@ enum Progress {
 
 impl<'a> Run<'a> {
     pub(super) fn of(view: &'a Tables, service: &'a Service, status: &JobStatus) -> Self {
-        let is_present = |task: &&Task| {
-            let has_node = task.node.as_ref().is_some_and(|node| view.node(node).is_some());
-            status.state == JobState::Running
-                && task.job_iteration == status.iteration
-                && (has_node || !service.spec.mode.is_global())
-        };
+        let is_present =
+            |task: &&Task| status.state == JobState::Running && task.job_iteration == status.iteration;
         let (present, history): (Vec<&Task>, Vec<&Task>) =
             view.tasks_by_service(&service.id).map(|task| &**task).partition(is_present);
         let history = group(service, history);
@@ -154,7 +150,8 @@ impl<'a> Run<'a> {
                 false
             }
             Progress::Complete => false,
-            Progress::Dropped => !last.status.state.is_terminal(),
+            // It is stopped when the run ends: before that, it would count as released.
+            Progress::Dropped => true,
         }
     }
 

@@ -59,7 +59,12 @@ pub(super) async fn prepare(
             let image = timed(id, "image", pull(context, assigned)).await?;
             let mut config = ContainerConfig { image, ..config.clone() };
             config.hosts.extend(entry_of_node(context, assigned, is_attached.clone()).await);
-            let permit = timed(id, "turn", acquire_permit(context)).await;
+            // A file server or a plugin may take minutes, in which other tasks must start. Such a task gets its permit later.
+            let permit = if assigned.has_remote_volume() {
+                None
+            } else {
+                timed(id, "turn", acquire_permit(context)).await
+            };
             if timed(id, "create", create(context, &config)).await? {
                 return Ok(permit.filter(|_| *is_attached.borrow()));
             }
