@@ -4,7 +4,6 @@
 //! over a restart of this process; the next manager gets their statuses.
 
 mod agent;
-mod connections;
 mod database;
 pub mod description;
 mod diagnosis;

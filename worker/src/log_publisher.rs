@@ -31,7 +31,6 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use crate::connections::Connections;
 use crate::task::LocalTasks;
 
 /// Each client that reads logs has a subscription. The limit bounds the memory for lines that wait to be sent.
@@ -43,7 +42,7 @@ const FOLLOW_IDLE_TIMEOUT: Duration = Duration::from_millis(30);
 const MAX_MESSAGES: usize = 4;
 /// A message is full at this size. The last lines that are added may take it to 2 MiB, and managers accept 4 MiB.
 const BATCH_BYTES: usize = 128 << 10;
-/// The time for the manager to end the call of a closed subscription. Then its connection is given up.
+/// The time for the manager to end the call of a closed subscription.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Serves the log subscriptions of sessions.
@@ -57,12 +56,11 @@ pub(crate) struct LogPublisher {
 type Lines = Merged<BoxStream<'static, Vec<LogMessage>>>;
 
 impl LogPublisher {
-    /// Serves the subscriptions of a session, whose connection is `session`. They all end when the future is dropped.
+    /// Serves the subscriptions of a session, and publishes on `connection`. They all end when the future is dropped.
     pub async fn serve(
         &self,
         mut subscriptions: mpsc::Receiver<SubscriptionMessage>,
-        session: Channel,
-        connections: &Connections,
+        connection: Channel,
     ) -> Infallible {
         let mut running = JoinSet::new();
         let mut open: BTreeMap<String, CancellationToken> = BTreeMap::new();
@@ -77,7 +75,7 @@ impl LogPublisher {
                 }
                 else => return pending().await,
             };
-            let (id, session) = (subscription.id.clone(), session.clone());
+            let (id, connection) = (subscription.id.clone(), connection.clone());
             if subscription.close {
                 if let Some(close) = open.remove(&id) {
                     close.cancel();
@@ -89,16 +87,16 @@ impl LogPublisher {
                     subscription = id,
                     "too many log subscriptions at once: this one gets no output"
                 );
-                running.spawn(report_gap(id, session));
+                running.spawn(report_gap(id, connection));
             } else {
                 let close = CancellationToken::new();
                 open.insert(id.clone(), close.clone());
-                let (publisher, connections) = (self.clone(), connections.clone());
+                let publisher = self.clone();
                 running.spawn(async move {
-                    match publisher.publish(subscription, &connections, &close).await {
+                    match publisher.publish(subscription, connection.clone(), &close).await {
                         Err(status) if !close.is_cancelled() => {
                             tracing::debug!(reason = status.message(), "a log subscription ended early");
-                            report_gap(id, session).await
+                            report_gap(id, connection).await
                         }
                         _ => id,
                     }
@@ -110,11 +108,10 @@ impl LogPublisher {
     async fn publish(
         &self,
         subscription: SubscriptionMessage,
-        connections: &Connections,
+        connection: Channel,
         close: &CancellationToken,
     ) -> Result<(), Status> {
-        let connection = connections.take();
-        let mut broker = LogBrokerClient::new(connection.clone());
+        let mut broker = LogBrokerClient::new(connection);
         let (sender, messages) = mpsc::channel(MAX_MESSAGES);
         let reading = close.run_until_cancelled(self.read(subscription, sender));
         let sending = broker.publish_logs(ReceiverStream::new(messages));
@@ -123,10 +120,7 @@ impl LogPublisher {
             sleep(CLOSE_TIMEOUT).await;
         };
         tokio::select! {
-            (_, sent) = async { tokio::join!(reading, sending) } => {
-                connections.give_back(connection);
-                sent.map(drop)
-            }
+            (_, sent) = async { tokio::join!(reading, sending) } => sent.map(drop),
             () = closing => Ok(()),
         }
     }
@@ -203,9 +197,9 @@ impl LogPublisher {
 }
 
 /// Tells the client, which waits for the output, that it is missing. Returns the id of the subscription.
-async fn report_gap(id: String, session: Channel) -> String {
+async fn report_gap(id: String, connection: Channel) -> String {
     let nothing = publication(id.clone(), Vec::new(), false);
-    let _ = LogBrokerClient::new(session).publish_logs(futures_util::stream::iter([nothing])).await;
+    let _ = LogBrokerClient::new(connection).publish_logs(futures_util::stream::iter([nothing])).await;
     id
 }
 

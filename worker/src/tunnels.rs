@@ -1,7 +1,7 @@
 //! The node's end of the tunnels that operators open through the managers. See `docs/node-requests.md`.
 //!
-//! The bytes of a tunnel are copied to and from a unix socket, whose server decides what a tunnel may do. A tunnel has a
-//! connection of its own, so it does not depend on the session that has asked for it.
+//! The bytes of a tunnel are copied to and from a unix socket, whose server decides what a tunnel may do. A tunnel
+//! outlives the session that has asked for it.
 //!
 //! Invariant: a tunnel is dropped only when it has broken, or when the manager has read all that the server wrote.
 
@@ -22,8 +22,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::Status;
 use tonic::transport::Channel;
-
-use crate::connections::Connections;
 
 /// Each tunnel has two file descriptors, and buffers some megabytes if it stalls.
 const MAX_TUNNELS: usize = 128;
@@ -50,17 +48,15 @@ impl Tunnels {
     }
 
     /// Begins to serve the tunnel that a manager has announced.
-    pub fn start(&self, id: String, connections: Connections) {
+    pub fn start(&self, id: String, connection: Channel) {
         let permit = self.tunnels.clone().try_acquire_owned();
         let socket = permit.is_ok().then(|| self.socket.clone());
         let Ok(permit) = permit.or_else(|_| self.refusals.clone().try_acquire_owned()) else {
             return tracing::warn!("too many tunnels at once: this one is not accepted");
         };
         self.tracker.spawn(self.stop.clone().run_until_cancelled_owned(async move {
-            let connection = connections.take();
-            match serve(&id, connection.clone(), socket).await {
-                Ok(()) => connections.give_back(connection),
-                Err(error) => tracing::warn!(error, "cannot serve a tunnel"),
+            if let Err(error) = serve(&id, connection, socket).await {
+                tracing::warn!(error, "cannot serve a tunnel");
             }
             drop(permit);
         }));

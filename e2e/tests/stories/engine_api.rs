@@ -176,7 +176,6 @@ fn clients_that_stall_or_vanish_hold_up_nobody_and_leave_nothing() {
     h1.ctl(&["service", "create", "--detach", "--name", "chatty", &lab.web_image(), "sh", "-c", chatty]).ok();
     h1.wait_running("chatty", 1);
     assert_eq!(h1.request("GET /services", "").0, 200);
-    let before = open_files(h1.pid());
 
     let follow = |tail| {
         let mut reader = h1.send_to_api(&format!(
@@ -187,6 +186,8 @@ fn clients_that_stall_or_vanish_hold_up_nobody_and_leave_nothing() {
         assert_eq!(&status, b"HTTP/1.1 200");
         reader
     };
+    // The first reader makes the daemon open what all of them share: both ends of a connection, and an instance of inotify.
+    let before = open_files(h1.pid()) + 3;
     let readers = Vec::from_iter(["all", "all", "all"].into_iter().chain(["0"; 20]).map(follow));
     let slow = ["GET /serv", "POST /services/create HTTP/1.1\r\nContent-Length: 9\r\n\r\n{"];
     let slow = Vec::from_iter(slow.iter().cycle().take(200).map(|text| h1.send_to_api(text)));

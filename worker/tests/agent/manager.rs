@@ -102,6 +102,7 @@ impl Manager {
     pub async fn start(name: &'static str) -> Self {
         let state = Arc::new(ManagerState { name, directory_index: AtomicU64::new(1), ..Default::default() });
         let router = tonic::transport::Server::builder()
+            .initial_connection_window_size(i32::MAX.unsigned_abs())
             .add_service(DispatcherServer::from_arc(state.clone()))
             .add_service(DirectoryServer::from_arc(state.clone()))
             .add_service(QuestionsServer::from_arc(state.clone()))

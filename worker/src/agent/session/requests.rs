@@ -16,7 +16,6 @@ use tonic::Code;
 use tonic::transport::Channel;
 
 use super::SessionContext;
-use crate::connections::Connections;
 use crate::diagnosis;
 use crate::manager_call::{Error, next_message};
 use crate::tunnels::Tunnels;
@@ -28,7 +27,7 @@ struct Handlers<'a> {
     subscriptions: mpsc::Sender<SubscriptionMessage>,
     questions: mpsc::Sender<Question>,
     tunnels: &'a Tunnels,
-    connections: &'a Connections,
+    transfers: &'a Channel,
 }
 
 /// Serves until the manager at `manager` (`host:port`) ends the stream of requests.
@@ -38,16 +37,15 @@ pub(super) async fn serve(
     channel: Channel,
     session_id: &str,
 ) -> Result<Infallible, Error> {
-    let connections = Connections::new(context.dial.clone(), manager);
+    // Logs and tunnels have a connection of their own, so that their data cannot delay a heartbeat. It opens at its first use.
+    let transfers = context.dial.channel(manager);
     let (subscriptions, queued_subscriptions) = mpsc::channel(MAX_QUEUED);
     let (questions, queued_questions) = mpsc::channel(MAX_QUEUED);
-    let handlers =
-        Handlers { subscriptions, questions, tunnels: &context.tunnels, connections: &connections };
+    let handlers = Handlers { subscriptions, questions, tunnels: &context.tunnels, transfers: &transfers };
     tokio::select! {
         ended = handlers.watch(channel.clone(), session_id) => ended,
-        never = context.logs.serve(queued_subscriptions, channel.clone(), &connections) => Ok(never),
+        never = context.logs.serve(queued_subscriptions, transfers.clone()) => Ok(never),
         never = diagnosis::serve(&context.networks, queued_questions, channel.clone(), session_id) => Ok(never),
-        never = connections.close_idle() => Ok(never),
     }
 }
 
@@ -61,7 +59,7 @@ impl Handlers<'_> {
                     tracing::warn!("too many questions for traces at once: this one gets no answer");
                 }
             }
-            Kind::Tunnel(id) => self.tunnels.start(id, self.connections.clone()),
+            Kind::Tunnel(id) => self.tunnels.start(id, self.transfers.clone()),
         }
     }
 
