@@ -239,9 +239,13 @@ impl Containerd {
         let container =
             self.container(id).await?.ok_or_else(|| Error::NoSuchContainer { id: id.to_owned() })?;
         let env = saved_spec::<Spec>(&container).process.env;
+        let attributes = logs::attributes(&record.log_options, &record.labels, &env);
+        if attributes.is_empty() {
+            return Ok(());
+        }
         let directory = self.config.log_dir(id);
         std::fs::create_dir_all(&directory).map_err(Error::io("create", &directory))?;
-        write_json(&directory.join(ATTRIBUTES), &logs::attributes(&record.log_options, &record.labels, &env))
+        write_json(&directory.join(ATTRIBUTES), &attributes)
     }
 
     /// The variables are those of the saved specification, which has no secrets.
