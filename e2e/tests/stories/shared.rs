@@ -102,6 +102,7 @@ fn with_secrets_volumes_and_jobs() {
         reach::logs_have_details_and_reach_a_syslog_server,
         secrets::a_secret_is_a_file_or_a_variable_and_on_no_disk,
         secrets::services_follow_a_new_version_and_roll_back_with_it,
+        secrets::secrets_that_change_together_go_back_together,
         secrets::a_stack_gets_the_new_content_of_its_files,
         secrets::wrong_secrets_are_refused,
         volumes::each_replica_finds_its_volume_again,

@@ -188,6 +188,17 @@ async fn a_global_job_runs_on_the_nodes_that_fit_while_its_run_lasts() {
     assert_eq!(run(&world), (1, JobState::Failed));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_global_job_fails_if_a_task_is_lost_with_its_node() {
+    let world = started(2, Mode::GlobalJob, |spec| spec.restart.condition = RestartCondition::None).await;
+    world.work().await;
+    let on_second = world.live("job").into_iter().find(|task| task.node == Some("n2".into())).unwrap();
+    world.observe(&on_second.id, TaskState::Complete).await;
+    world.write(|tx| tx.remove(NodeId::from("n1"))).await;
+    world.work().await;
+    assert_eq!(run(&world), (1, JobState::Failed), "{}", message(&world));
+}
+
 /// Lets things happen in any order, and checks that no slot has two tasks that may run, or one after its completion.
 async fn survive(mode: Mode, events: Vec<(u8, usize)>) {
     let world = started(3, mode, |spec| spec.restart.delay = std::time::Duration::ZERO).await;

@@ -100,6 +100,17 @@ async fn a_preferred_volume_is_left_only_if_its_node_cannot_run_the_task() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_volume_that_gets_an_affinity_is_placed_where_its_data_are() {
+    let mut db = service("db", 1);
+    mount(&mut db, Type::Volume, "data");
+    let world = on_first_node(db.clone()).await;
+    let required = with_affinity(db, "required");
+    world.change_spec("db", |spec| spec.task = required.spec.task.clone()).await;
+    world.work().await;
+    assert_eq!((world.running_on("db"), placements(&world)), (vec!["n1".into()], vec![Some("n1".into())]));
+}
+
+#[tokio::test(start_paused = true)]
 async fn replicas_that_require_one_volume_run_on_one_node() {
     let world = World::with_nodes(3).await;
     let mut web = service("web", 3);

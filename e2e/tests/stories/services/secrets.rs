@@ -57,6 +57,19 @@ pub fn services_follow_a_new_version_and_roll_back_with_it(lab: &Lab) {
     });
 }
 
+pub fn secrets_that_change_together_go_back_together(lab: &Lab) {
+    let create = "for part in left right; do printf old | swarmctl secret create $part -; done
+        swarmctl service create -d --name pair --secret left --secret right --stop-grace-period 0s --update-monitor 1h \
+            --rollback-monitor 1s $IMG sleep 1d";
+    lab.shell(1, create).ok();
+    lab.host(1).wait_running("pair", 1);
+    let change = "for part in left right; do printf new | swarmctl secret update --detach $part - >&2; done
+        swarmctl service rollback -q pair >&2
+        swarmctl task exec pair -- cat /run/secrets/left /run/secrets/right";
+    assert_eq!(lab.shell(1, change).ok(), "oldold");
+    lab.shell(1, "swarmctl service rm pair").ok();
+}
+
 pub fn a_stack_gets_the_new_content_of_its_files(lab: &Lab) {
     for (content, lines) in [("old", &["old"][..]), ("new", &["new", "old"])] {
         let deploy = format!(

@@ -87,6 +87,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_repeated_copy_adds_files_and_changes_none() {
+        let [image, volume] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        for (folder, name, text) in [(&image, "a", "image"), (&image, "b", "image"), (&volume, "a", "data")] {
+            std::fs::write(folder.path().join(name), text).unwrap();
+        }
+        copy_directory(image.path(), &File::open(volume.path()).unwrap()).unwrap();
+        let read = |name| std::fs::read_to_string(volume.path().join(name)).unwrap();
+        assert_eq!(["a", "b"].map(read), ["data", "image"]);
+        assert_eq!(std::fs::read_dir(volume.path()).unwrap().count(), 2);
+    }
+
+    #[test]
     fn a_directory_that_is_swapped_with_a_link_does_not_lead_out_of_the_volume() {
         let root = tempfile::tempdir().unwrap();
         let [image, volume, outside] = ["image", "volume", "outside"].map(|name| root.path().join(name));
