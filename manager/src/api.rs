@@ -10,7 +10,6 @@ mod clusters;
 pub mod consistency;
 mod data;
 mod filter;
-mod first_release;
 mod network_keys;
 mod networks;
 mod nodes;

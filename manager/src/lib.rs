@@ -17,6 +17,7 @@ mod directory;
 mod dispatcher;
 mod error;
 mod fanout;
+mod first_release;
 #[cfg(test)]
 mod fixtures;
 #[cfg(any(test, feature = "fuzzing"))]

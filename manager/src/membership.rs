@@ -16,6 +16,7 @@ use tonic::{Request, Response, Status};
 
 use crate::caller;
 use crate::error::{Error, status};
+use crate::first_release;
 use crate::rolemanager::manager_status;
 
 #[derive(Clone)]
@@ -74,6 +75,9 @@ impl raft_membership_server::RaftMembership for Membership {
         let node = caller::node_id(&request)?;
         let addr = advertised(&request.get_ref().addr, caller::remote_ip(&request))?;
         self.check_desired_role(&node)?;
+        if request.get_ref().version.is_empty() {
+            first_release::check_new_manager(&self.store.view(), node.as_str())?;
+        }
         let group = self.store.membership();
         let raft_id = group.add(node.clone(), addr.clone()).await.map_err(refusal)?;
         failpoint::reached("roles: joined");

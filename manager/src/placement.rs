@@ -6,7 +6,6 @@
 
 pub mod constraint;
 pub mod filter;
-mod first_release;
 mod generic_resources;
 mod host_ports;
 pub mod missing_paths;

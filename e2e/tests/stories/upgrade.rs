@@ -12,7 +12,11 @@ const PROGRAMS: [&str; 3] = ["swarmd", "swarmctl", "swarm-logger"];
 #[ignore = "needs the programs of an earlier version: see scripts/try-upgrade"]
 fn nodes_are_upgraded_one_by_one_while_tasks_serve_requests() {
     let upgrade_to = PathBuf::from(std::env::var_os(UPGRADE_TO).expect(UPGRADE_TO));
-    let lab = Lab::swarm("an upgrade", 3, 1);
+    let mut lab = Lab::swarm("an upgrade", 3, 1);
+    // This host keeps the earlier daemon running, outside the swarm.
+    lab.add_host();
+    let (members, late) = (&lab.hosts()[..4], lab.host(5));
+    late.start();
     let h1 = lab.host(1);
     let earlier = engine_version(h1, "h1");
     h1.create_network("net", "10.0.9.0/24");
@@ -29,7 +33,7 @@ fn nodes_are_upgraded_one_by_one_while_tasks_serve_requests() {
 
     replace_programs(&upgrade_to);
     // Workers first, and the leader last.
-    for host in lab.hosts().iter().rev() {
+    for host in members.iter().rev() {
         assert!(host.terminate().success());
         host.start();
         h1.wait_status(host.name(), "Ready", TIMEOUT);
@@ -58,8 +62,13 @@ fn nodes_are_upgraded_one_by_one_while_tasks_serve_requests() {
     h1.ctl(&["service", "update", "--publish-add", "8080:80", "web"]).ok();
     h1.ctl(&["service", "scale", "web=5"]).ok();
     h1.wait_running("web", 5);
-    for host in lab.hosts() {
+    for host in members {
         host.sh("busybox wget -qO- 127.0.0.1:8080").ok();
+    }
+    if earlier.starts_with("0.1.") {
+        let refused = late.join(&h1.token("manager"), h1);
+        assert!(refused.stderr.contains("runs a version without published ports"), "{refused}");
+        h1.wait_nodes(members.len());
     }
 }
 

@@ -15,9 +15,9 @@ use tonic::Status;
 pub(super) use self::calls::{configs, secrets};
 use super::filter::CommonFilters;
 use super::request_id::RequestId;
-use super::{Control, first_release, write};
+use super::{Control, write};
 use crate::error::{Error, status};
-use crate::validate;
+use crate::{first_release, validate};
 
 /// Converts a version for a client.
 fn shown<M: for<'a> From<&'a DataObject>>(version: &DataObject, with_data: bool) -> M {

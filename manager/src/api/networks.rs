@@ -18,6 +18,7 @@ use super::filter::common;
 use super::request_id::RequestId;
 use crate::directory::describe_attached;
 use crate::error::{Error, enumerate, status};
+use crate::first_release;
 use crate::orphaned_task::orphan;
 use crate::published_ports::ingress;
 use crate::validate;
@@ -73,7 +74,9 @@ pub(super) async fn create(
                 remove_from(tx, &old, usize::MAX)?;
             }
         }
-        check_managers(tx, &spec)?;
+        if spec.is_node_local() {
+            first_release::check(tx, "networks other than overlays")?;
+        }
         check_conflicts(tx, &spec)?;
         tx.create(Network { id, meta: Default::default(), spec, state: None });
         Ok(())
@@ -99,19 +102,6 @@ fn copy_settings(tx: &mut Transaction, spec: &mut NetworkSpec, from: &str) -> Re
     spec.driver.options.clone_from(&source.spec.driver.options);
     for (label, value) in &source.spec.annotations.labels {
         spec.annotations.labels.entry(label.clone()).or_insert_with(|| value.clone());
-    }
-    Ok(())
-}
-
-/// A manager of version 0.1 cannot read the state of a network that has no VXLAN identifier.
-fn check_managers(tables: &Tables, spec: &NetworkSpec) -> Result<(), Error> {
-    if spec.is_node_local()
-        && let Some(old) = tables.first_release_manager()
-    {
-        let name = old.hostname();
-        return Err(Error::Precondition(format!(
-            "manager {name} runs a version that has only overlay networks: upgrade it"
-        )));
     }
     Ok(())
 }

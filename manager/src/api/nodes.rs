@@ -12,8 +12,9 @@ use raft_store::{Member, Tables, Transaction, UpdateError};
 use tonic::Status;
 
 use super::filter::{common, has_labels, matches_any};
-use super::{Control, first_release, quorum};
+use super::{Control, quorum};
 use crate::error::{Error, status};
+use crate::first_release;
 use crate::orphaned_task::orphan_all;
 use crate::validate::{self, limits};
 
@@ -74,8 +75,9 @@ pub(super) async fn update(api: &Control, request: UpdateNodeRequest) -> Result<
             return Err(Error::OutOfSequence { kind: "node", id: id.to_string() });
         }
         let node = Node { spec: spec.clone(), ..Node::clone(current) };
-        if current.spec.desired_role == Role::Worker && spec.desired_role == Role::Manager {
-            first_release::check_promotion(tx, current)?;
+        let is_promoted = current.spec.desired_role == Role::Worker && spec.desired_role == Role::Manager;
+        if is_promoted && current.runs_first_release() {
+            first_release::check_new_manager(tx, current.hostname())?;
         }
         if current.spec.desired_role == Role::Manager && spec.desired_role == Role::Worker {
             quorum::check_demotion(tx, current, &members)?;

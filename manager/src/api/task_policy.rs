@@ -5,8 +5,8 @@ use std::sync::Arc;
 use proto::model::{FailureAction, Service, TaskPolicy, TaskSpec, TaskState, UpdateState};
 use raft_store::{Tables, Transaction};
 
-use super::first_release;
 use crate::error::{Error, enumerate};
+use crate::first_release;
 
 /// A setting that the policy has to allow.
 struct Permission {

@@ -11,7 +11,8 @@ use raft_store::Tables;
 use super::constraint::{self, Constraint};
 use super::missing_paths::{self, MissingPaths};
 use super::node_set::{NodeInfo, NodeSet, TaskCount};
-use super::{accepts_tasks, first_release, has_platform};
+use super::{accepts_tasks, has_platform};
+use crate::first_release;
 
 const NO_NODE: &str = "no suitable node";
 
@@ -57,7 +58,7 @@ impl<'a> Requirements<'a> {
             has_overlay: networks().any(|network| !network.spec.is_node_local()),
             has_node_local: networks().any(|network| network.spec.is_node_local()),
             is_encrypted: networks().any(|network| network.is_encrypted()),
-            new_feature: first_release::lacks(task),
+            new_feature: first_release::worker_lacks(task),
             now,
         }
     }

@@ -5,6 +5,7 @@ use proto::model::{Annotations, Driver, Network, NetworkId, NetworkSpec, OVERLAY
 use raft_store::{Tables, Transaction};
 
 use crate::error::Error;
+use crate::first_release;
 use crate::validate::port_refusal;
 
 const DEFAULT_NAME: &str = "ingress";
@@ -40,13 +41,7 @@ pub(crate) fn find_or_create(
 
 /// A manager of the first release could not read ports or an ingress network from the log. The error is the reason.
 pub(crate) fn check_versions(tables: &Tables) -> Result<(), String> {
-    match tables.first_release_manager() {
-        Some(node) => Err(format!(
-            "manager {} runs a version without published ports: upgrade it first",
-            node.hostname()
-        )),
-        None => Ok(()),
-    }
+    first_release::obstacle(tables, "published ports").map_or(Ok(()), Err)
 }
 
 /// Each node gets routes to the subnets of the ingress network, so these must not be in use there.

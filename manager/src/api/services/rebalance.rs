@@ -9,6 +9,7 @@ use tonic::Status;
 
 use crate::api::Control;
 use crate::error::{Error, status};
+use crate::first_release;
 use crate::orchestrator;
 use crate::placement::moves::{self, Move};
 
@@ -43,7 +44,6 @@ fn start(
 }
 
 fn check(tables: &Tables, service: &Service) -> Result<(), Error> {
-    let old_manager = tables.first_release_manager();
     let reason = if !matches!(service.spec.mode, Mode::Replicated { .. }) {
         format!(
             "its mode is {}, and only the tasks of a replicated service can move",
@@ -51,8 +51,8 @@ fn check(tables: &Tables, service: &Service) -> Result<(), Error> {
         )
     } else if orchestrator::is_updating(tables, service) {
         "an update of it is under way or paused: wait for its end, or roll it back".into()
-    } else if let Some(manager) = old_manager {
-        format!("manager {} runs a version without rebalancing: upgrade it first", manager.hostname())
+    } else if let Some(reason) = first_release::obstacle(tables, "rebalancing") {
+        reason
     } else {
         return Ok(());
     };

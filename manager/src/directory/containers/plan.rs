@@ -13,6 +13,7 @@ use raft_store::{Tables, Transaction};
 
 use crate::allocator::AddressAllocator;
 use crate::error::Error;
+use crate::first_release;
 
 /// With the limit for names, this keeps a node well within one entry of the log.
 pub(super) const MAX_PER_NODE: usize = 1000;
@@ -87,11 +88,8 @@ impl Granting<'_> {
             return Err(format!("a container with the same id runs on node {}", other.hostname()));
         }
         // Such a manager would drop the attachments from its replica, and give their addresses to tasks.
-        if let Some(old) = tables.first_release_manager() {
-            return Err(format!(
-                "manager {} runs a version without attachable networks: upgrade it",
-                old.hostname()
-            ));
+        if let Some(reason) = first_release::obstacle(tables, "attachable networks") {
+            return Err(reason);
         }
         let state = network.state.as_ref().ok_or("the network has no subnet yet")?;
         let new = || AddressAllocator::new(tables, &network.id, network.name(), state.clone());
