@@ -6,7 +6,8 @@ use std::time::{Duration, SystemTime};
 pub use proto::units::duration as exact;
 
 pub use docker_json::timestamp;
-pub use docker_json::units::{age, bytes};
+pub use docker_json::units::age;
+pub use proto::units::parse_bytes as bytes;
 
 /// Parses a number of CPUs such as `0.5`, in billionths of a CPU.
 pub fn nano_cpus(text: &str) -> Result<u64, String> {

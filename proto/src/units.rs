@@ -1,4 +1,4 @@
-//! Prints amounts in the units in which users write them.
+//! Prints and parses amounts in the units in which users write them.
 
 use std::time::Duration;
 
@@ -30,6 +30,23 @@ pub fn bytes(bytes: u64) -> String {
     let unit = [(1 << 20, "MiB"), (1 << 10, "KiB")].into_iter().find(|(size, _)| bytes.is_multiple_of(*size));
     let (size, name) = unit.unwrap_or((1, "bytes"));
     format!("{} {name}", bytes / size)
+}
+
+/// Parses a size such as `512m`. The suffixes k, m, g, t and p are powers of 1024, in upper or lower case, also as `kb`,
+/// `Ki` or `KiB`.
+pub fn parse_bytes(text: &str) -> Result<u64, String> {
+    let invalid =
+        || format!("{text:?} is not a size: expected a number with b, k, m, g or t behind it, such as 512m");
+    let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    let unit = text[number.len()..].to_ascii_lowercase();
+    let is_unit = |prefix: &&str| matches!(unit.strip_prefix(*prefix), Some("b" | "i" | "ib" | ""));
+    let exponent = match unit.as_str() {
+        "" | "b" => 0,
+        _ => 1 + ["k", "m", "g", "t", "p"].iter().position(is_unit).ok_or_else(invalid)?,
+    };
+    let bytes = number.trim_end().parse::<f64>().map_err(|_| invalid())? * (1_u64 << (10 * exponent)) as f64;
+    // The protocol has an i64 for sizes.
+    if (0.0..9.2e18).contains(&bytes) { Ok(bytes as u64) } else { Err(invalid()) }
 }
 
 #[cfg(test)]

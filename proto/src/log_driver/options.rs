@@ -6,6 +6,7 @@ use std::time::Duration;
 use jiff::SignedDuration;
 
 use crate::convert::Error;
+use crate::units;
 
 const MAX_DURATION: Duration = Duration::from_secs(24 * 3600);
 
@@ -117,6 +118,7 @@ impl<'a> Options<'a> {
     }
 
     pub(super) fn size(&self, name: &str) -> Result<Option<u64>, Error> {
+        let size = |text: &str| units::parse_bytes(text).ok().filter(|bytes| *bytes > 0);
         self.read(name, size, "a size of 1 byte or more, such as 512k, 10m or 1g")
     }
 
@@ -125,16 +127,6 @@ impl<'a> Options<'a> {
         let found = self.read(name, duration, "a duration of at most 24h, such as 500ms or 10s")?;
         Ok(found.filter(|duration| !duration.is_zero()))
     }
-}
-
-/// The units are powers of 1024.
-fn size(text: &str) -> Option<u64> {
-    let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let unit = text[number.len()..].to_ascii_lowercase();
-    let is_unit = |prefix: &&str| matches!(unit.strip_prefix(*prefix), Some("" | "b" | "i" | "ib"));
-    let exponent = ["", "k", "m", "g", "t", "p"].iter().position(is_unit)?;
-    let bytes = number.trim_end().parse::<f64>().ok()? * (1_u64 << (10 * exponent)) as f64;
-    (1.0..9.2e18).contains(&bytes).then_some(bytes as u64)
 }
 
 fn duration(text: &str) -> Option<Duration> {

@@ -10,7 +10,7 @@ use proto::wire::rebalance_service_response::Move;
 
 use crate::client::{Answer as _, Client};
 use crate::progress::{WaitOptions, service_of};
-use crate::resolve;
+use crate::{format, resolve};
 
 #[derive(Debug, Args)]
 pub struct Rebalance {
@@ -54,16 +54,11 @@ fn table(service: &str, moves: &[Move], hostnames: &BTreeMap<&str, &str>) -> Str
         return format!("service {service} is balanced: no task has to move");
     }
     let node = |id: &str| hostnames.get(id).copied().unwrap_or(id).to_owned();
-    let mut table = comfy_table::Table::new();
-    table.load_preset(comfy_table::presets::NOTHING).set_header(["ID", "NAME", "FROM", "TO"]);
-    for Move { task_id, slot, from_node_id, to_node_id } in moves {
+    let rows = moves.iter().map(|Move { task_id, slot, from_node_id, to_node_id }| {
         let id = task_id.chars().take(12).collect();
-        table.add_row([id, format!("{service}.{slot}"), node(from_node_id), node(to_node_id)]);
-    }
-    for column in table.column_iter_mut() {
-        column.set_padding((0, 3));
-    }
-    table.trim_fmt()
+        vec![id, format!("{service}.{slot}"), node(from_node_id), node(to_node_id)]
+    });
+    format::aligned_table(["ID", "NAME", "FROM", "TO"].map(String::from), rows).trim_fmt()
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use proto::wire::mount::{Type, VolumeOptions};
+use proto::wire::mount::VolumeOptions;
 use serde_json::{Value, json};
 
 use super::extend;
@@ -65,14 +65,11 @@ fn absolute(source: &str) -> Result<String> {
     Ok(path.display().to_string())
 }
 
-/// Parses the value of `--mount`, which has more keys for volumes than that of a service.
+/// Parses the value of `--mount`, which has fewer keys for bind mounts than that of a service.
 fn mount(text: &str) -> Result<Value, String> {
     let mut volume = VolumeOptions::default();
-    let mount = settings::mount_with(text, |key, value| read_volume_option(&mut volume, key, value))?;
+    let mount = settings::mount_with(text, |key, value| settings::volume_option(&mut volume, key, value))?;
     let volume = (volume != VolumeOptions::default()).then_some(volume);
-    if volume.is_some() && mount.r#type() != Type::Volume {
-        return Err("the keys that begin with volume- are only for type=volume".into());
-    }
     let volume = volume.map(|volume| {
         let driver = volume.driver_config.map(|driver| json!({ "Name": driver.name, "Options": driver.options }));
         json!({ "NoCopy": volume.nocopy, "Labels": volume.labels, "Subpath": volume.subpath, "DriverConfig": driver })
@@ -97,17 +94,4 @@ fn mount(text: &str) -> Result<Value, String> {
 /// Turns a name of the protocol, such as `PROPAGATION_RSLAVE`, into the word of the API.
 fn word(name: &str) -> String {
     name.rsplit('_').next().unwrap_or(name).to_lowercase()
-}
-
-/// Returns whether `key` is an option of volumes.
-fn read_volume_option(volume: &mut VolumeOptions, key: &str, value: &str) -> Result<bool, String> {
-    match key {
-        "volume-nocopy" => volume.nocopy = settings::boolean(key, value)?,
-        "volume-subpath" => volume.subpath = value.into(),
-        "volume-label" => volume.labels.extend([units::pair(value)?]),
-        "volume-driver" => volume.driver_config.get_or_insert_default().name = value.into(),
-        "volume-opt" => volume.driver_config.get_or_insert_default().options.extend([units::pair(value)?]),
-        _ => return Ok(false),
-    }
-    Ok(true)
 }
