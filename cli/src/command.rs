@@ -21,6 +21,8 @@ use anyhow::Result;
 use clap::Subcommand;
 use proto::model::DataKind;
 
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) use self::container::Transfer;
 use crate::client::Client;
 use crate::engine_api::EngineApi;
 

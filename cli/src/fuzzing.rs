@@ -1,11 +1,12 @@
 //! The properties of the parsers for options and files. See `docs/fuzzing.md`.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use fuzz_target::{Target, texts};
 use serde_json::json;
 
-use crate::{csv, publish, registry_auth, settings, text_file, units};
+use crate::command::Transfer;
+use crate::{csv, publish, registry_auth, settings, text_file, time, units};
 use go_template::Template;
 
 pub const TARGETS: &[Target] = &[
@@ -14,13 +15,15 @@ pub const TARGETS: &[Target] = &[
     Target { name: "csv", seeds: || texts(&["a=1,b,", &quoted(&["a,\"b\"", ""])]), check: csv_fields },
     Target { name: "mounts", seeds: || texts(MOUNTS), check: mount },
     Target { name: "secret-flags", seeds: || texts(SECRETS), check: secret },
-    Target { name: "devices", seeds: || texts(DEVICES), check: devices },
+    Target { name: "device-flags", seeds: || texts(DEVICES), check: devices },
     Target { name: "networks", seeds: || texts(NETWORKS), check: network },
     Target { name: "ports", seeds: || texts(PORTS), check: ports },
     Target { name: "hosts", seeds: || texts(HOSTS), check: host },
     Target { name: "command-lines", seeds: || texts(&[r#"sh -c "echo \"a\"" 'b c' ''"#]), check: words },
     Target { name: "env-files", seeds: || encodings("# note\r\nA=1\r\n\r\n B=\"é\" =\n"), check: env_file },
     Target { name: "formats", seeds: || texts(FORMATS), check: format },
+    Target { name: "times", seeds: || texts(TIMES), check: point_in_time },
+    Target { name: "copy-arguments", seeds: || texts(&["web.1:/a:b\n./c:d", "-\ndb:/"]), check: transfer },
     registry_auth::fuzzing::CONFIG_JSON,
 ];
 
@@ -37,6 +40,7 @@ const NETWORKS: &[&str] = &["name=front,alias=web,ip=192.0.2.7,ip6=2001:db8::7,d
 const PORTS: &[&str] =
     &["80", "[::1]:8000-8002:80-82/udp", "published=53,target=53,mode=host,host-ip=192.0.2.0/24,allow=::1"];
 const HOSTS: &[&str] = &["db:192.0.2.2", "db=[2001:db8::1]", "node:host-gateway"];
+const TIMES: &[&str] = &["2026-01-31 12:00:00", "2026-01-31T12:00:00.5+01:00", "1769860800.25", "1h10m"];
 const FORMATS: &[&str] = &[
     r#"{{.Name | upper}}\t{{printf "%-5s %03d %.1f" .Name .Count 0.5}} {{- /* note */ -}} {{json .}}"#,
     "{{range $i, $e := .Env}}{{if gt $i 0}}{{break}}{{else if not $e}}-{{else}}{{len .}}{{end}}{{end}}",
@@ -64,6 +68,26 @@ fn size(input: &[u8]) -> Option<()> {
     assert!(i64::try_from(bytes).is_ok());
     assert_eq!(units::bytes(&text.to_ascii_uppercase()), Ok(bytes));
     assert_eq!(units::bytes(&bytes.to_string()), Ok(bytes));
+    Some(())
+}
+
+/// A time is the same as seconds since 1970.
+fn point_in_time(input: &[u8]) -> Option<()> {
+    let read = time::parse(str::from_utf8(input).ok()?).ok()?;
+    let since = read.duration_since(SystemTime::UNIX_EPOCH).expect("no time is before 1970");
+    assert_eq!(time::parse(&format!("{}.{:09}", since.as_secs(), since.subsec_nanos())), Ok(read));
+    Some(())
+}
+
+/// The two arguments of `cp`, one on each line, lose no character, and name the same places when they are swapped.
+fn transfer(input: &[u8]) -> Option<()> {
+    let (source, destination) = str::from_utf8(input).ok()?.split_once('\n')?;
+    let there = Transfer::parse("task", source, destination).ok()?;
+    let remote = format!("{}:{}", there.container, there.remote);
+    assert!([(&*remote, there.local), (there.local, &*remote)].contains(&(source, destination)));
+    let back = Transfer::parse("task", destination, source).expect("both directions have the same rules");
+    assert_ne!(back.direction, there.direction);
+    assert_eq!(Transfer { direction: there.direction, ..back }, there);
     Some(())
 }
 

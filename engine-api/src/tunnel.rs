@@ -8,6 +8,9 @@ pub mod remote;
 pub mod restricted;
 mod task_name;
 
+#[cfg(any(test, feature = "fuzzing"))]
+pub use task_name::TASK_NAMES;
+
 /// The request is `/containers/{id}/{action}`.
 pub fn is_container_action(method: &str, action: &str) -> bool {
     matches!(

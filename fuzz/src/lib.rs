@@ -2,6 +2,7 @@
 //!
 //! The variable `SWARMD_FUZZ_TARGET` chooses the target. Without it the program lists their names.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::LazyLock;
 use std::{env, fs, process};
@@ -32,6 +33,8 @@ const TARGETS: &[&[Target]] = &[
 
 static CHOSEN: LazyLock<&Target> = LazyLock::new(|| {
     let mut targets = TARGETS.iter().copied().flatten();
+    let names = BTreeSet::from_iter(targets.clone().map(|target| target.name));
+    assert_eq!(names.len(), targets.clone().count(), "two targets have the same name");
     let Ok(name) = env::var("SWARMD_FUZZ_TARGET") else {
         targets.for_each(|target| println!("{}", target.name));
         process::exit(0);

@@ -16,6 +16,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "binds", seeds: || texts(&["/a", "db:/b:ro,nocopy", "/a//b/:/c:rslave,Z"]), check: bind },
     crate::images::import::CHANGES,
     crate::processes::websocket::FRAMES,
+    crate::tunnel::TASK_NAMES,
 ];
 
 const CONTAINER: &str = r#"{

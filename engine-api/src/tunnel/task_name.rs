@@ -71,6 +71,27 @@ fn has_id_digits(text: &str) -> bool {
     text.bytes().all(|digit| digit.is_ascii_digit() || digit.is_ascii_lowercase())
 }
 
+/// A name is taken whole, and the id in a full name is the name of a task by itself.
+#[cfg(any(test, feature = "fuzzing"))]
+pub const TASK_NAMES: fuzz_target::Target = fuzz_target::Target {
+    name: "task-names",
+    seeds: || {
+        let id = proto::model::id::encode(7);
+        fuzz_target::texts(&["web.1", "0a1b", &format!("web.{id}.{id}"), &id])
+    },
+    check: |input| {
+        let text = str::from_utf8(input).ok()?;
+        match TaskName::parse(text)? {
+            TaskName::Id(name) | TaskName::IdPrefix(name) | TaskName::Slot(name) => assert_eq!(name, text),
+            TaskName::Full { name, id } => {
+                assert!(name == text && name.ends_with(id));
+                assert_eq!(TaskName::parse(id), Some(TaskName::Id(id)));
+            }
+        }
+        Some(())
+    },
+};
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
