@@ -162,8 +162,8 @@ impl Logs {
     /// Requests what was not printed yet, instead of what the user wanted at the start.
     fn continue_after_interruption(&self, output: &mut Output, begun: SystemTime) {
         let reached = output.position.interrupt(Instant::now());
-        let nothing_yet = (self.tail == 0).then_some(begun);
-        if let Some(reached) = reached.or(nothing_yet) {
+        let earliest = (self.tail == 0).then_some(begun);
+        if let Some(reached) = reached.max(earliest) {
             output.options.tail = 0;
             output.options.since = Some(self.since.map_or(reached, |since| since.max(reached)).into());
         }

@@ -29,6 +29,9 @@ pub struct Position {
     /// The lines that a source sends again after an interruption: those before this time, and this number of lines
     /// with exactly this time.
     repeated: BTreeMap<Source, (SystemTime, usize)>,
+    /// The time of the first line of each task. Earlier ones were left out by `--tail`.
+    first: BTreeMap<String, SystemTime>,
+    was_interrupted: bool,
 }
 
 /// The last lines of a source.
@@ -57,6 +60,12 @@ impl Position {
             }
             self.repeated.remove(&source);
         }
+        if !self.last.contains_key(&source) {
+            let first = *self.first.entry(source.0.clone()).or_insert(time);
+            if self.was_interrupted && time < first {
+                return false;
+            }
+        }
         let before = self.last.get(&source).filter(|last| last.time == time).map_or(0, |last| last.count);
         self.last.insert(source, Last { time, count: before + 1, received: now, reached: None });
         true
@@ -69,6 +78,7 @@ impl Position {
     pub fn interrupt(&mut self, now: Instant) -> Option<SystemTime> {
         let end = |(source, last): (&Source, &Last)| (source.clone(), (last.time, last.count));
         self.repeated = self.last.iter().map(end).collect();
+        self.was_interrupted = true;
         let reached = self.last.values_mut().map(|last| {
             let since_last = now.duration_since(last.received);
             *last.reached.get_or_insert(last.time.checked_add(since_last).unwrap_or(last.time))
@@ -91,6 +101,15 @@ mod tests {
             data: text.into(),
             ..LogMessage::default()
         }
+    }
+
+    #[test]
+    fn the_other_stream_of_a_task_does_not_repeat_what_the_tail_left_out() {
+        let (mut position, now) = (Position::default(), Instant::now());
+        assert!(position.advance(&line("a", 1000, "output"), now));
+        position.interrupt(now);
+        let error = |seconds| LogMessage { stream: 2, ..line("a", seconds, "error") };
+        assert_eq!([999, 1001].map(|seconds| position.advance(&error(seconds), now)), [false, true]);
     }
 
     #[test]
