@@ -51,7 +51,9 @@ struct Ready<S> {
 
 /// The state of a source behind its lines that are here.
 enum Next<S> {
-    Reading { deadline: Duration },
+    Reading {
+        deadline: Duration,
+    },
     /// One batch was read ahead, which bounds the memory.
     Paused(Vec<LogMessage>, S),
     Ended,

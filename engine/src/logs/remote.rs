@@ -7,6 +7,7 @@ mod connection;
 mod fluentd;
 mod gelf;
 mod journald;
+mod long_line;
 mod queue;
 mod sender;
 mod syslog;
@@ -25,6 +26,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{LogSource, Origin};
 use connection::Connection;
+use long_line::Part;
 use queue::Queue;
 use sender::Sender;
 
@@ -114,16 +116,6 @@ struct Message<'a> {
     /// It has no newline.
     text: &'a [u8],
     part: Option<Part>,
-}
-
-/// The place of a message within a long line.
-#[derive(Clone, Copy)]
-struct Part {
-    /// All parts of a line have the same id.
-    id: u128,
-    /// The first part has 1.
-    ordinal: u64,
-    is_last: bool,
 }
 
 impl Message<'_> {

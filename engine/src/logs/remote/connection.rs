@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
-use nix::sys::socket::{MsgFlags, recv};
+use nix::sys::socket::{MsgFlags, recv, setsockopt, sockopt};
 use proto::log_driver::{Address, Endpoint, Protocol, Remote};
 use rustls::ClientConnection;
 
@@ -20,6 +20,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// The wait for a TLS server to refuse the client's certificate, or to confirm the end.
 const TLS_ANSWER_TIMEOUT: Duration = Duration::from_millis(200);
+/// Firewalls forget a silent connection, and the lines that are then written to it are lost.
+const KEEPALIVE_SECONDS: u32 = 15;
 /// Limits the reads of data that the destination has sent unasked, before each message.
 const MAX_UNASKED_READS: usize = 16;
 
@@ -150,7 +152,11 @@ fn udp(address: SocketAddr) -> io::Result<UdpSocket> {
 }
 
 fn tcp(address: SocketAddr) -> io::Result<TcpStream> {
-    TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)
+    let socket = TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)?;
+    setsockopt(&socket, sockopt::KeepAlive, &true)?;
+    setsockopt(&socket, sockopt::TcpKeepIdle, &KEEPALIVE_SECONDS)?;
+    setsockopt(&socket, sockopt::TcpKeepInterval, &KEEPALIVE_SECONDS)?;
+    Ok(socket)
 }
 
 fn unixgram(path: &Path) -> io::Result<UnixDatagram> {

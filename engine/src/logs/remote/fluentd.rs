@@ -11,6 +11,9 @@ use serde::{Deserialize, Serialize};
 use super::{Connection, Format, Message, Settings};
 
 const ARRAY_OF_FOUR: u8 = 0x94;
+/// The markers before a length of 32 bits.
+const MAP: u8 = 0xdf;
+const STRING: u8 = 0xdb;
 /// The header of an `EventTime`: an extension of eight bytes with the type 0.
 const EVENT_TIME: [u8; 2] = [0xd7, 0];
 const MAX_ANSWER_BYTES: u64 = 256;
@@ -40,7 +43,6 @@ impl Fluentd {
     }
 
     fn encode(&self, message: &Message<'_>, chunk: Option<&str>) -> io::Result<Vec<u8>> {
-        let text = String::from_utf8_lossy(message.text);
         let part = message.part.map(|part| {
             [
                 ("partial_message", "true".to_owned()),
@@ -51,7 +53,8 @@ impl Fluentd {
         });
         let mut record =
             BTreeMap::from_iter(self.common.iter().map(|(name, value)| (name.as_str(), value.as_str())));
-        record.extend([("source", message.source.name()), ("log", &*text)]);
+        record.insert("source", message.source.name());
+        record.remove("log");
         record.extend(part.iter().flatten().map(|(name, value)| (*name, value.as_str())));
 
         let time = message.time.duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -65,7 +68,15 @@ impl Fluentd {
         } else {
             append(&mut bytes, &seconds)?;
         }
-        append(&mut bytes, &record)?;
+        // The line keeps its bytes, whatever their encoding, which `serde` does not allow for a string.
+        append_header(&mut bytes, MAP, record.len() + 1);
+        record
+            .iter()
+            .flat_map(|(name, value)| [*name, *value])
+            .try_for_each(|text| append(&mut bytes, &text))?;
+        append(&mut bytes, &"log")?;
+        append_header(&mut bytes, STRING, message.text.len());
+        bytes.extend(message.text);
         append(&mut bytes, &BTreeMap::from_iter(chunk.map(|chunk| ("chunk", chunk))))?;
         Ok(bytes)
     }
@@ -81,6 +92,11 @@ impl Format for Fluentd {
             _ => Err(io::Error::other("it has not acknowledged a line")),
         }
     }
+}
+
+fn append_header(bytes: &mut Vec<u8>, marker: u8, length: usize) {
+    bytes.push(marker);
+    bytes.extend(u32::try_from(length).expect("lines and labels are limited").to_be_bytes());
 }
 
 fn append(bytes: &mut Vec<u8>, value: &impl Serialize) -> io::Result<()> {

@@ -19,6 +19,8 @@ pub(super) struct Batch {
     pub source: LogSource,
     pub time: SystemTime,
     pub text: Vec<u8>,
+    /// The output of the same stream before it was dropped.
+    pub follows_gap: bool,
 }
 
 /// Lines that were dropped.
@@ -42,6 +44,8 @@ struct State {
     lines: u64,
     /// The dropped lines that are not reported yet.
     dropped: u64,
+    /// The latest output of standard output and of standard error was dropped.
+    has_gap: [bool; 2],
     /// The last failure since the sender had nothing to send or report.
     failure: Option<String>,
     is_closed: bool,
@@ -57,13 +61,15 @@ impl Queue {
     pub(super) fn push(&self, source: LogSource, time: SystemTime, text: &[u8]) {
         let count = lines::split(text).count() as u64;
         let mut state = self.state.lock();
-        if state.bytes >= self.max_bytes || state.lines >= self.max_lines {
+        let is_full = state.bytes >= self.max_bytes || state.lines >= self.max_lines;
+        let follows_gap = std::mem::replace(&mut state.has_gap[index(source)], is_full);
+        if is_full {
             state.dropped += count;
             return;
         }
         state.bytes += text.len() as u64 + BATCH_OVERHEAD;
         state.lines += count;
-        state.batches.push_back(Batch { source, time, text: text.to_vec() });
+        state.batches.push_back(Batch { source, time, text: text.to_vec(), follows_gap });
         // A sender that pauses after a failure need not wake for each further batch.
         if state.batches.len() == 1 {
             self.changed.notify_all();
@@ -129,6 +135,11 @@ impl Queue {
         state.dropped += std::mem::take(&mut state.lines);
         state.take_loss()
     }
+}
+
+/// The place of a stream in arrays that have an item for each.
+pub(super) fn index(source: LogSource) -> usize {
+    usize::from(source == LogSource::Stderr)
 }
 
 impl State {

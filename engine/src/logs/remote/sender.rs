@@ -6,16 +6,19 @@ use std::time::{Duration, Instant, SystemTime};
 
 use backon::{BackoffBuilder, ExponentialBuilder};
 use nix::errno::Errno;
-use proto::log_driver::Remote;
+use proto::log_driver::{Address, Remote};
 
 use super::connection::Connection;
-use super::queue::{Batch, Queue};
-use super::{Format, Message, Part, Report};
+use super::long_line::LongLine;
+use super::queue::{Batch, Queue, index};
+use super::{Format, Message, Report};
 use crate::logs::LogSource;
-use crate::logs::lines::{self, LINE_BYTES};
+use crate::logs::lines;
 
 const MIN_PAUSE: Duration = Duration::from_millis(10);
 const MAX_PAUSE: Duration = Duration::from_secs(10);
+/// The refusal of a datagram comes within this time.
+const UDP_REFUSAL_TIME: Duration = Duration::from_secs(1);
 /// An outage is reported when it has lasted this long, and losses at most once in this time.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -25,8 +28,8 @@ pub(super) struct Sender {
     queue: Arc<Queue>,
     report: Report,
     connection: Option<Connection>,
-    /// The previous part of the long line that is being sent, for each stream.
-    parts: [Option<Part>; 2],
+    /// The long line that is being sent, for each stream.
+    long_lines: [LongLine; 2],
     outage: Option<Outage>,
     last_loss_report: Option<Instant>,
 }
@@ -47,7 +50,7 @@ impl Sender {
             queue,
             report,
             connection: None,
-            parts: [None; 2],
+            long_lines: Default::default(),
             outage: None,
             last_loss_report: None,
         }
@@ -70,24 +73,16 @@ impl Sender {
     }
 
     fn send_batch(&mut self, batch: &Batch) -> Result<(), GivenUp> {
+        let Batch { source, time, .. } = *batch;
+        if batch.follows_gap {
+            self.long_lines[index(source)] = LongLine::default();
+        }
         for line in lines::split(&batch.text) {
-            let text = line.strip_suffix(b"\n").unwrap_or(line);
-            let part = self.part(batch.source, text.len() < LINE_BYTES);
-            let is_sent = self.deliver(&Message { time: batch.time, source: batch.source, text, part })?;
+            let (text, part) = self.long_lines[index(source)].next(line.strip_suffix(b"\n").unwrap_or(line));
+            let is_sent = self.deliver(&Message { time, source, text: &text, part })?;
             self.queue.settle(is_sent);
         }
         Ok(())
-    }
-
-    fn part(&mut self, source: LogSource, is_last: bool) -> Option<Part> {
-        let previous = &mut self.parts[usize::from(source == LogSource::Stderr)];
-        let part = match previous.take() {
-            Some(Part { id, ordinal, .. }) => Part { id, ordinal: ordinal + 1, is_last },
-            None if is_last => return None,
-            None => Part { id: rand::random(), ordinal: 1, is_last },
-        };
-        *previous = (!is_last).then_some(part);
-        Some(part)
     }
 
     /// Returns whether the message was sent.
@@ -112,8 +107,16 @@ impl Sender {
             self.queue.pause(pause);
             is_last_attempt = self.queue.is_closed();
         }
-        self.outage = None;
+        if self.is_reachable() {
+            self.outage = None;
+        }
         Ok(true)
+    }
+
+    /// Another machine refuses a datagram only after it was sent, so the first ones of a UDP socket show nothing.
+    fn is_reachable(&self) -> bool {
+        !matches!(self.remote.address, Address::Udp(_))
+            || self.connection.as_ref().is_some_and(|connection| connection.age() >= UDP_REFUSAL_TIME)
     }
 
     fn attempt(&mut self, message: &Message<'_>) -> io::Result<()> {

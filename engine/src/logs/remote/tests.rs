@@ -114,16 +114,20 @@ fn syslog_has_docker_s_formats() {
 #[test]
 fn syslog_over_tls_checks_the_server_and_counts_octets() {
     let directory = tempfile::tempdir().unwrap();
-    let identity = |name: &str| {
+    let identity = |name: &str, is_ca: &str| {
         let (certificate, key) = (directory.path().join(name), directory.path().join(format!("{name}.key")));
-        let arguments = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test \
-            -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=critical,CA:FALSE";
+        let arguments = format!(
+            "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test \
+            -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=critical,CA:{is_ca}"
+        );
         let mut openssl = Command::new("openssl");
         openssl.args(arguments.split_whitespace()).arg("-out").arg(&certificate).arg("-keyout").arg(&key);
         assert!(openssl.stderr(Stdio::null()).status().expect("openssl is installed").success());
         (certificate.display().to_string(), key.display().to_string())
     };
-    let ((server, server_key), (client, client_key)) = (identity("server"), identity("client"));
+    // A self-signed certificate is usually marked as a CA.
+    let ((server, server_key), (client, client_key)) =
+        (identity("server", "TRUE"), identity("client", "FALSE"));
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(&client).unwrap()).unwrap();
@@ -254,6 +258,29 @@ fn fluentd_gets_a_line_again_until_it_acknowledges_it() {
     accept(&listener).read_exact(&mut head).unwrap();
     let time = [1_767_323_045_u32.to_be_bytes(), 6_007_000_u32.to_be_bytes()].concat();
     assert_eq!(head[..], [&b"\x94\xa6my tag\xd7\0"[..], &time].concat());
+}
+
+#[test]
+fn fluentd_gets_the_bytes_of_a_line_in_any_encoding() {
+    let (listener, address) = tcp();
+    let (forwarder, _) = start(&format!("fluentd fluentd-address={address}"));
+    forwarder.push(Stdout, time(), b"caf\xe9\n");
+    let (mut stream, mut bytes) = (accept(&listener), Vec::new());
+    forwarder.finish();
+    stream.read_to_end(&mut bytes).unwrap();
+    assert!(bytes.ends_with(b"\xa3log\xdb\0\0\0\x04caf\xe9\x80"), "{bytes:x?}");
+}
+
+#[test]
+fn only_the_stream_that_has_lost_output_begins_a_new_line() {
+    let queue = Queue::new(1, u64::MAX);
+    [Stdout; 2].into_iter().for_each(|source| queue.push(source, time(), &[b'x'; LINE_BYTES]));
+    let follow_gaps = [Stderr, Stdout, Stdout].map(|source| {
+        let before = queue.pop().unwrap().follows_gap;
+        queue.push(source, time(), b"a\n");
+        before
+    });
+    assert_eq!((follow_gaps, queue.pop().unwrap().follows_gap), ([false, false, true], false));
 }
 
 #[test]

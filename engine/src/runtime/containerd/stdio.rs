@@ -225,8 +225,8 @@ impl Containerd {
         // Without files, the socket is the only way to attach.
         if record.attachable || files.is_none() {
             settings.push(("attach", text(&self.create_io_dir(id)?)));
-            settings.push(("terminal", record.tty.to_string()));
         }
+        settings.push(("terminal", record.tty.to_string()));
         if let Some(remote) = remote {
             remote::check(&remote).map_err(|error| invalid(error.to_string()))?;
             let saved = self.remote_settings(id, record, &tag.unwrap_or_default()).await?;
