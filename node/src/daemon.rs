@@ -50,9 +50,8 @@ pub async fn run(settings: Settings) -> Result<()> {
     let docker_api = DockerApi::listen(&settings).await?;
     let tunnel_api = TunnelApi::listen(&settings).await?;
     let port_status = listen_for_port_status(&settings).await?;
-    let Some(containerd) = terminated.run_until_cancelled(Box::pin(start_containerd(&settings))).await else {
-        return Ok(());
-    };
+    let starting = Box::pin(start_containerd(&settings, docker_api.as_ref()));
+    let Some(containerd) = terminated.run_until_cancelled(starting).await else { return Ok(()) };
     let containerd = Arc::new(containerd?);
     let netdriver = Arc::new(open_network(&settings).await?);
     let warnings = examine(&netdriver, &containerd).await?;
@@ -142,13 +141,15 @@ fn await_signal(terminated: CancellationToken) -> Result<impl Future<Output = ()
     })
 }
 
-async fn start_containerd(settings: &Settings) -> Result<Containerd> {
+async fn start_containerd(settings: &Settings, docker_api: Option<&DockerApi>) -> Result<Containerd> {
     let logger = std::env::current_exe().context("cannot find this program")?.with_file_name("swarm-logger");
     let config = containerd::Config {
         containerd: settings.containerd.clone(),
         runtime_binary: settings.oci_runtime.clone(),
         cgroup_parent: settings.cgroup_parent.clone(),
         insecure_registries: settings.insecure_registries.clone(),
+        socket: Some(settings.socket.clone()),
+        docker_socket: docker_api.map(|api| api.path().into()),
         ..containerd::Config::new(&settings.data_root, &settings.exec_root, logger)
     };
     if let Some(socket) = &settings.containerd {

@@ -59,6 +59,10 @@ impl DockerApi {
         Ok(Some(Self { listener, path, daemon: settings.socket.clone(), tcp }))
     }
 
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
     pub async fn serve(self, local: Local, stop: CancellationToken) {
         let Self { listener, path, daemon, tcp } = self;
         let (link, tcp) = (link(&daemon), tcp.map(|tcp| tcp.serve(path.clone(), stop.clone())));

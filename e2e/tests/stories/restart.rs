@@ -1,6 +1,8 @@
 //! Restarts of one `swarmd`, or of all, disturb nothing; after a reboot of all machines everything returns.
 
 use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::net::UnixStream;
 
 use e2e::{Host, Lab, Ping, PingReport, TaskRow, wait};
 
@@ -184,6 +186,27 @@ fn a_restart_of_all_daemons_disturbs_no_task() {
     assert_lossless(&ping.finish());
     assert_eq!(pids(&lab, &after), before);
     assert_eq!(lab.host(1).object_ids(), object_ids);
+}
+
+#[test]
+fn a_task_with_the_socket_of_the_daemon_reaches_its_next_process() {
+    let lab = Lab::swarm("a mounted socket", 1, 0);
+    let h1 = lab.host(1);
+    let mount = format!("type=bind,src={},dst=/api.sock,readonly", h1.docker_socket().display());
+    h1.ctl(&["service", "create", "--detach", "--name", "proxy", "--mount", &mount, &lab.web_image()]).ok();
+    let pid = lab.enter(&h1.wait_running("proxy", 1)[0]).pid;
+    let assert_reachable = || {
+        UnixStream::connect(format!("/proc/{pid}/root/api.sock")).unwrap();
+        let mounts = fs::read_to_string(format!("/proc/{pid}/mounts")).unwrap();
+        let at_target = Vec::from_iter(mounts.lines().filter(|line| line.contains(" /api.sock ")));
+        assert!(matches!(at_target[..], [only] if only.contains(" ro,")), "{mounts}");
+    };
+    assert!(h1.terminate().success());
+    h1.start();
+    assert_reachable();
+    h1.kill();
+    h1.start();
+    assert_reachable();
 }
 
 #[test]

@@ -4,6 +4,7 @@
 //! a container, a snapshot and a task in containerd, all with the same id.
 
 mod control;
+mod daemon_paths;
 mod end;
 mod exec;
 mod inspection;
@@ -84,6 +85,9 @@ pub struct Config {
     pub plugin_dirs: Vec<PathBuf>,
     /// The directories with the files of the Container Device Interface. A later one takes precedence.
     pub cdi_dirs: Vec<PathBuf>,
+    /// The sockets that this process serves for `swarmctl` and for Docker's clients. Containers may mount them.
+    pub socket: Option<PathBuf>,
+    pub docker_socket: Option<PathBuf>,
 }
 
 impl Config {
@@ -107,6 +111,8 @@ impl Config {
             insecure_registries: Vec::new(),
             plugin_dirs: plugins::directories_from_environment(),
             cdi_dirs: vec!["/etc/cdi".into(), "/var/run/cdi".into()],
+            socket: None,
+            docker_socket: None,
         }
     }
 
@@ -212,6 +218,7 @@ impl Containerd {
             collector: Mutex::new(collector),
         };
         opened.adopt_mounts().await?;
+        opened.renew_sockets().await?;
         Ok(opened)
     }
 

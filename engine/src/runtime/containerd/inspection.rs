@@ -130,6 +130,15 @@ pub(super) fn mount_sources(container: &Container) -> Vec<PathBuf> {
     saved_spec::<Spec>(container).mounts.into_iter().map(|mount| mount.source).collect()
 }
 
+pub(super) fn binds(container: &Container) -> Vec<Bind> {
+    saved_spec::<Spec>(container)
+        .mounts
+        .into_iter()
+        .filter(|mount| mount.r#type == "bind")
+        .map(bind)
+        .collect()
+}
+
 fn bind(mount: MountSpec) -> Bind {
     let has = |option: &str| mount.options.iter().any(|other| other == option);
     Bind { read_only: has("ro"), recursive: has("rbind"), source: mount.source, target: mount.destination }

@@ -117,6 +117,7 @@ impl Containerd {
         image: &ImageConfig,
         snapshot: &str,
     ) -> Result<Any, Error> {
+        let config = &*self.with_stand_ins(config);
         let directory = self.config.container_dir(&config.id);
         let accounts = self.rootfs.accounts(snapshot).await?;
         let wanted = if config.user.is_empty() { image.user.as_deref() } else { Some(&*config.user) };

@@ -5,6 +5,7 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 
 use containerd_client::types::Mount;
@@ -14,6 +15,8 @@ use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::stat::{Mode, umask};
 use nix::sys::statvfs::{FsFlags, statvfs};
 use nix::unistd::{chdir, chroot};
+use rustix::fs::CWD;
+use rustix::mount::{MoveMountFlags, OpenTreeFlags, move_mount, open_tree};
 
 use super::{RootFs, mount_all};
 use crate::runtime::Error;
@@ -81,14 +84,44 @@ impl RootFs {
     }
 }
 
-fn enter_running(pid: u32, container: &str, view: View) -> io::Result<()> {
+/// Replaces the socket that a running container has mounted by the one that is at its source now.
+pub(in crate::runtime) async fn mount_socket_again(
+    pid: u32,
+    container: String,
+    bind: Bind,
+) -> Result<(), Error> {
+    let Bind { source, target, read_only, .. } = bind;
+    let failed = Error::io("mount a socket on", target.clone());
+    let replace = move || {
+        let new = open_tree(CWD, &source, OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC)?;
+        join_mount_namespace(pid, &container)?;
+        // The container may have put something else there.
+        if !target.symlink_metadata()?.file_type().is_socket() {
+            return Err(Errno::ENOTSOCK.into());
+        }
+        umount2(&target, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW)?;
+        move_mount(new, "", CWD, &target, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH)?;
+        mount(NONE, &target, NONE, MsFlags::MS_PRIVATE, NONE)?;
+        if read_only {
+            mount(NONE, &target, NONE, MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY, NONE)?;
+        }
+        io::Result::Ok(())
+    };
+    super::on_new_thread(replace).await.map_err(failed)
+}
+
+fn join_mount_namespace(pid: u32, container: &str) -> io::Result<()> {
     let namespace = File::open(format!("/proc/{pid}/ns/mnt"))?;
     // The process id may belong to another process by now.
     if !fs::read_to_string(format!("/proc/{pid}/cgroup"))?.split(['/', '\n']).any(|part| part == container) {
         return Err(Errno::ESRCH.into());
     }
     unshare(CloneFlags::CLONE_FS)?;
-    setns(namespace, CloneFlags::CLONE_NEWNS)?;
+    Ok(setns(namespace, CloneFlags::CLONE_NEWNS)?)
+}
+
+fn enter_running(pid: u32, container: &str, view: View) -> io::Result<()> {
+    join_mount_namespace(pid, container)?;
     unshare(CloneFlags::CLONE_NEWNS)?;
     mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE)?;
     for path in KERNEL_MOUNTS {
