@@ -4,11 +4,11 @@ use std::io;
 use std::path::Path;
 use std::process::Stdio;
 
-use proto::model::capability;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 use tokio::sync::Mutex;
 
+use super::spec::effective_capabilities;
 use super::supervisor::find_program;
 use super::{ContainerConfig, Error};
 use crate::Owner;
@@ -64,8 +64,8 @@ impl AppArmor {
 
 /// The default profile forbids mounts, and no flag of a service switches it off.
 fn is_task_that_mounts(config: &ContainerConfig) -> bool {
-    let mut added = config.cap_add.iter().filter_map(|name| capability(name));
-    Owner::SwarmTask.has(&config.id) && added.any(|name| matches!(name, "SYS_ADMIN" | "ALL"))
+    let capabilities = effective_capabilities(&config.cap_add, &config.cap_drop);
+    Owner::SwarmTask.has(&config.id) && capabilities.is_ok_and(|names| names.contains("CAP_SYS_ADMIN"))
 }
 
 /// False if the list cannot be read. The OCI runtime then reports a profile that is missing.
@@ -103,6 +103,14 @@ mod tests {
         let loaded = "swarmd-default (enforce)\n/usr/bin/a (b) (complain)\n";
         assert!(lists(loaded, DEFAULT) && lists(loaded, "/usr/bin/a (b)") && !lists(loaded, "swarmd"));
         assert!(PROFILE.contains(&format!("profile {DEFAULT} ")));
+    }
+
+    #[test]
+    fn a_task_that_has_given_up_mounting_keeps_the_profile() {
+        let id = proto::model::id::encode(1);
+        let all = ContainerConfig { id, cap_add: vec!["ALL".into()], ..ContainerConfig::default() };
+        assert!(is_task_that_mounts(&all));
+        assert!(!is_task_that_mounts(&ContainerConfig { cap_drop: vec!["sys_admin".into()], ..all }));
     }
 
     #[tokio::test]

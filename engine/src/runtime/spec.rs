@@ -18,6 +18,7 @@ use std::sync::LazyLock;
 
 use serde_json::{Map, Value, json};
 
+pub(super) use capabilities::effective as effective_capabilities;
 pub(super) use cdi::Edits as CdiEdits;
 pub(super) use cdi::files::resolve as resolve_cdi;
 pub(super) use mounts::BindMount;

@@ -88,6 +88,7 @@ pub fn config(assigned: &AssignedTask, node: &NodeInfo, netns: Netns) -> Result<
     };
     network::apply(&mut config, assigned, node, netns)?;
     privileges::apply(&mut config, spec)?;
+    privileges::narrow_to_reserved_gpus(&mut config, &task.generic_resources);
     Ok(config)
 }
 
@@ -242,6 +243,10 @@ mod tests {
         let config = of_task(&assigned).unwrap();
         assert_eq!(config.env, ["DOCKER_RESOURCE_GPU=a,b", "DOCKER_RESOURCE_SSD=3"]);
         assert!(config.open_stdin && config.attachable && config.log_driver == "local");
+        assert_eq!(config.cdi_devices, [""; 0]);
+        std::sync::Arc::make_mut(&mut assigned.task.spec).container.devices =
+            vec!["nvidia.com/gpu=all".into()];
+        assert_eq!(of_task(&assigned).unwrap().cdi_devices, ["nvidia.com/gpu=a", "nvidia.com/gpu=b"]);
         assigned.task.log_driver = Some(Driver { name: "nope".into(), options: BTreeMap::new() });
         assert!(of_task(&assigned).unwrap_err().to_string().starts_with("log_driver.name"));
     }

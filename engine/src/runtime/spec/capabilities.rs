@@ -41,7 +41,7 @@ pub(super) fn available() -> BTreeSet<String> {
 }
 
 /// Returns full names (`CAP_…`). As in Docker, `ALL` in one list makes the other one a list of exceptions.
-pub(super) fn effective(add: &[String], drop: &[String]) -> Result<BTreeSet<String>, Error> {
+pub(in crate::runtime) fn effective(add: &[String], drop: &[String]) -> Result<BTreeSet<String>, Error> {
     let (add, drop) = (names("added capability", add)?, names("dropped capability", drop)?);
     let all = |set: &BTreeSet<&str>| set.contains("ALL");
     let names: BTreeSet<&str> = match (all(&add), all(&drop)) {

@@ -3,7 +3,7 @@
 pub(super) mod files;
 
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use nix::sys::stat::{major, minor};
 use serde::Deserialize;
@@ -23,6 +23,7 @@ pub(in crate::runtime) struct Edits {
     device_nodes: Vec<DeviceNode>,
     mounts: Vec<Mount>,
     hooks: Vec<Hook>,
+    #[serde(alias = "additionalGIDs")]
     additional_gids: Vec<u32>,
 }
 
@@ -79,6 +80,11 @@ impl Edits {
             let mount =
                 json!({"destination": container_path, "type": kind, "source": host_path, "options": options});
             replace(&mut spec["mounts"], mount, |other| other["destination"] == *container_path);
+        }
+        // A directory would hide what was mounted below it before.
+        if let Some(mounts) = spec["mounts"].as_array_mut().filter(|_| !self.mounts.is_empty()) {
+            let depth = |mount: &Value| mount["destination"].as_str().map(|path| Path::new(path).components().count());
+            mounts.sort_by_key(depth);
         }
         for Hook { hook_name, path, args, env, timeout } in &self.hooks {
             if !HOOKS.contains(&hook_name.as_str()) {
@@ -166,6 +172,16 @@ mod tests {
         for list in [&spec["mounts"], &spec["hooks"]["createContainer"], &spec["linux"]["devices"]] {
             assert_eq!(list.as_array().unwrap().len(), 1, "{list}");
         }
+    }
+
+    #[test]
+    fn a_directory_hides_no_mount_of_the_task() {
+        let file = r#"{"kind": "a/b", "devices": [{"name": "c", "containerEdits":
+            {"additionalGIDs": [1], "mounts": [{"hostPath": "/", "containerPath": "/opt"}]}}]}"#;
+        let edits = select(&[parse(&format!("\u{feff}{file}"), true).unwrap()], &["a/b=c".into()]).unwrap();
+        let mut spec = json!({"mounts": [{"destination": "/opt/app.conf"}]});
+        edits[0].apply(&mut spec).unwrap();
+        assert_eq!([0, 1].map(|at| &spec["mounts"][at]["destination"]), ["/opt", "/opt/app.conf"]);
     }
 
     #[test]

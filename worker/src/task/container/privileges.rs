@@ -1,6 +1,7 @@
 //! Converts the settings that widen or narrow what a container may do: privileges, profiles and devices.
 
 use engine::runtime::{ContainerConfig, Device};
+use proto::model::GenericResource;
 use proto::wire;
 use wire::privileges::SeccompOpts;
 use wire::privileges::app_armor_opts::AppArmorMode;
@@ -30,6 +31,19 @@ pub(super) fn apply(config: &mut ContainerConfig, spec: &wire::ContainerSpec) ->
         Err(_) => return Err(Error::invalid("privileges.apparmor.mode", apparmor, "default or disabled")),
     }
     privileges.seccomp.as_ref().map_or(Ok(()), |options| seccomp(config, options))
+}
+
+/// For a task that has reserved GPUs by name, "all" of a vendor means these.
+pub(super) fn narrow_to_reserved_gpus(config: &mut ContainerConfig, resources: &[GenericResource]) {
+    let reserved = Vec::from_iter(resources.iter().filter_map(|resource| match resource {
+        GenericResource::Named { name, .. } if resource.kind().eq_ignore_ascii_case("gpu") => Some(name),
+        _ => None,
+    }));
+    let narrow = |device: String| match device.strip_suffix("/gpu=all") {
+        Some(vendor) if !reserved.is_empty() => reserved.iter().map(|name| format!("{vendor}/gpu={name}")).collect(),
+        _ => vec![device],
+    };
+    config.cdi_devices = std::mem::take(&mut config.cdi_devices).into_iter().flat_map(narrow).collect();
 }
 
 fn seccomp(config: &mut ContainerConfig, options: &SeccompOpts) -> Result<(), Error> {

@@ -61,6 +61,7 @@ fn read(path: &Path) -> Result<SpecFile, String> {
 }
 
 pub(super) fn parse(text: &str, is_json: bool) -> Result<SpecFile, String> {
+    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let parsed = match is_json {
         true => serde_json::from_str(text).map_err(|error| error.to_string()),
         false => serde_saphyr::from_str(text).map_err(|error| error.to_string()),
