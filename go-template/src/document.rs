@@ -77,6 +77,8 @@ mod tests {
         for (template, expected) in [
             (r"a\tb\n{{.Task.Slot}}", r"a\tb\n2"),
             (r#"{{"a\tb\n\\n\x41\u00e9\""}}{{`\n`}}"#, "a\tb\n\\nAé\"\\n"),
+            (r#"{{"\033[0m\a"}} {{0644}} {{0x1f}} {{0.5}}"#, "\x1b[0m\x07 420 31 0.5"),
+            (r#"{{printf "%02s %x" .Task.Slot "é"}}"#, "02 c3a9"),
             (r#"{{secret "db"}} {{"db" | secret | urlquery}}"#, "hunter2 &/ hunter2+%26%2F"),
         ] {
             assert_eq!(render(template).unwrap(), expected, "{template}");
@@ -112,6 +114,14 @@ mod tests {
         let long = "{{$x := \"12345678\"}}".to_owned() + &"{{$x = print $x $x}}".repeat(17);
         assert!(render(long.clone() + &"{{$x}}".repeat(5)).unwrap_err().contains("the output has more than"));
         assert!(render(long + &"{{$y := $x}}".repeat(1000)).unwrap_err().contains("works on more than"));
+    }
+
+    #[test]
+    fn copies_of_an_object_count_as_work() {
+        let object = json!({ "Service": { "Labels": { "a": "x".repeat(1 << 20) } } });
+        let template = r#"{{$s := index . "Service"}}"#.to_owned() + &"{{$t := $s}}".repeat(200);
+        let error = render_document(template.as_bytes(), &object, &[]).unwrap_err();
+        assert!(error.to_string().contains("works on more than"));
     }
 
     const PARTS: [&str; 20] = [

@@ -175,9 +175,9 @@ impl<'a> Evaluation<'a> {
         }
         values.extend(piped);
         let values: Vec<&Json> = values.iter().map(|value| &**value).collect();
-        let result = self.call(name, &values)?;
+        let result = Cow::Owned(self.call(name, &values)?);
         self.count_work(&result)?;
-        Ok(Cow::Owned(result))
+        Ok(result)
     }
 
     fn call(&self, name: &str, arguments: &[&Json]) -> Result<Json> {
@@ -261,21 +261,24 @@ impl<'a> Evaluation<'a> {
         Ok(())
     }
 
-    fn count_work(&mut self, value: &Json) -> Result<()> {
+    fn count_work(&mut self, value: &Value<'_>) -> Result<()> {
         let Some(limit) = self.settings.limits.work_bytes else { return Ok(()) };
         // The search for a variable passes all later ones.
-        self.work_bytes += size_bytes(value) + self.variables.len();
+        self.work_bytes += size_bytes(value, matches!(value, Cow::Owned(_))) + self.variables.len();
         ensure!(self.work_bytes <= limit, plain(format!("the template works on more than {limit} bytes")));
         Ok(())
     }
 }
 
-/// The fields of objects do not count, since no template can make or enlarge an object.
-fn size_bytes(value: &Json) -> usize {
+/// The fields of an object count only in a copy, since no template can make or enlarge an object.
+fn size_bytes(value: &Json, is_copy: bool) -> usize {
     size_of::<Json>()
         + match value {
             Json::String(text) => text.len(),
-            Json::Array(items) => items.iter().map(size_bytes).sum(),
+            Json::Array(items) => items.iter().map(|item| size_bytes(item, is_copy)).sum(),
+            Json::Object(fields) if is_copy => {
+                fields.iter().map(|(name, field)| name.len() + size_bytes(field, is_copy)).sum()
+            }
             _ => 0,
         }
 }

@@ -277,7 +277,7 @@ impl<'t> Parser<'t> {
     fn number(&mut self) -> Result<Value> {
         let is_end = |c: char| !c.is_ascii_alphanumeric() && !"+-._".contains(c);
         let text = &self.rest[..self.rest.find(is_end).unwrap_or(self.rest.len())];
-        let number = text.parse::<i64>().map(Value::from).or_else(|_| text.parse::<f64>().map(Value::from));
+        let number = integer(text).map(Value::from).or_else(|_| text.parse::<f64>().map(Value::from));
         self.skip(text);
         number.with_context(|| format!("{text} is not a number"))
     }
@@ -318,20 +318,37 @@ impl<'t> Parser<'t> {
     }
 }
 
+/// As in Go, `0x` begins a hexadecimal number, and another zero an octal one.
+fn integer(text: &str) -> Result<i64, std::num::ParseIntError> {
+    match (text.strip_prefix("0x"), text.starts_with('0')) {
+        (Some(digits), _) => i64::from_str_radix(digits, 16),
+        (None, is_octal) => i64::from_str_radix(text, if is_octal { 8 } else { 10 }),
+    }
+}
+
 /// Reads what follows a backslash in a string. A character that has no meaning there stands for itself.
 fn escaped(chars: &mut Chars<'_>) -> Result<char> {
-    let digits = match chars.next().context("a string is not closed")? {
+    let rest = chars.clone();
+    let (digits, radix) = match chars.next().context("a string is not closed")? {
+        'a' => return Ok('\x07'),
+        'b' => return Ok('\x08'),
+        'f' => return Ok('\x0c'),
         'n' => return Ok('\n'),
         'r' => return Ok('\r'),
         't' => return Ok('\t'),
-        'x' => 2,
-        'u' => 4,
-        'U' => 8,
+        'v' => return Ok('\x0b'),
+        '0'..='7' => {
+            *chars = rest;
+            (3, 8)
+        }
+        'x' => (2, 16),
+        'u' => (4, 16),
+        'U' => (8, 16),
         other => return Ok(other),
     };
-    let code = (0..digits).try_fold(0, |code, _| Some(code << 4 | chars.next()?.to_digit(16)?));
-    // In Go, `\x` stands for a byte, which is a character only in ASCII.
-    let character = code.and_then(char::from_u32).filter(|c| digits > 2 || c.is_ascii());
+    let code = (0..digits).try_fold(0, |code, _| Some(code * radix + chars.next()?.to_digit(radix)?));
+    // In Go, the two short forms stand for a byte, which is a character only in ASCII.
+    let character = code.and_then(char::from_u32).filter(|c| digits > 3 || c.is_ascii());
     character.context("an escape in a string is no character")
 }
 

@@ -64,8 +64,8 @@ impl<'t> Placeholder<'t> {
             'q' => Some(Value::from(text(value)).to_string()),
             't' => value.as_bool().or(value.is_null().then_some(false)).map(|flag| flag.to_string()),
             'd' => Some(number.to_string()).filter(|_| number.is_i64() || number.is_u64()),
-            'x' => number.as_u64().map(|number| format!("{number:x}")),
-            'X' => number.as_u64().map(|number| format!("{number:X}")),
+            'x' => hexadecimal(number),
+            'X' => hexadecimal(number).map(|digits| digits.to_uppercase()),
             'f' => {
                 let digits = self.precision.unwrap_or(6);
                 number.as_f64().map(|number| format!("{number:.digits$}"))
@@ -73,7 +73,7 @@ impl<'t> Placeholder<'t> {
             verb => bail!("printf: %{verb} is not supported"),
         };
         let filled = filled.with_context(|| format!("printf: %{} does not fit {value}", self.verb))?;
-        Ok(self.pad(filled, matches!(self.verb, 'd' | 'x' | 'X' | 'f')))
+        Ok(self.pad(filled, matches!(self.verb, 'd' | 'x' | 'X' | 'f') && number.is_number()))
     }
 
     fn pad(&self, text: String, is_number: bool) -> String {
@@ -83,12 +83,20 @@ impl<'t> Placeholder<'t> {
         if self.flags.contains('-') {
             return text + &" ".repeat(missing);
         }
-        if is_number && self.flags.contains('0') {
-            let digits = text.trim_start_matches(['-', '+']);
+        if self.flags.contains('0') {
+            let digits = if is_number { text.trim_start_matches(['-', '+']) } else { &text };
             let sign = &text[..text.len() - digits.len()];
             return format!("{sign}{}{digits}", "0".repeat(missing));
         }
         " ".repeat(missing) + &text
+    }
+}
+
+/// A text stands for its bytes.
+fn hexadecimal(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) => Some(Vec::from_iter(text.bytes().map(|byte| format!("{byte:02x}"))).concat()),
+        _ => value.as_u64().map(|number| format!("{number:x}")),
     }
 }
 

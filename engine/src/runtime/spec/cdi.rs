@@ -83,7 +83,9 @@ impl Edits {
         }
         // A directory would hide what was mounted below it before.
         if let Some(mounts) = spec["mounts"].as_array_mut().filter(|_| !self.mounts.is_empty()) {
-            let depth = |mount: &Value| mount["destination"].as_str().map(|path| Path::new(path).components().count());
+            let depth = |mount: &Value| {
+                mount["destination"].as_str().map(|path| Path::new(path).components().count())
+            };
             mounts.sort_by_key(depth);
         }
         for Hook { hook_name, path, args, env, timeout } in &self.hooks {

@@ -40,7 +40,9 @@ pub(super) fn narrow_to_reserved_gpus(config: &mut ContainerConfig, resources: &
         _ => None,
     }));
     let narrow = |device: String| match device.strip_suffix("/gpu=all") {
-        Some(vendor) if !reserved.is_empty() => reserved.iter().map(|name| format!("{vendor}/gpu={name}")).collect(),
+        Some(vendor) if !reserved.is_empty() => {
+            reserved.iter().map(|name| format!("{vendor}/gpu={name}")).collect()
+        }
         _ => vec![device],
     };
     config.cdi_devices = std::mem::take(&mut config.cdi_devices).into_iter().flat_map(narrow).collect();
