@@ -8,6 +8,7 @@ use proto::wire::placement_preference::Preference;
 use proto::wire::port_config::{Protocol, PublishMode};
 use proto::wire::restart_policy::RestartCondition;
 use proto::wire::service_spec::Mode;
+use proto::wire::task_spec::Runtime;
 use proto::wire::update_config::{FailureAction, UpdateOrder};
 use proto::wire::{self, NetworkAttachmentConfig, PortConfig};
 
@@ -48,8 +49,15 @@ pub fn service_spec(json: &Object<'_>, current: &wire::ServiceSpec) -> Result<wi
     let ports = ports.map(|config| (identity(config), config)).collect();
     let endpoint = json.object("EndpointSpec")?;
     let mut settings = Settings::new(json)?;
+    let mut task = wire::TaskSpec { networks, ..task(&template, &mut settings)? };
+    let current_runtime = current.task.as_ref().and_then(|task| task.runtime.as_ref());
+    if let (Some(Runtime::Container(new)), Some(Runtime::Container(old))) =
+        (&mut task.runtime, current_runtime)
+    {
+        keep_pinned_versions(new, old);
+    }
     Ok(wire::ServiceSpec {
-        task: Some(wire::TaskSpec { networks, ..task(&template, &mut settings)? }),
+        task: Some(task),
         schedule: settings.schedule()?,
         rebalance_on_join: settings.rebalance_on_join()?,
         annotations: Some(wire::Annotations { name: json.get("Name")?, labels: settings.labels }),
@@ -89,6 +97,24 @@ fn replicated_job(json: &Object<'_>, current: Option<Mode>) -> Result<wire::Repl
     Ok(wire::ReplicatedJob { max_concurrent, total_completions })
 }
 
+/// `docker stack deploy` always names the present version of a secret or config.
+fn keep_pinned_versions(new: &mut wire::ContainerSpec, old: &wire::ContainerSpec) {
+    let pinned = old.secrets.iter().filter(|secret| secret.pinned);
+    let versions = BTreeMap::from_iter(pinned.map(|secret| (&secret.secret_name, &secret.secret_id)));
+    for secret in new.secrets.iter_mut().filter(|secret| secret.pinned) {
+        if let Some(id) = versions.get(&secret.secret_name) {
+            secret.secret_id.clone_from(id);
+        }
+    }
+    let pinned = old.configs.iter().filter(|config| config.pinned);
+    let versions = BTreeMap::from_iter(pinned.map(|config| (&config.config_name, &config.config_id)));
+    for config in new.configs.iter_mut().filter(|config| config.pinned) {
+        if let Some(id) = versions.get(&config.config_name) {
+            config.config_id.clone_from(id);
+        }
+    }
+}
+
 fn task(json: &Object<'_>, settings: &mut Settings<'_>) -> Result<wire::TaskSpec, Error> {
     json.refuse(&["PluginSpec", "NetworkAttachmentSpec"])?;
     json.choice("Runtime", &[("container", 0)])?;
@@ -99,7 +125,7 @@ fn task(json: &Object<'_>, settings: &mut Settings<'_>) -> Result<wire::TaskSpec
     let mut container = wire::ContainerSpec { pids_limit: limits.get("Pids")?, ..container };
     settings.apply_to(&mut container)?;
     Ok(wire::TaskSpec {
-        runtime: Some(wire::task_spec::Runtime::Container(container)),
+        runtime: Some(Runtime::Container(container)),
         resources: Some(wire::ResourceRequirements {
             limits: Some(resources(&limits)?),
             reservations: Some(resources(&needs.object("Reservations")?)?),

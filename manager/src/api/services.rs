@@ -194,7 +194,23 @@ fn with_spec(tx: &Transaction, current: &Service, spec: &ServiceSpec) -> Result<
         });
     }
     let job_status = job::updated(current, &spec, tx.now());
-    Ok(Service { job_status, ..current.with_spec(Arc::new(spec)) })
+    let mut next = Service { job_status, ..current.with_spec(Arc::new(spec)) };
+    // `docker stack deploy` writes new secrets and configs first, and then the service. A rollback must undo both.
+    let only_data_changed =
+        |proven: &&Arc<ServiceSpec>| references::differ_in_versions_only(proven, &current.spec);
+    if let Some(proven) = unproven_since(tx, current).filter(only_data_changed) {
+        next.previous_spec = Some(Arc::clone(proven));
+    }
+    Ok(next)
+}
+
+/// Returns the previous spec if the update from it has not succeeded yet.
+pub(super) fn unproven_since<'a>(tables: &Tables, service: &'a Service) -> Option<&'a Arc<ServiceSpec>> {
+    let is_unproven = match service.update_status.as_ref().map(|status| status.state) {
+        Some(state) => matches!(state, UpdateState::Updating | UpdateState::Paused),
+        None => !service.spec.mode.is_job() && orchestrator::is_updating(tables, service),
+    };
+    service.previous_spec.as_ref().filter(|_| is_unproven)
 }
 
 /// Checks the spec against the other objects, and gives it the ids of those that it names. `current` is the service before

@@ -71,16 +71,26 @@ pub fn secrets_that_change_together_go_back_together(lab: &Lab) {
 }
 
 pub fn a_stack_gets_the_new_content_of_its_files(lab: &Lab) {
-    for (content, lines) in [("old", &["old"][..]), ("new", &["new", "old"])] {
-        let deploy = format!(
+    let deploy = |content: &str| {
+        let script = format!(
             r#"echo {content} > token
-            echo "{{version: '3.8', secrets: {{token: {{file: token}}}}, services: {{app: {{image: $IMG, stop_grace_period: 0s,
-                command: [sh, -c, 'echo \$\$TOKEN; sleep 1d'], secrets: [{{source: token, target: 'env:TOKEN'}}]}}}}}}" > files.yml
+            APP="image: $IMG, stop_grace_period: 0s, command: [sh, -c, 'echo \$\$TOKEN {content}; sleep 1d'],
+                secrets: [{{source: token, target: 'env:TOKEN'}}]"
+            echo "{{version: '3.8', secrets: {{token: {{file: token}}}}, services: {{
+                app: {{$APP, deploy: {{update_config: {{monitor: 1h}}}}}},
+                pinned: {{$APP, deploy: {{labels: {{swarmd.pinned-secrets: files_token}}}}}}}}}}" > files.yml
             docker stack deploy -c files.yml files"#
         );
-        lab.shell(1, &deploy).ok();
-        wait_lines(lab, "files_app", lines);
-    }
+        lab.shell(1, &script).ok();
+    };
+    deploy("old");
+    wait_lines(lab, "files_app", &["old old"]);
+    wait_lines(lab, "files_pinned", &["old old"]);
+    deploy("new");
+    wait_lines(lab, "files_app", &["new new", "old old"]);
+    wait_lines(lab, "files_pinned", &["old new", "old old"]);
+    lab.shell(1, "swarmctl service update --detach --rollback files_app").ok();
+    wait_lines(lab, "files_app", &["new new", "old old", "old old"]);
     lab.shell(1, "docker stack rm files").ok();
 }
 

@@ -3,11 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::orchestrator;
-use proto::model::{DataId, DataObject, DataSpec, DataTarget, Service, ServiceId, ServiceSpec, UpdateState};
+use proto::model::{DataId, DataObject, DataSpec, DataTarget, Service, ServiceId, ServiceSpec};
 use raft_store::{Tables, Transaction};
 
-use crate::api::services::references;
+use crate::api::services::{references, unproven_since};
 use crate::error::{Error, enumerate};
 use crate::validate;
 
@@ -67,12 +66,8 @@ fn followers(tables: &Tables, current: &DataObject, new: &DataObject) -> Result<
         }
         let next = service.with_spec(Arc::new(spec));
         // While an update has not succeeded, a rollback must lead to the spec before it.
-        let is_unproven = match service.update_status.as_ref().map(|status| status.state) {
-            Some(state) => matches!(state, UpdateState::Updating | UpdateState::Paused),
-            None => !service.spec.mode.is_job() && orchestrator::is_updating(tables, service),
-        };
-        match service.previous_spec.clone().filter(|_| is_unproven) {
-            Some(proven) => Service { previous_spec: Some(proven), ..next },
+        match unproven_since(tables, service) {
+            Some(proven) => Service { previous_spec: Some(Arc::clone(proven)), ..next },
             None => next,
         }
     };

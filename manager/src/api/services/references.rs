@@ -50,6 +50,16 @@ pub(in crate::api) fn of(container: &mut ContainerSpec) -> impl Iterator<Item = 
     secrets.chain(configs)
 }
 
+/// Returns whether the specs are the same apart from the versions of their secrets and configs.
+pub(super) fn differ_in_versions_only(first: &ServiceSpec, second: &ServiceSpec) -> bool {
+    let [first, second] = [first, second].map(|spec| {
+        let mut spec = spec.clone();
+        of(&mut Arc::make_mut(&mut spec.task).container).for_each(|reference| reference.id.clear());
+        spec
+    });
+    first == second
+}
+
 /// `current` is the service before an update.
 pub(super) fn resolve(
     tables: &Tables,
