@@ -94,6 +94,9 @@ pub fn explain(error: &clap::Error, root: &Command, arguments: &[String]) -> Opt
     let (path, command) = find_command(root, before);
     match kind {
         ContextKind::InvalidArg => explain_flag(&path, command, refused),
+        _ if refused == "system" && arguments.iter().any(|argument| argument == "events") => {
+            Some("there is no \"swarmctl system events\": use \"swarmctl events\"".into())
+        }
         _ => explain_command(&path, refused),
     }
 }
@@ -181,6 +184,7 @@ mod tests {
             ("images", "use \"swarmctl image ls\""),
             ("container run --gpus all nginx", "container run: --gpus is not supported yet"),
             ("container diff web", "\"container diff\" is not supported yet"),
+            ("system events", "use \"swarmctl events\""),
             ("system info", "use \"swarmctl info\""),
             ("-H unix:///x commit", "\"commit\" is not supported yet"),
         ] {

@@ -49,6 +49,8 @@ const OBJECTS: [&str; 11] = [
 
 pub fn events(local: &Local, request: &Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &FILTERS)?;
+    filters.check_words("type", &[&OBJECTS[..], &["builder"]].concat())?;
+    filters.check_words("scope", &["local", "swarm"])?;
     let since = request.time("since")?;
     let until = request.time("until")?;
     let (mut past, mut live) = local.events.subscribe();

@@ -99,6 +99,11 @@ impl Filters {
         }
     }
 
+    /// Refuses values of the filter other than `words`.
+    pub fn check_words(&self, name: &str, words: &[&str]) -> Result<(), Error> {
+        self.choices(name, &Vec::from_iter(words.iter().map(|word| (*word, ())))).map(drop)
+    }
+
     /// The values of a filter that takes only these words.
     pub fn choices<T: Copy>(&self, name: &str, choices: &[(&str, T)]) -> Result<Vec<T>, Error> {
         let choose = |given: &String| {

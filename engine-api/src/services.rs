@@ -19,11 +19,13 @@ use crate::request::Request;
 use crate::response::{self, Answer};
 
 const FILTERS: [&str; 5] = ["id", "name", "label", "mode", "runtime"];
+const MODES: [&str; 4] = ["replicated", "global", "replicated-job", "global-job"];
 /// The managers count the tasks of so many services in one call.
 const STATUSES_PER_CALL: usize = 1000;
 
 pub async fn list(daemon: &Daemon, request: Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &FILTERS)?;
+    filters.check_words("mode", &MODES)?;
     let wanted = list_services_request::Filters {
         id_prefixes: filters.values("id").to_vec(),
         name_prefixes: filters.name_prefixes(),

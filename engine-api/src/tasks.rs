@@ -50,10 +50,10 @@ pub async fn list(daemon: &Daemon, request: Request) -> Answer {
             .iter()
             .any(|of| filters.has_labels("label", &of.labels))
     });
-    // Users know a task as `<service>.<slot>`, without the id at the end of its name.
+    // A task such as `web.1.<id>` also has the whole names `web` and `web.1`.
     tasks.retain(|task| {
         let name = &task.annotations.name;
-        filters.has_name(name) || name.rsplit_once('.').is_some_and(|(short, _)| filters.has_name(short))
+        filters.has_name(name) || name.match_indices('.').any(|(end, _)| filters.has_name(&name[..end]))
     });
     let networks = networks(daemon).await?;
     // Docker's client waits with this filter, and counts the slots of a job from 0.

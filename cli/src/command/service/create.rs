@@ -32,7 +32,7 @@ pub struct Create {
     #[command(flatten)]
     options: Options,
     /// Attach to a network: a name, host, none, or
-    /// name=<network>,alias=<name>,ip=<address>,ip6=<address>,driver-opt=<key>=<value>
+    /// name=<network>,alias=<name>,ip=<address>,ip6=<address>
     #[arg(long, value_name = "NETWORK", value_parser = settings::network)]
     network: Vec<wire::NetworkAttachmentConfig>,
     /// Publish a port: [[<address>:]<published>:]<target>[/<protocol>], or
@@ -174,7 +174,7 @@ impl Create {
             ..Default::default()
         };
         change_ulimits(&mut container(task).ulimits, &self.ulimit, &[]);
-        options.apply(self.mode.into(), &mut spec)?;
+        options.apply(options.scaling.initial(self.mode.into()), &mut spec)?;
         Ok(spec)
     }
 }

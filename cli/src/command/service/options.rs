@@ -25,7 +25,7 @@ pub use schedule::announcement;
 #[derive(Debug, Args)]
 pub struct Options {
     #[command(flatten)]
-    scaling: mode::Scaling,
+    pub scaling: mode::Scaling,
     #[command(flatten)]
     scheduling: schedule::Scheduling,
     /// Addresses to which the service's name resolves: vip (one virtual address) or dnsrr (the addresses of its

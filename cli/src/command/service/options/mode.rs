@@ -39,6 +39,11 @@ pub const fn scaled(mode: Mode, replicas: u64) -> Option<Mode> {
 }
 
 impl Scaling {
+    /// The mode of a new service before `apply`. As in Docker, a job has as many tasks as run at a time by default.
+    pub fn initial(&self, mode: Mode) -> Mode {
+        self.max_concurrent.filter(|max| *max > 0).and_then(|max| scaled(mode, max)).unwrap_or(mode)
+    }
+
     pub fn apply(&self, mut mode: Mode, spec: &mut wire::ServiceSpec) -> Result<()> {
         let name = mode.name();
         let global = format!("a {name} service has one task on each node");
