@@ -13,12 +13,6 @@ fn ctl(host: &Host, line: &str) -> Output {
     host.ctl(&Vec::from_iter(line.split_whitespace()))
 }
 
-/// The beginning of a command line for a shell.
-fn swarmctl(host: &Host) -> String {
-    let own = std::env::current_exe().unwrap();
-    format!("{} -H {}", own.ancestors().nth(2).unwrap().join("swarmctl").display(), host.socket())
-}
-
 #[test]
 fn swarmctl_follows_the_guide_to_container_networks() {
     let lab = Lab::new("the guide with swarmctl", 1);
@@ -85,7 +79,7 @@ fn run_has_the_streams_and_the_exit_code_of_its_program(host: &Host, image: &str
     }
 
     let program = "trap \"exit 42\" USR1; echo ready; sleep 600 & wait";
-    let run = format!("{} run --rm {image} sh -c '{program}'", swarmctl(host));
+    let run = format!("{} run --rm {image} sh -c '{program}'", host.ctl_line());
     let terminal = Terminal::open(host, "signal", &format!("{run} & read line; kill -USR1 $!; wait $!"));
     terminal.answer("ready", "\n");
     terminal.wait_for("code 42");
@@ -93,7 +87,7 @@ fn run_has_the_streams_and_the_exit_code_of_its_program(host: &Host, image: &str
 
 fn a_terminal_is_attached_and_restored(host: &Host, image: &str) {
     ctl(host, &format!("run -itd --name shell {image} sh")).ok();
-    let attach = Terminal::open(host, "attach", &format!("{} attach shell", swarmctl(host)));
+    let attach = Terminal::open(host, "attach", &format!("{} attach shell", host.ctl_line()));
     attach.answer(
         "opened",
         "until [ \"$(stty size)\" = '31 97' ]; do sleep 0.1; done; echo $((6 * 7))-sized\n",
@@ -102,7 +96,7 @@ fn a_terminal_is_attached_and_restored(host: &Host, image: &str) {
     attach.wait_for("code 0, restored");
     assert_eq!(ctl(host, "inspect -f {{.State.Status}} shell").ok(), "running");
 
-    let exec = format!("{} exec -it shell sh -c 'echo ready; read code; exit $code'", swarmctl(host));
+    let exec = format!("{} exec -it shell sh -c 'echo ready; read code; exit $code'", host.ctl_line());
     let typed = Terminal::open(host, "exec", &exec);
     typed.answer("ready", "5\n");
     typed.wait_for("code 5, restored");

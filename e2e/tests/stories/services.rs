@@ -38,6 +38,22 @@ fn assert_has(text: &str, words: &[&str]) {
 }
 
 #[test]
+fn the_settings_of_a_daemon_attract_tasks() {
+    let lab = Lab::new("labels and resources of a daemon", 1);
+    let h1 = lab.host(1);
+    h1.launch_with_more(&["--label", "zone=east", "--node-generic-resource", "fpga=first"]);
+    h1.wait_ready();
+    h1.init(&[]);
+    let create = format!(
+        "swarmctl service create -d --name fast --replicas 2 --constraint engine.labels.zone==east --generic-resource fpga=1 \
+            {QUICK} $IMG sh -c 'echo $DOCKER_RESOURCE_FPGA; sleep 1d'"
+    );
+    lab.shell(1, &create).ok();
+    wait_lines(&lab, "fast", &["first"]);
+    wait_error(&lab, "fast", &["no suitable node"]);
+}
+
+#[test]
 fn jobs_volumes_and_configs_outlast_the_loss_of_a_node() {
     let lab = Lab::swarm("services and a lost node", 3, 0);
     lab.shell(

@@ -91,6 +91,8 @@ fn on_two_hosts() {
 fn with_secrets_volumes_and_jobs() {
     let stories = stories![
         everyday::lists_are_filtered_by_beginnings_or_whole_names,
+        everyday::tasks_and_nodes_are_filtered,
+        everyday::an_update_exchanges_the_networks_of_a_service,
         everyday::a_task_has_the_network_of_its_node_or_none,
         everyday::devices_need_the_consent_of_the_swarm,
         jobs::a_job_runs_as_often_as_asked,
@@ -102,6 +104,7 @@ fn with_secrets_volumes_and_jobs() {
         reach::logs_have_details_and_reach_a_syslog_server,
         secrets::a_secret_is_a_file_or_a_variable_and_on_no_disk,
         secrets::services_follow_a_new_version_and_roll_back_with_it,
+        secrets::a_version_that_breaks_a_service_fails_the_command,
         secrets::secrets_that_change_together_go_back_together,
         secrets::a_stack_gets_the_new_content_of_its_files,
         secrets::wrong_secrets_are_refused,

@@ -112,6 +112,12 @@ fn values_are_read_as_docker_reads_them() {
     assert_eq!(update(&service, "--args -v").unwrap().spec.task.container.args, ["-v"]);
 }
 
+#[track_caller]
+fn assert_same_spec(first: &str, change: &str, second: &str) {
+    let updated = update(&create(first).unwrap(), change).unwrap();
+    assert_eq!(updated.spec, create(second).unwrap().spec, "{change}");
+}
+
 #[test]
 fn an_update_leads_to_the_spec_of_a_new_service() {
     for (first, change, second) in [
@@ -158,9 +164,32 @@ fn an_update_leads_to_the_spec_of_a_new_service() {
             "--mode replicated-job --replicas 3",
         ),
         ("--rebalance on-join", "--rebalance never", ""),
+        (
+            "--mode replicated-job --replicas 3",
+            "--max-concurrent 3",
+            "--mode replicated-job --max-concurrent 3",
+        ),
     ] {
-        let updated = update(&create(first).unwrap(), change).unwrap();
-        assert_eq!(updated.spec, create(second).unwrap().spec, "{change}");
+        assert_same_spec(first, change, second);
+    }
+}
+
+#[test]
+fn variables_labels_and_constraints_are_added_and_removed() {
+    for (first, change, second) in [
+        ("--env A=1 --env B=1", "--env-rm A --env-add B=2", "--env B=2"),
+        (
+            "--container-label a=1",
+            "--container-label-rm a --container-label-add b=2",
+            "--container-label b=2",
+        ),
+        (
+            "--constraint node.role==manager",
+            "--constraint-rm node.role==manager --constraint-add node.labels.a==b",
+            "--constraint node.labels.a==b",
+        ),
+    ] {
+        assert_same_spec(first, change, second);
     }
 }
 
@@ -196,6 +225,27 @@ fn flags_set_their_fields() {
     assert_eq!(spec.task.placement.preferences, [Preference::Spread("b".into())]);
     let secret = data_references(&spec.task.container).next().unwrap();
     assert_eq!((secret.id, secret.name, secret.file.unwrap().name.as_str()), ("", "db", "env:A"));
+}
+
+#[test]
+fn numbers_and_durations_reach_their_own_fields() {
+    let flags = "--update-delay 1s --rollback-delay 2s --restart-window 3s --rollback-parallelism 4 --restart-max-attempts 5 \
+                 --replicas-max-per-node 6 --oom-score-adj 7 --reserve-cpu 8 --update-max-failure-ratio 0.25 \
+                 --rollback-max-failure-ratio 0.5 --rollback-failure-action continue";
+    for service in [create(flags), update(&create("").unwrap(), flags)] {
+        let spec = service.unwrap().spec;
+        let (task, rollback) = (&spec.task, spec.rollback.as_ref().unwrap());
+        assert_eq!(
+            [spec.update.delay, rollback.delay, task.restart.window],
+            [1, 2, 3].map(Duration::from_secs)
+        );
+        assert_eq!([rollback.parallelism, task.restart.max_attempts, task.placement.max_replicas], [4, 5, 6]);
+        assert_eq!((task.container.oom_score_adj, task.reservations.nano_cpus), (7, 8_000_000_000));
+        assert_eq!(
+            (spec.update.max_failure_ratio, rollback.max_failure_ratio, rollback.failure_action),
+            (0.25, 0.5, FailureAction::Continue)
+        );
+    }
 }
 
 #[test]

@@ -26,8 +26,48 @@ pub fn lists_are_filtered_by_beginnings_or_whole_names(lab: &Lab) {
         );
         assert_has(&lab.shell(1, &format!("{command} ls -f colour=red")).refused(), &["colour", "label"]);
     }
+    assert_has(&lab.shell(1, "docker service ls -f mode=shared").refused(), &["mode=shared", "global-job"]);
+    assert_has(&lab.shell(1, "swarmctl events --until 0s -f type=shop").refused(), &["type=shop", "service"]);
     lab.shell(1, "swarmctl service update -d --config-add shop shop; swarmctl config prune --force --filter label=list").ok();
     assert_eq!(lab.shell(1, "swarmctl config ls -f label=list --format '{{.Name}}'").ok(), "shop");
+}
+
+pub fn tasks_and_nodes_are_filtered(lab: &Lab) {
+    lab.shell(
+        1,
+        &format!(
+            "swarmctl service create -d --name listed --mode global --label list=tasks {QUICK} $IMG sleep 1d"
+        ),
+    )
+    .ok();
+    lab.host(1).wait_running("listed", 3);
+    let count = |command: &str| lab.shell(1, &format!("{command} -q")).ok().lines().count();
+    for client in ["swarmctl", "docker"] {
+        let counts = [
+            "service ps listed -f name==listed",
+            "service ps listed -f name==list",
+            "service ps listed -f node=h3 -f desired-state=running",
+            "node ps h2 -f label=list=tasks",
+            "node ls -f role=manager",
+        ];
+        assert_eq!(counts.map(|command| count(&format!("{client} {command}"))), [3, 0, 1, 1, 2], "{client}");
+    }
+    assert_eq!(count("swarmctl task ls -f service=listed -f node=h1"), 1);
+    lab.shell(1, "swarmctl service rm listed").ok();
+}
+
+pub fn an_update_exchanges_the_networks_of_a_service(lab: &Lab) {
+    let create = "swarmctl network create -d overlay left; swarmctl network create -d overlay right
+        swarmctl service create -d --name moving --replicas 0 --network left $IMG";
+    lab.shell(1, create).ok();
+    for (client, from, to) in [("swarmctl", "left", "right"), ("docker", "right", "left")] {
+        let update = format!(
+            "{client} service update -d --network-rm {from} --network-add {to} moving >&2
+            swarmctl service inspect -f '{{{{range .Spec.TaskTemplate.Networks}}}}{{{{.Target}}}}{{{{end}}}}' moving"
+        );
+        assert_eq!(lab.shell(1, &update).ok(), lab.host(1).inspect("network", to)["Id"], "{client}");
+    }
+    lab.shell(1, "swarmctl service rm moving").ok();
 }
 
 pub fn a_task_has_the_network_of_its_node_or_none(lab: &Lab) {
@@ -59,5 +99,7 @@ pub fn devices_need_the_consent_of_the_swarm(lab: &Lab) {
     lab.shell(1, &format!("swarmctl swarm update --allow-devices; docker swarm update --task-history-limit 6; docker {create} >&2")).ok();
     assert_eq!(lab.shell(1, "swarmctl task exec device -- head -c 3 /dev/more | wc -c").ok(), "3");
     assert_has(&lab.shell(1, "swarmctl swarm update --allow-devices=false").refused(), &["device"]);
-    lab.shell(1, "swarmctl service rm device").ok();
+    let privileged = "swarmctl service rm device >&2; swarmctl swarm update --allow-privileged >&2
+        swarmctl service create -q --name privileged --privileged --mode replicated-job $IMG mount -t tmpfs none /tmp";
+    lab.shell(1, privileged).ok();
 }

@@ -34,6 +34,16 @@ pub fn commands_reach_a_task_through_any_manager(lab: &Lab) {
     let signalled = "mkfifo pid; swarmctl task exec far -- sh -c 'trap \"exit 5\" TERM; echo ready; sleep 60 >&- 2>&- & wait' > pid &
         read ready < pid; pkill -TERM -P $!; wait $!";
     assert_eq!(lab.shell(1, signalled).code, 5);
+    let exec = format!("{} task exec", lab.host(2).ctl_line());
+    let resized = format!(
+        r#"cat > resize.sh <<'END'
+            stty rows 31 cols 97; terminal=$(tty)
+            (until {exec} far -- test -e /tmp/sized; do sleep 0.1; done; stty -F $terminal rows 40) &
+            {exec} -it far -- sh -c 'stty size; touch /tmp/sized; until [ "$(stty size)" = "40 97" ]; do sleep 0.1; done'
+END
+        mkfifo keys; timeout 60 script -qec 'sh resize.sh' /dev/null 0<> keys"#
+    );
+    assert_has(&lab.shell(2, &resized).ok(), &["31 97"]);
     assert_eq!(lab.shell(2, "swarmctl task attach far | head -1").ok(), "tick");
     assert_has(&lab.shell(1, "swarmctl task exec far.2 -- true").refused(), &["far"]);
     assert_has(&lab.shell(3, "swarmctl task exec far -- true").refused(), &["manager"]);
@@ -61,7 +71,11 @@ pub fn logs_have_details_and_reach_a_syslog_server(lab: &Lab) {
     assert_has(&logs("docker service logs --details"), &["TIER=front"]);
     assert_has(&logs("swarmctl service logs --no-trunc"), &[&lab.host(1).running("logged")[0].id]);
     assert!(logs("swarmctl service logs --no-task-ids").starts_with("logged.1@h3"));
-    assert_eq!(logs("swarmctl service logs --until 1h"), "");
+    assert_eq!(
+        ["--until 1h", "--since 0s", "--tail 0"].map(|flag| logs(&format!("swarmctl service logs {flag}"))),
+        [""; 3]
+    );
+    assert!(logs("swarmctl service logs --raw --since 1h --tail 1 --timestamps").ends_with("Z hello"));
     let refused =
         lab.shell(1, "swarmctl service update --log-opt max-size=huge --log-driver local logged").refused();
     assert_has(&refused, &["max-size", "huge"]);

@@ -50,11 +50,29 @@ pub fn services_follow_a_new_version_and_roll_back_with_it(lab: &Lab) {
     lab.shell(1, "swarmctl service rollback follows").ok();
     assert_eq!(read("follows"), "one");
 
+    let labelled = "swarmctl secret update --label-add prune=key key >&2; swarmctl secret ls -f label=prune --format '{{.Name}}'";
+    assert_eq!(lab.shell(1, labelled).ok(), "key");
     lab.shell(1, "swarmctl service rm follows stays").ok();
     wait("the first version to be deleted", TIMEOUT, || {
         let (status, _) = lab.host(1).request(&format!("GET /secrets/{first}"), "");
         if status == 404 { Ok(()) } else { Err(status) }
     });
+    assert_has(&lab.shell(1, "swarmctl secret prune --force --filter label=prune").ok(), &["key"]);
+}
+
+pub fn a_version_that_breaks_a_service_fails_the_command(lab: &Lab) {
+    let create = format!(
+        "echo good | swarmctl config create checked -
+        swarmctl service create --name picky --config checked {QUICK} --update-monitor 1h --update-failure-action rollback \
+            --rollback-monitor 1s --detach $IMG sh -c 'grep good /checked && sleep 1d'"
+    );
+    lab.shell(1, &create).ok();
+    lab.host(1).wait_running("picky", 1);
+    let failed = lab.shell(1, "echo bad | swarmctl config update checked -");
+    assert_eq!(failed.code, 1, "{failed}");
+    assert_has(&failed.stderr, &["picky", "rolled back"]);
+    assert_eq!(lab.shell(1, "swarmctl task exec picky -- cat /checked").ok(), "good");
+    lab.shell(1, "swarmctl service rm picky").ok();
 }
 
 pub fn secrets_that_change_together_go_back_together(lab: &Lab) {

@@ -17,7 +17,15 @@ pub fn each_replica_finds_its_volume_again(lab: &Lab) {
     let list = || lab.shell(1, "swarmctl volume ls --all-nodes --filter label=app=rows --quiet | sort").ok();
     assert_eq!(list(), "rows-1\nrows-2\nrows-3");
     assert_has(&lab.shell(1, "swarmctl volume rm --all-nodes rows-1").stderr, &["in use"]);
+    let node =
+        lab.host(1).running("rows").into_iter().find(|task| task.slot.to_string() == "1").unwrap().node;
+    assert_has(&lab.shell(1, "swarmctl volume inspect --all-nodes rows-1").ok(), &["rows-1/_data", &node]);
     lab.shell(1, "swarmctl service rm rows").ok();
+    wait("the first volume to be free", TIMEOUT, || {
+        let removed = lab.shell(1, &format!("swarmctl volume rm --node {node} rows-1"));
+        if removed.succeeded() { Ok(()) } else { Err(removed) }
+    });
+    assert_has(&lab.shell(1, "swarmctl volume release rows-1").refused(), &["rows-1"]);
     wait("the volumes to be removed", TIMEOUT, || {
         lab.shell(1, "swarmctl volume prune --all-nodes --all --force --filter label=app=rows").ok();
         Some(list()).filter(|left| !left.is_empty()).map_or(Ok(()), Err)
