@@ -92,7 +92,7 @@ pub async fn info(daemon: &Daemon, local: &Local) -> Answer {
             "Log": proto::log_driver::DRIVERS,
         },
         "Images": images.len(),
-        "Labels": [],
+        "Labels": info.labels,
         // Older clients look their login for Docker Hub up under this name.
         "IndexServerAddress": "https://index.docker.io/v1/",
         "SystemTime": docker_json::timestamp(SystemTime::now()),

@@ -240,7 +240,7 @@ impl Options {
         let exec_root = self.exec_root.or(file.exec_root).unwrap_or_else(|| EXEC_ROOT.into());
         let host =
             self.host.or(file.host).unwrap_or_else(|| format!("unix://{}/swarmd.sock", exec_root.display()));
-        let hostname = self.hostname.or(file.hostname);
+        let hostname = self.hostname.or(file.hostname).filter(|name| !name.is_empty());
         let mut insecure_registries = self.insecure_registry;
         insecure_registries.extend(file.insecure_registry);
         let address_pools = if self.default_address_pool.is_empty() {

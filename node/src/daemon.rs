@@ -215,6 +215,7 @@ fn machine(settings: &Settings, containerd_version: &str, warnings: Vec<String>)
         worker::description::describe(&settings.hostname, Default::default(), None, String::new());
     Machine {
         hostname: settings.hostname.clone(),
+        labels: settings.labels.iter().map(|(key, value)| format!("{key}={value}")).collect(),
         containerd_version: containerd_version.into(),
         data_root: settings.data_root.display().to_string(),
         architecture: description.platform.architecture.clone(),

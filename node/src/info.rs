@@ -8,6 +8,8 @@ use crate::status::Status;
 #[derive(Clone, Debug)]
 pub struct Machine {
     pub hostname: String,
+    /// Each is `key=value`.
+    pub labels: Vec<String>,
     pub containerd_version: String,
     pub data_root: String,
     pub architecture: String,
@@ -26,6 +28,7 @@ impl Machine {
             error: status.error.clone(),
             node_id: status.node_id.as_ref().map(ToString::to_string).unwrap_or_default(),
             hostname: self.hostname.clone(),
+            labels: self.labels.clone(),
             node_addr: status.advertise.map(|addr| addr.ip().to_string()).unwrap_or_default(),
             cluster_id: status.cluster_id.as_ref().map(ToString::to_string).unwrap_or_default(),
             cluster_created_at: status.cluster_created_at.map(Into::into),

@@ -49,6 +49,7 @@ fn as_json(info: &InfoResponse, cluster: Option<&Cluster>) -> Value {
         "NCPU": info.nano_cpus / 1_000_000_000,
         "MemTotal": info.memory_bytes,
         "DataRoot": info.data_root,
+        "Labels": info.labels,
         "TasksRunning": info.tasks_running,
         "NetworkMended": info.network_mended,
         "Warnings": info.warnings,

@@ -43,6 +43,12 @@ fn the_settings_of_a_daemon_attract_tasks() {
     let h1 = lab.host(1);
     h1.launch_with_more(&["--label", "zone=east", "--node-generic-resource", "fpga=first"]);
     h1.wait_ready();
+    for client in ["swarmctl", "docker"] {
+        assert_eq!(
+            lab.shell(1, &format!("{client} info --format '{{{{json .Labels}}}}'")).ok(),
+            r#"["zone=east"]"#
+        );
+    }
     h1.init(&[]);
     let create = format!(
         "swarmctl service create -d --name fast --replicas 2 --constraint engine.labels.zone==east --generic-resource fpga=1 \
