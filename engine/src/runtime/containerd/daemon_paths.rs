@@ -21,8 +21,8 @@ impl Containerd {
         let mut changed = Cow::Borrowed(config);
         for (index, mount) in config.mounts.iter().enumerate() {
             if let MountKind::Bind { source, .. } = &mount.kind
-                && let Some(own) =
-                    counterpart(&self.config, source).filter(|own| !source.exists() && own.exists())
+                && let Some(own) = counterpart(&self.config, source, mount.read_only)
+                    .filter(|own| !source.exists() && own.exists())
                 && let MountKind::Bind { source, .. } = &mut changed.to_mut().mounts[index].kind
             {
                 *source = own;
@@ -59,9 +59,10 @@ impl Containerd {
 }
 
 /// The path of this daemon that corresponds to one of Docker's.
-fn counterpart(config: &Config, source: &Path) -> Option<PathBuf> {
+fn counterpart(config: &Config, source: &Path, is_read_only: bool) -> Option<PathBuf> {
     match source.strip_prefix(DOCKER_DATA_ROOT) {
-        Ok(below) => Some(config.data_root.join(below)),
+        // A Docker daemon in a container would write its own files among those of this one.
+        Ok(below) => (is_read_only || below.starts_with("volumes")).then(|| config.data_root.join(below)),
         Err(_) => config.docker_socket.clone().filter(|_| DOCKER_SOCKETS.map(Path::new).contains(&source)),
     }
 }
@@ -74,15 +75,17 @@ mod tests {
     fn only_dockers_socket_and_data_have_counterparts() {
         let config =
             Config { docker_socket: Some("/exec/api".into()), ..Config::new("/data", "/exec", "logger") };
-        for (source, expected) in [
-            ("//var/run/docker.sock", Some("/exec/api")),
-            ("/run/docker.sock", Some("/exec/api")),
-            ("//var/lib/docker/volumes", Some("/data/volumes")),
-            ("/var/lib/docker/", Some("/data")),
-            ("/var/lib/docker2", None),
-            ("/var/run", None),
+        for (source, is_read_only, expected) in [
+            ("//var/run/docker.sock", false, Some("/exec/api")),
+            ("/run/docker.sock", true, Some("/exec/api")),
+            ("//var/lib/docker/volumes", false, Some("/data/volumes")),
+            ("/var/lib/docker/", true, Some("/data")),
+            ("/var/lib/docker", false, None),
+            ("/var/lib/docker2", true, None),
+            ("/var/run", true, None),
         ] {
-            assert_eq!(counterpart(&config, source.as_ref()), expected.map(PathBuf::from), "{source}");
+            let found = counterpart(&config, source.as_ref(), is_read_only);
+            assert_eq!(found, expected.map(PathBuf::from), "{source}");
         }
     }
 }
