@@ -288,10 +288,13 @@ impl Reconciler {
     }
 
     fn update(&mut self, response: WatchResponse) -> Result<(), directory::Error> {
+        let awaited = response.updates.iter().filter(|update| update.confirm);
+        let awaited = BTreeSet::from_iter(awaited.map(|update| NetworkId::from(update.network_id.as_str())));
         let result = response.updates.into_iter().try_for_each(|update| self.update_network(update));
         match &result {
             Ok(()) => {
                 self.desired.directory.advance(response.moment);
+                self.confirm_unused(&awaited);
                 // The first response of a stream has all networks that this node needs.
                 self.desired.has_unknown_attachment = false;
             }
@@ -317,13 +320,17 @@ impl Reconciler {
                 self.join(&network);
             }
             self.dirty.networks.insert(network);
-        } else {
-            // The kernel does not have the network, so there is nothing to wait for.
-            let directory = &self.desired.directory;
-            let updates = self.confirmations.start(directory, |id| *id == network);
-            self.confirmations.finish(updates, directory, |_| false);
         }
         Ok(())
+    }
+
+    /// The kernel does not have these networks, so there is nothing to wait for. The directory must have advanced to the
+    /// moment of their updates, since that is what is confirmed.
+    fn confirm_unused(&mut self, awaited: &BTreeSet<NetworkId>) {
+        let desired = &self.desired;
+        let updates =
+            self.confirmations.start(&desired.directory, |id| awaited.contains(id) && !desired.is_used(id));
+        self.confirmations.finish(updates, &desired.directory, |_| false);
     }
 
     /// Lets name servers use the endpoints of a network that can be reached.

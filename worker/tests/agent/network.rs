@@ -9,7 +9,7 @@ use engine::network::{CacheWriter, Kernel, Membership, NetworkConfig, Networks, 
 use engine::runtime::fake::Call;
 use netdriver::{Desired, NetworkKey, SandboxKey, Scope, Subject};
 use proto::network::network_update::Kind;
-use proto::network::{NetworkDirectory, NetworkUpdate, WatchResponse};
+use proto::network::{Moment, NetworkDirectory, NetworkUpdate, WatchResponse};
 use proto::wire::TaskState;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -69,6 +69,18 @@ async fn a_task_starts_only_once_the_directory_of_its_network_is_in_the_kernel()
     manager.endpoints(vec![endpoint("t8", "n2", "192.0.2.2", 5)]);
     node.kernel.until("new peer", |kernel_state| peers(kernel_state) == ["t8"]).await;
     worker.stop().await;
+}
+
+#[tokio::test]
+async fn a_network_that_arrives_before_its_tasks_is_confirmed_at_its_own_moment() {
+    let actor = actor(FakeKernel::new(), None);
+    actor.networks.start_directory(Underlay::parse(UNDERLAY).unwrap());
+    let at = |index| Some(Moment { index, mark: 1 });
+    actor.networks.update(WatchResponse { updates: Vec::new(), moment: at(3) }).await.unwrap();
+    let mut awaited = WatchResponse { moment: at(9), ..complete(&[("t9", 4)]) };
+    (awaited.updates[0].index, awaited.updates[0].confirm) = (9, true);
+    actor.networks.update(awaited).await.unwrap();
+    assert_eq!(*actor.networks.applied_updates().borrow(), [("net1".into(), 9)].into());
 }
 
 #[tokio::test]
