@@ -120,8 +120,12 @@ async fn each_direction_ends_by_itself_and_loses_nothing() {
     let mut node = Node::join(&swarms[2], 1).await;
     let data = Vec::from_iter((0..=250).cycle().take(6 << 20));
     for swarm in [&swarms[2], &swarms[0]] {
+        // The connection outlives its tunnels. If it were closed with the last one, TCP could discard data under way.
+        let mut client = NodeRequestsClient::new(swarm.local());
         for is_node_first in [false, true] {
-            let (operator, accepted) = both_ends(swarm, &mut node).await;
+            let opening = soon("a tunnel", Tunnel::open("node1", |chunks| client.open(chunks)));
+            let (operator, accepted) = tokio::join!(Box::pin(opening), Box::pin(node.accept_next()));
+            let operator = operator.unwrap();
             let (mut first, mut second) =
                 if is_node_first { (accepted, operator) } else { (operator, accepted) };
             let ((), received) = tokio::join!(send_all(&mut first, &data), read_all(&mut second));
