@@ -67,7 +67,7 @@ const FLAGS_OF_RUN: [(&str, &str); 14] = [
 ];
 
 /// Commands of Docker, and what to use here. Nothing: this version does not have the feature.
-const COMMANDS: [(&str, &str); 12] = [
+const COMMANDS: [(&str, &str); 13] = [
     ("build", ""),
     ("commit", ""),
     ("context", ""),
@@ -79,6 +79,7 @@ const COMMANDS: [(&str, &str); 12] = [
     ("rmi", "image rm"),
     ("stack", ""),
     ("system", "info"),
+    ("system events", "events"),
     ("update", ""),
 ];
 
@@ -94,10 +95,11 @@ pub fn explain(error: &clap::Error, root: &Command, arguments: &[String]) -> Opt
     let (path, command) = find_command(root, before);
     match kind {
         ContextKind::InvalidArg => explain_flag(&path, command, refused),
-        _ if refused == "system" && arguments.iter().any(|argument| argument == "events") => {
-            Some("there is no \"swarmctl system events\": use \"swarmctl events\"".into())
+        _ => {
+            let next = arguments.iter().skip_while(|argument| *argument != refused).nth(1);
+            let of_both = next.and_then(|next| explain_command(&path, &format!("{refused} {next}")));
+            of_both.or_else(|| explain_command(&path, refused))
         }
-        _ => explain_command(&path, refused),
     }
 }
 

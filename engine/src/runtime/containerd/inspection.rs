@@ -100,7 +100,7 @@ impl Containerd {
             Err(Error::NotRunning { .. }) => Root::Stopped {
                 snapshot: self.snapshot(id, &Record::of(&container).snapshot).await?,
                 read_only: root.readonly,
-                binds: mounts.into_iter().filter(|mount| mount.r#type == "bind").map(bind).collect(),
+                binds: binds(&container),
             },
             Err(error) => return Err(error),
         };
