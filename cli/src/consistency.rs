@@ -9,9 +9,11 @@ use std::task::{Context, Poll};
 use clap::{Args, ValueEnum};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use proto::capabilities::{self, Reporting};
 use proto::consistency::{ASKED, LINEARIZABLE, LOCAL, STALE};
 use tonic::body::Body;
 use tonic::codegen::http::{HeaderValue, Request, Response};
+use tonic::service::interceptor::ResponseBody;
 use tonic::transport::{Channel, Error};
 use tower::Service;
 
@@ -42,11 +44,11 @@ enum Consistency {
 
 /// The connection for the managers' `Control` API.
 ///
-/// For a command that reads, it adds the wanted consistency to each request and warns if an answer may be
+/// It reports the capabilities of this client. For a command that reads, it adds the wanted consistency to each request and warns if an answer may be
 /// stale.
 #[derive(Clone)]
 pub struct ControlChannel {
-    channel: Channel,
+    channel: Reporting<Channel>,
     reads: Option<ReadPolicy>,
 }
 
@@ -58,8 +60,8 @@ struct ReadPolicy {
 }
 
 impl ControlChannel {
-    pub const fn new(channel: Channel) -> Self {
-        Self { channel, reads: None }
+    pub fn new(channel: Channel) -> Self {
+        Self { channel: capabilities::reporting(channel), reads: None }
     }
 
     pub fn for_reads(&self, options: ReadOptions) -> Self {
@@ -77,7 +79,7 @@ impl ReadPolicy {
         request.headers_mut().insert(ASKED, HeaderValue::from_static(consistency));
     }
 
-    fn warn_if_stale(&self, response: &Response<Body>) {
+    fn warn_if_stale(&self, response: &Response<ResponseBody<Body>>) {
         let stale = self.consistency == Consistency::Local && response.headers().contains_key(STALE);
         if stale && !self.warned.swap(true, Ordering::Relaxed) {
             warn("this manager reaches no quorum; what is shown may be stale");
@@ -86,9 +88,9 @@ impl ReadPolicy {
 }
 
 impl Service<Request<Body>> for ControlChannel {
-    type Response = Response<Body>;
+    type Response = Response<ResponseBody<Body>>;
     type Error = Error;
-    type Future = BoxFuture<'static, Result<Response<Body>, Error>>;
+    type Future = BoxFuture<'static, Result<Response<ResponseBody<Body>>, Error>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Error>> {
         self.channel.poll_ready(cx)

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, ensure};
 use clap::Args;
 use futures_util::{StreamExt as _, stream};
+use proto::capabilities::Capability;
 use proto::model::{Node, NodeState};
 
 use crate::client::Client;
@@ -104,7 +105,7 @@ pub async fn ask<T>(
 /// Returns the Engine API of a node, unless it is known that it cannot answer.
 pub fn reach(client: &Client, node: &Node) -> Result<EngineApi> {
     ensure!(node.status.state != NodeState::Down, "it is down");
-    ensure!(!node.runs_first_release(), "it runs version 0.1, which takes no such requests: upgrade it");
+    node.require(Capability::Tunnels).map_err(anyhow::Error::msg)?;
     Ok(client.engine_of(&node.id))
 }
 

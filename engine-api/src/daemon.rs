@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use http::StatusCode;
+use proto::capabilities::{self, Reporting};
 use proto::local::node_client::NodeClient;
 use proto::model::{Cluster, Network, Node, NodeId, Service, Task};
 use proto::tunnel::Tunnel;
@@ -35,8 +36,9 @@ impl Daemon {
         NodeClient::new(self.channel.clone())
     }
 
-    pub fn control(&self) -> ControlClient<Channel> {
-        ControlClient::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
+    pub fn control(&self) -> ControlClient<Reporting<Channel>> {
+        ControlClient::new(capabilities::reporting(self.channel.clone()))
+            .max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
     pub fn ca(&self) -> CaClient<Channel> {

@@ -88,7 +88,8 @@ pub fn incoming_local(listener: UnixListener) -> impl Stream<Item = io::Result<I
         loop {
             match listener.accept().await {
                 Ok((stream, _)) => {
-                    let connection = Connection { peer: Peer::Local, remote: None };
+                    let pid = stream.peer_cred().ok().and_then(|peer| peer.pid());
+                    let connection = Connection { peer: Peer::Local, remote: None, pid };
                     let stream = CoalescingWriter::new(stream);
                     return Some((Ok(Io { stream, connection, lease: None, node: None }), listener));
                 }
@@ -189,7 +190,7 @@ async fn perform_handshake(
         Some([certificate, ..]) => Subject::of(certificate).map_err(io::Error::other)?.into(),
         _ => Peer::Anonymous,
     };
-    let connection = Connection { peer, remote: Some(remote) };
+    let connection = Connection { peer, remote: Some(remote), pid: None };
     Ok(Io { stream: CoalescingWriter::new(stream), connection, lease: None, node: None })
 }
 

@@ -40,6 +40,8 @@ pub struct Connection {
     pub peer: Peer,
     /// The address of the peer; `None` on the Unix socket.
     pub remote: Option<SocketAddr>,
+    /// The process that has connected to the Unix socket.
+    pub pid: Option<i32>,
 }
 
 impl Connection {

@@ -6,6 +6,7 @@
 //!
 //! Invariant: a call that fails has changed nothing.
 
+mod clients;
 mod clusters;
 pub mod consistency;
 mod data;
@@ -30,6 +31,7 @@ use raft_store::Store;
 use tonic::{Request, Response, Status};
 
 use crate::managers::Managers;
+use clients::{Client, Executables};
 use request_id::RequestId;
 
 #[derive(Clone)]
@@ -38,18 +40,21 @@ pub struct Control {
     managers: Managers,
     clock: Clock,
     signers: Arc<Signers>,
+    executables: Arc<Executables>,
 }
 
 impl Control {
     pub fn new(store: Store, clock: Clock, signers: Arc<Signers>) -> Self {
-        Self { managers: Managers::of(&store), store, clock, signers }
+        Self { managers: Managers::of(&store), store, clock, signers, executables: Arc::default() }
     }
 }
 
-/// Implements the service. Calls under `create` get the id of the request, with which a repeated request is recognised.
+/// Implements the service. Calls under `for_client` depend on what the client can do. Calls under `create` get the id of
+/// the request, with which a repeated request is recognised.
 macro_rules! control {
     (
         calls { $($call:ident($request:ident) -> $response:ident = $function:path;)+ }
+        for_client { $($adapted:ident($adapted_request:ident) -> $adapted_response:ident = $adapted_function:path;)+ }
         create { $($create:ident($create_request:ident) -> $create_response:ident = $create_function:path;)+ }
     ) => {
         #[tonic::async_trait]
@@ -59,6 +64,13 @@ macro_rules! control {
                 request: Request<wire::$request>,
             ) -> Result<Response<wire::$response>, Status> {
                 $function(self, request.into_inner()).await.map(Response::new)
+            })+
+            $(async fn $adapted(
+                &self,
+                request: Request<wire::$adapted_request>,
+            ) -> Result<Response<wire::$adapted_response>, Status> {
+                let client = Client::of(&request, &self.executables).await;
+                $adapted_function(self, client, request.into_inner()).await.map(Response::new)
             })+
             $(async fn $create(
                 &self,
@@ -77,20 +89,12 @@ control! {
         list_nodes(ListNodesRequest) -> ListNodesResponse = nodes::list;
         update_node(UpdateNodeRequest) -> UpdateNodeResponse = nodes::update;
         remove_node(RemoveNodeRequest) -> RemoveNodeResponse = nodes::remove;
-        get_task(GetTaskRequest) -> GetTaskResponse = tasks::get;
-        list_tasks(ListTasksRequest) -> ListTasksResponse = tasks::list;
         remove_task(RemoveTaskRequest) -> RemoveTaskResponse = tasks::remove;
-        get_service(GetServiceRequest) -> GetServiceResponse = services::get;
-        list_services(ListServicesRequest) -> ListServicesResponse = services::list;
-        update_service(UpdateServiceRequest) -> UpdateServiceResponse = services::update;
         remove_service(RemoveServiceRequest) -> RemoveServiceResponse = services::remove;
         list_service_statuses(ListServiceStatusesRequest) -> ListServiceStatusesResponse = services::statuses;
-        get_network(GetNetworkRequest) -> GetNetworkResponse = networks::get;
-        list_networks(ListNetworksRequest) -> ListNetworksResponse = networks::list;
         remove_network(RemoveNetworkRequest) -> RemoveNetworkResponse = networks::remove;
         get_cluster(GetClusterRequest) -> GetClusterResponse = clusters::get;
         list_clusters(ListClustersRequest) -> ListClustersResponse = clusters::list;
-        update_cluster(UpdateClusterRequest) -> UpdateClusterResponse = clusters::update;
         rebalance_service(RebalanceServiceRequest) -> RebalanceServiceResponse = services::rebalance;
         get_secret(GetSecretRequest) -> GetSecretResponse = data::secrets::get;
         list_secrets(ListSecretsRequest) -> ListSecretsResponse = data::secrets::list;
@@ -102,6 +106,16 @@ control! {
         remove_config(RemoveConfigRequest) -> RemoveConfigResponse = data::configs::remove;
         list_volume_placements(ListVolumePlacementsRequest) -> ListVolumePlacementsResponse = volume_placements::list;
         remove_volume_placement(RemoveVolumePlacementRequest) -> RemoveVolumePlacementResponse = volume_placements::remove;
+    }
+    for_client {
+        get_task(GetTaskRequest) -> GetTaskResponse = tasks::get;
+        list_tasks(ListTasksRequest) -> ListTasksResponse = tasks::list;
+        get_service(GetServiceRequest) -> GetServiceResponse = services::get;
+        list_services(ListServicesRequest) -> ListServicesResponse = services::list;
+        update_service(UpdateServiceRequest) -> UpdateServiceResponse = services::update;
+        get_network(GetNetworkRequest) -> GetNetworkResponse = networks::get;
+        list_networks(ListNetworksRequest) -> ListNetworksResponse = networks::list;
+        update_cluster(UpdateClusterRequest) -> UpdateClusterResponse = clusters::update;
     }
     create {
         create_service(CreateServiceRequest) -> CreateServiceResponse = services::create;

@@ -31,6 +31,8 @@ use raft_store::Store;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
+use crate::caller;
+use crate::capabilities::DOCKER_CANNOT_MANAGE;
 use crate::error::{Error, status};
 use crate::validate::limits;
 use issue::SignedCertificate;
@@ -102,6 +104,16 @@ impl Ca {
                 self.admissions.run(self.admit(&csr, &request.token, request.availability)).await
             }
         }
+    }
+
+    /// Refuses before the engine has a node, and a manager's certificate that it cannot use.
+    fn refuse_docker_as_manager(&self, request: &Request<IssueNodeCertificateRequest>) -> Result<(), Status> {
+        let is_new_docker = caller::is_docker(request) && caller::sender(request.extensions()).is_none();
+        if is_new_docker && join_token::role_of(&*self.cluster()?, &request.get_ref().token)? == Role::Manager
+        {
+            return Err(Error::Precondition(format!("this machine {DOCKER_CANNOT_MANAGE}")).into());
+        }
+        Ok(())
     }
 
     /// Admits a new node in the role that its token is for.
@@ -188,6 +200,7 @@ impl node_ca_server::NodeCa for Ca {
         &self,
         request: Request<IssueNodeCertificateRequest>,
     ) -> Result<Response<IssueNodeCertificateResponse>, Status> {
+        self.refuse_docker_as_manager(&request)?;
         let peer = Peer::of(request.extensions()).clone();
         let node_id = self.issue(&peer, request.into_inner()).await?.to_string();
         let node_membership = wire::node_spec::Membership::from(Membership::Accepted).into();

@@ -25,6 +25,11 @@ pub fn is_relayed<T>(request: &Request<T>, mark: &str) -> bool {
         && request.metadata().contains_key(mark)
 }
 
+/// Returns whether a Docker engine has sent the request. No other node uses Go's gRPC library.
+pub fn is_docker<T>(request: &Request<T>) -> bool {
+    request.metadata().get("user-agent").is_some_and(|agent| agent.as_bytes().starts_with(b"grpc-go/"))
+}
+
 /// The address from which the request came. None on the unix socket.
 pub fn remote_ip<T>(request: &Request<T>) -> Option<IpAddr> {
     address(Connection::of(request.extensions())?)

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use futures_util::stream::{BoxStream, FuturesUnordered};
 use futures_util::{StreamExt as _, TryStreamExt as _};
+use proto::capabilities::Capability;
 use proto::model::NodeId;
 use proto::network::questions_client::QuestionsClient;
 use proto::network::{
@@ -75,6 +76,7 @@ impl Diagnosis {
 
     /// Asks a node about one of its tasks. The error says why there is no answer.
     async fn ask(&self, node: &NodeId, task: &str, kind: question::Kind) -> Result<answer::Kind, String> {
+        self.store.view().node(node).map_or(Ok(()), |node| node.require(Capability::Diagnosis))?;
         let timeout = timeout(&kind);
         let question = Question { id: 0, task_id: task.to_owned(), kind: Some(kind) };
         let answer = match self.ask_here(node, question.clone(), timeout).await {

@@ -10,6 +10,7 @@ pub mod allocator;
 pub mod api;
 mod ca;
 mod caller;
+mod capabilities;
 pub mod cluster;
 mod data_reaper;
 mod diagnosis;
@@ -17,7 +18,6 @@ mod directory;
 mod dispatcher;
 mod error;
 mod fanout;
-mod first_release;
 #[cfg(test)]
 mod fixtures;
 #[cfg(any(test, feature = "fuzzing"))]

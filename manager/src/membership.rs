@@ -6,6 +6,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use proto::capabilities::Capabilities;
 use proto::model::{ManagerStatus, Node, NodeId, Role};
 use proto::wire::{
     JoinRequest, JoinResponse, LeaveRequest, LeaveResponse, RaftMember, RaftMemberStatus, raft_member_status,
@@ -15,8 +16,8 @@ use raft_store::{Member, Store, membership};
 use tonic::{Request, Response, Status};
 
 use crate::caller;
+use crate::capabilities;
 use crate::error::{Error, status};
-use crate::first_release;
 use crate::rolemanager::manager_status;
 
 #[derive(Clone)]
@@ -75,9 +76,7 @@ impl raft_membership_server::RaftMembership for Membership {
         let node = caller::node_id(&request)?;
         let addr = advertised(&request.get_ref().addr, caller::remote_ip(&request))?;
         self.check_desired_role(&node)?;
-        if request.get_ref().version.is_empty() {
-            first_release::check_new_manager(&self.store.view(), node.as_str())?;
-        }
+        capabilities::check_new_manager(&self.store.view(), node.as_str(), capabilities_of(&request))?;
         let group = self.store.membership();
         let raft_id = group.add(node.clone(), addr.clone()).await.map_err(refusal)?;
         failpoint::reached("roles: joined");
@@ -113,6 +112,16 @@ impl raft_membership_server::RaftMembership for Membership {
         tracing::info!(%node, "a manager has left");
         Ok(Response::new(LeaveResponse {}))
     }
+}
+
+/// The caller may not have described itself in a session yet. Version 0.2 reports only its version, and 0.1 nothing.
+fn capabilities_of(request: &Request<JoinRequest>) -> Capabilities {
+    let inferred = match request.get_ref().version.as_str() {
+        _ if caller::is_docker(request) => Capabilities::DOCKER,
+        "" => Capabilities::NODE_0_1,
+        version => Capabilities::of_engine(version),
+    };
+    Capabilities::of_call(request.metadata()).unwrap_or(inferred)
 }
 
 /// Returns the address of a manager that listens on `addr`. An unspecified host is replaced by the source of its

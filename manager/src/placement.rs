@@ -24,8 +24,21 @@ use self::constraint::Constraint;
 /// Returns whether the node is ready, active and accepted, and so may be given new tasks.
 pub fn accepts_tasks(node: &Node) -> bool {
     node.status.state == NodeState::Ready
-        && node.spec.availability == Availability::Active
+        && node.availability() == Availability::Active
         && node.spec.membership == Membership::Accepted
+}
+
+/// Completes a sentence about a node with the reason why it accepts no tasks, or with "is ready".
+pub fn condition(node: &Node) -> &'static str {
+    match (node.status.state, node.spec.availability) {
+        (NodeState::Down, _) => "is down",
+        _ if node.is_shutting_down() => "is shutting down",
+        (_, Availability::Drain) => "is drained",
+        (_, Availability::Pause) => "is paused",
+        (NodeState::Disconnected | NodeState::Unknown, _) => "is disconnected",
+        _ if node.spec.membership != Membership::Accepted => "is not accepted",
+        (NodeState::Ready, Availability::Active) => "is ready",
+    }
 }
 
 /// Returns whether the node meets the constraints and has the platform of the spec.

@@ -57,14 +57,11 @@ fn replicas(spec: &ServiceSpec) -> u64 {
     }
 }
 
-/// A manager of the first release could not read the service from the log, and the ports of managers differ from the
-/// default if their operators have said so.
+/// Refuses the ports of the swarm itself. Those of managers differ from the default if their operators have said so.
 fn check_managers(tables: &Tables, spec: &ServiceSpec) -> Result<(), Error> {
-    let managers: Vec<&Node> =
-        tables.nodes().filter(|node| node.manager.is_some()).map(|node| &**node).collect();
-    let listen_port = |node: &&Node| node.manager.as_ref()?.addr.rsplit_once(':')?.1.parse().ok();
-    let control =
-        managers.iter().filter_map(listen_port).map(|number| Port { protocol: Protocol::Tcp, number });
+    let listen_port = |node: &Node| node.manager.as_ref()?.addr.rsplit_once(':')?.1.parse().ok();
+    let control = tables.managers().filter_map(|node| listen_port(node));
+    let control = control.map(|number| Port { protocol: Protocol::Tcp, number });
     let tunnels =
         tables.cluster().map(|cluster| Port { protocol: Protocol::Udp, number: cluster.vxlan_port });
     let own: BTreeSet<Port> = control.chain(tunnels).collect();
@@ -73,9 +70,7 @@ fn check_managers(tables: &Tables, spec: &ServiceSpec) -> Result<(), Error> {
     {
         return Err(refusal(config, "the swarm itself uses this port: choose another one"));
     }
-    spec.ports
-        .first()
-        .map_or(Ok(()), |config| ingress::check_versions(tables).map_err(|why| refusal(config, why)))
+    Ok(())
 }
 
 /// Services can share a port only if both have it in host mode.

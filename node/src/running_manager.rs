@@ -205,7 +205,7 @@ pub async fn ask_to_join(dialer: &Dialer, own: SocketAddr, managers: &[String]) 
 
 async fn request_join(dialer: &Dialer, own: &str, addr: &str) -> Result<(), Error> {
     let failed = |reason, refused| Error::Join { reason, refused, removal: None };
-    let mut client = RaftMembershipClient::new(dialer.channel(addr));
+    let mut client = RaftMembershipClient::new(proto::capabilities::reporting(dialer.channel(addr)));
     let request = JoinRequest { addr: own.into(), version: env!("CARGO_PKG_VERSION").into() };
     match tokio::time::timeout(JOIN_TIMEOUT, client.join(request)).await {
         Ok(Ok(_)) => Ok(()),

@@ -26,6 +26,7 @@ pub use generated::swarm::requests::v1 as requests;
 /// Log entries and snapshots.
 pub use generated::swarm::store::v1 as store;
 
+pub mod capabilities;
 mod causes;
 mod clock;
 pub mod consistency;

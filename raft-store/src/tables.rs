@@ -77,7 +77,7 @@ pub struct Tables {
     data: DataIndexes,
     /// Tasks whose container exists, by the sources of their volumes as their specs have them.
     tasks_by_volume: Index<Text, TaskId>,
-    first_release_managers: OrdSet<NodeId>,
+    managers: OrdSet<NodeId>,
 }
 
 impl Tables {
@@ -121,9 +121,9 @@ impl Tables {
         self.objects.nodes.values()
     }
 
-    /// Returns a manager of version 0.1, if the swarm has one. Nothing may be written that it cannot read.
-    pub fn first_release_manager(&self) -> Option<&Arc<Node>> {
-        self.node(self.first_release_managers.get_min()?)
+    /// The nodes that are members of the Raft group.
+    pub fn managers(&self) -> impl Iterator<Item = &Arc<Node>> {
+        self.managers.iter().filter_map(|id| self.node(id))
     }
 
     pub fn volume_placement(&self, volume: &VolumeName) -> Option<&Arc<VolumePlacement>> {

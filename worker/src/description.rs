@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipnet::IpNet;
+use proto::capabilities::{self, Capabilities};
 use proto::model::{
     ENCRYPTION_LABEL, EngineDescription, IPV6_LABEL, Node, NodeDescription, NodeId, OVERLAY_DRIVER, Platform,
     ROUTES_LABEL, VTEP_LABEL,
@@ -42,6 +43,7 @@ pub fn describe(
     data_path_addr: Option<IpAddr>,
     missing_for_encryption: String,
 ) -> NodeDescription {
+    labels.insert(capabilities::LABEL.into(), Capabilities::OWN.to_string());
     labels.insert(ENCRYPTION_LABEL.into(), missing_for_encryption);
     if !netdriver::has_ipv6() {
         labels.insert(IPV6_LABEL.into(), "false".into());
@@ -111,7 +113,7 @@ mod tests {
     #[test]
     fn the_tunnel_address_is_included_only_if_it_is_set() {
         let plain = describe("h1", BTreeMap::new(), None, String::new());
-        assert_eq!(plain.engine.labels, BTreeMap::from([(ENCRYPTION_LABEL.to_owned(), String::new())]));
+        assert_eq!(Vec::from_iter(plain.engine.labels.keys()), [capabilities::LABEL, ENCRYPTION_LABEL]);
         assert!(plain.nano_cpus >= 1_000_000_000 && plain.memory_bytes > 0);
         let other = describe("h1", BTreeMap::new(), Some("10.1.1.1".parse().unwrap()), "ESP".into());
         assert_eq!(other.engine.labels[ENCRYPTION_LABEL], "ESP");

@@ -305,7 +305,7 @@ fn tasks_of_encrypted_networks_run_or_report_what_the_kernel_lacks() {
     });
     assert_eq!(
         told,
-        format!("no suitable node (the kernel lacks {lacks} for encrypted networks on 2 nodes)")
+        format!("no suitable node (the kernel lacks {lacks} for encrypted networks on 2 nodes: h1, h2)")
     );
     let refused = h1.ctl(&["network", "rotate-key", "nowhere"]).refused();
     assert!(refused.contains("no such network: nowhere"), "{refused}");

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ipnet::IpNet;
+use proto::capabilities::Capability;
 use proto::model::{Attachment, Hosts, MESH_NODE_ADDRESSES, Network, NetworkId, Node, NodeState};
 use raft_store::{Change, Object, Tables};
 
@@ -64,7 +65,7 @@ fn is_used(view: &Tables, network: &NetworkId) -> bool {
 /// A node that is down or drained stays in the mesh: the first loses nothing by it, and the second still has clients.
 fn may_join(node: &Node, network: &Network) -> bool {
     node.description.is_some()
-        && node.can_publish_ports()
+        && node.can(Capability::RoutingMesh)
         && !node.stays_out_of_mesh()
         && (node.can_encrypt() || !network.is_encrypted())
         && (node.has_ipv6() || !network.spec.ipv6)

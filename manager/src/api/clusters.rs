@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use identity::{RootCa, RootCertificate, RootDigest, UnlockKey, root_ca};
+use proto::capabilities::Capability;
 use proto::model::{Cluster, Sensitive};
 use proto::wire::{
     self, GetClusterRequest, GetClusterResponse, KeyRotation, ListClustersRequest, ListClustersResponse,
@@ -13,6 +14,7 @@ use raft_store::Tables;
 use tonic::Status;
 use zeroize::Zeroizing;
 
+use super::clients::Client;
 use super::filter::common;
 use super::{Control, task_policy, write};
 use crate::ca::join_token;
@@ -46,13 +48,14 @@ pub(super) async fn list(
 
 pub(super) async fn update(
     api: &Control,
+    client: Client,
     request: UpdateClusterRequest,
 ) -> Result<UpdateClusterResponse, Status> {
     let version = request.cluster_version.unwrap_or_default().index;
     let now = api.clock.now();
     let next_root = request.spec.as_ref().map(|spec| given_root(spec, now)).transpose()?.flatten();
     let current = api.store.view().cluster().cloned();
-    let spec = validate::changed_cluster(request.spec, current.as_ref().map(|cluster| &cluster.spec))?;
+    let mut spec = validate::changed_cluster(request.spec, current.as_ref().map(|cluster| &cluster.spec))?;
     let rotation = request.rotation.unwrap_or_default();
     let expected = |tables: &Tables| {
         let cluster = find(tables, &request.cluster_id)?;
@@ -65,6 +68,9 @@ pub(super) async fn update(
     if spec.annotations.name != cluster.spec.annotations.name {
         let remedy = format!("a cluster keeps its name, which is {:?}", cluster.spec.annotations.name);
         return Err(Error::invalid("spec.annotations.name", &spec.annotations.name, remedy).into());
+    }
+    if !client.can(Capability::TaskPolicy) {
+        spec.task_policy = cluster.spec.task_policy;
     }
     let prepared = settings::prepare(&cluster, spec, next_root, &api.signers, now).await?;
     let updated = write::once(&api.store, rand::random(), |tx, _| {

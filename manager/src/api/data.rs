@@ -8,6 +8,7 @@ mod versions;
 
 use std::sync::Arc;
 
+use proto::capabilities::Capability;
 use proto::model::{DataId, DataKind, DataObject, DataSpec};
 use raft_store::{Tables, UpdateError};
 use tonic::Status;
@@ -17,7 +18,7 @@ use super::filter::CommonFilters;
 use super::request_id::RequestId;
 use super::{Control, write};
 use crate::error::{Error, status};
-use crate::{first_release, validate};
+use crate::{capabilities, validate};
 
 /// Converts a version for a client.
 fn shown<M: for<'a> From<&'a DataObject>>(version: &DataObject, with_data: bool) -> M {
@@ -64,7 +65,7 @@ async fn create(
         if tx.data_object(&id).is_some() {
             return Ok(());
         }
-        first_release::check(tx, "secrets and configs")?;
+        capabilities::check(tx, Capability::Data)?;
         if tx.data_by_name(first.spec.kind, first.name()).is_some() {
             return Err(Error::Exists { kind: first.spec.kind.name(), name: first.name().into() });
         }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::capabilities::Capability;
 use proto::model::{
     Cluster, Network, NetworkId, NetworkSpec, Node, NodeId, NodeState, Task, TaskState, VXLAN_ID_LIST,
 };
@@ -14,11 +15,12 @@ use raft_store::{Store, Tables, Transaction, UpdateError};
 use tonic::Status;
 
 use super::Control;
+use super::clients::Client;
 use super::filter::common;
 use super::request_id::RequestId;
+use crate::capabilities;
 use crate::directory::describe_attached;
 use crate::error::{Error, enumerate, status};
-use crate::first_release;
 use crate::orphaned_task::orphan;
 use crate::published_ports::ingress;
 use crate::validate;
@@ -29,14 +31,19 @@ const MAX_TASKS_PER_ENTRY: usize = 2000;
 /// A removal waits for tasks that are about to end: twice the default grace period.
 const TASKS_END_TIMEOUT: Duration = Duration::from_secs(20);
 
-pub(super) async fn get(api: &Control, request: GetNetworkRequest) -> Result<GetNetworkResponse, Status> {
+pub(super) async fn get(
+    api: &Control,
+    client: Client,
+    request: GetNetworkRequest,
+) -> Result<GetNetworkResponse, Status> {
     let view = api.store.view();
     let network = find(&view, &request.network_id, &request.name)?;
-    Ok(GetNetworkResponse { network: Some((&**network).into()) })
+    Ok(GetNetworkResponse { network: Some(client.network(network)) })
 }
 
 pub(super) async fn list(
     api: &Control,
+    client: Client,
     request: ListNetworksRequest,
 ) -> Result<ListNetworksResponse, Status> {
     let view = api.store.view();
@@ -44,7 +51,7 @@ pub(super) async fn list(
     let networks = view.networks().filter(|network| {
         common!(filters).matches(network.id.as_str(), network.name(), &network.spec.annotations.labels)
     });
-    Ok(ListNetworksResponse { networks: networks.map(|network| (&**network).into()).collect() })
+    Ok(ListNetworksResponse { networks: networks.map(|network| client.network(network)).collect() })
 }
 
 pub(super) async fn create(
@@ -75,7 +82,7 @@ pub(super) async fn create(
             }
         }
         if spec.is_node_local() {
-            first_release::check(tx, "networks other than overlays")?;
+            capabilities::check(tx, Capability::NodeLocalNetworks)?;
         }
         check_conflicts(tx, &spec)?;
         tx.create(Network { id, meta: Default::default(), spec, state: None });

@@ -13,8 +13,8 @@ use tonic::Status;
 
 use super::filter::{common, has_labels, matches_any};
 use super::{Control, quorum};
+use crate::capabilities;
 use crate::error::{Error, status};
-use crate::first_release;
 use crate::orphaned_task::orphan_all;
 use crate::validate::{self, limits};
 
@@ -76,8 +76,8 @@ pub(super) async fn update(api: &Control, request: UpdateNodeRequest) -> Result<
         }
         let node = Node { spec: spec.clone(), ..Node::clone(current) };
         let is_promoted = current.spec.desired_role == Role::Worker && spec.desired_role == Role::Manager;
-        if is_promoted && current.runs_first_release() {
-            first_release::check_new_manager(tx, current.hostname())?;
+        if is_promoted {
+            capabilities::check_new_manager(tx, current.hostname(), current.capabilities())?;
         }
         if current.spec.desired_role == Role::Manager && spec.desired_role == Role::Worker {
             quorum::check_demotion(tx, current, &members)?;

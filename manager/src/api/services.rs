@@ -13,7 +13,7 @@ use proto::model::{Service, ServiceId, ServiceSpec, Task, TaskState, UpdateState
 use proto::wire::list_service_statuses_response::ServiceStatus;
 use proto::wire::update_service_request::Rollback;
 use proto::wire::{
-    self, CreateServiceRequest, CreateServiceResponse, GetServiceRequest, GetServiceResponse,
+    CreateServiceRequest, CreateServiceResponse, GetServiceRequest, GetServiceResponse,
     ListServiceStatusesRequest, ListServiceStatusesResponse, ListServicesRequest, ListServicesResponse,
     RemoveServiceRequest, RemoveServiceResponse, UpdateServiceRequest, UpdateServiceResponse,
 };
@@ -21,11 +21,12 @@ use raft_store::{Tables, Transaction};
 use tonic::Status;
 
 pub(super) use self::rebalance::rebalance;
+use super::clients::Client;
 use super::filter::{common, matches_any};
 use super::request_id::RequestId;
 use super::{Control, task_policy, write};
+use crate::capabilities;
 use crate::error::{Error, status};
-use crate::first_release;
 use crate::orchestrator;
 use crate::published_ports;
 use crate::validate::{self, limits};
@@ -33,14 +34,19 @@ use crate::validate::{self, limits};
 /// The only runtime of tasks. Filters may ask for it.
 pub(super) const RUNTIME: &str = "container";
 
-pub(super) async fn get(api: &Control, request: GetServiceRequest) -> Result<GetServiceResponse, Status> {
+pub(super) async fn get(
+    api: &Control,
+    client: Client,
+    request: GetServiceRequest,
+) -> Result<GetServiceResponse, Status> {
     let view = api.store.view();
     let service = find(&view, &request.service_id)?;
-    Ok(GetServiceResponse { service: Some((&**service).into()) })
+    Ok(GetServiceResponse { service: Some(client.service(service)?) })
 }
 
 pub(super) async fn list(
     api: &Control,
+    client: Client,
     request: ListServicesRequest,
 ) -> Result<ListServicesResponse, Status> {
     let view = api.store.view();
@@ -49,7 +55,10 @@ pub(super) async fn list(
         common!(filters).matches(service.id.as_str(), service.name(), &service.spec.annotations.labels)
             && matches_any(&filters.runtimes, |runtime| runtime == RUNTIME)
     });
-    Ok(ListServicesResponse { services: services.map(|service| (&**service).into()).collect() })
+    // A service that the client cannot read is left out, unless the client has asked for it by name.
+    let shown = services.map(|service| client.service(service));
+    let shown = shown.filter(|shown| shown.is_ok() || !filters.names.is_empty());
+    Ok(ListServicesResponse { services: shown.collect::<Result<_, _>>()? })
 }
 
 pub(super) async fn create(
@@ -88,11 +97,12 @@ pub(super) async fn create(
     });
     created.await.map_err(status)?;
     failpoint::reached("api: service created");
-    Ok(CreateServiceResponse { service: current(api, &id) })
+    Ok(CreateServiceResponse { service: api.store.view().service(&id).map(|service| (&**service).into()) })
 }
 
 pub(super) async fn update(
     api: &Control,
+    client: Client,
     request: UpdateServiceRequest,
 ) -> Result<UpdateServiceResponse, Status> {
     let rollback = Rollback::try_from(request.rollback)
@@ -109,7 +119,10 @@ pub(super) async fn update(
             return Err(Error::OutOfSequence { kind: "service", id: id.to_string() });
         }
         let service = match &spec {
-            Some(spec) => with_spec(tx, current, spec)?,
+            Some(spec) => {
+                client.check_update(&current.spec)?;
+                with_spec(tx, current, spec)?
+            }
             None => with_previous_spec(tx, current)?,
         };
         task_policy::check_service(tx, &service.spec.task)?;
@@ -118,7 +131,8 @@ pub(super) async fn update(
         Ok(())
     });
     updated.await.map_err(status)?;
-    Ok(UpdateServiceResponse { service: current(api, &id) })
+    let service = api.store.view().service(&id).and_then(|service| client.service(service).ok());
+    Ok(UpdateServiceResponse { service })
 }
 
 /// The control loops then stop and remove the tasks of the service.
@@ -165,11 +179,6 @@ fn service_status(tables: &Tables, service_id: String) -> ServiceStatus {
 
 fn find<'a>(tables: &'a Tables, id: &str) -> Result<&'a Arc<Service>, Error> {
     tables.service(&id.into()).ok_or_else(|| Error::not_found("service", id))
-}
-
-/// The service as it is now. None if it was removed meanwhile.
-fn current(api: &Control, id: &ServiceId) -> Option<wire::Service> {
-    api.store.view().service(id).map(|service| (&**service).into())
 }
 
 fn with_spec(tx: &Transaction, current: &Service, spec: &ServiceSpec) -> Result<Service, Error> {
@@ -222,7 +231,7 @@ fn resolve(
     current: Option<&Service>,
 ) -> Result<ServiceSpec, Error> {
     let replaced = current.map(|service| &*service.spec);
-    first_release::check_service(tables, spec, replaced)?;
+    capabilities::check_service(tables, spec, replaced)?;
     volumes::check(tables, id, spec, replaced)?;
     let mut spec = attachment::resolve(tables, id, spec)?;
     references::resolve(tables, &mut spec, current)?;

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use proto::capabilities::Capability;
 use proto::model::{FailureAction, Service, TaskPolicy, TaskSpec, TaskState, UpdateState};
 use raft_store::{Tables, Transaction};
 
+use crate::capabilities;
 use crate::error::{Error, enumerate};
-use crate::first_release;
 
 /// A setting that the policy has to allow.
 struct Permission {
@@ -49,7 +50,7 @@ pub(super) fn check_service(tx: &mut Transaction, task: &TaskSpec) -> Result<(),
 
 pub(super) fn check_change(tables: &Tables, old: TaskPolicy, new: TaskPolicy) -> Result<(), Error> {
     if new != old && new != TaskPolicy::default() {
-        first_release::check(tables, "a policy for tasks")?;
+        capabilities::check(tables, Capability::TaskPolicy)?;
     }
     for permission in PERMISSIONS.iter().filter(|given| (given.is_given)(old) && !(given.is_given)(new)) {
         let users = tables.services().filter(|service| uses(tables, service, permission));

@@ -12,26 +12,35 @@ use raft_store::Tables;
 use tonic::Status;
 
 use super::Control;
+use super::clients::Client;
 use super::filter::{common, matches_any};
 use super::services::{RUNTIME, is_up_to_date};
 use crate::error::{Error, status};
 use crate::orchestrator::wait_reasons;
 
-pub(super) async fn get(api: &Control, request: GetTaskRequest) -> Result<GetTaskResponse, Status> {
+pub(super) async fn get(
+    api: &Control,
+    client: Client,
+    request: GetTaskRequest,
+) -> Result<GetTaskResponse, Status> {
     let view = api.store.view();
     let task = find(&view, &request.task_id)?;
-    Ok(GetTaskResponse { task: with_wait_reasons(api, &view, &[task]).pop() })
+    Ok(GetTaskResponse { task: with_wait_reasons(api, client, &view, &[task]).pop() })
 }
 
-pub(super) async fn list(api: &Control, request: ListTasksRequest) -> Result<ListTasksResponse, Status> {
+pub(super) async fn list(
+    api: &Control,
+    client: Client,
+    request: ListTasksRequest,
+) -> Result<ListTasksResponse, Status> {
     let view = api.store.view();
     let filters = request.filters.unwrap_or_default();
     let tasks = candidates(&view, &filters).into_iter().filter(|task| matches(&view, &filters, task));
-    Ok(ListTasksResponse { tasks: with_wait_reasons(api, &view, &tasks.collect::<Vec<_>>()) })
+    Ok(ListTasksResponse { tasks: with_wait_reasons(api, client, &view, &tasks.collect::<Vec<_>>()) })
 }
 
 /// Converts the tasks. The message of one that is held back says what it waits for.
-fn with_wait_reasons(api: &Control, view: &Tables, tasks: &[&Arc<Task>]) -> Vec<wire::Task> {
+fn with_wait_reasons(api: &Control, client: Client, view: &Tables, tasks: &[&Arc<Task>]) -> Vec<wire::Task> {
     let now = api.store.clock().now();
     let services: HashSet<_> = tasks.iter().map(|task| &task.service).collect();
     let services = services.into_iter().filter_map(|id| view.service(id));
@@ -41,7 +50,7 @@ fn with_wait_reasons(api: &Control, view: &Tables, tasks: &[&Arc<Task>]) -> Vec<
         if let Some((status, reason)) = shown.status.as_mut().zip(reasons.remove(&task.id)) {
             status.message = reason;
         }
-        shown
+        client.task(shown)
     };
     tasks.iter().copied().map(Arc::as_ref).map(convert).collect()
 }

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream, FuturesUnordered};
 use futures_util::{FutureExt as _, StreamExt as _};
-use proto::model::{Node, NodeId, NodeState, Role, id};
+use proto::capabilities::Capability;
+use proto::model::{Node, NodeId, NodeState, id};
 use proto::requests::Chunk;
 use proto::requests::node_request::Kind;
 use proto::requests::node_requests_client::NodeRequestsClient;
@@ -79,16 +80,14 @@ impl Tunnels {
     ) -> Result<Chunks, Status> {
         let id = NodeId::from(target(&mut from_operator).await?);
         let node = self.store.view().node(&id).cloned().ok_or_else(|| Error::not_found("node", &id))?;
-        if node.runs_first_release() {
-            let reason = format!("node {} runs version 0.1, which has no tunnels: update it", name(&node));
-            return Err(Status::unimplemented(reason));
-        }
+        let unable = |reason| Status::unimplemented(format!("cannot reach node {}: {reason}", node.name()));
+        node.require(Capability::Tunnels).map_err(unable)?;
         let reaching = async { if is_relayed { self.ask_here(&id).await } else { self.reach(&id).await } };
         let end = self.stop.run_until_cancelled(reaching).await.ok_or_else(stopping)?;
         let end = end.map_err(|why| explain(&self.store.view(), &node, why, is_relayed))?;
         // If the node has gone already, its chunks say so.
         let _ = end.to_node.send(self.forward(from_operator, "the client".into(), None));
-        Ok(self.forward(end.from_node, format!("node {}", name(&node)), end.held))
+        Ok(self.forward(end.from_node, format!("node {}", node.name()), end.held))
     }
 
     /// Returns the chunks from the operator.
@@ -202,7 +201,7 @@ fn later() -> (oneshot::Sender<Chunks>, Chunks) {
 }
 
 fn explain(tables: &Tables, node: &Node, why: Unanswered, is_relayed: bool) -> Status {
-    let name = name(node);
+    let name = node.name();
     if why == Unanswered::Busy {
         return Status::resource_exhausted(format!(
             "node {name} has {MAX_OF_NODE} tunnels open: end one of them"
@@ -211,23 +210,18 @@ fn explain(tables: &Tables, node: &Node, why: Unanswered, is_relayed: bool) -> S
     if is_relayed {
         return Status::unavailable(format!("node {name} does not answer here"));
     }
-    let has_old_manager =
-        || tables.nodes().any(|node| node.role == Role::Manager && node.runs_first_release());
+    let has_old_manager = || tables.managers().any(|node| !node.can(Capability::Tunnels));
     let reason = match tables.node(&node.id).map(|node| node.status.state) {
         None => "it was removed",
         Some(NodeState::Down) => "it is down; start it",
         Some(NodeState::Disconnected) => "it is disconnected; check its daemon",
         Some(NodeState::Unknown) => "its state is unknown; try again",
         Some(NodeState::Ready) if has_old_manager() => {
-            "it is ready, but may be connected to a manager of version 0.1; update the managers"
+            "it is ready, but may be connected to a manager that cannot pass requests on; upgrade the managers"
         }
         Some(NodeState::Ready) => "it is ready, but does not answer; try again",
     };
     Status::unavailable(format!("cannot reach node {name}: {reason}"))
-}
-
-fn name(node: &Node) -> &str {
-    if node.hostname().is_empty() { node.id.as_str() } else { node.hostname() }
 }
 
 fn stopping() -> Status {

@@ -36,14 +36,14 @@ pub(super) fn desired_tasks(view: &Tables, service: &Service) -> usize {
 /// or down within a minute.
 pub(super) fn fits_job(node: &Node, service: &Service) -> bool {
     matches!(node.status.state, NodeState::Ready | NodeState::Disconnected)
-        && node.spec.availability == Availability::Active
+        && node.availability() == Availability::Active
         && node.spec.membership == Membership::Accepted
         && placement::is_eligible(&service.spec.task, node)
 }
 
 fn goal_on(node: &Node, service: &Service) -> Goal {
     let is_lost = node.status.state == NodeState::Down
-        || node.spec.availability == Availability::Drain
+        || node.availability() == Availability::Drain
         || node.spec.membership != Membership::Accepted;
     if is_lost {
         return Goal::Stop;
@@ -51,7 +51,7 @@ fn goal_on(node: &Node, service: &Service) -> Goal {
     if node.status.state != NodeState::Ready {
         return Goal::Keep;
     }
-    match node.spec.availability {
+    match node.availability() {
         _ if !placement::is_eligible(&service.spec.task, node) => Goal::Stop,
         Availability::Active => Goal::Run,
         Availability::Pause | Availability::Drain => Goal::Keep,

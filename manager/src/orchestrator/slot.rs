@@ -127,7 +127,7 @@ pub(super) fn is_viable(view: &Tables, task: &Task) -> bool {
     match task.node.as_ref().map(|id| view.node(id)) {
         None => true,
         Some(Some(node)) => {
-            !is_lost(node, task) && node.spec.availability != Availability::Drain && may_keep(node, task)
+            !is_lost(node, task) && node.availability() != Availability::Drain && may_keep(node, task)
         }
         Some(None) => false,
     }
@@ -155,7 +155,7 @@ fn is_lost(node: &Node, task: &Task) -> bool {
 
 /// A paused node keeps its tasks, whatever their constraints say.
 fn may_keep(node: &Node, task: &Task) -> bool {
-    node.spec.availability != Availability::Active || placement::may_stay(&task.spec, node)
+    node.availability() != Availability::Active || placement::may_stay(&task.spec, node)
 }
 
 /// Returns whether the task was assigned to a node and may still run there. Tasks on a node that is down or removed

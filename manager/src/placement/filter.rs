@@ -1,18 +1,20 @@
 //! Decides on which nodes a task fits, and explains why it does not fit on the others.
 //!
-//! Each filter words its own reason. `reasons` counts, for every node, the first filter that refuses it.
+//! Each filter words its own reason. `reasons` names every node at the first filter that refuses it.
 
 use std::collections::BTreeSet;
 use std::time::SystemTime;
 
-use proto::model::{Node, OVERLAY_DRIVER, ServiceId, Task, TaskSpec, TaskState};
+use proto::capabilities::Capabilities;
+use proto::model::{Network, Node, OVERLAY_DRIVER, ServiceId, Task, TaskSpec, TaskState};
 use raft_store::Tables;
 
 use super::constraint::{self, Constraint};
 use super::missing_paths::{self, MissingPaths};
 use super::node_set::{NodeInfo, NodeSet, TaskCount};
-use super::{accepts_tasks, has_platform};
-use crate::first_release;
+use super::{accepts_tasks, condition, has_platform};
+use crate::capabilities::needs;
+use crate::error::enumerate;
 
 const NO_NODE: &str = "no suitable node";
 
@@ -27,12 +29,9 @@ pub struct Requirements<'a> {
     /// None for a constraint that cannot be parsed: no node meets it.
     constraints: Vec<Option<Constraint>>,
     has_overlay: bool,
-    /// Set if one of the networks has a node-local driver. Nodes do not report those, since they look for a plugin at each use.
-    has_node_local: bool,
     /// Set if one of the networks is encrypted.
     is_encrypted: bool,
-    /// A feature of the tasks that version 0.1 lacks.
-    new_feature: Option<&'static str>,
+    capabilities: Capabilities,
     now: SystemTime,
 }
 
@@ -40,14 +39,8 @@ impl<'a> Requirements<'a> {
     pub fn of(task: &'a Task, view: &'a Tables, now: SystemTime) -> Self {
         let constraints = task.spec.placement.constraints.iter().map(|text| constraint::parse(text).ok());
         let ingress = task.endpoint.as_ref().and_then(|endpoint| endpoint.ingress.as_ref());
-        let networks = || {
-            task.spec
-                .networks
-                .iter()
-                .map(|config| &config.network)
-                .chain(ingress)
-                .filter_map(|id| view.network(id))
-        };
+        let networks = task.spec.networks.iter().map(|config| &config.network).chain(ingress);
+        let networks: Vec<&Network> = networks.filter_map(|id| view.network(id)).map(|it| &**it).collect();
         Self {
             service: &task.service,
             spec: &task.spec,
@@ -55,10 +48,9 @@ impl<'a> Requirements<'a> {
             task,
             view,
             constraints: constraints.collect(),
-            has_overlay: networks().any(|network| !network.spec.is_node_local()),
-            has_node_local: networks().any(|network| network.spec.is_node_local()),
-            is_encrypted: networks().any(|network| network.is_encrypted()),
-            new_feature: first_release::worker_lacks(task),
+            has_overlay: networks.iter().any(|network| !network.spec.is_node_local()),
+            is_encrypted: networks.iter().any(|network| network.is_encrypted()),
+            capabilities: needs::to_run(task, &networks),
             now,
         }
     }
@@ -71,50 +63,47 @@ struct Filter {
 }
 
 /// The index of the filter for missing paths. The filters after it are about room that other tasks take.
-const MISSING_PATH: usize = 8;
+const MISSING_PATH: usize = 6;
 
 /// The filters in the order in which they are checked. A node is counted at the first one that refuses it, so the most
 /// useful reasons come first.
-const FILTERS: [Filter; 14] = [
+const FILTERS: [Filter; 12] = [
     Filter {
         fits: |_, info, _| accepts_tasks(info.node),
-        explain: |_, refused| format!("{} not available for new tasks", count_nodes(refused)),
+        explain: |_, refused| {
+            let nodes = describe(refused, |node| format!("{} {}", node.name(), condition(node)));
+            format!("{} not available for new tasks: {nodes}", count_nodes(refused))
+        },
     },
     Filter {
         fits: |requirements, info, _| meets_constraints(&requirements.constraints, info.node),
-        explain: |_, refused| format!("scheduling constraints not satisfied on {}", count_nodes(refused)),
+        explain: |_, refused| format!("scheduling constraints not satisfied on {}", name_nodes(refused)),
     },
     Filter {
         fits: |requirements, info, _| has_platform(requirements.spec, info.node),
-        explain: |_, refused| format!("unsupported platform on {}", count_nodes(refused)),
+        explain: |_, refused| format!("unsupported platform on {}", name_nodes(refused)),
     },
     Filter {
         fits: |requirements, info, _| !requirements.has_overlay || has_overlay_driver(info.node),
-        explain: |_, refused| format!("missing network plugin on {}", count_nodes(refused)),
-    },
-    Filter {
-        fits: |requirements, info, _| !requirements.has_node_local || !info.node.runs_first_release(),
-        explain: |_, refused| format!("a version with only overlay networks on {}", count_nodes(refused)),
+        explain: |_, refused| format!("missing network plugin on {}", name_nodes(refused)),
     },
     Filter {
         fits: |requirements, info, _| !requirements.is_encrypted || info.node.can_encrypt(),
         explain: |_, refused| {
             let missing = missing_for_encryption(refused);
-            format!("the kernel lacks {missing} for encrypted networks on {}", count_nodes(refused))
+            format!("the kernel lacks {missing} for encrypted networks on {}", name_nodes(refused))
         },
     },
     Filter {
-        fits: |requirements, info, _| {
-            info.node.can_publish_ports()
-                || requirements.task.endpoint.as_ref().is_none_or(|own| own.ports.is_empty())
+        fits: |Requirements { capabilities: needed, .. }, info, _| {
+            needed.is_empty() || info.node.capabilities().lacks(*needed).is_none()
         },
-        explain: |_, refused| format!("a version without published ports on {}", count_nodes(refused)),
-    },
-    Filter {
-        fits: |requirements, info, _| requirements.new_feature.is_none() || !info.node.runs_first_release(),
         explain: |requirements, refused| {
-            let feature = requirements.new_feature.unwrap_or_default();
-            format!("a version without {feature} on {}", count_nodes(refused))
+            let missing =
+                refused.iter().filter_map(|info| info.node.capabilities().lacks(requirements.capabilities));
+            let missing = Vec::from_iter(missing.collect::<Capabilities>().iter().map(|it| it.to_string()));
+            let nodes = describe(refused, |node| format!("{} runs {}", node.name(), node.software()));
+            format!("no support for {} on {}: {nodes}", missing.join(" or "), count_nodes(refused))
         },
     },
     Filter {
@@ -129,21 +118,21 @@ const FILTERS: [Filter; 14] = [
     },
     Filter {
         fits: |requirements, info, _| info.ports.has_room(requirements.task, requirements.view),
-        explain: |_, refused| format!("host-mode port already in use on {}", count_nodes(refused)),
+        explain: |_, refused| format!("host-mode port already in use on {}", name_nodes(refused)),
     },
     Filter {
         fits: |requirements, info, _| requirements.spec.reservations.nano_cpus <= info.free.nano_cpus,
-        explain: |_, refused| format!("insufficient CPUs on {}", count_nodes(refused)),
+        explain: |_, refused| format!("insufficient CPUs on {}", name_nodes(refused)),
     },
     Filter {
         fits: |requirements, info, _| requirements.spec.reservations.memory_bytes <= info.free.memory_bytes,
-        explain: |_, refused| format!("insufficient memory on {}", count_nodes(refused)),
+        explain: |_, refused| format!("insufficient memory on {}", name_nodes(refused)),
     },
     Filter {
         fits: |requirements, info, _| info.generic_resources.lacking(requirements.spec).next().is_none(),
         explain: |requirements, refused| {
             let kinds = refused.iter().flat_map(|info| info.generic_resources.lacking(requirements.spec));
-            format!("insufficient {} on {}", list(kinds), count_nodes(refused))
+            format!("insufficient {} on {}", list(kinds), name_nodes(refused))
         },
     },
     Filter {
@@ -151,7 +140,7 @@ const FILTERS: [Filter; 14] = [
             let max_replicas = requirements.spec.placement.max_replicas;
             max_replicas == 0 || count.live < max_replicas
         },
-        explain: |_, refused| format!("max replicas per node reached on {}", count_nodes(refused)),
+        explain: |_, refused| format!("max replicas per node reached on {}", name_nodes(refused)),
     },
 ];
 
@@ -203,6 +192,17 @@ fn refused_by(requirements: &Requirements<'_>, nodes: &NodeSet<'_>, index: usize
 
 fn count_nodes(nodes: &[&NodeInfo<'_>]) -> String {
     if nodes.len() == 1 { "1 node".into() } else { format!("{} nodes", nodes.len()) }
+}
+
+fn name_nodes(nodes: &[&NodeInfo<'_>]) -> String {
+    format!("{}: {}", count_nodes(nodes), describe(nodes, |node| node.name().to_owned()))
+}
+
+/// Describes the first nodes in the order of their names, and counts the others.
+fn describe(nodes: &[&NodeInfo<'_>], describe_one: impl Fn(&Node) -> String) -> String {
+    let mut described: Vec<String> = nodes.iter().map(|info| describe_one(info.node)).collect();
+    described.sort_unstable();
+    enumerate(&described)
 }
 
 fn meets_constraints(constraints: &[Option<Constraint>], node: &Node) -> bool {

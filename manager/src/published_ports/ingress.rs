@@ -1,11 +1,12 @@
 //! Creates the ingress network when the first port needs it, and checks one that a user creates.
 
 use ipnet::IpNet;
+use proto::capabilities::Capability;
 use proto::model::{Annotations, Driver, Network, NetworkId, NetworkSpec, OVERLAY_DRIVER, PortConfig};
 use raft_store::{Tables, Transaction};
 
+use crate::capabilities;
 use crate::error::Error;
-use crate::first_release;
 use crate::validate::port_refusal;
 
 const DEFAULT_NAME: &str = "ingress";
@@ -39,14 +40,9 @@ pub(crate) fn find_or_create(
     Ok(new)
 }
 
-/// A manager of the first release could not read ports or an ingress network from the log. The error is the reason.
-pub(crate) fn check_versions(tables: &Tables) -> Result<(), String> {
-    first_release::obstacle(tables, "published ports").map_or(Ok(()), Err)
-}
-
 /// Each node gets routes to the subnets of the ingress network, so these must not be in use there.
 pub(crate) fn check_new(tables: &Tables, spec: &NetworkSpec) -> Result<(), Error> {
-    check_versions(tables).map_err(|reason| Error::invalid("spec.ingress", true, reason))?;
+    capabilities::check(tables, Capability::PublishedPorts)?;
     for (i, subnet) in spec.ipam.iter().map(|config| config.subnet).enumerate() {
         for node in tables.nodes() {
             let addresses = node.vtep().into_iter().chain(node.status.addr.parse().ok()).map(IpNet::from);

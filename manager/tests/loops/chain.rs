@@ -238,7 +238,7 @@ async fn a_task_that_fits_nowhere_runs_when_a_node_joins() {
     let mut web = service("web", 2);
     task_spec_of(&mut web).placement.max_replicas = 1;
     swarm.world.put(web).await;
-    let err = "no suitable node (max replicas per node reached on 1 node)";
+    let err = "no suitable node (max replicas per node reached on 1 node: n1)";
     swarm.until("the task says why it waits", |view| view.tasks().any(|task| task.status.err == err)).await;
     swarm.world.put(node("n2")).await;
     swarm.runs("web", 2).await;

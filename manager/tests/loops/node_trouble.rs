@@ -102,3 +102,26 @@ async fn a_disconnected_node_keeps_only_the_tasks_that_it_has_started() {
     assert_eq!(on_n1(&world).iter().map(|task| &task.id).collect::<Vec<_>>(), [&started]);
     assert_eq!(world.live("web").iter().filter(|task| task.desired == TaskState::Running).count(), 4);
 }
+
+#[tokio::test(start_paused = true)]
+async fn all_tasks_leave_a_machine_that_shuts_down() {
+    let world = World::with_nodes(1).await;
+    let mut agent = service("agent", 0);
+    spec_of(&mut agent).mode = Mode::Global;
+    world.put(agent).await;
+    world.put(service("web", 3)).await;
+    world.work().await;
+    let set_label = |value: &'static str| {
+        world.change_node("n1", move |node| {
+            node.description.as_mut().unwrap().engine.labels.insert(SHUTDOWN_LABEL.into(), value.into());
+        })
+    };
+    set_label("true").await;
+    settle(&world).await;
+    assert!(on_n1(&world).is_empty() && world.live("agent").is_empty());
+    let reason = "no suitable node (1 node not available for new tasks: n1 is shutting down)";
+    assert_eq!(Vec::from_iter(world.live("web").iter().map(|task| task.status.err.clone())), [reason; 3]);
+    set_label("").await;
+    world.work().await;
+    assert_eq!((world.running_on("web").len(), world.running_on("agent").len()), (3, 1));
+}

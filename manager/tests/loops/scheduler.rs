@@ -61,8 +61,8 @@ async fn the_reason_why_a_task_waits_is_written_only_when_it_changes() {
     task_spec_of(&mut web).placement.constraints = vec!["node.labels.zone==east".into()];
     task_spec_of(&mut web).reservations.memory_bytes = 9 << 30;
     scheduled(&world, web).await;
-    let err = "no suitable node (2 nodes not available for new tasks; \
-               scheduling constraints not satisfied on 1 node; insufficient memory on 1 node)";
+    let err = "no suitable node (2 nodes not available for new tasks: n1 is drained, n2 is down; \
+               scheduling constraints not satisfied on 1 node: n4; insufficient memory on 1 node: n3)";
     for task in world.live("web") {
         assert_eq!((task.status.state, task.status.err.as_str()), (TaskState::Pending, err));
     }
@@ -80,7 +80,7 @@ async fn reservations_never_exceed_the_resources_of_a_node() {
     scheduled(&world, web).await;
     assert_eq!(spread(&world, "web"), counts(&[("n1", 2), ("n2", 2), ("none", 1)]));
     let waiting = world.live("web").into_iter().find(|task| task.node.is_none()).unwrap();
-    assert_eq!(waiting.status.err, "no suitable node (insufficient CPUs on 2 nodes)");
+    assert_eq!(waiting.status.err, "no suitable node (insufficient CPUs on 2 nodes: n1, n2)");
     // The resources are free only when the task has ended.
     let other = world.live("web").into_iter().find(|task| task.node.is_some()).unwrap();
     world.change_task(&other.id, |task| task.desired = TaskState::Shutdown).await;
@@ -108,8 +108,8 @@ async fn platform_plugins_and_the_most_replicas_per_node_are_respected() {
     placement.max_replicas = 1;
     scheduled(&world, web).await;
     assert_eq!(spread(&world, "web"), counts(&[("n3", 1), ("none", 1)]));
-    let err = "no suitable node (unsupported platform on 1 node; missing network plugin on 1 node; \
-               max replicas per node reached on 1 node)";
+    let err = "no suitable node (unsupported platform on 1 node: n1; missing network plugin on 1 node: n2; \
+               max replicas per node reached on 1 node: n3)";
     assert!(world.live("web").iter().any(|task| task.status.err == err));
 }
 
@@ -125,7 +125,7 @@ async fn tasks_on_a_macvlan_network_stay_off_nodes_that_have_only_overlays() {
     task_spec_of(&mut web).placement.max_replicas = 1;
     scheduled(&world, web).await;
     assert_eq!(spread(&world, "web"), counts(&[("n2", 1), ("none", 1)]));
-    let reason = "a version with only overlay networks on 1 node";
+    let reason = "no support for networks other than overlays on 1 node: n1 runs swarmd 0.1.0";
     assert!(world.live("web").iter().any(|task| task.status.err.contains(reason)));
 }
 
@@ -188,7 +188,7 @@ async fn a_task_of_a_global_service_is_checked_on_its_own_node_only() {
     assert_eq!(
         states,
         [
-            (TaskState::Pending, "no suitable node (insufficient memory on 1 node)".to_owned()),
+            (TaskState::Pending, "no suitable node (insufficient memory on 1 node: n1)".to_owned()),
             (TaskState::Assigned, String::new()),
         ]
     );
@@ -226,6 +226,6 @@ async fn tasks_on_encrypted_networks_avoid_kernels_that_cannot_encrypt_and_say_w
     let mut late = service("late", 1);
     attach(&mut late, "sealed");
     scheduled(&world, late).await;
-    let err = "no suitable node (the kernel lacks AES-GCM (rfc4106), ESP, IPsec (XFRM) for encrypted networks on 3 nodes)";
+    let err = "no suitable node (the kernel lacks AES-GCM (rfc4106), ESP, IPsec (XFRM) for encrypted networks on 3 nodes: n1, n2, n3)";
     assert_eq!(world.live("late")[0].status.err, err);
 }

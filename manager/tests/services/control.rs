@@ -1,6 +1,7 @@
 //! The operator's API: what works, and each bad input with its one clear refusal that changes nothing.
 
 mod addresses;
+mod clients;
 mod cluster;
 mod data;
 mod networks;

@@ -63,7 +63,7 @@ async fn a_worker_cannot_join_the_managers() {
 }
 
 #[tokio::test]
-async fn a_node_of_the_first_release_joins_only_managers_whose_store_it_can_read() {
+async fn a_node_of_version_0_1_joins_only_managers_whose_store_it_can_read() {
     let swarm = Swarm::start().await;
     let promoted = [1, 2].map(node).map(|mut node| {
         (node.role, node.spec.desired_role) = (Role::Manager, Role::Manager);

@@ -138,7 +138,7 @@ fn identify<B>(mut request: http::Request<B>) -> http::Request<B> {
         _ => Peer::Anonymous,
     };
     let remote = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 77)), 4444);
-    request.extensions_mut().insert(Connection { peer, remote: Some(remote) });
+    request.extensions_mut().insert(Connection { peer, remote: Some(remote), pid: None });
     request
 }
 

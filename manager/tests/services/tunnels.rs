@@ -269,7 +269,12 @@ async fn the_error_names_the_node_and_its_state() {
     put(&swarms[0].store, [down, old]).await;
     for (node, code, message) in [
         ("node1", Code::Unavailable, "cannot reach node host1: it is down; start it"),
-        ("node2", Code::Unimplemented, "node host2 runs version 0.1, which has no tunnels: update it"),
+        (
+            "node2",
+            Code::Unimplemented,
+            "cannot reach node host2: it runs swarmd 0.1.0, which does not support requests through managers: \
+             upgrade it",
+        ),
         ("node3", Code::NotFound, "node \"node3\" was not found"),
     ] {
         let refused = open(&swarms[0], node).await.err().unwrap();

@@ -10,6 +10,7 @@ use ipnet::IpNet;
 use super::{
     Annotations, Attachment, ContainerId, GenericResource, INGRESS_LABEL, Meta, NetworkId, NodeId, TakenPort,
 };
+use crate::capabilities::{self, Capabilities, Capability};
 
 /// Engine label by which a node names the address of its VXLAN tunnel end point, where it is not the address
 /// from which the node reaches the managers.
@@ -28,6 +29,9 @@ pub const IPV6_LABEL: &str = "swarm.ipv6";
 /// Engine label with a random id of the machine on which the node runs, for as long as the machine is up. A copy of the
 /// node on another machine has another id.
 pub const MACHINE_LABEL: &str = "swarm.machine";
+
+/// Engine label that a node has, with the value `true`, from the beginning of its machine's shutdown until its next start.
+pub const SHUTDOWN_LABEL: &str = "swarm.shutting-down";
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Node {
@@ -105,12 +109,45 @@ impl Node {
         self.engine_label(IPV6_LABEL) != Some("false")
     }
 
-    pub fn runs_first_release(&self) -> bool {
-        self.description.as_ref().is_some_and(|description| description.engine.version.starts_with("0.1."))
+    /// A node that has not described itself yet is not known to lack anything.
+    pub fn capabilities(&self) -> Capabilities {
+        let inferred = || Capabilities::of_engine(self.engine_version());
+        self.engine_label(capabilities::LABEL).map_or_else(inferred, Capabilities::parse)
     }
 
-    pub fn can_publish_ports(&self) -> bool {
-        !self.runs_first_release()
+    pub fn can(&self, capability: Capability) -> bool {
+        self.capabilities().has(capability)
+    }
+
+    /// Fails with the reason and the remedy if the node lacks `capability`.
+    pub fn require(&self, capability: Capability) -> Result<(), String> {
+        if self.can(capability) {
+            return Ok(());
+        }
+        let remedy = if self.runs_docker() { "use docker on that machine" } else { "upgrade it" };
+        Err(format!("it runs {}, which does not support {capability}: {remedy}", self.software()))
+    }
+
+    /// The program that the node runs and its version, for messages.
+    pub fn software(&self) -> String {
+        format!("{} {}", if self.runs_docker() { "Docker" } else { "swarmd" }, self.engine_version())
+    }
+
+    fn runs_docker(&self) -> bool {
+        !self.can(Capability::Manager)
+    }
+
+    fn engine_version(&self) -> &str {
+        self.description.as_ref().map_or("", |description| &description.engine.version)
+    }
+
+    pub fn is_shutting_down(&self) -> bool {
+        self.engine_label(SHUTDOWN_LABEL) == Some("true")
+    }
+
+    /// The availability that holds for tasks: a node whose machine shuts down counts as drained.
+    pub fn availability(&self) -> Availability {
+        if self.is_shutting_down() { Availability::Drain } else { self.spec.availability }
     }
 
     pub fn stays_out_of_mesh(&self) -> bool {
@@ -138,6 +175,11 @@ impl Node {
 
     pub fn hostname(&self) -> &str {
         self.description.as_ref().map_or("", |description| &description.hostname)
+    }
+
+    /// The host name for messages, or the id of a node that has not reported one yet.
+    pub fn name(&self) -> &str {
+        if self.hostname().is_empty() { self.id.as_str() } else { self.hostname() }
     }
 }
 

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use proto::capabilities::Capability;
 use proto::model::{Mode, RebalanceStatus, Service, ServiceId};
 use proto::wire::{RebalanceServiceRequest, RebalanceServiceResponse, rebalance_service_response};
 use raft_store::{Tables, Transaction};
 use tonic::Status;
 
 use crate::api::Control;
+use crate::capabilities;
 use crate::error::{Error, status};
-use crate::first_release;
 use crate::orchestrator;
 use crate::placement::moves::{self, Move};
 
@@ -51,7 +52,7 @@ fn check(tables: &Tables, service: &Service) -> Result<(), Error> {
         )
     } else if orchestrator::is_updating(tables, service) {
         "an update of it is under way or paused: wait for its end, or roll it back".into()
-    } else if let Some(reason) = first_release::obstacle(tables, "rebalancing") {
+    } else if let Some(reason) = capabilities::obstacle(tables, Capability::Rebalancing) {
         reason
     } else {
         return Ok(());

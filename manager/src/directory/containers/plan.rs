@@ -7,13 +7,14 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use ipnet::IpNet;
+use proto::capabilities::Capability;
 use proto::model::{Attachment, ContainerAttachment, Network, NetworkId, Node, NodeId};
 use proto::network::{ClaimOutcome, ContainerClaim};
 use raft_store::{Tables, Transaction};
 
 use crate::allocator::AddressAllocator;
+use crate::capabilities;
 use crate::error::Error;
-use crate::first_release;
 
 /// With the limit for names, this keeps a node well within one entry of the log.
 pub(super) const MAX_PER_NODE: usize = 1000;
@@ -88,7 +89,7 @@ impl Granting<'_> {
             return Err(format!("a container with the same id runs on node {}", other.hostname()));
         }
         // Such a manager would drop the attachments from its replica, and give their addresses to tasks.
-        if let Some(reason) = first_release::obstacle(tables, "attachable networks") {
+        if let Some(reason) = capabilities::obstacle(tables, Capability::AttachableNetworks) {
             return Err(reason);
         }
         let state = network.state.as_ref().ok_or("the network has no subnet yet")?;

@@ -136,7 +136,7 @@ impl<'a> Run<'a> {
                 false
             }
             Progress::Released => {
-                !self.node_of(last).is_some_and(|node| node.spec.availability == Availability::Drain)
+                !self.node_of(last).is_some_and(|node| node.availability() == Availability::Drain)
             }
             Progress::Retry => {
                 match restart::end_of_delay(&slot.tasks).filter(|at| *at > now) {

@@ -30,8 +30,8 @@ impl Rules for Node {
     }
 
     fn add_to_indexes(&self, tables: &mut Tables) {
-        if self.manager.is_some() && self.runs_first_release() {
-            tables.first_release_managers.insert(self.id.clone());
+        if self.manager.is_some() {
+            tables.managers.insert(self.id.clone());
         }
         for network in self.networks() {
             tables.attached_nodes.insert(network, self.id.clone());
@@ -43,7 +43,7 @@ impl Rules for Node {
     }
 
     fn remove_from_indexes(&self, tables: &mut Tables) {
-        tables.first_release_managers.remove(&self.id);
+        tables.managers.remove(&self.id);
         for network in self.networks() {
             tables.attached_nodes.remove(network, &self.id);
         }
