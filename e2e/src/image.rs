@@ -4,6 +4,8 @@
 //! client's address. The two versions share one layer; stories update a service from one to the other. The
 //! image's index lists another platform first, and nodes must not choose that one.
 
+mod software;
+
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
@@ -31,6 +33,10 @@ printf 'Content-Type: text/plain\\r\\n\\r\\n'
 client=${REMOTE_ADDR#[} && client=${client#::ffff:} && client=${client%]}
 echo \"hostname=$(hostname) version=$VERSION client=$client\"
 ";
+
+/// A shell function that copies the libraries of programs to their paths below the working directory.
+const COPY_LIBRARIES: &str =
+    "copy_libraries() { ldd \"$@\" | grep -o '/[^ ]* ' | sort -u | xargs cp -L --parents -t .; }";
 
 pub(crate) struct Blob {
     pub(crate) digest: String,
@@ -121,16 +127,12 @@ pub(crate) fn large_layer(scratch: &Path, extra_bytes: usize) -> Layer {
 /// Makes the layer with one of the machine's programs in `/bin`, and the libraries that it is linked with.
 pub(crate) fn layer_with_program(scratch: &Path, program: &Path) -> Layer {
     layer_with(scratch, |root| {
-        let script = format!(
-            "cp {program} {root}/bin/
-             ldd {program} | grep -o '/[^ ]*' | while read -r library; do
-                 mkdir -p \"{root}$(dirname \"$library\")\"
-                 cp -L \"$library\" \"{root}$library\"
-             done",
-            program = program.display(),
-            root = root.display()
-        );
-        run("sh", &["-ec", &script]).ok();
+        let (program, root) = (program.display(), root.display());
+        run(
+            "sh",
+            &["-ec", &format!("{COPY_LIBRARIES}\ncd {root}; cp {program} bin/; copy_libraries {program}")],
+        )
+        .ok();
     })
 }
 
@@ -141,8 +143,7 @@ fn layer_with(scratch: &Path, add: impl FnOnce(&Path)) -> Layer {
 
     let archive = scratch.join("layer.tar");
     let (archive, root) = (archive.display().to_string(), root.display().to_string());
-    run("tar", &["--sort=name", "--mtime=@0", "--owner=0", "--group=0", "-C", &root, "-cf", &archive, "."])
-        .ok();
+    run("tar", &["--sort=name", "--mtime=@0", "--numeric-owner", "-C", &root, "-cf", &archive, "."]).ok();
     let diff_id = digest(&read(&archive));
     run("gzip", &["-1n", &archive]).ok();
     Layer { blob: Blob::new(read(&format!("{archive}.gz"))), diff_id }

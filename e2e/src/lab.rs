@@ -148,7 +148,7 @@ impl Lab {
         self.image("healthcheck")
     }
 
-    fn registry_folder(&self) -> PathBuf {
+    pub(crate) fn registry_folder(&self) -> PathBuf {
         self.paths.folder.join("registry")
     }
 

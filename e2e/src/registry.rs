@@ -171,7 +171,7 @@ fn certify(address: &str, folder: &Path) {
 }
 
 /// Writes `image` as `name:tag` in the layout of the registry's filesystem driver.
-fn publish(folder: &Path, name: &str, tag: &str, image: &Image) -> io::Result<()> {
+pub(crate) fn publish(folder: &Path, name: &str, tag: &str, image: &Image) -> io::Result<()> {
     let root = folder.join("storage/docker/registry/v2");
     let repository = root.join("repositories").join(name);
     for blob in [&image.index, &image.manifest, &image.config, &image.layer] {

@@ -1,0 +1,119 @@
+//! Builds images of nginx and PostgreSQL from the files of Debian's packages on this machine.
+//!
+//! Like the official images, they have a user, a volume, a stop signal and a health check.
+
+use std::fs;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::{COPY_LIBRARIES, VERSIONS, image, layer_with};
+use crate::command::run;
+use crate::lab::Lab;
+use crate::registry;
+
+/// When nginx stops, it closes idle connections even if a request is on its way. So it keeps none open. It tells
+/// clients that only if the answer comes from a location.
+const INSTALL_NGINX: &str = r#"
+cp /usr/sbin/nginx bin/
+copy_libraries /usr/sbin/nginx
+echo www-data:x:33:33::/var/cache/nginx:/bin/false >>etc/passwd
+echo www-data:x:33: >>etc/group
+install -d -o 33 -g 33 var/cache/nginx var/lib/nginx
+mkdir etc/nginx
+cat >etc/nginx/nginx.conf <<'END'
+daemon off;
+pid /var/cache/nginx/nginx.pid;
+error_log stderr notice;
+events {}
+http {
+    access_log off;
+    keepalive_timeout 0;
+    server {
+        listen 80;
+        location / { return 200 "nginx on $hostname\n"; }
+    }
+}
+END
+"#;
+
+const INSTALL_POSTGRES: &str = r#"
+version=$(ls /usr/lib/postgresql | sort -n | tail -1)
+home=/usr/lib/postgresql/$version
+files="$home/lib/plpgsql.so $home/lib/dict_snowball.so"
+for program in postgres initdb psql pg_isready; do
+    files="$files $home/bin/$program"
+    ln -s $home/bin/$program bin/
+done
+cp -RL --parents -t . $files /usr/share/postgresql/$version /usr/share/zoneinfo/UTC
+copy_libraries $files
+echo postgres:x:999:999::/var/lib/postgresql:/bin/sh >>etc/passwd
+echo postgres:x:999: >>etc/group
+install -d -o 999 -g 999 -m 700 var/lib/postgresql/data
+cat >bin/start-postgres <<'END'
+#!/bin/sh -e
+if [ ! -s "$PGDATA/PG_VERSION" ]; then
+    initdb --no-locale --encoding UTF8 --auth trust
+    echo 'host all all all trust' >>"$PGDATA/pg_hba.conf"
+fi
+exec postgres -c listen_addresses='*' -c unix_socket_directories=/tmp -c shared_buffers=16MB
+END
+chmod +x bin/start-postgres
+"#;
+
+impl Lab {
+    /// Adds nginx with the tags 1 and 2; returns its reference without a tag. It runs as user 33, and answers each request
+    /// to port 80 with `nginx on <host name>`.
+    pub fn nginx_image(&self) -> String {
+        let config = json!({
+            "Cmd": ["nginx", "-e", "stderr"],
+            "User": "www-data",
+            "Volumes": { "/var/cache/nginx": {} },
+            "ExposedPorts": { "80/tcp": {} },
+            "StopSignal": "SIGQUIT",
+            "Healthcheck": health_check(&["wget", "-qO-", "http://127.0.0.1/"]),
+        });
+        self.publish_software("nginx", INSTALL_NGINX, &[], config)
+    }
+
+    /// Adds PostgreSQL and `psql` with the tags 1 and 2; returns its reference without a tag. It runs as user 999, keeps its
+    /// data in `/var/lib/postgresql/data`, and lets the user `postgres` in without a password.
+    pub fn postgres_image(&self) -> String {
+        let config = json!({
+            "Cmd": ["start-postgres"],
+            "User": "postgres",
+            "Volumes": { "/var/lib/postgresql/data": {} },
+            "ExposedPorts": { "5432/tcp": {} },
+            "StopSignal": "SIGINT",
+            "Healthcheck": health_check(&["pg_isready", "-h", "127.0.0.1"]),
+        });
+        self.publish_software("postgres", INSTALL_POSTGRES, &["PGDATA=/var/lib/postgresql/data"], config)
+    }
+
+    /// The script `install` runs in the root of an image that has busybox.
+    fn publish_software(&self, name: &str, install: &str, env: &[&str], mut config: Value) -> String {
+        let scratch = self.registry_folder().join(name);
+        let layer = layer_with(&scratch, |root| {
+            run("sh", &["-ec", &format!("{COPY_LIBRARIES}\ncd {}\n{install}", root.display())]).ok();
+        });
+        let published = VERSIONS.iter().try_for_each(|version| {
+            config["Env"] = [&["PATH=/bin", &format!("VERSION={version}")], env].concat().into();
+            registry::publish(&self.registry_folder(), name, version, &image(&layer, config.clone()))
+        });
+        let published = published.and_then(|()| fs::remove_dir_all(&scratch));
+        published.unwrap_or_else(|error| panic!("cannot publish {name}: {error}"));
+        self.image(name)
+    }
+}
+
+/// The limits are wide enough for an emulated machine.
+fn health_check(command: &[&str]) -> Value {
+    let nanos = |seconds| Duration::from_secs(seconds).as_nanos();
+    json!({
+        "Test": ([&["CMD"], command].concat()),
+        "StartPeriod": nanos(600),
+        "StartInterval": nanos(1),
+        "Interval": nanos(10),
+        "Timeout": nanos(60),
+    })
+}
