@@ -15,8 +15,10 @@ use super::{Awaited, Display, Failure, Outcome};
 use crate::client::Client;
 use crate::resolve::Named as _;
 
-/// Time that the managers have to pause or roll back an update after a failure that this command sees too.
+/// Time that the managers have to pause or roll back an update after a failure that they may tolerate.
 const REACTION_TIME: Duration = Duration::from_secs(2);
+/// The same after a failure that must end the update. It passes only while the managers have no leader.
+const DECISION_TIME: Duration = Duration::from_secs(60);
 
 pub struct Update<'a> {
     change: &'a Change,
@@ -117,8 +119,9 @@ impl<'a> Update<'a> {
             Convergence::Ended(message) => Some(Verdict::Converged(message)),
             Convergence::Failed(reason, task) => {
                 let failing = now - *self.failing_since.insert(failing_since.unwrap_or(now));
+                let patience = if ends_update(service, task) { DECISION_TIME } else { REACTION_TIME };
                 let is_open =
-                    (is_updating(service) && failing < REACTION_TIME) || may_roll_back(service, slots, task);
+                    (is_updating(service) && failing < patience) || may_roll_back(service, slots, task);
                 let reason = format!("{reason}; see \"swarmctl service ps {name}\"");
                 (!is_open).then_some(Verdict::NotConverged(reason, Some(task)))
             }
@@ -143,6 +146,17 @@ fn way_out_of_pause(service: &Service) -> Option<String> {
         UpdateState::RollbackPaused => Some(goes_on),
         _ => None,
     }
+}
+
+/// Returns whether the managers will pause or roll back the update because `task` has failed.
+fn ends_update(service: &Service, task: &Task) -> bool {
+    let config = &service.spec.update;
+    let status = &task.status;
+    config.failure_action != FailureAction::Continue
+        && config.max_failure_ratio == 0.0
+        && task.spec_version >= service.spec_version
+        && status.state.is_terminal()
+        && !status.is_registry_fault()
 }
 
 /// Returns whether the update tolerates the failure of `task`, and goes on to slots whose failures would roll it back.
@@ -223,10 +237,10 @@ mod tests {
         let updating = with_status(&new, UpdateState::Updating, "");
         let paused = with_status(&new, UpdateState::Paused, "paused by task t1");
         let tasks = [task_of(&new, 1, TaskState::Failed, 3)];
-        let seen = verdicts(&[(0, &updating, &tasks), (1, &paused, &tasks)]);
+        let seen = verdicts(&[(0, &updating, &tasks), (30, &updating, &tasks), (31, &paused, &tasks)]);
         let way_out = r#""swarmctl service rollback job" goes back, "swarmctl service update job" goes on"#;
-        assert_eq!(seen, [None, Some(format!("paused by task t1; {way_out}"))]);
-        assert!(verdicts(&[(0, &updating, &tasks), (2, &updating, &tasks)])[1].is_some());
+        assert_eq!(seen, [None, None, Some(format!("paused by task t1; {way_out}"))]);
+        assert!(verdicts(&[(0, &updating, &tasks), (60, &updating, &tasks)])[1].is_some());
     }
 
     #[test]

@@ -96,7 +96,7 @@ impl<'a> UpdateProgress<'a> {
             slot.attempts().into_iter().rfind(counts)
         });
         match up_to_date {
-            Some(task) if task.status.state == TaskState::Running => {
+            Some(task) if is_alive(task) => {
                 self.running_since.push(task.status.since());
             }
             Some(_) => self.count_starting(failed.is_some()),
@@ -148,6 +148,12 @@ pub(super) fn plan<'a>(service: &Service, progress: &UpdateProgress<'a>, now: Sy
         }
     }
     steps
+}
+
+/// Returns whether the task's process runs. A busy node reports the end of the task well after that of its process, and the
+/// update must not go on in between.
+pub(super) fn is_alive(task: &Task) -> bool {
+    task.status.state == TaskState::Running && !task.status.has_died()
 }
 
 /// Returns whether an update or a rollback is under way, paused, or about to begin.

@@ -71,6 +71,22 @@ async fn slots_are_updated_so_many_at_a_time_and_after_the_delay() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_update_waits_for_the_end_of_a_task_whose_process_has_died() {
+    let world = running(1, UpdateConfig::default()).await;
+    world.change_spec("web", |spec| set_image(spec, "web:2")).await;
+    world.settle(&Orchestrator).await;
+    run_and_stop(&world).await;
+    let new = world.live("web").remove(0);
+    world.change_task(&new.id, |task| task.status.container = Some(ContainerStatus::default())).await;
+    advance(60 * SECOND).await;
+    world.settle(&Orchestrator).await;
+    assert_eq!(status(&world), Some(UpdateState::Updating));
+    world.observe(&new.id, TaskState::Failed).await;
+    world.settle(&Orchestrator).await;
+    assert_eq!(status(&world), Some(UpdateState::Paused));
+}
+
+#[tokio::test(start_paused = true)]
 async fn start_first_keeps_the_old_task_until_the_new_one_runs() {
     let config = UpdateConfig { parallelism: 0, order: UpdateOrder::StartFirst, ..UpdateConfig::default() };
     let world = running(3, config).await;

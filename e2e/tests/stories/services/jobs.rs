@@ -65,7 +65,9 @@ pub fn a_failed_update_goes_back_or_pauses_and_the_command_fails(lab: &Lab) {
     );
     lab.shell(1, &create).ok();
     let update = |more: &str| {
-        let failed = lab.shell(1, &format!("swarmctl service update --env-add BROKEN=1 {more} careful"));
+        // A task that fails after the monitored time does not fail the update, and a busy machine starts `sh` slowly.
+        let flags = format!("--env-add BROKEN=1 --update-monitor 1m {more}");
+        let failed = lab.shell(1, &format!("swarmctl service update {flags} careful"));
         assert!(!failed.succeeded(), "{failed}");
         failed.stderr
     };
