@@ -11,13 +11,20 @@ use serde::{Deserialize, Serialize};
 
 /// Everybody may read the file, since it has no secrets.
 const MODE: u32 = 0o644;
+/// The version of the file's format. It rises with a change that an earlier daemon would misread.
+const FORMAT: u32 = 1;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("cannot read {path}")]
     Read { path: PathBuf, source: io::Error },
-    #[error("{path} is damaged: {reason}; remove the node's data directory and join the swarm again")]
+    #[error("{path} is damaged: {reason}; repair it, or restore it from a backup")]
     Damaged { path: PathBuf, reason: String },
+    #[error(
+        "{path} has format {format}, but this swarmd reads only up to format {FORMAT}: install the newer swarmd that \
+         has written it"
+    )]
+    NewerFormat { path: PathBuf, format: u32 },
     #[error("cannot write {path}")]
     Write { path: PathBuf, source: io::Error },
 }
@@ -39,20 +46,37 @@ pub struct Record {
     pub is_copy: bool,
 }
 
+#[derive(Serialize, Deserialize)]
+struct Versioned<T> {
+    /// Absent in the files of 0.1 and 0.2, which have the fields of format 1.
+    #[serde(default)]
+    format: u32,
+    #[serde(flatten)]
+    content: T,
+}
+
 pub fn load(data_root: &Path) -> Result<Option<Record>, Error> {
     let path = path(data_root);
     match std::fs::read(&path) {
-        Ok(text) => serde_json::from_slice(&text)
-            .map(Some)
-            .map_err(|error| Error::Damaged { path, reason: error.to_string() }),
+        Ok(text) => parse(&path, &text).map(Some),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(source) => Err(Error::Read { path, source }),
     }
 }
 
+fn parse(path: &Path, text: &[u8]) -> Result<Record, Error> {
+    let damaged = |error: serde_json::Error| Error::Damaged { path: path.into(), reason: error.to_string() };
+    let Versioned { format, content } = serde_json::from_slice(text).map_err(damaged)?;
+    if format > FORMAT {
+        return Err(Error::NewerFormat { path: path.into(), format });
+    }
+    serde_json::from_value(content).map_err(damaged)
+}
+
 pub fn save(data_root: &Path, record: &Record) -> Result<(), Error> {
     let path = path(data_root);
-    let text = serde_json::to_vec_pretty(record).map_err(io::Error::from);
+    let text =
+        serde_json::to_vec_pretty(&Versioned { format: FORMAT, content: record }).map_err(io::Error::from);
     let replaced =
         text.and_then(|text| durable_file::replace(&path, &data_root.join("node.json.new"), MODE, &text));
     replaced.map_err(|source| Error::Write { path, source })
@@ -92,6 +116,18 @@ mod tests {
         remove(root.path()).unwrap();
         remove(root.path()).unwrap();
         assert_eq!(load(root.path()).unwrap(), None);
+    }
+
+    #[test]
+    fn a_record_without_a_format_is_read_and_a_newer_one_is_refused() {
+        let earlier =
+            br#"{"listen":"0.0.0.0:2377","advertise":"192.168.77.12:2377","data_path":null,"managers":[]}"#;
+        assert_eq!(parse(Path::new("node.json"), earlier).unwrap().advertise.port(), 2377);
+        let error = parse(Path::new("node.json"), br#"{"format":2,"listen":[]}"#).unwrap_err().to_string();
+        assert!(
+            error.starts_with("node.json has format 2, but this swarmd reads only up to format 1"),
+            "{error}"
+        );
     }
 
     #[test]
