@@ -78,6 +78,10 @@ pub struct Options {
     #[arg(long, value_name = "unix://PATH")]
     docker_host: Option<String>,
 
+    /// Group whose members may use both sockets, which makes them as powerful as root [default: docker, if it exists]
+    #[arg(short = 'G', long, value_name = "GROUP")]
+    group: Option<String>,
+
     /// Address and port for Docker's clients on other machines, such as 0.0.0.0:2376; needs the three --tls flags [default: none]
     #[arg(long, value_name = "ADDR:PORT")]
     docker_tcp_addr: Option<SocketAddr>,
@@ -206,6 +210,8 @@ pub struct Settings {
     pub socket: PathBuf,
     /// None: the default place, if it is free.
     pub docker_socket: Option<PathBuf>,
+    /// None: the default group, if it exists.
+    pub group: Option<String>,
     pub docker_tcp: Option<docker_tcp::Config>,
     pub containerd: Option<PathBuf>,
     pub buildkit_host: String,
@@ -260,6 +266,7 @@ impl Options {
                 .or(file.docker_host)
                 .map(|host| socket("docker-host", &host))
                 .transpose()?,
+            group: self.group.or(file.group),
             docker_tcp,
             containerd: self.containerd.or(file.containerd),
             buildkit_host: self.buildkit_host.or(file.buildkit_host).unwrap_or_else(|| BUILDKIT_HOST.into()),

@@ -33,6 +33,7 @@ use crate::port_status;
 use crate::snapshot::Snapshots;
 use crate::sockets;
 use crate::swarm::Context;
+use crate::systemd;
 
 /// Clients send archives in parts of less than this size.
 const LARGEST_REQUEST_BYTES: usize = 4 << 20;
@@ -47,6 +48,7 @@ pub async fn run(settings: Settings) -> Result<()> {
 
     let _locks = [lock("data-root", &settings.data_root)?, lock("exec-root", &settings.exec_root)?];
     let socket = sockets::listen(&settings.socket).await?;
+    sockets::share(&settings.socket, settings.group.as_deref())?;
     let docker_api = DockerApi::listen(&settings).await?;
     let tunnel_api = TunnelApi::listen(&settings).await?;
     let port_status = listen_for_port_status(&settings).await?;
@@ -91,6 +93,7 @@ pub async fn run(settings: Settings) -> Result<()> {
     tasks.extend(docker_api.map(|api| api.serve(local.clone(), stop.clone())));
     tasks.spawn(tunnel_api.serve(local.clone(), stop.clone()));
     tracing::info!(socket = %settings.socket.display(), "swarmd is ready");
+    systemd::notify_ready();
 
     terminated.cancelled().await;
     tracing::info!("swarmd is stopping; its tasks go on");
@@ -155,6 +158,7 @@ async fn start_containerd(settings: &Settings, docker_api: Option<&DockerApi>) -
     if let Some(socket) = &settings.containerd {
         tracing::info!(socket = %socket.display(), "swarmd waits for containerd to answer");
     }
+    systemd::notify_status("Waiting for containerd");
     Containerd::start(config).await.with_context(|| match &settings.containerd {
         Some(socket) => format!("cannot start the container runtime with --containerd {}", socket.display()),
         None => "cannot start the container runtime".to_owned(),

@@ -1,24 +1,21 @@
 //! Opens the places at which the daemon serves Docker's API: for clients, and a part of it for the tunnels of managers.
 
 use std::fs::Permissions;
-use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _, chown, symlink};
+use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use engine::local::Local;
 use futures_util::future::OptionFuture;
-use nix::unistd::Group;
 use tokio::net::{UnixListener, UnixStream};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Settings;
 use crate::docker_tcp;
-use crate::sockets::listen;
+use crate::sockets::{listen, share};
 
 /// The directory of Docker's own socket, which `/var/run` leads to.
 const DOCKERS_DIRECTORY: &str = "/run";
-/// The members of this group may use the socket, as in Docker.
-const GROUP: &str = "docker";
 /// Only the daemon itself connects to the socket for tunnels.
 const TUNNEL_SOCKET_MODE: u32 = 0o600;
 
@@ -47,11 +44,7 @@ impl DockerApi {
                 return Ok(None);
             }
         };
-        if let Ok(Some(group)) = Group::from_name(GROUP)
-            && let Err(error) = chown(&path, None, Some(group.gid.as_raw()))
-        {
-            tracing::warn!(%error, "cannot give {} to the group {GROUP}", path.display());
-        }
+        share(&path, settings.group.as_deref())?;
         symlink(&path, &link).with_context(|| format!("cannot create the link {}", link.display()))?;
         let tcp = OptionFuture::from(settings.docker_tcp.as_ref().map(docker_tcp::Server::listen))
             .await

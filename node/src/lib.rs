@@ -24,6 +24,7 @@ mod sockets;
 mod status;
 mod swarm;
 mod swarm_events;
+mod systemd;
 
 use std::process::ExitCode;
 

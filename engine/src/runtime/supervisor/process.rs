@@ -35,6 +35,8 @@ impl Process {
             .arg(&paths.config)
             .args(["--log-level", "warn"])
             .env("PATH", search_path())
+            // containerd and runc would report to systemd in the name of swarmd.
+            .env_remove("NOTIFY_SOCKET")
             .stdin(Stdio::null())
             .stdout(log)
             .stderr(stderr)

@@ -1,0 +1,29 @@
+//! Follows systemd's rules for a service. Without systemd, nothing here has an effect.
+
+use std::io;
+use std::os::fd::AsFd;
+
+use sd_notify::NotifyState;
+
+/// Ends the start of the unit: `systemctl start` returns, and the units that wait for this one start.
+pub fn notify_ready() {
+    notify(&[NotifyState::Ready, NotifyState::Status("")]);
+}
+
+/// Sets the line that `systemctl status` shows.
+pub fn notify_status(status: &str) {
+    notify(&[NotifyState::Status(status)]);
+}
+
+fn notify(states: &[NotifyState<'_>]) {
+    if let Err(error) = sd_notify::notify(states) {
+        tracing::warn!(%error, "cannot report the state of swarmd to systemd");
+    }
+}
+
+/// Returns whether standard error goes to the journal. The variable alone does not tell: programs inherit it.
+pub fn logs_to_journal() -> bool {
+    let Ok(stream) = std::env::var("JOURNAL_STREAM") else { return false };
+    nix::sys::stat::fstat(io::stderr().as_fd())
+        .is_ok_and(|stderr| stream == format!("{}:{}", stderr.st_dev, stderr.st_ino))
+}
