@@ -10,7 +10,7 @@ mod push;
 mod selection;
 
 use engine::local::Local;
-use engine::local::images::{ImageDetails, Removal, RemoveError};
+use engine::local::images::{ImageDetails, Pruned, Removal, RemoveError};
 use http::StatusCode;
 use serde_json::{Value, json};
 
@@ -67,7 +67,7 @@ pub async fn route(local: &Local, method: &str, path: &[&str], request: Request)
 
 /// The images in `GET /system/df`.
 pub async fn disk_usage(local: &Local) -> Result<Vec<Value>, Error> {
-    let (images, containers) = (local.images.list().await?, local.images.count_containers().await?);
+    let (images, containers) = (local.images.list().await?, local.images.count_users().await?);
     let shared = SharedLayers::of(&images);
     let listed = |image: &ImageDetails| {
         let mut json = describe::listed(image, Some(&shared));
@@ -115,9 +115,14 @@ async fn prune(local: &Local, request: Request) -> Answer {
             && until.is_none_or(|until| image.description.created.is_some_and(|created| created < until))
             && filters.has_prune_labels(&image.description.labels)
     };
-    let (removals, reclaimed_bytes) = local.images.prune(chosen).await?;
+    let Pruned { removals, reclaimed_bytes, unanswered } = local.images.prune(chosen).await?;
     let removals = Vec::from_iter(removals.iter().map(removed));
-    Ok(response::json(&json!({ "ImagesDeleted": removals, "SpaceReclaimed": reclaimed_bytes })))
+    let mut answer = json!({ "ImagesDeleted": removals, "SpaceReclaimed": reclaimed_bytes });
+    if let Some(reason) = unanswered {
+        tracing::warn!(%reason, "a prune keeps all images");
+        answer["Warnings"] = json!([format!("all images stay: {reason}")]);
+    }
+    Ok(response::json(&answer))
 }
 
 fn removed(removal: &Removal) -> Value {

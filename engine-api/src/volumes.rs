@@ -2,7 +2,7 @@
 
 use docker_json::read::Object;
 use engine::local::Local;
-use engine::local::volumes::{self, Volume, VolumeSpec};
+use engine::local::volumes::{self, Pruned, Volume, VolumeSpec};
 use http::StatusCode;
 use serde_json::{Value, json};
 
@@ -28,11 +28,13 @@ pub async fn route(local: &Local, method: &str, path: &[&str], request: Request)
 
 /// The volumes in `GET /system/df`.
 pub async fn disk_usage(local: &Local) -> Result<Vec<Value>, Error> {
-    let mut described = Vec::new();
-    for volume in local.volumes.list().await?.0 {
+    let volumes = local.volumes.list().await?.0;
+    let (needed, mut described) = (local.volumes.needed_by_services(&volumes).await, Vec::new());
+    for volume in volumes {
+        let users = local.volumes.users(&volume.name).len().max(needed.contains(&volume.name).into());
         let size = local.volumes.size_bytes(&volume).await.map_or(json!(-1), Value::from);
         let mut json = describe(&volume);
-        json["UsageData"] = json!({ "Size": size, "RefCount": local.volumes.users(&volume.name).len() });
+        json["UsageData"] = json!({ "Size": size, "RefCount": users });
         described.push(json);
     }
     Ok(described)
@@ -43,11 +45,16 @@ async fn list(local: &Local, request: Request) -> Answer {
     let dangling = filters.switch("dangling")?;
     let names = filters.names()?;
     let (volumes, warnings) = local.volumes.list().await?;
+    let needed = match dangling {
+        Some(_) => local.volumes.needed_by_services(&volumes).await,
+        None => Default::default(),
+    };
+    let is_dangling = |name: &String| local.volumes.users(name).is_empty() && !needed.contains(name);
     let listed = volumes.iter().filter(|volume| {
         names.is_match(&volume.name)
             && filters.any("driver", |driver| driver == volume.driver)
             && filters.has_labels("label", &volume.labels)
-            && dangling.is_none_or(|dangling| dangling == local.volumes.users(&volume.name).is_empty())
+            && dangling.is_none_or(|dangling| dangling == is_dangling(&volume.name))
     });
     Ok(response::json(&json!({ "Volumes": Vec::from_iter(listed.map(describe)), "Warnings": warnings })))
 }
@@ -66,7 +73,12 @@ async fn create(local: &Local, mut request: Request) -> Answer {
 }
 
 async fn remove(local: &Local, name: &str, request: Request) -> Answer {
-    match local.volumes.remove(name).await {
+    // Docker has no such parameter. Its `force` does not remove a volume that is in use, and scripts rely on that.
+    let removed = match request.flag("discard") {
+        true => local.volumes.discard(name).await,
+        false => local.volumes.remove(name).await,
+    };
+    match removed {
         Err(volumes::Error::NotFound { .. }) if request.flag("force") => {}
         Err(error @ (volumes::Error::Driver { .. } | volumes::Error::Plugin { .. }))
             if request.flag("force") =>
@@ -82,8 +94,13 @@ async fn prune(local: &Local, request: Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &["all", "label", "label!"])?;
     let all = filters.switch("all")?.unwrap_or(request.api_version < PRUNES_ONLY_ANONYMOUS);
     let chosen = |volume: &Volume| (all || volume.is_anonymous) && filters.has_prune_labels(&volume.labels);
-    let (removed, reclaimed_bytes) = local.volumes.prune(chosen).await?;
-    Ok(response::json(&json!({ "VolumesDeleted": removed, "SpaceReclaimed": reclaimed_bytes })))
+    let Pruned { removed, reclaimed_bytes, unanswered } = local.volumes.prune(chosen).await?;
+    let mut answer = json!({ "VolumesDeleted": removed, "SpaceReclaimed": reclaimed_bytes });
+    if let Some(reason) = unanswered {
+        tracing::warn!(%reason, "a prune keeps all volumes with a name");
+        answer["Warnings"] = json!([format!("all volumes with a name stay: {reason}")]);
+    }
+    Ok(response::json(&answer))
 }
 
 fn describe(volume: &Volume) -> Value {
@@ -110,6 +127,7 @@ impl From<volumes::Error> for Error {
             // With 404 a client that creates a container would look for a missing image.
             Name { .. } | Option { .. } | Driver { .. } => StatusCode::BAD_REQUEST,
             OtherOptions { .. } | OtherDriver { .. } | InUse { .. } | Mounted { .. } => StatusCode::CONFLICT,
+            Needed { .. } | MayBeNeeded { .. } | Lost { .. } => StatusCode::CONFLICT,
             Mount { .. } | Plugin { .. } | Io { .. } => StatusCode::INTERNAL_SERVER_ERROR,
         };
         Self::new(status, proto::with_causes(&error))

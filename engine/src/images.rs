@@ -1,7 +1,7 @@
 //! Lists, loads and removes images. Unused ones are also removed when the disk is fuller than the operator has set.
 //!
-//! An image may be removed between its pull and the creation of a container. The runner of the task then pulls it
-//! again.
+//! An image that a service needs counts as used. An image may still be removed between its pull and the creation of a
+//! container. The runner of the task then pulls it again.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -15,6 +15,7 @@ use tokio::io::AsyncRead;
 use tokio::time::{Instant, sleep};
 
 use crate::runtime::{Error, ImageName, ImageSummary, RegistryAuth, Runtime};
+use crate::services::{Services, Usage};
 
 /// The fewest digits by which users name a digest: as many as Docker shows.
 const MIN_DIGITS: usize = 12;
@@ -27,11 +28,16 @@ const UNUSED_FOR: Duration = Duration::from_secs(30 * 60);
 #[derive(Clone)]
 pub struct Images {
     runtime: Arc<dyn Runtime>,
+    services: Services,
 }
 
 impl Images {
     pub fn new(runtime: Arc<dyn Runtime>) -> Self {
-        Self { runtime }
+        Self { runtime, services: Services::default() }
+    }
+
+    pub(crate) fn with_services(self, services: Services) -> Self {
+        Self { services, ..self }
     }
 
     pub async fn list(&self) -> Result<Vec<ImageSummary>, Error> {
@@ -51,18 +57,18 @@ impl Images {
     /// Removes an image, which the user names by an image name or the beginning of a digest.
     ///
     /// # Errors
-    /// If there is no such image, or if a container uses it and `force` is not set.
+    /// If there is no such image, or if a container or a service needs it and `force` is not set.
     pub async fn remove(&self, image: &str, force: bool) -> Result<(), Error> {
         let images = self.list().await?;
-        let mut meant: Vec<_> = images.iter().filter(|present| has_name(present, image)).collect();
+        let mut meant: Vec<_> = images.iter().filter(|present| has_name(present, image)).cloned().collect();
         if meant.is_empty() {
-            meant = images.iter().filter(|present| has_digest(present, image)).collect();
+            meant = images.into_iter().filter(|present| has_digest(present, image)).collect();
         }
         if meant.is_empty() {
             return Err(Error::NoSuchImage { image: image.to_owned() });
         }
-        if let Some(used) = meant.iter().find(|image| image.is_used && !force) {
-            return Err(Error::ImageInUse { image: used.name().to_owned() });
+        if !force {
+            self.check_unused(&meant).await?;
         }
         for image in meant {
             self.runtime.remove_image(&image.reference).await?;
@@ -70,14 +76,14 @@ impl Images {
         Ok(())
     }
 
-    /// Removes the images that no container uses, and returns them. Those with a tag, and those that did not come from a
-    /// registry, are only removed with `all`.
+    /// Removes the images that no container and no service needs, and returns them. Those with a tag, and those that did not
+    /// come from a registry, are only removed with `all`.
     pub async fn prune(&self, all: bool) -> Result<Vec<ImageSummary>, Error> {
-        let mut removed = Vec::new();
-        for image in self.list().await? {
-            // A name without a tag has a digest.
-            let is_wanted = all || (image.is_pulled && image.name().contains('@'));
-            if !image.is_used && is_wanted && remove_present(&*self.runtime, &image).await? {
+        let (mut images, mut removed) = (self.list().await?, Vec::new());
+        // A name without a tag has a digest.
+        images.retain(|image| !image.is_used && (all || (image.is_pulled && image.name().contains('@'))));
+        for image in self.unneeded(images).await? {
+            if remove_present(&*self.runtime, &image).await? {
                 removed.push(image);
             }
         }
@@ -93,11 +99,70 @@ impl Images {
     ) -> Infallible {
         let mut unused_since = HashMap::new();
         loop {
-            if let Err(error) = collect(&*self.runtime, threshold, &disk_use, &mut unused_since).await {
+            if let Err(error) = self.collect(threshold, &disk_use, &mut unused_since).await {
                 tracing::warn!(error = with_causes(&error), "cannot look for unused images");
             }
             sleep(CHECK_INTERVAL).await;
         }
+    }
+
+    async fn collect(
+        &self,
+        threshold: u8,
+        disk_use: &(impl Fn() -> Result<u8, Error> + Sync),
+        unused_since: &mut HashMap<String, Instant>,
+    ) -> Result<(), Error> {
+        let mut images = self.list().await?;
+        images.retain(|image| !image.is_used);
+        unused_since.retain(|name, _| images.iter().any(|image| image.reference == *name));
+        for image in &images {
+            unused_since.entry(image.reference.clone()).or_insert_with(Instant::now);
+        }
+        images.retain(|image| image.is_pulled && unused_since[&image.reference].elapsed() >= UNUSED_FOR);
+        images.sort_by_key(|image| (unused_since[&image.reference], image.created));
+        if images.is_empty() || disk_use()? <= threshold {
+            return Ok(());
+        }
+        for image in self.unneeded(images).await? {
+            let percent = disk_use()?;
+            if percent <= threshold {
+                break;
+            }
+            if remove_present(&*self.runtime, &image).await? {
+                tracing::info!(
+                    image = image.reference,
+                    percent,
+                    "removed an unused image, since the disk gets full"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    async fn check_unused(&self, images: &[ImageSummary]) -> Result<(), Error> {
+        if let Some(used) = images.iter().find(|image| image.is_used) {
+            return Err(Error::ImageInUse { image: used.name().to_owned() });
+        }
+        let usage = self.usage(images).await?;
+        images.iter().try_for_each(|image| match service_of(image, &usage) {
+            Some(service) => {
+                Err(Error::ImageNeeded { image: image.name().to_owned(), service: service.clone() })
+            }
+            None => Ok(()),
+        })
+    }
+
+    /// Those of `images` that no service needs.
+    async fn unneeded(&self, mut images: Vec<ImageSummary>) -> Result<Vec<ImageSummary>, Error> {
+        let usage = self.usage(&images).await?;
+        images.retain(|image| service_of(image, &usage).is_none());
+        Ok(images)
+    }
+
+    async fn usage(&self, images: &[ImageSummary]) -> Result<Usage, Error> {
+        let mut names = Vec::from_iter(images.iter().map(|image| image.digest.clone()));
+        names.extend(images.iter().map(|image| image.name().to_owned()));
+        self.services.of_images(names).await.map_err(Error::Unanswered)
     }
 }
 
@@ -110,34 +175,9 @@ pub fn disk_use(directory: &Path) -> Result<u8, Error> {
     Ok(u8::try_from((used * 100).div_ceil(usable)).unwrap_or(100))
 }
 
-async fn collect(
-    runtime: &dyn Runtime,
-    threshold: u8,
-    disk_use: &(impl Fn() -> Result<u8, Error> + Sync),
-    unused_since: &mut HashMap<String, Instant>,
-) -> Result<(), Error> {
-    let mut images = runtime.images().await?;
-    images.retain(|image| !image.is_used);
-    unused_since.retain(|name, _| images.iter().any(|image| image.reference == *name));
-    for image in &images {
-        unused_since.entry(image.reference.clone()).or_insert_with(Instant::now);
-    }
-    images.retain(|image| image.is_pulled && unused_since[&image.reference].elapsed() >= UNUSED_FOR);
-    images.sort_by_key(|image| (unused_since[&image.reference], image.created));
-    for image in images {
-        let percent = disk_use()?;
-        if percent <= threshold {
-            break;
-        }
-        if remove_present(runtime, &image).await? {
-            tracing::info!(
-                image = image.reference,
-                percent,
-                "removed an unused image, since the disk gets full"
-            );
-        }
-    }
-    Ok(())
+/// The service that needs the image, by its digest or by its tag.
+fn service_of<'a>(image: &ImageSummary, usage: &'a Usage) -> Option<&'a String> {
+    usage.images.get(&image.digest).or_else(|| usage.images.get(image.name()))
 }
 
 /// Returns false if the image has gone meanwhile.
@@ -171,6 +211,7 @@ mod tests {
 
     use super::*;
     use crate::runtime::fake::Fake;
+    use crate::services::fake::{self, Shop};
 
     /// An image whose digest consists of the first letter of its name.
     fn image(name: &str) -> ImageSummary {
@@ -244,5 +285,23 @@ mod tests {
         assert_eq!(names(&node).await.len(), 4);
         let _ = tokio::time::timeout(2 * UNUSED_FOR, &mut collector).await;
         assert_eq!(names(&node).await, ["a:1", "b:1", "c:1"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_image_of_a_service_stays_and_all_stay_without_a_manager() {
+        let (node, services) = (node([image("a:1"), image("b:1"), image("c:1")]), fake::node());
+        let images = Images::new(node.clone()).with_services(services.clone());
+        let collect_on_full_disk =
+            || tokio::time::timeout(2 * UNUSED_FOR, images.collect_garbage(80, || Ok(100)));
+        assert!(matches!(images.prune(true).await, Err(Error::Unanswered(_))));
+        let _ = collect_on_full_disk().await;
+        assert_eq!(names(&node).await.len(), 3);
+
+        let _connected = services.connect(Arc::new(Shop(&["docker.io/library/a:1"])));
+        assert!(matches!(images.remove("a:1", false).await, Err(Error::ImageNeeded { .. })));
+        images.remove("b:1", false).await.unwrap();
+        let _ = collect_on_full_disk().await;
+        assert_eq!(images.prune(true).await.unwrap(), []);
+        assert_eq!(names(&node).await, ["a:1"]);
     }
 }

@@ -19,6 +19,7 @@ mod owner;
 pub mod published_ports;
 mod resolv_conf;
 pub mod runtime;
+pub mod services;
 pub mod timed;
 
 use std::process::ExitCode;
@@ -35,6 +36,7 @@ use kernel::Kernel;
 use local::events::Events;
 use network::Networks;
 use runtime::Runtime;
+use services::Services;
 
 /// The program `swarm-logger`. Called by the name `swarm-runc`, it passes the secret variables of a container to runc.
 pub fn logger_main() -> ExitCode {
@@ -46,6 +48,7 @@ pub struct Engine {
     runtime: Arc<dyn Runtime>,
     networks: Networks,
     container_events: ContainerEvents,
+    services: Services,
 }
 
 impl Engine {
@@ -56,7 +59,15 @@ impl Engine {
         stop: CancellationToken,
     ) -> (Self, impl Future<Output = ()> + Send) {
         let (networks, work) = Networks::new(kernel, Owner::User, stop);
-        (Self { runtime, networks, container_events: ContainerEvents::default() }, work)
+        (
+            Self {
+                runtime,
+                networks,
+                container_events: ContainerEvents::default(),
+                services: Services::default(),
+            },
+            work,
+        )
     }
 
     pub fn containers(&self, owner: Owner) -> Containers {
@@ -72,6 +83,10 @@ impl Engine {
     }
 
     pub fn images(&self) -> Images {
-        Images::new(self.runtime.clone())
+        Images::new(self.runtime.clone()).with_services(self.services())
+    }
+
+    pub fn services(&self) -> Services {
+        self.services.clone()
     }
 }

@@ -43,9 +43,13 @@ impl Local {
         buildkit_host: &str,
     ) -> Result<Self, containers::Error> {
         let events = engine.events();
+        let services = engine.services();
+        // A node has this directory from joining a swarm until leaving it.
+        services.set_swarm_data(data_root.join("worker"));
         runtime.volumes().publish_to(events.clone());
+        runtime.volumes().keep_for(services.clone());
         let parts = Parts {
-            images: ImageStore::new(runtime.clone(), events.clone()),
+            images: ImageStore::new(runtime.clone(), events.clone(), services),
             networks: LocalNetworks::open(engine.networks(Owner::User), data_root, events.clone()).await?,
             processes: Processes::new(runtime.clone(), events.clone()),
             volumes: runtime.volumes().clone(),

@@ -16,6 +16,7 @@ mod sessions;
 mod task_status;
 #[cfg(test)]
 mod tests;
+mod usage;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -23,13 +24,15 @@ use std::time::Duration;
 
 use futures_util::Stream;
 use proto::wire::{
-    self, AssignmentsMessage, AssignmentsRequest, HeartbeatRequest, HeartbeatResponse, SessionMessage,
+    self, AssignmentsMessage, AssignmentsRequest, GetUsageRequest, GetUsageResponse, HeartbeatRequest,
+    HeartbeatResponse, ReportRemovedVolumesRequest, ReportRemovedVolumesResponse, SessionMessage,
     SessionRequest, UpdateTaskStatusRequest, UpdateTaskStatusResponse,
 };
 use raft_store::Store;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
+use crate::error::{Error, status};
 use crate::fanout::{BatchWindow, Fanout};
 use crate::liveness::Liveness;
 use crate::managers::Managers;
@@ -164,5 +167,31 @@ impl wire::dispatcher_server::Dispatcher for Dispatcher {
         let changes = self.task_changes.subscribe(node.clone(), ChangedTasks::default());
         let window = BatchWindow::new(BATCH_WINDOW);
         Ok(Response::new(Box::pin(assignments::messages(node, changes, window, session_ended))))
+    }
+
+    async fn get_usage(
+        &self,
+        request: Request<GetUsageRequest>,
+    ) -> Result<Response<GetUsageResponse>, Status> {
+        let node = caller::node_id(&request)?;
+        self.sessions.find(&node, &request.get_ref().session_id)?;
+        // The node deletes what the answer leaves out, so no answer may follow from an outdated view.
+        self.store.linearize().await.map_err(|error| status(error.into()))?;
+        Ok(Response::new(usage::find(&self.store.view(), &node, request.into_inner())))
+    }
+
+    async fn report_removed_volumes(
+        &self,
+        request: Request<ReportRemovedVolumesRequest>,
+    ) -> Result<Response<ReportRemovedVolumesResponse>, Status> {
+        let node = caller::node_id(&request)?;
+        let ReportRemovedVolumesRequest { session_id, volumes } = request.into_inner();
+        self.sessions.find(&node, &session_id)?;
+        let dropped = self.store.update(|tx| {
+            volumes.iter().for_each(|volume| usage::drop_placement(tx, &node, &volume.as_str().into()));
+            Ok::<_, Error>(())
+        });
+        dropped.await.map_err(status)?;
+        Ok(Response::new(ReportRemovedVolumesResponse {}))
     }
 }

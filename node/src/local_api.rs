@@ -204,7 +204,7 @@ impl Node for LocalApi {
         let request = request.into_inner();
         let auth = RegistryAuth::parse(&request.registry_auth).map_err(refused)?;
         let digest = self.images.resolve(&request.image, auth.as_ref()).await.map_err(refused)?;
-        Ok(Response::new(ResolveImageResponse { digest }))
+        Ok(Response::new(ResolveImageResponse { digest, ..Default::default() }))
     }
 }
 

@@ -190,8 +190,11 @@ impl Worker {
             containers: config.engine.containers(OWNER),
             local_tasks: self.local_tasks.clone(),
         };
+        let services = config.engine.services();
+        services.expect_manager();
         SessionContext {
             dial,
+            services,
             node,
             tunnel_address: TunnelAddressMonitor::new(
                 config.data_path_addr,

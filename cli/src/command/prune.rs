@@ -9,6 +9,7 @@ use crate::client::Client;
 use crate::engine_api::{EngineApi, items};
 use crate::filter::Conditions;
 use crate::node_choice::{self, Answers, NodeChoice, REMOVAL_TIMEOUT};
+use crate::warning::warn;
 use crate::{confirm, filter, units};
 
 #[derive(Debug, Args)]
@@ -26,6 +27,7 @@ pub struct Pruned {
     pub removed: Vec<String>,
     /// `None` for objects that take no space.
     bytes: Option<u64>,
+    warnings: Vec<String>,
 }
 
 impl Prune {
@@ -75,26 +77,31 @@ impl Prune {
     ) -> Result<Answers<Pruned>> {
         let prune = async |api: &EngineApi| self.request(api, kind).await;
         let answers = node_choice::ask(client, choice.nodes(client).await?, REMOVAL_TIMEOUT, prune).await;
-        let mut all = Pruned { removed: Vec::new(), bytes: None };
+        let mut all = Pruned { removed: Vec::new(), bytes: None, warnings: Vec::new() };
         for (node, pruned) in &answers.received {
             all.removed
                 .extend(pruned.removed.iter().map(|name| format!("{}: {name}", node_choice::name(node))));
+            all.warnings.extend(
+                pruned.warnings.iter().map(|text| format!("node {}: {text}", node_choice::name(node))),
+            );
             all.bytes = Some(all.bytes.unwrap_or(0).saturating_add(pruned.bytes.unwrap_or(0)));
         }
         all.print(kind)?;
         Ok(answers)
     }
 
-    async fn request(&self, api: &EngineApi, kind: &str) -> Result<Pruned> {
+    pub async fn request(&self, api: &EngineApi, kind: &str) -> Result<Pruned> {
         let request = api.post(&[&kind.to_lowercase(), "prune"]);
         let answer = request.optional("filters", filter::parameter(&self.filter)).json().await?;
         let removed = items(&answer[format!("{kind}Deleted")]).iter().map(describe).collect();
-        Ok(Pruned { removed, bytes: answer["SpaceReclaimed"].as_u64() })
+        let warnings = items(&answer["Warnings"]).iter().map(text).collect();
+        Ok(Pruned { removed, bytes: answer["SpaceReclaimed"].as_u64(), warnings })
     }
 }
 
 impl Pruned {
-    fn print(&self, kind: &str) -> Result<()> {
+    pub fn print(&self, kind: &str) -> Result<()> {
+        self.warnings.iter().for_each(warn);
         print_deleted(kind, &self.removed)?;
         if let Some(bytes) = self.bytes {
             try_println!("Total reclaimed space: {}", units::size(bytes))?;

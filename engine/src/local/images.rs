@@ -23,10 +23,11 @@ pub use crate::runtime::images::{
     Description, Layer, LayerProgress, Pushed, RegistryError, SavedArchive, Step, is_own_platform,
     repository_of, short_name,
 };
+use crate::services::Services;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use build::DOCKERFILES;
 pub use build::{Build, BuildError, BuildOptions, Builder, Built};
-pub use removal::{Removal, RemoveError};
+pub use removal::{Pruned, Removal, RemoveError};
 pub use transfer::Pulled;
 
 /// A handle; all clones share the same images.
@@ -34,6 +35,7 @@ pub use transfer::Pulled;
 pub struct ImageStore {
     runtime: Arc<Containerd>,
     events: Events,
+    services: Services,
     /// Lets one user at a time tag or remove, since both decide by all names of an image.
     naming: Arc<tokio::sync::Mutex<()>>,
 }
@@ -57,8 +59,8 @@ pub struct ImageDetails {
 }
 
 impl ImageStore {
-    pub(super) fn new(runtime: Arc<Containerd>, events: Events) -> Self {
-        Self { runtime, events, naming: Arc::default() }
+    pub(super) fn new(runtime: Arc<Containerd>, events: Events, services: Services) -> Self {
+        Self { runtime, events, services, naming: Arc::default() }
     }
 
     /// The newest image first.
@@ -86,10 +88,16 @@ impl ImageStore {
         self.images().remove_user(container_id);
     }
 
-    /// The number of containers of all owners, by the id of their image.
-    pub async fn count_containers(&self) -> Result<HashMap<String, usize>, Error> {
-        let containers = self.containers(&self.images().catalog().await?).await?;
-        Ok(containers.into_iter().map(|(id, containers)| (id, containers.len())).collect())
+    /// The number of containers of all owners, by the id of their image. An image that a prune keeps for the services has one
+    /// at least.
+    pub async fn count_users(&self) -> Result<HashMap<String, usize>, Error> {
+        let catalog = self.images().catalog().await?;
+        let (containers, usage) = (self.containers(&catalog).await?, self.usage(&catalog).await);
+        let count = |image: &CatalogEntry| {
+            let containers = containers.get(image.id()).map_or(0, Vec::len);
+            (image.id().to_owned(), containers.max(removal::is_needed(image, &usage).into()))
+        };
+        Ok(catalog.iter().map(count).collect())
     }
 
     /// Gives an image another name. The image that had this name stays without it.

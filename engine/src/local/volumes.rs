@@ -2,7 +2,7 @@
 //!
 //! The disk has the volumes; only their users are kept in memory. The runtime fills a volume and binds it into containers.
 //!
-//! Invariant: a volume with a user is not removed.
+//! Invariant: a volume with a user is not removed, and one that a service needs only by [`Volumes::discard`].
 
 mod containers;
 mod directory;
@@ -11,6 +11,7 @@ mod mount_table;
 mod mounting;
 mod options;
 mod plugin;
+mod removal;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
@@ -23,11 +24,13 @@ use proto::with_causes;
 
 pub(crate) use containers::{Held, digest};
 pub use error::Error;
+pub use removal::Pruned;
 
 use super::events::{Events, Kind};
 use super::plugins::Plugins;
 use super::{is_name, random_id};
 use crate::keyed_locks::KeyedLocks;
+use crate::services::Services;
 use directory::Directory;
 use options::Device;
 use plugin::VolumePlugin;
@@ -106,6 +109,7 @@ pub struct Volumes {
     root: Arc<Path>,
     plugins: Arc<Plugins>,
     events: Arc<OnceLock<Events>>,
+    services: Arc<OnceLock<Services>>,
     users: Arc<Mutex<Users>>,
     /// A lock for each volume that is being changed. A mount that waits for a server delays no other volume.
     locks: Arc<KeyedLocks>,
@@ -119,17 +123,42 @@ struct Users {
     owned: HashMap<String, BTreeSet<String>>,
 }
 
+/// The one for whom a volume is created if it is missing.
+struct Requester {
+    is_task: bool,
+    /// The container that becomes a user of the volume.
+    user: Option<String>,
+    /// The container with which a new volume is removed.
+    owner: Option<String>,
+}
+
 impl Volumes {
     pub(crate) async fn open(data_root: &Path, plugin_dirs: Vec<PathBuf>) -> Result<Self, Error> {
         let root = data_root.join("volumes");
         let root = blocking(move || directory::open_root(&root)).await?;
-        let (events, users, locks) = Default::default();
-        Ok(Self { root: root.into(), plugins: Arc::new(Plugins::new(plugin_dirs)), events, users, locks })
+        let (events, services, users, locks) = Default::default();
+        Ok(Self {
+            root: root.into(),
+            plugins: Arc::new(Plugins::new(plugin_dirs)),
+            events,
+            services,
+            users,
+            locks,
+        })
     }
 
     /// The runtime opens the volumes before the engine has events.
     pub(super) fn publish_to(&self, events: Events) {
         self.events.get_or_init(|| events);
+    }
+
+    /// From now on, the volumes that these services need are kept.
+    pub(super) fn keep_for(&self, services: Services) {
+        self.services.get_or_init(|| services);
+    }
+
+    fn services(&self) -> Services {
+        self.services.get().cloned().unwrap_or_default()
     }
 
     /// Creates a volume, or returns the one with this name. `user` is the id of a container.
@@ -141,16 +170,12 @@ impl Volumes {
             spec.labels.insert(ANONYMOUS.to_owned(), String::new());
             random_id()
         });
-        self.ensure(&name, spec, user.map(str::to_owned), None).await
+        self.ensure(&name, spec, Requester { is_task: false, user: user.map(str::to_owned), owner: None })
+            .await
     }
 
-    async fn ensure(
-        &self,
-        name: &str,
-        spec: VolumeSpec,
-        user: Option<String>,
-        owner: Option<String>,
-    ) -> Result<Volume, Error> {
+    async fn ensure(&self, name: &str, spec: VolumeSpec, requester: Requester) -> Result<Volume, Error> {
+        let Requester { is_task, user, owner } = requester;
         if ["", DRIVER].contains(&spec.driver.as_str()) {
             Device::parse(&spec.options)?;
         }
@@ -163,9 +188,17 @@ impl Volumes {
                     volume.check_fits(&spec)?;
                     // Another node may have removed a plugin's volume.
                     volumes.ensure_at_plugin(&volume.name, &spec.driver, &volume.options)?;
+                    if is_task {
+                        directory.set_users_only(false)?;
+                    }
                     volume
                 }
-                Err(Error::NotFound { .. }) => volumes.create_missing(directory, spec, owner)?,
+                Err(Error::NotFound { .. }) => {
+                    let volume = volumes.create_missing(directory, spec, owner)?;
+                    // The tasks of other nodes may use a plugin's volume.
+                    directory.set_users_only(!is_task && !volume.has_plugin())?;
+                    volume
+                }
                 Err(error) => return Err(error),
             };
             if let Some(user) = user {
@@ -293,83 +326,6 @@ impl Volumes {
     /// The ids of the containers that have this volume, running or not.
     pub fn users(&self, name: &str) -> Vec<String> {
         self.users.lock().by_volume.get(name).into_iter().flatten().cloned().collect()
-    }
-
-    /// Deletes a volume with its files. The files on its device stay.
-    ///
-    /// # Errors
-    /// The volume has users, or somebody else has mounted a file system in it, or its plugin fails.
-    pub async fn remove(&self, name: &str) -> Result<(), Error> {
-        self.change(name, |volumes, directory| {
-            volumes.check_unused(directory.name())?;
-            match directory.read() {
-                Ok(volume) if volume.has_plugin() => volumes.remove_at_plugin(directory, &volume)?,
-                Err(error @ Error::NotFound { .. }) => {
-                    let volume =
-                        block_on(VolumePlugin::search(&volumes.plugins, directory.name())).ok_or(error)?;
-                    volumes.remove_at_plugin(directory, &volume)?;
-                    volumes.publish("destroy", &volume.name, &volume.driver, None);
-                    return Ok(());
-                }
-                _ => {}
-            }
-            volumes.remove_directory(directory)
-        })
-        .await
-    }
-
-    /// Like [`remove`](Self::remove), but a plugin is not asked, and keeps its volume.
-    pub async fn forget(&self, name: &str) -> Result<(), Error> {
-        self.change(name, |volumes, directory| {
-            volumes.check_unused(directory.name())?;
-            volumes.remove_directory(directory)
-        })
-        .await
-    }
-
-    fn check_unused(&self, name: &str) -> Result<(), Error> {
-        let containers = self.users(name);
-        if containers.is_empty() { Ok(()) } else { Err(Error::InUse { name: name.to_owned(), containers }) }
-    }
-
-    fn remove_at_plugin(&self, directory: &Directory, volume: &Volume) -> Result<(), Error> {
-        let plugin = self.plugin(&volume.name, &volume.driver)?;
-        for holder in directory.holders() {
-            // If the plugin still needs this call, it refuses the next one too.
-            let _ = self.unmount_by_plugin(directory, volume, &holder);
-        }
-        block_on(plugin.remove(&volume.name)).map_err(Error::plugin(&volume.name))
-    }
-
-    fn remove_directory(&self, directory: &Directory) -> Result<(), Error> {
-        let driver = directory.read().map_or_else(|_| DRIVER.to_owned(), |volume| volume.driver);
-        directory.remove()?;
-        self.publish("destroy", directory.name(), &driver, None);
-        Ok(())
-    }
-
-    /// Removes the volumes without users that are `chosen`. Returns their names and the bytes that they had.
-    pub async fn prune(&self, chosen: impl Fn(&Volume) -> bool) -> Result<(Vec<String>, u64), Error> {
-        let (mut removed, mut reclaimed_bytes) = (Vec::new(), 0);
-        for volume in self.recorded().await?.0 {
-            // Docker's prune keeps volumes with a device or a plugin as well.
-            let is_elsewhere = !volume.options.is_empty() || volume.has_plugin();
-            if !chosen(&volume) || is_elsewhere || !self.users(&volume.name).is_empty() {
-                continue;
-            }
-            let size_bytes = self.size_bytes(&volume).await.unwrap_or(0);
-            match self.remove(&volume.name).await {
-                Ok(()) => {
-                    reclaimed_bytes += size_bytes;
-                    removed.push(volume.name);
-                }
-                Err(Error::NotFound { .. } | Error::InUse { .. }) => {}
-                Err(error) => tracing::warn!(error = with_causes(&error), "cannot prune a volume"),
-            }
-        }
-        let attributes = [("reclaimed".to_owned(), reclaimed_bytes.to_string())];
-        self.publish_event("prune", "", attributes.into());
-        Ok((removed, reclaimed_bytes))
     }
 
     /// Runs `work` as the only change to this volume. Once begun, it is completed even if the caller stops waiting.

@@ -17,6 +17,10 @@ pub enum Error {
     NoSuchImage { image: String },
     #[error("image {image} is used by a container on this node; remove it with --force")]
     ImageInUse { image: String },
+    #[error("image {image} is in the spec or previous spec of service {service}; remove it with --force")]
+    ImageNeeded { image: String, service: String },
+    #[error("no image was removed: {0}; try again, or remove single images with --force")]
+    Unanswered(crate::services::Unanswered),
     #[error("access to image {image} denied: {reason}")]
     Denied { image: String, reason: String },
     #[error(
@@ -128,6 +132,8 @@ impl Error {
             | Self::NoSuchContainer { .. }
             | Self::Exists { .. }
             | Self::ImageInUse { .. }
+            | Self::ImageNeeded { .. }
+            | Self::Unanswered(_)
             | Self::NotRunning { .. }
             | Self::Containerd { .. }
             | Self::Io { .. } => Verdict::Fail,

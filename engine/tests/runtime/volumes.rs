@@ -71,7 +71,8 @@ async fn a_device_is_in_use_until_the_task_ends_also_over_a_restart() {
     assert!(node.stdout_of(&reader).await.starts_with("hello\ntmpfs 1024 "));
     assert_eq!(
         rejection(&node, volume(Some("db"), "/d", in_memory("password=hush"))).await,
-        "volume db exists already with other options (\"o\" differs): remove it from this node first, or choose another name"
+        "volume db exists already with other options (\"o\" differs): choose another name, or delete it with its data by \
+         \"swarmctl volume rm --discard db\" on this node"
     );
     let other = rejection(&node, volume(Some("db"), "/d", options("nas", &[]))).await;
     assert!(other.contains("with the driver \"local\", not \"nas\""), "{other}");
@@ -136,7 +137,7 @@ async fn a_plugin_gets_one_mount_and_one_unmount_for_each_task() {
     );
     let by_name = [volume(Some("shared"), "/d", VolumeOptions::default())];
     assert_eq!(node.stdout_of(&task(&node, "second", "ls /d", &by_name)).await, "found\n");
-    assert!(volumes.prune(|_| true).await.unwrap().0.is_empty());
+    assert!(volumes.prune(|_| true).await.unwrap().removed.is_empty());
     assert_eq!(
         rejection(&node, volume(Some("broken"), "/d", options(plugin::NAME, &[]))).await,
         "volume broken: plugin shelf: VolumeDriver.Mount: the disk is attached elsewhere"

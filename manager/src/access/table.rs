@@ -118,7 +118,11 @@ const TABLE: &[Service] = &[
         ],
     ),
     ("docker.swarmkit.v1.Logs", OPERATORS, &["SubscribeLogs"]),
-    ("docker.swarmkit.v1.Dispatcher", NODES, &["Session", "Heartbeat", "UpdateTaskStatus", "Assignments"]),
+    (
+        "docker.swarmkit.v1.Dispatcher",
+        NODES,
+        &["Session", "Heartbeat", "UpdateTaskStatus", "Assignments", "GetUsage", "ReportRemovedVolumes"],
+    ),
     ("docker.swarmkit.v1.LogBroker", NODES, &["ListenSubscriptions", "PublishLogs"]),
     (
         "swarm.network.v1.Directory",

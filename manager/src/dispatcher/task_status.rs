@@ -12,6 +12,7 @@ use raft_store::{Store, Tables, Transaction, UpdateError};
 use tokio::sync::{mpsc, oneshot};
 use tonic::Status;
 
+use super::usage;
 use crate::error::{Error, status};
 use crate::validate::limits;
 
@@ -140,8 +141,13 @@ impl Writer {
 type Update<'a> = (&'a NodeId, &'a (TaskId, TaskStatus));
 
 fn apply(tx: &mut Transaction, (node, (id, status)): Update<'_>) {
-    let Some(task) = tx.task(id).filter(|task| is_new(task, node, status)) else { return };
-    let mut task = Task::clone(task);
+    let Some(task) = tx.task(id).cloned() else { return };
+    // Also for a repeated report: earlier versions have not recorded this for their tasks.
+    usage::record_created_volumes(tx, &task, status.state);
+    if !is_new(&task, node, status) {
+        return;
+    }
+    let mut task = Task::clone(&task);
     // The time at which the task came into its state. The loops of the managers count from it, so a report that changes
     // something else must not move it.
     let unchanged = task.status.applied_at.filter(|_| task.status.state == status.state);

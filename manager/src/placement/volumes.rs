@@ -54,7 +54,7 @@ fn affinity(mount: &Mount) -> Option<Affinity> {
 }
 
 /// Returns whether `text` has a placeholder that begins with `field`.
-pub(super) fn has_placeholder(text: &str, field: &str) -> bool {
+pub fn has_placeholder(text: &str, field: &str) -> bool {
     text.split("{{").skip(1).any(|rest| rest.trim_start().starts_with(field))
 }
 

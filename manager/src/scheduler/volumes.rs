@@ -111,7 +111,8 @@ fn is_unused(view: &Tables, placement: &VolumePlacement, waiting: &Task) -> bool
             && (task.meta.created_at..=task.status.since()).contains(&placement.meta.updated_at)
             && has_volume(task)
     };
-    view.tasks_by_slot(&waiting.service, waiting.slot).any(|task| has_placed_it(task))
+    !placement.is_created
+        && view.tasks_by_slot(&waiting.service, waiting.slot).any(|task| has_placed_it(task))
         && view.tasks_by_node(&placement.node).all(|task| was_refused(task) || !has_volume(task))
 }
 
@@ -131,6 +132,7 @@ pub fn record(tx: &mut Transaction, task: &Task, node: &Node) -> bool {
             meta: Meta::default(),
             node: node.id.clone(),
             hostname: node.hostname().into(),
+            is_created: false,
         };
         match before {
             None => tx.create(placement),

@@ -14,6 +14,7 @@ impl TryFrom<wire::VolumePlacement> for VolumePlacement {
             meta: meta_in(placement.meta)?,
             node: id("node_id", placement.node_id)?,
             hostname: placement.hostname,
+            is_created: placement.created,
         })
     }
 }
@@ -25,6 +26,7 @@ impl From<&VolumePlacement> for wire::VolumePlacement {
             meta: meta_out(&placement.meta),
             node_id: placement.node.to_string(),
             hostname: placement.hostname.clone(),
+            created: placement.is_created,
         }
     }
 }

@@ -10,4 +10,6 @@ pub struct VolumePlacement {
     pub node: NodeId,
     /// The name of the node when the volume was placed, for messages after the node's removal.
     pub hostname: String,
+    /// A task has had the volume on this node, so it may hold data.
+    pub is_created: bool,
 }

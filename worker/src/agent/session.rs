@@ -11,6 +11,7 @@ mod drain_requests;
 mod registered_routes;
 mod requests;
 mod status_reporter;
+mod usage;
 
 use std::convert::Infallible;
 use std::net::IpAddr;
@@ -18,6 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::network::{DirectoryError, Networks, Underlay};
+use engine::services::Services;
 use futures_util::TryFutureExt;
 use proto::model::{ContainerAttachment, DEFAULT_VXLAN_PORT, Node, TlsInfo};
 use proto::wire::dispatcher_client::DispatcherClient;
@@ -118,6 +120,7 @@ pub(crate) struct SessionContext {
     pub statuses: TaskStatuses,
     pub instructions: mpsc::Sender<Instruction>,
     pub networks: Networks,
+    pub services: Services,
     pub draining: DrainingTasks,
     pub logs: LogPublisher,
     pub tunnels: Tunnels,
@@ -203,6 +206,7 @@ impl<'a> Session<'a> {
             channel,
             containers,
         } = self;
+        let _connected = context.services.connect(Arc::new(usage::Client::new(channel.clone(), &id)));
         let networks = &context.networks;
         let messages = follow_session(&mut stream, &containers, on_message);
         let heartbeats = send_heartbeats(dispatcher.clone(), &id);

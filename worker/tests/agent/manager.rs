@@ -257,6 +257,20 @@ impl Dispatcher for ManagerState {
         Ok(Response::new(wire::HeartbeatResponse { period: Some(period) }))
     }
 
+    async fn get_usage(
+        &self,
+        _: Request<wire::GetUsageRequest>,
+    ) -> Result<Response<wire::GetUsageResponse>, Status> {
+        Err(Status::unimplemented("this manager has no services"))
+    }
+
+    async fn report_removed_volumes(
+        &self,
+        _: Request<wire::ReportRemovedVolumesRequest>,
+    ) -> Result<Response<wire::ReportRemovedVolumesResponse>, Status> {
+        Err(Status::unimplemented("this manager has no placements"))
+    }
+
     async fn update_task_status(
         &self,
         request: Request<wire::UpdateTaskStatusRequest>,

@@ -118,7 +118,8 @@ mod tests {
     fn each_placement_is_shown() {
         let placement = |name: &str, node: &str| {
             let (id, hostname) = (name.into(), node.to_uppercase());
-            (name.into(), VolumePlacement { id, meta: Meta::default(), node: node.into(), hostname })
+            let (meta, node) = (Meta::default(), node.into());
+            (name.into(), VolumePlacement { id, meta, node, hostname, is_created: true })
         };
         let placements = Placements::from([placement("db-1", "a"), placement("db-2", "b")]);
         let volume = |name: &str| on_node(row(&json!({ "Name": name, "Driver": "local" })), &"a".into(), "A");

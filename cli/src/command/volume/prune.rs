@@ -1,4 +1,4 @@
-//! `volume prune`: removes the volumes that no container uses.
+//! `volume prune`: removes the volumes that no container and no service needs.
 
 use anyhow::Result;
 use clap::Args;
@@ -8,6 +8,7 @@ use crate::client::Client;
 use crate::command::prune::Prune;
 use crate::node_choice::{Answers, NodeChoice};
 use crate::resolve;
+use crate::warning::note;
 
 #[derive(Debug, Args)]
 pub struct PruneVolumes {
@@ -26,15 +27,19 @@ impl PruneVolumes {
         let place =
             if self.nodes.is_local() { String::new() } else { format!(" on {}", self.nodes.describe()) };
         self.prune.conditions(&["all", "label", "label!"])?;
-        self.prune.confirm("volumes", &format!("{which} that no container uses{place}"))?;
+        self.prune.confirm("volumes", &format!("{which} that no container and no service needs{place}"))?;
         if self.all {
             self.prune.add_filter("all", "true");
         }
         if self.nodes.is_local() {
-            return self.prune.on_this_machine(client.engine(), "Volumes").await;
+            let pruned = self.prune.request(client.engine(), "Volumes").await?;
+            pruned.print("Volumes")?;
+            self.explain(pruned.removed.is_empty());
+            return Ok(());
         }
         let placements = placements::list(client).await?;
         let Answers { received, mut failures } = self.prune.on_nodes(client, &self.nodes, "Volumes").await?;
+        self.explain(received.iter().all(|(_, pruned)| pruned.removed.is_empty()));
         for (node, pruned) in &received {
             for name in pruned.removed.iter().filter(|name| placements.contains_key(name.as_str())) {
                 failures.extend(
@@ -43,5 +48,11 @@ impl PruneVolumes {
             }
         }
         resolve::fail_with(&failures)
+    }
+
+    fn explain(&self, has_removed_nothing: bool) {
+        if has_removed_nothing && !self.all {
+            note("no anonymous volume is unused; --all also removes the unused volumes that have a name");
+        }
     }
 }

@@ -16,6 +16,9 @@ pub struct Rm {
     /// Accept names that do not exist
     #[arg(short, long)]
     force: bool,
+    /// Delete the data even if a service names the volume; its next task starts with an empty one
+    #[arg(long)]
+    discard: bool,
     #[command(flatten)]
     nodes: NodeChoice,
     #[arg(required = true, value_name = "VOLUME")]
@@ -31,6 +34,7 @@ impl Rm {
             .engine()
             .delete(&["volumes", name])
             .query("force", self.force)
+            .query("discard", self.discard)
             .call()
             .await
         {
@@ -44,8 +48,9 @@ impl Rm {
     async fn on_nodes(&self, client: &Client) -> Result<()> {
         let names = BTreeSet::from_iter(self.volumes.iter().map(String::as_str));
         let nodes = self.nodes.nodes(client).await?;
-        let answers =
-            node_choice::ask(client, nodes, REMOVAL_TIMEOUT, async |api| Ok(remove_all(api, &names).await));
+        let answers = node_choice::ask(client, nodes, REMOVAL_TIMEOUT, async |api| {
+            Ok(remove_all(api, &names, self.discard).await)
+        });
         let Answers { received, mut failures } = answers.await;
         let mut missing = if self.force || received.is_empty() { BTreeSet::new() } else { names.clone() };
         for (node, results) in received {
@@ -69,10 +74,14 @@ impl Rm {
 }
 
 /// Returns the results for the volumes that the node has. It ends early if the node does not answer.
-async fn remove_all<'a>(api: &EngineApi, names: &BTreeSet<&'a str>) -> Vec<(&'a str, Result<()>)> {
+async fn remove_all<'a>(
+    api: &EngineApi,
+    names: &BTreeSet<&'a str>,
+    discard: bool,
+) -> Vec<(&'a str, Result<()>)> {
     let mut results = Vec::new();
     for &name in names {
-        let result = api.delete(&["volumes", name]).call().await;
+        let result = api.delete(&["volumes", name]).query("discard", discard).call().await;
         let is_silent = result.as_ref().is_err_and(|error| !error.is::<Refused>());
         if !result.as_ref().is_err_and(is_not_found) {
             results.push((name, result));

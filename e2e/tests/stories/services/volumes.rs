@@ -67,3 +67,59 @@ pub fn a_task_goes_to_the_node_that_has_its_path(lab: &Lab) {
     lab.host(1).wait_running("created", 1);
     lab.shell(1, "swarmctl service rm bound unbound created").ok();
 }
+
+#[test]
+fn no_command_deletes_what_a_service_needs() {
+    let lab = Lab::swarm("what services need", 1, 1);
+    let on = |host, script: &str| lab.shell(host, script);
+    let (old, new) = (lab.publish_web("kept", "1"), lab.image("web:2"));
+    on(1, &format!(
+        "swarmctl service create --name db --constraint node.hostname==h2 --restart-delay 1s {QUICK} --mount src=old,dst=/o \
+            --mount 'src=db-{{{{.Task.Slot}}}},dst=/d' {old} sh -c 'echo row >> /d/rows; wc -l < /d/rows; sleep 1d'
+        swarmctl service update --mount-rm /o --image {new} db"
+    )).ok();
+    wait_lines(&lab, "db", &["1", "2"]);
+    // Scaling would replace the previous spec.
+    on(1, "swarmctl node update --availability drain h2").ok();
+    wait_error(&lab, "db", &["db-1", "drained"]);
+    wait("the tasks to end", TIMEOUT, || {
+        Some(on(2, "docker ps -q").ok()).filter(|ids| !ids.is_empty()).map_or(Ok(()), Err)
+    });
+
+    assert_has(&on(1, "swarmctl volume prune --all-nodes -f").stderr, &["--all"]);
+    on(2, "docker volume create spare").ok();
+    assert_eq!(on(2, "docker volume ls -qf dangling=true").ok(), "spare");
+    on(1, "swarmctl volume prune --all-nodes --all -f").ok();
+    assert_eq!(on(2, "docker volume ls -q").ok(), "db-1\nold");
+
+    on(1, "swarmctl service scale db=0").ok();
+    wait("the containers to go", TIMEOUT, || {
+        Some(on(2, "docker ps -aq").ok()).filter(|ids| !ids.is_empty()).map_or(Ok(()), Err)
+    });
+    on(2, "docker system prune -af; docker volume prune -af; swarmctl image prune -af").ok();
+    let counts = on(2, "docker system df --format '{{.Type}} {{.TotalCount}} {{.Active}}'").ok();
+    assert_has(&counts, &["Images 1 1", "Volumes 1 1"]);
+    for removal in [
+        "docker volume rm -f db-1".to_owned(),
+        format!("docker rmi {new}"),
+        format!("swarmctl image rm {new}"),
+    ] {
+        assert_has(&on(2, &removal).stderr, &["service db"]);
+    }
+
+    let (volume, moved) = (lab.host(2).data_root().join("volumes/db-1"), lab.folder().join("db-1"));
+    std::fs::rename(&volume, &moved).unwrap();
+    on(1, "swarmctl node update --availability active h2; swarmctl service scale -d db=1").ok();
+    wait_error(&lab, "db", &["db-1 has disappeared", "volume release"]);
+    std::fs::rename(&moved, &volume).unwrap();
+    wait_lines(&lab, "db", &["3"]);
+
+    // A volume that a user removes is not lost.
+    on(1, "swarmctl service scale db=0").ok();
+    wait("the volume to be free", TIMEOUT, || {
+        let removed = on(2, "swarmctl volume rm --discard db-1");
+        if removed.succeeded() { Ok(()) } else { Err(removed) }
+    });
+    on(1, "swarmctl service scale db=1").ok();
+    wait_lines(&lab, "db", &["1"]);
+}

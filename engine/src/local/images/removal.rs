@@ -1,6 +1,7 @@
 //! Removes names and images by Docker's rules.
 //!
-//! Invariant: the image of a running container is not deleted. With `force` it loses its names.
+//! Invariant: the image of a running container is not deleted. With `force` it loses its names. An image that a
+//! service needs is treated like that of a stopped container.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -10,6 +11,7 @@ use crate::Owner;
 use crate::local::events::Kind;
 use crate::runtime::images::{CatalogEntry, Name, StoredName, repository_of, short_name};
 use crate::runtime::{self, Runtime, Status};
+use crate::services::{Unanswered, Usage};
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Removal {
@@ -17,6 +19,14 @@ pub enum Removal {
     Untagged(String),
     /// The id of the image that was deleted.
     Deleted(String),
+}
+
+pub struct Pruned {
+    pub removals: Vec<Removal>,
+    /// The bytes of the layers that no other image has.
+    pub reclaimed_bytes: u64,
+    /// The reason why all images have stayed.
+    pub unanswered: Option<Unanswered>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -54,22 +64,24 @@ impl ImageStore {
         let found = lookup::find(&catalog, name_or_id)?;
         let containers = self.containers(&catalog).await?.remove(found.image.id()).unwrap_or_default();
         let plan = plan(&found, &containers, force).map_err(RemoveError::Conflict)?;
+        if !force {
+            let usage = self.services.of_images(lost_names(found.image, &plan)).await;
+            check_unneeded(name_or_id, usage).map_err(RemoveError::Conflict)?;
+        }
         Ok(self.apply(found.image, plan).await?)
     }
 
-    /// Deletes the images without containers that are `chosen`. Also returns the bytes of the layers that no other image has.
-    pub async fn prune(
-        &self,
-        chosen: impl Fn(&ImageDetails) -> bool,
-    ) -> Result<(Vec<Removal>, u64), runtime::Error> {
+    /// Deletes the images that are `chosen`, and that no container and no service needs.
+    pub async fn prune(&self, chosen: impl Fn(&ImageDetails) -> bool) -> Result<Pruned, runtime::Error> {
         let _naming = self.naming.lock().await;
         let catalog = self.images().catalog().await?;
         let containers = self.containers(&catalog).await?;
+        let usage = self.usage(&catalog).await;
         let (mut removals, mut freed, mut kept) = (Vec::new(), HashMap::new(), HashSet::new());
         for image in &catalog {
             let details = self.details(image).await?;
             let layers = details.description.layers.iter();
-            if containers.contains_key(image.id()) || !chosen(&details) {
+            if containers.contains_key(image.id()) || is_needed(image, &usage) || !chosen(&details) {
                 kept.extend(layers.map(|layer| layer.chain_id.clone()));
                 continue;
             }
@@ -84,7 +96,12 @@ impl ImageStore {
             "",
             BTreeMap::from([("reclaimed".into(), bytes.to_string())]),
         );
-        Ok((removals, bytes))
+        Ok(Pruned { removals, reclaimed_bytes: bytes, unanswered: usage.err() })
+    }
+
+    pub(super) async fn usage(&self, catalog: &[CatalogEntry]) -> Result<Usage, Unanswered> {
+        let names = Vec::from_iter(catalog.iter().flat_map(|image| lost_names(image, &Plan::Delete)));
+        self.services.of_images(names).await
     }
 
     /// All containers by the id of their image.
@@ -134,6 +151,34 @@ impl ImageStore {
         }
         Ok(removals)
     }
+}
+
+/// Without an answer, the services may need any image.
+pub(super) fn is_needed(image: &CatalogEntry, usage: &Result<Usage, Unanswered>) -> bool {
+    let Ok(usage) = usage else { return true };
+    lost_names(image, &Plan::Delete).iter().any(|name| usage.images.contains_key(name))
+}
+
+/// The tags and the digest by which a task no longer finds the image after `plan`.
+fn lost_names(image: &CatalogEntry, plan: &Plan<'_>) -> Vec<String> {
+    match plan {
+        Plan::Untag(names) => names.iter().filter_map(|stored| stored.tag.clone()).collect(),
+        Plan::Hide | Plan::Delete => {
+            image.tags().into_iter().chain([image.id()]).map(str::to_owned).collect()
+        }
+    }
+}
+
+/// The error is the conflict.
+fn check_unneeded(name: &str, usage: Result<Usage, Unanswered>) -> Result<(), String> {
+    let reason = match usage.map(|mut usage| usage.images.pop_first()) {
+        Ok(None) => return Ok(()),
+        Ok(Some((_, service))) => {
+            format!("image is being used by service {service}, in its spec or previous spec")
+        }
+        Err(unanswered) => unanswered.to_string(),
+    };
+    Err(format!("unable to remove {name} (must be forced) - {reason}"))
 }
 
 /// The error is the conflict.

@@ -10,7 +10,9 @@ use std::path::{Path, PathBuf};
 use proto::with_causes;
 use sha2::{Digest, Sha256};
 
-use super::{ANONYMOUS, Error, VolumeSpec, Volumes};
+use super::directory::Directory;
+use super::{ANONYMOUS, Error, Requester, VolumeSpec, Volumes, blocking};
+use crate::Owner;
 
 /// A volume that a container holds.
 pub(crate) struct Held {
@@ -39,8 +41,27 @@ impl Volumes {
         if owner.is_some() {
             self.add_owned(&name, container);
         }
-        self.ensure(&name, spec, None, owner).await?;
+        let is_task = Owner::SwarmTask.has(container);
+        if is_task && owner.is_none() {
+            self.check_not_lost(&name).await?;
+        }
+        self.ensure(&name, spec, Requester { is_task, user: None, owner }).await?;
         Ok(Held { files: self.mount(&name, container).await?, state: self.root.join(&name), name })
+    }
+
+    /// Fails if the volume is missing although the managers know that a task has had it here. Without their answer a missing
+    /// volume counts as new, since tasks must start with managers of earlier versions too.
+    async fn check_not_lost(&self, name: &str) -> Result<(), Error> {
+        let Ok(directory) = Directory::new(&self.root, name) else { return Ok(()) };
+        if !blocking(move || directory.is_missing()).await {
+            return Ok(());
+        }
+        match self.services().of_volumes(vec![name.to_owned()]).await {
+            Ok(usage) if !usage.created_volumes.is_empty() => {
+                Err(Error::Lost { name: name.to_owned(), path: self.mountpoint(name) })
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Mounts again what a reboot has taken from a container that was created before it.
@@ -63,7 +84,7 @@ impl Volumes {
     pub(crate) async fn remove_owned(&self, container: &str) {
         let owned = self.users.lock().owned.get(container).cloned().unwrap_or_default();
         for name in owned {
-            match self.remove(&name).await {
+            match self.delete(&name).await {
                 Ok(()) | Err(Error::NotFound { .. }) => {}
                 Err(error) => {
                     tracing::warn!(container, error = with_causes(&error), "cannot remove a task's volume");

@@ -25,6 +25,8 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 pub(super) const DATA: &str = "_data";
 const RECORD: &str = "volume.json";
 const HOLDERS: &str = "holders";
+/// An empty file in a volume that a user has created, until a task mounts it.
+const USERS_ONLY: &str = "users-only";
 /// No name of a volume begins like this.
 const TEMPORARY: &str = ".tmp-";
 
@@ -123,6 +125,24 @@ impl Directory {
             File::options().write(true).create_new(true).mode(0o600).open(self.path.join(RECORD))?;
         file.write_all(&serde_json::to_vec(record)?)?;
         file.sync_all()
+    }
+
+    /// Returns whether the volume is missing, or the directory for its own files.
+    pub(super) fn is_missing(&self) -> bool {
+        match self.read() {
+            Ok(volume) => volume.options.is_empty() && !volume.has_plugin() && !self.data().exists(),
+            Err(error) => matches!(error, Error::NotFound { .. }),
+        }
+    }
+
+    pub(super) fn is_users_only(&self) -> bool {
+        self.path.join(USERS_ONLY).exists()
+    }
+
+    pub(super) fn set_users_only(&self, is_users_only: bool) -> Result<(), Error> {
+        let mark = self.path.join(USERS_ONLY);
+        let written = if is_users_only { File::create(&mark).map(drop) } else { fs::remove_file(&mark) };
+        is_done(written, ErrorKind::NotFound).map(drop).map_err(Error::io("write", mark))
     }
 
     /// Works also if the record is damaged.

@@ -7,6 +7,7 @@ use proto::with_causes;
 
 use crate::local::plugins;
 use crate::runtime;
+use crate::services::Unanswered;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -22,17 +23,32 @@ pub enum Error {
     #[error("invalid volume option {option:?}: {reason}")]
     Option { option: String, reason: &'static str },
     #[error(
-        "volume {name} exists already with other options ({option:?} differs): remove it from this node first, or choose \
-         another name"
+        "volume {name} exists already with other options ({option:?} differs): choose another name, or delete \
+         it with its data by \"swarmctl volume rm --discard {name}\" on this node"
     )]
     OtherOptions { name: String, option: String },
     #[error(
-        "volume {name} exists already with the driver {driver:?}, not {wanted:?}: remove it from this node first, or \
-         choose another name"
+        "volume {name} exists already with the driver {driver:?}, not {wanted:?}: choose another name, or \
+         delete it with its data by \"swarmctl volume rm --discard {name}\" on this node"
     )]
     OtherDriver { name: String, driver: String, wanted: String },
     #[error("remove {name}: volume is in use - [{}]", containers.join(", "))]
     InUse { name: String, containers: Vec<String> },
+    #[error(
+        "remove {name}: volume is in use by service {service}, whose spec or previous spec names it; to delete its data \
+         anyway, run \"swarmctl volume rm --discard {name}\""
+    )]
+    Needed { name: String, service: String },
+    #[error(
+        "remove {name}: volume may be in use: {reason}; try again, or delete its data anyway with \"swarmctl volume rm \
+         --discard {name}\""
+    )]
+    MayBeNeeded { name: String, reason: Unanswered },
+    #[error(
+        "volume {name} has disappeared from this node: restore it as {}, or run \"swarmctl volume release {name}\" to \
+         start with an empty one", path.display()
+    )]
+    Lost { name: String, path: PathBuf },
     #[error("remove {name}: a file system is mounted on {}: unmount it first", path.display())]
     Mounted { name: String, path: PathBuf },
     #[error("cannot mount volume {name} from {device}")]

@@ -1,6 +1,7 @@
 //! Volumes without devices and plugins, in a temporary directory.
 
 use super::*;
+use crate::services::fake;
 
 fn named(name: &str) -> VolumeSpec {
     VolumeSpec { name: Some(name.to_owned()), ..VolumeSpec::default() }
@@ -16,7 +17,7 @@ async fn a_volume_stays_until_its_last_user_has_gone() {
     volumes.remove_user("a");
     let refused = volumes.remove("db").await.unwrap_err();
     assert_eq!(refused.to_string(), "remove db: volume is in use - [b]");
-    assert!(volumes.prune(|_| true).await.unwrap().0.is_empty());
+    assert!(volumes.prune(|_| true).await.unwrap().removed.is_empty());
     volumes.remove_user("b");
     volumes.remove("db").await.unwrap();
     assert!(matches!(volumes.remove("db").await, Err(Error::NotFound { .. })));
@@ -44,6 +45,30 @@ async fn a_name_does_not_lead_out_of_the_directory() {
     let volumes = Volumes::open(root.path(), Vec::new()).await.unwrap();
     for name in ["", ".", "..", "../volumes", "a/b", &"a".repeat(256)] {
         assert!(matches!(volumes.create(named(name), None).await, Err(Error::Name { .. })), "{name}");
+        assert!(matches!(volumes.remove(name).await, Err(Error::NotFound { .. })), "{name}");
+    }
+}
+
+#[tokio::test]
+async fn a_node_without_a_manager_keeps_what_a_service_may_need() {
+    let root = tempfile::tempdir().unwrap();
+    let volumes = Volumes::open(root.path(), Vec::new()).await.unwrap();
+    volumes.keep_for(fake::node());
+    let anonymous = volumes.create(VolumeSpec::default(), None).await.unwrap();
+    for name in ["own", "shared"] {
+        volumes.create(named(name), None).await.unwrap();
+    }
+    for name in ["shared", "of-task"] {
+        volumes.acquire(named(name), "task", Path::new("/data")).await.unwrap();
+    }
+    volumes.release("task").await;
+
+    let pruned = volumes.prune(|_| true).await.unwrap();
+    assert_eq!((pruned.removed, pruned.unanswered.is_some()), (vec![anonymous.name], true));
+    volumes.remove("own").await.unwrap();
+    for name in ["shared", "of-task"] {
+        assert!(matches!(volumes.remove(name).await, Err(Error::MayBeNeeded { .. })), "{name}");
+        volumes.discard(name).await.unwrap();
         assert!(matches!(volumes.remove(name).await, Err(Error::NotFound { .. })), "{name}");
     }
 }

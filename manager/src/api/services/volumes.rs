@@ -31,7 +31,7 @@ pub(super) fn check(
         if let Some(reason) = conflict(tables, id, spec, &mount.source, wanted) {
             return Err(Error::Precondition(format!(
                 "spec.task.container.mounts[{i}]: {reason}, and the options of a volume cannot change: use another \
-                 name, or remove the volume"
+                 name, or delete the volume with its data by \"swarmctl volume rm --discard\""
             )));
         }
     }

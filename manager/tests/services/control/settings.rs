@@ -169,7 +169,8 @@ async fn other_options_are_refused_while_a_task_has_the_volume() {
     assert_eq!(
         refusal.message(),
         "spec.task.container.mounts[0]: volume \"web-1\" exists on node host1 with another value of the option \"o\", \
-         and the options of a volume cannot change: use another name, or remove the volume"
+         and the options of a volume cannot change: use another name, or delete the volume with its data by \
+         \"swarmctl volume rm --discard\""
     );
     create_service(&mut control, wire::ServiceSpec { annotations: named("own"), ..other.clone() })
         .await
@@ -188,6 +189,7 @@ async fn a_placement_is_dropped_only_on_its_own_node() {
         meta: Default::default(),
         node: node_id(1),
         hostname: "host1".into(),
+        is_created: true,
     };
     put(&swarm.store, [placement]).await;
     for (node, is_removed) in [("node2", false), ("node1", true)] {

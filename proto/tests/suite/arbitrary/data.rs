@@ -22,7 +22,7 @@ prop_compose! {
 }
 
 prop_compose! {
-    pub fn volume_placement()(id in id(), meta in meta(), node in id(), hostname in text()) -> VolumePlacement {
-        VolumePlacement { id, meta, node, hostname }
+    pub fn volume_placement()(id in id(), meta in meta(), node in id(), hostname in text(), is_created in any::<bool>()) -> VolumePlacement {
+        VolumePlacement { id, meta, node, hostname, is_created }
     }
 }

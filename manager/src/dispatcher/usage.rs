@@ -1,0 +1,231 @@
+//! Tells a node which of its volumes and images the services need, and records which placed volumes exist.
+//!
+//! A service needs what its spec or its previous spec names, on every node and in every slot, even while it has no task: it may
+//! be scaled up, moved or rolled back at any time. The node names what it has, so it learns nothing about other services.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use proto::model::template::Context;
+use proto::model::{
+    Annotations, Meta, Mode, Node, NodeId, Registry, Service, ServiceSpec, Slot, Task, TaskState, TaskStatus,
+    VolumeName, VolumePlacement,
+};
+use proto::wire::mount::Type;
+use proto::wire::{GetUsageRequest, GetUsageResponse};
+use raft_store::{Tables, Transaction};
+
+use crate::placement::volumes::{self, has_placeholder};
+
+/// Stands for all slots in the name of a volume. No service has so many replicas.
+const ANY_SLOT: Slot = Slot(u64::MAX);
+
+/// The names that services need, each with the name of a service.
+#[derive(Default)]
+struct Needs<'a> {
+    volumes: HashMap<String, &'a str>,
+    /// Names with a slot, as the texts around its number.
+    slot_volumes: Vec<(Vec<String>, &'a str)>,
+    images: HashMap<String, &'a str>,
+}
+
+pub fn find(view: &Tables, node: &NodeId, request: GetUsageRequest) -> GetUsageResponse {
+    let needs = Needs::of(view, node);
+    let is_created = |name: &&String| {
+        view.volume_placement(&name.as_str().into())
+            .is_some_and(|placed| placed.node == *node && placed.is_created)
+    };
+    GetUsageResponse {
+        created_volumes: request.volumes.iter().filter(is_created).cloned().collect(),
+        volumes: with_services(request.volumes, |name| needs.volume(name)),
+        images: with_services(request.images, |name| needs.images.get(&image_key(name)).copied()),
+    }
+}
+
+fn with_services<'a>(
+    names: Vec<String>,
+    service: impl Fn(&str) -> Option<&'a str>,
+) -> BTreeMap<String, String> {
+    names.into_iter().filter_map(|name| service(&name).map(|service| (name, service.to_owned()))).collect()
+}
+
+impl<'a> Needs<'a> {
+    fn of(view: &'a Tables, node: &NodeId) -> Self {
+        let mut needs = Self::default();
+        for service in view.services() {
+            for spec in std::iter::once(&service.spec).chain(&service.previous_spec) {
+                needs.add(view, node, &future_task(service, spec), service.name());
+            }
+        }
+        // A task may have an older spec, or its own id in a name, and has no container until it is prepared.
+        for task in view.tasks_by_node(node).filter(|task| task.is_placed()) {
+            if let Some(service) = view.service(&task.service) {
+                needs.add(view, node, task, service.name());
+            }
+        }
+        needs
+    }
+
+    fn add(&mut self, view: &Tables, asking: &NodeId, task: &Task, service: &'a str) {
+        let container = &task.spec.container;
+        self.images.entry(image_key(&container.image)).or_insert(service);
+        for mount in container.mounts.iter().filter(|mount| mount.r#type() == Type::Volume) {
+            let has = |field| has_placeholder(&mount.source, field);
+            let names_node =
+                task.node.is_none() && (has(".Node.") || (task.slot == Slot(0) && has(".Task.Slot")));
+            // A plugin shows the volumes of all nodes on each of them.
+            let nodes =
+                if names_node { Vec::from_iter(view.nodes()) } else { Vec::from_iter(view.node(asking)) };
+            for name in nodes.into_iter().filter_map(|node| expand(task, node, &mount.source)) {
+                let around = Vec::from_iter(name.split(&ANY_SLOT.0.to_string()).map(str::to_owned));
+                if around.len() > 1 {
+                    self.slot_volumes.push((around, service));
+                } else {
+                    self.volumes.entry(name).or_insert(service);
+                }
+            }
+        }
+    }
+
+    fn volume(&self, name: &str) -> Option<&'a str> {
+        let in_slot = || self.slot_volumes.iter().find(|(around, _)| has_slot(name, around));
+        self.volumes.get(name).copied().or_else(|| in_slot().map(|(_, service)| *service))
+    }
+}
+
+/// Stands for all tasks that may be made from `spec`.
+fn future_task(service: &Service, spec: &ServiceSpec) -> Task {
+    let is_global = matches!(spec.mode, Mode::Global | Mode::GlobalJob);
+    Task {
+        // No volume can have this in its name, and no later task mounts a volume that has the id of an earlier one.
+        id: "?".into(),
+        annotations: Annotations { name: "?".into(), ..Annotations::default() },
+        meta: Meta::default(),
+        spec: Arc::clone(&spec.task),
+        spec_version: service.spec_version,
+        service: service.id.clone(),
+        slot: if is_global { Slot(0) } else { ANY_SLOT },
+        node: None,
+        service_annotations: spec.annotations.clone(),
+        status: TaskStatus::new(TaskState::New, "", SystemTime::UNIX_EPOCH),
+        desired: TaskState::Running,
+        attachments: Vec::new(),
+        endpoint: None,
+        log_driver: None,
+        generic_resources: Vec::new(),
+        job_iteration: 0,
+    }
+}
+
+fn expand(task: &Task, node: &Node, source: &str) -> Option<String> {
+    Context { task, node: &node.id, description: node.description.as_ref()? }.expand("source", source).ok()
+}
+
+/// Returns whether `name` consists of the texts `around`, with the number of one slot between them.
+fn has_slot(name: &str, around: &[String]) -> bool {
+    let Some(rest) = name.strip_prefix(&around[0]) else { return false };
+    let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
+    !rest.starts_with('0') && (1..=digits).any(|length| around.join(&rest[..length]) == name)
+}
+
+/// The digest of an image that has one, or else its name with registry and tag.
+fn image_key(image: &str) -> String {
+    if let Some((_, digest)) = image.split_once('@') {
+        return digest.to_owned();
+    }
+    if image.starts_with("sha256:") {
+        return image.to_owned();
+    }
+    let registry = Registry::of_image(image);
+    let path = image
+        .split_once('/')
+        .filter(|(host, _)| Registry::at(host) == registry)
+        .map_or(image, |(_, path)| path);
+    let library = if registry.is_docker_hub() && !path.contains('/') { "library/" } else { "" };
+    let tag = if path.contains(':') { "" } else { ":latest" };
+    format!("{registry}/{library}{path}{tag}")
+}
+
+/// Marks the placed volumes of a task as created, if the `state` that its node reports shows that it has a container.
+pub fn record_created_volumes(tx: &mut Transaction, task: &Task, state: TaskState) {
+    if !(TaskState::Ready..=TaskState::Complete).contains(&state) || task.status.state.is_terminal() {
+        return;
+    }
+    for (name, _) in volumes::of(task) {
+        let is_new =
+            |placed: &&Arc<VolumePlacement>| Some(&placed.node) == task.node.as_ref() && !placed.is_created;
+        if let Some(placed) = tx.volume_placement(&name).filter(is_new) {
+            let created = VolumePlacement { is_created: true, ..VolumePlacement::clone(placed) };
+            tx.update(created);
+        }
+    }
+}
+
+/// Leaves a placement on another node alone.
+pub fn drop_placement(tx: &mut Transaction, node: &NodeId, volume: &VolumeName) {
+    if tx.volume_placement(volume).is_some_and(|placed| placed.node == *node) {
+        tx.remove(volume);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::wire::Mount;
+
+    use super::*;
+    use crate::fixtures::{node, node_id, put, service, store};
+
+    fn spec(mode: Mode, image: &str, sources: &[&str]) -> Arc<ServiceSpec> {
+        let mut spec = ServiceSpec { mode, ..ServiceSpec::clone(&service(1, &[]).spec) };
+        let container = &mut Arc::make_mut(&mut spec.task).container;
+        let mount = |source: &&str| Mount {
+            r#type: Type::Volume.into(),
+            source: (*source).into(),
+            ..Mount::default()
+        };
+        (container.image, container.mounts) = (image.into(), sources.iter().map(mount).collect());
+        Arc::new(spec)
+    }
+
+    #[tokio::test]
+    async fn a_service_without_tasks_needs_what_its_two_specs_name() {
+        let store = store().await;
+        put(&store, [node(1), node(2)]).await;
+        let sources =
+            ["plain", "db-{{.Task.Slot}}", "{{.Task.Slot}}0{{.Service.Name}}{{.Task.Slot}}", "t{{.Task.ID}}"];
+        let current = spec(Mode::Replicated { replicas: 0 }, "r:5000/app:2@sha256:2", &sources);
+        let previous = spec(Mode::Global, "app", &["g-{{.Task.Slot}}", "h-{{.Node.Hostname}}"]);
+        put(&store, [Service { spec: current, previous_spec: Some(previous), ..service(1, &[]) }]).await;
+
+        let words = |text: &str| Vec::from_iter(text.split(' ').map(str::to_owned));
+        let volumes = "120svc112 db-1 db-42 g-node1 g-node2 h-host1 h-host2 plain";
+        let images = "docker.io/library/app:latest sha256:2";
+        let request = GetUsageRequest {
+            session_id: String::new(),
+            volumes: words(&format!("{volumes} 10svc12 db- db-01 db-1-backup g-1 h-other plain2 t")),
+            images: words(&format!(
+                "{images} docker.io/library/app:1 r:5000/app:2 r:5000/app:latest sha256:1"
+            )),
+        };
+        let usage = find(&store.view(), &node_id(1), request);
+        assert_eq!(usage.volumes["plain"], "svc1");
+        assert_eq!(Vec::from_iter(usage.volumes.into_keys()), words(volumes));
+        assert_eq!(Vec::from_iter(usage.images.into_keys()), words(images));
+    }
+
+    #[test]
+    fn all_spellings_of_an_image_have_one_key() {
+        for (images, key) in [
+            (
+                &["app", "library/app", "docker.io/app", "index.docker.io/library/app:latest"][..],
+                "docker.io/library/app:latest",
+            ),
+            (&["me/app:1", "docker.io/me/app:1"], "docker.io/me/app:1"),
+            (&["r:5000/app", "r:5000/app:latest"], "r:5000/app:latest"),
+            (&["sha256:1", "app:1@sha256:1"], "sha256:1"),
+        ] {
+            images.iter().for_each(|image| assert_eq!(image_key(image), key));
+        }
+    }
+}
