@@ -1,8 +1,9 @@
-//! Devices of the Container Device Interface, and seccomp profiles.
+//! Devices of the Container Device Interface, seccomp profiles and capabilities.
 
 use std::fs;
 
-use engine::runtime::{ContainerConfig, Runtime, Verdict};
+use engine::runtime::{ContainerConfig, Mount, MountKind, Runtime, Verdict};
+use rustix::fs::{XattrFlags, setxattr};
 
 use crate::node::Node;
 
@@ -51,5 +52,33 @@ async fn an_own_seccomp_profile_replaces_the_default() {
     assert!(node.stdout_of(&config).await.ends_with("No space left on device\n"));
     (config.id, config.cap_add) = ("excluded".into(), vec!["SYS_NICE".into()]);
     assert_eq!(node.stdout_of(&config).await, "");
+    node.runtime().shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_user_has_only_the_capabilities_of_a_file_even_without_new_privileges() {
+    let node = Node::start().await;
+    let source = node.place.root.join("grep");
+    fs::copy("/bin/busybox", &source).unwrap();
+    // Revision 2 with the effective flag, and CAP_NET_BIND_SERVICE as the permitted set.
+    let capability = [0x0200_0001_u32, 1 << 10, 0, 0, 0].map(u32::to_le_bytes).concat();
+    setxattr(&source, "security.capability", &capability, XattrFlags::empty()).unwrap();
+    let kind = MountKind::Bind {
+        source,
+        propagation: Default::default(),
+        recursive: true,
+        options: Default::default(),
+    };
+    let config = ContainerConfig {
+        user: "web".into(),
+        no_new_privileges: true,
+        mounts: vec![Mount { target: "/grep".into(), read_only: true, kind }],
+        ..node.script("file", "")
+    };
+    for (id, program, expected) in [("file", "/grep", "400"), ("plain", "grep", "000")] {
+        let command = [program, "CapEff", "/proc/self/status"].map(str::to_owned).into();
+        let config = ContainerConfig { id: id.into(), command, args: Vec::new(), ..config.clone() };
+        assert_eq!(node.stdout_of(&config).await, format!("CapEff:\t0000000000000{expected}\n"));
+    }
     node.runtime().shutdown().await;
 }

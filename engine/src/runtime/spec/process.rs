@@ -32,11 +32,7 @@ pub(super) fn process(
         "args": arguments(config, image)?,
         "env": environment(config, image),
         "cwd": directory(config, image)?,
-        "capabilities": {
-            "bounding": capabilities,
-            "permitted": root_only(user, capabilities),
-            "effective": root_only(user, capabilities),
-        },
+        "capabilities": capability_sets(&json!(capabilities)),
         "rlimits": rlimits(&config.ulimits, open_files)?,
         "oomScoreAdj": config.oom_score_adj.unwrap_or(0),
         "noNewPrivileges": config.no_new_privileges,
@@ -56,8 +52,7 @@ pub(crate) fn exec(mut process: Value, config: &ExecConfig, user: Option<&User>)
     } else {
         process["capabilities"]["bounding"].take()
     };
-    let granted = if process["user"]["uid"] == 0 { bounding.clone() } else { json!([]) };
-    process["capabilities"] = json!({"bounding": bounding, "permitted": granted, "effective": granted});
+    process["capabilities"] = capability_sets(&bounding);
     let inherited = process["env"].as_array().into_iter().flatten().filter_map(Value::as_str);
     let env = merge(
         config.tty.then_some(TERM).into_iter().chain(inherited).chain(config.env.iter().map(String::as_str)),
@@ -71,9 +66,10 @@ pub(crate) fn exec(mut process: Value, config: &ExecConfig, user: Option<&User>)
     Ok(process)
 }
 
-/// Only root has the capabilities at once. Other users get them through executables that grant them.
-fn root_only(user: &User, capabilities: &BTreeSet<String>) -> BTreeSet<String> {
-    if user.uid == 0 { capabilities.clone() } else { BTreeSet::new() }
+/// A user other than root loses them when the program is executed, except for those that its file grants. With
+/// `no-new-privileges`, a file can grant only what was permitted before.
+fn capability_sets(capabilities: &Value) -> Value {
+    json!({"bounding": capabilities, "permitted": capabilities, "effective": capabilities})
 }
 
 fn arguments(config: &ContainerConfig, image: &ImageConfig) -> Result<Vec<String>, Error> {

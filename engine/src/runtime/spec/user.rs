@@ -41,6 +41,8 @@ pub(crate) fn resolve(spec: &str, extra: &[String], accounts: &Accounts) -> Resu
             primary
         }
     };
+    // Otherwise a setgid program would free the process of its group, and of the denials for that group.
+    additional.push(gid);
     for group in extra {
         additional.push(accounts.gid(group)?);
     }
@@ -115,18 +117,21 @@ mod tests {
     #[test]
     fn users_are_resolved_with_their_groups() {
         for (spec, expected) in [
-            ("", user(0, 0, &[10])),
-            ("web", user(101, 102, &[33])),
-            ("101", user(101, 102, &[33])),
-            ("web:ssl", user(101, 33, &[])),
-            ("5:6", user(5, 6, &[])),
-            ("5", user(5, 0, &[])),
-            ("1000", user(7, 8, &[])),
-            (":33", user(0, 33, &[])),
+            ("", user(0, 0, &[0, 10])),
+            ("web", user(101, 102, &[33, 102])),
+            ("101", user(101, 102, &[33, 102])),
+            ("web:ssl", user(101, 33, &[33])),
+            ("5:6", user(5, 6, &[6])),
+            ("5", user(5, 0, &[0])),
+            ("1000", user(7, 8, &[8])),
+            (":33", user(0, 33, &[33])),
         ] {
             assert_eq!(resolve(spec, &[], &accounts()).unwrap(), expected, "{spec}");
         }
-        assert_eq!(resolve("5:6", &["ssl".into(), "44".into()], &accounts()).unwrap(), user(5, 6, &[33, 44]));
+        assert_eq!(
+            resolve("5:6", &["ssl".into(), "44".into()], &accounts()).unwrap(),
+            user(5, 6, &[6, 33, 44])
+        );
     }
 
     #[test]
