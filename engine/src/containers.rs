@@ -13,7 +13,7 @@ use crate::logs::{LogQuery, LogStream};
 use crate::owner::Owner;
 use crate::runtime::{
     ContainerConfig, ContainerState, Error, Exit, HealthCheck, OnExit, Probed, PullProgress, RegistryAuth,
-    ResolvedImage, Runtime, Signal, Started,
+    ResolvedImage, Resources, Runtime, Signal, Started,
 };
 pub(crate) use events::ContainerEvents;
 
@@ -57,6 +57,11 @@ impl Containers {
 
     pub async fn stop(&self, id: &str, signal: Option<Signal>, grace: Duration) -> Result<(), Error> {
         self.runtime_for(id)?.stop(id, signal, grace).await.inspect(|()| self.events.stopped(id))
+    }
+
+    /// One warning for each kind of these limits that this node cannot enforce.
+    pub fn warnings(&self, limits: &Resources) -> Vec<String> {
+        limits.warnings(&self.runtime.missing_controllers())
     }
 
     pub async fn health_check(&self, id: &str) -> Result<Option<HealthCheck>, Error> {

@@ -13,10 +13,13 @@ mod cgroup;
 mod client;
 mod container;
 pub mod containerd;
+mod controllers;
 mod error;
+mod exits;
 pub mod fake;
 mod fifo;
 mod files;
+mod folders;
 mod garbage;
 mod health;
 mod host_mounts;
@@ -26,6 +29,7 @@ mod processes;
 mod rootfs;
 pub(crate) mod runc_wrapper;
 mod secrets;
+mod shim_client;
 mod spec;
 mod state;
 mod supervisor;
@@ -44,6 +48,7 @@ pub use container::{
     BindOptions, ContainerConfig, Device, HostEntry, Mount, MountKind, Propagation, Resources, SecretFile,
     TmpfsOptions, Ulimit, VolumeOptions,
 };
+pub use controllers::Controller;
 pub use error::{Error, Verdict};
 pub use health::{HealthCheck, HealthSettings, Probed};
 pub use image::{ImageSummary, PullPhase, PullProgress, ResolvedImage};
@@ -108,6 +113,9 @@ pub trait Runtime: Send + Sync + 'static {
     /// container's settings, then that of the image, then SIGTERM. Returns when the container has ended; succeeds if it
     /// did not run.
     async fn stop(&self, id: &str, signal: Option<Signal>, grace: Duration) -> Result<(), Error>;
+
+    /// The cgroup controllers that this machine lacks. Containers run without the limits that need them.
+    fn missing_controllers(&self) -> Vec<Controller>;
 
     /// The health check of the container; `None` if it has none.
     async fn health_check(&self, id: &str) -> Result<Option<HealthCheck>, Error>;

@@ -9,8 +9,8 @@ use nix::sys::resource::{Resource, getrlimit};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::Error;
 use super::spec::Node;
+use super::{Controller, Error};
 
 /// The number of checks whether a killed process has left its group, and the pause between them.
 const ROUNDS: u32 = 50;
@@ -27,6 +27,7 @@ pub(super) struct Cgroups {
     /// The hierarchies that have controllers.
     controllers: Vec<PathBuf>,
     unified: bool,
+    missing: Vec<Controller>,
 }
 
 impl Cgroups {
@@ -40,20 +41,37 @@ impl Cgroups {
             Some((*fields.get(1)?, *fields.get(2)?, *fields.get(3)?))
         });
         let (mut roots, mut memory, mut second) = (Vec::new(), None, None);
+        let mut available = Vec::new();
         for (path, kind, options) in mounts.filter(|(_, kind, _)| matches!(*kind, "cgroup" | "cgroup2")) {
             roots.push(PathBuf::from(path));
             if kind == "cgroup2" {
                 second = Some(path.into());
-            } else if options.split(',').any(|option| option == "memory") {
+                continue;
+            }
+            let mounted = named_in(options);
+            if mounted.contains(&Controller::Memory) {
                 memory = Some(path.into());
             }
+            available.extend(mounted);
         }
         // If both versions are mounted (hybrid mode), version 1 has the controllers.
-        let unified = memory.is_none() && second.is_some();
+        let only: Option<&PathBuf> = second.as_ref().filter(|_| available.is_empty());
+        if let Some(root) = only {
+            available =
+                named_in(&std::fs::read_to_string(root.join("cgroup.controllers")).unwrap_or_default());
+            memory = Some(root.clone());
+        }
+        let unified = only.is_some();
+        let missing =
+            Controller::ALL.into_iter().filter(|controller| !available.contains(controller)).collect();
         let parent = parent.trim_end_matches('/').to_owned();
         let controllers =
             roots.iter().filter(|root| unified == (second.as_ref() == Some(*root))).cloned().collect();
-        Self { parent, roots, controllers, memory: memory.or(second), unified }
+        Self { parent, roots, controllers, memory, unified, missing }
+    }
+
+    pub(super) fn missing(&self) -> Vec<Controller> {
+        self.missing.clone()
     }
 
     /// The group of a container, in each hierarchy.
@@ -73,7 +91,13 @@ impl Cgroups {
     pub(super) fn node(&self) -> Node {
         let cpus = std::thread::available_parallelism().map_or(1, |count| count.get() as u64);
         let open_files = getrlimit(Resource::RLIMIT_NOFILE).map_or(1024, |(_, hard)| hard);
-        Node { cpus, swap_accounting: self.swap_accounting(), unified: self.unified, open_files }
+        Node {
+            cpus,
+            swap_accounting: self.swap_accounting(),
+            unified: self.unified,
+            missing: self.missing(),
+            open_files,
+        }
     }
 
     fn swap_accounting(&self) -> bool {
@@ -108,6 +132,13 @@ impl Cgroups {
         }
         Ok(())
     }
+}
+
+/// The controllers in the options of a mount, or in the list of a unified hierarchy.
+fn named_in(list: &str) -> Vec<Controller> {
+    let is_named =
+        |controller: &Controller| list.split([',', ' ', '\n']).any(|word| word == controller.name());
+    Controller::ALL.into_iter().filter(is_named).collect()
 }
 
 async fn remove(path: &Path) -> io::Result<()> {
@@ -158,6 +189,19 @@ mod tests {
         let found = Cgroups::from_mounts("/swarmd/", "cgroup2 /sys/fs/cgroup cgroup2 rw 0 0\n");
         assert_eq!((found.memory.as_deref(), found.unified), (Some(Path::new("/sys/fs/cgroup")), true));
     }
+
+    #[test]
+    fn missing_controllers_are_found_with_both_versions() {
+        let hybrid = "cgroup /cg/cpu cgroup rw,cpu,cpuset 0 0\ncgroup2 /cg/unified cgroup2 rw 0 0\n";
+        let found = Cgroups::from_mounts("/swarmd", hybrid);
+        assert_eq!((found.missing(), found.unified), (vec![Controller::Memory, Controller::Pids], false));
+        let root = tempfile::tempdir().unwrap();
+        std::fs::write(root.path().join("cgroup.controllers"), "cpuset cpu io pids\n").unwrap();
+        let found =
+            Cgroups::from_mounts("/swarmd", &format!("cgroup2 {} cgroup2 rw 0 0", root.path().display()));
+        assert_eq!((found.missing(), found.unified), (vec![Controller::Memory], true));
+    }
+
     #[tokio::test]
     async fn a_group_is_removed_with_its_processes() {
         let cgroups = Cgroups::detect(&format!("/swarmd-test-{}", std::process::id()));

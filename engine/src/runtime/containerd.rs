@@ -15,6 +15,7 @@ mod options;
 mod probe;
 mod record;
 mod shims;
+mod start;
 mod stdio;
 mod task_error;
 
@@ -36,13 +37,14 @@ use tonic::Code;
 use super::apparmor::AppArmor;
 use super::cgroup::Cgroups;
 use super::client::{Client, NAMESPACE, failed};
+use super::exits::Exits;
 use super::host_mounts::HostMounts;
 use super::images::{Images, Requester};
 use super::rootfs::RootFs;
 use super::supervisor::Supervisor;
 use super::{
-    ContainerConfig, ContainerState, Error, Exit, HealthCheck, ImageSummary, OnExit, Probed, PullProgress,
-    RegistryAuth, ResolvedImage, Runtime, Signal, Started,
+    ContainerConfig, ContainerState, Controller, Error, Exit, HealthCheck, ImageSummary, OnExit, Probed,
+    PullProgress, RegistryAuth, ResolvedImage, Runtime, Signal, Started,
 };
 use crate::keyed_locks::KeyedLocks;
 use crate::local::plugins;
@@ -143,6 +145,7 @@ pub struct Containerd {
     pub(super) images: Images,
     rootfs: RootFs,
     cgroups: Cgroups,
+    exits: Exits,
     shims: Shims,
     volumes: Volumes,
     host_mounts: HostMounts,
@@ -165,13 +168,15 @@ impl Containerd {
     /// A program that is missing, or a containerd that does not answer in time.
     pub async fn start(mut config: Config) -> Result<Self, Error> {
         check(&mut config)?;
+        let cgroups = Cgroups::detect(&config.cgroup_parent);
+        let exits = Exits { containers: config.data_root.join("containers"), cgroups };
         let supervisor = match config.containerd {
             Some(_) => None,
-            None => Some(Supervisor::start(&config.data_root, &config.exec_root).await?),
+            None => Some(Supervisor::start(&config.data_root, &config.exec_root, exits.clone()).await?),
         };
         let socket = config.containerd.as_deref().or(supervisor.as_ref().map(Supervisor::socket));
         let socket = socket.expect("one of them is there").to_owned();
-        match Box::pin(Self::open(config, socket)).await {
+        match Box::pin(Self::open(config, socket, exits)).await {
             Ok(opened) => Ok(Self { supervisor, ..opened }),
             Err(error) => match supervisor {
                 Some(supervisor) => {
@@ -183,7 +188,7 @@ impl Containerd {
         }
     }
 
-    async fn open(config: Config, socket: PathBuf) -> Result<Self, Error> {
+    async fn open(config: Config, socket: PathBuf, exits: Exits) -> Result<Self, Error> {
         let client = Client::lazy(&socket);
         let version = wait_for_answer(&client).await?;
         make_namespace(&client).await?;
@@ -193,7 +198,7 @@ impl Containerd {
         let rootfs = RootFs::new(client.clone(), snapshotter.clone(), &scratch)?;
         let (insecure, certs) = (&config.insecure_registries, config.certs_dir.clone());
         let images = Images::open(client.clone(), snapshotter.clone(), insecure, certs, scratch).await?;
-        let cgroups = Cgroups::detect(&config.cgroup_parent);
+        let cgroups = exits.cgroups.clone();
         let shims = Shims::open(client.clone(), socket, &config, cgroups.clone()).await?;
         let runc = config.runtime_binary.as_ref().expect("it was settled at the start");
         super::runc_wrapper::install(&config.exec_root, &config.logger, runc)?;
@@ -210,6 +215,7 @@ impl Containerd {
             images,
             rootfs,
             cgroups,
+            exits,
             shims,
             mount_locks: KeyedLocks::default(),
             waiting: Mutex::default(),
@@ -285,6 +291,10 @@ impl Runtime for Containerd {
 
     async fn stop(&self, id: &str, signal: Option<Signal>, grace: Duration) -> Result<(), Error> {
         self.stop_container(id, signal, grace).await
+    }
+
+    fn missing_controllers(&self) -> Vec<Controller> {
+        self.cgroups.missing()
     }
 
     async fn health_check(&self, id: &str) -> Result<Option<HealthCheck>, Error> {

@@ -10,8 +10,8 @@ use tokio::io::AsyncRead;
 use tokio::sync::watch;
 
 use super::{
-    ContainerConfig, ContainerState, Error, Exit, HealthCheck, HealthSettings, ImageSummary, OnExit, Probed,
-    PullPhase, PullProgress, RegistryAuth, ResolvedImage, Runtime, Signal, Started, Status,
+    ContainerConfig, ContainerState, Controller, Error, Exit, HealthCheck, HealthSettings, ImageSummary,
+    OnExit, Probed, PullPhase, PullProgress, RegistryAuth, ResolvedImage, Runtime, Signal, Started, Status,
 };
 use crate::logs::{LogLine, LogQuery, LogStream};
 
@@ -54,6 +54,7 @@ struct Records {
     faults: BTreeMap<Call, VecDeque<Fault>>,
     calls: Vec<(Call, String)>,
     ignore_stop: bool,
+    missing_controllers: Vec<Controller>,
     images: Vec<ImageSummary>,
     /// The results of health checks, by container. Other health checks succeed.
     health: BTreeMap<String, Probed>,
@@ -80,6 +81,10 @@ impl Fake {
     /// From now on, containers ignore all signals but SIGKILL.
     pub fn ignore_stop(&self) {
         self.lock().ignore_stop = true;
+    }
+
+    pub fn remove_controller(&self, controller: Controller) {
+        self.lock().missing_controllers.push(controller);
     }
 
     /// Sets the result of a container's health check.
@@ -306,6 +311,10 @@ impl Runtime for Fake {
             self.announce();
         }
         Ok(())
+    }
+
+    fn missing_controllers(&self) -> Vec<Controller> {
+        self.lock().missing_controllers.clone()
     }
 
     async fn health_check(&self, id: &str) -> Result<Option<HealthCheck>, Error> {

@@ -33,14 +33,12 @@ pub(super) fn generate(container: &Path, config: &ContainerConfig) -> Result<Vec
         ("resolv.conf", resolv_conf(config, &node_resolv_conf()).to_string()),
         ("hostname", format!("{}\n", spec::hostname(config))),
     ];
-    let access = if config.read_only { "ro" } else { "rw" };
     files
         .into_iter()
         .map(|(name, text)| {
             let source = directory.join(name);
             std::fs::write(&source, text).map_err(Error::io("write", &source))?;
-            let options = vec!["rbind", "rprivate", access];
-            Ok(BindMount { target: Path::new("/etc").join(name), source, options })
+            Ok(BindMount::new(source, Path::new("/etc").join(name), config.read_only))
         })
         .collect()
 }

@@ -1,6 +1,7 @@
 //! Stands between the shim and runc for containers with secret variables, and adds those to each process.
 //!
-//! containerd and its shim write the specifications of processes to disk, so they never get the values. runc saves no variables.
+//! containerd and its shim write the specifications of processes to disk, so they never get the values. runc saves no variables,
+//! and crun only until the start.
 //! The wrapper is `swarm-logger`, called by the link `<exec-root>/bin/swarm-runc`. From that path it finds runc and the tmpfs.
 
 use std::collections::BTreeMap;
@@ -67,13 +68,16 @@ pub(crate) fn run() -> Option<ExitCode> {
 
 fn execute(link: &Path, mut arguments: Vec<OsString>) -> io::Result<Infallible> {
     let runc = fs::read_link(link.with_file_name(RUNC))?;
-    // The id is the last argument of both `create` and `exec`.
+    // The id is the last argument of `create`, `start` and `exec`.
     let id = arguments.last().map(|id| id.to_string_lossy().into_owned()).unwrap_or_default();
     let exec_root = link.ancestors().nth(2).unwrap_or(link);
     let tmpfs = secrets::directory(&HostMounts::new(exec_root).directory(&id));
     if let Some(at) = value_of(&arguments, "--bundle") {
         write_bundle(arguments[at].as_ref(), &tmpfs)?;
         arguments[at] = tmpfs.clone().into();
+    }
+    if let Some(at) = value_of(&arguments, "--root").filter(|_| value_of(&arguments, "start").is_some()) {
+        remove_variables(&Path::new(&arguments[at]).join(&id).join(SPEC), &tmpfs)?;
     }
     let mut _inherited = None;
     if let Some(at) = value_of(&arguments, "--process") {
@@ -107,12 +111,30 @@ fn process_in_memory(path: &Path, tmpfs: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// A variable that the process has already is one that a user has given to an exec, and stays.
-fn add_variables(process: &mut Value, tmpfs: &Path) -> io::Result<()> {
+/// crun keeps a copy of the specification with its state, and needs the variables only to create the container.
+fn remove_variables(copy: &Path, tmpfs: &Path) -> io::Result<()> {
+    let Ok(text) = fs::read(copy) else { return Ok(()) };
+    let (mut spec, secret): (Value, _) = (serde_json::from_slice(&text)?, variables(tmpfs)?);
+    if let Some(env) = spec["process"]["env"].as_array_mut() {
+        let is_secret =
+            |entry: &str| entry.split_once('=').is_some_and(|(name, _)| secret.contains_key(name));
+        env.retain(|entry| !entry.as_str().is_some_and(is_secret));
+    }
+    // crun may be reading the file for another call.
+    let new = copy.with_extension("new");
+    fs::write(&new, spec.to_string())?;
+    fs::rename(new, copy)
+}
+
+fn variables(tmpfs: &Path) -> io::Result<BTreeMap<String, String>> {
     let text = fs::read(tmpfs.join(secrets::VARIABLES))?;
     // The error of the library could quote a value.
-    let mut secret: BTreeMap<String, String> =
-        serde_json::from_slice(&text).map_err(|_| io::Error::other("their file is damaged"))?;
+    serde_json::from_slice(&text).map_err(|_| io::Error::other("their file is damaged"))
+}
+
+/// A variable that the process has already is one that a user has given to an exec, and stays.
+fn add_variables(process: &mut Value, tmpfs: &Path) -> io::Result<()> {
+    let mut secret = variables(tmpfs)?;
     let mut env = process["env"].as_array().cloned().unwrap_or_default();
     for (name, _) in env.iter().filter_map(|entry| entry.as_str()?.split_once('=')) {
         secret.remove(name);

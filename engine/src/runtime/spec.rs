@@ -29,7 +29,7 @@ pub(super) use user::{Accounts, resolve as resolve_user};
 pub(crate) use {cdi::files::CDI_FILES, seccomp::custom::SECCOMP_PROFILES};
 
 use super::images::ImageConfig;
-use super::{ContainerConfig, Error};
+use super::{ContainerConfig, Controller, Error};
 use crate::dns::SHORT_ID;
 use user::User;
 
@@ -54,13 +54,14 @@ const PROCESSORS: &str = "/sys/devices/system/cpu";
 const READ_ONLY: [&str; 5] = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
 /// The properties of this machine that affect the specification.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) struct Node {
     pub cpus: u64,
     /// The kernel accounts swap for each control group.
     pub swap_accounting: bool,
     /// The kernel uses version 2 of control groups.
     pub unified: bool,
+    pub missing: Vec<Controller>,
     /// The highest limit of open files that this process can set.
     pub open_files: u64,
 }
@@ -118,8 +119,8 @@ pub(super) fn write(input: Input<'_>) -> Result<Value, Error> {
     if let Some(profile) = input.apparmor_profile {
         spec["process"]["apparmorProfile"] = profile.into();
     }
-    if mounts::has_shared(config) {
-        spec["linux"]["rootfsPropagation"] = "rshared".into();
+    if let Some(propagation) = mounts::root_propagation(config) {
+        spec["linux"]["rootfsPropagation"] = propagation.as_str().into();
     }
     input.cdi.iter().try_for_each(|edits| edits.apply(&mut spec))?;
     // The wrapper of runc adds these variables, with their values.

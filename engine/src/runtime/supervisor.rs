@@ -13,6 +13,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBuilder};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use proto::with_causes;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -21,6 +23,8 @@ use tokio_util::task::TaskTracker;
 pub(super) use process::find_program;
 
 use super::Error;
+use super::client::NAMESPACE;
+use super::exits::Exits;
 use crate::backoff;
 use process::Process;
 
@@ -60,6 +64,20 @@ struct Paths {
     pidfile: PathBuf,
     socket: PathBuf,
     log: PathBuf,
+    bundles: PathBuf,
+}
+
+/// A containerd, and the work that saves the exits which it would discard during its start.
+struct Instance {
+    process: Process,
+    saving_exits: BoxFuture<'static, ()>,
+}
+
+impl Instance {
+    async fn launch(paths: &Paths, exits: &Exits) -> Result<Self, Error> {
+        let saving_exits = exits.ask_shims(&paths.bundles, &paths.socket).await.boxed();
+        Ok(Self { process: Process::launch(paths)?, saving_exits })
+    }
 }
 
 fn directory(exec_root: &Path) -> PathBuf {
@@ -67,13 +85,18 @@ fn directory(exec_root: &Path) -> PathBuf {
 }
 
 /// The directory for state that is lost when the machine restarts.
-pub(super) fn state_directory(exec_root: &Path) -> PathBuf {
+fn state_directory(exec_root: &Path) -> PathBuf {
     directory(exec_root).join("state")
+}
+
+/// The directory with the bundle of each container that has a shim.
+pub(super) fn bundles_directory(exec_root: &Path) -> PathBuf {
+    state_directory(exec_root).join("io.containerd.runtime.v2.task").join(NAMESPACE)
 }
 
 impl Supervisor {
     /// Adopts a running containerd or starts one. It may not answer yet when this returns.
-    pub(super) async fn start(data_root: &Path, exec_root: &Path) -> Result<Self, Error> {
+    pub(super) async fn start(data_root: &Path, exec_root: &Path, exits: Exits) -> Result<Self, Error> {
         let missing = || Error::NotInstalled { program: "containerd", package: "containerd" };
         let directory = directory(exec_root);
         let paths = Paths {
@@ -82,16 +105,17 @@ impl Supervisor {
             pidfile: directory.join("containerd.pid"),
             socket: directory.join("containerd.sock"),
             log: data_root.join("containerd.log"),
+            bundles: bundles_directory(exec_root),
         };
         config::write(&paths, &data_root.join("containerd"), &state_directory(exec_root))?;
-        let process = match Process::adopt(&paths)? {
-            Some(process) => process,
-            None => Process::launch(&paths)?,
+        let first = match Process::adopt(&paths)? {
+            Some(process) => Instance { process, saving_exits: async {}.boxed() },
+            None => Instance::launch(&paths, &exits).await?,
         };
-        let (pid, stop) = (Arc::new(AtomicU32::new(process.pid())), CancellationToken::new());
+        let (pid, stop) = (Arc::new(AtomicU32::new(first.process.pid())), CancellationToken::new());
         let (tasks, socket, log) = (TaskTracker::new(), paths.socket.clone(), paths.log.clone());
         let abandon = CancellationToken::new();
-        let supervised = supervise(paths, process, pid.clone(), stop.clone());
+        let supervised = supervise(paths, exits, first, pid.clone(), stop.clone());
         tasks.spawn(abandon.clone().run_until_cancelled_owned(supervised));
         tasks.close();
         Ok(Self { socket, log, pid, stop, abandon, tasks })
@@ -124,15 +148,21 @@ impl Supervisor {
 }
 
 /// Keeps containerd running until `stop`.
-async fn supervise(paths: Paths, first: Process, pid: Arc<AtomicU32>, stop: CancellationToken) {
+async fn supervise(
+    paths: Paths,
+    exits: Exits,
+    first: Instance,
+    pid: Arc<AtomicU32>,
+    stop: CancellationToken,
+) {
     let (mut running, mut pauses) = (Some(first), RESTART_PAUSES.build());
     loop {
-        if let Some(mut process) = running.take() {
+        if let Some(Instance { mut process, saving_exits }) = running.take() {
             let started = Instant::now();
             pid.store(process.pid(), Ordering::Relaxed);
             tokio::select! {
                 () = process.ended() => tracing::error!(pid = process.pid(), "containerd has ended"),
-                never = log::keep_bounded(&paths.log, LOG_CHECK) => match never {},
+                never = saving_exits.then(|()| log::keep_bounded(&paths.log, LOG_CHECK)) => match never {},
                 () = stop.cancelled() => {
                     process.stop(STOP_GRACE).await;
                     return pid.store(0, Ordering::Relaxed);
@@ -147,8 +177,8 @@ async fn supervise(paths: Paths, first: Process, pid: Arc<AtomicU32>, stop: Canc
             () = backoff::sleep(&mut pauses) => {}
             () = stop.cancelled() => return,
         }
-        match Process::launch(&paths) {
-            Ok(process) => running = Some(process),
+        match Instance::launch(&paths, &exits).await {
+            Ok(instance) => running = Some(instance),
             Err(error) => tracing::error!(error = with_causes(&error), "cannot start containerd"),
         }
     }

@@ -126,8 +126,7 @@ impl Volume {
         if let Some(image) = image.filter(|_| mount.copy) {
             self.fill(image).map_err(Error::io("fill volume", directory))?;
         }
-        let options = vec!["rbind", "rprivate", if mount.read_only { "ro" } else { "rw" }];
-        Ok(BindMount { target: mount.target.clone(), source: directory.clone(), options })
+        Ok(BindMount::new(directory.clone(), mount.target.clone(), mount.read_only))
     }
 
     /// Returns whether [`prepare`](Self::prepare) needs the image.
@@ -156,7 +155,7 @@ impl Volume {
 }
 
 /// Opens `path` without reading it. `confinement` keeps it within `root`.
-fn open_in(root: &Path, path: &Path, confinement: ResolveFlag) -> io::Result<File> {
+pub(super) fn open_in(root: &Path, path: &Path, confinement: ResolveFlag) -> io::Result<File> {
     let how = OpenHow::new()
         .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
         .resolve(confinement | ResolveFlag::RESOLVE_NO_MAGICLINKS);
@@ -170,7 +169,7 @@ fn open_in(root: &Path, path: &Path, confinement: ResolveFlag) -> io::Result<Fil
     }
 }
 
-fn path_of(file: &File) -> PathBuf {
+pub(super) fn path_of(file: &File) -> PathBuf {
     format!("/proc/self/fd/{}", file.as_raw_fd()).into()
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use engine::runtime::containerd::Containerd;
-use engine::runtime::{Runtime, Status};
+use engine::runtime::{Error, Runtime, Status};
 use nix::sys::signal::{Signal as Kill, kill};
 use nix::unistd::Pid;
 
@@ -42,6 +42,29 @@ async fn containers_survive_a_restart_of_containerd() {
         .collect();
     assert_eq!(numbers, (1..=numbers.len()).collect::<Vec<_>>());
     runtime.remove("lives").await.unwrap();
+    runtime.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_container_that_ends_while_containerd_is_stopped_keeps_its_exit_code() {
+    let mut node = Node::start().await;
+    let config = node.script("job", COUNTING);
+    let pid = node.start_container(&config).await;
+    node.runtime().shutdown().await;
+    std::fs::write(format!("/proc/{pid}/root/tmp/stop"), "").unwrap();
+    until("the container has ended", || !std::fs::exists(format!("/proc/{pid}")).unwrap()).await;
+    // The second containerd finds no shim any more.
+    for _ in 0..2 {
+        node.restart().await;
+        let status = node.runtime().inspect("job").await.unwrap().unwrap().status;
+        assert!(matches!(&status, Status::Exited(exit) if exit.code == 4), "{status:?}");
+    }
+    let runtime = node.runtime();
+    assert!(matches!(runtime.start("job").await, Err(Error::Exists { .. })));
+    assert_eq!(within_limit(runtime.wait("job")).await.unwrap().code, 4);
+    runtime.reset(&node.script("job", "exit 5")).await.unwrap();
+    runtime.start("job").await.unwrap();
+    assert_eq!(within_limit(runtime.wait("job")).await.unwrap().code, 5);
     runtime.shutdown().await;
 }
 

@@ -79,6 +79,17 @@ async fn a_check_runs_with_the_settings_of_its_container() {
     node.runtime().shutdown().await;
 }
 
+/// An exec ends in the same way. By themselves, newer shims wait for ten seconds.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_child_that_keeps_the_output_open_is_not_waited_for() {
+    let node = Node::start().await;
+    container(&node, "parent").await;
+    let result = probe(&node, "parent", "(sleep 9; echo late) & echo early").await;
+    assert_eq!(result, Probed { exit_code: Some(0), output: "early".into() });
+    assert_eq!(probe(&node, "parent", "echo next").await.output, "next");
+    node.runtime().shutdown().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn long_output_is_cut_and_does_not_block() {
     let node = Node::start().await;

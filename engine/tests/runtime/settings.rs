@@ -3,10 +3,12 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::sync::Arc;
 
 use engine::runtime::{
-    Dns, HostEntry, Mount, MountKind, Propagation, Resources, Runtime, TmpfsOptions, Ulimit,
+    Dns, HostEntry, Mount, MountKind, Propagation, Resources, Runtime, SecretFile, TmpfsOptions, Ulimit,
 };
+use proto::model::Sensitive;
 
 use crate::node::Node;
 
@@ -29,7 +31,7 @@ async fn settings_of_the_process_and_its_files_apply() {
     config.dns = Dns { search: vec![".".into()], options: vec!["ndots:0".into()] };
     let output = node.stdout_of(&config).await;
     let lines: Vec<&str> = output.lines().collect();
-    assert_eq!(lines[0], "uid=101(web) gid=102(www) groups=33(ssl),44", "{output}");
+    assert_eq!(lines[0], "uid=101(web) gid=102(www) groups=33(ssl),44,102(www)", "{output}");
     assert_eq!(&lines[1..6], ["/made/here", "box", "me-mine-box", "2", "10.1.2.3\tweb2"]);
     assert_eq!(
         lines[6].split_whitespace().collect::<Vec<_>>(),
@@ -115,6 +117,32 @@ async fn mounts_apply() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_user_can_write_to_a_tmpfs_and_beside_its_own_config() {
+    let node = Node::start().await;
+    let tmpfs = |target: &str, mode| Mount {
+        target: target.into(),
+        read_only: false,
+        kind: MountKind::Tmpfs(TmpfsOptions { mode, ..TmpfsOptions::default() }),
+    };
+    let file = |target: &str, uid| SecretFile {
+        target: target.into(),
+        uid,
+        gid: 33,
+        mode: 0o444,
+        data: Arc::new(Sensitive::new(Vec::new())),
+    };
+    let script = "stat -c %a /www /tmp; stat -c %u /new /new/app /www/new /both /bin /run/secrets; touch /www/a /new/app/b";
+    let mut config = node.script("folders", script);
+    config.user = "web".into();
+    config.mounts = vec![tmpfs("/www", Some(0o1773)), tmpfs("/tmp", None)];
+    let own =
+        ["/new/app/a", "/www/new/a", "/both/a", "/bin/a", "/run/secrets/a"].map(|target| file(target, 101));
+    config.secret_files = own.into_iter().chain([file("/both/b", 0)]).collect();
+    assert_eq!(node.stdout_of(&config).await.replace('\n', " "), "1773 1777 101 101 101 0 0 0 ");
+    node.runtime().shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn limits_and_isolation_apply() {
     let node = Node::start().await;
     let mut config = node.script("limits", "echo ready; sleep 1000");
@@ -148,7 +176,7 @@ async fn limits_and_isolation_apply() {
         assert_eq!(value("cpu", "cpu.max", "cpu.max"), "50000 100000");
     } else {
         assert_eq!(value("cpu", "cpu.cfs_quota_us", ""), "50000");
-        assert_eq!(value("cpu", "cpu.shares", ""), "256");
+        assert_eq!(value("cpu", "cpu.shares", ""), "1280");
     }
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let field = |name: &str| {

@@ -187,3 +187,37 @@ async fn the_options_of_bind_mounts_apply() {
     assert!(missing.join("c").exists() && node.place.mounts().contains(&shared.join("d")));
     node.runtime().shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mount_keeps_the_restrictions_of_its_source_and_a_slave_sees_later_mounts() {
+    let node = Node::start().await;
+    let source = node.place.root.join("source");
+    mount_tmpfs(&source);
+    let restricted = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
+    mount(NONE, &source, NONE, MsFlags::MS_REMOUNT | MsFlags::MS_BIND | restricted, NONE).unwrap();
+    mount(NONE, &source, NONE, MsFlags::MS_SHARED, NONE).unwrap();
+    let bind = |target: &str, read_only, propagation| {
+        let options = BindOptions::default();
+        let kind = MountKind::Bind { source: source.clone(), propagation, recursive: true, options };
+        Mount { target: target.into(), read_only, kind }
+    };
+    let device =
+        options("", &[("type", "none"), ("device", source.to_str().unwrap()), ("o", "bind,ro,nosuid")]);
+    let mounts = [
+        volume(Some("device"), "/volume", device),
+        bind("/ro", true, Propagation::RPrivate),
+        bind("/slave", false, Propagation::RSlave),
+    ];
+    let pid = node.start_container(&task(&node, "flags", "sleep 1000", &mounts)).await;
+    mount_tmpfs(&source.join("later"));
+    let table = fs::read_to_string(format!("/proc/{pid}/mounts")).unwrap();
+    for expected in [
+        " /volume tmpfs ro,nosuid",
+        " /ro tmpfs ro,nosuid,nodev,noexec",
+        " /slave tmpfs rw,nosuid,nodev,noexec",
+        " /slave/later tmpfs",
+    ] {
+        assert!(table.contains(expected), "no {expected:?} in {table}");
+    }
+    node.runtime().shutdown().await;
+}

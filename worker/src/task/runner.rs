@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use crate::task_network::sandbox_key;
-use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
+use backon::{BackoffBuilder, ExponentialBuilder};
 use engine::Containers;
 use engine::backoff;
 use engine::network::Networks;
@@ -187,7 +187,14 @@ impl Runner {
                     let health = if started.is_checked { unknown } else { ContainerHealth::Healthy };
                     return Ok((Container::Running { pid: started.pid }, health));
                 }
-                Err(error) => self.after_failed_start(error, &mut pauses).await?,
+                Err(runtime::Error::Exists { .. }) => {}
+                Err(error) if error.verdict() == Verdict::Retry => {}
+                Err(error) => return Err(error.into()),
+            }
+            let mut goal = self.goal.clone();
+            tokio::select! {
+                () = backoff::sleep(&mut pauses) => {}
+                () = until_it_must_end(&mut goal) => {}
             }
             // The start may have succeeded, and only its answer was lost.
             match self.inspect().await {
@@ -195,26 +202,6 @@ impl Runner {
                 container => return Ok((container, unknown)),
             }
         }
-    }
-
-    async fn after_failed_start(
-        &self,
-        error: runtime::Error,
-        pauses: &mut ExponentialBackoff,
-    ) -> Result<(), Failure> {
-        let was_started = matches!(error, runtime::Error::Exists { .. });
-        match error.verdict() {
-            Verdict::Retry => {
-                let mut goal = self.goal.clone();
-                tokio::select! {
-                    () = backoff::sleep(pauses) => {}
-                    () = until_it_must_end(&mut goal) => {}
-                }
-            }
-            _ if was_started => {}
-            Verdict::Reject | Verdict::Fail => return Err(error.into()),
-        }
-        Ok(())
     }
 
     /// Reads the state of the container, as soon as the runtime answers.
@@ -257,6 +244,9 @@ impl Runner {
                 Ok(exit) => return Ok(exit),
                 Err(runtime::Error::NoSuchContainer { .. }) => {
                     return Err(Failure::failed("task: its container was removed by another program"));
+                }
+                Err(runtime::Error::NotRunning { .. }) => {
+                    return Err(Failure::failed("task: the container's shim was killed"));
                 }
                 Err(error) => {
                     tracing::warn!(task = %self.id(), error = with_causes(&error), "cannot watch the container");

@@ -146,6 +146,17 @@ async fn a_lost_answer_does_not_start_a_container_twice() {
 }
 
 #[tokio::test]
+async fn a_task_fails_if_its_shim_is_killed_before_it_is_watched() {
+    let (node, manager) = (Node::new(), Manager::start("m1").await);
+    node.runtime.fail(Call::Wait, Fault::Error(Error::NotRunning { id: "t1".into() }));
+    manager.assign(vec![task("t1", 3)]);
+    let worker = node.start(&[&manager]);
+    assert_eq!(manager.reported("t1", TaskState::Failed).await.err, "task: the container's shim was killed");
+    node.runtime.called(Call::Remove, "t1").await;
+    worker.stop().await;
+}
+
+#[tokio::test]
 async fn an_image_that_is_removed_after_its_pull_is_pulled_again() {
     let (node, manager) = (Node::new(), Manager::start("m1").await);
     node.runtime.fail(Call::Create, Fault::Error(Error::NoSuchImage { image: "nginx".into() }));

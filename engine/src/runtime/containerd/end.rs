@@ -5,6 +5,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use backon::{BackoffBuilder, ExponentialBuilder};
 use containerd_client::services::v1::snapshots::RemoveSnapshotRequest;
 use containerd_client::services::v1::{
     Container, DeleteContainerRequest, DeleteTaskRequest, KillRequest, UpdateContainerRequest, WaitRequest,
@@ -14,23 +15,25 @@ use tonic::Code;
 
 use super::record::Record;
 use super::{Containerd, ProcessId};
+use crate::backoff;
 use crate::runtime::client::{failed, lost, or_absent};
 use crate::runtime::{Error, Exit, OnExit, Signal, files, volumes};
 
-/// The pause between attempts while containerd does not run.
-pub(super) const RETRY: Duration = Duration::from_millis(200);
+/// The pauses between attempts while containerd does not run.
+pub(super) const RETRY: ExponentialBuilder =
+    backoff::between(Duration::from_millis(100), Duration::from_secs(2));
 /// The exit code of a container that was killed.
 pub(super) const KILLED: u32 = 137;
 
 impl Containerd {
     pub(super) async fn watch_container(&self, id: &str, on_exit: &OnExit<'_>) -> Result<Exit, Error> {
-        let mut interrupted = false;
+        let (mut interrupted, mut pauses) = (false, RETRY.build());
         loop {
             let request = WaitRequest { container_id: id.to_owned(), ..WaitRequest::default() };
             let status = match self.client.tasks().wait(request).await {
                 Ok(answer) => {
                     let answer = answer.into_inner();
-                    let exit = self.exit(id, answer.exit_status, answer.exited_at);
+                    let exit = self.exits.observe(id, answer.exit_status, answer.exited_at);
                     on_exit(&exit);
                     return self.finish_container(id, exit).await;
                 }
@@ -47,13 +50,15 @@ impl Containerd {
                 );
             }
             interrupted = true;
-            tokio::time::sleep(RETRY).await;
+            backoff::sleep(&mut pauses).await;
         }
     }
 
     async fn without_task(&self, id: &str, interrupted: bool) -> Result<Exit, Error> {
         let record = self.record(id).await?.ok_or_else(|| Error::NoSuchContainer { id: id.to_owned() })?;
         match record.exit {
+            // containerd has removed the task at its start.
+            Some(exit) if interrupted => self.finish_container(id, exit.into()).await,
             Some(exit) => Ok(exit.into()),
             None if !interrupted => Err(Error::NotRunning { id: id.to_owned() }),
             // There was a task a moment ago, so its shim was killed, and the container with it.
@@ -92,14 +97,6 @@ impl Containerd {
         Ok(exit)
     }
 
-    pub(super) fn exit(&self, id: &str, code: u32, at: Option<prost_types::Timestamp>) -> Exit {
-        let at = at.and_then(|at| SystemTime::try_from(at).ok()).unwrap_or_else(SystemTime::now);
-        // With exit code 0 the container has not ended for lack of memory, even if the kernel has killed a child
-        // process.
-        let oom = code != 0 && self.cgroups.oom_killed(id);
-        Exit { code, oom, at }
-    }
-
     pub async fn signal(
         &self,
         ProcessId { container: id, exec }: ProcessId<'_>,
@@ -128,16 +125,13 @@ impl Containerd {
             Some(signal) => signal,
             None => self.stop_signal(id).await?,
         };
-        if !self.send_signal(id, signal).await? {
-            return Ok(());
-        }
+        // A process that takes no signal any more counts as running until its shim has seen its exit.
+        self.send_signal(id, signal).await?;
         if let Ok(ended) = tokio::time::timeout(grace, self.ended(id)).await {
             return ended;
         }
-        match self.send_signal(id, Signal::KILL).await? {
-            true => self.ended(id).await,
-            false => Ok(()),
-        }
+        self.send_signal(id, Signal::KILL).await?;
+        self.ended(id).await
     }
 
     pub(crate) async fn stop_signal(&self, id: &str) -> Result<Signal, Error> {
@@ -164,6 +158,7 @@ impl Containerd {
 
     pub(super) async fn remove_container(&self, id: &str) -> Result<(), Error> {
         self.release(id);
+        self.shims.set_interrupted(id, false);
         if !self.delete_task(id).await? && self.record(id).await?.is_some_and(|record| record.exit.is_none())
         {
             self.shims.kill_lost(id).await;

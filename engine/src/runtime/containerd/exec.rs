@@ -1,5 +1,7 @@
 //! Executes a further process in a container that runs.
 
+use std::time::Duration;
+
 use containerd_client::services::v1::{DeleteProcessRequest, ExecProcessRequest, StartRequest};
 use containerd_client::types::v1::Status as TaskStatus;
 use futures_util::{StreamExt, stream};
@@ -7,7 +9,7 @@ use prost_types::Any;
 use serde_json::Value;
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
-use tonic::{Code, Status};
+use tonic::{Code, Request, Status};
 
 use super::record::{Record, saved_spec};
 use super::task_error::not_started;
@@ -21,6 +23,8 @@ use crate::runtime::{Error, rootfs, spec};
 const PROCESS_TYPE: &str = "types.containerd.io/opencontainers/runtime-spec/1/Process";
 /// The capacity of a pipe.
 const READ_BYTES: usize = 64 << 10;
+/// The time for which the children of a process that has ended may keep its output open, as in Docker.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// For an empty field, the value of the container's first process applies.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -109,13 +113,21 @@ impl Containerd {
         }
     }
 
-    /// Frees a process that has ended, and ends its output. If its children keep that open, the shim gives them two seconds.
+    /// Frees a process that has ended, and ends its output. If its children keep that open, they get two seconds.
     pub async fn remove_exec(&self, process: ProcessId<'_>) -> Result<(), Error> {
         let request = DeleteProcessRequest {
             container_id: process.container.to_owned(),
             exec_id: process.exec.to_owned(),
         };
-        let deleted = or_absent(self.client.tasks().delete_process(request).await);
+        // Newer shims wait for ten seconds, or until the deadline of the request.
+        let mut limited = Request::new(request.clone());
+        limited.set_timeout(DRAIN_TIMEOUT);
+        let mut tasks = self.client.tasks();
+        let mut deleted = or_absent(tasks.delete_process(limited).await);
+        if deleted.is_err() {
+            // On a busy node, the deadline may pass before the request reaches the shim.
+            deleted = or_absent(tasks.delete_process(request).await);
+        }
         deleted.map_err(failed("remove a process")).map(drop)
     }
 

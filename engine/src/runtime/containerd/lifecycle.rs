@@ -1,4 +1,4 @@
-//! Creates and starts containers.
+//! Creates containers.
 //!
 //! The container is created in containerd before its snapshot, since the garbage collector may remove a snapshot
 //! without a reference at any time. The snapshot is created at the start, so a container that never starts needs none.
@@ -9,8 +9,7 @@ use std::path::{Path, PathBuf};
 use containerd_client::services::v1::container::Runtime as Shim;
 use containerd_client::services::v1::snapshots::{MountsRequest, PrepareSnapshotRequest};
 use containerd_client::services::v1::{
-    Container, CreateContainerRequest, CreateTaskRequest, DeleteTaskRequest, GetContainerRequest,
-    StartRequest, UpdateContainerRequest,
+    Container, CreateContainerRequest, GetContainerRequest, UpdateContainerRequest,
 };
 use containerd_client::types::Mount;
 use prost_types::{Any, FieldMask};
@@ -19,16 +18,15 @@ use serde_json::{Value, json};
 use tonic::Code;
 
 use super::record::Record;
-use super::task_error::not_started;
 use super::{Containerd, mounts, options};
 use crate::Owner;
 use crate::runtime::client::{failed, or_absent};
+use crate::runtime::folders::Folders;
 use crate::runtime::images::{ImageConfig, ImageInfo, Name, holds_snapshot};
 use crate::runtime::secrets::{self, Secrets};
 use crate::runtime::spec::{self, Input};
 use crate::runtime::supervisor::find_program;
-use crate::runtime::{ContainerConfig, Error, Signal, Started, Status, files, runc_wrapper};
-use crate::timed::timed;
+use crate::runtime::{ContainerConfig, Error, Signal, Status, files, runc_wrapper};
 
 const SHIM: &str = "io.containerd.runc.v2";
 /// The static ones come first, since they run in every image.
@@ -44,6 +42,7 @@ impl Containerd {
             snapshot: image.snapshot.clone(),
             stop_signal: stop_signal(config, &image).map(Signal::number),
             health: image.config.health_check(&config.health),
+            folders: Folders::plan(config, &self.rootfs, &image.snapshot).await?,
             image: Owner::User.has(&config.id).then(|| saved_settings(&image.config)),
             ..Record::default().with(config)
         };
@@ -81,7 +80,9 @@ impl Containerd {
             Some(_) => drop(self.delete_task(id).await?),
             None => {}
         }
-        let record = Record::of(&old).with(config);
+        self.exits.forget(id)?;
+        let mut record = Record::of(&old).with(config);
+        record.folders = Folders::plan(config, &self.rootfs, &record.snapshot).await?;
         let image = match record.image.as_ref().and_then(|saved| ImageConfig::deserialize(saved).ok()) {
             Some(image) => image,
             None => self.images.info(&config.image).await?.config.clone(),
@@ -168,7 +169,13 @@ impl Containerd {
     }
 
     pub(super) async fn record(&self, id: &str) -> Result<Option<Record>, Error> {
-        Ok(self.container(id).await?.map(|container| Record::of(&container)))
+        Ok(self.container(id).await?.map(|container| self.record_of(&container)))
+    }
+
+    /// The record, with the exit of a container that has ended while containerd did not run.
+    pub(super) fn record_of(&self, container: &Container) -> Record {
+        let record = Record::of(container);
+        Record { exit: record.exit.or_else(|| self.exits.saved(&container.id)), ..record }
     }
 
     pub(super) async fn container(&self, id: &str) -> Result<Option<Container>, Error> {
@@ -176,50 +183,6 @@ impl Containerd {
         let found = or_absent(self.client.containers().get(request).await);
         let found = found.map_err(failed("find the container"))?;
         Ok(found.and_then(|found| found.into_inner().container))
-    }
-
-    pub(super) async fn start_container(&self, id: &str) -> Result<Started, Error> {
-        let record = self.record(id).await?.ok_or_else(|| Error::NoSuchContainer { id: id.to_owned() })?;
-        if record.exit.is_some() {
-            return Err(Error::Exists { id: id.to_owned() });
-        }
-        if Owner::SwarmTask.has(id) {
-            self.volumes.mount_all(id).await?;
-        }
-        let _mounting = self.mount_locks.lock(id).await;
-        let _starting = self.shims.starting(id);
-        failpoint::reached("container: make file system");
-        let rootfs = timed(id, "snapshot", self.snapshot(id, &record.snapshot)).await?;
-        let mut request = CreateTaskRequest {
-            container_id: id.to_owned(),
-            rootfs,
-            terminal: record.tty,
-            ..CreateTaskRequest::default()
-        };
-        let held_pipes = self.prepare_stdio(&mut request, &record).await?;
-        let mut tasks = self.client.tasks();
-        let is_checked = record.health.is_some();
-        failpoint::reached("container: make task");
-        let pid = match timed(id, "shim", tasks.create(request)).await {
-            Ok(answer) => answer.into_inner().pid,
-            // An earlier attempt has created the task, and its answer was lost.
-            Err(status) if status.code() == Code::AlreadyExists => match self.status(id).await? {
-                Some((Status::Running { pid }, _)) => return Ok(Started { pid, is_checked }),
-                Some((Status::Created, pid)) => pid,
-                _ => return Err(Error::Exists { id: id.to_owned() }),
-            },
-            Err(status) => return Err(not_started(status)),
-        };
-        drop(held_pipes);
-        self.connect_waiting(id).await;
-        failpoint::reached("container: start process");
-        let request = StartRequest { container_id: id.to_owned(), ..StartRequest::default() };
-        if let Err(status) = timed(id, "process", tasks.start(request)).await {
-            let request = DeleteTaskRequest { container_id: id.to_owned() };
-            let _ = tasks.delete(request).await;
-            return Err(not_started(status));
-        }
-        Ok(Started { pid, is_checked })
     }
 
     /// The mounts of the container's writable file system, which is created if it is missing.

@@ -112,7 +112,7 @@ impl Containerd {
     }
 
     pub(super) fn state(&self, container: Container, task: Option<Process>) -> ContainerState {
-        let record = Record::of(&container);
+        let record = self.record_of(&container);
         let status = match (record.exit, task) {
             (Some(exit), _) => Status::Exited(exit.into()),
             (None, Some(task)) => self.status_of(&container.id, &task),
@@ -124,7 +124,9 @@ impl Containerd {
     fn status_of(&self, id: &str, task: &Process) -> Status {
         match TaskStatus::try_from(task.status) {
             Ok(TaskStatus::Created) => Status::Created,
-            Ok(TaskStatus::Stopped) => Status::Exited(self.exit(id, task.exit_status, task.exited_at)),
+            Ok(TaskStatus::Stopped) => {
+                Status::Exited(self.exits.observe(id, task.exit_status, task.exited_at))
+            }
             _ => Status::Running { pid: task.pid },
         }
     }

@@ -3,7 +3,6 @@
 //! It is an extension of the container, since containerd limits the size of labels.
 
 use std::collections::BTreeMap;
-use std::time::SystemTime;
 
 use containerd_client::services::v1::Container;
 use prost_types::Any;
@@ -11,9 +10,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::logs::timestamp;
 use crate::logs::writer::Limits;
-use crate::runtime::{ContainerConfig, Exit, HealthCheck};
+use crate::runtime::exits::RecordedExit;
+use crate::runtime::folders::Folders;
+use crate::runtime::{ContainerConfig, HealthCheck};
 
 const EXTENSION: &str = "swarm.container";
 
@@ -38,28 +38,9 @@ pub(super) struct Record {
     /// The settings of the image, for a user's container: it may be started again after the image was removed.
     pub image: Option<Value>,
     pub health: Option<HealthCheck>,
+    pub folders: Folders,
     /// The end of the container. The task in containerd has this as well, but it is removed then.
     pub exit: Option<RecordedExit>,
-}
-
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct RecordedExit {
-    code: u32,
-    oom: bool,
-    at: String,
-}
-
-impl From<&Exit> for RecordedExit {
-    fn from(exit: &Exit) -> Self {
-        Self { code: exit.code, oom: exit.oom, at: timestamp::format(exit.at) }
-    }
-}
-
-impl From<RecordedExit> for Exit {
-    fn from(exit: RecordedExit) -> Self {
-        let at = humantime::parse_rfc3339(&exit.at).unwrap_or(SystemTime::UNIX_EPOCH);
-        Self { code: exit.code, oom: exit.oom, at }
-    }
 }
 
 impl Record {

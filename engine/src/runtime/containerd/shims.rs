@@ -40,6 +40,8 @@ const RESCAN_DELAY: Duration = Duration::from_secs(10);
 
 pub(super) struct Shims {
     reaper: Arc<ShimReaper>,
+    /// Containers whose last start has lost its connection to containerd.
+    interrupted: Mutex<HashSet<String>>,
     rescan: Arc<Notify>,
     stop: CancellationToken,
     tasks: TaskTracker,
@@ -73,13 +75,12 @@ impl Shims {
         config: &Config,
         cgroups: Cgroups,
     ) -> Result<Self, Error> {
-        let state = config.containerd.is_none().then(|| supervisor::state_directory(&config.exec_root));
         let reaper = Arc::new(ShimReaper {
             client,
             socket,
             runc: config.runtime_binary.clone().expect("it was settled at the start"),
             runc_root: config.runc_root().join(NAMESPACE),
-            bundles: state.map(|state| state.join("io.containerd.runtime.v2.task").join(NAMESPACE)),
+            bundles: config.containerd.is_none().then(|| supervisor::bundles_directory(&config.exec_root)),
             cgroups,
             starting: Mutex::default(),
         });
@@ -90,7 +91,7 @@ impl Shims {
         let searching = search_again(Arc::clone(&reaper), Arc::clone(&rescan));
         tasks.spawn(stop.clone().run_until_cancelled_owned(searching));
         tasks.close();
-        Ok(Self { reaper, rescan, stop, tasks })
+        Ok(Self { reaper, interrupted: Mutex::default(), rescan, stop, tasks })
     }
 
     pub(super) async fn shutdown(&self) {
@@ -104,10 +105,24 @@ impl Shims {
         StartGuard { reaper: &self.reaper, id }
     }
 
-    /// Kills the shim of a container that has no task and is not being started.
+    pub(super) fn set_interrupted(&self, id: &str, is_interrupted: bool) {
+        let mut interrupted = self.interrupted.lock();
+        match is_interrupted {
+            true => interrupted.insert(id.to_owned()),
+            false => interrupted.remove(id),
+        };
+    }
+
+    pub(super) fn is_interrupted(&self, id: &str) -> bool {
+        self.interrupted.lock().contains(id)
+    }
+
+    /// Kills the shim of a container that has no task, and removes what the OCI runtime has of the container.
     pub(super) async fn kill_lost(&self, id: &str) {
         if let Some(pid) = running(&self.reaper.socket).remove(id) {
             self.reaper.end(id, pid).await;
+        } else if self.reaper.runc_root.join(id).exists() {
+            self.reaper.remove_remains(id).await;
         }
         self.rescan.notify_one();
     }
@@ -166,6 +181,10 @@ impl ShimReaper {
             Ok(()) | Err(Errno::ESRCH) => {}
             Err(error) => tracing::error!(container = id, %pid, %error, "cannot kill the shim"),
         }
+        self.remove_remains(id).await;
+    }
+
+    async fn remove_remains(&self, id: &str) {
         let mut runc = Command::new(&self.runc);
         runc.arg("--root").arg(&self.runc_root).args(["delete", "--force", id]);
         match runc.output().await {

@@ -10,6 +10,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
+use backon::BackoffBuilder;
 use containerd_client::services::v1::{CloseIoRequest, CreateTaskRequest, ResizePtyRequest, WaitRequest};
 use futures_util::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
@@ -22,6 +23,7 @@ use tokio::sync::oneshot;
 
 use super::record::{Record, saved_spec};
 use super::{Containerd, end, percent_encode};
+use crate::backoff;
 use crate::local::containers::TASK_NAME_LABEL;
 use crate::logs::live::{self, Chunk, Output};
 use crate::logs::{self, LogQuery, Origin, remote, timestamp};
@@ -133,12 +135,13 @@ impl Containerd {
 
     /// Waits for the exit code of a process, also over a restart of containerd. It frees nothing.
     pub async fn exit_code(&self, process: ProcessId<'_>) -> u32 {
+        let mut pauses = end::RETRY.build();
         loop {
             let request =
                 WaitRequest { container_id: process.container.to_owned(), exec_id: process.exec.to_owned() };
             match self.client.tasks().wait(request).await {
                 Ok(answer) => return answer.into_inner().exit_status,
-                Err(status) if lost(&status) => tokio::time::sleep(end::RETRY).await,
+                Err(status) if lost(&status) => backoff::sleep(&mut pauses).await,
                 // The task was removed, which kills all its processes.
                 Err(_) => return end::KILLED,
             }

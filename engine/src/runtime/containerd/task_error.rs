@@ -24,12 +24,34 @@ pub(super) fn not_started(status: Status) -> Error {
     if lost(&status) {
         return failed("start the container")(status);
     }
-    Error::Start { reason: with_flag(reason(status.message())) }
+    Error::Start { reason: with_flag(in_words_of_runc(reason(status.message()))) }
+}
+
+/// Docker's clients and the exit codes 126 and 127 depend on runc's words for a program that cannot be executed. crun has others.
+fn in_words_of_runc(reason: String) -> String {
+    if reason.starts_with("exec: ") && reason.ends_with(": is a directory") {
+        return reason + ": permission denied";
+    }
+    let parts = reason.split_once(" `").and_then(|(subject, rest)| Some((subject, rest.rsplit_once('`')?)));
+    let Some((subject, (program, rest))) = parts else { return reason };
+    let cause = if subject.ends_with("executable file") && program.contains('/') {
+        format!("stat {program}: no such file or directory")
+    } else if subject.ends_with("executable file") {
+        "executable file not found in $PATH".to_owned()
+    } else if rest.contains("is not executable") || rest.contains("is not a regular file") {
+        "permission denied".to_owned()
+    } else {
+        return reason;
+    };
+    format!("exec: {program:?}: {cause}")
 }
 
 /// Names the setting of the service where the OCI runtime only says which of its steps has failed.
 fn with_flag(reason: String) -> String {
-    if reason.starts_with("error setting rlimit") {
+    if reason.contains("ttrpc: closed") {
+        return "the container's shim was killed".to_owned();
+    }
+    if reason.starts_with("error setting rlimit") || reason.starts_with("setrlimit") {
         return format!("a --ulimit is above what this node allows: {reason}");
     }
     if reason.starts_with("open /proc/sys/") || reason.starts_with("sysctl ") {
@@ -64,5 +86,22 @@ mod tests {
         assert!(
             with_flag("sethostname: invalid argument".to_owned()).starts_with("--hostname has more than 64")
         );
+    }
+
+    #[test]
+    fn crun_reports_a_bad_program_in_the_words_of_runc() {
+        for (crun, runc) in [
+            (
+                "executable file `foo` not found in $PATH: No such file or directory",
+                r#"exec: "foo": executable file not found in $PATH"#,
+            ),
+            (
+                "the path `/etc` is not a regular file: Operation not permitted",
+                r#"exec: "/etc": permission denied"#,
+            ),
+            ("mount `/a`: Invalid argument", "mount `/a`: Invalid argument"),
+        ] {
+            assert_eq!(in_words_of_runc(crun.to_owned()), runc);
+        }
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::path::{Component, Path, PathBuf};
 
+use rustix::fs::{StatVfsMountFlags, statvfs};
 use serde_json::{Value, json};
 
 use super::kernel;
@@ -11,6 +12,14 @@ use crate::runtime::{ContainerConfig, Error, Mount, MountKind, Propagation, Tmpf
 
 /// The first kernel that can make a whole tree of mounts read-only.
 const RECURSIVE_READ_ONLY: kernel::Version = (5, 12);
+/// The flags of a mount that forbid something, with their options. The last is `ST_NOSYMFOLLOW`.
+const RESTRICTIONS: [(StatVfsMountFlags, &str); 5] = [
+    (StatVfsMountFlags::RDONLY, "ro"),
+    (StatVfsMountFlags::NOSUID, "nosuid"),
+    (StatVfsMountFlags::NODEV, "nodev"),
+    (StatVfsMountFlags::NOEXEC, "noexec"),
+    (StatVfsMountFlags::from_bits_retain(0x2000), "nosymfollow"),
+];
 
 /// A mount with a known source: that of a volume, a secret or a generated file.
 #[derive(Debug, Clone, PartialEq)]
@@ -29,7 +38,7 @@ fn defaults(config: &ContainerConfig) -> Vec<Value> {
         true => ["/dev/mqueue", "/dev/shm"]
             .into_iter()
             .filter(|path| Path::new(path).exists())
-            .map(|path| mount(path, "bind", path, &["rbind", "rprivate"]))
+            .map(|path| BindMount::new(path.into(), path.into(), false).value())
             .collect(),
         false => vec![
             mount("/dev/mqueue", "mqueue", "mqueue", &["nosuid", "noexec", "nodev"]),
@@ -84,18 +93,31 @@ pub(super) fn all(
 }
 
 impl BindMount {
+    /// A private mount of `source` and of the mounts below it.
+    pub(crate) fn new(source: PathBuf, target: PathBuf, read_only: bool) -> Self {
+        let options = ["rbind", "rprivate"].into_iter().chain(read_only.then_some("ro")).collect();
+        Self { target, source, options }
+    }
+
+    /// The options repeat the restrictions of the source: OCI runtimes remount it, which clears each flag that is not named.
     fn value(&self) -> Value {
-        json!({"destination": self.target, "type": "bind", "source": self.source, "options": self.options})
+        let flags = statvfs(&self.source).map_or(StatVfsMountFlags::empty(), |status| status.f_flag);
+        let inherited = RESTRICTIONS
+            .iter()
+            .filter(|(flag, option)| flags.contains(*flag) && !self.options.contains(option));
+        let options = Vec::from_iter(self.options.iter().chain(inherited.map(|(_, option)| option)));
+        json!({"destination": self.target, "type": "bind", "source": self.source, "options": options})
     }
 }
 
-/// Returns whether mounts that the container makes may reach the node.
-pub(super) fn has_shared(config: &ContainerConfig) -> bool {
-    use Propagation::{RShared, Shared};
-    config
-        .mounts
-        .iter()
-        .any(|mount| matches!(mount.kind, MountKind::Bind { propagation: Shared | RShared, .. }))
+/// The propagation that the container's root needs, so that mounts pass as its bind mounts allow. crun makes it private by default.
+pub(super) fn root_propagation(config: &ContainerConfig) -> Option<Propagation> {
+    use Propagation::{RShared, RSlave, Shared, Slave};
+    let has = |wanted: [Propagation; 2]| {
+        let mut kinds = config.mounts.iter().map(|mount| &mount.kind);
+        kinds.any(|kind| matches!(kind, MountKind::Bind { propagation, .. } if wanted.contains(propagation)))
+    };
+    has([Shared, RShared]).then_some(RShared).or_else(|| has([Slave, RSlave]).then_some(RSlave))
 }
 
 fn checked_targets(config: &ContainerConfig) -> Result<HashSet<&Path>, Error> {
@@ -130,8 +152,8 @@ fn mounted(mount: &Mount) -> Result<Option<Value>, Error> {
                 return Err(Error::BindSource(source.clone()));
             }
             let bind = if *recursive { "rbind" } else { "bind" };
-            let access = if mount.read_only { "ro" } else { "rw" };
-            let mut options = vec![bind, propagation.as_str(), access];
+            let mut options = vec![bind, propagation.as_str()];
+            options.extend(mount.read_only.then_some("ro"));
             if mount.read_only
                 && *recursive
                 && protects_submounts(given.read_only_recursive, kernel::version())?
@@ -155,12 +177,20 @@ fn protects_submounts(wanted: Option<bool>, kernel: kernel::Version) -> Result<b
     Ok(wanted.unwrap_or(is_possible))
 }
 
+impl TmpfsOptions {
+    /// A mode among the further options counts, as it does for the kernel.
+    pub(in crate::runtime) fn effective_mode(&self) -> u32 {
+        let octal = |option: &String| u32::from_str_radix(option.strip_prefix("mode=")?, 8).ok();
+        self.options.iter().rev().find_map(octal).or(self.mode).unwrap_or(0o1777)
+    }
+}
+
 fn tmpfs(mount: &Mount, given: &TmpfsOptions) -> Value {
     let mut options: Vec<String> = ["noexec", "nosuid", "nodev"].map(str::to_owned).into();
     if let Some(bytes) = given.size_bytes {
         options.push(format!("size={bytes}"));
     }
-    options.push(format!("mode={:o}", given.mode.unwrap_or(0o1777)));
+    options.push(format!("mode={:o}", given.effective_mode()));
     for option in &given.options {
         // An option such as `exec` removes its opposite, `noexec`.
         options.retain(|present| present.strip_prefix("no") != Some(option));

@@ -4,19 +4,27 @@ use proto::model::{MIN_LIMIT_MEMORY_BYTES, MIN_LIMIT_NANO_CPUS};
 use serde_json::{Map, Value, json};
 
 use super::Node;
-use crate::runtime::{Error, Resources};
+use crate::runtime::{Controller, Error, Resources};
 
 /// 100 ms, the default of the kernel and of Docker.
 const CPU_PERIOD_US: u64 = 100_000;
 const NANO: u64 = 1_000_000_000;
-/// The CPU weight that stands for one CPU.
-const SHARES_PER_CPU: u64 = 1024;
+/// The CPU weight of a container without a setting, and the range of weights, in version 1 and in version 2 of cgroups.
+const DEFAULT_SHARES: u64 = 1024;
 const SHARES: std::ops::RangeInclusive<u64> = 2..=262_144;
+const DEFAULT_WEIGHT: u64 = 100;
+const MAX_WEIGHT: u64 = 10_000;
 
 pub(super) fn resources(given: &Resources, node: &Node) -> Result<Value, Error> {
+    let mut given = given.clone();
+    node.missing.iter().for_each(|controller| controller.lift(&mut given));
     let mut resources = Map::new();
-    resources.insert("memory".into(), memory(given, node)?);
-    resources.insert("cpu".into(), cpu(given, node)?);
+    resources.insert("memory".into(), memory(&given, node)?);
+    resources.insert("cpu".into(), cpu(&given, node)?);
+    // OCI runtimes differ in how they convert shares, and most get less than the default weight from the default shares.
+    if let Some(weight) = reserved_weight(&given, DEFAULT_WEIGHT).filter(|_| node.unified) {
+        resources.insert("unified".into(), json!({"cpu.weight": weight.min(MAX_WEIGHT).to_string()}));
+    }
     if let Some(limit) = given.pids.filter(|limit| *limit > 0) {
         resources.insert("pids".into(), json!({"limit": limit}));
     }
@@ -26,12 +34,11 @@ pub(super) fn resources(given: &Resources, node: &Node) -> Result<Value, Error> 
 /// The limits for a container that runs. The OCI runtime keeps those that are left out, so some are lifted by name.
 pub(crate) fn changed(given: &Resources, node: &Node) -> Result<Value, Error> {
     let mut resources = resources(given, node)?;
-    let swap = node.swap_accounting.then_some(("memory", "swap"));
-    for (controller, name) in
-        [("pids", "limit"), ("cpu", "quota"), ("memory", "limit")].into_iter().chain(swap)
-    {
-        if resources[controller][name].is_null() {
-            resources[controller][name] = json!(-1);
+    let swap = node.swap_accounting.then_some((Controller::Memory, "swap"));
+    let limits = [(Controller::Pids, "limit"), (Controller::Cpu, "quota"), (Controller::Memory, "limit")];
+    for (controller, name) in limits.into_iter().chain(swap) {
+        if !node.missing.contains(&controller) && resources[controller.name()][name].is_null() {
+            resources[controller.name()][name] = json!(-1);
         }
     }
     Ok(resources)
@@ -94,19 +101,25 @@ fn cpu(given: &Resources, node: &Node) -> Result<Value, Error> {
         cpu.insert("period".into(), CPU_PERIOD_US.into());
         cpu.insert("quota".into(), quota.into());
     }
-    let reserved = given.reserved_nano_cpus.filter(|nano| *nano > 0);
-    let reserved = reserved.map(|nano| nano.saturating_mul(SHARES_PER_CPU) / NANO);
+    let reserved = reserved_weight(given, DEFAULT_SHARES).filter(|_| !node.unified);
     if let Some(shares) = given.cpu_shares.filter(|shares| *shares > 0).or(reserved) {
         cpu.insert("shares".into(), shares.clamp(*SHARES.start(), *SHARES.end()).into());
     }
     Ok(cpu.into())
 }
 
+/// Each reserved CPU adds the default weight to it, so a container that reserves little still outweighs one that reserves nothing.
+fn reserved_weight(given: &Resources, default: u64) -> Option<u64> {
+    let nano = given.reserved_nano_cpus.filter(|nano| *nano > 0 && given.cpu_shares.unwrap_or(0) == 0)?;
+    Some(default + nano.saturating_mul(default) / NANO)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const NODE: Node = Node { cpus: 2, swap_accounting: true, unified: false, open_files: 1 };
+    const NODE: Node =
+        Node { cpus: 2, swap_accounting: true, unified: false, missing: Vec::new(), open_files: 1 };
 
     #[test]
     fn limits_are_converted_to_the_units_of_the_kernel() {
@@ -119,9 +132,29 @@ mod tests {
             ..Resources::default()
         };
         let spec = resources(&given, &NODE).unwrap();
-        assert_eq!(spec["cpu"], json!({"period": 100_000, "quota": 50_000, "shares": 256}));
+        assert_eq!(spec["cpu"], json!({"period": 100_000, "quota": 50_000, "shares": 1280}));
         assert_eq!(spec["memory"], json!({"limit": 64 << 20, "swap": 128 << 20, "reservation": 32 << 20}));
         assert_eq!(spec["pids"], json!({"limit": 100}));
+    }
+
+    #[test]
+    fn a_reservation_raises_the_weight_with_cgroup_v2() {
+        for (nano, weight) in [(1, "100"), (250_000_000, "125"), (2 * NANO, "300"), (u64::MAX, "10000")] {
+            let given = Resources { reserved_nano_cpus: Some(nano), ..Resources::default() };
+            let spec = resources(&given, &Node { unified: true, ..NODE }).unwrap();
+            assert_eq!((&spec["cpu"], &spec["unified"]), (&json!({}), &json!({"cpu.weight": weight})));
+        }
+    }
+
+    #[test]
+    fn limits_of_a_missing_controller_are_left_out() {
+        let (memory_bytes, reserved_memory_bytes) = (Some(64 << 20), Some(32 << 20));
+        let given = Resources { memory_bytes, reserved_memory_bytes, pids: Some(9), ..Resources::default() };
+        let node = Node { missing: vec![Controller::Memory, Controller::Cpu], ..NODE };
+        for spec in [resources(&given, &node), changed(&given, &node)] {
+            assert_eq!(spec.unwrap(), json!({"memory": {}, "cpu": {}, "pids": {"limit": 9}}));
+        }
+        assert_eq!(given.warnings(&node.missing), [Controller::Memory.warning()]);
     }
 
     #[test]

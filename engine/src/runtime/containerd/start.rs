@@ -1,0 +1,102 @@
+//! Starts containers: containerd creates a task with its shim, and then lets the task's process run.
+//!
+//! containerd may be killed at any point of this. The next attempt goes on with the task if that is complete, and
+//! otherwise removes its remains.
+//!
+//! Invariant: a process that has run is not started a second time.
+
+use containerd_client::services::v1::{CreateTaskRequest, StartRequest};
+use tonic::Code;
+
+use super::Containerd;
+use super::record::Record;
+use super::task_error::not_started;
+use crate::Owner;
+use crate::runtime::{Error, Started, Status};
+use crate::timed::timed;
+
+impl Containerd {
+    pub(super) async fn start_container(&self, id: &str) -> Result<Started, Error> {
+        let record = self.record(id).await?.ok_or_else(|| Error::NoSuchContainer { id: id.to_owned() })?;
+        if record.exit.is_some() {
+            return Err(Error::Exists { id: id.to_owned() });
+        }
+        if Owner::SwarmTask.has(id) {
+            self.volumes.mount_all(id).await?;
+        }
+        let _mounting = self.mount_locks.lock(id).await;
+        let _starting = self.shims.starting(id);
+        let started = self.start_task(id, &record).await.map_err(|error| match error {
+            Error::Start { reason } if self.shims.is_interrupted(id) => {
+                Error::Start { reason: format!("containerd ended during the start: {reason}") }
+            }
+            error => error,
+        });
+        self.shims.set_interrupted(id, matches!(started, Err(Error::Unavailable { .. })));
+        Ok(Started { pid: started?, is_checked: record.health.is_some() })
+    }
+
+    /// Returns the id of the process.
+    async fn start_task(&self, id: &str, record: &Record) -> Result<u32, Error> {
+        let earlier = if self.shims.is_interrupted(id) { self.earlier_task(id).await? } else { None };
+        let (status, pid) = match earlier {
+            Some(task) => task,
+            None => self.create_task(id, record).await?,
+        };
+        match status {
+            Status::Running { .. } => Ok(pid),
+            Status::Exited(_) => Err(Error::Exists { id: id.to_owned() }),
+            Status::Created => {
+                let started = self.start_process(id, record, pid).await;
+                // If containerd is away, the process may have run, and only its task can tell.
+                if started.as_ref().is_err_and(|error| !matches!(error, Error::Unavailable { .. })) {
+                    // The removal of the container tries again.
+                    let _ = self.delete_task(id).await;
+                }
+                started.map(|()| pid)
+            }
+        }
+    }
+
+    /// The task that an earlier attempt has created. If there is none, this removes what the attempt has left, such as a
+    /// shim without a container, for which containerd would refuse a new task.
+    async fn earlier_task(&self, id: &str) -> Result<Option<(Status, u32)>, Error> {
+        let task = self.status(id).await?;
+        if task.is_none() {
+            self.delete_task(id).await?;
+            self.shims.kill_lost(id).await;
+        }
+        Ok(task)
+    }
+
+    async fn create_task(&self, id: &str, record: &Record) -> Result<(Status, u32), Error> {
+        failpoint::reached("container: make file system");
+        let rootfs = timed(id, "snapshot", self.snapshot(id, &record.snapshot)).await?;
+        let mut request = CreateTaskRequest {
+            container_id: id.to_owned(),
+            rootfs,
+            terminal: record.tty,
+            ..CreateTaskRequest::default()
+        };
+        let _held_pipes = self.prepare_stdio(&mut request, record).await?;
+        failpoint::reached("container: make task");
+        match timed(id, "shim", self.client.tasks().create(request)).await {
+            Ok(answer) => Ok((Status::Created, answer.into_inner().pid)),
+            Err(status) if status.code() == Code::AlreadyExists => {
+                let busy = || Error::Unavailable {
+                    reason: "it had to remove an interrupted start first".to_owned(),
+                };
+                self.earlier_task(id).await?.ok_or_else(busy)
+            }
+            Err(status) => Err(not_started(status)),
+        }
+    }
+
+    async fn start_process(&self, id: &str, record: &Record, pid: u32) -> Result<(), Error> {
+        record.folders.apply(pid)?;
+        self.connect_waiting(id).await;
+        failpoint::reached("container: start process");
+        let request = StartRequest { container_id: id.to_owned(), ..StartRequest::default() };
+        timed(id, "process", self.client.tasks().start(request)).await.map(drop).map_err(not_started)
+    }
+}
