@@ -75,6 +75,14 @@ upgrade: build ## Upgrade a swarm node by node from an earlier revision, with ta
 	@scripts/setup run demo
 	scripts/try-upgrade $(FROM)
 
+# The engine's tests with a real containerd, and the stories about containers, mounts, exec and restarts.
+RUNTIME_TESTS := binary(runtime) | package(e2e) & test(/^(endurance|health|local_containers|local_processes|restart)::|^shared::(on_one_host|with_secrets)/)
+
+.PHONY: runtimes
+runtimes: build ## Test containers with containerd 1.7 and 2, the newest runc, and crun (needs nextest and micromamba)
+	@scripts/setup run demo test
+	scripts/try-runtimes cargo nextest run --locked --workspace -E '$(RUNTIME_TESTS)'
+
 .PHONY: verify
 verify: format-check lint deny test ## What CI runs: format, clippy, licences, tests; changes no file
 
@@ -109,7 +117,7 @@ bench: release ## Measure against Docker's swarm mode, etcd and a VXLAN made by 
 MINUTES ?= 20
 
 .PHONY: soak
-soak: release ## Let 1,000 tasks fail while leaders are killed, and look for leaks (MINUTES=20)
+soak: release ## Let 1,000 tasks fail while leaders, containerd and shims are killed, and look for leaks (MINUTES=20)
 	@scripts/setup run demo
 	SWARMD_SOAK_MINUTES=$(MINUTES) cargo bench --locked -p e2e --bench soak
 
