@@ -91,12 +91,16 @@ pub trait Kernel: Send + Sync + 'static {
         BTreeSet::new()
     }
 
-    /// An item for each change of the host's routes.
+    /// An item for each change of the host's routes or MTUs.
     async fn route_changes(&self) -> BoxStream<'static, ()> {
         stream::pending().boxed()
     }
 
     async fn must_move_gateway(&self) -> bool {
+        false
+    }
+
+    async fn refresh_mtus(&self) -> bool {
         false
     }
 
@@ -251,6 +255,11 @@ impl Kernel for Netdriver {
     async fn must_move_gateway(&self) -> bool {
         // `routes` reports the same error.
         Self::must_move_gateway(self).await.unwrap_or(false)
+    }
+
+    async fn refresh_mtus(&self) -> bool {
+        // `routes` reports the same error.
+        Self::refresh_mtus(self).await.unwrap_or(false)
     }
 
     async fn underlay(&self, local: IpAddr) -> Option<(String, u32)> {

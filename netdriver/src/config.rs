@@ -21,6 +21,8 @@ pub struct Config {
     /// True if VXLAN devices leave the checksums of inner packets to the network card. Some cards and hypervisors
     /// compute them wrongly; without the offload the kernel computes them, which costs throughput.
     pub vxlan_checksum_offload: bool,
+    /// Bytes of the largest packet that reaches other machines. `None`: what the host's devices say.
+    pub mtu: Option<u32>,
 }
 
 impl Config {
@@ -32,6 +34,7 @@ impl Config {
             gateway_bridge: "swarm_gwbridge".to_owned(),
             host_netns: None,
             vxlan_checksum_offload: true,
+            mtu: None,
         }
     }
 

@@ -109,8 +109,10 @@ pub struct Overlay {
     pub vni: u32,
     /// UDP port of the tunnels, the same on every node; IANA assigned 4789.
     pub port: u16,
-    /// This node's VTEP. A device in the host's namespace must have the address.
+    /// The source address of the tunnels. A device in the host's namespace must have it.
     pub local: IpAddr,
+    /// The address to which peers send, if a router translates it to `local` and back (1:1 NAT).
+    pub advertised: Option<IpAddr>,
     pub subnets: Vec<Subnet>,
     /// Bytes of an inner IP packet. `None`: the MTU of the device that has `local`, less 50 (IPv4 underlay) or 70 (IPv6
     /// underlay), and on an encrypted network less what ESP adds.
@@ -121,10 +123,17 @@ pub struct Overlay {
     pub ingress: bool,
     /// `None`: the network is not encrypted.
     pub encryption: Option<Encryption>,
-    /// The network's endpoints. Those whose VTEP is `local` are on this node and are passed over.
+    /// The network's endpoints. Those with this node's [VTEP](Self::vtep) are on this node and are passed over.
     pub peers: Peers,
     /// The services whose addresses each attached sandbox can reach.
     pub services: Services,
+}
+
+impl Overlay {
+    /// The address by which peers know this node.
+    pub fn vtep(&self) -> IpAddr {
+        self.advertised.unwrap_or(self.local)
+    }
 }
 
 /// A persistent map, like [`Services`]: the driver remembers the peers that the kernel was configured for, and compares

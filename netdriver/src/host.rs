@@ -89,9 +89,18 @@ impl Netdriver {
         raised.map_err(|cause| Error::file("open namespace", handles.path(&Netns::Host), cause))
     }
 
-    /// The host's device that has the address `local`, and its MTU.
+    /// The host's device that has the address `local`, and its MTU, or the configured one if that is less.
     pub async fn underlay(&self, local: IpAddr) -> Result<(String, u32), Error> {
-        underlay(&mut self.handles().await, local).await
+        self.underlay_in(&mut self.handles().await, local).await
+    }
+
+    pub(crate) async fn underlay_in(
+        &self,
+        handles: &mut NetnsHandles<'_>,
+        local: IpAddr,
+    ) -> Result<(String, u32), Error> {
+        let (device, mtu) = device_with(handles, local).await?;
+        Ok((device, self.config.mtu.map_or(mtu, |configured| configured.min(mtu))))
     }
 }
 
@@ -104,7 +113,7 @@ fn other_networks(routes: &[Route]) -> Vec<OtherNetwork> {
 }
 
 /// The host's device that has the address `local`, and its MTU.
-pub async fn underlay(handles: &mut NetnsHandles<'_>, local: IpAddr) -> Result<(String, u32), Error> {
+async fn device_with(handles: &mut NetnsHandles<'_>, local: IpAddr) -> Result<(String, u32), Error> {
     let not_found = || Error::NoUnderlay { local };
     let host = handles.open(&Netns::Host).await?.ok_or_else(not_found)?;
     let failed = |cause| Error::Read { what: "the host's addresses".to_owned(), cause };

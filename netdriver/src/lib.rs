@@ -26,6 +26,7 @@ pub mod fuzzing;
 mod host;
 mod host_addresses;
 mod host_filters;
+mod host_mtu;
 mod kernel_state;
 mod link;
 mod load_balancer;

@@ -15,6 +15,7 @@ use crate::config::Config;
 use crate::desired::{NetworkKey, SandboxKey};
 use crate::driver::gateway;
 use crate::error::Error;
+use crate::host_mtu::HostMtus;
 use crate::kernel_state::{KernelState, Netns};
 use crate::lock_map::LockMap;
 use crate::netns_handle::{MAX_CONCURRENT, NetnsHandles};
@@ -36,6 +37,7 @@ pub struct Netdriver {
     /// The ports that the host's tables were last written for. They change only under the lock of `ports`.
     pub(crate) served_ports: watch::Sender<ServedPorts>,
     pub(crate) host_links: parking_lot::Mutex<HostLinks>,
+    pub(crate) host_mtus: parking_lot::Mutex<HostMtus>,
     pub(crate) local: Mutex<LocalCache>,
     pub(crate) local_sandboxes: parking_lot::Mutex<BTreeMap<SandboxKey, LocalSandboxCache>>,
     pub(crate) encryption_filter: Mutex<EncryptionFilterCache>,
@@ -66,6 +68,7 @@ impl Netdriver {
             ports: Mutex::default(),
             served_ports: watch::Sender::default(),
             host_links: parking_lot::Mutex::default(),
+            host_mtus: parking_lot::Mutex::default(),
             local: Mutex::default(),
             local_sandboxes: parking_lot::Mutex::default(),
             encryption_filter: Mutex::default(),
@@ -75,6 +78,7 @@ impl Netdriver {
             marks_frames: encryption_support::can_mark_frames().await,
             handle_permits: Semaphore::new(MAX_CONCURRENT),
         };
+        driver.refresh_mtus().await?;
         driver.read_gateway().await?;
         driver.read_inbound_links().await?;
         if driver.missing_for_encryption.is_empty()

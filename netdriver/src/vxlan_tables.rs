@@ -19,7 +19,7 @@ use crate::plan::LinkChange;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VxlanTables {
-    local: IpAddr,
+    own_vtep: IpAddr,
     peers: Peers,
     fdb: BTreeMap<Mac, IpAddr>,
     neighbours: BTreeMap<IpAddr, Mac>,
@@ -38,7 +38,7 @@ impl VxlanTables {
     /// The tables for all peers of the overlay; `None` if two of them claim the same address.
     pub fn new(overlay: &Overlay) -> Option<Self> {
         let mut tables = Self {
-            local: overlay.local,
+            own_vtep: overlay.vtep(),
             peers: Peers::new(),
             fdb: BTreeMap::new(),
             neighbours: BTreeMap::new(),
@@ -51,7 +51,7 @@ impl VxlanTables {
     /// Follows the overlay's peers, and returns the changes in the order of `plan`. After `None` the tables are
     /// unusable.
     pub fn update(&mut self, overlay: &Overlay) -> Option<Vec<LinkChange>> {
-        if self.local != overlay.local {
+        if self.own_vtep != overlay.vtep() {
             return None;
         }
         let before = std::mem::replace(&mut self.peers, overlay.peers.clone());
@@ -66,7 +66,7 @@ impl VxlanTables {
             };
             if let Some((key, peer)) = old {
                 self.unreachable.remove(key);
-                self.remove(overlay.local, peer, &mut touched);
+                self.remove(peer, &mut touched);
             }
             added.extend(new);
         }
@@ -74,7 +74,7 @@ impl VxlanTables {
             if is_of_other_family(overlay.local, peer) {
                 self.unreachable.insert(key.clone(), peer.vtep);
             }
-            self.add(overlay.local, peer, &mut touched)?;
+            self.add(peer, &mut touched)?;
         }
         Some(self.changes(&touched))
     }
@@ -84,8 +84,8 @@ impl VxlanTables {
         self.unreachable.iter().map(|(key, vtep)| (key, *vtep))
     }
 
-    fn remove(&mut self, local: IpAddr, peer: &Peer, touched: &mut PreviousEntries) {
-        if !is_remote(local, peer) {
+    fn remove(&mut self, peer: &Peer, touched: &mut PreviousEntries) {
+        if !is_remote(self.own_vtep, peer) {
             return;
         }
         let before = self.fdb.remove(&peer.mac);
@@ -97,8 +97,8 @@ impl VxlanTables {
     }
 
     /// `None` if another peer has the MAC address or an IP address.
-    fn add(&mut self, local: IpAddr, peer: &Peer, touched: &mut PreviousEntries) -> Option<()> {
-        if !is_remote(local, peer) {
+    fn add(&mut self, peer: &Peer, touched: &mut PreviousEntries) -> Option<()> {
+        if !is_remote(self.own_vtep, peer) {
             return Some(());
         }
         touched.fdb.entry(peer.mac).or_insert(None);
@@ -163,6 +163,7 @@ mod tests {
             vni: 9,
             port: 4789,
             local: [192, 0, 2, 1].into(),
+            advertised: None,
             subnets: Vec::new(),
             mtu: None,
             internal: false,

@@ -233,6 +233,7 @@ impl DesiredState {
             vni: network.vni()?,
             port: underlay.port,
             local: underlay.local,
+            advertised: None,
             subnets: network.subnets.clone(),
             mtu: network.mtu,
             internal: network.internal,

@@ -60,8 +60,8 @@ pub(super) enum Request {
     /// All sandboxes that the owner still wants are adopted.
     FinishAdoption(Owner),
     Client(ClientChange),
-    /// The host uses the subnet of the gateway for something else.
-    MoveGateway,
+    /// The host uses the subnet of the gateway for something else, or has another MTU.
+    FollowHost,
     StartDirectory(Underlay),
     /// The highest index of the directory, and the networks that a new stream can continue.
     KnownDirectory(oneshot::Sender<(u64, Vec<wire::Known>)>),
@@ -209,7 +209,7 @@ impl Reconciler {
             Request::FinishAdoption(owner) => self.finish_adoption(owner),
             Request::Client(change) => self.change_client(change, running).await,
             // Otherwise the whole node is reconciled soon anyway.
-            Request::MoveGateway => self.dirty.all |= self.desired.is_any_adopted(),
+            Request::FollowHost => self.dirty.all |= self.desired.is_any_adopted(),
             Request::StartDirectory(underlay) => self.start_directory(underlay),
             Request::KnownDirectory(reply) => {
                 let directory = &self.desired.directory;

@@ -1,7 +1,8 @@
-//! Follows the host's routes, for the managers and for the gateway.
+//! Follows the host's routes, for the managers, the gateway and the MTU of interfaces.
 //!
 //! Managers give new networks subnets that no node has a route for, so a session has to tell them about new routes. The
-//! gateway bridge has to move if the host begins to use its subnet for something else.
+//! gateway bridge has to move if the host begins to use its subnet for something else, and interfaces follow the MTU of
+//! the devices that the routes use.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -49,9 +50,9 @@ pub(super) async fn monitor(
             *known = routes;
             has_changed
         });
-        if kernel.must_move_gateway().await {
+        if kernel.refresh_mtus().await || kernel.must_move_gateway().await {
             // The reconciler ends only when the engine stops.
-            let _ = requests.send(Request::MoveGateway);
+            let _ = requests.send(Request::FollowHost);
         }
         let next = async {
             if timeout(PERIOD, changes.next()).await.is_err() {

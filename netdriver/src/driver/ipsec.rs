@@ -1,5 +1,8 @@
 //! The IPsec state of an encrypted network: an association for each direction, peer and key, and a policy for each
 //! peer.
+//!
+//! Keys follow from the VTEPs, which both ends know. The kernel matches packets by this node's local address, which
+//! differs from its VTEP behind 1:1 NAT. ESP does not authenticate the outer addresses, so it passes the translation.
 
 use std::net::IpAddr;
 
@@ -7,11 +10,11 @@ use crate::esp::{self, Encryption};
 use crate::plan::Ipsec;
 use crate::xfrm::{Association, AssociationId, Policy};
 
-pub fn wanted(vni: u32, port: u16, local: IpAddr, encryption: &Encryption) -> Ipsec {
+pub fn wanted(vni: u32, port: u16, local: IpAddr, own_vtep: IpAddr, encryption: &Encryption) -> Ipsec {
     let mut ipsec = Ipsec::default();
-    let own = esp::AssociationEnd { vtep: local, incarnation: encryption.incarnation };
+    let own = esp::AssociationEnd { vtep: own_vtep, incarnation: encryption.incarnation };
     // Peers of the other address family cannot be reached: see `overlay::unreachable_peers`.
-    let is_reachable = |vtep: &IpAddr| *vtep != local && vtep.is_ipv4() == local.is_ipv4();
+    let is_reachable = |vtep: &IpAddr| *vtep != own_vtep && vtep.is_ipv4() == local.is_ipv4();
     for (vtep, peer) in encryption.peers.iter().filter(|(vtep, _)| is_reachable(vtep)) {
         let peer = esp::AssociationEnd { vtep: *vtep, incarnation: peer.incarnation };
         for (generation, secret) in &encryption.keys {

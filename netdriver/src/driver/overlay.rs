@@ -57,7 +57,7 @@ impl Driver for Overlay {
 pub fn wanted(overlay: &Overlay, mtu: u32, checksum_offload: bool) -> NetnsState {
     let mut state = wanted_links(overlay, mtu, checksum_offload);
     if let Some(vxlan) = state.links.get_mut(name::VXLAN) {
-        let remote = || overlay.peers.values().filter(|peer| is_remote(overlay.local, peer));
+        let remote = || overlay.peers.values().filter(|peer| is_remote(overlay.vtep(), peer));
         vxlan.vxlan_fdb = remote().map(|peer| (peer.mac, peer.vtep)).collect();
         let neighbours = |peer: &Peer| peer.addresses.iter().map(|address| (*address, peer.mac)).collect();
         vxlan.neighbours = remote().flat_map(|peer| -> Vec<_> { neighbours(peer) }).collect();
@@ -152,8 +152,8 @@ fn validate(overlay: &Overlay) -> Result<(), Error> {
 }
 
 /// Returns whether the VXLAN device needs entries for the peer: it is on another node, and can be reached.
-pub fn is_remote(local: IpAddr, peer: &Peer) -> bool {
-    peer.vtep != local && !is_of_other_family(local, peer)
+pub fn is_remote(own_vtep: IpAddr, peer: &Peer) -> bool {
+    peer.vtep != own_vtep && !is_of_other_family(own_vtep, peer)
 }
 
 /// Such a peer cannot be reached, since a VXLAN device sends over one address family.

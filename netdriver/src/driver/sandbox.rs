@@ -11,7 +11,7 @@ use super::gateway::Gateway;
 use super::{Port, PortRequest, VethPair, eth};
 use crate::desired::{Attachment, Desired, Network, NetworkKey, Sandbox, SandboxKey};
 use crate::error::Error;
-use crate::kernel_state::{DefaultRoute, KernelState, LinkRef, Netns};
+use crate::kernel_state::{DefaultRoute, KernelState, Link, LinkRef, Netns};
 use crate::local::interfaces;
 use crate::name;
 use crate::ports::links;
@@ -26,6 +26,8 @@ pub struct Context<'a> {
     pub networks: &'a BTreeMap<NetworkKey, Network>,
     /// The MTUs of the networks that have devices.
     pub mtus: &'a BTreeMap<NetworkKey, u32>,
+    /// The MTU of the interfaces that lead through the host.
+    pub host_mtu: u32,
     /// The gateway, and the sandbox's address on its bridge, if the sandbox has outbound access.
     pub outbound: Option<(Gateway<'a>, Ipv4Addr)>,
     /// The number of the link to the host, if the sandbox has ports in host mode.
@@ -37,7 +39,7 @@ pub struct Context<'a> {
 pub fn wanted(key: &SandboxKey, sandbox: &Sandbox, context: &Context<'_>) -> KernelState {
     let own = Netns::Sandbox(key.clone());
     let local = sandbox.local_attachments();
-    let mut state = interfaces::wanted(key, local);
+    let mut state = interfaces::wanted(key, local, context.host_mtu);
     let is_free = |name: &String| local.iter().all(|of| of.interface != *name);
     let numbered = (0..).map(name::interface).filter(is_free).zip(&sandbox.attachments);
     let ingress = sandbox.ingress.iter().map(|attachment| (name::MESH_INTERFACE.to_owned(), attachment));
@@ -47,14 +49,15 @@ pub fn wanted(key: &SandboxKey, sandbox: &Sandbox, context: &Context<'_>) -> Ker
         let interface = name::interface(sandbox.attachments.len() + local.len());
         let peer = LinkRef { netns: Netns::Host, name: name::gateway_port(key) };
         let net = Ipv4Net::new_assert(address, gateway.subnet.prefix_len());
-        let link = eth(peer, mac_for(address), None, BTreeSet::from([IpNet::V4(net)]));
+        let mtu = Some(context.host_mtu);
+        let link = eth(peer, mac_for(address), mtu, BTreeSet::from([IpNet::V4(net)]));
         inside.links.insert(interface.clone(), link);
         inside.default_route = Some(DefaultRoute { via: gateway.address(), link: interface.clone() });
-        let port = gateway.port(key, address, interface);
+        let port = Link { mtu, ..gateway.port(key, address, interface) };
         state.entry(Netns::Host).or_default().links.insert(name::gateway_port(key), port);
     }
     if let Some(number) = context.host_link {
-        let (host, task) = links::host_link(key, number);
+        let (host, task) = links::host_link(key, number, context.host_mtu);
         state.entry(Netns::Host).or_default().links.insert(name::host_link(number), host);
         inside.links.insert(name::HOST_INTERFACE.to_owned(), task);
     }

@@ -28,7 +28,7 @@ pub(super) async fn ensure(
 ) -> Result<Outcome, Error> {
     let xfrm = open(handles).await?;
     let (associations, policies) = read(&xfrm).await?;
-    let wanted = ipsec::wanted(overlay.vni, overlay.port, overlay.local, encryption);
+    let wanted = ipsec::wanted(overlay.vni, overlay.port, overlay.local, overlay.vtep(), encryption);
     // The kernel identifies associations by destination and SPI alone, whichever network they belong to.
     let mut others = associations.iter().filter(|found| found.vni != overlay.vni);
     if let Some(taken) = others.find(|found| wanted.associations.contains_key(&found.id)) {

@@ -129,7 +129,8 @@ impl Netdriver {
         let names: Vec<&str> = valid.iter().map(|(_, device)| device.as_str()).collect();
         let mut found = observe_host(&mut handles, Extent::LinksWithoutTables(&names)).await?;
         for (network, device) in &valid {
-            let created = create_device(&mut handles, network, device, &mut found, cache).await;
+            let created =
+                create_device(&mut handles, network, device, self.host_mtu(), &mut found, cache).await;
             report.append(Report::new(&Subject::Network(network.key()), created));
         }
         let is_routed = |network: &&LocalNetwork| {
@@ -209,10 +210,11 @@ async fn create_device(
     handles: &mut NetnsHandles<'_>,
     network: &LocalNetwork,
     name: &str,
+    host_mtu: u32,
     host: &mut Observed,
     cache: &mut LocalCache,
 ) -> Result<Outcome, Error> {
-    let (wanted, found) = (network.wanted_device(), host.state.links.get(name));
+    let (wanted, found) = (network.wanted_device(host_mtu), host.state.links.get(name));
     let is_other = host.foreign_links.iter().any(|foreign| foreign == name)
         || found.is_some_and(|found| {
             wanted.as_ref().is_none_or(|wanted| wanted.kind.name() != found.kind.name())

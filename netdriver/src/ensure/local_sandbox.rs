@@ -40,7 +40,7 @@ impl Netdriver {
             return Ok(outcome);
         }
         let started = LocalSandboxCache { interfaces: local.clone(), is_complete: false };
-        let mut wanted = interfaces::wanted(key, attachments);
+        let mut wanted = interfaces::wanted(key, attachments, self.host_mtu());
         let named =
             sandbox.attachments.iter().filter_map(|of| Some((local.overlays.get(&of.network)?.clone(), of)));
         add_interfaces(&mut wanted, key, named, &desired.networks, &mtus);
@@ -48,8 +48,9 @@ impl Netdriver {
         let before = self.local_sandboxes.lock().insert(key.clone(), started).unwrap_or_default();
         interfaces::recognise(key, &wanted, &before.interfaces.attachments, &mut found);
         let mut actions = plan(&wanted, &found);
-        let is_settled =
-            before.is_complete && before.interfaces == *local && !actions.iter().any(is_creation);
+        let is_settled = before.is_complete
+            && before.interfaces == *local
+            && !actions.iter().any(|action| is_creation(action) || changes_port_mtu(action));
         actions.retain(|action| !is_settled || !matches!(action.netns, Netns::Sandbox(_)));
         outcome.append(name_missing_kind(apply(&mut handles, actions).await));
         if outcome.errors.is_empty() && !is_settled {
@@ -90,6 +91,12 @@ impl Netdriver {
 
 fn is_creation(action: &Action) -> bool {
     matches!(action.change, Change::CreateNamespace | Change::Link { change: LinkChange::Create { .. }, .. })
+}
+
+/// The interface in the sandbox has to follow its port, or their veth pair drops the larger packets.
+fn changes_port_mtu(action: &Action) -> bool {
+    let is_outside = !matches!(action.netns, Netns::Sandbox(_));
+    is_outside && matches!(action.change, Change::Link { change: LinkChange::SetMtu(_), .. })
 }
 
 /// Reads the sandbox and its bridge ports. The cost does not depend on the size of its networks.

@@ -10,7 +10,6 @@ use crate::desired::{Network, NetworkKey, Overlay, PeerKey};
 use crate::driver::encryption_filter::{MARKS, marks};
 use crate::driver::{Devices, Driver, overlay};
 use crate::error::Error;
-use crate::host::underlay;
 use crate::kernel_state::{KernelState, Link, Netns, NetnsState};
 use crate::netdriver::Netdriver;
 use crate::netns_handle::NetnsHandles;
@@ -106,7 +105,7 @@ impl Netdriver {
             outcome.changes.extend(self.add_to_encryption_filter(overlay).await?);
         }
         let mut handles = self.handles().await;
-        let (_, underlay_mtu) = underlay(&mut handles, overlay.local).await?;
+        let (_, underlay_mtu) = self.underlay_in(&mut handles, overlay.local).await?;
         let inner_mtu = || overlay::inner_mtu(underlay_mtu, overlay.local, overlay.encryption.is_some());
         let mtu = overlay.mtu.map_or_else(inner_mtu, u32::from);
         let netns = Netns::Network(key.clone());

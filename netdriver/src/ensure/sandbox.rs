@@ -141,6 +141,7 @@ impl Netdriver {
         let context = sandbox::Context {
             networks: &desired.networks,
             mtus: &mtus,
+            host_mtu: self.host_mtu(),
             outbound,
             host_link,
             inbound: &inbound,

@@ -7,11 +7,11 @@ use ipnet::{IpNet, Ipv6Net};
 
 use super::{LocalDriver, LocalNetwork};
 use crate::error::Error;
+use crate::host_mtu::MIN_IPV6_MTU;
 use crate::kernel_state::{DUMMY, Link, LinkKind, Stacked, StackedKind, VLAN};
 use crate::name;
 use crate::sysctl::DeviceSysctl;
 
-const BRIDGE_MTU: u32 = 1500;
 /// The host solicits neighbours for forwarded packets only from a link-local address.
 const BRIDGE_LINK_LOCAL: Ipv6Net = Ipv6Net::new_assert(Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1), 64);
 const BRIDGE_SYSCTLS: &[DeviceSysctl] = &[
@@ -38,23 +38,23 @@ impl LocalNetwork {
     }
 
     /// The state of [`device`](Self::device); none if the driver does not create it.
-    pub(crate) fn wanted_device(&self) -> Option<Link> {
+    pub(crate) fn wanted_device(&self, host_mtu: u32) -> Option<Link> {
         let kind = match &self.driver {
-            LocalDriver::Bridge { .. } => return Some(self.wanted_bridge()),
+            LocalDriver::Bridge { .. } => return Some(self.wanted_bridge(host_mtu)),
             LocalDriver::Macvlan { parent, .. } | LocalDriver::Ipvlan { parent, .. } => parent_kind(parent)?,
             LocalDriver::Remote => return None,
         };
         Some(Link { no_ipv6_autoconf: true, up: true, ..Link::new(kind) })
     }
 
-    fn wanted_bridge(&self) -> Link {
+    fn wanted_bridge(&self, host_mtu: u32) -> Link {
         let gateways = self.subnets.iter().filter_map(|of| IpNet::new(of.gateway, of.net.prefix_len()).ok());
         let mut addresses: BTreeSet<IpNet> = gateways.collect();
         addresses.extend(self.has_ipv6().then_some(IpNet::V6(BRIDGE_LINK_LOCAL)));
         Link {
             // Otherwise the bridge takes the lowest address of its ports, which changes with the sandboxes.
             mac: Some(name::bridge_mac(&self.id)),
-            mtu: self.device_mtu(),
+            mtu: self.device_mtu(host_mtu),
             no_ipv6_autoconf: true,
             up: true,
             addresses,
@@ -63,8 +63,10 @@ impl LocalNetwork {
         }
     }
 
-    pub(crate) fn device_mtu(&self) -> Option<u32> {
-        self.mtu.map(u32::from).or_else(|| self.bridge().map(|_| BRIDGE_MTU))
+    /// A bridge follows the host, unless the network has an MTU of its own. Other devices follow their parent.
+    pub(crate) fn device_mtu(&self, host_mtu: u32) -> Option<u32> {
+        let of_bridge = if self.has_ipv6() { host_mtu.max(MIN_IPV6_MTU) } else { host_mtu };
+        self.mtu.map(u32::from).or_else(|| self.bridge().map(|_| of_bridge))
     }
 
     pub(crate) fn has_ipv6(&self) -> bool {

@@ -62,17 +62,17 @@ pub fn validate(key: &SandboxKey, sandbox: &Sandbox, local: &LocalInterfaces) ->
 }
 
 /// The sandbox without its routes, and its ports on the bridges of the host.
-pub fn wanted(key: &SandboxKey, attachments: &[LocalAttachment]) -> KernelState {
+pub fn wanted(key: &SandboxKey, attachments: &[LocalAttachment], host_mtu: u32) -> KernelState {
     let (mut host, mut inside) = (NetnsState::default(), NetnsState::default());
     inside.links.insert(name::LOOPBACK.to_owned(), Link { up: true, ..Link::new(LinkKind::Loopback) });
     for attachment in attachments {
-        inside.links.insert(attachment.interface.clone(), interface(key, attachment));
-        host.links.extend(bridge_port(key, attachment));
+        inside.links.insert(attachment.interface.clone(), interface(key, attachment, host_mtu));
+        host.links.extend(bridge_port(key, attachment, host_mtu));
     }
     KernelState::from([(Netns::Host, host), (Netns::Sandbox(key.clone()), inside)])
 }
 
-fn interface(key: &SandboxKey, attachment: &LocalAttachment) -> Link {
+fn interface(key: &SandboxKey, attachment: &LocalAttachment, host_mtu: u32) -> Link {
     let network = &attachment.network;
     let stacked = |kind| LinkKind::Stacked(Stacked { parent: network.device().unwrap_or_default(), kind });
     let kind = match network.driver {
@@ -89,7 +89,7 @@ fn interface(key: &SandboxKey, attachment: &LocalAttachment) -> Link {
     addresses.extend(mac.filter(|_| has_ipv6).map(link_local));
     Link {
         mac,
-        mtu: network.device_mtu(),
+        mtu: network.device_mtu(host_mtu),
         // Such a device has no other end by which its network could be recognised.
         alias: matches!(kind, LinkKind::Stacked(_)).then(|| network.id.clone()),
         no_ipv6_autoconf: true,
@@ -106,14 +106,14 @@ fn link_local(Mac([a, b, c, d, e, f]): Mac) -> IpNet {
     Ipv6Net::new_assert(address, 64).into()
 }
 
-fn bridge_port(key: &SandboxKey, attachment: &LocalAttachment) -> Option<(String, Link)> {
+fn bridge_port(key: &SandboxKey, attachment: &LocalAttachment, host_mtu: u32) -> Option<(String, Link)> {
     let network = &attachment.network;
     let LocalDriver::Bridge { device, icc, .. } = &network.driver else { return None };
     let peer = LinkRef { netns: Netns::Sandbox(key.clone()), name: attachment.interface.clone() };
     // With br_netfilter, a sandbox's packets for its own published port are bridged back to it.
     let hairpin = !attachment.ports.is_empty();
     let port = Link {
-        mtu: network.device_mtu(),
+        mtu: network.device_mtu(host_mtu),
         alias: Some(key.to_string()),
         master: Some(device.clone()),
         bridge_port: Some(BridgePort { isolated: !icc, hairpin, ..BridgePort::KERNEL_DEFAULT }),

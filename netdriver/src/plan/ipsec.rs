@@ -106,7 +106,8 @@ mod tests {
     }
 
     fn ipsec(encryption: &Encryption) -> Ipsec {
-        wanted(7, 4789, LOCAL.parse().unwrap(), encryption)
+        let local = LOCAL.parse().unwrap();
+        wanted(7, 4789, local, local, encryption)
     }
 
     fn apply(state: &mut Ipsec, changes: Vec<Change>) {

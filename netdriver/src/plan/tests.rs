@@ -134,6 +134,7 @@ fn network(vni: u32, peers: &[(u8, u8)]) -> Overlay {
         vni,
         port: 4789,
         local,
+        advertised: None,
         subnets: vec![Subnet { net: "10.0.0.0/24".parse().unwrap(), gateway: [10, 0, 0, 1].into() }],
         mtu: None,
         internal: vni.is_multiple_of(2),
@@ -178,6 +179,7 @@ fn node(vnis: &[u32], peers: &[(u8, u8)], sandboxes: &[(u8, bool, bool)], mtu: u
         let context = sandbox::Context {
             networks: &networks,
             mtus: &mtus,
+            host_mtu: 1500,
             outbound,
             host_link: None,
             inbound: &Default::default(),

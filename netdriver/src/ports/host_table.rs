@@ -126,7 +126,10 @@ fn translating_chains(family: Family, served: &ServedPorts) -> Vec<FixedChain> {
     let translate = format!("{PORT} vmap @{TRANSLATIONS}");
     // The copy of a datagram that came in fragments cannot be fragmented at the `output` hook. So it goes through the
     // loopback device, and is translated when it arrives from there.
-    let mtu = served.ingress.as_ref().map_or(links::HOST_LINK_MTU, |(_, mtu)| links::HOST_LINK_MTU.min(*mtu));
+    let mtu = served
+        .ingress
+        .as_ref()
+        .map_or(links::MIN_HOST_LINK_MTU, |(_, mtu)| links::MIN_HOST_LINK_MTU.min(*mtu));
     let track_sent = vec![format!("oif \"lo\" meta length <= {mtu} {track}")];
     // The kernel reassembles no untracked fragments.
     let is_fragment = if family == Family::V4 { "ip frag-off & 0x3fff != 0" } else { "exthdr frag exists" };

@@ -13,6 +13,7 @@ use super::MeshMember;
 use crate::desired::{Attachment, Overlay, SandboxKey};
 use crate::driver::overlay;
 use crate::family::Family;
+use crate::host_mtu::MIN_IPV6_MTU;
 use crate::kernel_state::{
     DefaultRoute, GatewayRoute, KernelState, Link, LinkKind, LinkRef, Netns, NetnsState, RoutingRule,
     Selector,
@@ -27,7 +28,8 @@ const HOST_LINK_V6: Ipv6Net = Ipv6Net::new_assert(Ipv6Addr::new(0xfd73, 0x7761, 
 pub const HOST_LINK_SUBNETS: [IpNet; 2] = [IpNet::V4(HOST_LINK_V4), IpNet::V6(HOST_LINK_V6)];
 /// Number 1 is the host's end of all links.
 pub const HOST_LINK_NUMBERS: std::ops::Range<u16> = 2..(1 << 13) - 1;
-pub const HOST_LINK_MTU: u32 = 1500;
+/// The links follow the MTU of the host down to this, since they carry IPv6.
+pub const MIN_HOST_LINK_MTU: u32 = MIN_IPV6_MTU;
 const HOST_LINK_ROUTER: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
 
 /// The first two bytes of the mark of a connection. Through the mesh, they are those of the host's address.
@@ -144,15 +146,16 @@ fn host_link_router(family: Family) -> IpAddr {
 }
 
 /// Both ends of the link with this number: the host's and the sandbox's.
-pub fn host_link(sandbox: &SandboxKey, number: u16) -> (Link, Link) {
+pub fn host_link(sandbox: &SandboxKey, number: u16, host_mtu: u32) -> (Link, Link) {
+    let mtu = host_mtu.max(MIN_HOST_LINK_MTU);
     let addresses = task_addresses(number);
     let routes = addresses.iter().map(|net| IpNet::from(net.addr())).collect();
     let inside = LinkRef { netns: Netns::Sandbox(sandbox.clone()), name: name::HOST_INTERFACE.to_owned() };
     let own = (numbered(Family::V4, 1), HOST_LINK_ROUTER);
-    let host = Link { alias: Some(sandbox.to_string()), ..host_end(inside, HOST_LINK_MTU, own, routes) };
+    let host = Link { alias: Some(sandbox.to_string()), ..host_end(inside, mtu, own, routes) };
     let outside = LinkRef { netns: Netns::Host, name: name::host_link(number) };
     let task = Link {
-        mtu: Some(HOST_LINK_MTU),
+        mtu: Some(mtu),
         no_ipv6_autoconf: true,
         up: true,
         addresses: addresses.into_iter().collect(),

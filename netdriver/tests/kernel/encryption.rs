@@ -187,6 +187,44 @@ async fn the_underlay_carries_only_esp_and_full_packets_fit() {
     }
 }
 
+/// As in a cloud, each host has only a private address, and all its packets pass a router that translates it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs a kernel with ESP: see guest"]
+async fn esp_passes_one_to_one_nat() {
+    let (mut hosts, switch) = hosts(2).await;
+    let private: Vec<IpAddr> = hosts.iter().map(|host| host.vtep).collect();
+    for line in [
+        "sysctl -w net.ipv4.ip_forward=1 net.ipv4.conf.all.send_redirects=0 net.ipv4.conf.sw.send_redirects=0",
+        "sysctl -ew net.bridge.bridge-nf-call-iptables=0",
+        "nft add table ip cloud",
+        "nft add chain ip cloud inbound { type nat hook prerouting priority dstnat ; }",
+        "nft add chain ip cloud outbound { type nat hook postrouting priority srcnat ; }",
+    ] {
+        succeeded(&switch.inside(line));
+    }
+    for (number, host) in (1..).zip(&mut hosts) {
+        let (private, public) = (host.vtep, IpAddr::from([198, 51, 100, number]));
+        succeeded(
+            &switch.inside(&format!("nft add rule ip cloud inbound ip daddr {public} dnat to {private}")),
+        );
+        succeeded(
+            &switch.inside(&format!("nft add rule ip cloud outbound ip saddr {private} snat to {public}")),
+        );
+        succeeded(&host.inside("ip route add default via 192.168.77.254"));
+        host.vtep = public;
+    }
+    let mut desired = encrypted(&hosts);
+    for (desired, private) in desired.iter_mut().zip(private) {
+        overlays(desired)
+            .for_each(|overlay| (overlay.local, overlay.advertised) = (private, Some(overlay.local)));
+    }
+    let capture = Capture::start(&switch);
+    ensure_each(&hosts, &desired).await;
+    assert!(hosts[0].ping("t0", "10.9.0.11") && hosts[1].ping("t1", "fd00:9::10"));
+    capture.assert_esp_alone();
+    assert_eq!(ensure(&hosts[0], &desired[0], Scope::All).await, [""; 0], "a second pass changes nothing");
+}
+
 /// CVE-2023-28841: packets were sent in cleartext when there was no association for them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs a kernel with ESP: see guest"]

@@ -218,6 +218,7 @@ pub fn overlay(vni: u8, local: IpAddr) -> Overlay {
         vni: u32::from(vni),
         port: 4789,
         local,
+        advertised: None,
         subnets: vec![
             Subnet {
                 net: net(&format!("10.{vni}.0.0/16")),
