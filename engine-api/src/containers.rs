@@ -76,7 +76,7 @@ pub async fn act(
     match (method, action) {
         ("GET", "json") => inspect::inspect(local, &container, request).await,
         ("GET", "logs") => logs::logs(local, &container, &request),
-        ("POST", "start") => lifecycle::start(local, &container).await,
+        ("POST", "start") => lifecycle::start(local, &container, request).await,
         ("POST", "stop") => lifecycle::stop(local, &container, request).await,
         ("POST", "restart") => lifecycle::restart(local, &container, request).await,
         ("POST", "kill") => lifecycle::kill(local, &container, request).await,
@@ -104,7 +104,7 @@ pub async fn act(
     }
 }
 
-async fn find(local: &Local, name: &str) -> Result<Container, Error> {
+pub async fn find(local: &Local, name: &str) -> Result<Container, Error> {
     match local.containers.find(name) {
         Err(containers::Error::NotFound(_)) => Ok(local.tasks.find(name).await?),
         found => Ok(found?),
@@ -119,7 +119,7 @@ async fn networks_of(local: &Local, container: &Container) -> ContainerState {
     }
 }
 
-fn is_task(container: &Container) -> bool {
+pub fn is_task(container: &Container) -> bool {
     Owner::SwarmTask.has(&container.id)
 }
 
@@ -156,7 +156,8 @@ impl From<containers::Error> for Error {
             NotFound(_) => StatusCode::NOT_FOUND,
             Ambiguous(_) | Name(_) | RestartAndRemove | SharedNetwork(_) => StatusCode::BAD_REQUEST,
             NameInUse { .. } | Dependency { .. } => StatusCode::CONFLICT,
-            NotRunning(_) | Paused(_) | NotPaused(_) | Running(_) | Removing(_) => StatusCode::CONFLICT,
+            NotRunning(_) | Paused(_) | NotPaused(_) => StatusCode::CONFLICT,
+            Running(_) | PausedAtRemoval(_) | Removing(_) => StatusCode::CONFLICT,
             Interrupted => StatusCode::SERVICE_UNAVAILABLE,
             Record(_) => StatusCode::INTERNAL_SERVER_ERROR,
         };

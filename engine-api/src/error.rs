@@ -5,6 +5,19 @@ use http::StatusCode;
 use proto::NOT_A_MANAGER;
 use tonic::{Code, Status};
 
+/// The beginnings of the node's messages, and the texts that SDKs expect in their place.
+const DOCKERS_TEXTS: [(&str, &str); 2] = [
+    (
+        NOT_A_MANAGER,
+        "This node is not a swarm manager. Use \"docker swarm init\" or \"docker swarm join\" to connect this node to swarm \
+         and try again. On a worker, run the command on a manager instead.",
+    ),
+    (
+        "this node is already part of a swarm",
+        "This node is already part of a swarm. Use \"docker swarm leave\" to leave this swarm and join another one.",
+    ),
+];
+
 #[derive(Clone, Debug)]
 pub struct Error {
     pub status: StatusCode,
@@ -40,9 +53,10 @@ impl Error {
         }
     }
 
-    /// Clients compare the beginning, such as "This node is not a swarm manager", with that of Docker's messages.
     fn unavailable(message: &str) -> Self {
-        Self::new(StatusCode::SERVICE_UNAVAILABLE, docker_json::capitalized(message))
+        let known = DOCKERS_TEXTS.into_iter().find(|(beginning, _)| message.starts_with(beginning));
+        let text = known.map_or_else(|| docker_json::capitalized(message), |(_, text)| text.to_owned());
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, text)
     }
 }
 

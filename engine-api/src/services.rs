@@ -22,6 +22,8 @@ const FILTERS: [&str; 5] = ["id", "name", "label", "mode", "runtime"];
 const MODES: [&str; 4] = ["replicated", "global", "replicated-job", "global-job"];
 /// The managers count the tasks of so many services in one call.
 const STATUSES_PER_CALL: usize = 1000;
+/// The time that a task has to stop, unless its spec names one.
+const STOP_GRACE_PERIOD_NANOS: u64 = 10_000_000_000;
 
 pub async fn list(daemon: &Daemon, request: Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &FILTERS)?;
@@ -78,11 +80,25 @@ pub async fn inspect(daemon: &Daemon, local: &Local, name: &str, request: Reques
     // Terraform plans a change for ever if the isolation is missing, or if there are resources that it has not sent.
     let template = &mut json["Spec"]["TaskTemplate"];
     template["ContainerSpec"]["Isolation"] = "default".into();
-    if let Some(resources) = template["Resources"].as_object_mut().filter(|_| !request.flag("insertDefaults"))
-    {
+    if request.flag("insertDefaults") {
+        *template = with_defaults(template.take());
+        // Without settings of its own, a rollback follows those of updates.
+        if service.spec.rollback.is_none() {
+            json["Spec"]["RollbackConfig"] = json["Spec"]["UpdateConfig"].clone();
+        }
+    } else if let Some(resources) = template["Resources"].as_object_mut() {
         resources.retain(|_, amounts| *amounts != json!({}));
     }
     Ok(response::json(&json))
+}
+
+/// Adds the defaults that a `TaskTemplate` has only on request.
+fn with_defaults(mut template: Value) -> Value {
+    if let Some(container) = template["ContainerSpec"].as_object_mut() {
+        container.entry("StopGracePeriod").or_insert(STOP_GRACE_PERIOD_NANOS.into());
+        container.entry("DNSConfig").or_insert(json!({}));
+    }
+    template
 }
 
 pub async fn create(daemon: &Daemon, local: &Local, mut request: Request) -> Answer {
@@ -131,7 +147,7 @@ fn new_spec(
     // The protocol has several forms for one setting, such as none and an empty one. A change between them would replace the
     // tasks.
     let sent = spec.task.clone().and_then(|task| TaskSpec::try_from(task).ok());
-    let shown = |task: &TaskSpec| (task_template(task), labels::of_container(&task.container));
+    let shown = |task: &TaskSpec| (with_defaults(task_template(task)), labels::of_container(&task.container));
     if sent.is_some_and(|sent| shown(&sent) == shown(&service.spec.task)) {
         spec.task = current.task;
     }

@@ -119,7 +119,8 @@ impl User<'_> {
         assert_eq!(self.docker("images --quiet"), "");
         let loaded = self.docker(&format!("load --input {}", archive.display()));
         assert_eq!((loaded.as_str(), self.id_of("app:2")), ("Loaded image: app:1\nLoaded image: app:2", id));
-        assert_eq!(self.host.request("POST /images/load", "no archive").0, 400);
+        let (status, answer) = self.host.request("POST /images/load", "no archive");
+        assert!(status == 200 && answer["errorDetail"]["message"].is_string(), "{status} {answer}");
     }
 
     fn creates_and_prunes_volumes(&self) {

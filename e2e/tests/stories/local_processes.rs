@@ -200,7 +200,9 @@ fn an_exec_works_without_an_upgrade(user: &User<'_>) {
     let (status, connection) = user.hijack(&format!("{path}/start"), "", r#"{"Detach": false}"#, "abc");
     assert_eq!((&*status, &*rest(connection)), ("HTTP/1.1 200 OK", &b"\x01\0\0\0\0\0\0\x03abc"[..]));
     assert_eq!(user.host().request(&format!("GET {path}/json"), "").1["ExitCode"], 0);
-    assert_eq!(user.host().request(&format!("POST {path}/start"), "").0, 409);
+    let (status, again) = user.hijack(&format!("{path}/start"), "", "{}", "");
+    assert!(status.ends_with("200 OK") && String::from_utf8_lossy(&rest(again)).contains("has already run"));
+    assert_eq!(user.host().request(&format!("POST {path}/start"), r#"{"Detach": true}"#).0, 409);
 }
 
 fn files_are_copied(user: &User<'_>) {

@@ -21,7 +21,10 @@ fn changed(outcome: Result<bool, containers::Error>) -> Answer {
     Ok(response::empty(if outcome? { StatusCode::NO_CONTENT } else { StatusCode::NOT_MODIFIED }))
 }
 
-pub async fn start(local: &Local, container: &Container) -> Answer {
+pub async fn start(local: &Local, container: &Container, request: Request) -> Answer {
+    if !request.parameter("checkpoint").is_empty() {
+        return Err(Error::unsupported("a start from a checkpoint"));
+    }
     changed(local.containers.start(of_user(container)?).await)
 }
 
@@ -75,7 +78,11 @@ pub async fn prune(local: &Local, request: Request) -> Answer {
                 bytes += size;
             }
             // Another client has started or removed it meanwhile.
-            Err(containers::Error::Running(_) | containers::Error::NotFound(_)) => {}
+            Err(
+                containers::Error::Running(_)
+                | containers::Error::PausedAtRemoval(_)
+                | containers::Error::NotFound(_),
+            ) => {}
             Err(error) => return Err(error.into()),
         }
     }
@@ -84,14 +91,10 @@ pub async fn prune(local: &Local, request: Request) -> Answer {
 
 /// The head of the answer is sent at once. Clients take it as the sign that they cannot miss the end any more.
 pub fn wait(local: &Local, container: &Container, request: &Request) -> Answer {
-    if is_task(container) {
-        let (tasks, task) = (local.tasks.clone(), container.clone());
-        return Ok(later(async move { json!({ "StatusCode": tasks.wait(&task).await }) }));
-    }
-    let mut changes = local.containers.watch(&container.id)?;
-    let (exits, condition) = (changes.borrow().state.exits, request.parameter("condition"));
+    let condition = request.parameter("condition");
     let is_met: fn(&Container, u64) -> bool = match condition.to_ascii_lowercase().as_str() {
-        "" | "not-running" => |now, _| !now.state.status.is_active(),
+        // A container with a restart policy stays active when a run ends.
+        "" | "not-running" => |now, exits| !now.state.status.is_active() || now.state.exits > exits,
         "next-exit" => |now, exits| now.state.exits > exits,
         "removed" => |now, _| now.state.status == Status::Dead,
         _ => {
@@ -100,6 +103,12 @@ pub fn wait(local: &Local, container: &Container, request: &Request) -> Answer {
             )));
         }
     };
+    if is_task(container) {
+        let (tasks, task) = (local.tasks.clone(), container.clone());
+        return Ok(later(async move { exited(tasks.wait(&task).await) }));
+    }
+    let mut changes = local.containers.watch(&container.id)?;
+    let exits = changes.borrow().state.exits;
     Ok(later(async move {
         // The sender ends only after the status has become `Removed`, or with swarmd.
         let waited = changes.wait_for(|now| now.state.status == Status::Removed || is_met(now, exits)).await;
@@ -107,10 +116,14 @@ pub fn wait(local: &Local, container: &Container, request: &Request) -> Answer {
             Ok(state) if state.status == Status::Dead => {
                 json!({ "StatusCode": state.exit_code, "Error": { "Message": state.error } })
             }
-            Ok(state) => json!({ "StatusCode": state.exit_code }),
+            Ok(state) => exited(state.exit_code),
             Err(_) => json!({ "StatusCode": -1, "Error": { "Message": "swarmd is stopping" } }),
         }
     }))
+}
+
+fn exited(code: u32) -> Value {
+    json!({ "StatusCode": code, "Error": null })
 }
 
 fn later(result: impl Future<Output = Value> + Send + 'static) -> Response {

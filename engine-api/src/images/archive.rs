@@ -28,12 +28,16 @@ const DISCARD_TIMEOUT: Duration = Duration::from_secs(10);
 pub async fn load(local: &Local, mut request: Request) -> Answer {
     check_platform(&request)?;
     let loading = receive(&mut request, |archive| async { Ok(local.images.load(Box::new(archive)).await?) });
-    let loaded = Box::pin(loading).await?;
     let message = |name: String| {
         let kind = if name.starts_with("sha256:") { "image ID" } else { "image" };
         json!({ "stream": format!("Loaded {kind}: {name}\n") })
     };
-    Ok(progress::lines(futures_util::stream::iter(loaded.into_iter().map(message))))
+    let messages = match Box::pin(loading).await {
+        Ok(loaded) => loaded.into_iter().map(message).collect(),
+        // SDKs look for the faults of an archive in the stream.
+        Err(error) => vec![progress::failure(error)],
+    };
+    Ok(progress::lines(futures_util::stream::iter(messages)))
 }
 
 /// Passes the body to `consume`. After an error of that, the rest is still read for a while, since many clients see no answer

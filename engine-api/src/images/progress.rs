@@ -58,11 +58,14 @@ pub async fn answer<P: Send + Sync + 'static>(
 pub async fn begin(messages: impl Stream<Item = Result<Value, Error>> + Send + 'static) -> Answer {
     let mut messages = Box::pin(messages);
     let first = messages.next().await.transpose()?;
-    let failure =
-        |error: Error| json!({ "errorDetail": { "message": error.message }, "error": error.message });
     let messages =
-        futures_util::stream::iter(first).chain(messages.map(move |message| message.unwrap_or_else(failure)));
+        futures_util::stream::iter(first).chain(messages.map(|message| message.unwrap_or_else(failure)));
     Ok(lines(messages))
+}
+
+/// An error as the last message of a stream.
+pub fn failure(Error { message, .. }: Error) -> Value {
+    json!({ "errorDetail": { "message": message }, "error": message })
 }
 
 /// Each message is a chunk of its own, since docker-py decodes the chunks one by one.

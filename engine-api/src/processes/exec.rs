@@ -57,7 +57,7 @@ pub async fn start(processes: &Processes, id: &str, mut request: Request) -> Ans
     let body = request.json().await?;
     let (json, exec) = (Object::new(&body)?, processes.exec(id)?);
     if json.get("Detach")? {
-        processes.start_detached_exec(exec).await?;
+        processes.start_detached_exec(exec, console_size(&json)?).await?;
         return Ok(response::empty(StatusCode::OK));
     }
     // As in Docker, this request decides about the frames, whether the exec has a terminal or not.

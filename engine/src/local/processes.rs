@@ -52,7 +52,7 @@ pub enum Error {
     Paused { name: String },
     #[error("No such exec instance: {id}")]
     NoSuchExec { id: String },
-    #[error("exec {id} was started before: create a new one")]
+    #[error("exec {id} has already run or is running: create a new one")]
     ExecStarted { id: String },
     #[error("exec {id} is not running")]
     ExecNotRunning { id: String },

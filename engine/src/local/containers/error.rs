@@ -19,12 +19,16 @@ pub enum Error {
     NameInUse { name: String, holder: String },
     #[error("container {0} is not running")]
     NotRunning(String),
-    #[error("container {0} is paused: unpause it first")]
+    #[error("container {0} is already paused: unpause it first")]
     Paused(String),
     #[error("container {0} is not paused")]
     NotPaused(String),
-    #[error("cannot remove container {0}: container is running: stop it first, or use --force")]
+    #[error(
+        "cannot remove container {0:?}: container is running. You cannot remove a running container: stop it first, or use --force"
+    )]
     Running(String),
+    #[error("cannot remove container {0:?}: container is paused and must be unpaused first, or use --force")]
+    PausedAtRemoval(String),
     #[error("removal of container {0} is already in progress")]
     Removing(String),
     #[error(

@@ -16,6 +16,7 @@ impl UserContainers {
                     // `--rm` has removed it meanwhile.
                     Status::Removed => return Ok(()),
                     status if !status.is_active() => return this.remove_ended(&entry, with_volumes).await,
+                    Status::Paused if !force => return Err(Error::PausedAtRemoval(entry.name())),
                     _ if !force => return Err(Error::Running(entry.name())),
                     _ => drop(turn),
                 }

@@ -110,12 +110,25 @@ impl Processes {
     /// Returns before the process runs. If it cannot be started, the reason is its output, as in Docker.
     pub async fn start_exec(&self, exec: Arc<Exec>, size: Option<TerminalSize>) -> Result<Streams, Error> {
         let config = ExecConfig { size: size.or(exec.config.size), ..exec.config.clone() };
-        self.begin(exec, config).await.map(|(streams, _)| streams)
+        match self.begin(exec, config).await {
+            // Docker Compose starts each exec twice, and accepts only this answer to the second start.
+            Err(error @ Error::ExecStarted { .. }) => {
+                let (streams, _, client) = Streams::new(false);
+                send_reason(client, &error.to_string()).await;
+                Ok(streams)
+            }
+            begun => begun.map(|(streams, _)| streams),
+        }
     }
 
     /// Returns when the process runs. It has no input, and its output is discarded.
-    pub async fn start_detached_exec(&self, exec: Arc<Exec>) -> Result<(), Error> {
-        let config = ExecConfig { stdin: false, stdout: false, stderr: false, ..exec.config.clone() };
+    pub async fn start_detached_exec(
+        &self,
+        exec: Arc<Exec>,
+        size: Option<TerminalSize>,
+    ) -> Result<(), Error> {
+        let size = size.or(exec.config.size);
+        let config = ExecConfig { size, stdin: false, stdout: false, stderr: false, ..exec.config.clone() };
         let (_, failure) = self.begin(exec, config).await?;
         failure.await.map_or(Ok(()), |error| Err(error.into()))
     }
@@ -228,9 +241,7 @@ impl Run {
         let is_missing = reason.contains("exec: ")
             && ["not found", "no such file"].iter().any(|words| reason.contains(words));
         self.finish(0, if is_missing { NOT_FOUND } else { NOT_EXECUTABLE });
-        let data = format!("OCI runtime exec failed: {reason}\r\n").into_bytes();
-        // The client may have left.
-        let _ = client.send(Ok(Chunk { source: LogSource::Stdout, data })).await;
+        send_reason(client, &format!("OCI runtime exec failed: {reason}")).await;
     }
 
     fn finish(&self, pid: u32, code: u32) {
@@ -239,4 +250,11 @@ impl Run {
         self.records.lock().unpin(&self.exec.id);
         self.exec.state.send_replace(ExecState::Exited { pid, code });
     }
+}
+
+/// Ends the output of an exec that was not started.
+async fn send_reason(client: OutputSender, reason: &str) {
+    let data = format!("{reason}\r\n").into_bytes();
+    // The client may have left.
+    let _ = client.send(Ok(Chunk { source: LogSource::Stdout, data })).await;
 }
