@@ -128,7 +128,8 @@ impl LocalNetwork {
 impl LocalAttachment {
     /// The sandbox's end of a port. Its address is of the family of the host's, if the sandbox has such a one.
     pub fn target(&self, port: &PortForward) -> Option<SocketAddr> {
-        let mut addresses = self.addresses.iter().map(IpNet::addr);
+        let is_routable = |address: &IpAddr| !matches!(address, IpAddr::V6(v6) if v6.is_unicast_link_local());
+        let mut addresses = self.addresses.iter().map(IpNet::addr).filter(is_routable);
         let of_family = addresses.clone().find(|address| address.is_ipv4() == port.host_address.is_ipv4());
         Some(SocketAddr::new(of_family.or_else(|| addresses.next())?, port.container_port))
     }

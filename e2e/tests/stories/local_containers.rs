@@ -84,6 +84,13 @@ fn containers_meet_on_bridges(docker: &Docker<'_>) {
     assert!(docker.reaches("container2", "container3") && docker.reaches("container3", "container2"));
     assert!(!docker.reaches("container1", &docker.address("container3", "isolated_nw")));
 
+    let elsewhere = docker
+        .ok("run --rm --network isolated_nw --add-host node:host-gateway --link-local-ip 169.254.7.7 \
+         IMG -- ping -c 1 node && ip address");
+    let gateway = &docker.inspect("container1")["NetworkSettings"]["Gateway"];
+    assert!(elsewhere.contains(&format!("({})", gateway.as_str().unwrap())), "{elsewhere}");
+    assert!(elsewhere.contains("169.254.7.7/16"), "{elsewhere}");
+
     let linked = docker.ok("run --rm --link container1:db IMG -- ping -c 1 db >/dev/null && echo $DB_PORT");
     assert_eq!(linked, format!("tcp://{first}:80"));
     docker.ok("network disconnect bridge container1");
@@ -254,6 +261,10 @@ fn policies_and_health_checks_apply(docker: &Docker<'_>) {
     docker.ok("run -d --name failing --restart on-failure:2 IMG -- exit 5");
     let failed = docker.wait_state("failing", |container| container["State"]["Status"] == "exited");
     assert_eq!((&failed["RestartCount"], &failed["State"]["ExitCode"]), (&json!(2), &json!(5)));
+
+    docker.ok("run -d --name looping --restart always IMG -- exit 3");
+    assert_eq!(docker.ok("wait looping"), "3");
+    docker.ok("rm --force looping");
 
     docker.ok("run -d --name checked --health-cmd /ok --health-interval 200ms --health-retries 1 IMG");
     docker.wait_state("checked", |container| container["State"]["Health"]["Status"] == "unhealthy");

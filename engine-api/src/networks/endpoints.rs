@@ -43,17 +43,31 @@ impl From<networks::Error> for Error {
 /// Reads `EndpointSettings`, but for its `Links`.
 pub fn read_endpoint(network: &str, json: &Object<'_>) -> Result<EndpointConfig, Error> {
     let ipam = json.object("IPAMConfig")?;
-    ipam.refuse(&["LinkLocalIPs"])?;
     Ok(EndpointConfig {
         network: network.to_owned(),
         ipv4: parsed(&ipam, "IPv4Address", "an IPv4 address")?,
         ipv6: parsed(&ipam, "IPv6Address", "an IPv6 address")?,
+        link_local: link_local(&ipam)?,
         mac: read_mac(json)?,
         aliases: json.get("Aliases")?,
         links: Vec::new(),
         gw_priority: json.get("GwPriority")?,
         driver_options: json.get("DriverOpts")?,
     })
+}
+
+fn link_local(ipam: &Object<'_>) -> Result<Vec<IpAddr>, read::Error> {
+    let addresses: Vec<IpAddr> = ipam.get("LinkLocalIPs")?;
+    let is_link_local = |address: &IpAddr| match address {
+        IpAddr::V4(address) => address.is_link_local(),
+        IpAddr::V6(address) => address.is_unicast_link_local(),
+    };
+    match addresses.iter().find(|address| !is_link_local(address)) {
+        Some(other) => {
+            Err(ipam.error("LinkLocalIPs", format!("{other} is not in 169.254.0.0/16 or fe80::/10")))
+        }
+        None => Ok(addresses),
+    }
 }
 
 /// Reads the field `MacAddress`, which older clients have in the container's config.
@@ -195,6 +209,8 @@ fn endpoint(EndpointState { config, network_id, lease, dns_names }: &EndpointSta
     let fixed = config
         .fixed_addresses()
         .map(|it| (if it.is_ipv4() { "IPv4Address" } else { "IPv6Address" }.to_owned(), json!(it)));
+    let link_local = Some(&config.link_local).filter(|addresses| !addresses.is_empty());
+    let fixed = fixed.chain(link_local.map(|addresses| ("LinkLocalIPs".to_owned(), json!(addresses))));
     let links = Vec::from_iter(config.links.iter().map(|link| format!("{}:{}", link.container, link.alias)));
     let mut json = addresses(lease.as_ref());
     if let Some(mac) = config.mac {

@@ -32,6 +32,10 @@ impl UserContainers {
     }
 
     pub(super) async fn enter_sandbox(&self, container: &Container) -> Result<Sandbox, Error> {
+        if !container.spec.gateway_names.is_empty() && !container.spec.config.host_network {
+            let used = self.parts.networks.use_default_bridge().await;
+            warn_if_failed(&container.id, "create the default bridge for host-gateway", used);
+        }
         let missing =
             |other| Error::Dependency { name: container.name.clone(), other, purpose: "its network" };
         let owner = container.sandbox_owner();
@@ -60,7 +64,10 @@ impl UserContainers {
     pub(super) fn config_in(&self, container: &Container, sandbox: &Sandbox) -> ContainerConfig {
         let mut config = container.spec.config.clone();
         config.nameservers = Some(sandbox.nameservers.clone());
-        let gateway = sandbox.host_address.filter(|_| !container.spec.gateway_names.is_empty());
+        // People let the host's programs listen on the default bridge, whichever network the container is on.
+        let on_default_bridge = self.parts.networks.default_gateway().filter(|_| !config.host_network);
+        let gateway =
+            on_default_bridge.or(sandbox.host_address).filter(|_| !container.spec.gateway_names.is_empty());
         config.hosts.extend(
             gateway.map(|address| HostEntry { address, names: container.spec.gateway_names.clone() }),
         );

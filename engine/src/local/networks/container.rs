@@ -33,6 +33,8 @@ pub struct EndpointConfig {
     pub network: String,
     pub ipv4: Option<Ipv4Addr>,
     pub ipv6: Option<Ipv6Addr>,
+    /// Further addresses of the interface. Their users see to it that they are unique.
+    pub link_local: Vec<IpAddr>,
     #[serde(with = "super::mac")]
     pub mac: Option<Mac>,
     pub aliases: Vec<String>,
@@ -121,6 +123,13 @@ impl Lease {
 impl EndpointConfig {
     pub fn fixed_addresses(&self) -> impl Iterator<Item = IpAddr> + use<> {
         self.ipv4.map(IpAddr::V4).into_iter().chain(self.ipv6.map(IpAddr::V6))
+    }
+
+    /// With the prefix lengths of RFC 3927 and RFC 4291.
+    pub(super) fn link_local_nets(&self) -> impl Iterator<Item = IpNet> {
+        self.link_local
+            .iter()
+            .map(|address| IpNet::new_assert(*address, if address.is_ipv4() { 16 } else { 64 }))
     }
 
     pub(super) fn fixed_address(&self, is_ipv6: bool) -> Option<IpAddr> {

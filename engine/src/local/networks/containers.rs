@@ -12,7 +12,7 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::container::{Container, ContainerNetworking, EndpointConfig, Leases};
 use super::endpoint_rules::{self, canonical};
-use super::network::HOST;
+use super::network::{BRIDGE, HOST};
 use super::sandbox::{Layout, Sandbox};
 use super::state::Slot;
 use super::{Error, LocalNetworks, Shared};
@@ -41,6 +41,11 @@ impl LocalNetworks {
     pub async fn start_container(&self, id: &str) -> Result<Sandbox, Error> {
         self.complete(id, |shared, id| async move { shared.start(&id).await }).await?;
         self.sandbox(id).ok_or_else(|| Error::NoSuchContainer(id.to_owned()))
+    }
+
+    /// Gives the host its address on the default bridge, even if no container is on it.
+    pub async fn use_default_bridge(&self) -> Result<(), Error> {
+        self.complete(BRIDGE, |shared, _| async move { shared.use_default_bridge().await }).await
     }
 
     /// Succeeds if the container is not started, or not known.

@@ -51,6 +51,9 @@ pub fn check_settings(config: &EndpointConfig, Entry { network, settings, .. }: 
     if is_built_in(name) && config.fixed_addresses().next().is_some() {
         return invalid("user specified IP address is supported on user defined networks only".to_owned());
     }
+    if [HOST, NONE].contains(&name) && !config.link_local.is_empty() {
+        return invalid("the container has no interface of its own for link-local addresses".to_owned());
+    }
     if is_built_in(name) && !config.aliases.is_empty() {
         return invalid("network-scoped aliases are only supported for user-defined networks".to_owned());
     }
@@ -76,6 +79,9 @@ pub fn check_settings(config: &EndpointConfig, Entry { network, settings, .. }: 
 pub fn check_on_overlay(config: &EndpointConfig) -> Result<(), Error> {
     if config.mac.is_some() {
         return Err(Error::Unsupported("a chosen MAC address on a network of the swarm".to_owned()));
+    }
+    if !config.link_local.is_empty() {
+        return Err(Error::Unsupported("a link-local address on a network of the swarm".to_owned()));
     }
     check_driver_options(config)
 }

@@ -141,7 +141,9 @@ impl<'a> Layout<'a> {
                 network: interface.network.clone(),
                 interface: interface.endpoint.interface.clone(),
                 mac: interface.lease.mac?,
-                addresses: interface.lease.addresses.clone(),
+                addresses: (interface.lease.addresses.iter().copied())
+                    .chain(interface.endpoint.config.link_local_nets())
+                    .collect(),
                 gateways: gateways.filter_map(|(is_ipv6, _)| interface.gateway(*is_ipv6)).collect(),
                 ports: if is_this(publishing) { self.forwards() } else { Vec::new() },
                 device: interface.lease.device.clone(),

@@ -1,5 +1,6 @@
 //! Answers questions about networks and about the networking of containers.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -7,7 +8,7 @@ use netdriver::SandboxKey;
 
 use super::container::{EndpointConfig, Lease};
 use super::endpoint_rules::canonical;
-use super::network::{HOST, Network, is_built_in};
+use super::network::{BRIDGE, HOST, Network, is_built_in};
 use super::sandbox::{Layout, Sandbox};
 use super::state::Slot;
 use super::{Error, LocalNetworks};
@@ -89,6 +90,13 @@ impl LocalNetworks {
         let state = self.shared.state.lock();
         let Slot { container, leases, .. } = state.containers.get(id)?;
         Some(Layout::new(&state, container, leases.as_ref()?).to_sandbox(netns))
+    }
+
+    /// The host's address on the default bridge; none until that is in use.
+    pub fn default_gateway(&self) -> Option<IpAddr> {
+        let state = self.shared.state.lock();
+        let bridge = state.networks.get(BRIDGE).filter(|_| state.is_bridge_in_use)?;
+        bridge.network.spec.pools.iter().filter_map(|pool| pool.gateway).find(IpAddr::is_ipv4)
     }
 
     /// The state of an unknown container is empty.
