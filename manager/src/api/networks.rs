@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proto::capabilities::Capability;
 use proto::model::{
-    Cluster, Network, NetworkId, NetworkSpec, Node, NodeId, NodeState, Task, TaskState, VXLAN_ID_LIST,
+    Network, NetworkId, NetworkSpec, Node, NodeId, NodeState, Task, TaskState, VXLAN_ID_LIST,
 };
 use proto::wire::{
     CreateNetworkRequest, CreateNetworkResponse, GetNetworkRequest, GetNetworkResponse, ListNetworksRequest,
@@ -37,8 +37,11 @@ pub(super) async fn get(
     request: GetNetworkRequest,
 ) -> Result<GetNetworkResponse, Status> {
     let view = api.store.view();
-    let network = find(&view, &request.network_id, &request.name)?;
-    Ok(GetNetworkResponse { network: Some(client.network(network)) })
+    let network = match planned_ingress(&view, &request.network_id, &request.name) {
+        Some(planned) => client.network(&planned),
+        None => client.network(find(&view, &request.network_id, &request.name)?),
+    };
+    Ok(GetNetworkResponse { network: Some(network) })
 }
 
 pub(super) async fn list(
@@ -48,7 +51,8 @@ pub(super) async fn list(
 ) -> Result<ListNetworksResponse, Status> {
     let view = api.store.view();
     let filters = request.filters.unwrap_or_default();
-    let networks = view.networks().filter(|network| {
+    let planned = filters.names.iter().find_map(|name| planned_ingress(&view, "", name));
+    let networks = view.networks().map(Arc::as_ref).chain(&planned).filter(|network| {
         common!(filters).matches(network.id.as_str(), network.name(), &network.spec.annotations.labels)
     });
     Ok(ListNetworksResponse { networks: networks.map(|network| client.network(network)).collect() })
@@ -164,6 +168,11 @@ pub(super) async fn remove(
 /// Removes the network. Its lost tasks, whose end no node reports, are given up with it: `limit` of them at most. If
 /// there are more, the network stays and the result is false.
 fn remove_from(tx: &mut Transaction, request: &RemoveNetworkRequest, limit: usize) -> Result<bool, Error> {
+    if planned_ingress(tx, &request.network_id, &request.name).is_some() {
+        capabilities::check(tx, Capability::PublishedPorts)?;
+        ingress::mark_removed(tx);
+        return Ok(true);
+    }
     let network = Arc::clone(find(tx, &request.network_id, &request.name)?);
     let is_lost = has_only_ending_tasks(tx, &network) && !is_end_awaited(tx, &network);
     let lost: Vec<Arc<Task>> = tasks_on(tx, &network).filter(|_| is_lost).cloned().collect();
@@ -175,9 +184,8 @@ fn remove_from(tx: &mut Transaction, request: &RemoveNetworkRequest, limit: usiz
     check_unused(tx, &network)?;
     detach_lost_containers(tx, &network)?;
     tx.remove(&network.id);
-    if let Some(cluster) = tx.cluster().filter(|cluster| network.spec.ingress && !cluster.is_ingress_removed)
-    {
-        tx.update(Cluster { is_ingress_removed: true, ..Cluster::clone(cluster) });
+    if network.spec.ingress {
+        ingress::mark_removed(tx);
     }
     Ok(true)
 }
@@ -274,6 +282,11 @@ fn check_unused(tables: &Tables, network: &Network) -> Result<(), Error> {
     };
     let (name, users) = (network.name(), enumerate(&users));
     Err(Error::Precondition(format!("network {name:?} is in use by {kind} {users}: {remedy}")))
+}
+
+/// The ingress network before the first port has created it, if it is the one that is asked for. Lists do not have it.
+fn planned_ingress(tables: &Tables, id: &str, name: &str) -> Option<Network> {
+    ingress::planned(tables).filter(|it| it.id.as_str() == id || (id.is_empty() && it.name() == name))
 }
 
 /// Finds the network by id or, as the protocol allows, by name.

@@ -2,7 +2,9 @@
 
 use ipnet::IpNet;
 use proto::capabilities::Capability;
-use proto::model::{Annotations, Driver, Network, NetworkId, NetworkSpec, OVERLAY_DRIVER, PortConfig};
+use proto::model::{
+    Annotations, Cluster, Driver, Network, NetworkId, NetworkSpec, OVERLAY_DRIVER, PortConfig,
+};
 use raft_store::{Tables, Transaction};
 
 use crate::capabilities;
@@ -25,19 +27,39 @@ pub(crate) fn find_or_create(
                       ingress\", or publish the port with mode=host";
         return Err(port_refusal(needed_by, remedy));
     }
+    let network = default_network(tx, new.clone());
+    tx.create(network);
+    Ok(new)
+}
+
+/// The ingress network that the first port would create, under the id of the swarm. Docker has one from the start, and its
+/// users inspect and remove that before they create their own.
+pub(crate) fn planned(tables: &Tables) -> Option<Network> {
+    let cluster =
+        tables.cluster().filter(|it| !it.is_ingress_removed && tables.ingress_network().is_none())?;
+    Some(Network { meta: cluster.meta, ..default_network(tables, cluster.id.as_str().into()) })
+}
+
+/// Keeps the next port from creating another ingress network.
+pub(crate) fn mark_removed(tx: &mut Transaction) {
+    if let Some(cluster) = tx.cluster().filter(|cluster| !cluster.is_ingress_removed) {
+        tx.update(Cluster { is_ingress_removed: true, ..Cluster::clone(cluster) });
+    }
+}
+
+fn default_network(tables: &Tables, id: NetworkId) -> Network {
     // The name was free for other networks before there were published ports.
     let mut names = std::iter::once(DEFAULT_NAME.to_owned())
         .chain((2..).map(|number| format!("{DEFAULT_NAME}-{number}")));
-    let name = names.find(|name| tx.network_by_name(name).is_none()).unwrap_or_default();
+    let name = names.find(|name| tables.network_by_name(name).is_none()).unwrap_or_default();
     let spec = NetworkSpec {
         annotations: Annotations { name, ..Annotations::default() },
         driver: Driver { name: OVERLAY_DRIVER.into(), ..Driver::default() },
-        ipv6: tx.nodes().all(|node| node.has_ipv6()),
+        ipv6: tables.nodes().all(|node| node.has_ipv6()),
         ingress: true,
         ..NetworkSpec::default()
     };
-    tx.create(Network { id: new.clone(), meta: Default::default(), spec, state: None });
-    Ok(new)
+    Network { id, meta: Default::default(), spec, state: None }
 }
 
 /// Each node gets routes to the subnets of the ingress network, so these must not be in use there.

@@ -14,6 +14,7 @@ fn it_is_on_the_nodes_only_while_it_is_needed_and_can_be_replaced() {
         nodes(&lab).iter().zip(&before).for_each(|(node, before)| wait_no_trace(node, before));
     };
     assert_eq!(h1.networks().len(), 0);
+    assert_eq!(h1.inspect("network", "ingress")["Ingress"], true);
     wait_page(client, at(h1, 8080), &create(&lab, "web", "-p 8080:80 -p mode=host,target=80"));
     let shown = h1.inspect("network", "ingress");
     assert!(shown["Ingress"] == true && shown["Peers"].as_array().unwrap().len() == 2, "{shown:#}");

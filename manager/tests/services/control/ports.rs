@@ -66,3 +66,24 @@ async fn no_port_is_published_while_a_manager_could_not_read_it() {
     assert_eq!(swarm.store.view().networks().count(), 0);
     swarm.stop().await;
 }
+
+#[tokio::test]
+async fn the_ingress_network_of_a_new_swarm_is_replaced_as_in_docker() {
+    let swarm = Swarm::start().await;
+    let mut control = control(&swarm);
+    let filters =
+        Some(wire::list_networks_request::Filters { names: vec!["ingress".into()], ..Default::default() });
+    let found = control.list_networks(wire::ListNetworksRequest { filters }).await.unwrap();
+    let [planned] = found.into_inner().networks.try_into().unwrap();
+    assert!(planned.spec.unwrap().ingress);
+    let removal = wire::RemoveNetworkRequest { network_id: planned.id, name: String::new() };
+    control.remove_network(removal.clone()).await.unwrap();
+    assert_eq!(control.remove_network(removal).await.unwrap_err().code(), Code::NotFound);
+    let refusal = create_service(&mut control, publishing("web", 8080)).await.unwrap_err();
+    assert!(refusal.message().contains("network create --ingress"), "{refusal}");
+    let own = wire::NetworkSpec { ingress: true, ..network_spec("ingress", "10.11.0.0/16") };
+    let own = create_network(&mut control, own).await.unwrap();
+    let web = create_service(&mut control, publishing("web", 8080)).await.unwrap();
+    assert_eq!(web.endpoint.unwrap().ingress_network_id, own.id);
+    swarm.stop().await;
+}
