@@ -4,6 +4,7 @@ mod attachment;
 mod job;
 mod rebalance;
 pub(super) mod references;
+mod task_limit;
 mod volumes;
 
 use std::sync::Arc;
@@ -79,6 +80,7 @@ pub(super) async fn create(
         }
         let spec = resolve(tx, &id, &spec, None)?;
         task_policy::check_service(tx, &spec.task)?;
+        task_limit::check(tx, &spec, None)?;
         let job_status = job::created(&spec, tx.now());
         let endpoint = published_ports::publish(tx, &id, &spec, None, attempt)?;
         tx.create(Service {
@@ -126,6 +128,7 @@ pub(super) async fn update(
             None => with_previous_spec(tx, current)?,
         };
         task_policy::check_service(tx, &service.spec.task)?;
+        task_limit::check(tx, &service.spec, Some(current))?;
         let endpoint = published_ports::publish(tx, &id, &service.spec, Some(current), attempt)?;
         tx.update(Service { endpoint, ..service });
         Ok(())

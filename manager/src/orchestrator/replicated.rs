@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, HashMap};
 use proto::model::{NodeId, Service, Slot, TaskState};
 use raft_store::Tables;
 
-use super::slot::{Goal, SlotId, SlotTasks};
+use super::slot::{Goal, SlotId, SlotTasks, room_for_slots};
 use crate::placement::volumes;
 
 pub(super) fn goals(
@@ -29,7 +29,7 @@ pub(super) fn goals(
     let surplus = existing.split_off(replicas.min(existing.len()));
     let removed = surplus.into_iter().map(|id| (id.clone(), Goal::Remove));
 
-    let missing = replicas - existing.len();
+    let missing = (replicas - existing.len()).min(room_for_slots(view, service));
     let vacant = (1..).map(|number| SlotId::Number(Slot(number)));
     let vacant = vacant.filter(|id| !slots.get(id).is_some_and(SlotTasks::exists));
     let filled = existing.iter().map(|id| (*id).clone()).chain(vacant.take(missing));

@@ -12,6 +12,9 @@ use raft_store::Tables;
 
 use crate::placement;
 
+/// The most tasks of one service that are created ahead of the scheduler.
+const MAX_WAITING_TASKS: usize = 1000;
+
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SlotId {
     /// A slot of a replicated service.
@@ -51,6 +54,14 @@ pub(super) struct SlotTasks<'a> {
 
 pub(super) fn slots<'a>(view: &'a Tables, service: &Service) -> BTreeMap<SlotId, SlotTasks<'a>> {
     group(service, view.tasks_by_service(&service.id).map(|task| &**task))
+}
+
+/// The number of slots that the service may add now. A service gets further slots only as its tasks find nodes, so that
+/// an order beyond the swarm's room does not fill the store.
+pub(super) fn room_for_slots(view: &Tables, service: &Service) -> usize {
+    let waits =
+        |task: &&Arc<Task>| task.status.state <= TaskState::Pending && task.desired <= TaskState::Running;
+    MAX_WAITING_TASKS.saturating_sub(view.tasks_by_service(&service.id).filter(waits).count())
 }
 
 /// Sorts tasks of the service into their slots.

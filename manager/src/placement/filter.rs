@@ -67,7 +67,7 @@ const MISSING_PATH: usize = 6;
 
 /// The filters in the order in which they are checked. A node is counted at the first one that refuses it, so the most
 /// useful reasons come first.
-const FILTERS: [Filter; 12] = [
+const FILTERS: [Filter; 13] = [
     Filter {
         fits: |_, info, _| accepts_tasks(info.node),
         explain: |_, refused| {
@@ -141,6 +141,10 @@ const FILTERS: [Filter; 12] = [
             max_replicas == 0 || count.live < max_replicas
         },
         explain: |_, refused| format!("max replicas per node reached on {}", name_nodes(refused)),
+    },
+    Filter {
+        fits: |_, info, _| info.has_memory_for_task(),
+        explain: |_, refused| format!("too many tasks for the memory on {}", name_nodes(refused)),
     },
 ];
 

@@ -13,6 +13,9 @@ use super::node_faults::NodeFaults;
 /// The time after which a failed task no longer counts against its node.
 const FAILURES_COUNT_FOR: Duration = Duration::from_secs(5 * 60);
 
+/// The memory that a task takes even if it reserves none: its shim, its logger and its namespaces.
+const MIN_TASK_BYTES: u64 = 8 << 20;
+
 /// Nodes are named by their index.
 pub struct NodeSet<'a> {
     view: &'a Tables,
@@ -128,6 +131,12 @@ impl<'a> NodeInfo<'a> {
         });
         let (ports, generic_resources) = (HostPorts::default(), GenericResources::of(node));
         Self { node, free, ports, generic_resources, live_tasks: 0, is_avoided: false }
+    }
+
+    /// A node that reports no memory has no limit.
+    pub fn has_memory_for_task(&self) -> bool {
+        let memory = self.node.description.as_ref().map_or(0, |description| description.memory_bytes);
+        memory == 0 || self.live_tasks < memory / MIN_TASK_BYTES
     }
 
     fn reserve(&mut self, reservations: &Resources) {

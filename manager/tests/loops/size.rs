@@ -71,3 +71,23 @@ async fn a_thousand_nodes_and_ten_thousand_tasks() {
     world.change_node("n7", |node| node.status.state = NodeState::Down).await;
     measure(&world, &Orchestrator, &WorkItems::All, "a node is down");
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_order_beyond_the_room_of_the_nodes_does_not_fill_the_store() {
+    let count = 1_000_000;
+    for mode in
+        [Mode::Replicated { replicas: count }, Mode::ReplicatedJob { max_concurrent: 0, completions: count }]
+    {
+        let world = World::with_nodes(1).await;
+        world.change_node("n1", |node| node.description.as_mut().unwrap().memory_bytes = 80 << 20).await;
+        let mut web = service("web", 0);
+        spec_of(&mut web).mode = mode;
+        web.job_status = mode.is_job().then(|| JobStatus::default().next_run(world.now()));
+        world.put(web).await;
+        world.plan_all().await;
+        let (placed, waiting): (Vec<_>, Vec<_>) =
+            world.tasks("web").into_iter().partition(|task| task.is_placed());
+        assert_eq!((placed.len(), waiting.len()), (10, 1000));
+        assert_eq!(waiting[0].status.err, "no suitable node (too many tasks for the memory on 1 node: n1)");
+    }
+}

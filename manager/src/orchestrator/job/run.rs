@@ -18,7 +18,7 @@ use raft_store::Tables;
 
 use super::{has_completed, task_id};
 use crate::orchestrator::plan::ServicePlan;
-use crate::orchestrator::slot::{SlotId, SlotTasks, cause, group, is_viable, may_still_run};
+use crate::orchestrator::slot::{SlotId, SlotTasks, cause, group, is_viable, may_still_run, room_for_slots};
 use crate::orchestrator::{Action, global, restart, wait_reason};
 use crate::placement::accepts_tasks;
 
@@ -72,14 +72,14 @@ impl<'a> Run<'a> {
     }
 
     pub(super) fn desired_tasks(&self) -> usize {
-        self.open_slots() + self.next_slots().len()
+        self.open_slots() + self.next_slots(usize::MAX).len()
     }
 
     /// Returns the plan, and the status of the run after it.
     pub(super) fn plan(self, now: SystemTime) -> (ServicePlan, JobStatus) {
         let mut plan = ServicePlan::default();
         self.end_history(&mut plan);
-        let next_slots = self.next_slots();
+        let next_slots = self.next_slots(room_for_slots(self.view, self.service));
         let has_ended =
             self.status.state == JobState::Running && next_slots.is_empty() && self.open_slots() == 0;
         let may_release = self.stopping_task().is_none();
@@ -208,8 +208,8 @@ impl<'a> Run<'a> {
         self.begun.values().filter(|slot| is_open(slot.progress)).count()
     }
 
-    /// The slots whose first task is due.
-    fn next_slots(&self) -> Vec<SlotId> {
+    /// The slots whose first task is due, `room` of them at most unless the job is global.
+    fn next_slots(&self, room: usize) -> Vec<SlotId> {
         if self.status.state != JobState::Running {
             return Vec::new();
         }
@@ -219,7 +219,7 @@ impl<'a> Run<'a> {
         };
         let limit = usize::try_from(max_concurrent).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
         let due = (1..=completions).map(|number| SlotId::Number(Slot(number))).filter(is_due);
-        due.take(limit.saturating_sub(self.open_slots())).collect()
+        due.take(limit.saturating_sub(self.open_slots()).min(room)).collect()
     }
 
     fn final_status(self) -> JobStatus {

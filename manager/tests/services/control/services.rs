@@ -261,3 +261,36 @@ async fn a_task_that_may_run_is_stopped_before_it_is_removed() {
     assert!(view.task(&task_id(2)).is_none());
     swarm.stop().await;
 }
+
+#[tokio::test]
+async fn no_order_asks_for_more_tasks_than_the_managers_have_memory_for() {
+    let swarm = Swarm::start().await;
+    let mut control = control(&swarm);
+    let mut small = fixtures::manager(1, "192.0.2.1:2377");
+    small.description.as_mut().unwrap().memory_bytes = 1 << 20;
+    let replicated = |name, replicas| wire::ServiceSpec {
+        mode: Some(service_spec::Mode::Replicated(wire::ReplicatedService { replicas })),
+        ..service_spec(name, &[])
+    };
+    let web = create_service(&mut control, replicated("web", 30)).await.unwrap();
+    put(&swarm.store, [small]).await;
+    let web = update_service(&mut control, &web, replicated("web", 25)).await.expect("it shrinks");
+    let web = update_service(&mut control, &web, replicated("web", 10)).await.unwrap();
+
+    let job = wire::ReplicatedJob { max_concurrent: 1, total_completions: 1_000_000 };
+    let job =
+        wire::ServiceSpec { mode: Some(service_spec::Mode::ReplicatedJob(job)), ..replicated("job", 0) };
+    let mut large = replicated("large", 1);
+    container(&mut large).env = vec![format!("A={}", "a".repeat(4000)); 10];
+    for (refusal, limit) in [
+        (update_service(&mut control, &web, replicated("web", 1_000_000)).await, 20),
+        (create_service(&mut control, replicated("second", 11)).await, 10),
+        (create_service(&mut control, job).await, 10),
+        (create_service(&mut control, large).await, 0),
+    ] {
+        let says = format!("memory for at most {limit} tasks of this service, since manager host1 has 1");
+        assert!(refusal.as_ref().is_err_and(|status| status.message().contains(&says)), "{refusal:?}");
+    }
+    create_service(&mut control, replicated("second", 10)).await.unwrap();
+    swarm.stop().await;
+}
