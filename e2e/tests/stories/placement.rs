@@ -1,5 +1,7 @@
 //! Placement of tasks on nodes, and their replacement.
 
+mod docker_worker;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
