@@ -46,7 +46,8 @@ fn main() {
         &rolling_update,
     );
     compare("scale 1, 50, 1", ("IMAGE", 1), &scale);
-    compare("drain of 20 tasks", ("IMAGE", 0), &drain);
+    // Docker moves all tasks at once, whatever the parallelism is.
+    compare("drain of 20 tasks", ("--update-parallelism 0 IMAGE", 0), &drain);
     compare("replacement of a killed task", ("--restart-delay 0s IMAGE", 1), &replacement);
     compare("a secret of 500 KB on three nodes", ("IMAGE", 0), &secret);
     compare(

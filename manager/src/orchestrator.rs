@@ -3,13 +3,15 @@
 //! One plan covers all of a service, so that scaling, restarts and updates never disagree about a slot. `replicated`
 //! and `global` decide which slots a service has, `restart` when a task that has ended is followed by another one, and
 //! `update` in which order tasks of an earlier spec are replaced. `rollback` takes a failed update back,
-//! `rebalance` moves tasks to other nodes, and `job` plans the services that run to an end. The `reaper`, a separate
-//! loop, removes tasks that have ended. Addresses and nodes are left to the allocator and the scheduler.
+//! `rebalance` moves tasks to other nodes, `eviction` empties a drained node, and `job` plans the services that run to an
+//! end. The `reaper`, a separate loop, removes tasks that have ended. Addresses and nodes are left to the allocator and the
+//! scheduler.
 //!
 //! A desired state is only ever raised. Nothing is kept but the objects themselves: delays and counts are derived
 //! from the tasks of a slot, so a new leader continues where the old one stopped.
 
 mod action;
+mod eviction;
 mod global;
 mod job;
 mod plan;
@@ -93,14 +95,15 @@ fn service_matters(change: &Change) -> bool {
         || before.rebalance_status != after.rebalance_status
 }
 
-/// The states on the way to `Running` change no decision, except that a job releases a task when it is `Ready`. Most
-/// reasons for which a task waits change none either.
+/// The states on the way to `Running` change no decision, except that a job releases a task when it is `Ready`. That a
+/// task has to wait does, but most changes of the reason do not.
 fn task_matters(change: &Change) -> bool {
     let (Some(before), Some(after)) = versions(change, Object::as_task) else { return true };
     let first_state = if after.job_iteration > 0 { TaskState::Ready } else { TaskState::Running };
     before.desired != after.desired
         || (before.status.state != after.status.state && after.status.state >= first_state)
-        || (before.status.err != after.status.err && (waits_for_path(after) || slot::is_refused_move(after)))
+        || (before.status.err != after.status.err
+            && (before.status.err.is_empty() || waits_for_path(after) || slot::is_refused_move(after)))
 }
 
 fn node_matters(change: &Change) -> bool {

@@ -36,6 +36,12 @@ pub enum Action {
         task: TaskId,
         node: NodeId,
     },
+    /// Creates a second task in the slot of `task`, for any node.
+    CreateSuccessor {
+        service: ServiceId,
+        spec_version: u64,
+        task: TaskId,
+    },
     RaiseDesiredState {
         task: TaskId,
         desired: TaskState,
@@ -88,9 +94,12 @@ pub(super) fn apply(action: &Action, now: SystemTime, tx: &mut Transaction) -> O
         }
         Action::MoveTask { service, spec_version, task, node } => {
             let service = find(tx, service, *spec_version).filter(|s| rebalance::started_at(s).is_some())?;
-            let slot = tx.task(task).filter(|task| is_alone(tx, task) && tx.node(node).is_some())?.slot;
-            let task = new_task(tx, &service, &SlotId::Number(slot), random_id(), TaskState::Running, now)?;
+            let task = second_task(tx, &service, task, now).filter(|_| tx.node(node).is_some())?;
             tx.create(Task { node: Some(node.clone()), ..task });
+        }
+        Action::CreateSuccessor { service, spec_version, task } => {
+            let task = second_task(tx, &*find(tx, service, *spec_version)?, task, now)?;
+            tx.create(task);
         }
         Action::RaiseDesiredState { task, desired } => {
             let task = Task::clone(tx.task(task).filter(|task| task.desired < *desired)?);
@@ -129,6 +138,12 @@ fn find(tables: &Tables, id: &ServiceId, spec_version: u64) -> Option<Arc<Servic
 
 fn is_live(task: &Task) -> bool {
     task.desired <= TaskState::Running && !task.status.state.is_terminal()
+}
+
+/// Returns `None` if the slot of `first` has a second task already.
+fn second_task(tables: &Tables, service: &Service, first: &TaskId, now: SystemTime) -> Option<Task> {
+    let slot = tables.task(first).filter(|task| is_alone(tables, task))?.slot;
+    new_task(tables, service, &SlotId::Number(slot), random_id(), TaskState::Running, now)
 }
 
 /// Returns whether the task is the only live one of its slot.

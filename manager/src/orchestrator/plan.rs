@@ -1,6 +1,6 @@
 //! Plans one service: brings each of its slots to its goal.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::SystemTime;
 
 use proto::model::{Mode, RestartPolicy, Service, ServiceId, Task, TaskId, TaskState, UpdateOrder};
@@ -8,7 +8,7 @@ use raft_store::Tables;
 
 use super::slot::{Goal, SlotId, SlotTasks, is_up_to_date, is_viable, may_still_run, slots};
 use super::update::{self, Candidate, UpdateProgress};
-use super::{Action, global, job, rebalance, replicated, restart};
+use super::{Action, eviction, global, job, rebalance, replicated, restart};
 
 #[derive(Debug, Default)]
 pub(super) struct ServicePlan {
@@ -34,8 +34,9 @@ pub(super) fn service(view: &Tables, id: &ServiceId, now: SystemTime) -> Service
         None => global::goals(view, service, &slots),
     };
     let moving = rebalance::follow_moves(view, service, &slots, now, &mut plan);
-    Planner { view, service, now, plan, progress: UpdateProgress::default(), stopping: Vec::new(), moving }
-        .plan(&slots, &goals)
+    let staying = eviction::plan(view, service, &slots, &goals, now, &mut plan);
+    let progress = UpdateProgress::default();
+    Planner { view, service, now, plan, progress, stopping: Vec::new(), moving, staying }.plan(&slots, &goals)
 }
 
 impl ServicePlan {
@@ -70,6 +71,8 @@ struct Planner<'a> {
     stopping: Vec<&'a Task>,
     /// The second task of each slot that a rebalance moves. It is left to `rebalance`.
     moving: HashSet<&'a TaskId>,
+    /// The slots whose task keeps running on a node that it has to leave. They are left to `eviction`.
+    staying: BTreeSet<&'a SlotId>,
 }
 
 impl<'a> Planner<'a> {
@@ -89,6 +92,7 @@ impl<'a> Planner<'a> {
                 Goal::Keep => {
                     self.stop_surplus_tasks(slot);
                 }
+                Goal::Run if self.staying.contains(id) => self.stay(slot),
                 Goal::Run => self.run(id, slot),
             }
         }
@@ -108,7 +112,8 @@ impl<'a> Planner<'a> {
             self.plan.actions.push(Action::SetUpdateStatus { service, spec_version, status });
         }
         steps.wake_up.into_iter().for_each(|at| self.plan.wake_up_at(at));
-        let is_at_rest = self.plan.actions.is_empty() && self.moving.is_empty() && !self.progress.is_stopping;
+        let is_moving = !self.moving.is_empty() || !self.staying.is_empty();
+        let is_at_rest = self.plan.actions.is_empty() && !is_moving && !self.progress.is_stopping;
         if is_at_rest && !self.service.spec.mode.is_global() {
             rebalance::begin_moves(self.view, self.service, self.now, &mut self.plan);
         }
@@ -131,6 +136,14 @@ impl<'a> Planner<'a> {
         }
         candidate.outdated.into_iter().for_each(|task| self.stop(task));
         self.replace(candidate.id, candidate.slot);
+    }
+
+    /// An update waits until the slot has moved, which also gives it a task of the current spec.
+    fn stay(&mut self, slot: &SlotTasks<'a>) {
+        self.progress.count(self.service, slot, None);
+        if slot.live().any(|task| !is_up_to_date(self.service, task)) {
+            self.progress.count_starting(false);
+        }
     }
 
     /// Brings the slot to one viable task. Whether a task of an earlier spec is replaced now is up to `update`: here

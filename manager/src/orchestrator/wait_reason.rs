@@ -1,14 +1,14 @@
-//! Explains what the tasks of a service wait for: their restart, the end of their predecessor, or their node.
+//! Explains what the tasks of a service wait for: their restart, the end of their predecessor, their node, or their turn.
 //!
 //! The reasons are derived when tasks are read. They change every second, and would fill the log if they were stored.
 
 use std::time::SystemTime;
 
-use proto::model::{NodeState, Service, Task, TaskId, TaskState, TaskStatus};
+use proto::model::{Node, NodeState, Service, Task, TaskId, TaskState, TaskStatus};
 use raft_store::Tables;
 
 use super::slot::{SlotTasks, may_still_run, slots};
-use super::{job, restart};
+use super::{eviction, job, restart};
 
 /// Returns a message for the newest task of each slot that waits.
 pub fn wait_reasons<'a>(
@@ -37,7 +37,8 @@ fn of_slot<'a>(
     } else if task.desired == TaskState::Ready {
         for_predecessor(view, slot).or_else(|| for_restart(restart::start_of(view, slot, task, &[]), now))
     } else {
-        for_node(view, task)
+        let for_turn = |node: &Node| format!("for its turn to leave {}", node.name());
+        for_node(view, task).or_else(|| eviction::node_to_leave(view, service, task).map(for_turn))
     };
     Some((task, reason?))
 }

@@ -2,14 +2,12 @@
 
 use std::collections::HashMap;
 
-use proto::model::{
-    Availability, Meta, Node, NodeId, NodeState, Task, TaskState, VolumeName, VolumePlacement,
-};
+use proto::model::{Meta, Node, NodeId, Task, TaskState, VolumeName, VolumePlacement};
 use raft_store::{Tables, Transaction};
 
-use crate::placement::accepts_tasks;
 use crate::placement::filter::no_suitable_node;
 use crate::placement::volumes::{self, Affinity};
+use crate::placement::{accepts_tasks, condition};
 
 /// The placements as they will be when the plan so far is committed.
 pub struct Placements<'a> {
@@ -76,24 +74,14 @@ impl<'a> Placements<'a> {
             let last_name =
                 || self.view.volume_placement(&volume.name).map(|placed| placed.hostname.as_str());
             let hostname = node.map(Node::hostname).or_else(last_name).unwrap_or_default();
-            reasons.push(format!("volume {} is on node {hostname}, which {}", volume.name, state(node)));
+            let state = node.map_or("was removed", condition);
+            reasons.push(format!("volume {} is on node {hostname}, which {state}", volume.name));
         }
         let name = volumes.last().map_or("", |volume| volume.name.as_str());
         let reasons = no_suitable_node(&reasons);
         format!(
             "{reasons}: \"swarmctl volume release {name}\" lets the task start elsewhere, with an empty volume"
         )
-    }
-}
-
-fn state(node: Option<&Node>) -> &'static str {
-    let Some(node) = node else { return "was removed" };
-    match (node.status.state, node.spec.availability) {
-        (NodeState::Down, _) => "is down",
-        (_, Availability::Drain) => "is drained",
-        (_, Availability::Pause) => "is paused",
-        (NodeState::Disconnected | NodeState::Unknown, _) => "is disconnected",
-        (NodeState::Ready, Availability::Active) => "is ready",
     }
 }
 

@@ -6,6 +6,7 @@ mod addresses;
 mod allocator;
 mod chain;
 mod driver;
+mod eviction;
 mod jobs;
 mod missing_paths;
 mod node_trouble;

@@ -154,12 +154,19 @@ async fn build(given: &Given) -> World {
     world
 }
 
-/// Live tasks of each place, by whether they are of the old spec.
+fn is_on_drained_node(world: &World, task: &Task) -> bool {
+    let view = world.store.view();
+    let node = task.node.as_ref().and_then(|id| view.node(id));
+    node.is_some_and(|node| node.spec.availability == Availability::Drain)
+}
+
+/// Live tasks of each place, by whether they are of the old spec. One that waits to leave its node is left out.
 fn places(world: &World) -> BTreeMap<(Slot, Option<NodeId>), Vec<bool>> {
     let mut places: BTreeMap<_, Vec<bool>> = BTreeMap::new();
     for task in world.live("web") {
         let node = task.node.clone().filter(|_| task.slot == Slot(0));
-        places.entry((task.slot, node)).or_default().push(task.spec_version == 1);
+        let of_place = places.entry((task.slot, node)).or_default();
+        of_place.extend((!is_on_drained_node(world, &task)).then_some(task.spec_version == 1));
     }
     places
 }
@@ -215,7 +222,10 @@ async fn check(given: Given) {
     world.settle(&Allocator).await;
     world.settle(&Scheduler).await;
     world.settle(&Reaper).await;
-    assert!(world.actions(&Orchestrator).is_empty(), "the orchestrator does not replace removed tasks");
+    // A drain goes on when the scheduler has found no node for a replacement.
+    let is_draining = world.live("web").iter().any(|task| is_on_drained_node(&world, task));
+    let is_at_rest = world.actions(&Orchestrator).is_empty();
+    assert!(is_at_rest || is_draining, "the orchestrator does not replace removed tasks");
     assert!(world.actions(&Allocator).is_empty());
     let mut seen = BTreeSet::new();
     for address in world.tasks("web").iter().flat_map(|task| addresses_of(task)) {
