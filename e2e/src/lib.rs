@@ -38,6 +38,7 @@ mod rows;
 mod shell;
 mod swarm;
 mod task;
+mod underlay;
 mod wait;
 mod watch;
 pub mod web;
@@ -54,5 +55,6 @@ pub use process::{cpu_ticks, find_processes, open_files, peak_kib, reset_peak, r
 pub use rows::{NetworkRow, NodeRow, ServiceRow, TaskRow};
 pub use swarm::TIMEOUT;
 pub use task::TaskProcess;
+pub use underlay::LoopBack;
 pub use wait::{wait, wait_precisely};
 pub use watch::AddressWatch;

@@ -9,7 +9,7 @@ use nix::sched::{CloneFlags, setns};
 /// # Panics
 ///
 /// Panics if the namespace cannot be entered.
-pub(crate) fn run_in<T: Send>(netns: &str, work: impl FnOnce() -> T + Send) -> T {
+pub fn run_in<T: Send>(netns: &str, work: impl FnOnce() -> T + Send) -> T {
     std::thread::scope(|scope| {
         let thread = scope.spawn(|| {
             enter(netns);

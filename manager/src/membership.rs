@@ -18,7 +18,7 @@ use tonic::{Request, Response, Status};
 use crate::caller;
 use crate::capabilities;
 use crate::error::{Error, status};
-use crate::rolemanager::manager_status;
+use crate::rolemanager::{manager_status, with_status};
 
 #[derive(Clone)]
 pub struct Membership {
@@ -60,7 +60,7 @@ impl Membership {
         let updated = self.store.update(|tx| {
             let node = tx.node(id).ok_or_else(|| Error::not_found("node", id))?;
             if node.manager != manager {
-                let node = Node { manager: manager.clone(), ..Node::clone(node) };
+                let node = with_status(node, manager.clone());
                 tx.update(node);
             }
             Ok(())

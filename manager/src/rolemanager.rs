@@ -10,6 +10,7 @@
 //! so.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use proto::model::{ManagerStatus, Node, NodeId, Reachability, Role};
@@ -102,6 +103,20 @@ pub fn manager_status(raft_id: RaftId, addr: String) -> ManagerStatus {
     ManagerStatus { raft_id, addr, leader: false, reachability: Reachability::Unknown, lag: None }
 }
 
+/// The node with another manager status. If its session is with its own manager, the node's address was taken from the
+/// earlier status, and follows the new one.
+pub fn with_status(node: &Node, manager: Option<ManagerStatus>) -> Node {
+    let mut changed = Node { manager, ..node.clone() };
+    let is_from_status = match &node.manager {
+        Some(earlier) => earlier.host() == node.status.addr,
+        None => node.status.addr.parse().is_ok_and(|addr: IpAddr| addr.is_loopback()),
+    };
+    if let Some(manager) = changed.manager.as_ref().filter(|_| is_from_status) {
+        changed.status.addr = manager.host().to_owned();
+    }
+    changed
+}
+
 /// Runs until the term has ended.
 pub async fn run(context: LeaderContext, group: impl RaftGroup) {
     let term_ended = context.term_ended.clone();
@@ -171,7 +186,7 @@ async fn set_role(context: &LeaderContext, id: &NodeId, role: Role) -> Result<()
 async fn set_status(context: &LeaderContext, id: &NodeId, status: &ManagerStatus) -> Result<(), String> {
     let updated = context.store.update_as_leader(context.term, |tx| {
         if let Some(node) = tx.node(id).filter(|node| node.spec.desired_role == Role::Manager) {
-            let node = Node { manager: Some(status.clone()), ..Node::clone(node) };
+            let node = with_status(node, Some(status.clone()));
             tx.update(node);
         }
         Ok::<_, std::convert::Infallible>(())

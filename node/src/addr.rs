@@ -3,11 +3,15 @@
 //! An address that the user leaves out is chosen only if there is one by which other machines reach this one. Otherwise
 //! the error lists them all.
 
+mod assignment;
+
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 
 use netdriver::{HostAddress, Netdriver, Reach};
 use worker::local_address;
+
+pub use assignment::Assignment;
 
 /// The default port of managers, as in Docker.
 pub const PORT: u16 = 2377;

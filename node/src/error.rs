@@ -8,7 +8,8 @@ use crate::{addr, record};
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(
-        "this node is already part of a swarm; use \"swarmctl swarm leave\" to leave it and join another one"
+        "this node is already part of a swarm; use \"swarmctl swarm leave\" to leave it and join another one, \
+         which stops this node's tasks and, on the last manager, deletes the swarm"
     )]
     AlreadyAMember,
     #[error("this node is not part of a swarm")]
@@ -17,7 +18,7 @@ pub enum Error {
     NoManager,
     #[error(
         "the swarm still has a leader, so --force-new-cluster is not needed: remove lost managers with \
-         \"swarmctl node rm --force\""
+         \"swarmctl node rm --force\", and change this one's address with \"swarmctl swarm change-addr\""
     )]
     HasLeader,
     #[error(
@@ -29,13 +30,13 @@ pub enum Error {
          \"swarmctl swarm leave\" on this machine, then join again as a new node"
     )]
     Copy(proto::model::NodeId),
-    #[error("{path} is missing: restore it, or use \"swarmctl swarm leave --force\" and join again")]
+    #[error("{path} is missing: {}", record::REWRITE)]
     NoRecord { path: std::path::PathBuf },
     #[error("the Raft store of this manager has stopped: {0}")]
     Stopped(String),
     #[error(
         "this node is a manager: the others may lose their quorum if it leaves, and the swarm ends with its last \
-         manager; demote it first with \"swarmctl node demote\", or use --force"
+         manager, which deletes all services, networks, secrets and configs; demote it first with \"swarmctl node demote\", or use --force"
     )]
     ManagerLeaves,
     #[error("{}: use \"swarmctl swarm unlock\" to unlock it", proto::LOCKED)]
@@ -89,6 +90,10 @@ pub enum Error {
         "this node has joined, but is not yet a manager: {reason}; it goes on trying, see \"swarmctl info\""
     )]
     NotYetManager { reason: String },
+    #[error("this node has joined, but is not ready yet: {reason}; it goes on trying, see \"swarmctl info\"")]
+    NotYetReady { reason: String },
+    #[error("this node did not become ready, so the request was undone: {reason}")]
+    Undone { reason: String },
     #[error("cannot start the worker")]
     Worker(#[from] worker::Error),
     #[error("cannot end the containers of the swarm that was left")]
@@ -151,6 +156,8 @@ impl From<Error> for Status {
             | Error::Bootstrap(_)
             | Error::Join { .. }
             | Error::NotYetManager { .. }
+            | Error::NotYetReady { .. }
+            | Error::Undone { .. }
             | Error::Stopped(_) => Code::Unavailable,
             _ => Code::Internal,
         };

@@ -14,11 +14,12 @@ use identity::UnlockKey;
 use netdriver::Netdriver;
 use proto::local::node_server::Node;
 use proto::local::{
-    AuditNetworkRequest, AuditNetworkResponse, Image, InfoRequest, InfoResponse, InitRequest, InitResponse,
-    InspectSnapshotRequest, InspectSnapshotResponse, JoinRequest, JoinResponse, LeaveRequest, LeaveResponse,
-    ListImagesRequest, ListImagesResponse, LoadImageRequest, LoadImageResponse, PruneImagesRequest,
-    PruneImagesResponse, RemoveImageRequest, RemoveImageResponse, ResolveImageRequest, ResolveImageResponse,
-    RestoreSnapshotRequest, RestoreSnapshotResponse, SaveSnapshotRequest, UnlockRequest, UnlockResponse,
+    AuditNetworkRequest, AuditNetworkResponse, ChangeAddrRequest, ChangeAddrResponse, Image, InfoRequest,
+    InfoResponse, InitRequest, InitResponse, InspectSnapshotRequest, InspectSnapshotResponse, JoinRequest,
+    JoinResponse, LeaveRequest, LeaveResponse, ListImagesRequest, ListImagesResponse, LoadImageRequest,
+    LoadImageResponse, PruneImagesRequest, PruneImagesResponse, RemoveImageRequest, RemoveImageResponse,
+    ResolveImageRequest, ResolveImageResponse, RestoreSnapshotRequest, RestoreSnapshotResponse,
+    SaveSnapshotRequest, UnlockRequest, UnlockResponse,
 };
 use proto::wire::NodeRole;
 use proto::with_causes;
@@ -107,6 +108,14 @@ impl Node for LocalApi {
             Zeroizing::new(request.into_inner().unlock_key).parse::<UnlockKey>().map_err(Error::from)?;
         self.membership.unlock(key).await?;
         Ok(Response::new(UnlockResponse {}))
+    }
+
+    async fn change_addr(
+        &self,
+        request: Request<ChangeAddrRequest>,
+    ) -> Result<Response<ChangeAddrResponse>, Status> {
+        self.membership.change_addr(request.into_inner()).await?;
+        Ok(Response::new(ChangeAddrResponse {}))
     }
 
     async fn leave(&self, request: Request<LeaveRequest>) -> Result<Response<LeaveResponse>, Status> {

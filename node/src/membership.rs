@@ -6,17 +6,21 @@
 //! Invariant: a change is on disk before the client gets its answer, and a request that fails leaves the node as it
 //! was. The exception is a join that only waits for the other managers; its error says so.
 
+mod change_addr;
+
 use std::sync::Arc;
+use std::time::Duration;
 
 use engine::network::Networks;
 use identity::UnlockKey;
 use proto::local::info_response::State;
-use proto::local::{InitRequest, JoinRequest};
+use proto::local::{ChangeAddrRequest, InitRequest, JoinRequest};
 use proto::model::{NodeId, Role};
 use proto::with_causes;
 use raft_store::Store;
 use raft_store::backup::Backup;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 use worker::Worker;
 
@@ -28,12 +32,16 @@ use crate::swarm::{Context, Outcome, RestoreSettings, Swarm, remove_swarm_data, 
 /// The number of requests that may wait for the ones before them.
 const MAX_QUEUED: usize = 16;
 
+/// The time that a node has to become ready after it has joined a swarm or changed its addresses.
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
+
 type Reply<T> = oneshot::Sender<Result<T, Error>>;
 
 enum Command {
     Init(Box<InitRequest>, Reply<NodeId>),
     Join(Box<JoinRequest>, Reply<(NodeId, Role)>),
     Unlock(UnlockKey, Reply<()>),
+    ChangeAddr(Box<ChangeAddrRequest>, Reply<()>),
     Restore(Box<(RestoreSettings, Backup)>, Reply<NodeId>),
     Leave { force: bool, reply: Reply<()> },
 }
@@ -56,6 +64,10 @@ impl Membership {
 
     pub async fn unlock(&self, key: UnlockKey) -> Result<(), Error> {
         self.execute(|reply| Command::Unlock(key, reply)).await
+    }
+
+    pub async fn change_addr(&self, request: ChangeAddrRequest) -> Result<(), Error> {
+        self.execute(|reply| Command::ChangeAddr(Box::new(request), reply)).await
     }
 
     /// Creates a swarm from the backup.
@@ -111,7 +123,7 @@ impl Actor {
         while stop.run_until_cancelled(Box::pin(self.step())).await.is_some() {}
         self.stop_locked_worker().await;
         if let Some(swarm) = self.swarm.take() {
-            swarm.stop().await;
+            swarm.stop(ManagerAvailability::Failed(Error::Stopping.to_string())).await;
         }
     }
 
@@ -124,6 +136,22 @@ impl Actor {
 
     /// Starts the node's part in the swarm to which it belonged before, if there is one. Must be called before `run`.
     pub async fn resume(&mut self) {
+        Box::pin(self.start()).await;
+        // The machine may have got other addresses while the daemon did not run.
+        while self.swarm.as_mut().is_some_and(Swarm::follow_machine) {
+            self.restart().await;
+        }
+    }
+
+    /// Stops the node's part in its swarm, and starts it with the record on disk. Tasks keep running.
+    async fn restart(&mut self) {
+        if let Some(swarm) = self.swarm.take() {
+            swarm.stop(ManagerAvailability::Starting).await;
+        }
+        Box::pin(self.start()).await;
+    }
+
+    async fn start(&mut self) {
         self.context.manager_availability.send_replace(ManagerAvailability::Starting);
         match Swarm::resume(&self.context).await {
             Ok(Some(swarm)) => self.swarm.insert(swarm).wait_until_caught_up().await,
@@ -195,6 +223,7 @@ impl Actor {
         let Some(swarm) = &mut self.swarm else { return };
         let error = match swarm.follow().await {
             Outcome::Continues => return,
+            Outcome::Moved => return self.restart().await,
             Outcome::Removed => Error::Removed,
             Outcome::Copy => {
                 swarm.mark_as_copy();
@@ -202,6 +231,18 @@ impl Actor {
             }
         };
         self.end_refused(&error).await;
+    }
+
+    /// Waits until the managers list this node as ready, with its description. The error says what is missing.
+    async fn wait_until_ready(&mut self) -> Result<(), String> {
+        let deadline = Instant::now() + READY_TIMEOUT;
+        loop {
+            self.follow().await;
+            let Some(swarm) = &mut self.swarm else { return Err(self.status.borrow().status().error) };
+            swarm.problem().map_or(Ok(()), Err)?;
+            let Some(reason) = swarm.unready_reason() else { return Ok(()) };
+            timeout_at(deadline, swarm.changed()).await.map_err(|_| reason)?;
+        }
     }
 
     /// Ends all tasks: their addresses may have been given to others.
@@ -229,6 +270,7 @@ impl Actor {
             Command::Init(request, reply) => drop(reply.send(self.init(*request).await)),
             Command::Join(request, reply) => drop(reply.send(self.join(*request).await)),
             Command::Unlock(key, reply) => drop(reply.send(self.unlock(&key).await)),
+            Command::ChangeAddr(request, reply) => drop(reply.send(self.change_addr(&request).await)),
             Command::Restore(what, reply) => drop(reply.send(self.restore(*what).await)),
             Command::Leave { force, reply } => drop(reply.send(self.leave(force).await)),
         }
@@ -236,32 +278,50 @@ impl Actor {
 
     async fn init(&mut self, request: InitRequest) -> Result<NodeId, Error> {
         if request.force_new_cluster {
-            let is_locked = self.status.borrow().is_locked();
-            let none = if is_locked { Error::Locked } else { Error::NotAMember };
-            let swarm = self.swarm.as_mut().ok_or(none)?;
-            let outcome = swarm.force_new_cluster(&request).await;
-            self.publish();
-            return outcome;
+            return self.force_new_cluster(&request).await;
         }
         self.check_not_member()?;
         let started = Swarm::init(&self.context, request).await;
-        self.finish(started).map(|swarm| swarm.node_id())
+        self.finish_new_swarm(started).await
+    }
+
+    async fn force_new_cluster(&mut self, request: &InitRequest) -> Result<NodeId, Error> {
+        let is_locked = self.status.borrow().is_locked();
+        let none = if is_locked { Error::Locked } else { Error::NotAMember };
+        let swarm = self.swarm.as_mut().ok_or(none)?;
+        let (node, has_moved) = (swarm.node_id(), swarm.force_new_cluster(request).await);
+        self.publish();
+        if has_moved? {
+            self.restart().await;
+            self.wait_until_ready().await.map_err(|reason| Error::NotYetReady { reason })?;
+        }
+        Ok(node)
+    }
+
+    /// Waits until the first node of a swarm is ready, and removes the swarm if it does not become so.
+    async fn finish_new_swarm(&mut self, started: Result<Swarm, Error>) -> Result<NodeId, Error> {
+        let node = self.finish(started)?.node_id();
+        let Err(reason) = self.wait_until_ready().await else { return Ok(node) };
+        self.leave(true).await?;
+        Err(Error::Undone { reason })
     }
 
     async fn join(&mut self, request: JoinRequest) -> Result<(NodeId, Role), Error> {
         self.check_not_member()?;
         let started = Swarm::join(&self.context, request).await;
         let swarm = self.finish(started)?;
-        match swarm.problem() {
-            None => Ok((swarm.node_id(), swarm.role())),
-            Some(reason) => Err(Error::NotYetManager { reason }),
+        if let Some(reason) = swarm.problem() {
+            return Err(Error::NotYetManager { reason });
         }
+        let joined = (swarm.node_id(), swarm.role());
+        self.wait_until_ready().await.map_err(|reason| Error::NotYetReady { reason })?;
+        Ok(joined)
     }
 
     async fn restore(&mut self, (settings, backup): (RestoreSettings, Backup)) -> Result<NodeId, Error> {
         self.check_not_member()?;
         let started = Swarm::restore(&self.context, settings, backup).await;
-        self.finish(started).map(|swarm| swarm.node_id())
+        self.finish_new_swarm(started).await
     }
 
     async fn leave(&mut self, force: bool) -> Result<(), Error> {

@@ -7,18 +7,25 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use identity::durable_file;
+use netdriver::HostAddress;
 use serde::{Deserialize, Serialize};
+
+use crate::addr::{self, Assignment, NodeAddresses};
 
 /// Everybody may read the file, since it has no secrets.
 const MODE: u32 = 0o644;
 /// The version of the file's format. It rises with a change that an earlier daemon would misread.
 const FORMAT: u32 = 1;
 
+/// The remedy for a record that is missing or damaged.
+pub const REWRITE: &str =
+    "restore it, or write it again with \"swarmctl swarm change-addr --advertise-addr <address>\"";
+
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("cannot read {path}")]
     Read { path: PathBuf, source: io::Error },
-    #[error("{path} is damaged: {reason}; repair it, or restore it from a backup")]
+    #[error("{path} is damaged: {reason}; {REWRITE}")]
     Damaged { path: PathBuf, reason: String },
     #[error(
         "{path} has format {format}, but this swarmd reads only up to format {FORMAT}: install the newer swarmd that \
@@ -44,6 +51,24 @@ pub struct Record {
     /// The node runs on another machine, of which this one is a copy.
     #[serde(default)]
     pub is_copy: bool,
+    /// The devices on which the addresses above were last seen.
+    #[serde(default)]
+    pub assignments: Vec<Assignment>,
+}
+
+impl Record {
+    /// The record of a node that knows no manager yet, from `--listen-addr`, `--advertise-addr` and `--data-path-addr`.
+    /// `default` is advertised if the user names no address.
+    pub fn new(
+        [listen, advertise, data_path]: [&str; 3],
+        default: Option<IpAddr>,
+        locals: &[HostAddress],
+    ) -> Result<Self, addr::Error> {
+        let NodeAddresses { listen, advertise } = addr::choose(listen, advertise, default, locals)?;
+        let data_path = addr::data_path(data_path, locals)?;
+        let (managers, assignments) = (Vec::new(), Vec::new());
+        Ok(Self { listen, advertise, follows: false, data_path, managers, is_copy: false, assignments })
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -110,6 +135,7 @@ mod tests {
             data_path: None,
             managers: vec!["192.168.77.11:2377".into()],
             is_copy: false,
+            assignments: Vec::new(),
         };
         save(root.path(), &record).unwrap();
         assert_eq!(load(root.path()).unwrap(), Some(record));

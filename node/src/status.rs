@@ -1,5 +1,6 @@
 //! The status of this node in its swarm, and where it is read from.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::SystemTime;
 
@@ -9,6 +10,9 @@ use proto::model::{ClusterId, Node, NodeId, NodeState};
 use raft_store::{Store, Tables};
 
 use crate::error::Error;
+
+/// The number of nodes of one kind that a warning names.
+const MAX_NAMED: usize = 5;
 
 /// The status of the node, which can be read at any time, also while the node joins.
 #[derive(Clone, Debug, Default)]
@@ -45,6 +49,32 @@ pub fn taken_ports(own: Option<&Node>, networks: &Networks, view: Option<&Tables
         lines.extend(node.taken_ports.iter().map(|taken| taken.describe(node.hostname())));
     }
     lines
+}
+
+/// A warning that names the nodes by their MTU, if they do not all have the same one.
+pub fn different_mtus(view: &Tables) -> Option<String> {
+    let mut by_mtu = BTreeMap::<u32, Vec<&str>>::new();
+    for node in view.nodes().filter(|node| node.status.state != NodeState::Down) {
+        if let Some(mtu) = node.mtu() {
+            by_mtu.entry(mtu).or_default().push(node.hostname());
+        }
+    }
+    let smallest = *by_mtu.keys().next().filter(|_| by_mtu.len() > 1)?;
+    let describe = |(mtu, mut names): (u32, Vec<&str>)| {
+        names.sort_unstable();
+        let more = match names.len().saturating_sub(MAX_NAMED) {
+            0 => String::new(),
+            count => format!(" and {count} more"),
+        };
+        names.truncate(MAX_NAMED);
+        format!("{mtu} on {}{more}", names.join(", "))
+    };
+    let groups: Vec<String> = by_mtu.into_iter().map(describe).collect();
+    Some(format!(
+        "the nodes have different MTUs ({}): large packets between them are lost, in overlay networks and in the mesh; \
+         start swarmd with --mtu {smallest} on all of them",
+        groups.join("; ")
+    ))
 }
 
 /// The source of the status.

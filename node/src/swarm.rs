@@ -5,6 +5,7 @@
 //!
 //! Invariant: the certificate is written last and removed first, so a node that has one on disk also has its record.
 
+mod addresses;
 mod begin;
 mod follow;
 mod force_new_cluster;
@@ -20,6 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::{Engine, Owner};
+use futures_util::FutureExt as _;
 use identity::credentials::CurrentCredentials;
 use identity::renewal::Renewal;
 use identity::renewal::Trigger;
@@ -34,7 +36,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use worker::{SessionView, TunnelAddress, Worker};
+use worker::{LocalManager, SessionView, TunnelAddress, Worker};
 
 use crate::config::Settings;
 use crate::error::{Error, Removal};
@@ -43,9 +45,11 @@ use crate::manager_availability::ManagerAvailability;
 use crate::record::{self, Record};
 use crate::running_manager::RunningManager;
 use crate::status::{self, Status, StatusSource};
+use addresses::{MachineAddresses, arrival_addr};
 use issuer::Issuer;
 use retry::Retry;
 
+pub use addresses::with_new_addresses;
 pub use follow::Outcome;
 pub use locked::start_locked_worker;
 pub use restore::RestoreSettings;
@@ -84,14 +88,18 @@ pub struct Swarm {
     worker: Worker,
     session: watch::Receiver<SessionView>,
     tunnel_address: watch::Receiver<TunnelAddress>,
-    /// The managers that can issue a certificate, as the session lists them.
+    machine: MachineAddresses,
+    /// The managers on other nodes, as the session lists them.
     managers: watch::Sender<Vec<String>>,
+    /// Tells the worker whether a manager runs on this node.
+    local_manager: watch::Sender<Option<LocalManager>>,
     renewal: Trigger,
     /// The reason why this node's certificate cannot be renewed.
     renewal_problem: watch::Receiver<Option<String>>,
     /// The description of the certificate that the worker reports to the managers.
     tls: watch::Sender<TlsInfo>,
-    renewing: JoinSet<()>,
+    /// Renews the certificate and watches the addresses of the machine, until `stop`.
+    background: JoinSet<()>,
     stop: CancellationToken,
     manager: Option<RunningManager>,
     /// At most one task, which asks the other managers to add this one.
@@ -111,16 +119,28 @@ struct Published {
     store: Option<raft_store::Store>,
     /// The reason why the manager does not run or has no vote.
     problem: Option<String>,
+    /// A warning for each address of the node that its machine has lost.
+    lost_addresses: Vec<String>,
 }
 
-/// The address of this machine at which connections to `advertise` arrive.
-fn arrival_addr(listen: SocketAddr, advertise: SocketAddr) -> SocketAddr {
-    if listen.ip().is_unspecified() { SocketAddr::new(advertise.ip(), listen.port()) } else { listen }
-}
-
-fn prepare_renewal(context: &Context, issuer: Issuer) -> (Renewal<Issuer>, Trigger) {
-    let (credentials, certificates) = (issuer.credentials.clone(), context.certificates.clone());
-    Renewal::new(credentials, certificates, issuer, Clock::system(), StdRng::from_os_rng())
+fn prepare_renewal(
+    context: &Context,
+    record: &Record,
+    credentials: &Credentials,
+    others: watch::Receiver<Vec<String>>,
+    published: watch::Receiver<Published>,
+) -> (Renewal<Issuer>, Trigger) {
+    let dialer = Dialer::new(credentials.clone());
+    let local = watch::channel(vec![addresses::local_addr(record).to_string()]).1;
+    let issuer = Issuer {
+        others: issuance::Managers::new(dialer.clone(), others),
+        local: issuance::Managers::new(dialer, local),
+        credentials: credentials.clone(),
+        published,
+        clock: Clock::system(),
+    };
+    let certificates = context.certificates.clone();
+    Renewal::new(credentials.clone(), certificates, issuer, Clock::system(), StdRng::from_os_rng())
 }
 
 impl Swarm {
@@ -133,12 +153,12 @@ impl Swarm {
         manager: Option<RunningManager>,
         problem: Option<Error>,
     ) -> Result<Self, Error> {
-        let dialer = Dialer::new(credentials.clone());
-        let known = first_managers(&record, manager.is_some());
         let (tls, tls_receiver) = watch::channel(credentials.current().tls_info());
-        let worker =
-            Worker::start(worker_config(context, &record, &credentials, known.clone(), tls_receiver));
-        let worker = match worker {
+        let local_manager = watch::Sender::new(manager.is_some().then(|| local_manager(&record)));
+        let config = worker_config(context, &record, &credentials, local_manager.subscribe(), tls_receiver);
+        let (machine, watching) =
+            MachineAddresses::watch(context.netdriver.clone(), config.data_path_addr.is_none()).await;
+        let worker = match Worker::start(config) {
             Ok(worker) => worker,
             Err(error) => {
                 if let Some(manager) = manager {
@@ -155,33 +175,32 @@ impl Swarm {
             advertise: Some(record.advertise),
             store: manager.as_ref().map(|manager| manager.store().clone()),
             problem: problem.map(|error| with_causes(&error)),
+            lost_addresses: Vec::new(),
         });
-        let (managers, addresses) = watch::channel(known);
-        let issuer = Issuer {
-            managers: issuance::Managers::new(dialer.clone(), addresses),
-            credentials: credentials.clone(),
-            published: published.subscribe(),
-            clock: Clock::system(),
-        };
-        let (renewal, trigger) = prepare_renewal(context, issuer);
+        let managers = watch::Sender::new(worker.session().borrow().managers.clone());
+        let (renewal, trigger) =
+            prepare_renewal(context, &record, &credentials, managers.subscribe(), published.subscribe());
         let (renewal_problem, stop) = (renewal.problem(), CancellationToken::new());
-        let mut renewing = JoinSet::new();
-        renewing.spawn(renewal.run(stop.clone()));
+        let mut background = JoinSet::new();
+        background.spawn(renewal.run(stop.clone()));
+        background.spawn(stop.clone().run_until_cancelled_owned(watching).map(drop));
         let (session, tunnel_address) = (worker.session(), worker.tunnel_address());
         Ok(Self {
             context: context.clone(),
             record,
             certificate: credentials.subscribe(),
+            dialer: Dialer::new(credentials.clone()),
             credentials,
-            dialer,
             worker,
             session,
             tunnel_address,
+            machine,
             managers,
+            local_manager,
             renewal: trigger,
             renewal_problem,
             tls,
-            renewing,
+            background,
             stop,
             manager,
             joining: JoinSet::new(),
@@ -206,6 +225,18 @@ impl Swarm {
         self.published.borrow().problem.clone()
     }
 
+    /// What the node still waits for before it is ready: its first session, or the managers' consent to its address.
+    pub fn unready_reason(&self) -> Option<String> {
+        if self.is_listed_elsewhere() {
+            return Some("the other managers have not accepted its new address".into());
+        }
+        let session = self.session.borrow();
+        session
+            .node
+            .is_none()
+            .then(|| session.error.clone().unwrap_or_else(|| "no manager has answered".into()))
+    }
+
     /// Waits for a limited time until the manager's replica has caught up with the others.
     pub async fn wait_until_caught_up(&self) {
         if let Some(manager) = &self.manager {
@@ -224,13 +255,15 @@ impl Swarm {
         let read = Box::new(move || {
             let subject = credentials.current().identity().subject().clone();
             let session = session.borrow();
-            let Published { advertise, store, problem } = published.borrow().clone();
+            let Published { advertise, store, problem, lost_addresses } = published.borrow().clone();
             let stats = stats();
             let others = networks.checksum_warning().into_iter().chain(renewal_problem.borrow().clone());
             let problem = problem.or_else(|| store.as_ref()?.space_problem());
             let view = store.map(|store| store.view());
             let cluster = view.as_ref().and_then(|view| view.cluster().cloned());
             let others = others.chain(status::taken_ports(session.node.as_ref(), &networks, view.as_deref()));
+            let others = others.chain(view.as_deref().and_then(status::different_mtus));
+            let mtu_problem = tunnel_address.borrow().mtu_problem.clone();
             Status {
                 is_drained: session
                     .node
@@ -252,7 +285,7 @@ impl Swarm {
                 node_count: view.as_ref().map_or(0, |view| count(view, |_| true)),
                 tasks_running: u64::try_from(stats.tasks_running).unwrap_or(u64::MAX),
                 network_mended: stats.network_mended,
-                warnings: tunnel_address.borrow().problems().cloned().chain(others).collect(),
+                warnings: lost_addresses.into_iter().chain(mtu_problem).chain(others).collect(),
             }
         });
         let published = self.published.subscribe();
@@ -260,15 +293,16 @@ impl Swarm {
         StatusSource::Active { read, store, networks: Box::new(self.worker.networks()) }
     }
 
-    /// Stops worker and manager, and leaves the tasks running for the next start.
-    pub async fn stop(mut self) {
+    /// Stops worker and manager, and leaves the tasks running for the next start. Clients on this node see `then` in
+    /// place of the manager.
+    pub async fn stop(mut self, then: ManagerAvailability) {
         self.joining.shutdown().await;
         self.worker.stop().await;
         if let Some(manager) = self.manager.take() {
-            manager.stop(ManagerAvailability::Failed("this daemon is stopping".into())).await;
+            manager.stop(then).await;
         }
         self.stop.cancel();
-        while self.renewing.join_next().await.is_some() {}
+        while self.background.join_next().await.is_some() {}
     }
 
     /// Leaves the swarm: ends the tasks and removes all data of the swarm.
@@ -296,7 +330,7 @@ impl Swarm {
             None => drop(self.context.manager_availability.send_replace(ManagerAvailability::Absent)),
         }
         self.stop.cancel();
-        while self.renewing.join_next().await.is_some() {}
+        while self.background.join_next().await.is_some() {}
         Ok(ended?)
     }
 }
@@ -335,7 +369,7 @@ fn worker_config(
     context: &Context,
     record: &Record,
     credentials: &Credentials,
-    managers: Vec<String>,
+    local_manager: watch::Receiver<Option<LocalManager>>,
     tls: watch::Receiver<TlsInfo>,
 ) -> worker::Config {
     worker::Config {
@@ -345,7 +379,8 @@ fn worker_config(
         generic_resources: context.settings.generic_resources.clone(),
         tunnel_socket: context.settings.tunnel_socket(),
         dial: Some(Arc::new(Dialer::new(credentials.clone()))),
-        managers,
+        managers: record.managers.clone(),
+        local_manager,
         tls,
         engine: context.engine.clone(),
         data_root: context.settings.data_root.clone(),
@@ -367,10 +402,11 @@ fn data_path(record: &Record, role: Role) -> Option<IpAddr> {
     record.data_path.or(fixed)
 }
 
-/// The worker of a manager connects to its own node first.
-fn first_managers(record: &Record, is_manager: bool) -> Vec<String> {
-    let own = is_manager.then(|| record.advertise.to_string());
-    own.into_iter().chain(record.managers.iter().cloned()).collect()
+fn local_manager(record: &Record) -> LocalManager {
+    LocalManager {
+        advertised: record.advertise.to_string(),
+        local: addresses::local_addr(record).to_string(),
+    }
 }
 
 /// `own` is this node's address if it is a manager. It comes first.

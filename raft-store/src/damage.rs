@@ -62,7 +62,8 @@ fn has_others(members: &Members, own: &NodeId) -> bool {
 
 fn remedy(salvaged: &SalvagedState) -> String {
     let tables = &salvaged.initial.state.tables;
-    let restore = "\"swarmctl swarm leave --force\" and then \"swarmctl swarm snapshot restore <file>\"";
+    let restore = "\"swarmctl swarm leave --force\", which stops this node's tasks and deletes the damaged state, and \
+                   then \"swarmctl swarm snapshot restore <file>\"";
     if tables.cluster().is_none() {
         return format!("Nothing of the state can be read. To restore a backup, use {restore}");
     }

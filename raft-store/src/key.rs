@@ -21,15 +21,16 @@ use zeroize::Zeroizing;
 use crate::disk;
 use crate::host::random;
 
+const LOST_KEY_REMEDY: &str = "restore the file. If the swarm has other managers, you can instead remove this manager \
+                               from the swarm and join it again; on the only manager, that deletes the state of the swarm";
+
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("cannot read or write the data key")]
     Disk(#[from] disk::Error),
-    #[error(
-        "data key {path} has {found} bytes instead of {KEY_BYTES}: restore the file, or remove this manager from the swarm and join it again"
-    )]
+    #[error("data key {path} has {found} bytes instead of {KEY_BYTES}: {LOST_KEY_REMEDY}")]
     Length { path: String, found: usize },
-    #[error("data key {path} is damaged; remove this manager from the swarm and join it again")]
+    #[error("data key {path} is damaged: {LOST_KEY_REMEDY}")]
     Damaged { path: String },
     #[error(
         "data key {path} has format {found}, but this version reads format {}: use the version that wrote it",

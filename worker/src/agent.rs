@@ -31,7 +31,7 @@ const RETRY: ExponentialBuilder = backoff::between(Duration::from_millis(50), Du
 pub struct SessionView {
     /// This node as the managers see it; none before the first session.
     pub node: Option<Node>,
-    /// `host:port` of every known manager.
+    /// `host:port` of every known manager on another node.
     pub managers: Vec<String>,
     /// The root CA certificates of the swarm as PEM; empty before the first session.
     pub root_ca: Vec<u8>,
@@ -41,6 +41,15 @@ pub struct SessionView {
     pub removed: bool,
     /// The node runs on another machine, of which this one is a copy.
     pub is_copy: bool,
+}
+
+/// The manager on the worker's own node, with its addresses as `host:port`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LocalManager {
+    /// The address that other nodes use. This node may not reach it, for example behind NAT.
+    pub advertised: String,
+    /// The address at which the worker connects to the manager.
+    pub local: String,
 }
 
 pub(crate) struct Agent {
@@ -58,7 +67,7 @@ impl Agent {
         view: watch::Sender<SessionView>,
     ) -> Self {
         let managers = ManagerList::new(context.node.node_id.clone(), saved, configured);
-        view.send_modify(|view| view.managers = managers.addresses());
+        view.send_modify(|view| view.managers = managers.other_addresses());
         Self { context, managers, view }
     }
 
@@ -70,6 +79,9 @@ impl Agent {
         let mut pauses = RETRY.build();
         let mut dismissals = 0;
         loop {
+            if let Some(local) = &*self.context.local_manager.borrow() {
+                self.managers.add_local(&local.advertised);
+            }
             match self.managers.choose(rand::random()) {
                 Some(manager) => {
                     let error = self.run_session(&manager, &mut pauses).await;
@@ -101,7 +113,12 @@ impl Agent {
     /// Runs one session and returns why it ended.
     async fn run_session(&mut self, manager: &str, pauses: &mut ExponentialBackoff) -> session::Error {
         let Self { context, managers, view } = self;
-        let (session, first) = match Box::pin(Session::register(context, manager)).await {
+        let local = context.local_manager.borrow().clone().filter(|_| managers.is_local_at(manager));
+        let (advertised, dialed) = match &local {
+            Some(LocalManager { advertised, local }) => (advertised.as_str(), local.as_str()),
+            None => (manager, manager),
+        };
+        let (session, first) = match Box::pin(Session::register(context, advertised, dialed)).await {
             Ok(registered) => registered,
             Err(error) => return error,
         };
@@ -113,7 +130,7 @@ impl Agent {
         let mut on_message = |message: SessionMessage| {
             update_view(view, &message);
             if managers.replace(message.managers) {
-                view.send_modify(|view| view.managers = managers.addresses());
+                view.send_modify(|view| view.managers = managers.other_addresses());
                 lists.send_replace(Some(managers.all().to_vec()));
             }
         };

@@ -13,13 +13,16 @@ mod messages;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::pending;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::local_address::ANY_PORT;
 use crate::task_network::sandbox_key;
 use engine::network::{Networks, SandboxState};
 use engine::network_config::network_key;
 use netdriver::{Capture, CaptureFilter, Probe, TunnelFilter};
+use nix::sys::socket::{getsockopt, sockopt};
 use parking_lot::Mutex;
 use proto::model::{NetworkId, TaskId};
 use proto::network::question::Kind;
@@ -164,11 +167,16 @@ impl Responder {
 
     /// Sends a probe from the task's network namespace.
     async fn probe(&self, task: &TaskId, probe: wire::Probe) -> Result<answer::Kind, String> {
-        let filter = self.capture_filter(task, probe.trail.unwrap_or_default()).await?;
+        let (address, mut trail) =
+            (messages::parse_address(&probe.address)?, probe.trail.unwrap_or_default());
+        if trail.full_bytes == 0 {
+            trail.full_bytes = self.path_mtu(task, address).await.unwrap_or_default();
+        }
+        let filter = self.capture_filter(task, trail).await?;
         let virtual_ip = Some(&probe.virtual_ip).filter(|text| !text.is_empty());
         let sent = Probe {
             sandbox: filter.sandbox.clone(),
-            address: messages::parse_address(&probe.address)?,
+            address,
             token: filter.token,
             full_bytes: filter.full_bytes,
             port: u16::try_from(probe.port).ok().filter(|port| *port > 0),
@@ -177,7 +185,15 @@ impl Responder {
         let kernel = self.networks.kernel();
         let capture = kernel.capture(&filter).await?;
         let result = kernel.probe(&sent).await?;
-        Ok(answer::Kind::Probed(messages::probe_result(&result, capture.finish())))
+        let path_mtu = self.path_mtu(task, address).await.unwrap_or_default();
+        Ok(answer::Kind::Probed(messages::probe_result(&result, capture.finish(), path_mtu)))
+    }
+
+    /// Bytes of the largest packet that the task's kernel sends to the address. None without a route.
+    async fn path_mtu(&self, task: &TaskId, to: IpAddr) -> Option<u32> {
+        let socket =
+            self.networks.kernel().udp_towards(&sandbox_key(task), (to, ANY_PORT).into()).await.ok()?;
+        getsockopt(&socket, sockopt::IpMtu).ok().and_then(|mtu| u32::try_from(mtu).ok())
     }
 
     /// The filter for the packets of a probe on this node.

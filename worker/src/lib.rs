@@ -33,7 +33,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-pub use agent::SessionView;
+pub use agent::{LocalManager, SessionView};
 pub use tunnel_address::TunnelAddress;
 
 use agent::{Agent, SessionContext};
@@ -66,11 +66,13 @@ pub struct Config {
     pub dial: Option<Arc<dyn Dial>>,
     /// `host:port` of managers, in addition to those that were saved in earlier sessions.
     pub managers: Vec<String>,
+    /// The manager on this node, while it runs.
+    pub local_manager: watch::Receiver<Option<LocalManager>>,
     pub engine: Engine,
     /// The local database is `<data_root>/worker/tasks.db`.
     pub data_root: PathBuf,
-    /// The address of this node's tunnels. If none is set, it is the address from which the node reaches its manager,
-    /// and changes with that.
+    /// The address at which other nodes reach this node's tunnels. If none is set, it is the address from which its
+    /// session comes, and changes with that.
     pub data_path_addr: Option<IpAddr>,
     /// The root CA that the node trusts and the issuer of its certificate. Managers get it at registration, and again
     /// when it changes.
@@ -194,6 +196,7 @@ impl Worker {
         services.expect_manager();
         SessionContext {
             dial,
+            local_manager: config.local_manager.clone(),
             services,
             node,
             tunnel_address: TunnelAddressMonitor::new(

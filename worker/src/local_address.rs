@@ -5,14 +5,23 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 use nix::ifaddrs::getifaddrs;
 
+/// A port for looking up a route, to which nothing is sent.
+pub(crate) const ANY_PORT: u16 = 9;
+
 /// All addresses of this machine, also those that only it can reach.
-pub(crate) fn all() -> nix::Result<Vec<IpAddr>> {
+fn all() -> nix::Result<Vec<IpAddr>> {
     let addresses = getifaddrs()?.filter_map(|interface| {
         let storage = interface.address?;
         let v4 = storage.as_sockaddr_in().map(|addr| IpAddr::V4(addr.ip()));
         v4.or_else(|| storage.as_sockaddr_in6().map(|addr| IpAddr::V6(addr.ip())))
     });
     Ok(addresses.collect())
+}
+
+/// The address of this machine at which packets for its address `advertised` arrive. If no device has that one, a
+/// router translates it, and they arrive at the address from which the machine reaches that router.
+pub fn behind(advertised: IpAddr) -> io::Result<IpAddr> {
+    if all()?.contains(&advertised) { Ok(advertised) } else { towards(SocketAddr::new(advertised, ANY_PORT)) }
 }
 
 /// The address from which this machine reaches `target`.
@@ -39,6 +48,7 @@ mod tests {
     fn the_machine_reaches_itself_from_an_address_of_its_own() {
         let source = towards("127.0.0.1:2377".parse().unwrap()).unwrap();
         assert_eq!(source, Ipv4Addr::LOCALHOST);
-        assert!(all().unwrap().contains(&source));
+        assert_eq!(behind(source).unwrap(), source);
+        assert_eq!(behind("127.9.9.9".parse().unwrap()).unwrap(), source, "no device has it");
     }
 }

@@ -1,9 +1,9 @@
-//! Determines the address of this node's VXLAN tunnels, and checks that it stays usable.
+//! Determines the source address of this node's VXLAN tunnels, and notices when it or its MTU changes.
 //!
-//! An operator may set the address with `--data-path-addr` or `--advertise-addr`. Then it stays, and users are warned
-//! when no device has it any more. Otherwise it is the address from which the node reaches its manager, and follows the
-//! machine: a session belongs to one address, so a new address starts a new session. The managers then send the address
-//! to the other nodes, which move their tunnels.
+//! An operator may set the address that other nodes send to, with `--data-path-addr` or `--advertise-addr`. The source
+//! is that address, or the one that a router translates it to. Otherwise the source is the address from which the node
+//! reaches its manager, and the others send to the address that the manager sees. A session belongs to one source, so a
+//! new one starts a new session. The managers then send the address to the other nodes, which move their tunnels.
 
 mod path;
 
@@ -30,23 +30,23 @@ pub enum Error {
     NoRoute(#[source] io::Error),
     #[error("the address of this node has changed from {from} to {to}")]
     Changed { from: IpAddr, to: IpAddr },
+    #[error("the MTU below this node's tunnels has changed to {to}, so it registers again")]
+    MtuChanged { to: u32 },
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TunnelAddress {
     /// The source address of this node's tunnels; none before the first session.
     pub local: Option<IpAddr>,
-    /// A warning for users that no device has the address.
-    missing: Option<String>,
     /// A warning for users that the MTU is too small.
-    mtu: Option<String>,
+    pub mtu_problem: Option<String>,
 }
 
-impl TunnelAddress {
-    /// Warnings for users, in one line each.
-    pub fn problems(&self) -> impl Iterator<Item = &String> {
-        self.missing.iter().chain(&self.mtu)
-    }
+/// This node's end of the tunnels, as it was when a session began.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct TunnelEnd {
+    pub local: IpAddr,
+    pub mtu: Option<u32>,
 }
 
 pub(crate) struct TunnelAddressMonitor {
@@ -65,74 +65,71 @@ impl TunnelAddressMonitor {
         Self { configured, kernel, published }
     }
 
-    /// The address for a session with the manager at `manager` (`host:port`).
+    /// The source address for a session with the manager at `manager` (`host:port`).
     pub async fn determine(&self, manager: &str) -> Result<IpAddr, Error> {
-        let local = match self.configured {
-            Some(configured) => configured,
-            None => resolve(manager).await.and_then(local_address::towards).map_err(Error::NoRoute)?,
+        let local = match (self.source(manager).await, self.configured) {
+            (Ok(local), _) | (Err(_), Some(local)) => local,
+            (Err(error), None) => return Err(Error::NoRoute(error)),
         };
-        self.publish(local, self.mtu_problem(manager, local).await);
+        self.check_mtu(manager, local).await;
         Ok(local)
     }
 
-    /// Returns an error once the node reaches its manager from another address than `local`.
-    pub async fn until_changed(&self, manager: &str, local: IpAddr) -> Result<Infallible, Error> {
+    /// The MTU of the device with the source address; none if there is no such device.
+    pub async fn mtu(&self, manager: &str) -> Option<u32> {
+        let local = self.source(manager).await.ok()?;
+        self.kernel.underlay(local).await.map(|(_, mtu)| mtu)
+    }
+
+    /// Returns an error once the source address or its MTU is not that of `end` any more.
+    pub async fn until_changed(&self, manager: &str, end: TunnelEnd) -> Result<Infallible, Error> {
         // The name is resolved once, not in each period.
         let Ok(resolved) = resolve(manager).await else { return std::future::pending().await };
         let manager = &resolved.to_string();
-        let mut mtu = self.published.borrow().mtu.clone();
         for period in 1_u32.. {
             tokio::time::sleep(CHECK_PERIOD).await;
-            if self.configured.is_none()
-                // Without a route to the manager, the node's address is not known.
-                && let Ok(now) = local_address::towards(resolved)
-                && now != local
+            // Without a route, the source address is not known.
+            if let Ok(now) = self.source(manager).await
+                && now != end.local
             {
-                tracing::info!(from = %local, to = %now, "this node's address has changed");
-                return Err(Error::Changed { from: local, to: now });
+                tracing::info!(from = %end.local, to = %now, "this node's address has changed");
+                return Err(Error::Changed { from: end.local, to: now });
             }
-            if period % PERIODS_PER_MTU_CHECK == 0 {
-                mtu = self.mtu_problem(manager, local).await;
+            if period % PERIODS_PER_MTU_CHECK == 0
+                && let Some(now) = self.check_mtu(manager, end.local).await
+                && Some(now) != end.mtu
+            {
+                return Err(Error::MtuChanged { to: now });
             }
-            self.publish(local, mtu.clone());
         }
         std::future::pending().await
     }
 
-    async fn mtu_problem(&self, manager: &str, local: IpAddr) -> Option<String> {
-        let (device, mtu) = self.kernel.underlay(local).await?;
-        mtu_problem(local, &device, mtu, manager, path_mtu(manager).await)
+    async fn source(&self, manager: &str) -> io::Result<IpAddr> {
+        match self.configured {
+            Some(configured) => local_address::behind(configured),
+            None => resolve(manager).await.and_then(local_address::towards),
+        }
     }
 
-    fn publish(&self, local: IpAddr, mtu: Option<String>) {
-        let missing = self.configured.filter(|address| !is_assigned(*address)).map(missing_address);
-        let latest = TunnelAddress { local: Some(local), missing, mtu };
+    /// Publishes the address, with a warning if its MTU is too small. Returns the MTU.
+    async fn check_mtu(&self, manager: &str, local: IpAddr) -> Option<u32> {
+        let (device, path_mtu) = (self.kernel.underlay(local).await, path_mtu(manager).await);
+        let mtu_problem =
+            device.as_ref().and_then(|(name, mtu)| mtu_problem(local, name, *mtu, manager, path_mtu));
+        let latest = TunnelAddress { local: Some(local), mtu_problem };
         self.published.send_if_modified(|published| {
-            let is_in = |all: &TunnelAddress, problem| all.problems().any(|known| known == problem);
-            for problem in latest.problems().filter(|problem| !is_in(published, *problem)) {
-                tracing::warn!("{problem}");
-            }
-            for problem in published.problems().filter(|problem| !is_in(&latest, *problem)) {
-                tracing::info!("solved: {problem}");
+            match (&published.mtu_problem, &latest.mtu_problem) {
+                (before, Some(problem)) if before.as_ref() != Some(problem) => tracing::warn!("{problem}"),
+                (Some(problem), None) => tracing::info!("solved: {problem}"),
+                _ => {}
             }
             let has_changed = *published != latest;
             *published = latest;
             has_changed
         });
+        device.map(|(_, mtu)| mtu)
     }
-}
-
-/// Returns whether a device of this machine has the address, or true if the devices cannot be read.
-fn is_assigned(address: IpAddr) -> bool {
-    let Ok(assigned) = local_address::all() else { return true };
-    assigned.contains(&address)
-}
-
-fn missing_address(configured: IpAddr) -> String {
-    format!(
-        "no device of this machine has the address {configured}, which --data-path-addr or --advertise-addr set: overlay \
-         networks do not work on this node; assign the address again, or leave the swarm and join it again"
-    )
 }
 
 #[cfg(test)]
@@ -184,24 +181,25 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_configured_address_without_a_device_is_kept_with_a_warning() {
-        let unassigned: IpAddr = "192.0.2.77".parse().unwrap();
+    async fn tunnels_start_at_a_local_address_if_no_device_has_the_configured_one() {
         let (sender, published) = watch::channel(TunnelAddress::default());
-        let monitor = TunnelAddressMonitor::new(Some(unassigned), Arc::new(SmallMtu), sender);
-        assert_eq!(monitor.determine("127.0.0.1:2377").await.unwrap(), unassigned);
-        let problem = published.borrow().problems().next().unwrap().clone();
-        assert!(problem.contains("192.0.2.77") && problem.contains("--advertise-addr"), "{problem}");
-        assert_eq!(published.borrow().problems().count(), 2, "and the MTU is too small");
+        let monitor = TunnelAddressMonitor::new("127.9.9.9".parse().ok(), Arc::new(SmallMtu), sender);
+        assert_eq!(monitor.determine("127.0.0.1:2377").await.unwrap().to_string(), "127.0.0.1");
+        assert!(published.borrow().mtu_problem.as_ref().unwrap().contains("1300"));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_changed_address_is_noticed() {
+    async fn a_changed_address_or_mtu_is_noticed() {
         let (sender, published) = watch::channel(TunnelAddress::default());
         let monitor = TunnelAddressMonitor::new(None, Arc::new(SmallMtu), sender);
         let local = monitor.determine("127.0.0.1:2377").await.unwrap();
         assert_eq!(published.borrow().local, Some(local));
         let before: IpAddr = "127.9.9.9".parse().unwrap();
-        let Err(changed) = monitor.until_changed("127.0.0.1:2377", before).await;
+        let Err(changed) =
+            monitor.until_changed("127.0.0.1:2377", TunnelEnd { local: before, mtu: Some(1300) }).await;
         assert!(matches!(changed, Error::Changed { from, to } if from == before && to == local), "{changed}");
+        let Err(changed) =
+            monitor.until_changed("127.0.0.1:2377", TunnelEnd { local, mtu: Some(1500) }).await;
+        assert!(matches!(changed, Error::MtuChanged { to: 1300 }), "{changed}");
     }
 }

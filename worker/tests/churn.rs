@@ -82,7 +82,7 @@ impl Wires {
         });
         let mut running = JoinSet::new();
         running.spawn(run);
-        networks.start_directory(Underlay { local: vtep, port: 4789 });
+        networks.start_directory(Underlay { local: vtep, advertised: None, port: 4789 });
         networks.finish_adoption();
         Node { netns, id, vtep, driver, networks, dir, _running: running }
     }

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod ca;
+mod change_addr;
 mod cluster;
 mod external_ca;
 mod init;
@@ -24,6 +25,8 @@ use crate::client::Client;
 pub enum Command {
     /// Show the root certificate, or replace it
     Ca(ca::Ca),
+    /// Change the addresses of this node, or tell it the new address of a manager
+    ChangeAddr(change_addr::ChangeAddr),
     /// Create a swarm with this node as its first manager
     Init(init::Init),
     /// Join an existing swarm
@@ -47,6 +50,7 @@ impl Command {
     pub async fn run(self, client: &Client) -> Result<()> {
         match self {
             Self::Ca(command) => command.run(client).await,
+            Self::ChangeAddr(command) => command.run(client).await,
             Self::Init(command) => command.run(client).await,
             Self::Join(command) => command.run(client).await,
             Self::JoinToken(command) => command.run(client).await,

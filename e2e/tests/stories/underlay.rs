@@ -1,5 +1,7 @@
 //! Changes in the network below the overlay networks, and their effect on tasks and users.
 
+mod clouds_and_homes;
+
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -66,7 +68,7 @@ fn tunnels_follow_a_worker_to_its_new_address() {
     let before = pids(&lab, &tasks);
     let (h1, h2) = (lab.host(1), lab.host(2));
 
-    h2.sh("ip address delete 192.168.77.12/24 dev eth0; ip address add 192.168.77.112/24 dev eth0").ok();
+    h2.change_address(112);
     wait_joined(&lab, &tasks);
     h1.wait_nodes(3);
     assert_eq!(pids(&lab, &h1.wait_running("web", 3)), before, "a task was touched");
@@ -78,40 +80,6 @@ fn tunnels_follow_a_worker_to_its_new_address() {
     h2.start();
     h1.ctl(&["service", "scale", "web=6"]).ok();
     wait_joined(&lab, &h1.wait_running("web", 6));
-}
-
-#[test]
-fn a_missing_advertise_address_is_reported() {
-    let lab = Lab::new("a missing advertise address", 2);
-    lab.hosts().iter().for_each(Host::start);
-    let (h1, h2) = (lab.host(1), lab.host(2));
-    h1.init(&["--dispatcher-heartbeat", "2s"]);
-    let (token, addr) = (h1.token("worker"), h2.addr().to_string());
-    h2.ctl(&["swarm", "join", "--token", &token, "--advertise-addr", &addr, "192.168.77.11"]).ok();
-    h1.wait_nodes(2);
-    let warning = || {
-        let warnings = h2.ctl_json(&["info"]).remove(0)["Warnings"].clone();
-        let mut warnings = warnings.as_array().cloned().unwrap().into_iter();
-        warnings.find_map(|warning| {
-            warning.as_str().filter(|text| text.contains("192.168.77.12")).map(str::to_owned)
-        })
-    };
-    assert_eq!(warning(), None);
-
-    h2.sh("ip address delete 192.168.77.12/24 dev eth0; ip address add 192.168.77.112/24 dev eth0").ok();
-    let output = wait("a warning", TIMEOUT, || warning().ok_or("none"));
-    assert!(output.contains("--advertise-addr"), "{output}");
-    assert!(h2.read_log().contains(&output), "the log says the same");
-    h1.wait_nodes(2);
-    h1.create_network("net", "10.0.9.0/24");
-    let placed = ["--constraint", "node.hostname==h2", "--restart-delay", "100ms", "--network", "net"];
-    h1.ctl(&[&["service", "create", "--detach", "--name", "web"], &placed[..], &[&lab.web_image()]].concat())
-        .ok();
-    wait_error(h1, "no device of this host has the address 192.168.77.12");
-
-    h2.sh("ip address add 192.168.77.12/24 dev eth0").ok();
-    h1.wait_running("web", 1);
-    wait("the warning to go", TIMEOUT, || warning().map_or(Ok(()), Err));
 }
 
 #[test]
@@ -273,14 +241,7 @@ fn a_missing_program_and_a_small_mtu_are_reported() {
 
     h1.start();
     h1.init(&[]);
-    let warned = || {
-        let warnings = h1.ctl_json(&["info"]).remove(0)["Warnings"].clone();
-        warnings
-            .as_array()
-            .into_iter()
-            .flatten()
-            .any(|text| text.as_str().unwrap().contains("the MTU of eth0"))
-    };
+    let warned = || h1.warning("the MTU of eth0").is_some();
     assert!(!warned());
     h1.sh("ip link set eth0 mtu 1300").ok();
     wait("a warning of the MTU", TIMEOUT, || if warned() { Ok(()) } else { Err("none") });

@@ -21,7 +21,10 @@ use crate::owner::Owner;
 /// This node's end of all VXLAN tunnels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Underlay {
+    /// The source address of the tunnels, which a device of the host has.
     pub local: IpAddr,
+    /// The address to which other nodes send, if a router translates it to `local`.
+    pub advertised: Option<IpAddr>,
     /// The UDP port of the tunnels.
     pub port: u16,
 }
@@ -29,14 +32,16 @@ pub struct Underlay {
 impl Underlay {
     /// Reads the text that `Display` writes.
     pub fn parse(text: &str) -> Option<Self> {
-        let (local, port) = text.split_once(' ')?;
-        Some(Self { local: local.parse().ok()?, port: port.parse().ok()? })
+        let mut words = text.split(' ');
+        let (local, port) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+        Some(Self { local, port, advertised: words.next().map(str::parse).transpose().ok()? })
     }
 }
 
 impl fmt::Display for Underlay {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.local, self.port)
+        write!(f, "{} {}", self.local, self.port)?;
+        self.advertised.map_or(Ok(()), |advertised| write!(f, " {advertised}"))
     }
 }
 
@@ -233,7 +238,7 @@ impl DesiredState {
             vni: network.vni()?,
             port: underlay.port,
             local: underlay.local,
-            advertised: None,
+            advertised: underlay.advertised,
             subnets: network.subnets.clone(),
             mtu: network.mtu,
             internal: network.internal,

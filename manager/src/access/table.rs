@@ -154,6 +154,7 @@ const TABLE: &[Service] = &[
             "Init",
             "Join",
             "Unlock",
+            "ChangeAddr",
             "Leave",
             "Info",
             "AuditNetwork",

@@ -1,5 +1,6 @@
 //! Restarts a swarm with a single manager, after the other managers were lost or from a backup.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use proto::model::{Node, NodeId, Role};
@@ -23,27 +24,44 @@ pub fn demote_other_managers(tx: &mut Transaction, survivor: &NodeId) {
 
 /// Makes `first`, which is a new node, the only manager of a swarm that was restored from a backup.
 ///
-/// The manager that had its address cannot run any more: often it is the same machine. The new node takes its place,
-/// with its name and labels, so that no lost node is left behind whose tasks would count as running.
-pub fn replace_managers(tx: &mut Transaction, first: FirstNode) {
-    let has_address = |node: &&Arc<Node>| node.manager.as_ref().is_some_and(|m| m.addr == first.addr);
-    let former = tx.nodes().find(has_address).cloned();
+/// The new node takes the place of the nodes that cannot run any more, with their name and labels, so that no lost node
+/// is left behind whose tasks would count as running. `hostname` is that of its machine.
+pub fn replace_managers(tx: &mut Transaction, first: FirstNode, hostname: &str) {
+    let former = predecessors(tx, &first.addr, hostname);
     demote_other_managers(tx, &first.id);
     let mut node = first_node(first);
-    if let Some(former) = former {
+    if let Some(former) = former.first() {
         node.spec.annotations.clone_from(&former.spec.annotations);
+    }
+    for former in former {
         orphan_all(tx, &former.id, "the task's node was replaced when the swarm was restored");
         tx.remove(&former.id);
     }
     tx.create(node);
 }
 
+/// The manager that had the address, and the node that this machine was. A host name identifies that node only if no
+/// other one has it, and a worker only if it also had the address, since it may be another machine that still runs.
+fn predecessors(tx: &Transaction, addr: &str, hostname: &str) -> Vec<Arc<Node>> {
+    let at_address =
+        tx.nodes().find(|node| node.manager.as_ref().is_some_and(|manager| manager.addr == addr));
+    let ip = addr.parse().ok().map(|addr: SocketAddr| addr.ip());
+    let namesakes: Vec<_> = tx.nodes().filter(|node| node.hostname() == hostname).collect();
+    let same_machine = match namesakes[..] {
+        [node] if node.manager.is_some() || node.status.addr.parse().ok() == ip => Some(node),
+        _ => None,
+    };
+    let mut found: Vec<_> = at_address.into_iter().chain(same_machine).cloned().collect();
+    found.dedup_by(|one, other| one.id == other.id);
+    found
+}
+
 #[cfg(test)]
 mod tests {
-    use proto::model::{Availability, TaskState};
+    use proto::model::{Availability, NodeDescription, TaskState};
 
     use super::*;
-    use crate::fixtures::{in_state, manager, node_id, put, service, store, task, task_id};
+    use crate::fixtures::{in_state, manager, node, node_id, put, service, store, task, task_id};
 
     #[tokio::test]
     async fn a_restored_manager_takes_the_place_of_the_one_that_had_its_address() {
@@ -63,7 +81,7 @@ mod tests {
             certificate: Vec::new(),
         };
         let restored = store.update(|tx| {
-            replace_managers(tx, first());
+            replace_managers(tx, first(), "elsewhere");
             Ok::<_, ()>(())
         });
         restored.await.unwrap();
@@ -74,5 +92,33 @@ mod tests {
         assert_eq!(view.node(&node_id(2)).unwrap().role, Role::Worker);
         let state = |number| view.task(&task_id(number)).unwrap().status.state;
         assert_eq!([state(1), state(2)], [TaskState::Orphaned, TaskState::Running]);
+    }
+
+    #[tokio::test]
+    async fn a_machine_that_restores_the_swarm_at_another_address_leaves_no_twin() {
+        let store = store().await;
+        let named = |hostname: &str, mut node: Node| {
+            node.description =
+                Some(NodeDescription { hostname: hostname.into(), ..NodeDescription::default() });
+            node
+        };
+        let mut worker = named("h4", node(4));
+        worker.status.addr = "192.0.2.4".into();
+        let managers = [(1, "h1"), (2, "debian"), (3, "debian")];
+        put(&store, managers.map(|(n, hostname)| named(hostname, manager(n, &format!("192.0.2.{n}:2377")))))
+            .await;
+        put(&store, [worker]).await;
+        for (addr, hostname, replaced) in [
+            ("192.0.2.9:2377", "h1", &[1][..]),
+            ("192.0.2.1:2377", "h1", &[1]),
+            ("192.0.2.2:2377", "h1", &[2, 1]),
+            ("192.0.2.9:2377", "debian", &[]),
+            ("192.0.2.4:2377", "h4", &[4]),
+            ("192.0.2.9:2377", "h4", &[]),
+        ] {
+            let found = store.update(|tx| Ok::<_, ()>(predecessors(tx, addr, hostname))).await.unwrap();
+            let found: Vec<_> = found.iter().map(|node| node.id.clone()).collect();
+            assert_eq!(found, Vec::from_iter(replaced.iter().copied().map(node_id)), "{hostname} at {addr}");
+        }
     }
 }

@@ -16,7 +16,7 @@ use proto::with_causes;
 use raft_store::Store;
 
 use super::{Context, Swarm, remove_swarm_data};
-use crate::addr::{self, NodeAddresses};
+use crate::addr;
 use crate::error::Error;
 use crate::manager_availability::ManagerAvailability;
 use crate::record::{self, Record};
@@ -29,11 +29,11 @@ impl Swarm {
     /// Creates a new swarm.
     pub async fn init(context: &Arc<Context>, request: InitRequest) -> Result<Self, Error> {
         let locals = addr::locals(&context.netdriver).await?;
-        let NodeAddresses { listen, advertise } =
-            addr::choose(&request.listen_addr, &request.advertise_addr, None, &locals)?;
-        let data_path = addr::data_path(&request.data_path_addr, &locals)?;
-        let record =
-            Record { listen, advertise, follows: false, data_path, managers: Vec::new(), is_copy: false };
+        let record = Record::new(
+            [&request.listen_addr, &request.advertise_addr, &request.data_path_addr],
+            None,
+            &locals,
+        )?;
         let settings = InitSettings::read(request)?;
         let begun = create(context, record, settings).await;
         undo_on_error(context, begun)
@@ -49,12 +49,13 @@ impl Swarm {
             _ => None,
         };
         let locals = addr::locals(&context.netdriver).await?;
-        let NodeAddresses { listen, advertise } =
-            addr::choose(&request.listen_addr, &request.advertise_addr, default, &locals)?;
-        let data_path = addr::data_path(&request.data_path_addr, &locals)?;
-        let follows = request.advertise_addr.is_empty() && listen.ip().is_unspecified();
-        let record =
-            Record { listen, advertise, follows, data_path, managers: vec![manager.clone()], is_copy: false };
+        let mut record = Record::new(
+            [&request.listen_addr, &request.advertise_addr, &request.data_path_addr],
+            default,
+            &locals,
+        )?;
+        record.follows = request.advertise_addr.is_empty() && record.listen.ip().is_unspecified();
+        record.managers = vec![manager.clone()];
         let joining = Join { addr: manager, token, availability };
         let begun = join(context, record, joining).await;
         undo_on_error(context, begun)
@@ -240,9 +241,12 @@ pub(super) async fn open_manager(
     others: &[String],
 ) -> Result<RunningManager, Error> {
     let node = local_node(context, record, credentials);
-    check_not_copied(&node).await?;
+    let has_replica = context.raft_dir().exists();
+    if has_replica {
+        check_not_copied(&node).await?;
+    }
     let listener = bind(record.listen).await?;
-    if !context.raft_dir().exists() {
+    if !has_replica {
         fetch_unlock_key(context, &node.dialer, record, others).await?;
     }
     let store = open_store(&node).await?;
@@ -250,7 +254,7 @@ pub(super) async fn open_manager(
 }
 
 /// Refuses to start the manager if it already runs on another machine, at the address that the others know: two members
-/// with the same vote could elect two leaders.
+/// with the same vote could elect two leaders. No answer is needed: behind NAT, a node may not reach that address.
 async fn check_not_copied(node: &LocalNode<'_>) -> Result<(), Error> {
     // An address of this machine does not lead to another one.
     if std::net::UdpSocket::bind((node.advertise.ip(), 0)).is_ok() {

@@ -16,7 +16,7 @@ use raft_store::Store;
 use tokio::task::JoinError;
 use tokio::time::Instant;
 
-use super::{Published, Swarm, begin};
+use super::{Swarm, begin, local_manager};
 use crate::error::{Error, Removal};
 use crate::manager_availability::ManagerAvailability;
 use crate::record;
@@ -35,6 +35,8 @@ pub enum Outcome {
     Removed,
     /// The node runs on another machine, of which this one is a copy.
     Copy,
+    /// The record has new addresses, with which the node has to start again.
+    Moved,
 }
 
 impl Swarm {
@@ -44,6 +46,7 @@ impl Swarm {
             Ok(()) = self.session.changed() => {}
             Ok(()) = self.certificate.changed() => {}
             Ok(()) = self.tunnel_address.changed() => {}
+            Ok(()) = self.machine.locals.changed() => {}
             Some(answer) = self.joining.join_next() => self.handle_answer(answer),
             () = manager_changed(&mut self.manager) => {}
             () = self.retry.becomes_due() => {}
@@ -58,7 +61,10 @@ impl Swarm {
         if self.session.borrow().is_copy {
             return Outcome::Copy;
         }
-        self.update_address();
+        self.follow_session();
+        if self.follow_machine() {
+            return Outcome::Moved;
+        }
         let role = self.apply_session();
         if let Some(role) = role {
             self.renewal.expect(role);
@@ -91,13 +97,11 @@ impl Swarm {
             _ if session.root_ca.is_empty() => {}
             _ => tracing::warn!("the root certificate that the manager has sent is not usable"),
         }
-        if !session.managers.is_empty() {
-            self.managers.send_if_modified(|managers| {
-                let changed = *managers != session.managers;
-                managers.clone_from(&session.managers);
-                changed
-            });
-        }
+        self.managers.send_if_modified(|managers| {
+            let changed = *managers != session.managers;
+            managers.clone_from(&session.managers);
+            changed
+        });
         session.node.as_ref().map(|node| node.role)
     }
 
@@ -110,21 +114,6 @@ impl Swarm {
                 "cannot save that this machine is a copy of another node"
             );
         }
-    }
-
-    /// Advertises the worker's new address, if the machine's address has changed.
-    fn update_address(&mut self) {
-        let Some(local) = self.tunnel_address.borrow_and_update().local else { return };
-        let known = self.record.advertise.ip();
-        let follows = self.record.follows && self.record.data_path.is_none() && self.manager.is_none();
-        if !follows || local == known || local.is_ipv4() != known.is_ipv4() {
-            return;
-        }
-        self.record.advertise.set_ip(local);
-        if let Err(error) = record::save(&self.context.settings.data_root, &self.record) {
-            tracing::error!(error = with_causes(&error), "cannot save this node's new address");
-        }
-        self.published.send_modify(|published| published.advertise = Some(self.record.advertise));
     }
 
     /// Returns whether enough answers of the other managers say that this node was removed.
@@ -141,6 +130,9 @@ impl Swarm {
         }
         if self.manager.is_none() && self.retry.is_due() {
             self.open().await;
+        }
+        if self.is_listed_elsewhere() {
+            return self.announce_address().await;
         }
         let Some(manager) = &self.manager else { return };
         let is_voter = manager.is_voter();
@@ -202,7 +194,7 @@ impl Swarm {
         self.publish_problem(Some(reason));
     }
 
-    fn start_join(&mut self) {
+    pub(super) fn start_join(&mut self) {
         failpoint::reached("role: ask to join");
         let (dialer, own) = (self.dialer.clone(), self.record.advertise);
         let managers = self.managers.borrow().clone();
@@ -212,7 +204,7 @@ impl Swarm {
         }
     }
 
-    fn handle_answer(&mut self, answer: Result<Result<(), Error>, JoinError>) {
+    pub(super) fn handle_answer(&mut self, answer: Result<Result<(), Error>, JoinError>) {
         match answer {
             Ok(Ok(())) => {
                 self.removal = None;
@@ -256,8 +248,11 @@ impl Swarm {
 
     fn publish_problem(&self, problem: Option<String>) {
         let store = self.manager.as_ref().map(|manager| manager.store().clone());
+        self.local_manager.send_replace(store.is_some().then(|| local_manager(&self.record)));
         let advertise = Some(self.record.advertise);
-        self.published.send_replace(Published { advertise, store, problem });
+        self.published.send_modify(|published| {
+            (published.advertise, published.store, published.problem) = (advertise, store, problem);
+        });
     }
 }
 

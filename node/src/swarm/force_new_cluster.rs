@@ -4,29 +4,37 @@
 //! (`manager::cluster::force_new_cluster`), so no crash leaves a swarm that waits for lost managers.
 
 use manager::cluster::force_new_cluster;
-use netdriver::HostAddress;
-use proto::local::InitRequest;
-use proto::model::{NodeId, Role};
+use proto::local::{ChangeAddrRequest, InitRequest};
+use proto::model::Role;
 use raft_store::Store;
 
+use super::addresses::{addresses, with_new_addresses};
 use super::{Swarm, begin};
-use crate::addr::{self, NodeAddresses};
+use crate::addr;
 use crate::error::Error;
 use crate::manager_availability::ManagerAvailability;
 use crate::record::{self, Record};
 use crate::running_manager::{RunningManager, store_options};
 
 impl Swarm {
-    /// Tasks and the worker are not affected.
-    pub async fn force_new_cluster(&mut self, request: &InitRequest) -> Result<NodeId, Error> {
+    /// Tasks and the worker are not affected. Returns whether the node has new addresses, with which it has to start
+    /// again.
+    pub async fn force_new_cluster(&mut self, request: &InitRequest) -> Result<bool, Error> {
         if self.role() != Role::Manager {
             return Err(Error::NoManager);
         }
-        if self.manager.as_ref().is_some_and(RunningManager::has_leader) {
+        if self.manager.as_ref().is_some_and(RunningManager::has_leader) && !self.is_only_manager() {
             return Err(Error::HasLeader);
         }
         let locals = addr::locals(&self.context.netdriver).await?;
-        let record = with_new_addresses(&self.record, request, &locals)?;
+        let given = ChangeAddrRequest {
+            advertise_addr: request.advertise_addr.clone(),
+            listen_addr: request.listen_addr.clone(),
+            data_path_addr: request.data_path_addr.clone(),
+            manager_addr: String::new(),
+        };
+        let record = with_new_addresses(&self.record, &given, &locals)?;
+        let has_moved = addresses(&record) != addresses(&self.record);
         self.joining.shutdown().await;
         if let Some(manager) = self.manager.take() {
             manager.stop(ManagerAvailability::Starting).await;
@@ -42,7 +50,7 @@ impl Swarm {
         outcome?;
         self.wait_until_caught_up().await;
         match self.problem() {
-            None => Ok(self.node_id()),
+            None => Ok(has_moved),
             Some(reason) => Err(Error::Stopped(reason)),
         }
     }
@@ -61,22 +69,4 @@ impl Swarm {
         tracing::warn!("the other managers were removed: this one is the only manager now");
         Ok(())
     }
-}
-
-/// The user may give other addresses, since those of the machine may have changed.
-fn with_new_addresses(
-    known: &Record,
-    request: &InitRequest,
-    locals: &[HostAddress],
-) -> Result<Record, Error> {
-    let mut record = known.clone();
-    if !request.advertise_addr.is_empty() || !request.listen_addr.is_empty() {
-        let NodeAddresses { listen, advertise } =
-            addr::choose(&request.listen_addr, &request.advertise_addr, Some(known.advertise.ip()), locals)?;
-        (record.listen, record.advertise) = (listen, advertise);
-    }
-    if !request.data_path_addr.is_empty() {
-        record.data_path = addr::data_path(&request.data_path_addr, locals)?;
-    }
-    Ok(record)
 }

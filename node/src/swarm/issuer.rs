@@ -6,6 +6,7 @@
 //! This machine's clock decides whether the certificate has expired, and it may be wrong. So the new certificate is
 //! also valid at all times at which the old one was.
 
+use futures_util::TryFutureExt as _;
 use identity::issuance::{Certify, Error, Managers};
 use identity::{Credentials, Signers};
 use proto::Clock;
@@ -16,7 +17,10 @@ use tokio::sync::watch;
 use super::Published;
 
 pub struct Issuer {
-    pub managers: Managers,
+    /// The managers on other nodes.
+    pub others: Managers,
+    /// The manager on this node, which is asked last, and only while it runs.
+    pub local: Managers,
     pub credentials: Credentials,
     pub published: watch::Receiver<Published>,
     pub clock: Clock,
@@ -41,10 +45,11 @@ impl Issuer {
 impl Certify for Issuer {
     async fn issue(&self, request: &str) -> Result<String, Error> {
         let end = self.credentials.current().identity().certificate().validity().not_after;
-        let store = self.published.borrow().store.clone().filter(|_| end < self.clock.now());
+        let store = self.published.borrow().store.clone();
         match store {
-            Some(store) => self.sign_own(&store, request).await,
-            None => self.managers.issue(request).await,
+            Some(store) if end < self.clock.now() => self.sign_own(&store, request).await,
+            Some(_) => self.others.issue(request).or_else(|_| self.local.issue(request)).await,
+            None => self.others.issue(request).await,
         }
     }
 }

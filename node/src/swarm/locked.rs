@@ -18,13 +18,7 @@ pub fn start_locked_worker(context: &Context, node: NodeId) -> Result<Worker, Er
     if let (Some(record), Some((identity, root))) = (&record, context.certificates.load_from_keyring()?) {
         let credentials = Credentials::new(identity, root)?;
         let tls = watch::channel(credentials.current().tls_info()).1;
-        return Ok(Worker::start(worker_config(
-            context,
-            record,
-            &credentials,
-            record.managers.clone(),
-            tls,
-        ))?);
+        return Ok(Worker::start(worker_config(context, record, &credentials, watch::channel(None).1, tls))?);
     }
     let config = worker::Config {
         node_id: node,
@@ -32,6 +26,7 @@ pub fn start_locked_worker(context: &Context, node: NodeId) -> Result<Worker, Er
         labels: Default::default(),
         dial: None,
         managers: Vec::new(),
+        local_manager: watch::channel(None).1,
         tls: watch::channel(TlsInfo::default()).1,
         engine: context.engine.clone(),
         data_root: context.settings.data_root.clone(),

@@ -17,7 +17,7 @@ use raft_store::Store;
 use raft_store::backup::Backup;
 
 use super::{Context, Swarm, begin};
-use crate::addr::{self, NodeAddresses};
+use crate::addr;
 use crate::error::Error;
 use crate::record::{self, Record};
 use crate::running_manager::{RunningManager, bind, open_store, store_options};
@@ -43,11 +43,11 @@ pub struct RestoreSettings {
 impl RestoreSettings {
     pub async fn read(request: &RestoreSnapshotRequest, netdriver: &Netdriver) -> Result<Self, Error> {
         let locals = addr::locals(netdriver).await?;
-        let NodeAddresses { listen, advertise } =
-            addr::choose(&request.listen_addr, &request.advertise_addr, None, &locals)?;
-        let data_path = addr::data_path(&request.data_path_addr, &locals)?;
-        let record =
-            Record { listen, advertise, follows: false, data_path, managers: Vec::new(), is_copy: false };
+        let record = Record::new(
+            [&request.listen_addr, &request.advertise_addr, &request.data_path_addr],
+            None,
+            &locals,
+        )?;
         Ok(Self { record, availability: begin::availability(request.availability)? })
     }
 }
@@ -66,10 +66,12 @@ async fn restore(context: &Arc<Context>, settings: RestoreSettings, backup: Back
     context.certificates.seal(unlock_key, cluster.meta.version)?;
     let local_node = begin::local_node(context, &record, &credentials);
     let (addr, certificate) = (record.advertise.to_string(), identity.certificate().pem().into());
+    let hostname = context.settings.hostname.clone();
     Store::restore(&store_options(&local_node), backup, move |tx, raft_id| {
         force_new_cluster::replace_managers(
             tx,
             FirstNode { id: node, availability, raft_id, addr, certificate },
+            &hostname,
         );
     })?;
     record::save(&context.settings.data_root, &record)?;

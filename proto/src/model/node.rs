@@ -16,6 +16,9 @@ use crate::capabilities::{self, Capabilities, Capability};
 /// from which the node reaches the managers.
 pub const VTEP_LABEL: &str = "swarm.data-path-addr";
 
+/// Engine label with the MTU of the device below the node's VXLAN tunnels.
+pub const MTU_LABEL: &str = "swarm.mtu";
+
 /// Engine label with the destinations of the node's own routes, separated by commas. The allocator chooses no subnet
 /// that overlaps with them.
 pub const ROUTES_LABEL: &str = "swarm.routes";
@@ -79,6 +82,11 @@ impl Node {
     pub fn vtep(&self) -> Option<IpAddr> {
         let named = self.description.as_ref().and_then(|d| d.engine.labels.get(VTEP_LABEL));
         named.unwrap_or(&self.status.addr).parse().ok()
+    }
+
+    /// The MTU below the node's tunnels, if it has reported one.
+    pub fn mtu(&self) -> Option<u32> {
+        self.engine_label(MTU_LABEL)?.parse().ok()
     }
 
     /// The destinations of the node's own routes that it has reported.

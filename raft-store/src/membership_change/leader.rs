@@ -85,6 +85,10 @@ async fn add(member: &Replicated, node_id: NodeId, addr: String) -> Result<RaftI
 
 /// Asks the member at `addr` for its id. It must be on the given node.
 async fn identify(member: &Replicated, node_id: &NodeId, addr: &str) -> Result<RaftId, Error> {
+    // The leader announces a new address of its own, which it may not reach itself.
+    if member.address.node_id == node_id.as_str() && member.address.addr == addr {
+        return Ok(member.raft_id);
+    }
     let unreachable = |reason: String| Error::Unreachable { addr: addr.into(), reason };
     let mut client = member.peers.reconnect(addr, ConnectionClass::Control);
     let answer = timeout(SETUP_TIMEOUT, client.identify(wire::IdentifyRequest {})).await;

@@ -46,8 +46,23 @@ impl ManagerList {
         &self.managers
     }
 
-    pub fn addresses(&self) -> Vec<String> {
-        self.managers.iter().map(|manager| address(manager).to_owned()).collect()
+    /// The addresses of the managers on other nodes.
+    pub fn other_addresses(&self) -> Vec<String> {
+        let others = self.managers.iter().filter(|manager| !self.is_local(manager));
+        others.map(|manager| address(manager).to_owned()).collect()
+    }
+
+    /// Adds the manager on this node, unless the list has it, even at an earlier address.
+    pub fn add_local(&mut self, addr: &str) {
+        if !self.managers.iter().any(|manager| self.is_local(manager)) {
+            let peer = Peer { node_id: self.own.to_string(), addr: addr.to_owned() };
+            self.managers.push(WeightedPeer { peer: Some(peer), weight: 1 });
+        }
+    }
+
+    /// Returns whether the list has the manager on this node at `addr`.
+    pub fn is_local_at(&self, addr: &str) -> bool {
+        self.managers.iter().any(|manager| self.is_local(manager) && address(manager) == addr)
     }
 
     /// The address of the manager to call next; `random` is in 0..1.
@@ -106,6 +121,16 @@ mod tests {
         assert!(managers.replace(list.clone()) && !managers.replace(list) && !managers.replace(vec![]));
         let chosen: Vec<_> = [0.0, 0.5, 0.0, 0.0].map(|random| managers.choose(random).unwrap()).into();
         assert_eq!(chosen, ["b:1", "c:1", "a:1", "b:1"]);
+    }
+
+    #[test]
+    fn the_local_manager_is_recognised_at_an_earlier_address() {
+        let saved = vec![manager("n1", "a:1", 1), manager("n2", "old:1", 1)];
+        let mut managers = ManagerList::new("n2".into(), saved, &[]);
+        managers.add_local("new:1");
+        assert_eq!(managers.choose(0.0).as_deref(), Some("old:1"));
+        assert!(managers.is_local_at("old:1") && !managers.is_local_at("a:1"));
+        assert_eq!(managers.other_addresses(), ["a:1"]);
     }
 
     #[test]

@@ -21,7 +21,7 @@ use std::time::Duration;
 use engine::network::{DirectoryError, Networks, Underlay};
 use engine::services::Services;
 use futures_util::TryFutureExt;
-use proto::model::{ContainerAttachment, DEFAULT_VXLAN_PORT, Node, TlsInfo};
+use proto::model::{ContainerAttachment, DEFAULT_VXLAN_PORT, MTU_LABEL, Node, TlsInfo};
 use proto::wire::dispatcher_client::DispatcherClient;
 use proto::wire::{AssignmentsRequest, HeartbeatRequest, SessionMessage, SessionRequest};
 use proto::{Dial, with_causes};
@@ -29,6 +29,7 @@ use tokio::sync::{mpsc, watch};
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
+use super::LocalManager;
 use crate::database::{Change, Database};
 use crate::description::{NodeInfo, with_routes};
 use crate::draining::DrainingTasks;
@@ -36,7 +37,7 @@ use crate::log_publisher::LogPublisher;
 use crate::manager_call::{self, next_message};
 use crate::task::Instruction;
 use crate::task_statuses::TaskStatuses;
-use crate::tunnel_address::{self, TunnelAddressMonitor};
+use crate::tunnel_address::{self, TunnelAddressMonitor, TunnelEnd};
 use crate::tunnels::Tunnels;
 use assignments::AssignmentStream;
 use containers::SessionManager;
@@ -85,7 +86,8 @@ impl Error {
 
     /// This node has ended the session itself, to register again.
     pub fn is_intended(&self) -> bool {
-        matches!(self, Self::CertificateRenewed | Self::NewRoute)
+        let is_new_mtu = matches!(self, Self::TunnelAddress(tunnel_address::Error::MtuChanged { .. }));
+        is_new_mtu || matches!(self, Self::CertificateRenewed | Self::NewRoute)
     }
 
     /// The name of the call that has failed, if it was one.
@@ -115,6 +117,7 @@ impl Error {
 /// The parts of the worker that a session connects with the manager.
 pub(crate) struct SessionContext {
     pub dial: Arc<dyn Dial>,
+    pub local_manager: watch::Receiver<Option<LocalManager>>,
     pub node: Arc<NodeInfo>,
     pub tunnel_address: TunnelAddressMonitor,
     pub statuses: TaskStatuses,
@@ -132,11 +135,13 @@ pub(crate) struct SessionContext {
 pub(super) struct Session<'a> {
     context: &'a SessionContext,
     manager: String,
+    /// The address to which this node connects: `manager`, unless that runs on this node.
+    dialed: String,
     /// Changes when this node gets another certificate than the one that it registered with.
     tls: watch::Receiver<TlsInfo>,
     routes: RegisteredRoutes,
-    /// The address of this node's tunnels; it does not change during a session.
-    tunnel_address: IpAddr,
+    /// It does not change during a session.
+    tunnel_end: TunnelEnd,
     id: String,
     stream: Streaming<SessionMessage>,
     dispatcher: DispatcherClient<Channel>,
@@ -146,22 +151,30 @@ pub(super) struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    /// Registers this node with the manager at `manager` (`host:port`).
+    /// Registers this node with the manager that advertises `manager`, by connecting to `dialed` (both `host:port`).
     pub async fn register(
         context: &'a SessionContext,
         manager: &str,
+        dialed: &str,
     ) -> Result<(Self, SessionMessage), Error> {
-        let registration = tokio::time::timeout(REGISTRATION_TIMEOUT, Self::connect(context, manager)).await;
+        let registration =
+            tokio::time::timeout(REGISTRATION_TIMEOUT, Self::connect(context, manager, dialed)).await;
         let timeout = manager_call::Error::Timeout { call: "Session", timeout: REGISTRATION_TIMEOUT };
         registration.map_err(|_| timeout)?
     }
 
-    async fn connect(context: &'a SessionContext, manager: &str) -> Result<(Self, SessionMessage), Error> {
-        let channel = context.dial.channel(manager);
+    async fn connect(
+        context: &'a SessionContext,
+        manager: &str,
+        dialed: &str,
+    ) -> Result<(Self, SessionMessage), Error> {
+        let channel = context.dial.channel(dialed);
         let dispatcher = DispatcherClient::new(channel.clone());
         let mut dispatcher = dispatcher.max_decoding_message_size(MESSAGE_BYTES);
         let routes = RegisteredRoutes::read(context.networks.routes()).await;
         let mut description = with_routes(context.node.description.clone(), &routes.all());
+        let mtu = context.tunnel_address.mtu(manager).await;
+        description.engine.labels.extend(mtu.map(|mtu| (MTU_LABEL.to_owned(), mtu.to_string())));
         let mut tls = context.tls.clone();
         description.tls = Some(tls.borrow_and_update().clone());
         let description = Some((&description).into());
@@ -173,16 +186,17 @@ impl<'a> Session<'a> {
         if first.session_id.is_empty() {
             return Err(Error::Missing("session_id"));
         }
-        let tunnel_address = context.tunnel_address.determine(manager).await?;
-        context.start_directory(tunnel_address, &first).await;
-        let (manager, id) = (manager.to_owned(), first.session_id.clone());
+        let tunnel_end = TunnelEnd { local: context.tunnel_address.determine(manager).await?, mtu };
+        context.start_directory(tunnel_end.local, &first).await;
+        let (manager, dialed, id) = (manager.to_owned(), dialed.to_owned(), first.session_id.clone());
         let containers = watch::Sender::new(node(&first).map(|node| node.containers).unwrap_or_default());
         let session = Self {
             context,
             manager,
+            dialed,
             tls,
             routes,
-            tunnel_address,
+            tunnel_end,
             id,
             stream,
             dispatcher,
@@ -197,9 +211,10 @@ impl<'a> Session<'a> {
         let Self {
             context,
             manager,
+            dialed,
             mut tls,
             routes,
-            tunnel_address,
+            tunnel_end,
             id,
             mut stream,
             dispatcher,
@@ -219,8 +234,8 @@ impl<'a> Session<'a> {
         let drains = async { Ok(drain_requests::serve(&context.draining, channel.clone(), &id).await) };
         let manager_of_claims = Arc::new(SessionManager::new(channel.clone(), &id));
         let claims = async { Ok(networks.claims().serve(manager_of_claims, containers.subscribe()).await) };
-        let requests = Box::pin(requests::serve(context, &manager, channel.clone(), &id)).err_into();
-        let address_change = context.tunnel_address.until_changed(&manager, tunnel_address).err_into();
+        let requests = Box::pin(requests::serve(context, &dialed, channel.clone(), &id)).err_into();
+        let address_change = context.tunnel_address.until_changed(&manager, tunnel_end).err_into();
         let renewal = async {
             if tls.changed().await.is_err() {
                 // The node stops, and with it this session.
@@ -244,10 +259,12 @@ impl SessionContext {
     }
 
     /// Prepares the networks for a new directory stream, with the address and port of this node's tunnels.
-    async fn start_directory(&self, tunnel_address: IpAddr, first: &SessionMessage) {
+    async fn start_directory(&self, local: IpAddr, first: &SessionMessage) {
         let port = first.node.as_ref().map_or(0, |node| node.vxlan_udp_port);
         let port = u16::try_from(port).ok().filter(|port| *port > 0).unwrap_or(DEFAULT_VXLAN_PORT);
-        let underlay = Underlay { local: tunnel_address, port };
+        let vtep = node(first).ok().and_then(|node| node.vtep());
+        let advertised = vtep.filter(|vtep| *vtep != local && vtep.is_ipv4() == local.is_ipv4());
+        let underlay = Underlay { local, advertised, port };
         self.save(vec![Change::Underlay(underlay.to_string())]).await;
         self.networks.start_directory(underlay);
     }

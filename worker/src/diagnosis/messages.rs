@@ -48,6 +48,11 @@ pub fn path_query(
         let (address, vtep) = (parse_address(&far.address)?, parse_address(&far.vtep)?);
         Ok::<_, String>(RemoteEndpoint { address, mac: ethernet::Mac(mac), vtep })
     });
+    // To the kernel, an endpoint behind this node's translated address is behind its local one.
+    let localise = |remote: RemoteEndpoint| match Some(remote.vtep) == underlay.advertised {
+        true => RemoteEndpoint { vtep: underlay.local, ..remote },
+        false => remote,
+    };
     let virtual_ip = Some(&look.virtual_ip).filter(|text| !text.is_empty());
     Ok(PathQuery {
         sandbox: sandbox_key(task),
@@ -59,7 +64,7 @@ pub fn path_query(
         mac: mac.ok_or("the task has no address")?,
         addresses,
         virtual_ip: virtual_ip.map(|text| parse_address(text)).transpose()?,
-        remote: remote.transpose()?,
+        remote: remote.transpose()?.map(localise),
     })
 }
 
@@ -67,6 +72,7 @@ pub fn facts(state: &SandboxState, look: &wire::Look, query: &PathQuery, path: &
     let vxlan = path.vxlan.as_ref().and_then(|(_, link)| link.vxlan());
     let (table, backends) = table(path.service.as_ref());
     let directory = state.directory.as_ref();
+    let advertised = state.underlay.and_then(|underlay| underlay.advertised);
     wire::Facts {
         index: directory.map(|directory| directory.index).unwrap_or_default(),
         told: directory.and_then(|directory| far_in_directory(directory, look)),
@@ -78,6 +84,7 @@ pub fn facts(state: &SandboxState, look: &wire::Look, query: &PathQuery, path: &
         vni: vxlan.map(|vxlan| vxlan.vni).unwrap_or_default(),
         udp_port: vxlan.map(|vxlan| vxlan.port.into()).unwrap_or_default(),
         local: vxlan.and_then(|vxlan| vxlan.local).map(|local| local.to_string()).unwrap_or_default(),
+        advertised: advertised.map(|advertised| advertised.to_string()).unwrap_or_default(),
         addressed: path.has_addresses,
         stationed: path.has_fdb_entry,
         neighbour: path.neighbour.map(|mac| mac.0.to_vec()).unwrap_or_default(),
@@ -169,7 +176,7 @@ pub fn captured(packets: CapturedPackets) -> wire::HeardOf {
     }
 }
 
-pub fn probe_result(result: &ProbeResult, packets: CapturedPackets) -> wire::Probed {
+pub fn probe_result(result: &ProbeResult, packets: CapturedPackets, path_mtu: u32) -> wire::Probed {
     wire::Probed {
         small: Some(echo(&result.small)),
         full: Some(echo(&result.full)),
@@ -178,6 +185,7 @@ pub fn probe_result(result: &ProbeResult, packets: CapturedPackets) -> wire::Pro
         virtual_echo: result.virtual_ip_ping.as_ref().map(echo),
         virtual_connection: result.virtual_ip_connection.as_ref().map(connection),
         heard: Some(captured(packets)),
+        path_mtu,
     }
 }
 

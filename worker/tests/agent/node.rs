@@ -56,6 +56,7 @@ impl Node {
             engine: self.engine.clone(),
             data_root: self.dir.path().to_owned(),
             data_path_addr: None,
+            local_manager: tokio::sync::watch::channel(None).1,
             tls: tokio::sync::watch::channel(Default::default()).1,
             parallel_starts: 4,
             generic_resources: Default::default(),

@@ -110,7 +110,7 @@ async fn knows_peer(driver: &Netdriver) -> bool {
 async fn tasks_keep_their_network_over_a_restart_and_the_last_one_removes_it() {
     let (host, dir) = (Host::new("restart"), tempfile::Builder::new().prefix("ag-").tempdir().unwrap());
     let driver = host.driver(dir.path()).await;
-    let underlay = Underlay { local: IpAddr::from([192, 0, 2, 1]), port: 4789 };
+    let underlay = Underlay { local: IpAddr::from([192, 0, 2, 1]), advertised: None, port: 4789 };
     let mut before = actor(driver.clone(), None);
     before.networks.start_directory(underlay);
     before.networks.update(directory()).await.unwrap();

@@ -176,6 +176,7 @@ async fn attempts_are_at_most_four_seconds_apart() {
         engine: node.engine.clone(),
         data_root: node.dir.path().to_owned(),
         data_path_addr: None,
+        local_manager: tokio::sync::watch::channel(None).1,
         tls: tokio::sync::watch::channel(Default::default()).1,
         parallel_starts: 1,
         generic_resources: Default::default(),

@@ -285,10 +285,15 @@ pub fn tunnel(evidence: &Evidence) -> TraceStep {
             );
             step.wrong(fault, AUDIT_REMEDY);
         }
-        if own.vtep.is_some_and(|vtep| vtep.to_string() != *local) {
+        let known_as = if facts.advertised.is_empty() { local } else { &facts.advertised };
+        if known_as != local {
+            step.saw(node, format!("behind NAT: a router must translate {known_as} to {local} and back"));
+        }
+        if own.vtep.is_some_and(|vtep| vtep.to_string() != *known_as) {
             let vtep = own.vtep.map(|vtep| vtep.to_string()).unwrap_or_default();
-            let remedy =
-                format!("its address has changed: restart swarmd on {node}, or give it --data-path-addr");
+            let remedy = format!(
+                "its address has changed: run `swarmctl swarm change-addr --data-path-addr …` on {node}"
+            );
             step.wrong(format!("{node} sends from {local}, but the other nodes send to {vtep}"), remedy);
         }
     }
