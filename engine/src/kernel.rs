@@ -12,7 +12,7 @@ use ipnet::IpNet;
 use netdriver::{
     Action, Capture, CaptureFilter, ChecksumErrors, Desired, HostChange, HostPort, Netdriver, Netns,
     NetworkKey, PathQuery, PathState, PortForward, PortSocket, Probe, ProbeResult, Report, ResolverSockets,
-    SandboxKey, Scope, Subject, TakenPort,
+    SandboxKey, Scope, Subject, SubnetPool, TakenPort,
 };
 use proto::with_causes;
 use tokio::net::{TcpSocket, UdpSocket};
@@ -48,6 +48,10 @@ pub trait Kernel: Send + Sync + 'static {
         Outcome::default()
     }
 
+    async fn restore_sandboxes(&self) -> Outcome {
+        Outcome::default()
+    }
+
     async fn is_in_mesh(&self) -> bool {
         false
     }
@@ -75,6 +79,15 @@ pub trait Kernel: Send + Sync + 'static {
 
     async fn gateway_address(&self) -> Option<IpAddr> {
         Some(Ipv4Addr::LOCALHOST.into())
+    }
+
+    async fn outbound_address(&self, _: &SandboxKey) -> Option<IpAddr> {
+        None
+    }
+
+    /// The pools that the operator has set; empty without any.
+    fn address_pools(&self) -> Vec<SubnetPool> {
+        Vec::new()
     }
 
     async fn resolver_sockets(&self, key: &SandboxKey) -> io::Result<ResolverSockets>;
@@ -183,6 +196,10 @@ impl Kernel for Netdriver {
         repairs(Self::restore_ports(self).await)
     }
 
+    async fn restore_sandboxes(&self) -> Outcome {
+        repairs(Self::restore_sandboxes(self).await)
+    }
+
     async fn is_in_mesh(&self) -> bool {
         Self::is_in_mesh(self).await
     }
@@ -214,6 +231,14 @@ impl Kernel for Netdriver {
 
     async fn gateway_address(&self) -> Option<IpAddr> {
         Self::gateway_address(self).await.map(IpAddr::V4)
+    }
+
+    async fn outbound_address(&self, key: &SandboxKey) -> Option<IpAddr> {
+        Self::outbound_address(self, key).await.map(IpAddr::V4)
+    }
+
+    fn address_pools(&self) -> Vec<SubnetPool> {
+        Self::address_pools(self).to_vec()
     }
 
     async fn resolver_sockets(&self, key: &SandboxKey) -> io::Result<ResolverSockets> {

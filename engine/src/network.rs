@@ -171,6 +171,11 @@ impl Networks {
         self.kernel.gateway_address().await
     }
 
+    /// The address from which a task reaches the outside; none until it is attached, and without outbound access.
+    pub async fn outbound_address(&self, sandbox: &SandboxKey) -> Option<IpAddr> {
+        self.kernel.outbound_address(sandbox).await
+    }
+
     /// The host's own routes; none until they are read.
     pub fn routes(&self) -> watch::Receiver<Option<HostRoutes>> {
         self.routes.subscribe()

@@ -8,6 +8,7 @@
 
 mod checks;
 mod destination;
+mod published_port;
 mod target;
 mod trace;
 

@@ -2,7 +2,8 @@
 //!
 //! Removing an object that is gone already is no error, so that two calls can clean up at the same time. A plan stops
 //! at the first action that fails, since later ones depend on it. Entries of a VXLAN device's tables depend on nothing:
-//! they are sent many at a time, and each can fail alone.
+//! they are sent many at a time, and each can fail alone. A container that has switched IPv6 off gets no addresses and
+//! routes of it.
 
 use std::fs::File;
 use std::os::fd::{AsFd, OwnedFd};
@@ -18,8 +19,7 @@ use crate::netlink::{Mode, NetlinkError, batch, ignore};
 use crate::netns_handle::{NetnsHandle, NetnsHandles};
 use crate::plan::{Action, Change, LinkChange};
 use crate::report::Outcome;
-use crate::sysctl::{self, FORWARDING};
-use crate::{address, link, neigh, netns, nft, route, routing_rule};
+use crate::{address, link, neigh, netns, nft, route, routing_rule, sysctl};
 
 pub async fn apply(handles: &mut NetnsHandles<'_>, actions: Vec<Action>) -> Outcome {
     let mut outcome = Outcome::default();
@@ -36,6 +36,7 @@ pub async fn apply(handles: &mut NetnsHandles<'_>, actions: Vec<Action>) -> Outc
         }
         match apply_one(handles, &action).await {
             Ok(()) => outcome.changes.push(action),
+            Err(_) if is_declined(handles, &action).await => {}
             Err(error) => {
                 outcome.errors.push(error);
                 break;
@@ -43,6 +44,21 @@ pub async fn apply(handles: &mut NetnsHandles<'_>, actions: Vec<Action>) -> Outc
         }
     }
     outcome
+}
+
+/// Returns whether the action is one of IPv6, on an interface whose container has switched IPv6 off.
+async fn is_declined(handles: &NetnsHandles<'_>, Action { netns, change }: &Action) -> bool {
+    let (device, address) = match change {
+        Change::Link { name, change: LinkChange::AddAddress(net) | LinkChange::AddRoute(net) } => {
+            (name, net.addr())
+        }
+        Change::AddGatewayRoute(route) => (&route.link, route.via),
+        Change::AddRoute(route) => (&route.link, route.destination.addr()),
+        _ => return false,
+    };
+    let sandbox = handles.get(netns).filter(|_| address.is_ipv6() && matches!(netns, Netns::Sandbox(_)));
+    let (Some(sandbox), device) = (sandbox, device.clone()) else { return false };
+    netns::run_in(sandbox.file.as_ref(), move || sysctl::is_ipv6_disabled(&device)).await.unwrap_or(false)
 }
 
 /// Applies entries of one namespace.
@@ -106,7 +122,6 @@ async fn apply_one(handles: &mut NetnsHandles<'_>, action: &Action) -> Result<()
             create_link(handles, netns, name, link, peer.as_deref()).await.map_err(failed)
         }
         Change::Link { name, change } => change_link(handle, name, change).await.map_err(failed),
-        Change::EnableForwarding => enable_forwarding(handle).await.map_err(failed),
         Change::SetRules(script) => Ok(nft::run(handle.file.as_ref(), script.clone()).await?),
         Change::RemoveRules => Ok(nft::run(handle.file.as_ref(), gateway::TABLE.removal()).await?),
         Change::AddDefaultRoute(default) => {
@@ -129,6 +144,9 @@ async fn apply_one(handles: &mut NetnsHandles<'_>, action: &Action) -> Result<()
         Change::CreateNamespace
         | Change::RemoveNamespace
         | Change::ReturnDevice { .. }
+        | Change::EnableForwarding
+        | Change::DisableForwarding
+        | Change::SetTable { .. }
         | Change::UpdateBridges(_)
         | Change::SetExceptions { .. }
         | Change::UpdateServices(_)
@@ -190,11 +208,6 @@ async fn change_route(
     let request = route::change(index(handle, &route.link).await?, route, is_wanted);
     let (mode, errno) = if is_wanted { (Mode::Create, Errno::EEXIST) } else { (Mode::Change, Errno::ESRCH) };
     ignore(handle.netlink.apply(request, mode).await, &[errno])
-}
-
-async fn enable_forwarding(handle: &NetnsHandle) -> Result<(), NetlinkError> {
-    netns::run_in(handle.file.as_ref(), || FORWARDING.write()).await??;
-    Ok(())
 }
 
 async fn create_link(

@@ -13,6 +13,7 @@ use tokio::sync::{Mutex, RwLock};
 use crate::desired::{NetworkKey, SandboxKey};
 use crate::driver::encryption_filter::EncryptedNetworks;
 use crate::driver::filter_table::{FilterTable, Hook};
+use crate::family::Family;
 use crate::load_balancer::AppliedTable;
 use crate::local::{LocalInterfaces, transaction};
 use crate::lock_map::LockMapValue;
@@ -56,6 +57,29 @@ pub struct GatewayCache {
     pub is_ready: bool,
     /// The table as `nft` printed it after it was set.
     pub listing: Option<String>,
+}
+
+/// The packets that the host forwards for the driver. Each level includes those before it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Forwarding {
+    #[default]
+    Nothing,
+    /// Connections from sandboxes to the outside, over IPv4.
+    Outbound,
+    /// Connections to published ports, over IPv4.
+    PortsOfIpv4,
+    /// All of these over IPv6 too.
+    Ports,
+}
+
+impl Forwarding {
+    pub fn families(self) -> &'static [Family] {
+        match self {
+            Self::Nothing => &[],
+            Self::Outbound | Self::PortsOfIpv4 => &[Family::V4],
+            Self::Ports => &Family::ALL,
+        }
+    }
 }
 
 /// The host's part of published ports.

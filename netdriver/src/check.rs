@@ -20,7 +20,8 @@ use crate::link::{self, VethPeer};
 use crate::load_balancer::{self, WantedTable};
 use crate::netdriver::Netdriver;
 use crate::netlink::{Mode, Netlink, NetlinkError};
-use crate::{netns, nft, ports};
+use crate::ports::task_tables;
+use crate::{name, netns, nf_tables, nft, ports};
 
 const NO_TASK: &str = "no task can have a network";
 
@@ -87,6 +88,12 @@ impl Netdriver {
                 "this node cannot publish ports",
                 false,
             ),
+            (
+                "the nftables hook egress of Linux 5.16 is",
+                try_mesh_replies(namespace).await,
+                "tasks with published ports are rejected on this node, unless the ports are in host mode",
+                false,
+            ),
             ("nftables with NAT and connection tracking is", nat, NO_TASK, true),
             ("NAT by nftables maps is", add_service(namespace, V4).await, NO_TASK, true),
             (
@@ -124,6 +131,12 @@ async fn try_devices(namespace: &File) -> Vec<FeatureCheck> {
         trials.push((feature, create(namespace, request).await, consequence, fatal));
     }
     trials
+}
+
+/// Adds the table by which a task answers through the mesh.
+async fn try_mesh_replies(namespace: &File) -> Result<(), String> {
+    create(namespace, link::bridge(name::MESH_INTERFACE, &Link::new(LinkKind::Bridge))).await?;
+    nf_tables::with_socket(Some(namespace), task_tables::try_egress).await.map_err(|error| error.to_string())
 }
 
 async fn create(namespace: &File, request: RouteNetlinkMessage) -> Result<(), String> {

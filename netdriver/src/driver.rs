@@ -8,11 +8,13 @@ pub mod filter_match;
 pub mod filter_table;
 pub mod filter_verdict;
 pub mod forwarding;
+pub mod forwarding_guard;
 pub mod gateway;
 pub mod gateway_subnet;
 pub mod inbound;
 pub mod ipsec;
 pub mod overlay;
+pub mod return_path;
 pub mod sandbox;
 
 use std::collections::BTreeSet;

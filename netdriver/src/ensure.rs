@@ -7,6 +7,7 @@ mod device_filter;
 mod encryption_filter;
 mod forwarding;
 mod gateway;
+mod ip_forwarding;
 mod ipsec;
 mod load_balancer;
 mod local_networks;
@@ -15,6 +16,7 @@ mod network;
 mod ports;
 mod restore;
 mod sandbox;
+pub(crate) mod sandbox_tables;
 
 use std::collections::BTreeSet;
 
@@ -125,6 +127,7 @@ impl Netdriver {
                 self.audit_encryption_filter(desired, network_failed || covered.spares_networks).await,
             );
             report.append(self.audit_gateway(desired).await);
+            report.append(Report::new(&Subject::Gateway, self.audit_forwarding().await));
         }
         report
     }

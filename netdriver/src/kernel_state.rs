@@ -50,8 +50,6 @@ pub struct NetnsState {
     pub routing_rules: BTreeSet<RoutingRule>,
     /// The `nft` script of the driver's table: the gateway's, or the one that marks the frames of an encrypted network.
     pub rules: Option<String>,
-    /// True if IPv4 is forwarded between devices. `None`: left as it is, or not read.
-    pub forwarding: Option<bool>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -18,7 +18,7 @@ use crate::kernel_state::{BridgePort, Link, LinkKind, StackedKind, Vxlan};
 use crate::local::{IpvlanMode, MacvlanMode};
 
 /// The device group (`IFLA_GROUP`) by which this driver recognises the devices that it created: "swrm" in ASCII.
-const GROUP: u32 = 0x7377_726d;
+pub const GROUP: u32 = 0x7377_726d;
 
 /// A device as read from a message, which names other devices by their index.
 #[derive(Debug)]

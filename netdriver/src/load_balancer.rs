@@ -4,10 +4,10 @@
 //! The table is in the client's namespace, so that a backend sees the real client, and no address of the node is
 //! needed.
 //!
-//! - A connection to a service address is translated (DNAT, when it leaves the socket) to one of the backends. The
-//!   rules look up maps: address → chain for *n* backends → random number below *n* → (address, number) → backend. So a
-//!   packet costs the same with one service and with thousands, and an update changes a few map elements and no rule. A
-//!   connection to a service without backends is refused.
+//! - A connection to a service address is translated (DNAT) to one of the backends, when it leaves the socket or, if
+//!   the task forwards it, when it arrives. The rules look up maps: address → chain for *n* backends → random number
+//!   below *n* → (address, number) → backend. So a packet costs the same with one service and with thousands, and an
+//!   update changes a few map elements and no rule. A connection to a service without backends is refused.
 //! - 127.0.0.11:53 is rewritten to the resolver's port without connection tracking, so that DNS also works when the
 //!   connection table is full.
 //!
@@ -42,6 +42,8 @@ use merged_services::MergedServices;
 use operation::Operation;
 use table::{Found, Table};
 
+pub use names::TABLE;
+pub use rules::is_refuse_chain;
 pub use table::WantedTable;
 
 /// The generation of a namespace in which there was no nftables transaction yet.

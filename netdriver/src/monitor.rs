@@ -3,6 +3,9 @@
 //! The kernel tells this to netlink sockets that subscribe to it. What the driver changes itself is among it. On a busy
 //! host there are many messages, so each is only compared with a few names and numbers.
 
+mod host_devices;
+mod sandbox_tables;
+
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
@@ -17,15 +20,17 @@ use netlink_sys::{AsyncSocket, AsyncSocketExt, TokioSocket};
 use nix::errno::Errno;
 use nix::libc::MSG_DONTWAIT;
 
-use crate::driver::{encryption_filter, forwarding, gateway};
+use crate::driver::{encryption_filter, forwarding, forwarding_guard, gateway, return_path};
 use crate::error::Error;
 use crate::kernel_state::Netns;
 use crate::local;
 use crate::netdriver::Netdriver;
-use crate::netlink::attributes;
 use crate::netlink::blocking::{self, RECEIVE_BYTES, Reply};
+use crate::netlink::{Netlink, attributes};
 use crate::nf_tables::{chain, message, rule, table};
 use crate::{link, netns, ports, tc};
+use host_devices::Suspects;
+pub(crate) use sandbox_tables::watch as watch_sandbox;
 
 /// Multicast groups of linux/netfilter/nfnetlink.h, linux/xfrm.h and linux/rtnetlink.h.
 const NFTABLES: u32 = 7;
@@ -43,12 +48,12 @@ const DELETE_LINK: u16 = 17;
 const DELETE_QDISC: u16 = 37;
 const DELETE_FILTER: u16 = 45;
 
-/// A change in the host's namespace.
+/// A change on the host that the driver has to answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HostChange {
-    /// One of the driver's tables or filters has changed, there is a device without a filter, or another program has set
-    /// up its packet filter or changed it, so that exceptions for tasks may be missing or in the wrong place. The remedy
-    /// is [`Netdriver::restore_rules`].
+    /// One of the driver's tables or filters has changed, there is a device without a filter, forwarding was switched off,
+    /// or another program has set up its packet filter or changed it, so that exceptions for tasks may be missing or in the
+    /// wrong place. The remedy is [`Netdriver::restore_rules`].
     Rules,
     /// The tables of published ports and of bridges, or their exceptions, may have changed. The remedy is
     /// [`Netdriver::restore_ports`].
@@ -56,23 +61,39 @@ pub enum HostChange {
     /// Another program has deleted all IPsec associations or policies. The remedy is [`Netdriver::ensure`] for the
     /// encrypted networks.
     Associations,
+    /// One of the driver's devices was set down, or has lost its bridge, an address or a route. The remedy is
+    /// [`Netdriver::ensure`] for the whole node.
+    Devices,
+    /// A container has removed rules of the driver from its sandbox. The remedy is [`Netdriver::restore_sandboxes`].
+    Sandboxes,
+}
+
+impl HostChange {
+    /// In the order in which they are repaired.
+    pub const ALL: [Self; 5] = [Self::Associations, Self::Devices, Self::Rules, Self::Ports, Self::Sandboxes];
 }
 
 impl Netdriver {
     /// The changes from now on. Several changes at the same moment can be one item.
     pub async fn host_changes(&self) -> Result<BoxStream<'static, HostChange>, Error> {
-        let mut sources = vec![Source::Nftables(Arc::clone(&self.has_gateway_changed)), Source::Ports];
+        let mut sources =
+            vec![Source::Nftables(Arc::clone(&self.has_gateway_changed)), Source::Ports, Source::Forwarding];
         if self.missing_for_encryption.is_empty() {
             sources.extend([Source::Ipsec, Source::Devices(BTreeSet::new())]);
         }
         let mut handles = self.handles().await;
-        let host = handles.open(&Netns::Host).await?;
-        let subscribe = || sources.into_iter().map(Subscription::new).collect::<io::Result<Vec<_>>>();
-        let subscribed = netns::run_in(host.and_then(|host| host.file.as_ref()), subscribe).await;
-        let subscriptions = subscribed.and_then(|subscriptions| subscriptions);
-        let subscriptions =
-            subscriptions.map_err(|cause| Error::file("watch", handles.path(&Netns::Host), cause))?;
-        Ok(stream::select_all(subscriptions.into_iter().map(Subscription::changes)).boxed())
+        let path = handles.path(&Netns::Host);
+        let failed = |cause| Error::file("watch", &path, cause);
+        let host = handles.open(&Netns::Host).await?.and_then(|host| host.file.as_ref());
+        let subscribe = || {
+            let subscriptions = sources.into_iter().map(Subscription::new).collect::<io::Result<Vec<_>>>()?;
+            io::Result::Ok((subscriptions, Subscription::new(Source::DamagedDevices(Suspects::default()))?))
+        };
+        let (subscriptions, devices) =
+            netns::run_in(host, subscribe).await.map_err(failed)?.map_err(failed)?;
+        let devices = host_devices::changes(devices, Netlink::open(host).await.map_err(failed)?);
+        let changes = subscriptions.into_iter().map(Subscription::changes);
+        Ok(stream::select_all(changes.chain([devices, self.watched_sandboxes.changes()])).boxed())
     }
 }
 
@@ -85,20 +106,28 @@ enum Source {
     Ipsec,
     /// With the indices of the devices that were reported as new.
     Devices(BTreeSet<u32>),
+    Forwarding,
+    DamagedDevices(Suspects),
+    /// The nftables of a sandbox.
+    Sandbox,
 }
 
 impl Source {
     fn protocol_and_groups(&self) -> (isize, &'static [u32]) {
         match self {
-            Self::Nftables(_) | Self::Ports => (NETLINK_NETFILTER, &[NFTABLES]),
+            Self::Nftables(_) | Self::Ports | Self::Sandbox => (NETLINK_NETFILTER, &[NFTABLES]),
             Self::Ipsec => (NETLINK_XFRM, &[ASSOCIATIONS, POLICIES]),
             Self::Devices(_) => (NETLINK_ROUTE, &[LINKS, TRAFFIC_CONTROL]),
+            Self::Forwarding => (NETLINK_ROUTE, &host_devices::SETTINGS_GROUPS),
+            Self::DamagedDevices(_) => (NETLINK_ROUTE, &host_devices::GROUPS),
         }
     }
 
     fn change(&self) -> HostChange {
         match self {
-            Self::Nftables(_) | Self::Devices(_) => HostChange::Rules,
+            Self::Nftables(_) | Self::Devices(_) | Self::Forwarding => HostChange::Rules,
+            Self::DamagedDevices(_) => HostChange::Devices,
+            Self::Sandbox => HostChange::Sandboxes,
             Self::Ports => HostChange::Ports,
             Self::Ipsec => HostChange::Associations,
         }
@@ -112,7 +141,9 @@ impl Source {
                 let table = text(message, table::NAME);
                 let is_about_gateway = table == Some(gateway::TABLE.name) || may_lack_exceptions(message);
                 has_gateway_changed.fetch_or(is_about_gateway, Ordering::Relaxed);
-                is_about_gateway || table == Some(encryption_filter::TABLE.name)
+                let others =
+                    [encryption_filter::TABLE.name, forwarding_guard::TABLE.name, return_path::TABLE.name];
+                is_about_gateway || table.is_some_and(|table| others.contains(&table))
             }
             Self::Ports => {
                 let is_own = |table| [ports::TABLE, local::table::TABLE.name].contains(&table);
@@ -129,14 +160,26 @@ impl Source {
                 DELETE_QDISC | DELETE_FILTER => tc::is_about_filter(&message.body),
                 _ => false,
             },
+            Self::Forwarding => host_devices::ends_forwarding(message),
+            Self::DamagedDevices(suspects) => suspects.note(message),
+            Self::Sandbox => sandbox_tables::removes_rules(message),
         }
     }
 
     /// Takes note that messages were lost.
-    fn lose_track(&self) {
-        if let Self::Nftables(has_gateway_changed) = self {
-            has_gateway_changed.store(true, Ordering::Relaxed);
+    fn lose_track(&mut self) {
+        match self {
+            Self::Nftables(has_gateway_changed) => has_gateway_changed.store(true, Ordering::Relaxed),
+            Self::DamagedDevices(suspects) => suspects.lose_track(),
+            _ => {}
         }
+    }
+
+    /// The size of the longest datagram. Each sandbox has a buffer of that size.
+    fn datagram_bytes(&self) -> usize {
+        /// `NLMSG_GOODSIZE` at its largest.
+        const NFTABLES_BYTES: usize = 8 << 10;
+        if matches!(self, Self::Sandbox) { NFTABLES_BYTES } else { RECEIVE_BYTES }
     }
 }
 
@@ -164,7 +207,7 @@ fn text(message: &Reply, attribute: u16) -> Option<&str> {
     std::str::from_utf8(name.strip_suffix(&[0])?).ok()
 }
 
-/// The index of the device that a message is about (`struct ifinfomsg`).
+/// The index of the device that a message is about (`struct ifinfomsg` and `struct ifaddrmsg`).
 fn device_index(message: &Reply) -> Option<u32> {
     message.body.get(4..)?.first_chunk().map(|index| u32::from_ne_bytes(*index))
 }
@@ -191,6 +234,10 @@ impl Subscription {
         Ok(Self { source, socket })
     }
 
+    fn netlink_socket(&self) -> &netlink_sys::Socket {
+        self.socket.socket_ref()
+    }
+
     fn changes(self) -> BoxStream<'static, HostChange> {
         let next = |mut subscription: Self| async move {
             let change = subscription.next().await?;
@@ -201,7 +248,7 @@ impl Subscription {
 
     /// Waits for the next change. `None` if the socket has failed.
     async fn next(&mut self) -> Option<HostChange> {
-        let mut datagram = Vec::with_capacity(RECEIVE_BYTES);
+        let mut datagram = Vec::with_capacity(self.source.datagram_bytes());
         loop {
             datagram.clear();
             let is_relevant = match self.socket.recv(&mut datagram).await {
@@ -230,7 +277,7 @@ impl Subscription {
         let mut datagram = Vec::with_capacity(RECEIVE_BYTES);
         loop {
             datagram.clear();
-            match self.socket.socket_ref().recv(&mut datagram, MSG_DONTWAIT) {
+            match self.netlink_socket().recv(&mut datagram, MSG_DONTWAIT) {
                 Ok(_) => {}
                 Err(error) if is_overflow(&error) => {}
                 Err(_) => return,

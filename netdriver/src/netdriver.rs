@@ -8,12 +8,13 @@ use std::sync::atomic::AtomicBool;
 use tokio::sync::{Mutex, Semaphore, watch};
 
 use crate::cache::{
-    EncryptionFilterCache, GatewayCache, HostFilterCache, HostLinks, LocalCache, LocalSandboxCache,
-    NetworkCache, PortsCache, SandboxCache,
+    EncryptionFilterCache, Forwarding, GatewayCache, HostFilterCache, HostLinks, LocalCache,
+    LocalSandboxCache, NetworkCache, PortsCache, SandboxCache,
 };
 use crate::config::Config;
 use crate::desired::{NetworkKey, SandboxKey};
 use crate::driver::gateway;
+use crate::ensure::sandbox_tables::WatchedSandboxes;
 use crate::error::Error;
 use crate::host_mtu::HostMtus;
 use crate::kernel_state::{KernelState, Netns};
@@ -30,6 +31,8 @@ pub struct Netdriver {
     pub(crate) config: Config,
     pub(crate) networks: LockMap<NetworkKey, NetworkCache>,
     pub(crate) sandboxes: LockMap<SandboxKey, SandboxCache>,
+    pub(crate) watched_sandboxes: WatchedSandboxes,
+    pub(crate) forwarding: Mutex<Forwarding>,
     pub(crate) gateway: Mutex<GatewayCache>,
     /// True if the kernel has reported a change after which the gateway's rules may be missing.
     pub(crate) has_gateway_changed: Arc<AtomicBool>,
@@ -63,6 +66,8 @@ impl Netdriver {
             config,
             networks: LockMap::default(),
             sandboxes: LockMap::default(),
+            watched_sandboxes: WatchedSandboxes::default(),
+            forwarding: Mutex::default(),
             gateway: Mutex::default(),
             has_gateway_changed: Arc::default(),
             ports: Mutex::default(),

@@ -56,6 +56,7 @@ pub mod message {
     pub const NEW_ELEMENT: u16 = NF_TABLES | 12;
     pub const GET_ELEMENT: u16 = NF_TABLES | 13;
     pub const DELETE_ELEMENT: u16 = NF_TABLES | 14;
+    pub const NEW_GENERATION: u16 = NF_TABLES | 15;
     pub const GET_GENERATION: u16 = NF_TABLES | 16;
 }
 

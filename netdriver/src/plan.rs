@@ -117,9 +117,6 @@ fn create(netns: &Netns, name: &str, link: &Link, wanted: &KernelState) -> Optio
 
 fn rules_and_routes(netns: &Netns, wanted: &NetnsState, found: &NetnsState) -> Vec<Action> {
     let mut actions = Vec::new();
-    if wanted.forwarding == Some(true) && found.forwarding != Some(true) {
-        actions.push(Action::new(netns, Change::EnableForwarding));
-    }
     match &wanted.rules {
         rules if *rules == found.rules => {}
         Some(rules) => actions.push(Action::new(netns, Change::SetRules(rules.clone()))),

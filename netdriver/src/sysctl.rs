@@ -5,6 +5,8 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
+use crate::family::Family;
+
 const ROOT: &str = "/proc/sys/net";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,8 +26,8 @@ const fn optional(path: &'static str, value: &'static str) -> Sysctl {
     Sysctl { path, value, optional: true }
 }
 
-pub const FORWARDING: Sysctl = required("ipv4/ip_forward", "1");
-const IPV6_FORWARDING: Sysctl = required("ipv6/conf/all/forwarding", "1");
+/// A TCP connection that arrives with a mark is routed by that mark, in both families.
+pub const INHERIT_MARK: Sysctl = optional("ipv4/tcp_fwmark_accept", "1");
 
 /// The parameters of every namespace that this driver creates. Forwarding is off, since a task on two networks would
 /// join them; a new namespace inherits the host's setting. IPv6 autoconfiguration is off, since the driver assigns all
@@ -75,26 +77,36 @@ fn raise_neighbour_limits_below(root: &Path) -> Vec<String> {
     refused
 }
 
-/// Makes the namespace forward both families, and returns whether it did not yet. A host that forwards IPv6 ignores router
-/// advertisements and drops the routes that it has from them, unless its devices are told otherwise first.
-pub fn enable_forwarding() -> io::Result<bool> {
-    let mut has_changed = !FORWARDING.is_set()?;
-    if has_changed {
-        FORWARDING.write()?;
-    }
-    if !IPV6_FORWARDING.is_set().unwrap_or(true) {
-        for device in fs::read_dir(Path::new(ROOT).join("ipv6/conf"))? {
-            let device = device?.path();
-            let is =
-                |name, value| fs::read_to_string(device.join(name)).is_ok_and(|text| text.trim() == value);
-            if is("accept_ra", "1") && is("forwarding", "0") {
-                ignore_missing(fs::write(device.join("accept_ra"), "2"))?;
+fn forwarding(family: Family, is_on: bool) -> DeviceSysctl {
+    let family = if family == Family::V4 { "ipv4" } else { "ipv6" };
+    DeviceSysctl::new(family, "forwarding", if is_on { "1" } else { "0" })
+}
+
+/// Returns false also if the kernel lacks the family.
+pub fn is_forwarding_off(family: Family) -> bool {
+    forwarding(family, false).is_set("all")
+}
+
+/// The devices that forward the packets that arrive on them, or those that do not. Only IPv4 has such a switch.
+pub fn devices_with_forwarding(family: Family, is_on: bool) -> io::Result<Vec<String>> {
+    if family == Family::V4 { forwarding(family, is_on).devices() } else { Ok(Vec::new()) }
+}
+
+/// A change for the device `all` also changes all others.
+pub fn set_forwarding(family: Family, device: &str, is_on: bool) -> io::Result<()> {
+    if family == Family::V6 && is_on {
+        // A host that forwards IPv6 ignores router advertisements and drops their routes, unless it is told otherwise first.
+        for device in DeviceSysctl::new("ipv6", "accept_ra", "1").devices()? {
+            if forwarding(family, false).is_set(&device) {
+                DeviceSysctl::new("ipv6", "accept_ra", "2").write(&device)?;
             }
         }
-        IPV6_FORWARDING.write()?;
-        has_changed = true;
     }
-    Ok(has_changed)
+    forwarding(family, is_on).write(device)
+}
+
+pub fn is_ipv6_disabled(device: &str) -> bool {
+    DeviceSysctl::new("ipv6", "disable_ipv6", "1").is_set(device)
 }
 
 fn ignore_missing(written: io::Result<()>) -> io::Result<()> {
@@ -115,7 +127,22 @@ impl DeviceSysctl {
     }
 
     pub(crate) fn write(self, device: &str) -> io::Result<()> {
-        ignore_missing(fs::write(format!("{ROOT}/{}/conf/{device}/{}", self.family, self.name), self.value))
+        ignore_missing(fs::write(self.file(device), self.value))
+    }
+
+    fn is_set(self, device: &str) -> bool {
+        fs::read_to_string(self.file(device)).is_ok_and(|text| text.trim() == self.value)
+    }
+
+    /// The devices that have this value, among them `all` and `default`.
+    fn devices(self) -> io::Result<Vec<String>> {
+        let entries = fs::read_dir(format!("{ROOT}/{}/conf", self.family))?;
+        let names = entries.flatten().filter_map(|entry| entry.file_name().into_string().ok());
+        Ok(names.filter(|device| self.is_set(device)).collect())
+    }
+
+    fn file(self, device: &str) -> String {
+        format!("{ROOT}/{}/conf/{device}/{}", self.family, self.name)
     }
 }
 
@@ -128,10 +155,6 @@ pub fn for_network() -> Vec<Sysctl> {
 }
 
 impl Sysctl {
-    pub fn is_set(self) -> io::Result<bool> {
-        Ok(fs::read_to_string(self.file())?.trim() == self.value)
-    }
-
     pub fn write(self) -> io::Result<()> {
         match fs::write(self.file(), self.value) {
             Err(error) if self.optional && error.kind() == io::ErrorKind::NotFound => Ok(()),

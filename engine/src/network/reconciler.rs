@@ -20,7 +20,7 @@ use futures_util::future::BoxFuture;
 use netdriver::{Incarnation, SandboxKey, Services};
 use proto::model::NetworkId;
 use proto::network::{self as wire, NetworkUpdate, WatchResponse};
-use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
 use tokio_util::sync::CancellationToken;
 
@@ -40,6 +40,7 @@ pub(super) use clients::ClientChange;
 pub use clients::Membership;
 use local_networks::Keeping;
 use reconciliation::{Reconciliation, finished};
+use repairs::Losses;
 
 /// The time between two audits of the whole node.
 const AUDIT_PERIOD: Duration = Duration::from_secs(60);
@@ -150,16 +151,16 @@ impl Reconciler {
     }
 
     pub async fn run(self, requests: mpsc::UnboundedReceiver<Request>, stop: CancellationToken) {
-        let lost_associations = Notify::new();
+        let losses = Losses::default();
         let (kernel, mended) = (self.kernel.clone(), self.mended.clone());
-        let repairs = repairs::monitor(kernel, mended, &lost_associations, stop.clone());
-        tokio::join!(self.reconcile(requests, &lost_associations, stop), repairs);
+        let repairs = repairs::monitor(kernel, mended, &losses, stop.clone());
+        tokio::join!(self.reconcile(requests, &losses, stop), repairs);
     }
 
     async fn reconcile(
         mut self,
         mut requests: mpsc::UnboundedReceiver<Request>,
-        lost_associations: &Notify,
+        losses: &Losses,
         stop: CancellationToken,
     ) {
         let mut audit_timer = interval_at(Instant::now() + AUDIT_PERIOD, AUDIT_PERIOD);
@@ -187,7 +188,11 @@ impl Reconciler {
                 },
                 (reconciliation, outcome) = finished(&mut running) => self.finish(reconciliation, &outcome),
                 () = sleep_until(retry_at.unwrap_or_else(Instant::now)), if retry_at.is_some() => self.retry(),
-                () = lost_associations.notified() => self.check_encryption(),
+                () = losses.associations.notified() => self.check_encryption(),
+                () = losses.devices.notified(), if self.desired.is_any_adopted() => {
+                    is_audit_due = true;
+                    self.cover_users_without_manager();
+                }
                 _ = audit_timer.tick(), if self.desired.is_any_adopted() => is_audit_due = true,
                 () = self.cache.until_due() => self.cache.start_write(&self.desired.directory),
             }

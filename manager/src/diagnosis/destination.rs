@@ -7,11 +7,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use proto::model::{EndpointMode, Network, NetworkId, Service, Task};
-use proto::network::{Probe, Resolve, Resolved, TraceStep, Trail, answer, question};
+use proto::network::{Probe, Probed, Resolve, Resolved, TraceStep, Trail, answer, question};
 use raft_store::AddressOwner;
 use tonic::Status;
 
 use super::checks::{self, ExternalProbe, Name, StepBuilder};
+use super::published_port::{self, PublishedPort};
 use super::target::{self, Target};
 use super::trace::{Destination, Found, MAX_BACKENDS, Trace, UNEXPECTED_ANSWER, random_token};
 
@@ -110,7 +111,7 @@ impl Trace<'_> {
         vec![step.done()]
     }
 
-    /// Sends a probe to an address outside the swarm. Its packets leave through the network of the node.
+    /// Sends a probe to an address of a node, or one outside the swarm. Its packets leave through the network of the node.
     async fn trace_outside(&self, mut step: StepBuilder, address: IpAddr) -> Vec<TraceStep> {
         let (own, node, task) = (self.networks(), &self.source_node, &self.source_name);
         let is_open = |id: &NetworkId| self.view.network(id).is_some_and(|network| !network.spec.internal);
@@ -126,9 +127,38 @@ impl Trace<'_> {
         if let Some(network) = open.find(|network| network.spec.is_node_local()) {
             return vec![not_followed(step, network)];
         }
-        step.saw("", format!("{address} is outside the swarm: packets leave through the network of {node}"));
+        let owner = published_port::node_with(&self.view, address);
+        let place = owner.map_or("outside the swarm".to_owned(), |owner| format!("node {}", owner.name()));
+        step.saw("", format!("{address} is {place}: packets leave through the network of {node}"));
+        let to = owner.zip(self.host_and_port.port);
+        if let Some(port) =
+            to.and_then(|(owner, port)| PublishedPort::find(&self.view, owner, (address, port).into()))
+        {
+            return self.trace_published(step, &port, address).await;
+        }
+        let probed = self.probe_outside(address).await;
+        let outside = ExternalProbe { node: node.clone(), address, port: self.host_and_port.port, probed };
+        std::iter::once(step.done()).chain(checks::outside(&outside)).collect()
+    }
+
+    async fn trace_published(
+        &self,
+        network: StepBuilder,
+        port: &PublishedPort<'_>,
+        address: IpAddr,
+    ) -> Vec<TraceStep> {
+        let source_node = self.source.node.as_ref().and_then(|node| self.view.node(node));
+        let mut steps = vec![network.done()];
+        steps.extend(port.steps(source_node.and_then(|node| node.vtep())));
+        if checks::first_wrong(&steps).is_none() {
+            steps.push(port.connection(&self.probe_outside(address).await));
+        }
+        steps
+    }
+
+    async fn probe_outside(&self, address: IpAddr) -> Result<Probed, String> {
         let trail = Trail {
-            network_id: own.first().map(ToString::to_string).unwrap_or_default(),
+            network_id: self.networks().first().map(ToString::to_string).unwrap_or_default(),
             token: random_token(),
             ipv6: address.is_ipv6(),
             local: true,
@@ -140,9 +170,7 @@ impl Trace<'_> {
             virtual_ip: String::new(),
             trail: Some(trail),
         };
-        let probed = self.probe(probe).await;
-        let outside = ExternalProbe { node: node.clone(), address, port: self.host_and_port.port, probed };
-        std::iter::once(step.done()).chain(checks::outside(&outside)).collect()
+        self.probe(probe).await
     }
 
     /// Finds a task or a service that is in the store, and checks that the name server resolves its name.

@@ -40,7 +40,7 @@ impl Gateway<'_> {
         self.subnet.hosts().skip(1).find(|address| !taken.contains(address))
     }
 
-    /// The bridge, its nftables table and IP forwarding, without the ports of sandboxes.
+    /// The bridge and its nftables table, without the ports of sandboxes.
     pub fn wanted(&self) -> NetnsState {
         let address = Ipv4Net::new_assert(self.address(), self.subnet.prefix_len());
         let bridge = Link {
@@ -53,7 +53,6 @@ impl Gateway<'_> {
         NetnsState {
             links: [(self.bridge.to_owned(), bridge)].into(),
             rules: Some(TABLE.script(&self.chains())),
-            forwarding: Some(true),
             ..NetnsState::default()
         }
     }

@@ -55,7 +55,7 @@ impl SubnetPool {
         Self::new(base, size.unwrap_or(base.prefix_len()))
     }
 
-    fn subnets(&self) -> impl Iterator<Item = Ipv4Net> + use<> {
+    pub fn subnets(&self) -> impl Iterator<Item = Ipv4Net> + use<> {
         self.base.subnets(self.size).into_iter().flatten()
     }
 }

@@ -13,10 +13,10 @@ use std::net::Ipv4Addr;
 use ipnet::{IpNet, Ipv4Net};
 
 use super::plan_and_apply;
-use crate::cache::GatewayCache;
+use crate::cache::{Forwarding, GatewayCache};
 use crate::desired::{Desired, SandboxKey};
 use crate::driver::gateway::{self, Gateway, addresses_in_use};
-use crate::driver::gateway_subnet::{self, OtherNetwork};
+use crate::driver::gateway_subnet::{self, DEFAULT_POOLS, OtherNetwork, SubnetPool};
 use crate::error::Error;
 use crate::kernel_state::{KernelState, Netns, NetnsState};
 use crate::netdriver::Netdriver;
@@ -24,8 +24,7 @@ use crate::netns_handle::NetnsHandles;
 use crate::observe::{Extent, observe_host};
 use crate::plan::Change;
 use crate::report::{Outcome, Report, Subject};
-use crate::sysctl::FORWARDING;
-use crate::{name, netns, nft};
+use crate::{name, nft};
 
 impl Netdriver {
     /// Reads from the kernel which subnet the gateway has, and which addresses are in use.
@@ -130,6 +129,16 @@ impl Netdriver {
         Some(self.gateway_in(subnet).address())
     }
 
+    /// The address of a sandbox on the gateway bridge; none without outbound access.
+    pub async fn outbound_address(&self, key: &SandboxKey) -> Option<Ipv4Addr> {
+        self.gateway.lock().await.addresses.get(&name::gateway_port(key)).copied()
+    }
+
+    /// The pools that the operator has set in place of the gateway's default ones; empty without any.
+    pub fn address_pools(&self) -> &[SubnetPool] {
+        if self.config.gateway_pools == DEFAULT_POOLS { &[] } else { &self.config.gateway_pools }
+    }
+
     fn gateway_in(&self, subnet: Ipv4Net) -> Gateway<'_> {
         Gateway { bridge: &self.config.gateway_bridge, subnet }
     }
@@ -205,9 +214,13 @@ impl Netdriver {
             return Err(Error::NameInUse { name });
         }
         let mut outcome = plan_and_apply(&mut handles, &host(wanted), &host(found)).await;
-        cache.is_ready = outcome.errors.is_empty();
+        cache.is_ready = false;
         let file = handles.get(&Netns::Host).and_then(|host| host.file.as_ref());
         outcome.changes.extend(self.set_exceptions(file, true).await);
+        if outcome.errors.is_empty() {
+            outcome.changes.extend(self.require_forwarding(file, Forwarding::Outbound).await?);
+        }
+        cache.is_ready = outcome.errors.is_empty();
         let is_table_new = outcome.changes.iter().any(|action| matches!(action.change, Change::SetRules(_)));
         if cache.listing.is_none() || is_table_new {
             // Others may have changed the table already.
@@ -221,16 +234,15 @@ impl Netdriver {
     async fn remove_gateway(&self, cache: &mut GatewayCache) -> Result<Outcome, Error> {
         (cache.subnet, cache.is_ready, cache.listing) = (None, false, None);
         let mut handles = self.handles().await;
-        let (mut found, _) = self.observe_gateway(&mut handles, None, cache).await?;
-        // Forwarding stays on, since others may need it.
-        found.forwarding = None;
+        let (found, _) = self.observe_gateway(&mut handles, None, cache).await?;
         let mut outcome = plan_and_apply(&mut handles, &host(NetnsState::default()), &host(found)).await;
         let file = handles.get(&Netns::Host).and_then(|host| host.file.as_ref());
         outcome.changes.extend(self.set_exceptions(file, false).await);
+        outcome.changes.extend(self.release_forwarding(&mut handles).await?);
         Ok(outcome)
     }
 
-    /// Reads the bridge, the nftables table and IP forwarding. Also returns the bridge's name if another device has it.
+    /// Reads the bridge and the nftables table. Also returns the bridge's name if another device has it.
     ///
     /// If the table is that of `gateway`, it is returned as the text that is wanted.
     async fn observe_gateway(
@@ -251,9 +263,6 @@ impl Netdriver {
             }
             _ => listing,
         });
-        let forwarding = netns::run_in(file, || FORWARDING.is_set()).await.and_then(|is_set| is_set);
-        let path = "/proc/sys/net/ipv4/ip_forward";
-        found.forwarding = Some(forwarding.map_err(|cause| Error::file("read", path, cause))?);
         Ok((found, observed.foreign_links))
     }
 }

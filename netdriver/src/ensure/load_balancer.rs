@@ -38,9 +38,10 @@ impl Netdriver {
         applied: &mut Option<AppliedTable>,
     ) -> Result<Outcome, Error> {
         load_balancer::validate(&wanted, applied.as_ref())?;
-        let changed = self.apply_table(key, wanted, applied).await;
+        let changed = self.apply_table(key, wanted.clone(), applied).await;
         let Changed { operations, connections } =
             changed.map_err(|cause| Error::LoadBalancer { sandbox: key.clone(), cause })?;
+        self.watch_sandbox(key, wanted).await?;
         let updated = (operations > 0).then_some(Change::UpdateServices(operations));
         let deleted = (connections > 0).then_some(Change::DeleteConnections(connections));
         let netns = Netns::Sandbox(key.clone());

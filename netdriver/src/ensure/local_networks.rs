@@ -8,19 +8,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 
 use super::{Covered, name_missing_kind, plan_and_apply};
-use crate::cache::LocalCache;
+use crate::cache::{Forwarding, LocalCache};
 use crate::desired::{Desired, NetworkKey};
 use crate::error::Error;
 use crate::kernel_state::{KernelState, Link, Netns, NetnsState};
+use crate::link;
 use crate::local::transaction::{self, WantedTable};
 use crate::local::{LocalNetwork, devices, table};
 use crate::netdriver::Netdriver;
 use crate::netns_handle::NetnsHandles;
 use crate::observe::{Extent, Observed, observe_host};
-use crate::plan::{Action, Change};
+use crate::plan::Action;
 use crate::report::{Outcome, Report, Subject};
-use crate::sysctl::{self, FORWARDING};
-use crate::{link, netns};
 
 /// The local networks that could not be set up, with the reasons.
 pub(super) type Failures = BTreeMap<NetworkKey, String>;
@@ -97,6 +96,7 @@ impl Netdriver {
             cache.devices.retain(|device| wanted.contains(device));
         }
         cache.with_exceptions.retain(|device| wanted.contains(device));
+        outcome.changes.extend(self.release_forwarding(&mut handles).await?);
         Ok(outcome)
     }
 
@@ -139,7 +139,8 @@ impl Netdriver {
         let has_ipv6 =
             valid.iter().map(|(network, _)| *network).filter(is_routed).map(LocalNetwork::has_ipv6).max();
         if let Some(has_ipv6) = has_ipv6 {
-            report.changes.extend(enable_forwarding(host_file(&handles), has_ipv6).await?);
+            let needed = if has_ipv6 { Forwarding::Ports } else { Forwarding::PortsOfIpv4 };
+            report.changes.extend(self.require_forwarding(host_file(&handles), needed).await?);
         }
         Ok(())
     }
@@ -236,17 +237,6 @@ async fn create_device(
         host.state.links.insert(name.to_owned(), wanted);
     }
     Ok(name_missing_kind(outcome))
-}
-
-async fn enable_forwarding(host: Option<&File>, has_ipv6: bool) -> Result<Option<Action>, Error> {
-    let enable = move || match has_ipv6 {
-        true => sysctl::enable_forwarding(),
-        false if FORWARDING.is_set()? => Ok(false),
-        false => FORWARDING.write().map(|()| true),
-    };
-    let enabled = netns::run_in(host, enable).await.and_then(|enabled| enabled);
-    let enabled = enabled.map_err(|cause| Error::file("write", "/proc/sys/net", cause))?;
-    Ok(enabled.then(|| Action::new(&Netns::Host, Change::EnableForwarding)))
 }
 
 fn fail_all<'a>(networks: impl Iterator<Item = &'a LocalNetwork>, error: &Error, report: &mut Report) {

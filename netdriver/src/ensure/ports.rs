@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::{Covered, plan_and_apply};
-use crate::cache::PortsCache;
+use crate::cache::{Forwarding, PortsCache};
 use crate::desired::{Desired, SandboxKey};
 use crate::error::Error;
 use crate::kernel_state::{KernelState, Netns, NetnsState};
@@ -22,7 +22,7 @@ use crate::ports::served::ServedPorts;
 use crate::ports::stale_connections::StaleConnections;
 use crate::ports::{HostPort, Mesh, MeshMember, Port, TakenPort, programs, transaction};
 use crate::report::{Outcome, Report, Subject};
-use crate::{conntrack, link, name, netns, nf_tables, sysctl};
+use crate::{conntrack, link, name, netns, nf_tables};
 
 /// The time between two searches for programs on published ports. The kernel does not report new listeners. It gives
 /// them the clients of other machines at once, so only clients on the host itself and the report are late.
@@ -193,12 +193,8 @@ impl Netdriver {
         if changed.iter().any(|port| wanted.published(*port).count() != before.published(*port).count()) {
             wanted.taken = find_programs(host, &wanted, cache).await?;
         }
-        let mut changes = Vec::new();
-        if !wanted.is_empty() && (before.is_empty() || thorough) {
-            let enabled = netns::run_in(host, sysctl::enable_forwarding).await.and_then(|enabled| enabled);
-            let enabled = enabled.map_err(|cause| Error::file("write", "/proc/sys/net", cause))?;
-            changes.extend(enabled.then_some(Change::EnableForwarding));
-        }
+        let needed = if wanted.is_empty() { Forwarding::Nothing } else { Forwarding::Ports };
+        let (forwarding, mut changes) = (self.require_forwarding(host, needed).await?, Vec::new());
         let applied = cache.tables.take();
         let stale = StaleConnections::after_change(applied.as_ref().map(|_| &before), &wanted);
         let known = applied.filter(|_| !thorough).map(|applied| (&before, applied));
@@ -211,10 +207,13 @@ impl Netdriver {
             let deleted = deleted.await.map_err(|cause| Error::Ports { cause: cause.to_string() })?;
             changes.extend((deleted > 0).then_some(Change::DeleteConnections(deleted)));
         }
-        let mut changes: Vec<Action> =
-            changes.into_iter().map(|change| Action::new(&Netns::Host, change)).collect();
+        let changes = changes.into_iter().map(|change| Action::new(&Netns::Host, change));
+        let mut changes = Vec::from_iter(forwarding.into_iter().chain(changes));
         if wanted.is_empty() != before.is_empty() || (thorough && (count > 0 || !wanted.is_empty())) {
             changes.extend(self.set_port_exceptions(host, !wanted.is_empty()).await);
+        }
+        if wanted.is_empty() && !before.is_empty() {
+            changes.extend(self.release_forwarding(&mut handles).await?);
         }
         cache.tables = Some(tables);
         self.served_ports.send_replace(wanted);

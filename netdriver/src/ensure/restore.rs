@@ -6,14 +6,17 @@ use crate::netdriver::Netdriver;
 use crate::report::{Report, Subject};
 
 impl Netdriver {
-    /// Restores what [`host_changes`](Self::host_changes) has reported: the nftables tables, the filters on devices, and
-    /// the exceptions in the packet filters of other programs. It may run at the same time as other calls.
+    /// Restores what [`host_changes`](Self::host_changes) has reported: the nftables tables, the filters on devices,
+    /// forwarding, and the exceptions in the packet filters of other programs. It may run at the same time as other calls.
     pub async fn restore_rules(&self) -> Report {
         let mut report = Report::new(&Subject::Host, self.restore_encryption_filter().await);
         // The packet filters of others can be long, and most reports are not about them.
         if self.has_gateway_changed.swap(false, Ordering::Relaxed) {
-            report.append(Report::new(&Subject::Gateway, self.restore_gateway().await));
+            let restored = Report::new(&Subject::Gateway, self.restore_gateway().await);
+            self.has_gateway_changed.fetch_or(!restored.errors.is_empty(), Ordering::Relaxed);
+            report.append(restored);
         }
+        report.append(Report::new(&Subject::Host, self.restore_forwarding().await));
         report
     }
 

@@ -17,14 +17,13 @@ use crate::error::Error;
 use crate::kernel_state::{KernelState, LinkKind, LinkRef, Netns, NetnsState};
 use crate::load_balancer::WantedTable;
 use crate::local::interfaces;
+use crate::name;
 use crate::netdriver::Netdriver;
 use crate::netns_handle::NetnsHandles;
 use crate::observe::{self, Extent, Observed, observe};
-use crate::plan::{Action, Change};
 use crate::ports::links::InboundInterface;
-use crate::ports::task_tables::{self, Inbound};
+use crate::ports::task_tables::Inbound;
 use crate::report::{Outcome, Report, Subject};
-use crate::{name, nf_tables};
 
 impl Netdriver {
     pub(super) async fn ensure_sandbox(
@@ -118,7 +117,7 @@ impl Netdriver {
         desired: &Desired,
         report: &mut Report,
     ) -> Result<Outcome, Error> {
-        let mut inbound = Inbound::default();
+        let mut inbound = Inbound { on_networks: addresses_on_networks(sandbox), ..Inbound::default() };
         let mesh = sandbox
             .ingress
             .iter()
@@ -161,7 +160,7 @@ impl Netdriver {
             outcome.append(ensure_routes(&mut handles, key, local, &[]).await?);
         }
         if outcome.errors.is_empty() && !inbound.interfaces.is_empty() {
-            outcome.changes.extend(ensure_inbound_tables(&mut handles, key, inbound).await?);
+            outcome.changes.extend(self.ensure_inbound_tables(&mut handles, key, inbound).await?);
         }
         drop((locks, handles));
         if !sandbox.outbound {
@@ -174,6 +173,7 @@ impl Netdriver {
         let cache = self.sandboxes.get(key);
         let mut applied_table = cache.lock().await;
         *applied_table = None;
+        self.watched_sandboxes.forget(key).await;
         let result = self.try_remove_sandbox(key).await;
         let mut report = Report::new(&Subject::Sandbox(key.clone()), result);
         if report.errors.is_empty() {
@@ -214,19 +214,10 @@ pub(super) async fn lock_mtus<'a>(
     Ok((mtus, locks))
 }
 
-async fn ensure_inbound_tables(
-    handles: &mut NetnsHandles<'_>,
-    key: &SandboxKey,
-    inbound: Inbound,
-) -> Result<Option<Action>, Error> {
-    let netns = Netns::Sandbox(key.clone());
-    let Some(handle) = handles.open(&netns).await? else { return Ok(None) };
-    failpoint::reached(format_args!("sandbox {key}: write tables for published ports"));
-    let applied =
-        nf_tables::with_socket(handle.file.as_ref(), move |socket| task_tables::apply(socket, &inbound))
-            .await;
-    let has_changed = applied.map_err(|cause| Error::Ports { cause: cause.to_string() })?;
-    Ok(has_changed.then(|| Action::new(&netns, Change::UpdatePorts(1))))
+fn addresses_on_networks(sandbox: &Sandbox) -> Vec<IpAddr> {
+    let on_overlays = sandbox.attachments.iter().flat_map(|of| &of.addresses);
+    let on_local = sandbox.local_attachments().iter().flat_map(|of| &of.addresses);
+    on_overlays.chain(on_local).map(|address| address.addr()).collect()
 }
 
 /// Reads the sandbox and its ports. The cost does not depend on the size of its networks.

@@ -7,7 +7,7 @@ use super::rules;
 use crate::address::octets;
 use crate::family::Family;
 use crate::netlink::attributes::Attributes;
-use crate::nf_tables::{Value, message, set};
+use crate::nf_tables::{Chain, Value, message, set};
 use crate::nfnetlink::Message;
 
 /// `NFT_SET_MAP`
@@ -29,9 +29,9 @@ pub enum Operation {
     AddTable,
     /// Adds the chain that redirects to the resolver.
     AddResolver,
-    /// Adds the maps and the set of a family, and the chain that looks up its services.
+    /// Adds the maps and the set of a family, and the chains that look up its services.
     AddFamily(Family),
-    /// Adds the chain that refuses connections to virtual addresses without backends.
+    /// Adds the chains that refuse connections to virtual addresses without backends.
     AddRefuseChain(Family),
     DeleteRefuseChain(Family),
     /// Adds the chain that chooses one of so many backends, at least one.
@@ -55,10 +55,12 @@ impl Operation {
             Self::AddResolver => TABLE.add_chain(&rules::resolver()),
             Self::AddFamily(family) => {
                 let sets = [services_map(*family), backends_map(*family), refused_set(*family)];
-                sets.into_iter().chain(TABLE.add_chain(&rules::translate(*family))).collect()
+                sets.into_iter().chain(add_chains(&rules::translate(*family))).collect()
             }
-            Self::AddRefuseChain(family) => TABLE.add_chain(&rules::refuse(*family)),
-            Self::DeleteRefuseChain(family) => vec![TABLE.delete_chain(&rules::refuse(*family).name)],
+            Self::AddRefuseChain(family) => add_chains(&rules::refuse(*family)),
+            Self::DeleteRefuseChain(family) => {
+                rules::refuse(*family).map(|chain| TABLE.delete_chain(&chain.name)).into()
+            }
             Self::AddBalanceChain(family, backends) => TABLE.add_chain(&rules::balance(*family, *backends)),
             Self::AddService(address, backends) => {
                 let family = Family::of(address);
@@ -86,6 +88,10 @@ impl Operation {
             }
         }
     }
+}
+
+fn add_chains(chains: &[Chain]) -> Vec<Message> {
+    chains.iter().flat_map(|chain| TABLE.add_chain(chain)).collect()
 }
 
 /// A key of the map of backends. `numgen` generates numbers in the processor's byte order.

@@ -13,7 +13,7 @@ use crate::address::from_octets;
 use crate::desired::{Service, Services};
 use crate::family::Family;
 use crate::netlink::NetlinkError;
-use crate::nf_tables::{ChainSummary, Value};
+use crate::nf_tables::{Chain, ChainSummary, Value};
 use crate::nfnetlink::BlockingSocket;
 
 pub fn table(socket: &mut BlockingSocket) -> Result<Found, NetlinkError> {
@@ -24,11 +24,12 @@ pub fn table(socket: &mut BlockingSocket) -> Result<Found, NetlinkError> {
     let sets = TABLE.sets(socket)?;
     let mut table = Table { resolver: chains.contains_key("resolver"), ..Table::default() };
     let mut backends = OrdMap::new();
+    let has_any = |wanted: [Chain; 2]| wanted.iter().any(|chain| chains.contains_key(&chain.name));
     for family in Family::ALL {
-        if !chains.contains_key(&rules::translate(family).name) {
+        if !has_any(rules::translate(family)) {
             continue;
         }
-        table.refuse_chains.extend(chains.contains_key(&rules::refuse(family).name).then_some(family));
+        table.refuse_chains.extend(has_any(rules::refuse(family)).then_some(family));
         let sizes = chains.keys().filter_map(|name| family.parse_balance_chain(name));
         table.balance_chains.insert(family, sizes.collect());
         let needed = [family.services_map(), family.backends_map(), family.refused_set()];
@@ -48,10 +49,12 @@ fn expected_chains(table: &Table) -> BTreeMap<String, ChainSummary> {
     let resolver = table.resolver.then(rules::resolver);
     let families = table.balance_chains.iter().flat_map(|(family, sizes)| {
         let balance_chains = sizes.iter().map(|backends| rules::balance(*family, *backends));
-        std::iter::once(rules::translate(*family)).chain(balance_chains)
+        rules::translate(*family).into_iter().chain(balance_chains)
     });
-    let chains =
-        resolver.into_iter().chain(families).chain(table.refuse_chains.iter().copied().map(rules::refuse));
+    let chains = resolver
+        .into_iter()
+        .chain(families)
+        .chain(table.refuse_chains.iter().copied().flat_map(rules::refuse));
     chains.map(|chain| (chain.name.clone(), ChainSummary::from(&chain))).collect()
 }
 

@@ -18,6 +18,8 @@ const DNS_PORT: u16 = 53;
 const DNS_PROTOCOLS: [(u8, u32); 2] = [(UDP, 6), (TCP, 16)];
 const UDP: u8 = 17;
 const TCP: u8 = 6;
+/// The end of the names of the chains that [`refuse`] connections.
+const REFUSE: &str = "_refuse";
 
 /// The chain that redirects 127.0.0.11:53 to the resolver's port. It rewrites the packets of both directions.
 pub fn resolver() -> Chain {
@@ -51,34 +53,39 @@ fn rewrite_port(
         .store_payload(TRANSPORT_HEADER, port, 2, FIRST_REGISTER, checksum)
 }
 
-/// The chain that looks up the service of a new connection. A chain for NAT sees only the first packet of each.
-pub fn translate(family: Family) -> Chain {
-    let rule = Rule::default().load_destination(family).look_up(
-        &family.services_map(),
-        FIRST_REGISTER,
-        VERDICT_REGISTER,
-    );
-    Chain {
-        name: format!("{}_output", family.name()),
-        hook: Some(Hook::new("nat", hook::OUTPUT, priority::DESTINATION_NAT)),
-        rules: vec![rule],
-    }
+/// The chains that look up the service of a new connection: for the task's own, and for those that it forwards. A chain for
+/// NAT sees only the first packet of each.
+pub fn translate(family: Family) -> [Chain; 2] {
+    [("output", hook::OUTPUT), ("prerouting", hook::PREROUTING)].map(|(name, hook)| {
+        let destination = Rule::default().load_destination(family);
+        Chain {
+            name: format!("{}_{name}", family.name()),
+            hook: Some(Hook::new("nat", hook, priority::DESTINATION_NAT)),
+            rules: vec![destination.look_up(&family.services_map(), FIRST_REGISTER, VERDICT_REGISTER)],
+        }
+    })
 }
 
-/// The chain that refuses connections to services without backends, like a host without a listener on the port. It is a
-/// chain of its own, since a chain for NAT cannot send replies. Each packet passes it, so it exists only while needed.
-pub fn refuse(family: Family) -> Chain {
+/// The chains that refuse connections to services without backends, like a host without a listener on the port. They are
+/// separate, since a chain for NAT cannot send replies. Each packet passes one, so they exist only while needed.
+pub fn refuse(family: Family) -> [Chain; 2] {
     let refused = || {
         let new = Rule::default().when_new_connection().load_destination(family);
         new.when_in_set(&family.refused_set(), FIRST_REGISTER)
     };
-    // TCP gets a reset, since a socket that is just connecting may ignore an ICMP message.
-    let reset_tcp = refused().when_protocol(TCP).reject_with_reset();
-    Chain {
-        name: format!("{}_refuse", family.name()),
-        hook: Some(Hook::new("filter", hook::OUTPUT, priority::FILTER)),
-        rules: vec![reset_tcp, refused().reject_with_port_unreachable()],
-    }
+    [("", hook::OUTPUT), ("_forward", hook::FORWARD)].map(|(name, hook)| Chain {
+        name: format!("{}{name}{REFUSE}", family.name()),
+        hook: Some(Hook::new("filter", hook, priority::FILTER)),
+        // TCP gets a reset, since a socket that is just connecting may ignore an ICMP message.
+        rules: vec![
+            refused().when_protocol(TCP).reject_with_reset(),
+            refused().reject_with_port_unreachable(),
+        ],
+    })
+}
+
+pub fn is_refuse_chain(name: &str) -> bool {
+    name.ends_with(REFUSE)
 }
 
 /// The chain that chooses one of so many backends at random.

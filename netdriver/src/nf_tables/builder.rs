@@ -149,11 +149,15 @@ impl Rule {
 
     /// Ends the rule for packets of another family, and loads the destination address.
     pub fn load_destination(self, family: Family) -> Self {
-        let offset = match family {
-            Family::V4 => 16,
-            Family::V6 => 24,
-        };
+        let offset = destination_offset(family);
         self.when_family(family).load_payload(NETWORK_HEADER, offset, family.address_bytes(), FIRST_REGISTER)
+    }
+
+    /// Overwrites the destination address and leaves the checksums, so the old address must be written back.
+    pub fn overwrite_destination(self, address: IpAddr) -> Self {
+        let family = Family::of(&address);
+        let loaded = self.load_value(FIRST_REGISTER, &octets(&address));
+        loaded.store_without_checksum(NETWORK_HEADER, destination_offset(family), family.address_bytes())
     }
 
     pub fn meta(self, key: u32, to: u32) -> Self {
@@ -193,7 +197,11 @@ impl Rule {
 
     /// Overwrites bytes of the Ethernet header with the first register.
     pub fn store_in_link_header(self, offset: u32, bytes: u32) -> Self {
-        let data = Attributes::default().be32(5, FIRST_REGISTER).be32(2, LINK_HEADER);
+        self.store_without_checksum(LINK_HEADER, offset, bytes)
+    }
+
+    fn store_without_checksum(self, header: u32, offset: u32, bytes: u32) -> Self {
+        let data = Attributes::default().be32(5, FIRST_REGISTER).be32(2, header);
         self.expression("payload", data.be32(3, offset).be32(4, bytes))
     }
 
@@ -267,6 +275,13 @@ impl Rule {
     fn expression(self, name: &str, data: Attributes) -> Self {
         let expression = Attributes::default().text(expression::NAME, name).nest(expression::DATA, &data);
         Self(self.0.nest(LIST_ENTRY, &expression))
+    }
+}
+
+fn destination_offset(family: Family) -> u32 {
+    match family {
+        Family::V4 => 16,
+        Family::V6 => 24,
     }
 }
 

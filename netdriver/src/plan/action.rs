@@ -27,6 +27,12 @@ pub enum Change {
         change: LinkChange,
     },
     EnableForwarding,
+    DisableForwarding,
+    /// Writes the host's table of this name, or removes it.
+    SetTable {
+        name: &'static str,
+        wanted: bool,
+    },
     /// Creates or replaces the nftables table of the gateway or of an encrypted network by this script.
     SetRules(String),
     RemoveRules,
@@ -122,6 +128,9 @@ impl fmt::Display for Action {
             Change::RemoveNamespace => f.write_str("remove namespace"),
             Change::Link { name, change } => write!(f, "{name}: {change}"),
             Change::EnableForwarding => f.write_str("enable forwarding"),
+            Change::DisableForwarding => f.write_str("disable forwarding"),
+            Change::SetTable { name, wanted: true } => write!(f, "set nftables table {name}"),
+            Change::SetTable { name, .. } => write!(f, "remove nftables table {name}"),
             Change::SetRules(_) => f.write_str("set nftables table"),
             Change::RemoveRules => f.write_str("remove nftables table"),
             Change::AddDefaultRoute(route) => {

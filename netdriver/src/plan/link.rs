@@ -10,7 +10,9 @@ use crate::kernel_state::{Link, Netns};
 /// Configures the device completely before it is set up.
 pub(super) fn plan_link(netns: &Netns, name: &str, wanted: &Link, current: &Link) -> Vec<Action> {
     let mut changes = attributes(wanted, current);
-    if !current.up && !wanted.sysctls.is_empty() {
+    // A device of the host also loses addresses if another program switches IPv6 off on it.
+    let has_lost_address = *netns == Netns::Host && !wanted.addresses.is_subset(&current.addresses);
+    if (!current.up || has_lost_address) && !wanted.sysctls.is_empty() {
         changes.push(LinkChange::SetSysctls(wanted.sysctls));
     }
     changes.extend(addresses(netns, wanted, current));

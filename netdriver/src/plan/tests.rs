@@ -32,7 +32,6 @@ fn apply(kernel: &mut KernelState, action: &Action) {
             kernel.remove(netns);
         }
         Change::Link { name, change } => apply_link(kernel, netns, name, change),
-        Change::EnableForwarding => at(kernel, netns).forwarding = Some(true),
         Change::SetRules(rules) => at(kernel, netns).rules = Some(rules.clone()),
         Change::RemoveRules => at(kernel, netns).rules = None,
         Change::AddDefaultRoute(route) => {
@@ -194,7 +193,7 @@ fn node(vnis: &[u32], peers: &[(u8, u8)], sandboxes: &[(u8, bool, bool)], mtu: u
 }
 
 fn empty() -> KernelState {
-    KernelState::from([(Netns::Host, NetnsState { forwarding: Some(false), ..NetnsState::default() })])
+    KernelState::from([(Netns::Host, NetnsState::default())])
 }
 
 #[test]

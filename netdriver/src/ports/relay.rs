@@ -61,6 +61,18 @@ fn inbound_addresses() -> io::Result<Vec<IpAddr>> {
     Ok(addresses.collect())
 }
 
+/// The address at which a program takes connections for the port and the family of `wanted`. Programs on loopback
+/// are only for the task itself.
+fn find_program(transport: Transport, wanted: SocketAddr) -> Option<SocketAddr> {
+    let mut listeners = sockets::listeners(transport).into_iter().map(|listener| listener.local);
+    let local = listeners.find(|local| {
+        local.port() == wanted.port()
+            && local.is_ipv4() == wanted.is_ipv4()
+            && !local.ip().to_canonical().is_loopback()
+    })?;
+    Some(if local.ip().is_unspecified() { wanted } else { local })
+}
+
 impl Relay<'_> {
     async fn serve_tcp(&self) -> io::Result<()> {
         if self.listen.is_ipv4() && !self.has_ipv6_listener().await? {
@@ -105,7 +117,25 @@ impl Relay<'_> {
         if port == RELAY_PORT {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
-        socket.connect(SocketAddr::new(destination, port)).await
+        let program = SocketAddr::new(destination, port);
+        match socket.connect(program).await {
+            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                self.connect_elsewhere(program).await
+            }
+            connected => connected,
+        }
+    }
+
+    /// Connects to a program that listens on just one other address of the task. Reading all sockets takes too long to do it first.
+    async fn connect_elsewhere(&self, refused: SocketAddr) -> io::Result<TcpStream> {
+        let prepare = move || {
+            let program = find_program(Transport::Tcp, refused).ok_or(io::ErrorKind::ConnectionRefused)?;
+            let socket = tcp_socket(refused.ip())?;
+            socket.bind(SocketAddr::new(refused.ip(), 0))?;
+            io::Result::Ok((program, socket))
+        };
+        let (program, socket) = netns::run_in(Some(self.namespace), prepare).await??;
+        socket.connect(program).await
     }
 
     async fn serve_udp(&self) -> io::Result<()> {
@@ -122,13 +152,7 @@ impl Relay<'_> {
             let mut netfilter = BlockingSocket::open_netfilter().ok()?;
             let entry = conntrack::find_by_reply(&mut netfilter, Transport::Udp.number(), reply).ok()?;
             let program = SocketAddr::new(destination, entry.connection.original.destination.port());
-            let mut listeners = sockets::listeners(Transport::Udp).into_iter().map(|listener| listener.local);
-            let is_program = |local: SocketAddr| {
-                local.port() == program.port()
-                    && local.is_ipv4() == program.is_ipv4()
-                    && local.ip().is_unspecified()
-            };
-            if listeners.any(is_program) {
+            if let Some(program) = find_program(Transport::Udp, program) {
                 return udp_socket(SocketAddr::new(destination, 0), Some(program)).ok();
             }
             let _ = entry.delete(&mut netfilter);

@@ -13,11 +13,11 @@ use super::links::{HOST_LINK_MARK, InboundInterface};
 use super::relay::RELAY_PORT;
 use super::{TABLE, Transport};
 use crate::family::Family;
-use crate::name;
 use crate::netlink::NetlinkError;
 use crate::nf_tables::builder::{FIRST_REGISTER, LINK_HEADER, META_MARK};
 use crate::nf_tables::{Chain, ChainSummary, Hook, INET, NETDEV, Rule, TableName, hook, priority};
 use crate::nfnetlink::BlockingSocket;
+use crate::{name, sysctl};
 
 /// The offsets in an Ethernet header of the last four bytes of its addresses.
 const DESTINATION_HOST: u32 = 2;
@@ -30,9 +30,12 @@ pub struct Inbound {
     pub interfaces: Vec<InboundInterface>,
     /// The task's addresses on the interfaces that have the default routes, unless those are among `interfaces`.
     pub outbound: Vec<IpAddr>,
+    /// The task's addresses on its networks. A program may listen on only one of these, or of `outbound`.
+    pub on_networks: Vec<IpAddr>,
 }
 
-/// Replaces the tables that differ from the wanted ones, and returns whether there were any.
+/// Replaces the tables that differ from the wanted ones, and returns whether there were any. The calling thread must be in the
+/// task's namespace.
 pub fn apply(socket: &mut BlockingSocket, inbound: &Inbound) -> Result<bool, NetlinkError> {
     let mut messages = Vec::new();
     let has_mesh = inbound.interfaces.iter().any(|interface| interface.name == name::MESH_INTERFACE);
@@ -50,28 +53,42 @@ pub fn apply(socket: &mut BlockingSocket, inbound: &Inbound) -> Result<bool, Net
         messages.extend(chains.iter().flat_map(|chain| table.add_chain(chain)));
     }
     if !messages.is_empty() {
+        sysctl::INHERIT_MARK.write()?;
         socket.commit(None, &messages)?;
     }
     Ok(!messages.is_empty())
+}
+
+/// Adds only the table that needs the hook `egress`. The namespace must have a device with the name of the mesh's interface.
+pub fn try_egress(socket: &mut BlockingSocket) -> Result<(), NetlinkError> {
+    let table = TableName { family: NETDEV, name: TABLE };
+    socket.commit(
+        None,
+        &Vec::from_iter(std::iter::once(table.add()).chain(table.add_chain(&address_to_host()))),
+    )
 }
 
 impl Inbound {
     /// A chain comes before those that lead to it.
     fn chains(&self) -> Vec<Chain> {
         let chain = |name: &str, hook, rules| Chain { name: name.to_owned(), hook, rules };
-        let for_each =
-            |rules: &dyn Fn(&InboundInterface) -> Vec<Rule>| self.interfaces.iter().flat_map(rules).collect();
+        let for_each = |rules: &dyn Fn(&InboundInterface) -> Vec<Rule>| {
+            Vec::from_iter(self.interfaces.iter().flat_map(rules))
+        };
         let base =
             |name, kind, number, priority, rules| chain(name, Some(Hook::new(kind, number, priority)), rules);
-        let mut output: Vec<Rule> = for_each(&refuse_outbound);
-        // TCP has the right route from the start, by its source address.
-        output.extend([
-            Rule::default().when_protocol(Transport::Tcp.number()).accept(),
-            Rule::default().restore_mark(),
-        ]);
+        let mut output = for_each(&refuse_outbound);
+        output.extend(for_each(&skip_routed));
+        output.push(Rule::default().restore_mark());
         let mut chains = vec![
             chain(DELIVER, None, for_each(&|interface| self.deliver(interface))),
-            base("arrive", "nat", hook::PREROUTING, priority::DESTINATION_NAT, for_each(&arrive)),
+            base(
+                "arrive",
+                "nat",
+                hook::PREROUTING,
+                priority::DESTINATION_NAT,
+                for_each(&|interface| self.arrive(interface)),
+            ),
             base("output", "route", hook::OUTPUT, priority::MANGLE, output),
             base("relayed", "nat", hook::POSTROUTING, priority::SOURCE_NAT, for_each(&hide_relay)),
         ];
@@ -113,24 +130,51 @@ impl Inbound {
         let inbound = self.interfaces.iter().flat_map(|interface| &interface.addresses).map(IpNet::addr);
         self.outbound.iter().copied().chain(inbound).find(|address| Family::of(address) == family)
     }
+
+    /// Marks a new connection, and sends it to the relay if the task has no socket for it.
+    fn arrive(&self, interface: &InboundInterface) -> Vec<Rule> {
+        let arriving = || Rule::default().when_arriving_on(interface.name);
+        let mark = match interface.name {
+            name::MESH_INTERFACE => arriving().load_payload(LINK_HEADER, SOURCE_HOST, 4, FIRST_REGISTER),
+            _ => arriving().load_value(FIRST_REGISTER, &HOST_LINK_MARK),
+        };
+        let mut rules = vec![mark.store_connection_mark(), arriving().when_socket_exists().go_to(DELIVER)];
+        for address in interface.addresses.iter().map(IpNet::addr) {
+            let arriving = || arriving().when_family(Family::of(&address));
+            rules.extend(self.find_socket(arriving, address));
+            rules.extend([Transport::Tcp, Transport::Udp].map(|transport| {
+                arriving()
+                    .when_protocol(transport.number())
+                    .translate_destination_to(address, Some(RELAY_PORT))
+            }));
+        }
+        rules.push(arriving().go_to(DELIVER));
+        rules
+    }
+
+    /// Leads a connection for `own` to a program that listens on just one other address of the task, such as that of its host name.
+    ///
+    /// The kernel looks up sockets only by the destination of a packet, so the packet has each address in turn. Its mark gives
+    /// the new socket the route back, and so the right MTU.
+    fn find_socket(&self, arriving: impl Fn() -> Rule, own: IpAddr) -> Vec<Rule> {
+        let others =
+            self.on_networks.iter().chain(&self.outbound).filter(|other| other.is_ipv4() == own.is_ipv4());
+        let attempt = |other: &IpAddr| {
+            let found =
+                arriving().overwrite_destination(*other).when_socket_exists().overwrite_destination(own);
+            [
+                found.restore_mark().translate_destination_to(*other, None),
+                arriving().overwrite_destination(own),
+            ]
+        };
+        others.flat_map(attempt).collect()
+    }
 }
 
-/// Marks a new connection, and sends it to the relay if the task has no socket for it.
-fn arrive(interface: &InboundInterface) -> Vec<Rule> {
-    let arriving = || Rule::default().when_arriving_on(interface.name);
-    let mark = match interface.name {
-        name::MESH_INTERFACE => arriving().load_payload(LINK_HEADER, SOURCE_HOST, 4, FIRST_REGISTER),
-        _ => arriving().load_value(FIRST_REGISTER, &HOST_LINK_MARK),
-    };
-    let mut rules = vec![mark.store_connection_mark(), arriving().when_socket_exists().go_to(DELIVER)];
-    for address in interface.addresses.iter().map(IpNet::addr) {
-        rules.extend([Transport::Tcp, Transport::Udp].map(|transport| {
-            let matching = arriving().when_family(Family::of(&address)).when_protocol(transport.number());
-            matching.translate_destination_to(address, Some(RELAY_PORT))
-        }));
-    }
-    rules.push(arriving().go_to(DELIVER));
-    rules
+/// TCP from an address of the interface has the right route from the start, so it needs no mark.
+fn skip_routed(interface: &InboundInterface) -> Vec<Rule> {
+    let tcp = || Rule::default().when_protocol(Transport::Tcp.number());
+    interface.addresses.iter().map(|address| tcp().when_source_in(address.addr().into()).accept()).collect()
 }
 
 /// The interface may have a default route, but carries only replies. Without an answer, connections would hang.

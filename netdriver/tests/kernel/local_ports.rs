@@ -10,17 +10,17 @@ use tokio::task::JoinSet;
 use crate::lab::*;
 use crate::local_lab::*;
 
-const TIMEOUT: Duration = Duration::from_secs(10);
+pub const TIMEOUT: Duration = Duration::from_secs(10);
 /// The time after which a packet that must not arrive counts as dropped.
-const SILENCE: Duration = Duration::from_millis(200);
+pub const SILENCE: Duration = Duration::from_millis(200);
 
-fn forward(protocol: Transport, on_host: &str) -> PortForward {
+pub fn forward(protocol: Transport, on_host: &str) -> PortForward {
     let on_host: SocketAddr = on_host.parse().unwrap();
     PortForward { protocol, host_address: on_host.ip(), host_port: on_host.port(), container_port: 80 }
 }
 
 /// Answers each client of port 80 with the address that it sees. The thread ends with the test's process.
-fn serve(host: &Host, sandbox: &str) {
+pub fn serve(host: &Host, sandbox: &str) {
     let listener = host.run_in_sandbox(sandbox, || TcpListener::bind("[::]:80").unwrap());
     std::thread::spawn(move || {
         while let Ok((mut stream, peer)) = listener.accept() {
@@ -30,7 +30,7 @@ fn serve(host: &Host, sandbox: &str) {
 }
 
 /// Returns a client of `server`, which yields the answer, or nothing if it cannot connect in time.
-fn client(server: &'static str, timeout: Duration) -> impl FnOnce() -> String {
+pub fn client(server: &'static str, timeout: Duration) -> impl FnOnce() -> String {
     move || {
         let mut answer = String::new();
         if let Ok(mut stream) = TcpStream::connect_timeout(&server.parse().unwrap(), timeout) {

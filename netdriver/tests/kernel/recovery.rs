@@ -86,7 +86,7 @@ async fn outbound_access_returns_when_the_kernel_reports_that_its_rules_are_gone
         ["nft flush ruleset", "nft delete table ip swarmd_gateway", "nft flush table ip swarmd_gateway"]
     {
         succeeded(&hosts[0].inside(damage));
-        assert_eq!(restore(&hosts[0], &mut reports).await, ["host: set nftables table"], "{damage}");
+        assert_eq!(restore(&hosts[0], &mut reports).await[0], "host: set nftables table", "{damage}");
         assert!(has_connectivity(&hosts[0]), "not restored: {damage}");
         assert_eq!(ensure_all(&hosts[0], &desired[0]).await, [""; 0], "an audit finds nothing: {damage}");
     }

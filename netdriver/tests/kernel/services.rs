@@ -392,3 +392,44 @@ async fn a_sandbox_has_the_services_of_all_its_networks() {
         "without services and resolver there is no table"
     );
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_task_forwards_its_own_clients_to_services() {
+    let (hosts, _switch) = hosts(2).await;
+    let (host, client) = (&hosts[0], &hosts[1]);
+    let services = service(100, &[11], &[]).into_iter().chain(service(101, &[], &[]));
+    let desired = desired(host, 10..12, services.collect());
+    ensure_all(host, &desired).await;
+    start_server(host, "t11");
+    // The task is a VPN server, and the veth pair its tunnel.
+    for line in [
+        format!("ip link add tunnel up type veth peer name tunnel netns {}", client.netns).as_str(),
+        "ip addr add 10.77.0.1/24 dev tunnel",
+        "sysctl -w net.ipv4.ip_forward=1",
+        "nft add table ip vpn; add chain ip vpn out { type nat hook postrouting priority 100; }; add rule ip vpn out masquerade",
+    ] {
+        succeeded(&host.in_sandbox("t10", line));
+    }
+    for line in
+        ["ip link set tunnel up", "ip addr add 10.77.0.2/24 dev tunnel", "ip route add default via 10.77.0.1"]
+    {
+        succeeded(&client.inside(line));
+    }
+    wait_until("an answer", || client.run_inside(|| ask(backend(100)[0])).is_ok_and(|name| name == "t11"))
+        .await;
+    let refusal = client.run_inside(|| connect(backend(101)[0])).unwrap_err();
+    assert_eq!(refusal.kind(), std::io::ErrorKind::ConnectionRefused);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn connections_outlive_the_replacement_of_an_earlier_releases_table() {
+    let (mut hosts, _switch) = hosts(1).await;
+    let desired = desired(&hosts[0], 10..12, Services::from_iter(service(100, &[11], &[])));
+    ensure_all(&hosts[0], &desired).await;
+    start_server(&hosts[0], "t11");
+    succeeded(&hosts[0].in_sandbox("t10", "nft delete chain inet swarmd ip_prerouting"));
+    let mut stream = hosts[0].run_in_sandbox("t10", || connect(backend(100)[0])).unwrap();
+    hosts[0].restart().await;
+    assert_eq!(ensure_all(&hosts[0], &desired).await.len(), 1);
+    assert_eq!(line(&mut stream).unwrap(), "t11 10.9.0.10");
+}

@@ -75,6 +75,13 @@ impl Task {
             && own.retargeted_in(wanted).is_empty()
     }
 
+    /// Returns whether the spec switches IPv6 off in the task's namespace, which then loses its addresses of that family.
+    pub fn disables_ipv6(&self) -> bool {
+        let is_switch =
+            |name: &str| name.split(['.', '/']).eq(["net", "ipv6", "conf", "all", "disable_ipv6"]);
+        self.spec.container.sysctls.iter().any(|(name, value)| is_switch(name) && value.trim() != "0")
+    }
+
     /// The ports that the task has on its node.
     pub fn host_ports(&self) -> impl Iterator<Item = &PortConfig> {
         self.endpoint.iter().flat_map(Endpoint::host_ports)

@@ -3,6 +3,8 @@
 use crate::task_network;
 use engine::Owner;
 use engine::network_config::NetworkConfig;
+use ipnet::Ipv4Net;
+use netdriver::HostPort;
 use proto::convert::{Error, Within};
 use proto::model::{NetworkMode, Task, TaskId, TaskState};
 use proto::wire;
@@ -21,6 +23,11 @@ impl AssignedTask {
     /// Returns whether the task has a network namespace of its own.
     pub fn has_sandbox(&self) -> bool {
         self.task.spec.network_mode != NetworkMode::Host
+    }
+
+    /// Returns whether the task is on no network but reaches the outside. Its host name then stands for the address that it has for this.
+    pub fn is_only_outbound(&self) -> bool {
+        self.has_sandbox() && self.network.attachments.is_empty() && self.network.has_outbound_access()
     }
 
     pub fn goal(&self) -> Goal {
@@ -49,10 +56,20 @@ impl TryFrom<wire::Task> for AssignedTask {
         if !Owner::SwarmTask.has(&task.id) {
             return Err(Error::invalid("task.id", &task.id, "an id that no container of a user can have"));
         }
-        let network = task_network::from_task(&task)?;
+        let mut network = task_network::from_task(&task)?;
         let task = Task::try_from(task).within("task")?;
+        if task.disables_ipv6() {
+            restrict_to_ipv4(&mut network.host_ports);
+        }
         Ok(Self { task, network })
     }
+}
+
+/// The node then refuses clients of IPv6, which would otherwise wait for an answer.
+fn restrict_to_ipv4(ports: &mut Vec<HostPort>) {
+    ports.retain_mut(|port| {
+        port.restriction.host_ip.get_or_insert(Ipv4Net::default().into()).addr().is_ipv4()
+    });
 }
 
 /// The state that the managers want for a task of this node.

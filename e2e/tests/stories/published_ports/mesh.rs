@@ -140,3 +140,36 @@ pub fn tasks_do_not_reach_each_other_over_the_mesh(lab: &Lab) {
     outside(lab).sh(&format!("ip route add {address} via {}", lab.host(1).addr())).ok();
     wait_dropped(outside(lab), to);
 }
+
+pub fn a_trace_follows_a_published_port(lab: &Lab) {
+    let h1 = lab.host(1);
+    h1.create_network("traced", "10.0.80.0/24");
+    let ports = "-p 8080:80 -p 8081:81 -p published=8082,target=80,allow=192.0.2.1 -p mode=host,published=8083,target=80";
+    wait_page(outside(lab), at(h1, 8080), &create(lab, "traced", &format!("--network traced {ports}")));
+    for (port, text) in [
+        (8080, "traced publishes port 8080 in the mesh, for its port 80"),
+        (8080, "8080: connected"),
+        (8081, "a task of traced does not listen on its TCP port 81"),
+        (8082, "port 8082 does not allow 192.168.77.12"),
+        (8083, "no task of traced is ready on h1"),
+    ] {
+        wait_text(h1, &["network", "trace", "traced", &at(h1, port).to_string()], text);
+    }
+}
+
+pub fn a_program_listens_on_the_address_of_its_host_name(lab: &Lab) {
+    let task = create(lab, "named", "-p 8090:81 -p 8090:81/udp -p 8091:80");
+    wait_page(outside(lab), at(lab.host(1), 8091), &task);
+    let address = lab.enter(&task).sh("hostname -i").ok();
+    start_mirror(lab.enter(&task), &format!("{address}:81"));
+    assert_client_is_seen(outside(lab), at(lab.host(1), 8090));
+}
+
+pub fn a_task_without_ipv6_refuses_its_clients_at_once(lab: &Lab) {
+    let flags = "--sysctl net.ipv6.conf.all.disable_ipv6=1 -p 8100:80 -p mode=host,published=8101,target=80";
+    let task = create(lab, "no-ipv6", flags);
+    for (node, port) in [(lab.host(1), 8100), (lab.host(2), 8100), (lab.host(2), 8101)] {
+        wait_page(outside(lab), at(node, port), &task);
+        wait_refused(outside(lab), (addresses(node)[1], port).into());
+    }
+}

@@ -29,7 +29,8 @@ pub enum Error {
     )]
     Overlap { subnet: IpNet, other: IpNet, network: String },
     #[error(
-        "all predefined address pools have been fully subnetted: remove unused networks, or choose one with --subnet"
+        "all predefined address pools have been fully subnetted: remove unused networks, choose one with --subnet, or \
+         start swarmd with a larger --default-address-pool"
     )]
     NoSubnetLeft,
     #[error("no available {family} addresses on this network's address pools: {network}")]

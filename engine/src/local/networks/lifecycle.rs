@@ -171,7 +171,7 @@ impl Shared {
         {
             let subnet = match is_ipv6 {
                 true => subnets::choose_ipv6(self.seed.derive("unique local addresses"), &used),
-                false => subnets::choose_ipv4(&used),
+                false => subnets::choose_ipv4(&self.kernel.kernel().address_pools(), &used),
             };
             pools.push(Pool { subnet: subnet.ok_or(Error::NoSubnetLeft)?, ..Pool::default() });
         }

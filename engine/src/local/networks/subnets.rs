@@ -3,26 +3,33 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
+use netdriver::SubnetPool;
 
 use super::Error;
 use super::addresses::{from_number, host_numbers, number};
 use super::network::Pool;
 
-/// Docker's default pools, each with the prefix length of its subnets.
+/// The addresses of Docker's default pools, each with the prefix length of its subnets. Only the first networks get a /16 as in
+/// Docker, which has room for 31 in all. A /22 is about as large as a bridge can be, since that takes 1,023 devices.
 const POOLS: [(Ipv4Net, u8); 5] = [
     (Ipv4Net::new_assert(Ipv4Addr::new(172, 17, 0, 0), 16), 16),
     (Ipv4Net::new_assert(Ipv4Addr::new(172, 18, 0, 0), 15), 16),
-    (Ipv4Net::new_assert(Ipv4Addr::new(172, 20, 0, 0), 14), 16),
-    (Ipv4Net::new_assert(Ipv4Addr::new(172, 24, 0, 0), 13), 16),
-    (Ipv4Net::new_assert(Ipv4Addr::new(192, 168, 0, 0), 16), 20),
+    (Ipv4Net::new_assert(Ipv4Addr::new(172, 20, 0, 0), 14), 22),
+    (Ipv4Net::new_assert(Ipv4Addr::new(172, 24, 0, 0), 13), 22),
+    (Ipv4Net::new_assert(Ipv4Addr::new(192, 168, 0, 0), 16), 22),
 ];
 
 pub fn overlap(one: &IpNet, other: &IpNet) -> bool {
     one.contains(other) || other.contains(one)
 }
 
-/// The first subnet of the default pools that overlaps none of `used`.
-pub fn choose_ipv4(used: &[IpNet]) -> Option<IpNet> {
+/// The first subnet that overlaps none of `used`: of the operator's `pools`, or else of the default ones. Pools with a single
+/// subnet are meant for the swarm's gateway bridge alone.
+pub fn choose_ipv4(pools: &[SubnetPool], used: &[IpNet]) -> Option<IpNet> {
+    let of_operator = || pools.iter().flat_map(SubnetPool::subnets).map(IpNet::V4);
+    if of_operator().nth(1).is_some() {
+        return first_free(of_operator(), used);
+    }
     let subnets = POOLS.iter().flat_map(|(base, size)| base.subnets(*size).into_iter().flatten());
     first_free(subnets.map(IpNet::V4), used)
 }
@@ -104,13 +111,27 @@ mod tests {
 
     #[test]
     fn chosen_subnets_avoid_those_in_use() {
-        let choose = |used| choose_ipv4(&nets(used)).map(|net| net.to_string());
+        let choose = |used| choose_ipv4(&[], &nets(used)).map(|net| net.to_string());
         assert_eq!(choose("10.0.0.0/8").unwrap(), "172.17.0.0/16");
         assert_eq!(choose("172.17.0.0/16 172.18.3.4/32").unwrap(), "172.19.0.0/16");
-        assert_eq!(choose("172.16.0.0/12 192.168.1.0/24").unwrap(), "192.168.16.0/20");
+        assert_eq!(choose("172.16.0.0/12 192.168.1.0/24").unwrap(), "192.168.4.0/22");
         assert_eq!(choose("172.16.0.0/12 192.168.0.0/16"), None);
         let chosen = choose_ipv6([1; 32], &nets("fc00::/7 fd01:101:101::/64")).unwrap();
         assert_eq!(chosen.to_string(), "fd01:101:101:1::/64");
+    }
+
+    #[test]
+    fn there_is_room_for_hundreds_of_networks_unless_the_operator_sets_other_pools() {
+        let all = |pool: &str| {
+            let (pools, mut used) = (Vec::from_iter(SubnetPool::parse(pool)), Vec::new());
+            while let Some(subnet) = choose_ipv4(&pools, &used).filter(|_| used.len() < 200) {
+                used.push(subnet);
+            }
+            used
+        };
+        assert_eq!(all("").len(), 200);
+        assert_eq!(all("base=10.7.0.0/23,size=24"), nets("10.7.0.0/24 10.7.1.0/24"));
+        assert_eq!(all("base=10.7.0.0/24")[0], nets("172.17.0.0/16")[0]);
     }
 
     #[test]

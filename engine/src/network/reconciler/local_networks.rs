@@ -34,6 +34,13 @@ impl Reconciler {
         self.dirty.local_networks = true;
     }
 
+    /// An audit needs a manager, which the devices of users must not wait for.
+    pub(super) fn cover_users_without_manager(&mut self) {
+        if !self.desired.is_complete() && self.desired.adopted.contains(&Owner::User) {
+            self.cover_users();
+        }
+    }
+
     /// Covers all that users have, since the reconciliation of the whole node waits until a manager is reached.
     pub(super) fn cover_users(&mut self) {
         // The reconciliation of the whole node reports this error.

@@ -246,7 +246,10 @@ fn concerns_owner(subject: &Subject, owner: Owner) -> bool {
 }
 
 fn first_error<'a>(mut errors: impl Iterator<Item = &'a (Subject, String)>) -> Option<Error> {
-    errors.next().map(|(subject, text)| Error::Kernel(format!("{subject}: {text}")))
+    let (subject, text) = errors.next()?;
+    // The error of a change to the kernel names its place already.
+    let place = format!("{subject}: ");
+    Some(Error::Kernel(format!("{place}{}", text.strip_prefix(&place).unwrap_or(text))))
 }
 
 fn sandbox_result(sandbox: &SandboxKey, outcome: &Outcome) -> Result<(), Error> {

@@ -58,7 +58,7 @@ pub(super) async fn prepare(
         for _ in 0..PULL_ATTEMPTS {
             let image = timed(id, "image", pull(context, assigned)).await?;
             let mut config = ContainerConfig { image, ..config.clone() };
-            config.hosts.extend(entry_of_node(context, assigned, is_attached.clone()).await);
+            add_hosts_of_gateway(context, assigned, &mut config, is_attached.clone()).await;
             // A file server or a plugin may take minutes, in which other tasks must start. Such a task gets its permit later.
             let permit = if assigned.has_remote_volume() {
                 None
@@ -101,19 +101,27 @@ async fn remove_created(context: &RunnerContext, id: &str) -> Result<(), Failure
     }
 }
 
-/// The entry of `/etc/hosts` by which the task reaches this node, if it has one. Waits until the task is attached to its
-/// networks, since the first such task decides on the address.
-async fn entry_of_node(
+/// Completes `/etc/hosts` with the addresses on the gateway bridge: this node's, and the task's own if it is on no network.
+/// A task that needs one waits until it is attached, since the addresses are chosen then.
+async fn add_hosts_of_gateway(
     context: &RunnerContext,
     assigned: &AssignedTask,
+    config: &mut ContainerConfig,
     mut is_attached: watch::Receiver<bool>,
-) -> Option<HostEntry> {
-    let names = container::names_of_node(assigned);
-    if names.is_empty() {
-        return None;
+) {
+    let (names, is_own) = (container::names_of_node(assigned), assigned.is_only_outbound());
+    if (names.is_empty() && !is_own) || is_attached.wait_for(|is_attached| *is_attached).await.is_err() {
+        return;
     }
-    is_attached.wait_for(|is_attached| *is_attached).await.ok()?;
-    context.networks.gateway_address().await.map(|address| HostEntry { address, names })
+    if is_own && let Some(address) = context.networks.outbound_address(&sandbox_key(assigned.id())).await {
+        // The first entry is that of the host name.
+        config.hosts[0].address = address;
+    }
+    if !names.is_empty() {
+        config
+            .hosts
+            .extend(context.networks.gateway_address().await.map(|address| HostEntry { address, names }));
+    }
 }
 
 /// Waits for the permit to create or start a container; none once the node stops.
