@@ -139,6 +139,10 @@ impl wire::dispatcher_server::Dispatcher for Dispatcher {
         request: Request<HeartbeatRequest>,
     ) -> Result<Response<HeartbeatResponse>, Status> {
         let node = caller::node_id(&request)?;
+        if request.get_ref().leaving {
+            registration::leave(&self.store, &node, &request.get_ref().session_id).await?;
+            return Ok(Response::new(HeartbeatResponse::default()));
+        }
         self.sessions.find(&node, &request.get_ref().session_id)?;
         self.liveness.record(&node);
         registration::answer(&self.store, &self.sessions, &node, &request.get_ref().session_id).await;

@@ -21,7 +21,7 @@ pub(crate) use session::SessionContext;
 
 use crate::database::Change;
 use managers::ManagerList;
-use session::Session;
+use session::{Departure, Session};
 
 /// The longest pause, 2 to 4 s, leaves time to register before the managers miss three heartbeats of a short period.
 const RETRY: ExponentialBuilder = backoff::between(Duration::from_millis(50), Duration::from_secs(2));
@@ -56,6 +56,8 @@ pub(crate) struct Agent {
     context: SessionContext,
     managers: ManagerList,
     view: watch::Sender<SessionView>,
+    /// Set while there is a session.
+    departure: Option<Departure>,
 }
 
 impl Agent {
@@ -68,11 +70,15 @@ impl Agent {
     ) -> Self {
         let managers = ManagerList::new(context.node.node_id.clone(), saved, configured);
         view.send_modify(|view| view.managers = managers.other_addresses());
-        Self { context, managers, view }
+        Self { context, managers, view, departure: None }
     }
 
-    pub async fn run(mut self, stop: CancellationToken) {
+    /// Runs until `stop`. If `leaves` is cancelled by then, tells the manager that the node has left the swarm.
+    pub async fn run(mut self, stop: CancellationToken, leaves: CancellationToken) {
         let _ = stop.run_until_cancelled(self.keep_session()).await;
+        if let Some(departure) = self.departure.filter(|_| leaves.is_cancelled()) {
+            departure.announce().await;
+        }
     }
 
     async fn keep_session(&mut self) {
@@ -85,6 +91,7 @@ impl Agent {
             match self.managers.choose(rand::random()) {
                 Some(manager) => {
                     let error = self.run_session(&manager, &mut pauses).await;
+                    self.departure = None;
                     dismissals = if error.is_dismissal() { dismissals + 1 } else { 0 };
                     if error.is_intended() {
                         tracing::info!(manager, "{error}");
@@ -112,7 +119,7 @@ impl Agent {
 
     /// Runs one session and returns why it ended.
     async fn run_session(&mut self, manager: &str, pauses: &mut ExponentialBackoff) -> session::Error {
-        let Self { context, managers, view } = self;
+        let Self { context, managers, view, departure } = self;
         let local = context.local_manager.borrow().clone().filter(|_| managers.is_local_at(manager));
         let (advertised, dialed) = match &local {
             Some(LocalManager { advertised, local }) => (advertised.as_str(), local.as_str()),
@@ -123,6 +130,7 @@ impl Agent {
             Err(error) => return error,
         };
         *pauses = RETRY.build();
+        *departure = Some(session.departure());
         managers.mark_reachable(manager);
         tracing::info!(manager, "this node has registered with a manager");
         // Lists of managers are saved beside the session, which must not wait for the disk.

@@ -118,6 +118,8 @@ pub struct Worker {
     database: Database,
     instructions: mpsc::Sender<Instruction>,
     tracker: TaskTracker,
+    /// Cancelled when the node leaves the swarm.
+    leaves: CancellationToken,
     /// Ends only the session and the tunnels.
     stop_agent: CancellationToken,
     /// Ends everything.
@@ -151,6 +153,7 @@ impl Worker {
             database,
             instructions,
             tracker: TaskTracker::new(),
+            leaves: CancellationToken::new(),
             stop_agent: stop.child_token(),
             stop,
             database_thread,
@@ -162,7 +165,12 @@ impl Worker {
         if let Some(dial) = &config.dial {
             let context = worker.session_context(&config, dial.clone(), node, address_sender);
             let agent = Agent::new(context, saved.managers, &config.managers, session_sender);
-            worker.tracker.spawn(run_agent(agent, is_adopted, worker.stop_agent.clone()));
+            worker.tracker.spawn(run_agent(
+                agent,
+                is_adopted,
+                worker.stop_agent.clone(),
+                worker.leaves.clone(),
+            ));
         }
         Ok(worker)
     }
@@ -272,6 +280,7 @@ impl Worker {
         // The session tells the managers that the addresses of users' containers are free.
         self.networks.claims().leave().await;
         let _ = tokio::time::timeout(LEAVE_TIMEOUT, self.statuses.until_all_acknowledged()).await;
+        self.leaves.cancel();
         self.stop_agent.cancel();
         let (removed, all_removed) = oneshot::channel();
         let _ = self.instructions.send(Instruction::RemoveAll(removed)).await;
@@ -301,8 +310,13 @@ fn directory_cache(database: &Database, saved: &SavedState, mut used: BTreeSet<N
 }
 
 /// Runs the agent once the containers of this node are adopted. Before that, the node cannot accept assignments.
-async fn run_agent(agent: Agent, is_adopted: oneshot::Receiver<()>, stop: CancellationToken) {
+async fn run_agent(
+    agent: Agent,
+    is_adopted: oneshot::Receiver<()>,
+    stop: CancellationToken,
+    leaves: CancellationToken,
+) {
     if let Some(Ok(())) = stop.run_until_cancelled(is_adopted).await {
-        agent.run(stop).await;
+        agent.run(stop, leaves).await;
     }
 }

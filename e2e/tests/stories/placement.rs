@@ -3,7 +3,6 @@
 mod docker_worker;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use e2e::{Host, Lab, TIMEOUT, TaskRow, wait};
 
@@ -155,7 +154,7 @@ fn a_node_that_has_left_is_down_and_can_be_removed() {
     let lab = Lab::swarm("a node that has left", 1, 1);
     let h1 = lab.host(1);
     lab.host(2).ctl(&["swarm", "leave"]).ok();
-    h1.wait_status("h2", "Down", Duration::from_secs(20));
+    assert_eq!(h1.inspect("node", "h2")["Status"]["Message"], "the node has left the swarm");
     h1.ctl(&["node", "rm", "h2"]).ok();
     assert_eq!(h1.nodes().len(), 1);
     // The node can join again.

@@ -102,6 +102,22 @@ pub async fn answer(store: &Store, sessions: &Sessions, node: &NodeId, session: 
     }
 }
 
+/// Writes that the node has left the swarm, if `session` is its latest one. A copy of the node has no such session.
+pub async fn leave(store: &Store, node: &NodeId, session: &str) -> Result<(), Status> {
+    let registered = message(session);
+    let is_latest = |known: &&Arc<Node>| known.status.message.split(';').next() == Some(registered.as_str());
+    let left = store.update(|tx| {
+        if let Some(known) = tx.node(node).filter(is_latest) {
+            let mut known = Node::clone(known);
+            known.status.state = NodeState::Down;
+            known.status.message = "the node has left the swarm".into();
+            tx.update(known);
+        }
+        Ok(())
+    });
+    left.await.map_err(status)
+}
+
 fn message(session: &str) -> String {
     format!("session {session}")
 }

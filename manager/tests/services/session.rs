@@ -100,7 +100,7 @@ async fn a_copy_of_a_machine_is_turned_away_and_the_node_keeps_its_session() {
     let mut moved = registered();
     moved.status.message = "session elsewhere".into();
     put(&swarm.store, [moved]).await;
-    let beat = HeartbeatRequest { session_id: first.session_id };
+    let beat = HeartbeatRequest { session_id: first.session_id, leaving: false };
     for heartbeats in 0..2 {
         let refused = client.session(registration_of("copy")).await.unwrap_err();
         assert_eq!(refused.code(), Code::Unavailable, "after {heartbeats} heartbeats: {refused}");
@@ -125,7 +125,7 @@ async fn heartbeats_belong_to_a_session() {
     let swarm = Swarm::start().await;
     put(&swarm.store, [node(1), node(2)]).await;
     let mut first = join(&swarm, 1).await;
-    let beat = |session_id: &str| HeartbeatRequest { session_id: session_id.into() };
+    let beat = |session_id: &str| HeartbeatRequest { session_id: session_id.into(), leaving: false };
     let answer = first.client.heartbeat(beat(&first.first.session_id)).await.unwrap().into_inner();
     let period = std::time::Duration::try_from(answer.period.unwrap()).unwrap();
     assert!((0.8..=1.0).contains(&period.as_secs_f64()), "{period:?}");

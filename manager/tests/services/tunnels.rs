@@ -187,7 +187,7 @@ async fn stalled_tunnels_hold_up_only_their_writers() {
         stalled.push(both_ends(&swarm, &mut node).await);
     }
     join_all(stalled.iter_mut().map(|(_, accepted)| fill(accepted))).await;
-    let heartbeat = HeartbeatRequest { session_id: node.session_id.clone() };
+    let heartbeat = HeartbeatRequest { session_id: node.session_id.clone(), leaving: false };
     soon("the answer to a heartbeat", DispatcherClient::new(node.client.clone()).heartbeat(heartbeat))
         .await
         .unwrap();

@@ -129,7 +129,7 @@ async fn attach(runtime: &tokio::runtime::Runtime, networks: &Networks) {
     });
     runtime.spawn(async move {
         loop {
-            let request = wire::HeartbeatRequest { session_id: session_id.clone() };
+            let request = wire::HeartbeatRequest { session_id: session_id.clone(), leaving: false };
             if dispatcher.heartbeat(request).await.is_err() {
                 return;
             }

@@ -6,6 +6,7 @@
 
 mod assignments;
 mod containers;
+mod departure;
 mod directory;
 mod drain_requests;
 mod registered_routes;
@@ -41,6 +42,7 @@ use crate::tunnel_address::{self, TunnelAddressMonitor, TunnelEnd};
 use crate::tunnels::Tunnels;
 use assignments::AssignmentStream;
 use containers::SessionManager;
+pub(super) use departure::Departure;
 use registered_routes::{RegisteredRoutes, RouteReports};
 
 /// The time limit from the connection to the first message of the session.
@@ -161,6 +163,10 @@ impl<'a> Session<'a> {
             tokio::time::timeout(REGISTRATION_TIMEOUT, Self::connect(context, manager, dialed)).await;
         let timeout = manager_call::Error::Timeout { call: "Session", timeout: REGISTRATION_TIMEOUT };
         registration.map_err(|_| timeout)?
+    }
+
+    pub fn departure(&self) -> Departure {
+        Departure { dispatcher: self.dispatcher.clone(), session_id: self.id.clone() }
     }
 
     async fn connect(
@@ -301,7 +307,7 @@ async fn send_heartbeats(
     let mut period = HEARTBEAT_PERIOD;
     loop {
         let timeout = period.clamp(HEARTBEAT_TIMEOUT.0, HEARTBEAT_TIMEOUT.1);
-        let request = HeartbeatRequest { session_id: session_id.to_owned() };
+        let request = HeartbeatRequest { session_id: session_id.to_owned(), leaving: false };
         let answer = tokio::time::timeout(timeout, dispatcher.heartbeat(request)).await;
         let answer = answer.map_err(|_| manager_call::Error::Timeout { call: CALL, timeout })?;
         let answer = answer.map_err(|status| manager_call::Error::failed(CALL, status))?.into_inner();
