@@ -29,5 +29,6 @@ pub(crate) fn taken_port(taken: netdriver::TakenPort) -> TakenPort {
         Transport::Sctp => Protocol::Sctp,
     };
     let port = Port { protocol, number: taken.port.number };
-    TakenPort { port, address: taken.address, program: taken.program.unwrap_or_default() }
+    let netdriver::TakenPort { address, program, missing_address, .. } = taken;
+    TakenPort { port, address, program: program.unwrap_or_default(), missing_address }
 }

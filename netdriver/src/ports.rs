@@ -3,6 +3,7 @@
 //! The host translates only the destination (`host_table`), so the task sees the client. The task's namespace sends the
 //! replies back to the host through which the connection came (`task_tables`, `links`).
 
+pub mod addresses;
 pub mod host_table;
 pub mod links;
 pub mod programs;
@@ -110,7 +111,7 @@ pub struct MeshPorts {
     pub tasks: OrdSet<IpAddr>,
 }
 
-/// A published port on which a program of the host listens.
+/// A published port on which a program of the host listens, or for which the host has no address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TakenPort {
     pub port: Port,
@@ -118,4 +119,6 @@ pub struct TakenPort {
     pub address: Option<IpAddr>,
     /// Name and process id, if they could be found.
     pub program: Option<String>,
+    /// The subnet to which the port is restricted, if the host has no address in it. No program has the port then.
+    pub missing_address: Option<IpNet>,
 }

@@ -20,7 +20,7 @@ use crate::plan::{Action, Change};
 use crate::ports::links::{self, HOST_LINK_NUMBERS};
 use crate::ports::served::ServedPorts;
 use crate::ports::stale_connections::StaleConnections;
-use crate::ports::{HostPort, Mesh, MeshMember, Port, TakenPort, programs, transaction};
+use crate::ports::{HostPort, Mesh, MeshMember, Port, TakenPort, addresses, programs, transaction};
 use crate::report::{Outcome, Report, Subject};
 use crate::{conntrack, link, name, netns, nf_tables};
 
@@ -238,13 +238,17 @@ impl Netdriver {
     }
 
     /// Leaves published ports to the programs that listen on them, and calls `report` with these whenever they change.
-    /// Never returns.
+    /// The report also has the ports for which the host has no address. Never returns.
     pub async fn follow_programs(&self, report: impl Fn(Vec<TakenPort>)) {
         let (mut served, mut reported) = (self.served_ports.subscribe(), Vec::new());
         let mut period = tokio::time::interval(PROGRAM_SEARCH_PERIOD);
         period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
-            let (taken, has_ports) = taken_ports(&mut served);
+            let (mut taken, has_ports) = taken_ports(&mut served);
+            match self.ports_without_address().await {
+                Ok(ports) => taken.extend(ports),
+                Err(error) => tracing::warn!(%error, "cannot check the addresses of published ports"),
+            }
             if taken != reported {
                 reported.clone_from(&taken);
                 report(taken);
@@ -256,6 +260,17 @@ impl Netdriver {
                 },
             }
         }
+    }
+
+    async fn ports_without_address(&self) -> Result<Vec<TakenPort>, Error> {
+        let restricted = addresses::restricted(&self.served_ports.borrow());
+        if restricted.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut handles = self.handles().await;
+        let found =
+            netns::run_in(host_file(&mut handles).await?, move || addresses::lacking(restricted)).await;
+        found.flatten().map_err(|cause| Error::file("read", "the host's addresses", cause))
     }
 
     async fn search_programs(&self) -> Result<(), Error> {

@@ -315,7 +315,8 @@ mod tests {
     #[test]
     fn a_program_keeps_the_port_on_its_addresses() {
         let mut served = mesh([(80, frontend(1, &[]))]);
-        let taken = |address| vec![TakenPort { port: tcp(80), address, program: None }];
+        let taken =
+            |address| vec![TakenPort { port: tcp(80), address, program: None, missing_address: None }];
         served.taken.insert(tcp(80), taken(None));
         assert_eq!(whole(Family::V4, &served).elements, Elements::new());
         served.taken.insert(tcp(80), taken(Some([127, 0, 0, 1].into())));

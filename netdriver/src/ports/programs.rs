@@ -38,7 +38,7 @@ pub fn name(listeners: &[(Port, Listener)], known: &mut KnownPrograms) -> BTreeM
         known.insert(listener.inode, program.clone());
         let (of_port, address) = (taken.entry(*port).or_default(), address(listener));
         if of_port.iter().all(|other| other.address != address) {
-            of_port.push(TakenPort { port: *port, address, program });
+            of_port.push(TakenPort { port: *port, address, program, missing_address: None });
         }
     }
     taken

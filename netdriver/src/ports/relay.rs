@@ -54,11 +54,8 @@ fn inbound_addresses() -> io::Result<Vec<IpAddr>> {
     let all: Vec<_> = getifaddrs()?.collect();
     let on =
         |name| all.iter().filter(move |found| found.interface_name == name).filter_map(|found| found.address);
-    let addresses = on(name::MESH_INTERFACE).chain(on(name::HOST_INTERFACE)).filter_map(|address| {
-        let v4 = address.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
-        v4.or_else(|| address.as_sockaddr_in6().map(|address| IpAddr::V6(address.ip())))
-    });
-    Ok(addresses.collect())
+    let addresses = on(name::MESH_INTERFACE).chain(on(name::HOST_INTERFACE));
+    Ok(addresses.filter_map(|address| super::addresses::ip_of(&address)).collect())
 }
 
 /// The address at which a program takes connections for the port and the family of `wanted`. Programs on loopback

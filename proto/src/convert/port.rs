@@ -49,6 +49,7 @@ impl TryFrom<wire::TakenPort> for TakenPort {
             port: Port { protocol, number: number("port", taken.port)? },
             address: parse_optional("address", &taken.address, "an IP address")?,
             program: taken.program,
+            missing_address: parse_optional("missing_address", &taken.missing_address, "a subnet")?,
         })
     }
 }
@@ -60,6 +61,7 @@ impl From<&TakenPort> for wire::TakenPort {
             port: taken.port.number.into(),
             address: taken.address.map(|address| address.to_string()).unwrap_or_default(),
             program: taken.program.clone(),
+            missing_address: taken.missing_address.map(|net| net.to_string()).unwrap_or_default(),
         }
     }
 }

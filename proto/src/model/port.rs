@@ -109,7 +109,7 @@ impl PortConfig {
     }
 }
 
-/// A published port that a program of a node has.
+/// A published port that a program of a node has, or for which the node has no address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TakenPort {
     pub port: Port,
@@ -117,14 +117,23 @@ pub struct TakenPort {
     pub address: Option<IpAddr>,
     /// Name and process id; empty if they are not known.
     pub program: String,
+    /// The port's `host_ip`, if the node has no address in it. No program has the port then.
+    pub missing_address: Option<IpNet>,
 }
 
 impl TakenPort {
     /// The most taken ports that a node reports.
     pub const MAX_REPORTED: usize = 64;
 
-    /// Says in one line which program has the port on the node with this host name.
+    /// Says in one line why the port is not served on the node with this host name.
     pub fn describe(&self, node: &str) -> String {
+        if let Some(host_ip) = self.missing_address.as_ref().map(address_or_subnet) {
+            return format!(
+                "published port {} cannot be reached on node {node}, which has no address that matches \
+                 host-ip={host_ip}",
+                self.port
+            );
+        }
         let program = if self.program.is_empty() { "another program" } else { &self.program };
         let address = self.address.map(|address| format!("{address} of ")).unwrap_or_default();
         format!("published port {} is in use by {program} on {address}node {node}, which keeps it", self.port)

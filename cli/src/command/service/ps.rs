@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use clap::Args;
-use proto::model::{Node, NodeState, Port, PortConfig, Service};
+use proto::model::{Node, NodeState, Port, PortConfig, Service, Task};
 use proto::wire::list_tasks_request::Filters;
 
 use crate::client::Client;
@@ -25,15 +25,21 @@ impl Ps {
         let client = &self.table.client(client);
         let services: Vec<Service> = resolve::find_all(client, &self.services).await?;
         let service_ids = services.iter().map(|service| service.id.to_string()).collect();
-        self.table.print(client, Filters { service_ids, ..Default::default() }).await?;
-        warn_of_taken_ports(client, &services).await
+        let filters = Filters { service_ids, ..Default::default() };
+        self.table.print(client, filters.clone()).await?;
+        warn_of_taken_ports(client, &services, filters).await
     }
 }
 
-/// Names the nodes on which a program has a port of the services, since their tasks look well all the same.
-async fn warn_of_taken_ports(client: &Client, services: &[Service]) -> Result<()> {
-    let ports: BTreeSet<Port> =
-        services.iter().flat_map(|service| &service.endpoint.ports).filter_map(PortConfig::port).collect();
+/// Names the nodes that cannot serve a port of the services, since their tasks look well all the same.
+async fn warn_of_taken_ports(client: &Client, services: &[Service], tasks: Filters) -> Result<()> {
+    let configs = || services.iter().flat_map(|service| &service.endpoint.ports);
+    let mut ports: BTreeSet<Port> = configs().filter_map(PortConfig::port).collect();
+    if configs().any(|config| config.published.is_none()) {
+        let tasks = resolve::tasks(client, tasks).await?;
+        let placed = tasks.iter().filter(|task| task.is_placed());
+        ports.extend(placed.flat_map(Task::host_ports).filter_map(PortConfig::port));
+    }
     if ports.is_empty() {
         return Ok(());
     }

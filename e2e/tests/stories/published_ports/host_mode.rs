@@ -40,6 +40,13 @@ pub fn services_share_a_port_on_different_nodes_or_addresses(lab: &Lab) {
         wait_page(client, at(lab.host_named(&task.node), 9010), task);
     }
     wait_page(lab.host(2), "127.0.0.1:9010".parse().unwrap(), &local);
+
+    create(lab, "astray", "-p mode=host,target=80,host-ip=198.51.100.0/24");
+    let warning = "on node h2, which has no address that matches host-ip=198.51.100.0/24";
+    wait_text(h1, &["service", "ps", "astray"], warning);
+    wait_text(h1, &["info"], warning);
+    assert_eq!(h1.ctl(&["service", "ps", "pair", "local"]).stderr, "");
+    h1.ctl(&["service", "rm", "astray"]).ok();
 }
 
 pub fn a_task_is_rejected_if_a_program_has_its_port(lab: &Lab) {

@@ -40,8 +40,9 @@ prop_compose! {
         number in 1..=u16::MAX,
         address: Option<std::net::IpAddr>,
         program in text(),
+        missing: Option<std::net::IpAddr>,
     ) -> TakenPort {
-        TakenPort { port: Port { protocol, number }, address, program }
+        TakenPort { port: Port { protocol, number }, address, program, missing_address: missing.map(Into::into) }
     }
 }
 
