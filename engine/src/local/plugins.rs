@@ -6,11 +6,15 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use backon::{BackoffBuilder, ExponentialBuilder};
 use futures_util::future::join_all;
 use reqwest::StatusCode;
 use reqwest::header::{ACCEPT, CONTENT_TYPE};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tokio::time::Instant;
+
+use crate::backoff;
 
 /// The variable with the directories of plugins, separated by colons.
 const PATH_VARIABLE: &str = "SWARMD_PLUGIN_PATH";
@@ -18,6 +22,10 @@ const DOCKERS_PATH: &str = "/run/docker/plugins:/etc/docker/plugins:/usr/lib/doc
 const MEDIA_TYPE: &str = "application/vnd.docker.plugins.v1.2+json";
 /// The same as Docker's.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// The time for which a plugin that has not started is waited for, as in Docker.
+const START_TIMEOUT: Duration = Duration::from_secs(15);
+const START_POLL: ExponentialBuilder =
+    backoff::between(Duration::from_millis(50), Duration::from_millis(500));
 const MAX_ANSWER_BYTES: usize = 1 << 20;
 
 #[derive(Debug, thiserror::Error)]
@@ -26,6 +34,8 @@ pub enum Error {
     NotFound { name: String, searched: String },
     #[error("plugin {name}: {call}: {reason}")]
     Call { name: String, call: &'static str, reason: String },
+    #[error("plugin {name}: {call}: {reason}")]
+    NotListening { name: String, call: &'static str, reason: String },
 }
 
 pub(super) struct Plugins {
@@ -61,6 +71,20 @@ impl Plugins {
     /// `interface` is `NetworkDriver`, `IpamDriver` or `VolumeDriver`.
     pub(super) async fn activate(&self, name: &str, interface: &str) -> Result<Plugin, Error> {
         self.activate_within(name, interface, TIMEOUT).await
+    }
+
+    /// Like [`activate`](Self::activate), but waits for a plugin that has not started yet, as after a boot. Calls that only read
+    /// or free something do not wait.
+    pub(super) async fn activate_when_started(&self, name: &str, interface: &str) -> Result<Plugin, Error> {
+        let (deadline, mut pauses) = (Instant::now() + START_TIMEOUT, START_POLL.build());
+        loop {
+            match self.activate(name, interface).await {
+                Err(Error::NotFound { .. } | Error::NotListening { .. }) if Instant::now() < deadline => {
+                    backoff::sleep(&mut pauses).await;
+                }
+                activated => return activated,
+            }
+        }
     }
 
     /// The plugins that answer and have the interface, by name. `timeout` applies to their further calls too.
@@ -160,7 +184,7 @@ impl Plugin {
         call: &'static str,
         request: Value,
     ) -> Result<Option<Answer<'_>>, Error> {
-        let (status, body) = self.post(call, &request).await.map_err(|reason| self.error(call, reason))?;
+        let (status, body) = self.post(call, &request).await?;
         if status == StatusCode::NOT_FOUND {
             return Ok(None);
         }
@@ -186,8 +210,15 @@ impl Plugin {
         }
     }
 
-    async fn post(&self, call: &str, request: &Value) -> Result<(StatusCode, Vec<u8>), String> {
-        let failed = |error: reqwest::Error| proto::with_causes(&error.without_url());
+    async fn post(&self, call: &'static str, request: &Value) -> Result<(StatusCode, Vec<u8>), Error> {
+        let failed = |error: reqwest::Error| match error.is_connect() {
+            true => Error::NotListening {
+                name: self.name.clone(),
+                call,
+                reason: proto::with_causes(&error.without_url()),
+            },
+            false => self.error(call, proto::with_causes(&error.without_url())),
+        };
         let post = self
             .http
             .post(format!("{}/{call}", self.base_url))
@@ -199,7 +230,7 @@ impl Plugin {
         while let Some(chunk) = response.chunk().await.map_err(failed)? {
             body.extend(chunk);
             if body.len() > MAX_ANSWER_BYTES {
-                return Err(format!("the answer has more than {MAX_ANSWER_BYTES} bytes"));
+                return Err(self.error(call, format!("the answer has more than {MAX_ANSWER_BYTES} bytes")));
             }
         }
         Ok((response.status(), body))
@@ -253,4 +284,35 @@ fn member<'a>(json: &'a Value, name: &str) -> Option<&'a Value> {
 
 pub(super) fn warn(error: &impl std::error::Error) {
     tracing::warn!(%error, "a plugin may keep what is no longer used");
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::UnixListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_plugin_that_starts_late_is_waited_for() {
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let directory = tempfile::tempdir().unwrap();
+        let (plugins, socket) =
+            (Plugins::new(vec![directory.path().into()]), directory.path().join("late.sock"));
+        let mut waiting = Box::pin(plugins.activate_when_started("late", "VolumeDriver"));
+        assert!(futures_util::poll!(&mut waiting).is_pending());
+        // A plugin that has ended leaves its socket behind.
+        drop(UnixListener::bind(&socket).unwrap());
+        assert!(matches!(plugins.activate("late", "VolumeDriver").await, Err(Error::NotListening { .. })));
+        std::fs::remove_file(&socket).unwrap();
+        let listener = UnixListener::bind(&socket).unwrap();
+        let serving = async {
+            let (mut client, mut request) = (listener.accept().await.unwrap().0, Vec::new());
+            while !request.ends_with(b"null") {
+                assert!(client.read_buf(&mut request).await.unwrap() > 0);
+            }
+            client.write_all(b"HTTP/1.0 200 OK\r\n\r\n{\"implements\":[\"VolumeDriver\"]}").await.unwrap();
+        };
+        assert_eq!(tokio::join!(waiting, serving).0.unwrap().name, "late");
+    }
 }

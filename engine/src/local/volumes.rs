@@ -237,7 +237,7 @@ impl Volumes {
         if ["", DRIVER].contains(&driver) {
             return Ok(());
         }
-        block_on(self.plugin(name, driver)?.ensure(name, options)).map_err(Error::plugin(name))
+        block_on(self.started_plugin(name, driver)?.ensure(name, options)).map_err(Error::plugin(name))
     }
 
     /// A volume whose plugin does not answer is shown as this machine has recorded it.
@@ -346,6 +346,11 @@ impl Volumes {
     /// Blocks, so it is only for the work of a [`change`](Self::change).
     fn plugin(&self, name: &str, driver: &str) -> Result<VolumePlugin, Error> {
         block_on(VolumePlugin::activate(&self.plugins, driver)).map_err(Error::plugin(name))
+    }
+
+    /// Like [`plugin`](Self::plugin), but waits for one that has not started yet.
+    fn started_plugin(&self, name: &str, driver: &str) -> Result<VolumePlugin, Error> {
+        block_on(VolumePlugin::activate_when_started(&self.plugins, driver)).map_err(Error::plugin(name))
     }
 
     fn publish(&self, action: &str, name: &str, driver: &str, container: Option<&str>) {

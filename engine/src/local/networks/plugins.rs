@@ -12,7 +12,8 @@ impl From<plugins::Error> for Error {
     fn from(error: plugins::Error) -> Self {
         match error {
             plugins::Error::NotFound { name, searched } => Self::NoSuchPlugin { name, searched },
-            plugins::Error::Call { name, call, reason } => Self::Plugin { name, call, reason },
+            plugins::Error::Call { name, call, reason }
+            | plugins::Error::NotListening { name, call, reason } => Self::Plugin { name, call, reason },
         }
     }
 }

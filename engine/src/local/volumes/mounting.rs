@@ -45,7 +45,7 @@ impl Volumes {
         if let Some(path) = directory.mountpoint_of(container) {
             return Ok(path);
         }
-        let (name, plugin) = (&volume.name, self.plugin(&volume.name, &volume.driver)?);
+        let (name, plugin) = (&volume.name, self.started_plugin(&volume.name, &volume.driver)?);
         directory.add_holder(container)?;
         let mounted = block_on(plugin.mount(name, container)).map_err(Error::plugin(name));
         let path = mounted.inspect_err(|_| _ = directory.remove_holder(container))?;

@@ -24,6 +24,10 @@ impl VolumePlugin {
         Ok(Self(plugins.activate(driver, INTERFACE).await?.with_timeout(CHANGE_TIMEOUT)))
     }
 
+    pub(super) async fn activate_when_started(plugins: &Plugins, driver: &str) -> Result<Self, Error> {
+        Ok(Self(plugins.activate_when_started(driver, INTERFACE).await?.with_timeout(CHANGE_TIMEOUT)))
+    }
+
     /// The volume plugins that answer.
     pub(super) async fn all(plugins: &Plugins) -> Vec<Self> {
         plugins.activate_all(INTERFACE, SEARCH_TIMEOUT).await.into_iter().map(Self).collect()
@@ -110,7 +114,6 @@ impl VolumePlugin {
     }
 
     fn volume(&self, name: String, answer: &Answer<'_>, is_global: bool) -> Result<Volume, Error> {
-        let created = humantime::parse_rfc3339(&answer.get::<String>(&["CreatedAt"])?);
         Ok(Volume {
             name,
             mountpoint: answer.get(&["Mountpoint"])?,
@@ -119,9 +122,34 @@ impl VolumePlugin {
             is_global,
             options: BTreeMap::new(),
             labels: BTreeMap::new(),
-            created: created.unwrap_or(SystemTime::UNIX_EPOCH),
+            created: creation_time(&answer.get::<String>(&["CreatedAt"])?),
             status: answer.get(&["Status"])?,
             owner: None,
         })
+    }
+}
+
+/// Reads RFC 3339 with any offset. Go writes a time that it does not know as the year 1, which becomes 1970 like a missing one.
+fn creation_time(text: &str) -> SystemTime {
+    let time = text.to_ascii_uppercase().parse::<prost_types::Timestamp>().ok();
+    let time = time.and_then(|time| SystemTime::try_from(time).ok());
+    time.unwrap_or(SystemTime::UNIX_EPOCH).max(SystemTime::UNIX_EPOCH)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_of_creation_may_have_any_offset() {
+        for (text, millis) in [
+            ("1970-01-01T02:00:07+02:00", 7000),
+            ("1969-12-31t19:00:07.5-05:00", 7500),
+            ("1970-01-01T00:00:07Z", 7000),
+            ("0001-01-01T00:00:00Z", 0),
+            ("", 0),
+        ] {
+            assert_eq!(creation_time(text), SystemTime::UNIX_EPOCH + Duration::from_millis(millis), "{text}");
+        }
     }
 }

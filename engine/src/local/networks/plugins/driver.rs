@@ -23,7 +23,7 @@ pub enum Scope {
 
 impl Plugins {
     pub async fn scope(&self, driver: &str) -> Result<Scope, Error> {
-        let plugin = self.activate(driver, INTERFACE).await?;
+        let plugin = self.activate_when_started(driver, INTERFACE).await?;
         let answer = plugin.call("NetworkDriver.GetCapabilities", Value::Null).await?;
         Ok(answer.require(&["Scope"], |text| match text.to_ascii_lowercase().as_str() {
             "local" => Some(Scope::Local),
@@ -76,7 +76,7 @@ impl Plugins {
     }
 
     pub async fn delete_network(&self, network: &Network) {
-        if let Ok(plugin) = self.driver(network).await.inspect_err(warn) {
+        if let Ok(plugin) = self.activate(&network.spec.driver, INTERFACE).await.inspect_err(warn) {
             plugin.call_or_warn("NetworkDriver.DeleteNetwork", json!({ "NetworkID": network.id })).await;
         }
     }
@@ -115,13 +115,13 @@ impl Plugins {
     }
 
     pub async fn leave(&self, network: &Network, lease: &Lease) {
-        if let Ok(plugin) = self.driver(network).await.inspect_err(warn) {
+        if let Ok(plugin) = self.activate(&network.spec.driver, INTERFACE).await.inspect_err(warn) {
             remove_endpoint(&plugin, network, lease).await;
         }
     }
 
     async fn driver(&self, network: &Network) -> Result<Plugin, Error> {
-        Ok(self.activate(&network.spec.driver, INTERFACE).await?)
+        Ok(self.activate_when_started(&network.spec.driver, INTERFACE).await?)
     }
 }
 

@@ -11,6 +11,8 @@ use crate::local::networks::{EndpointConfig, Error, Lease, Network, NetworkSpec,
 
 const GATEWAY: &str = "com.docker.network.gateway";
 
+const INTERFACE: &str = "IpamDriver";
+
 impl Plugins {
     /// The pools of the spec, and one for each family that it has none of. After an error the plugin has none of them.
     pub async fn request_pools(&self, spec: &NetworkSpec) -> Result<Vec<Pool>, Error> {
@@ -35,7 +37,7 @@ impl Plugins {
     pub async fn release_pools(&self, spec: &NetworkSpec) {
         if spec.has_ipam_plugin()
             && !spec.config_only
-            && let Ok(plugin) = self.ipam(spec).await.inspect_err(warn)
+            && let Ok(plugin) = self.activate(&spec.ipam_driver, INTERFACE).await.inspect_err(warn)
         {
             release_pools(&plugin, &spec.pools).await;
         }
@@ -74,7 +76,9 @@ impl Plugins {
     }
 
     pub async fn release_addresses(&self, network: &Network, addresses: &[IpNet]) {
-        let Ok(plugin) = self.ipam(&network.spec).await.inspect_err(warn) else { return };
+        let Ok(plugin) = self.activate(&network.spec.ipam_driver, INTERFACE).await.inspect_err(warn) else {
+            return;
+        };
         for address in addresses.iter().map(IpNet::addr) {
             if let Some(pool) = network.pool_of(address) {
                 release_address(&plugin, pool, address).await;
@@ -83,7 +87,7 @@ impl Plugins {
     }
 
     async fn ipam(&self, spec: &NetworkSpec) -> Result<Plugin, Error> {
-        Ok(self.activate(&spec.ipam_driver, "IpamDriver").await?)
+        Ok(self.activate_when_started(&spec.ipam_driver, INTERFACE).await?)
     }
 }
 
