@@ -2,15 +2,16 @@
 
 mod archive;
 mod build;
+pub mod changes;
 mod describe;
-pub mod import;
+mod import;
 mod progress;
 mod pull;
 mod push;
 mod selection;
 
 use engine::local::Local;
-use engine::local::images::{ImageDetails, Pruned, Removal, RemoveError};
+use engine::local::images::{ImageDetails, Platform, Pruned, Removal, RemoveError};
 use http::StatusCode;
 use serde_json::{Value, json};
 
@@ -152,7 +153,7 @@ fn check_platform(request: &Request) -> Result<(), Error> {
             Err(_) => given.clone(),
         };
         let platform = platform.trim_end_matches('/');
-        if !engine::local::images::is_own_platform(platform) {
+        if !Platform::own().is_named(platform) {
             return Err(Error::unsupported(&format!(
                 "platform {platform}, which is not that of this machine,"
             )));

@@ -153,6 +153,12 @@ async fn membership(daemon: &Daemon, info: &InfoResponse) -> Result<Value, Error
 pub async fn distribution(daemon: &Daemon, image: &str, request: Request) -> Answer {
     let request =
         ResolveImageRequest { image: image.to_owned(), registry_auth: request.registry_auth().to_owned() };
-    let digest = daemon.node().resolve_image(request).await?.into_inner().digest;
-    Ok(response::json(&json!({ "Descriptor": { "digest": digest }, "Platforms": [] })))
+    let image = daemon.node().resolve_image(request).await?.into_inner();
+    let platforms = image
+        .platforms
+        .iter()
+        .map(|platform| json!({ "architecture": platform.architecture, "os": platform.os }));
+    Ok(response::json(
+        &json!({ "Descriptor": { "digest": image.digest }, "Platforms": Vec::from_iter(platforms) }),
+    ))
 }

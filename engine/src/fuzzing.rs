@@ -24,6 +24,7 @@ pub const TARGETS: &[Target] = &[
         seeds: || vec![encode(&line(b"\"a\"\n")), encode(&line(b"\xff\0"))],
         check: log_record,
     },
+    crate::go_json::DOCUMENTS,
     ARCHIVES,
     MANIFESTS,
     IMAGE_NAMES,

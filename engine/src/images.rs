@@ -14,7 +14,7 @@ use proto::with_causes;
 use tokio::io::AsyncRead;
 use tokio::time::{Instant, sleep};
 
-use crate::runtime::{Error, ImageName, ImageSummary, RegistryAuth, Runtime};
+use crate::runtime::{Error, ImageName, ImageSummary, RegistryAuth, RemoteImage, Runtime};
 use crate::services::{Services, Usage};
 
 /// The fewest digits by which users name a digest: as many as Docker shows.
@@ -49,8 +49,8 @@ impl Images {
         self.runtime.load_image(archive).await
     }
 
-    /// Asks the registry for the digest to which the name leads now.
-    pub async fn resolve(&self, image: &str, auth: Option<&RegistryAuth>) -> Result<String, Error> {
+    /// Asks the registry for the digest to which the name leads now, and for its platforms.
+    pub async fn resolve(&self, image: &str, auth: Option<&RegistryAuth>) -> Result<RemoteImage, Error> {
         self.runtime.resolve_image(image, auth).await
     }
 

@@ -8,6 +8,7 @@ pub mod dns;
 pub mod endpoints;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
+mod go_json;
 pub mod images;
 pub mod kernel;
 mod keyed_locks;

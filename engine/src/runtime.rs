@@ -51,7 +51,7 @@ pub use container::{
 pub use controllers::Controller;
 pub use error::{Error, Verdict};
 pub use health::{HealthCheck, HealthSettings, Probed};
-pub use image::{ImageSummary, PullPhase, PullProgress, ResolvedImage};
+pub use image::{ImageSummary, PullPhase, PullProgress, RemoteImage, ResolvedImage};
 pub(crate) use images::Name as ImageName;
 pub use proto::model::Signal;
 pub use rootfs::view::View;
@@ -86,7 +86,7 @@ pub trait Runtime: Send + Sync + 'static {
     ) -> Result<ResolvedImage, Error>;
 
     /// Asks the registry for the digest to which the name of `image` leads now. Downloads nothing.
-    async fn resolve_image(&self, image: &str, auth: Option<&RegistryAuth>) -> Result<String, Error>;
+    async fn resolve_image(&self, image: &str, auth: Option<&RegistryAuth>) -> Result<RemoteImage, Error>;
 
     /// Creates the container without starting it. The image must be present. The network namespace does not have to
     /// exist before [`start`](Runtime::start).

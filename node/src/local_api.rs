@@ -2,6 +2,7 @@
 //!
 //! It only translates between messages and `membership`, `snapshot` and the engine.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -21,7 +22,7 @@ use proto::local::{
     ResolveImageRequest, ResolveImageResponse, RestoreSnapshotRequest, RestoreSnapshotResponse,
     SaveSnapshotRequest, UnlockRequest, UnlockResponse,
 };
-use proto::wire::NodeRole;
+use proto::wire::{NodeRole, Platform};
 use proto::with_causes;
 use tokio_util::io::StreamReader;
 use tonic::{Request, Response, Status, Streaming};
@@ -212,8 +213,14 @@ impl Node for LocalApi {
     ) -> Result<Response<ResolveImageResponse>, Status> {
         let request = request.into_inner();
         let auth = RegistryAuth::parse(&request.registry_auth).map_err(refused)?;
-        let digest = self.images.resolve(&request.image, auth.as_ref()).await.map_err(refused)?;
-        Ok(Response::new(ResolveImageResponse { digest, ..Default::default() }))
+        let image = self.images.resolve(&request.image, auth.as_ref()).await.map_err(refused)?;
+        // The managers know no variants.
+        let platforms = BTreeSet::from_iter(
+            image.platforms.into_iter().map(|platform| (platform.architecture, platform.os)),
+        );
+        let platforms =
+            platforms.into_iter().map(|(architecture, os)| Platform { architecture, os }).collect();
+        Ok(Response::new(ResolveImageResponse { digest: image.digest, platforms }))
     }
 }
 

@@ -14,7 +14,7 @@ use super::{create, inspect};
 pub const TARGETS: &[Target] = &[
     Target { name: "container-json", seeds: || texts(&[CONTAINER]), check: round_trip },
     Target { name: "binds", seeds: || texts(&["/a", "db:/b:ro,nocopy", "/a//b/:/c:rslave,Z"]), check: bind },
-    crate::images::import::CHANGES,
+    crate::images::changes::CHANGES,
     crate::processes::websocket::FRAMES,
     crate::tunnel::TASK_NAMES,
 ];

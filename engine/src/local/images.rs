@@ -3,6 +3,7 @@
 //! containerd has the images. This module finds them by what users call them, decides what may be removed, and publishes the events.
 
 mod build;
+mod commit;
 mod import;
 mod lookup;
 mod removal;
@@ -20,8 +21,8 @@ use crate::runtime::Error;
 use crate::runtime::containerd::Containerd;
 use crate::runtime::images::{CatalogEntry, Images, Name};
 pub use crate::runtime::images::{
-    Description, Layer, LayerProgress, Pushed, RegistryError, SavedArchive, Step, is_own_platform,
-    repository_of, short_name,
+    Description, Layer, LayerProgress, Platform, Pushed, RegistryError, SavedArchive, Step, repository_of,
+    short_name,
 };
 use crate::services::Services;
 #[cfg(any(test, feature = "fuzzing"))]

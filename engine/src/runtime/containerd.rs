@@ -44,7 +44,7 @@ use super::rootfs::RootFs;
 use super::supervisor::Supervisor;
 use super::{
     ContainerConfig, ContainerState, Controller, Error, Exit, HealthCheck, ImageSummary, OnExit, Probed,
-    PullProgress, RegistryAuth, ResolvedImage, Runtime, Signal, Started,
+    PullProgress, RegistryAuth, RemoteImage, ResolvedImage, Runtime, Signal, Started,
 };
 use crate::keyed_locks::KeyedLocks;
 use crate::local::plugins;
@@ -81,7 +81,9 @@ pub struct Config {
     pub log_limits: Limits,
     /// `host`, `host:port` or CIDR block.
     pub insecure_registries: Vec<String>,
-    /// Further CAs to trust, as `<registry>/*.crt`, like `/etc/docker/certs.d`. The directory does not have to exist.
+    /// The URLs of mirrors of the Docker Hub.
+    pub registry_mirrors: Vec<String>,
+    /// The CAs and client certificates of registries, as in `/etc/docker/certs.d`. The directory does not have to exist.
     pub certs_dir: PathBuf,
     /// The directories with the sockets of volume plugins.
     pub plugin_dirs: Vec<PathBuf>,
@@ -111,6 +113,7 @@ impl Config {
             logger: logger.into(),
             log_limits: Limits::default(),
             insecure_registries: Vec::new(),
+            registry_mirrors: Vec::new(),
             plugin_dirs: plugins::directories_from_environment(),
             cdi_dirs: vec!["/etc/cdi".into(), "/var/run/cdi".into()],
             socket: None,
@@ -196,8 +199,7 @@ impl Containerd {
         create_private_directories(&config.data_root)?;
         let scratch = config.scratch();
         let rootfs = RootFs::new(client.clone(), snapshotter.clone(), &scratch)?;
-        let (insecure, certs) = (&config.insecure_registries, config.certs_dir.clone());
-        let images = Images::open(client.clone(), snapshotter.clone(), insecure, certs, scratch).await?;
+        let images = Images::open(client.clone(), snapshotter.clone(), &config, scratch).await?;
         let cgroups = exits.cgroups.clone();
         let shims = Shims::open(client.clone(), socket, &config, cgroups.clone()).await?;
         let runc = config.runtime_binary.as_ref().expect("it was settled at the start");
@@ -269,7 +271,7 @@ impl Runtime for Containerd {
         self.images.pull(image, auth, Requester::Swarm, progress).await
     }
 
-    async fn resolve_image(&self, image: &str, auth: Option<&RegistryAuth>) -> Result<String, Error> {
+    async fn resolve_image(&self, image: &str, auth: Option<&RegistryAuth>) -> Result<RemoteImage, Error> {
         self.images.resolve(image, auth).await
     }
 

@@ -11,7 +11,8 @@ use tokio::sync::watch;
 
 use super::{
     ContainerConfig, ContainerState, Controller, Error, Exit, HealthCheck, HealthSettings, ImageSummary,
-    OnExit, Probed, PullPhase, PullProgress, RegistryAuth, ResolvedImage, Runtime, Signal, Started, Status,
+    OnExit, Probed, PullPhase, PullProgress, RegistryAuth, RemoteImage, ResolvedImage, Runtime, Signal,
+    Started, Status,
 };
 use crate::logs::{LogLine, LogQuery, LogStream};
 
@@ -245,8 +246,8 @@ impl Runtime for Fake {
         Ok(resolved)
     }
 
-    async fn resolve_image(&self, image: &str, _auth: Option<&RegistryAuth>) -> Result<String, Error> {
-        Ok(digest(image))
+    async fn resolve_image(&self, image: &str, _auth: Option<&RegistryAuth>) -> Result<RemoteImage, Error> {
+        Ok(RemoteImage { digest: digest(image), platforms: Vec::new() })
     }
 
     async fn create(&self, config: &ContainerConfig) -> Result<(), Error> {

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::time::SystemTime;
 
+use super::images::Platform;
+
 /// An image that is present and unpacked on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResolvedImage {
@@ -10,6 +12,15 @@ pub struct ResolvedImage {
     pub reference: String,
     /// The digest of the manifest, or of the index if the name leads to one. It identifies the image in the registry.
     pub digest: String,
+}
+
+/// An image as its registry has it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RemoteImage {
+    /// The digest of the manifest or index.
+    pub digest: String,
+    /// Empty if the image does not say on which it runs.
+    pub platforms: Vec<Platform>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,6 +7,7 @@
 
 mod archive;
 mod catalog;
+mod commit;
 mod content;
 mod description;
 mod distribution;
@@ -19,10 +20,12 @@ mod lease;
 mod load;
 mod manifest;
 mod name;
+mod platform;
 mod pull;
 mod pull_policy;
 mod push;
 mod registry;
+mod remote;
 mod retry;
 mod save;
 mod shared_pulls;
@@ -42,23 +45,26 @@ use tokio::sync::watch;
 
 pub use super::image::LayerProgress;
 pub(crate) use catalog::{CatalogEntry, StoredName};
+pub use commit::{LayerWriter, NewLayer};
 pub use description::{Description, Layer, Step};
 pub(super) use info::ImageInfo;
 pub(crate) use load::Loaded;
 pub(super) use manifest::ImageConfig;
 pub(crate) use manifest::digest_text;
-pub use manifest::is_own_platform;
 pub(crate) use name::Name;
 pub use name::{repository_of, short_name};
+pub use platform::Platform;
 pub(super) use pull::holds_snapshot;
 pub use push::{Pushed, RegistryError};
 pub use save::SavedArchive;
 
 use super::client::{Client, failed, or_absent};
-use super::{Error, ImageSummary, PullProgress, RegistryAuth, ResolvedImage};
+use super::containerd::Config;
+use super::{Error, ImageSummary, PullProgress, RegistryAuth, RemoteImage, ResolvedImage};
+use crate::go_json;
 pub(super) use lease::Lease;
 use lease::Leases;
-use registry::Registries;
+use registry::{Mirrors, Registries};
 use retry::Retry;
 use shared_pulls::SharedPulls;
 
@@ -97,12 +103,12 @@ impl Images {
     pub(super) async fn open(
         client: Client,
         snapshotter: String,
-        insecure: &[String],
-        certs_dir: PathBuf,
+        config: &Config,
         scratch: PathBuf,
     ) -> Result<Self, Error> {
         lease::release_stale(&client).await?;
-        let registries = Registries::new(insecure, certs_dir)?;
+        let registries = Registries::new(&config.insecure_registries, config.certs_dir.clone())?
+            .with_mirrors(Mirrors::parse(&config.registry_mirrors)?);
         let (infos, descriptions, users) = Default::default();
         let shared = Shared { client, snapshotter, registries, infos, descriptions, users, scratch };
         Ok(Self { shared: Arc::new(shared), pulls: SharedPulls::default(), leases: Leases::default() })
@@ -122,18 +128,23 @@ impl Images {
     }
 
     /// The digest to which the image's name leads in its registry. A user waits for it, and can go on without it.
-    pub(super) async fn resolve(&self, image: &str, auth: Option<&RegistryAuth>) -> Result<String, Error> {
+    pub(super) async fn resolve(
+        &self,
+        image: &str,
+        auth: Option<&RegistryAuth>,
+    ) -> Result<RemoteImage, Error> {
         let name = Name::parse(image)?;
         let auth = login_for(&name, auth);
         let request = || self.shared.registries.resolve(&name, auth, false);
         let progress = watch::Sender::default();
         let querying = Retry::first_contact(&progress).at_most(QUERY_TIMEOUT).repeat(request);
         let answer = tokio::time::timeout(QUERY_TIMEOUT, querying).await;
-        let (_, top) = answer.map_err(|_| Error::Unreachable {
+        let (session, top) = answer.map_err(|_| Error::Unreachable {
             registry: name.registry().to_owned(),
             reason: format!("no answer within {} s", QUERY_TIMEOUT.as_secs()),
         })??;
-        Ok(top.digest)
+        let platforms = tokio::time::timeout(QUERY_TIMEOUT, remote::platforms(&session, &top.document)).await;
+        Ok(RemoteImage { digest: top.digest, platforms: platforms.ok().flatten().unwrap_or_default() })
     }
 
     /// An image of this node, by its name.
@@ -266,7 +277,7 @@ fn target(document: &[u8], digest: &str) -> Descriptor {
         media_type: String,
         manifests: Option<serde::de::IgnoredAny>,
     }
-    let kind: Kind = serde_json::from_slice(document).unwrap_or_default();
+    let kind: Kind = go_json::from_slice(document).unwrap_or_default();
     let media_type = match (kind.media_type.is_empty(), kind.manifests) {
         (false, _) => kind.media_type,
         (true, Some(_)) => manifest::OCI_INDEX.to_owned(),

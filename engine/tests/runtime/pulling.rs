@@ -38,10 +38,10 @@ async fn images_are_pulled_by_tag_and_by_digest() {
     assert_eq!(node.stdout_of(&config).await, "one\n");
 
     // The tag gets another image.
-    assert_eq!(node.runtime().resolve_image(&name, None).await.unwrap(), image.digest());
+    assert_eq!(node.runtime().resolve_image(&name, None).await.unwrap().digest, image.digest());
     let newer = Image::with_marker(json!({}), "newer\n");
     registry.push("app:v1", &newer).await;
-    assert_eq!(node.runtime().resolve_image(&name, None).await.unwrap(), newer.digest());
+    assert_eq!(node.runtime().resolve_image(&name, None).await.unwrap().digest, newer.digest());
     assert_eq!(node.pull(&name).await.unwrap().digest, newer.digest());
     let by_digest = format!("{}/app@{}", registry.host, image.digest());
     assert_eq!(node.pull(&by_digest).await.unwrap().reference, by_digest);

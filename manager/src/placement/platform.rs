@@ -6,9 +6,11 @@ use proto::model::Platform;
 /// leaves empty matches every node.
 pub fn can_run(image: &Platform, node: &Platform) -> bool {
     let same_os = image.os.is_empty() || image.os.eq_ignore_ascii_case(&node.os);
-    let same_architecture = image.architecture.is_empty()
-        || canonical_architecture(&image.architecture) == canonical_architecture(&node.architecture);
-    same_os && same_architecture
+    let (wanted, own) =
+        (canonical_architecture(&image.architecture), canonical_architecture(&node.architecture));
+    // A node pulls such an image if there is no better one.
+    let is_predecessor = matches!((wanted.as_str(), own.as_str()), ("386", "amd64") | ("arm", "arm64"));
+    same_os && (wanted.is_empty() || wanted == own || is_predecessor)
 }
 
 /// Returns Go's name of the architecture, which images carry. Nodes report the kernel's name.
@@ -18,7 +20,7 @@ pub fn canonical_architecture(architecture: &str) -> String {
         "x86_64" | "x86-64" => "amd64",
         "aarch64" | "arm64/v8" => "arm64",
         "armhf" | "armel" | "armv6l" | "armv7l" => "arm",
-        "i386" | "i486" | "i586" | "i686" => "386",
+        "x86" | "i386" | "i486" | "i586" | "i686" => "386",
         _ => return lower,
     };
     name.into()
@@ -40,11 +42,24 @@ mod tests {
             (platform("Linux", "x86_64"), true),
             (platform("", ""), true),
             (platform("", "AMD64"), true),
+            (platform("linux", "386"), true),
+            (platform("linux", "arm"), false),
             (platform("linux", "arm64"), false),
             (platform("windows", "amd64"), false),
         ] {
             assert_eq!(can_run(&image, &node), expected, "{image:?}");
         }
-        assert!(can_run(&platform("linux", "arm64"), &platform("linux", "aarch64")));
+        for (image, node, expected) in [
+            ("arm64", "aarch64", true),
+            ("arm", "aarch64", true),
+            ("amd64", "aarch64", false),
+            ("arm64", "armv7l", false),
+        ] {
+            assert_eq!(
+                can_run(&platform("linux", image), &platform("linux", node)),
+                expected,
+                "{image} on {node}"
+            );
+        }
     }
 }

@@ -4,6 +4,7 @@
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::ffi::OsString;
 use std::fs::{File, Metadata};
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::ffi::OsStrExt;
@@ -15,6 +16,9 @@ use nix::sys::stat::{major, minor};
 use tar::{EntryType, Header, HeaderMode};
 
 const BLOCK_BYTES: u64 = 512;
+const CAPABILITIES: &str = "security.capability";
+/// The size of the kernel's `vfs_ns_cap_data`.
+const MAX_CAPABILITY_BYTES: usize = 24;
 
 /// Visits `root` and all below it, sorted by name and parents first. It follows no link.
 pub(super) fn walk(root: &Path, mut visit: impl FnMut(&Path, &Metadata) -> io::Result<()>) -> io::Result<()> {
@@ -40,12 +44,29 @@ pub(super) fn walk(root: &Path, mut visit: impl FnMut(&Path, &Metadata) -> io::R
 
 /// `name` is that of `root` in the archive. If it is empty, the archive has only the contents.
 pub(super) fn write(root: &Path, name: &str, out: &mut impl Write) -> io::Result<()> {
-    // The first name of each file that has several.
-    let mut linked = HashMap::<_, PathBuf>::new();
+    let mut writer = Writer::new(out);
     walk(root, |path, metadata| {
         let below = path.strip_prefix(root).unwrap_or(path);
-        let mut name = if below.as_os_str().is_empty() { name.into() } else { Path::new(name).join(below) };
-        if name.as_os_str().is_empty() || metadata.file_type().is_socket() {
+        let name = if below.as_os_str().is_empty() { name.into() } else { Path::new(name).join(below) };
+        if name.as_os_str().is_empty() { Ok(()) } else { writer.add(path, name, metadata) }
+    })?;
+    writer.finish()
+}
+
+pub(super) struct Writer<W> {
+    out: W,
+    /// The first name of each file that has several.
+    linked: HashMap<(u64, u64), PathBuf>,
+}
+
+impl<W: Write> Writer<W> {
+    pub(super) fn new(out: W) -> Self {
+        Self { out, linked: HashMap::new() }
+    }
+
+    /// Adds the file at `path` as `name`. A directory is added without its contents.
+    pub(super) fn add(&mut self, path: &Path, mut name: PathBuf, metadata: &Metadata) -> io::Result<()> {
+        if metadata.file_type().is_socket() {
             return Ok(());
         }
         let mut header = header(metadata)?;
@@ -54,7 +75,7 @@ pub(super) fn write(root: &Path, name: &str, out: &mut impl Write) -> io::Result
         if metadata.is_dir() {
             name.push("");
         } else if metadata.is_file() && metadata.nlink() > 1 {
-            match linked.entry((metadata.dev(), metadata.ino())) {
+            match self.linked.entry((metadata.dev(), metadata.ino())) {
                 Entry::Vacant(first) => drop(first.insert(name.clone())),
                 Entry::Occupied(first) => {
                     header.set_entry_type(EntryType::Link);
@@ -63,14 +84,55 @@ pub(super) fn write(root: &Path, name: &str, out: &mut impl Write) -> io::Result
                 }
             }
         }
+        let out = &mut self.out;
+        if let Some(capabilities) = capabilities(path, metadata) {
+            append_capabilities(&capabilities, out)?;
+        }
         set_text(&mut header.as_old_mut().name, EntryType::GNULongName, &name, out)?;
         set_text(&mut header.as_old_mut().linkname, EntryType::GNULongLink, &link.unwrap_or_default(), out)?;
         match content {
             Some(file) => append(header, file, out),
             None => append(header, io::empty(), out),
         }
-    })?;
-    out.write_all(&[0; 2 * BLOCK_BYTES as usize])
+    }
+
+    /// Adds the entry that deletes `name` from the layers below (OCI image specification, "Whiteouts").
+    pub(super) fn add_whiteout(&mut self, name: &Path) -> io::Result<()> {
+        let (mut header, mut whiteout) = (Header::new_gnu(), OsString::from(".wh."));
+        whiteout.push(name.file_name().unwrap_or_default());
+        header.set_entry_type(EntryType::Regular);
+        header.set_size(0);
+        set_text(
+            &mut header.as_old_mut().name,
+            EntryType::GNULongName,
+            &name.with_file_name(whiteout),
+            &mut self.out,
+        )?;
+        append(header, io::empty(), &mut self.out)
+    }
+
+    pub(super) fn finish(mut self) -> io::Result<()> {
+        self.out.write_all(&[0; 2 * BLOCK_BYTES as usize])
+    }
+}
+
+/// The capabilities of a program. As in Docker, archives have no other extended attribute.
+pub(super) fn capabilities(path: &Path, metadata: &Metadata) -> Option<Vec<u8>> {
+    let mut value = [0; MAX_CAPABILITY_BYTES];
+    let length =
+        metadata.is_file().then(|| rustix::fs::lgetxattr(path, CAPABILITIES, &mut value[..]))?.ok()?;
+    Some(value[..length].to_vec())
+}
+
+/// Writes a PAX record for the next entry. It begins with its own length, which has two digits.
+fn append_capabilities(value: &[u8], out: &mut impl Write) -> io::Result<()> {
+    let rest = [format!(" SCHILY.xattr.{CAPABILITIES}=").as_bytes(), value, b"\n"].concat();
+    let record = [(rest.len() + 2).to_string().as_bytes(), &rest].concat();
+    let mut header = Header::new_ustar();
+    header.set_path("PaxHeader")?;
+    header.set_entry_type(EntryType::XHeader);
+    header.set_size(record.len() as u64);
+    append(header, &record[..], out)
 }
 
 fn header(metadata: &Metadata) -> io::Result<Header> {

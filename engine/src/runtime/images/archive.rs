@@ -22,7 +22,7 @@ use super::unpack::unpack;
 use crate::runtime::Error;
 use crate::runtime::client::Client;
 use tarball::Tarball;
-pub(super) use tarball::spool;
+pub(super) use tarball::{nameless, spool};
 
 /// An image that is stored and unpacked, and has no name yet.
 pub(super) struct StoredImage {
@@ -116,5 +116,5 @@ fn full_names<'a>(names: impl IntoIterator<Item = &'a String>) -> Vec<String> {
 }
 
 fn unusable(reason: String) -> Error {
-    Error::Archive { reason }
+    Error::Archive { reason: info::shortened(reason) }
 }

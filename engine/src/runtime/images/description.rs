@@ -9,8 +9,52 @@ use serde_json::Value;
 
 use super::info::{self, damaged};
 use super::manifest::{ConfigFile, chain_ids};
+use crate::go_json::{self, Field};
 use crate::runtime::Error;
 use crate::runtime::client::{Client, failed, or_absent};
+
+/// The fields of a configuration file: those of the OCI image specification, and Docker's additions.
+const FILE: &[Field] = &[
+    plain("architecture"),
+    plain("author"),
+    Field("config", CONFIG),
+    plain("created"),
+    plain("docker_version"),
+    Field(
+        "history",
+        &[plain("author"), plain("comment"), plain("created"), plain("created_by"), plain("empty_layer")],
+    ),
+    plain("os"),
+    plain("os.version"),
+    Field("rootfs", &[plain("diff_ids"), plain("type")]),
+    plain("variant"),
+];
+const CONFIG: &[Field] = &[
+    plain("Cmd"),
+    plain("Entrypoint"),
+    plain("Env"),
+    plain("ExposedPorts"),
+    Field("Healthcheck", HEALTHCHECK),
+    plain("Labels"),
+    plain("OnBuild"),
+    plain("Shell"),
+    plain("StopSignal"),
+    plain("User"),
+    plain("Volumes"),
+    plain("WorkingDir"),
+];
+const HEALTHCHECK: &[Field] = &[
+    plain("Interval"),
+    plain("Retries"),
+    plain("StartInterval"),
+    plain("StartPeriod"),
+    plain("Test"),
+    plain("Timeout"),
+];
+
+const fn plain(name: &'static str) -> Field {
+    Field(name, &[])
+}
 
 /// It never changes for an id.
 #[derive(Debug, Default)]
@@ -61,7 +105,7 @@ impl Description {
 pub(super) async fn read(client: &Client, snapshotter: &str, id: &str) -> Result<Option<Description>, Error> {
     let Some(documents) = info::documents(client, id, id).await? else { return Ok(None) };
     let unreadable = |error| damaged(id, format!("configuration is unreadable: {error}"));
-    let file: Value = serde_json::from_slice(&documents.config).map_err(unreadable)?;
+    let file = go_json::respell(&documents.config, FILE).map_err(unreadable)?;
     let diff_ids = ConfigFile::deserialize(&file).map_err(unreadable)?.rootfs.diff_ids;
     let mut layers = Vec::new();
     for (chain_id, diff_id) in chain_ids(&diff_ids).into_iter().zip(diff_ids) {
@@ -86,6 +130,17 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn users_are_shown_the_settings_with_which_containers_run() {
+        let text =
+            br#"{"Config":{"User":"root","user":"1000","LABELS":{"a":"b"}},"RootFS":{"Diff_IDs":["d"]}}"#;
+        let for_containers: ConfigFile = go_json::from_slice(text).unwrap();
+        assert_eq!(for_containers.config.unwrap().user.unwrap(), "1000");
+        assert_eq!(for_containers.rootfs.diff_ids, ["d"]);
+        let shown = go_json::respell(text, FILE).unwrap();
+        assert_eq!(shown["config"], json!({ "User": "1000", "Labels": { "a": "b" } }));
+    }
 
     #[test]
     fn only_steps_with_a_layer_have_a_size() {

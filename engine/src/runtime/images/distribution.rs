@@ -1,30 +1,26 @@
-//! Sends the requests of a pull to a registry (OCI distribution specification), with the login, or with a token for it
-//! (Docker's token authentication).
+//! Sends the requests of a pull to a registry (OCI distribution specification).
 //!
 //! A refusal keeps its status and the pause that it asks for, which decide whether the request is repeated. The client
 //! of `oci-client` returns neither of them, so only the types of that library are used.
 
+mod authorization;
 mod upload;
 
-use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use http_auth::ChallengeParser;
 use oci_client::Reference;
 use oci_client::errors::{OciEnvelope, OciError, OciErrorCode};
 use oci_client::secrets::RegistryAuth as Login;
-use parking_lot::{Mutex, MutexGuard};
-use reqwest::header::{
-    ACCEPT, DATE, HeaderMap, HeaderName, HeaderValue, RANGE, RETRY_AFTER, WWW_AUTHENTICATE,
-};
+use reqwest::header::{ACCEPT, DATE, HeaderMap, HeaderName, HeaderValue, RANGE, RETRY_AFTER};
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
-use serde::Deserialize;
 
 use super::content::DOCUMENT_BYTES;
 use super::manifest::{self, MANIFEST_TYPES};
 
+/// The server for the images of `docker.io`. Firewalls and proxies know it by this name.
+const DOCKER_HUB: &str = "registry-1.docker.io";
 /// The longest refusal that is read. Its text is shown to users.
 const REFUSAL_BYTES: usize = 4 << 10;
 
@@ -52,8 +48,7 @@ pub(super) struct Distribution {
     login: Login,
     identity: Option<Identity>,
     access: Access,
-    /// The login or token that the registry wants, by repository.
-    credentials: Arc<Mutex<HashMap<String, Login>>>,
+    credentials: Arc<authorization::Credentials>,
 }
 
 /// An OAuth 2 refresh token in place of a password. Only the server that issues the registry's tokens gets it.
@@ -90,12 +85,6 @@ pub(super) struct Refusal {
     pub errors: Vec<OciError>,
     /// The answer is that of the server that issues the registry's tokens.
     pub by_token_server: bool,
-}
-
-/// The server that issues the registry's tokens.
-struct TokenServer {
-    realm: String,
-    service: Option<String>,
 }
 
 impl Distribution {
@@ -150,91 +139,8 @@ impl Distribution {
         path: &str,
         headers: HeaderMap,
     ) -> Result<Response, Failure> {
-        let url = self.url(image, path);
-        self.send_authorized(image, || self.http.request(method.clone(), &url).headers(headers.clone())).await
-    }
-
-    async fn send_authorized(
-        &self,
-        image: &Reference,
-        request: impl Fn() -> RequestBuilder,
-    ) -> Result<Response, Failure> {
-        let attempt = |credentials: &Login| with_credentials(request(), credentials).send();
-        let known = self.lock().get(image.repository()).cloned();
-        if let Some(credentials) = known {
-            let answer = attempt(&credentials).await?;
-            // A token expires.
-            if answer.status() != StatusCode::UNAUTHORIZED {
-                return accepted(answer, false).await;
-            }
-        }
-        let credentials = self.authenticate(image).await?;
-        accepted(attempt(&credentials).await?, false).await
-    }
-
-    /// Finds out what the registry wants: nothing, the login, or a token.
-    async fn authenticate(&self, image: &Reference) -> Result<Login, Failure> {
-        let credentials = match &self.login {
-            Login::Bearer(_) => self.login.clone(),
-            Login::Anonymous | Login::Basic(..) => {
-                let answer = self.http.get(self.base(image)).send().await?;
-                if is_momentary(answer.status()) {
-                    return Err(Failure::Refused(Refusal::read(answer, false).await));
-                }
-                let wants_login = answer.headers().contains_key(WWW_AUTHENTICATE);
-                match token_server(answer.headers()) {
-                    Some(server) => self.token(image, &server).await?,
-                    None if wants_login => self.login.clone(),
-                    None => Login::Anonymous,
-                }
-            }
-        };
-        self.lock().insert(image.repository().to_owned(), credentials.clone());
-        Ok(credentials)
-    }
-
-    async fn token(&self, image: &Reference, server: &TokenServer) -> Result<Login, Failure> {
-        #[derive(Deserialize)]
-        struct Answer {
-            token: Option<String>,
-            access_token: Option<String>,
-        }
-        let answer = self.token_request(image, server)?.send().await?;
-        let document = read(accepted(answer, true).await?, DOCUMENT_BYTES).await?;
-        let answer = serde_json::from_slice::<Answer>(&document).ok();
-        let mut tokens = answer.into_iter().flat_map(|answer| [answer.token, answer.access_token]).flatten();
-        let token = tokens.find(|token| !token.is_empty());
-        // The answer is not shown, since it may have a secret.
-        let none = || Failure::Unusable(format!("the token server {} has sent no token", server.realm));
-        token.map(Login::Bearer).ok_or_else(none)
-    }
-
-    fn token_request(&self, image: &Reference, server: &TokenServer) -> Result<RequestBuilder, Failure> {
-        let scope = |actions| ("scope", format!("repository:{}:{actions}", image.repository()));
-        let mut query = match self.access {
-            Access::Login => Vec::new(),
-            Access::Pull => vec![scope("pull")],
-            Access::Push => vec![scope("pull,push")],
-        };
-        query.extend(server.service.clone().map(|service| ("service", service)));
-        let has_secret = self.identity.is_some() || self.login != Login::Anonymous;
-        if has_secret && self.transport == Transport::Https && !server.realm.starts_with("https:") {
-            return Err(Failure::Unusable(format!(
-                "the token server {} has no TLS, so it gets no login: give it TLS, or start swarmd with \
-                 --insecure-registry {}",
-                server.realm,
-                image.registry()
-            )));
-        }
-        let Some(Identity { token, http }) = &self.identity else {
-            return Ok(with_credentials(self.http.get(&server.realm).query(&query), &self.login));
-        };
-        query.extend([
-            ("grant_type", "refresh_token".to_owned()),
-            ("refresh_token", token.clone()),
-            ("client_id", "swarmd".to_owned()),
-        ]);
-        Ok(http.post(&server.realm).form(&query))
+        let request = |url| self.http.request(method.clone(), url).headers(headers.clone());
+        self.send_authorized(image, &self.url(image, path), request).await
     }
 
     fn url(&self, image: &Reference, path: &str) -> String {
@@ -243,11 +149,8 @@ impl Distribution {
 
     fn base(&self, image: &Reference) -> String {
         let scheme = if self.transport == Transport::Http { "http" } else { "https" };
-        format!("{scheme}://{}/v2/", image.resolve_registry())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Login>> {
-        self.credentials.lock()
+        let host = if image.registry() == "docker.io" { DOCKER_HUB } else { image.registry() };
+        format!("{scheme}://{host}/v2/")
     }
 }
 
@@ -357,18 +260,6 @@ async fn read(mut answer: Response, most_bytes: usize) -> Result<Vec<u8>, Failur
         }
     }
     Ok(document)
-}
-
-/// `None` if the registry wants no token.
-fn token_server(headers: &HeaderMap) -> Option<TokenServer> {
-    let values = headers.get_all(WWW_AUTHENTICATE).iter().filter_map(|value| value.to_str().ok());
-    let mut challenges = values.flat_map(ChallengeParser::new).flatten();
-    let bearer = challenges.find(|challenge| challenge.scheme.eq_ignore_ascii_case("Bearer"))?;
-    let parameter = |name: &str| {
-        let found = bearer.params.iter().find(|(key, _)| key.eq_ignore_ascii_case(name));
-        found.map(|(_, value)| value.to_unescaped())
-    };
-    Some(TokenServer { realm: parameter("realm")?, service: parameter("service") })
 }
 
 /// The pause in the header `Retry-After`: seconds or a date (RFC 9110, section 10.2.3). A date counts from the time of

@@ -8,6 +8,7 @@ pub use super::archive::fuzzing::ARCHIVES;
 use super::info;
 use super::manifest::{self, Descriptor, Document, OCI_MANIFEST};
 use super::name::Name;
+use super::platform::Platform;
 
 pub const IMAGE_NAMES: Target = Target { name: "image-names", seeds: name_seeds, check: check_name };
 pub const MANIFESTS: Target = Target {
@@ -49,19 +50,18 @@ pub(super) fn manifest_of(layer: &[u8]) -> Vec<u8> {
 }
 
 pub(super) fn index_of(document: &[u8]) -> Vec<u8> {
-    let (os, architecture) = manifest::platform();
     let mut entry = json!(describe(OCI_MANIFEST, document));
-    entry["platform"] = json!({ "os": os, "architecture": architecture });
+    entry["platform"] = json!(Platform::own());
     entry["annotations"] = json!({ "io.containerd.image.name": "app:1" });
     json!({ "schemaVersion": 2, "manifests": [entry] }).to_string().into()
 }
 
-/// An index never leads to another platform, and the size of an image is the true sum of its parts.
+/// An index never leads to another operating system, and the size of an image is the true sum of its parts.
 fn check_manifest(input: &[u8]) -> Option<()> {
     match Document::parse(input).ok()? {
         Document::Index(entries) => {
-            if let Some(chosen) = &manifest::choose(&entries)?.platform {
-                assert_eq!((&*chosen.os, &*chosen.architecture), manifest::platform());
+            if let Some(chosen) = &Platform::own().choose(&entries)?.platform {
+                assert_eq!(chosen.normalized().os, "linux");
             }
         }
         Document::Manifest(read) => {

@@ -1,8 +1,10 @@
 //! Reads the configuration of an image of this node, and finds its file system.
 
 use super::content;
-use super::manifest::{self, ConfigFile, Descriptor, Document, ImageConfig, Manifest, chain_ids};
+use super::manifest::{ConfigFile, Descriptor, Document, ImageConfig, Manifest, chain_ids};
+use super::platform::Platform;
 use super::registry::Fetched;
+use crate::go_json;
 use crate::runtime::Error;
 use crate::runtime::client::Client;
 
@@ -64,7 +66,7 @@ pub(super) fn from_documents(
     config: &[u8],
     manifest_bytes: u64,
 ) -> Result<ImageInfo, Error> {
-    let config: ConfigFile = serde_json::from_slice(config)
+    let config: ConfigFile = go_json::from_slice(config)
         .map_err(|error| damaged(image, format!("configuration is unreadable: {error}")))?;
     let diff_ids = config.rootfs.diff_ids;
     let blobs = manifest.layers.iter().map(|layer| layer.size).sum::<u64>();
@@ -82,11 +84,22 @@ pub(super) fn parse(image: &str, document: &[u8]) -> Result<Document, Error> {
 }
 
 pub(super) fn choose<'a>(image: &str, manifests: &'a [Descriptor]) -> Result<&'a Descriptor, Error> {
-    let (os, architecture) = manifest::platform();
-    manifest::choose(manifests)
-        .ok_or_else(|| Error::Platform { image: image.to_owned(), platform: format!("{os}/{architecture}") })
+    let own = Platform::own();
+    own.choose(manifests)
+        .ok_or_else(|| Error::Platform { image: image.to_owned(), platform: own.to_string() })
 }
 
 pub(super) fn damaged(image: &str, reason: String) -> Error {
-    Error::Pull { image: image.to_owned(), reason, retry: false }
+    Error::Pull { image: image.to_owned(), reason: shortened(reason), retry: false }
+}
+
+/// A reason may quote a document of several MiB. Its middle is left out then.
+pub(super) fn shortened(reason: String) -> String {
+    const KEPT_BYTES: usize = 300;
+    if reason.len() <= 2 * KEPT_BYTES {
+        return reason;
+    }
+    let (start, end) =
+        (reason.floor_char_boundary(KEPT_BYTES), reason.ceil_char_boundary(reason.len() - KEPT_BYTES));
+    format!("{}…{}", &reason[..start], &reason[end..])
 }

@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256, Sha512};
 
 use super::LayerProgress;
+use super::platform::Platform;
+use crate::go_json;
 use crate::runtime::{HealthCheck, HealthSettings};
 
 pub(super) const MANIFEST_TYPES: [&str; 4] = [OCI_INDEX, DOCKER_INDEX, OCI_MANIFEST, DOCKER_MANIFEST];
@@ -29,14 +31,6 @@ pub(super) struct Descriptor {
     pub platform: Option<Platform>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
-}
-
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Platform {
-    pub os: String,
-    pub architecture: String,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub variant: Option<String>,
 }
 
 /// The document to which a name or a digest leads.
@@ -154,57 +148,17 @@ impl Document {
             manifests: Option<Vec<Descriptor>>,
         }
         let unreadable = |error: serde_json::Error| format!("manifest is unreadable: {error}");
-        let either: Either = serde_json::from_slice(bytes).map_err(unreadable)?;
+        let either: Either = go_json::from_slice(bytes).map_err(unreadable)?;
         match either {
             Either { manifests: Some(manifests), .. } => Ok(Self::Index(manifests)),
             Either { schema_version: 2, .. } => {
-                let manifest: Manifest = serde_json::from_slice(bytes).map_err(unreadable)?;
+                let manifest: Manifest = go_json::from_slice(bytes).map_err(unreadable)?;
                 manifest.check_sizes().map(|()| Self::Manifest(manifest))
             }
             Either { schema_version, .. } => {
                 Err(format!("manifest schema {schema_version} is not supported"))
             }
         }
-    }
-}
-
-/// The entry of an index for this node's platform. An entry without a platform runs on every node.
-pub(super) fn choose(manifests: &[Descriptor]) -> Option<&Descriptor> {
-    let (_, architecture) = platform();
-    let fits = |descriptor: &&Descriptor| {
-        descriptor.platform.as_ref().is_none_or(|platform| {
-            platform.os == "linux"
-                && platform.architecture == architecture
-                && runs(platform.variant.as_deref())
-        })
-    };
-    manifests.iter().filter(fits).min_by_key(|descriptor| descriptor.platform.is_none())
-}
-
-/// Returns whether this node can run a variant. `v8` is every arm64 processor; other variants need special processors.
-fn runs(variant: Option<&str>) -> bool {
-    matches!(variant, None | Some("" | "v8" | "v1"))
-}
-
-/// The operating system and architecture of this node, with the names that images use.
-pub(super) fn platform() -> (&'static str, &'static str) {
-    let architecture = match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    };
-    ("linux", architecture)
-}
-
-/// Returns whether a platform such as `linux`, `linux/amd64` or `linux/arm64/v8` is that of this node.
-pub fn is_own_platform(text: &str) -> bool {
-    let (os, architecture) = platform();
-    let is_own = |given: &str| given == architecture || given == std::env::consts::ARCH;
-    match Vec::from_iter(text.to_ascii_lowercase().split('/'))[..] {
-        [only] => only == os || is_own(only),
-        [given_os, given] => given_os == os && is_own(given),
-        [given_os, given, variant] => given_os == os && is_own(given) && runs(Some(variant)),
-        _ => false,
     }
 }
 
@@ -246,27 +200,6 @@ pub(super) fn chain_ids(diff_ids: &[String]) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn entry(os: &str, architecture: &str, variant: Option<&str>) -> Descriptor {
-        let variant = variant.map(str::to_owned);
-        let platform = Some(Platform { os: os.into(), architecture: architecture.into(), variant });
-        Descriptor { digest: format!("{os}-{architecture}"), platform, ..Descriptor::default() }
-    }
-
-    #[test]
-    fn the_manifest_for_this_platform_is_chosen() {
-        let (_, here) = platform();
-        let index = [
-            entry("windows", here, None),
-            entry("linux", "s390x", None),
-            entry("linux", here, Some("v3")),
-            Descriptor::default(),
-            entry("linux", here, None),
-        ];
-        assert_eq!(choose(&index).unwrap().digest, format!("linux-{here}"));
-        assert_eq!(choose(&index[..2]), None);
-        assert_eq!(choose(&index[..4]), Some(&Descriptor::default()));
-    }
 
     #[test]
     fn a_chain_id_identifies_all_layers_up_to_its_own() {

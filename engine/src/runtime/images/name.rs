@@ -37,6 +37,18 @@ impl Name {
         }
     }
 
+    /// The same image at another server.
+    pub(super) fn at(&self, address: &str) -> Self {
+        let (registry, repository) = (address.to_owned(), self.repository().to_owned());
+        let reference = match self.digest() {
+            Some(digest) => Reference::with_digest(registry, repository, digest.to_owned()),
+            None => {
+                Reference::with_tag(registry, repository, self.reference.tag().unwrap_or("latest").to_owned())
+            }
+        };
+        Self { reference }
+    }
+
     /// A full name that means the image with this digest, whatever names it has.
     pub(crate) fn of_id(digest: &str) -> String {
         format!("{BY_ID}@{digest}")

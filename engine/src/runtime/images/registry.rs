@@ -3,6 +3,9 @@
 //! Registries are reached by HTTPS with a verified certificate. For an insecure registry, HTTPS without verification
 //! and then plain HTTP are tried as well, and the one that has worked comes first the next time.
 
+mod certificates;
+mod mirrors;
+mod proxy;
 mod upload;
 
 use std::collections::HashMap;
@@ -13,13 +16,15 @@ use oci_client::errors::OciErrorCode;
 use parking_lot::{Mutex, MutexGuard};
 use proto::root_cause;
 use reqwest::redirect::Policy;
-use reqwest::{Certificate, StatusCode};
+use reqwest::{ClientBuilder, StatusCode};
 use tokio::time::Instant;
 
 use super::distribution::{Blob, Distribution, Failure, Identity, Refusal, Transport};
 use super::insecure::Insecure;
 use super::name::Name;
 use crate::runtime::{Error, RegistryAuth};
+use certificates::Certificates;
+pub(super) use mirrors::Mirrors;
 pub(super) use upload::Upload;
 
 /// A third of `RESOLVE_TIMEOUT`, which leaves time to try another transport.
@@ -34,11 +39,14 @@ const FALLBACK_TIMEOUT: Duration = Duration::from_secs(5);
 const FALLBACK_FOR: Duration = Duration::from_secs(60);
 /// The beginning of rustls's error for an invalid certificate.
 pub(super) const CERTIFICATE: &str = "invalid peer certificate";
+/// The beginning of its error for a server that ends the handshake.
+const ALERT: &str = "received fatal alert";
 /// The number of clients that are kept. Each new client reads all root certificates.
 const MAX_CACHED_CLIENTS: usize = 64;
 
 pub(super) struct Registries {
     insecure: Insecure,
+    mirrors: Mirrors,
     certs_dir: PathBuf,
     connections: Mutex<Connections>,
 }
@@ -68,7 +76,16 @@ impl Registries {
     pub(super) fn new(insecure: &[String], certs_dir: PathBuf) -> Result<Self, Error> {
         // An error means that a provider is installed already.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        Ok(Self { insecure: Insecure::parse(insecure)?, certs_dir, connections: Mutex::default() })
+        Ok(Self {
+            insecure: Insecure::parse(insecure)?,
+            mirrors: Mirrors::default(),
+            certs_dir,
+            connections: Mutex::default(),
+        })
+    }
+
+    pub(super) fn with_mirrors(self, mirrors: Mirrors) -> Self {
+        Self { mirrors, ..self }
     }
 
     /// Returns whether the tag still has this digest in the registry. This does not download the manifest, which would
@@ -87,8 +104,26 @@ impl Registries {
         }
     }
 
-    /// Asks the registry for the image's document. `fallback`: there is a local image, which may be outdated.
+    /// Asks the mirrors for the image's document, and then its registry, which alone gets the login. `fallback`: there is a
+    /// local image, which may be outdated.
     pub(super) async fn resolve(
+        &self,
+        name: &Name,
+        auth: Option<&RegistryAuth>,
+        fallback: bool,
+    ) -> Result<(Session, Fetched), Error> {
+        for mirrored in self.mirrors.names(name) {
+            match self.ask(&mirrored, None, fallback).await {
+                Ok(found) => return Ok(found),
+                Err(error) => {
+                    tracing::info!(image = mirrored.full(), %error, "a mirror does not provide the image");
+                }
+            }
+        }
+        self.ask(name, auth, fallback).await
+    }
+
+    async fn ask(
         &self,
         name: &Name,
         auth: Option<&RegistryAuth>,
@@ -136,13 +171,18 @@ impl Registries {
                     self.forget(name.registry());
                     last = Some(self.with_remedy(error));
                 }
-                Err(error) => return Err(error),
+                Err(error @ (Error::Busy { .. } | Error::NoSuchImage { .. })) => return Err(error),
+                // A server may refuse a client without a certificate in any way.
+                Err(error) => {
+                    self.forget(name.registry());
+                    return Err(error);
+                }
             }
         }
         Err(last.expect("there is at least one transport"))
     }
 
-    /// Drops the client, so that the next attempt reads the CA certificates again, which may have been the reason for
+    /// Drops the client, so that the next attempt reads the certificates again, which may have been the reason for
     /// the failure.
     fn forget(&self, registry: &str) {
         self.lock().clients.retain(|(of, ..), _| of != registry);
@@ -151,8 +191,18 @@ impl Registries {
     fn with_remedy(&self, error: Error) -> Error {
         match error {
             Error::Unreachable { registry, reason } if reason.contains(CERTIFICATE) => {
-                let place = self.certs_dir.join(&registry).join("ca.crt");
+                let place = self.certs_dir.join(host_of(&registry)).join("ca.crt");
                 let reason = explain_certificate(&reason, &place);
+                Error::Unreachable { registry, reason }
+            }
+            Error::Unreachable { registry, reason }
+                if reason.contains(ALERT) && reason.contains("Certificate") =>
+            {
+                let place = self.certs_dir.join(host_of(&registry));
+                let reason = format!(
+                    "{reason}; put a client certificate that it accepts into {} as client.cert and client.key",
+                    place.display()
+                );
                 Error::Unreachable { registry, reason }
             }
             error => error,
@@ -160,7 +210,10 @@ impl Registries {
     }
 
     fn transports(&self, registry: &str) -> Vec<Transport> {
-        if !self.insecure.allows(registry) {
+        if self.mirrors.is_plain(registry) {
+            return vec![Transport::Http];
+        }
+        if !self.insecure.allows(host_of(registry)) {
             return vec![Transport::Https];
         }
         match self.lock().transports.get(registry) {
@@ -179,10 +232,10 @@ impl Registries {
         if let Some(client) = self.lock().clients.get(&key) {
             return Ok(client.clone());
         }
-        let http = self.http(registry, transport, Policy::default(), READ_TIMEOUT)?;
+        let http = self.http(registry, transport, Policy::default, READ_TIMEOUT)?;
         let identity = match auth {
             Some(auth) if auth.registry_token.is_empty() && !auth.identity_token.is_empty() => {
-                let http = self.http(registry, transport, Policy::none(), READ_TIMEOUT)?;
+                let http = self.http(registry, transport, Policy::none, READ_TIMEOUT)?;
                 Some(Identity { token: auth.identity_token.clone(), http })
             }
             _ => None,
@@ -200,17 +253,24 @@ impl Registries {
         &self,
         registry: &str,
         transport: Transport,
-        redirects: Policy,
+        redirects: fn() -> Policy,
         read_timeout: Duration,
     ) -> Result<reqwest::Client, Error> {
-        let client = reqwest::Client::builder()
-            .tls_danger_accept_invalid_certs(transport == Transport::Unverified)
-            .tls_certs_merge(read_certificates(&self.certs_dir, registry)?)
-            .connect_timeout(CONNECT_TIMEOUT)
-            .read_timeout(read_timeout)
-            .redirect(redirects)
-            .user_agent(concat!("swarmd/", env!("CARGO_PKG_VERSION")))
-            .build();
+        let Certificates { authorities, identity } =
+            Certificates::read(&self.certs_dir.join(host_of(registry)))?;
+        let builder = || {
+            let builder = reqwest::Client::builder()
+                .tls_danger_accept_invalid_certs(transport == Transport::Unverified)
+                .connect_timeout(CONNECT_TIMEOUT)
+                .read_timeout(read_timeout)
+                .redirect(redirects())
+                .user_agent(concat!("swarmd/", env!("CARGO_PKG_VERSION")));
+            let builder = identity.iter().cloned().fold(builder, ClientBuilder::identity);
+            proxy::configure(builder, |name| std::env::var(name).ok())
+        };
+        // The library makes no client on a machine without CA certificates, although it may never have to verify anything.
+        let client = builder().and_then(|builder| builder.tls_certs_merge(authorities.clone()).build());
+        let client = client.or_else(|_| builder()?.tls_certs_only(authorities).build());
         client.map_err(|error| Error::Unreachable {
             registry: registry.to_owned(),
             reason: format!("no client can be made: {}", root_cause(&error)),
@@ -241,6 +301,11 @@ impl Session {
     }
 }
 
+/// The address of a mirror may have a path.
+fn host_of(address: &str) -> &str {
+    address.split_once('/').map_or(address, |(host, _)| host)
+}
+
 /// The login that the registry itself may get, which excludes an identity token.
 fn credentials(auth: Option<&RegistryAuth>) -> oci_client::secrets::RegistryAuth {
     use oci_client::secrets::RegistryAuth as Oci;
@@ -251,25 +316,6 @@ fn credentials(auth: Option<&RegistryAuth>) -> oci_client::secrets::RegistryAuth
         }
         _ => Oci::Anonymous,
     }
-}
-
-/// Reads the CA certificates in `<certs_dir>/<registry>/*.crt`, like those of Docker in `/etc/docker/certs.d`.
-fn read_certificates(certs_dir: &Path, registry: &str) -> Result<Vec<Certificate>, Error> {
-    let directory = certs_dir.join(registry);
-    if !directory.is_dir() {
-        return Ok(Vec::new());
-    }
-    let entries = std::fs::read_dir(&directory).map_err(Error::io("read", &directory))?;
-    let files = entries.flatten().map(|entry| entry.path());
-    files
-        .filter(|path| path.extension().is_some_and(|extension| extension == "crt"))
-        .map(|path| {
-            let data = std::fs::read(&path).map_err(Error::io("read", &path))?;
-            Certificate::from_pem(&data).map_err(|error| {
-                Error::config("CA", format!("{} is unreadable: {}", path.display(), root_cause(&error)))
-            })
-        })
-        .collect()
 }
 
 fn explain(name: &Name, failure: Failure) -> Error {
@@ -316,7 +362,7 @@ fn transport(name: &Name, reason: &str, connecting: bool) -> Error {
     if reason.contains("InvalidContentType") {
         return Error::PlainHttp { registry };
     }
-    match connecting || reason.contains(CERTIFICATE) {
+    match connecting || reason.contains(CERTIFICATE) || reason.contains(ALERT) {
         true => Error::Unreachable { registry, reason: reason.to_owned() },
         false => Error::Pull { image: name.full(), reason: reason.to_owned(), retry: true },
     }
@@ -332,7 +378,8 @@ fn explain_certificate(reason: &str, place: &Path) -> String {
     }
     if reason.contains("UnknownIssuer") || reason.contains("BadSignature") {
         return format!(
-            "{CERTIFICATE}: signed by unknown authority; put its CA into {} on each node",
+            "{CERTIFICATE}: signed by unknown authority; a public registry needs the package ca-certificates; for any \
+             other, put its CA into {} on each node",
             place.display()
         );
     }
@@ -346,7 +393,7 @@ mod tests {
     #[test]
     fn only_an_unknown_authority_is_mended_by_its_certificate() {
         let explained = |fault| explain_certificate(&format!("{CERTIFICATE}: {fault}"), Path::new("/ca.crt"));
-        assert!(explained("UnknownIssuer").contains("unknown authority; put its CA into /ca.crt"));
+        assert!(explained("UnknownIssuer").ends_with("put its CA into /ca.crt on each node"));
         assert!(explained("Other(OtherError(CaUsedAsEndEntity))").contains("CA:FALSE"));
         assert!(!explained("certificate expired").contains("/ca.crt"));
     }

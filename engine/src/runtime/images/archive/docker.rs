@@ -7,6 +7,7 @@ use super::super::manifest::{self, DOCKER_MANIFEST, Descriptor, Manifest};
 use super::super::registry::Fetched;
 use super::tarball::Tarball;
 use super::{ArchivedImage, full_names, unusable};
+use crate::go_json;
 use crate::runtime::Error;
 
 const CONFIG: &str = "application/vnd.docker.container.image.v1+json";
@@ -32,7 +33,7 @@ impl RepoTags {
 pub(super) async fn read_table(tarball: &Tarball) -> Result<Vec<RepoTags>, Error> {
     match tarball.document("manifest.json").await? {
         None => Ok(Vec::new()),
-        Some(table) => serde_json::from_slice(&table)
+        Some(table) => go_json::from_slice(&table)
             .map_err(|error| unusable(format!("manifest.json is unreadable: {error}"))),
     }
 }

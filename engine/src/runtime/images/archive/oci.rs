@@ -3,9 +3,11 @@
 use serde::Deserialize;
 
 use super::super::manifest::{self, Descriptor, Document};
+use super::super::platform::Platform;
 use super::docker::RepoTags;
 use super::tarball::Tarball;
 use super::{ArchivedImage, full_names, info, unusable};
+use crate::go_json;
 use crate::runtime::Error;
 
 use super::super::registry::Fetched;
@@ -29,7 +31,7 @@ pub(super) async fn read(
     let Some(index) = tarball.document("index.json").await? else {
         return Ok(None);
     };
-    let index: Index = serde_json::from_slice(&index)
+    let index: Index = go_json::from_slice(&index)
         .map_err(|error| unusable(format!("index.json is unreadable: {error}")))?;
     let mut images = Vec::new();
     for descriptor in &index.manifests {
@@ -84,10 +86,9 @@ async fn image(
 
 /// Checks that the archive has these files of the image for this node's platform. It may have those of others only.
 fn check_platform(tarball: &Tarball, image: &str, paths: &[String]) -> Result<(), Error> {
-    let (os, architecture) = manifest::platform();
     match paths.iter().all(|path| tarball.find(path).is_ok()) {
         true => Ok(()),
-        false => Err(unusable(format!("image {image} has no files for {os}/{architecture}"))),
+        false => Err(unusable(format!("image {image} has no files for {}", Platform::own()))),
     }
 }
 
@@ -95,7 +96,7 @@ async fn blob(tarball: &Tarball, digest: &str) -> Result<Fetched, Error> {
     let path = path(digest)?;
     let missing = || unusable(format!("{path} is missing in it"));
     let document = tarball.document(&path).await?.ok_or_else(missing)?;
-    if super::manifest::digest(&document) != digest {
+    if manifest::digest(&document) != digest {
         return Err(unusable(format!("{path} is not what its name says")));
     }
     Ok(Fetched { document, digest: digest.to_owned() })
@@ -167,7 +168,7 @@ mod tests {
         let attestation = layout.manifest(image_config, "application/vnd.in-toto+json");
         let signature = layout
             .manifest("application/vnd.oci.empty.v1+json", "application/vnd.dev.sigstore.bundle.v0.3+json");
-        let (os, architecture) = manifest::platform();
+        let Platform { os, architecture, .. } = Platform::own();
         let manifests = [
             with(image, "platform", json!({"os": os, "architecture": architecture})),
             with(attestation.clone(), "platform", json!({"os": "unknown", "architecture": "unknown"})),
@@ -185,7 +186,7 @@ mod tests {
     #[tokio::test]
     async fn an_archive_for_another_platform_is_refused_by_its_name() {
         let mut layout = Layout(tar::Builder::new(Vec::new()));
-        let (os, architecture) = manifest::platform();
+        let Platform { os, architecture, .. } = Platform::own();
         let absent = json!({
             "mediaType": manifest::OCI_MANIFEST,
             "digest": manifest::digest(b"not saved"),

@@ -52,11 +52,7 @@ impl Tarball {
     ) -> Result<Self, Error> {
         let file = spool(scratch, stream).await?;
         blocking(move || {
-            // The error of the library would quote the file.
-            let entries = table(&file).map_err(|_| {
-                let known = "gzip, zstd, xz, bzip2 or lz4";
-                unusable(format!("it is no tar file, plain or compressed with {known}, or it is damaged"))
-            })?;
+            let entries = table(&file, HEADER_BYTES).map_err(|error| explain(&error))?;
             Ok(Self { file: Arc::new(file), entries })
         })
         .await
@@ -81,7 +77,10 @@ impl Tarball {
     pub(super) async fn document(&self, path: &str) -> Result<Option<Vec<u8>>, Error> {
         match self.lookup(path) {
             None => Ok(None),
-            Some(extent) if extent.size > DOCUMENT_BYTES => Err(unusable(format!("{path} is too big"))),
+            Some(extent) if extent.size > DOCUMENT_BYTES => Err(unusable(format!(
+                "{path} is over the limit of {} MiB for a document",
+                DOCUMENT_BYTES >> 20
+            ))),
             Some(extent) => self.chunk(extent, 0, extent.size as usize).await.map(Some),
         }
     }
@@ -144,7 +143,7 @@ async fn blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.expect("reading an archive does not panic")
 }
 
-fn nameless(scratch: &Path) -> Result<File, Error> {
+pub(in crate::runtime::images) fn nameless(scratch: &Path) -> Result<File, Error> {
     static COUNT: AtomicU64 = AtomicU64::new(0);
     std::fs::create_dir_all(scratch).map_err(Error::io("create", scratch))?;
     let count = COUNT.fetch_add(1, Ordering::Relaxed);
@@ -185,7 +184,7 @@ struct Headers<'a> {
 impl Read for Headers<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if buffer.len() > self.left {
-            return Err(io::Error::other("too many headers"));
+            return Err(io::ErrorKind::QuotaExceeded.into());
         }
         let length = self.file.read(buffer)?;
         self.left -= length;
@@ -199,10 +198,23 @@ impl Seek for Headers<'_> {
     }
 }
 
-fn table(mut file: &File) -> io::Result<HashMap<String, Entry>> {
+/// The error of the library would quote the file.
+fn explain(error: &io::Error) -> Error {
+    unusable(match error.kind() {
+        io::ErrorKind::QuotaExceeded => format!(
+            "it is over the limit of {} entries, or {} MiB of headers; for the archive of a file system, use \"docker import\"",
+            HEADER_BYTES / size_of::<tar::Header>(),
+            HEADER_BYTES >> 20,
+        ),
+        _ => "it is no tar file, plain or compressed with gzip, zstd, xz, bzip2 or lz4, or it is damaged"
+            .to_owned(),
+    })
+}
+
+fn table(mut file: &File, most_header_bytes: usize) -> io::Result<HashMap<String, Entry>> {
     file.rewind()?;
     let mut entries = HashMap::new();
-    let mut archive = tar::Archive::new(Headers { file, left: HEADER_BYTES });
+    let mut archive = tar::Archive::new(Headers { file, left: most_header_bytes });
     for entry in archive.entries_with_seek()? {
         let entry = entry?;
         let path = entry.path()?.into_owned();
@@ -275,6 +287,16 @@ mod tests {
             assert_eq!((digest, zipped), (super::super::manifest::digest(b"hello"), false));
         }
         assert_eq!(std::fs::read_dir(scratch.path()).unwrap().count(), 0);
+    }
+
+    #[tokio::test]
+    async fn errors_name_the_limit_and_repeat_little_of_the_input() {
+        let scratch = tempfile::tempdir().unwrap();
+        let tarball = Tarball::receive(scratch.path(), archive(false)).await.unwrap();
+        let error = explain(&table(&tarball.file, 2 * 512).unwrap_err()).to_string();
+        assert!(error.contains("over the limit of 131072 entries"), "{error}");
+        let error = tarball.find(&"ä".repeat(1 << 20)).unwrap_err().to_string();
+        assert!(error.len() < 1000 && error.ends_with("is missing in it"), "{error}");
     }
 
     #[tokio::test]

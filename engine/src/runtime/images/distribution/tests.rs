@@ -4,10 +4,11 @@ use std::path::PathBuf;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
+use super::authorization::{TokenServer, token_server};
 use super::*;
 use crate::runtime::RegistryAuth;
 use crate::runtime::images::name::Name;
-use crate::runtime::images::registry::Registries;
+use crate::runtime::images::registry::{Mirrors, Registries};
 
 const MANIFEST: &str = r#"{"schemaVersion":2}"#;
 
@@ -40,7 +41,8 @@ fn an_identity_token_is_sent_to_token_servers_with_tls_only() {
     let identity = Some(Identity { token: "secret".to_owned(), http: http.clone() });
     let client = Distribution::new(http, Transport::Https, Login::Anonymous, identity);
     let request = |realm: &str| {
-        let server = TokenServer { realm: realm.to_owned(), service: Some("r".to_owned()) };
+        let server =
+            TokenServer { realm: realm.to_owned(), service: Some("r".to_owned()), scopes: Vec::new() };
         client.token_request(&"r.example/app:v1".parse().unwrap(), &server)
     };
     let sent = request("https://auth.example/token").unwrap().build().unwrap();
@@ -56,7 +58,8 @@ fn an_identity_token_is_sent_to_token_servers_with_tls_only() {
 #[test]
 fn a_password_goes_to_a_token_server_without_tls_only_for_an_insecure_registry() {
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let server = TokenServer { realm: "http://auth.example/token".to_owned(), service: None };
+    let server =
+        TokenServer { realm: "http://auth.example/token".to_owned(), service: None, scopes: Vec::new() };
     let is_sent = |transport, login| {
         let client = Distribution::new(reqwest::Client::new(), transport, login, None);
         client.token_request(&"r.example/app:v1".parse().unwrap(), &server).is_ok()
@@ -103,15 +106,19 @@ fn answer(host: &str, request: &str) -> String {
         let challenge = format!("Bearer realm=\"http://{host}/token\",service=\"mock\"");
         ("401 Unauthorized", format!("www-authenticate: {challenge}\r\n"), "")
     };
+    response(status, &header, body)
+}
+
+fn response(status: &str, header: &str, body: &str) -> String {
     let length = body.len();
     format!("HTTP/1.1 {status}\r\n{header}content-length: {length}\r\nconnection: close\r\n\r\n{body}")
 }
 
-async fn serve(server: &TcpListener, host: &str) -> Infallible {
+async fn serve(server: &TcpListener, answer: impl Fn(&str) -> String) -> Infallible {
     loop {
         let (mut client, _) = server.accept().await.unwrap();
         let request = read_request(&mut client).await;
-        let answer = request.map_or("HTTP/1.1 400 Bad Request\r\n\r\n".into(), |text| answer(host, &text));
+        let answer = request.map_or("HTTP/1.1 400 Bad Request\r\n\r\n".into(), |text| answer(&text));
         // A client that has gone needs no answer.
         let _ = client.write_all(answer.as_bytes()).await;
     }
@@ -126,7 +133,99 @@ async fn an_identity_token_is_exchanged_at_the_token_server_only() {
     let login = RegistryAuth::parse(r#"{"identitytoken":"identity"}"#).unwrap();
     let (_, found) = tokio::select! {
         found = registries.resolve(&name, login.as_ref(), false) => found.unwrap(),
-        never = serve(&server, &host) => match never {},
+        never = serve(&server, |request| answer(&host, request)) => match never {},
     };
     assert_eq!(found.digest, manifest::digest(MANIFEST.as_bytes()));
+}
+
+async fn listen() -> (TcpListener, String) {
+    let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let host = server.local_addr().unwrap().to_string();
+    (server, host)
+}
+
+/// A registry whose `/v2/` is open. It has the repository `basic` for a password, and `bearer` for a token.
+fn partly_open(host: &str, request: &str) -> String {
+    let has_password = request.contains("authorization: Basic dTpw\r\n");
+    let refuse =
+        |challenge: &str| response("401 Unauthorized", &format!("www-authenticate: {challenge}\r\n"), "");
+    match request.split([' ', '/', '?']).find(|part| ["basic", "bearer", "token"].contains(part)) {
+        None => response("200 OK", "", "{}"),
+        Some("token") if has_password && request.contains("scope=inner") => {
+            response("200 OK", "", r#"{"Token":"t"}"#)
+        }
+        Some("basic") if has_password => response("200 OK", "", MANIFEST),
+        Some("bearer") if request.contains("authorization: Bearer t\r\n") => response("200 OK", "", MANIFEST),
+        Some("bearer") => refuse(&format!("Bearer realm=\"http://{host}/token\",scope=\"inner\"")),
+        Some(_) => refuse("Basic realm=\"mock\""),
+    }
+}
+
+#[tokio::test]
+async fn the_challenge_of_the_refused_request_is_answered_even_after_a_redirect() {
+    let ((inner, inner_host), (outer, outer_host)) = (listen().await, listen().await);
+    let redirect = |request: &str| {
+        assert!(!request.contains("authorization"), "{request}");
+        let path = request.split(' ').nth(1).unwrap();
+        response("307 Temporary Redirect", &format!("location: http://{inner_host}{path}\r\n"), "")
+    };
+    let registries = Registries::new(&["127.0.0.1/32".to_owned()], PathBuf::from("/none")).unwrap();
+    let pulls = async {
+        for host in [&inner_host, &outer_host] {
+            for (repository, password) in
+                [("basic", "p"), ("bearer", "p"), ("bearer", "p"), ("basic", "x"), ("bearer", "x")]
+            {
+                let name = Name::parse(&format!("{host}/{repository}:v1")).unwrap();
+                let login =
+                    RegistryAuth::parse(&format!(r#"{{"username":"u","password":"{password}"}}"#)).unwrap();
+                match registries.resolve(&name, login.as_ref(), false).await {
+                    Ok(_) => assert_eq!(password, "p"),
+                    Err(error) => assert!(password == "x" && error.to_string().contains("denied"), "{error}"),
+                }
+            }
+        }
+    };
+    tokio::select! {
+        () = pulls => {}
+        never = serve(&inner, |request| partly_open(&inner_host, request)) => match never {},
+        never = serve(&outer, redirect) => match never {},
+    }
+}
+
+#[test]
+fn the_docker_hub_is_reached_by_the_name_that_docker_uses() {
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let client = Distribution::new(reqwest::Client::new(), Transport::Https, Login::Anonymous, None);
+    let url = client.url(Name::parse("nginx").unwrap().reference(), "manifests/1");
+    assert_eq!(url, "https://registry-1.docker.io/v2/library/nginx/manifests/1");
+}
+
+#[tokio::test]
+async fn a_mirror_is_asked_first_and_gets_no_login() {
+    let ((upstream, upstream_host), (mirror, mirror_host)) = (listen().await, listen().await);
+    let mut mirrors = Mirrors::parse(&[format!("http://{mirror_host}/hub")]).unwrap();
+    mirrors.upstream.clone_from(&upstream_host);
+    let registries = Registries::new(std::slice::from_ref(&upstream_host), PathBuf::from("/none"))
+        .unwrap()
+        .with_mirrors(mirrors);
+    let cache = |request: &str| {
+        assert!(!request.contains("authorization"), "{request}");
+        match request.starts_with("GET /hub/v2/basic/manifests/cached ") {
+            true => response("200 OK", "", "{}"),
+            false => response("401 Unauthorized", "www-authenticate: Basic realm=\"cache\"\r\n", ""),
+        }
+    };
+    let login = RegistryAuth::parse(r#"{"username":"u","password":"p"}"#).unwrap();
+    let pulls = async {
+        for (tag, expected) in [("cached", "{}"), ("private", MANIFEST)] {
+            let name = Name::parse(&format!("{upstream_host}/basic:{tag}")).unwrap();
+            let (_, found) = registries.resolve(&name, login.as_ref(), false).await.unwrap();
+            assert_eq!(found.document, expected.as_bytes());
+        }
+    };
+    tokio::select! {
+        () = pulls => {}
+        never = serve(&upstream, |request| partly_open(&upstream_host, request)) => match never {},
+        never = serve(&mirror, cache) => match never {},
+    }
 }

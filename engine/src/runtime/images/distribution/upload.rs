@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use oci_client::Reference;
 use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, LOCATION};
-use reqwest::{Body, Method, StatusCode, Url};
+use reqwest::{Body, Method, StatusCode};
 
 use super::{Access, Distribution, Failure, Login, Transport, accepted, manifest_path, with_credentials};
 use crate::runtime::images::manifest::Descriptor;
@@ -17,7 +17,7 @@ impl Distribution {
 
     /// Succeeds if the registry accepts the login, or needs none.
     pub(in crate::runtime::images) async fn ping(&self, image: &Reference) -> Result<(), Failure> {
-        self.send_authorized(image, || self.http.get(self.base(image))).await.map(drop)
+        self.send_authorized(image, &self.base(image), |url| self.http.get(url)).await.map(drop)
     }
 
     pub(in crate::runtime::images) async fn has_blob(
@@ -40,8 +40,9 @@ impl Distribution {
         body: Body,
     ) -> Result<(), Failure> {
         let uploads = self.url(image, "blobs/uploads/");
-        let opened =
-            self.send_authorized(image, || self.http.post(&uploads).header(CONTENT_LENGTH, 0)).await?;
+        let opened = self
+            .send_authorized(image, &uploads, |url| self.http.post(url).header(CONTENT_LENGTH, 0))
+            .await?;
         let location = opened.headers().get(LOCATION).and_then(|location| location.to_str().ok());
         let location = location.and_then(|location| opened.url().join(location).ok());
         let mut url = location
@@ -52,9 +53,8 @@ impl Distribution {
             ));
         }
         url.query_pairs_mut().append_pair("digest", &blob.digest);
-        // The place may be on another server, which must not get the login.
-        let is_registry = Url::parse(&uploads).is_ok_and(|registry| registry.origin() == url.origin());
-        let credentials = self.lock().get(image.repository()).filter(|_| is_registry).cloned();
+        // The place may be on another server, which must not get the registry's credentials.
+        let credentials = self.credentials.get(&url, image);
         let request =
             http.put(url).header(CONTENT_TYPE, "application/octet-stream").header(CONTENT_LENGTH, blob.size);
         let request = with_credentials(request.body(body), &credentials.unwrap_or(Login::Anonymous));
@@ -68,7 +68,7 @@ impl Distribution {
         document: &[u8],
     ) -> Result<(), Failure> {
         let url = self.url(image, &manifest_path(image));
-        let request = || self.http.put(&url).header(CONTENT_TYPE, media_type).body(document.to_vec());
-        self.send_authorized(image, request).await.map(drop)
+        let request = |url| self.http.put(url).header(CONTENT_TYPE, media_type).body(document.to_vec());
+        self.send_authorized(image, &url, request).await.map(drop)
     }
 }

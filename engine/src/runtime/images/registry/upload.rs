@@ -41,14 +41,17 @@ impl Registries {
             };
             match answer {
                 Ok(()) => {
-                    let http = self.http(registry, transport, Policy::none(), UPLOAD_TIMEOUT)?;
+                    let http = self.http(registry, transport, Policy::none, UPLOAD_TIMEOUT)?;
                     return Ok(Upload { client, http, name: name.clone() });
                 }
                 Err(error @ (Error::Unreachable { .. } | Error::PlainHttp { .. })) => {
                     self.forget(registry);
                     last = Some(self.with_remedy(error));
                 }
-                Err(error) => return Err(error),
+                Err(error) => {
+                    self.forget(registry);
+                    return Err(error);
+                }
             }
         }
         Err(last.expect("there is at least one transport"))

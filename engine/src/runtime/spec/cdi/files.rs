@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 
 use super::Edits;
+use crate::go_json;
 use crate::runtime::Error;
 
 const MAX_FILE_BYTES: u64 = 8 << 20;
@@ -63,7 +64,7 @@ fn read(path: &Path) -> Result<SpecFile, String> {
 pub(super) fn parse(text: &str, is_json: bool) -> Result<SpecFile, String> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let parsed = match is_json {
-        true => serde_json::from_str(text).map_err(|error| error.to_string()),
+        true => go_json::from_slice(text.as_bytes()).map_err(|error| error.to_string()),
         false => serde_saphyr::from_str(text).map_err(|error| error.to_string()),
     };
     // Further lines quote the file.

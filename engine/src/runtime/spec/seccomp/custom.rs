@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::go_json;
 use crate::runtime::Error;
 use crate::runtime::spec::kernel;
 
@@ -83,7 +84,7 @@ pub(in crate::runtime::spec) fn profile(text: &str, capabilities: &BTreeSet<Stri
 }
 
 fn convert(text: &str, facts: &Facts<'_>) -> Result<Value, String> {
-    let profile: Profile = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    let profile: Profile = go_json::from_slice(text.as_bytes()).map_err(|error| error.to_string())?;
     if profile.listener_path.is_some_and(|path| !path.is_empty()) {
         return Err(
             "listenerPath would give a socket of the node control over the container; remove it".into()

@@ -1,0 +1,193 @@
+//! Answers a registry's challenges with the login, or with a token for it (Docker's token authentication).
+//!
+//! The challenge that counts is that of the request that was refused: a registry may protect only some of its repositories, or
+//! redirect to a server with a token server of its own.
+//!
+//! Invariant: a server gets credentials only after it has asked for them, and without TLS only for an insecure registry.
+
+use std::collections::HashMap;
+
+use http_auth::ChallengeParser;
+use oci_client::Reference;
+use parking_lot::Mutex;
+use reqwest::header::{HeaderMap, WWW_AUTHENTICATE};
+use reqwest::{RequestBuilder, Response, StatusCode, Url};
+use serde::Deserialize;
+
+use super::{
+    Access, DOCUMENT_BYTES, Distribution, Failure, Identity, Login, Refusal, Transport, accepted,
+    is_momentary, read, with_credentials,
+};
+use crate::go_json;
+
+/// The most servers that may refuse a request in turn, each after a redirect by the one before.
+const MAX_REDIRECTS: usize = 3;
+
+/// The login or token that a server wants, by its origin and the repository.
+#[derive(Default)]
+pub(super) struct Credentials(Mutex<HashMap<(String, String), Login>>);
+
+/// The server that issues a registry's tokens, as a challenge names it.
+pub(super) struct TokenServer {
+    pub realm: String,
+    pub service: Option<String>,
+    pub scopes: Vec<String>,
+}
+
+impl Credentials {
+    pub(super) fn get(&self, url: &Url, image: &Reference) -> Option<Login> {
+        self.0.lock().get(&key(url, image)).cloned()
+    }
+
+    fn set(&self, url: &Url, image: &Reference, credentials: Login) {
+        self.0.lock().insert(key(url, image), credentials);
+    }
+}
+
+fn key(url: &Url, image: &Reference) -> (String, String) {
+    (url.origin().ascii_serialization(), image.repository().to_owned())
+}
+
+impl Distribution {
+    /// `request` makes the request for `url`, or for the place to which the registry redirects it.
+    pub(super) async fn send_authorized(
+        &self,
+        image: &Reference,
+        url: &str,
+        request: impl Fn(Url) -> RequestBuilder,
+    ) -> Result<Response, Failure> {
+        let mut url =
+            Url::parse(url).map_err(|error| Failure::Unusable(format!("{url} is no URL: {error}")))?;
+        if self.credentials.get(&url, image).is_none() {
+            self.greet(image, &url).await?;
+        }
+        let (mut redirects, mut are_fresh) = (0..MAX_REDIRECTS, false);
+        loop {
+            let credentials = self.credentials.get(&url, image).unwrap_or(Login::Anonymous);
+            let answer = with_credentials(request(url.clone()), &credentials).send().await?;
+            if answer.status() != StatusCode::UNAUTHORIZED {
+                return accepted(answer, false).await;
+            }
+            // The library drops the credentials when it follows a redirect to another server.
+            let is_redirected = answer.url().origin() != url.origin();
+            if is_redirected && redirects.next().is_some() {
+                (url, are_fresh) = (answer.url().clone(), false);
+                if self.credentials.get(&url, image).is_some() {
+                    continue;
+                }
+            } else if is_redirected {
+                return accepted(answer, false).await;
+            }
+            if are_fresh || !self.answer_challenge(image, &answer).await? {
+                return accepted(answer, false).await;
+            }
+            are_fresh = true;
+        }
+    }
+
+    /// Asks `/v2/` what the registry wants, since some registries hide a private repository from a client without credentials,
+    /// and do not challenge it there.
+    async fn greet(&self, image: &Reference, registry: &Url) -> Result<(), Failure> {
+        if let Login::Bearer(_) = self.login {
+            self.credentials.set(registry, image, self.login.clone());
+            return Ok(());
+        }
+        let answer = self.http.get(self.base(image)).send().await?;
+        if is_momentary(answer.status()) {
+            return Err(Failure::Refused(Refusal::read(answer, false).await));
+        }
+        let wants_credentials =
+            answer.url().origin() == registry.origin() && self.answer_challenge(image, &answer).await?;
+        if !wants_credentials {
+            self.credentials.set(registry, image, Login::Anonymous);
+        }
+        Ok(())
+    }
+
+    /// Gets the credentials that the server of `answer` asks for. Returns false if it asks for none, or this client has none.
+    async fn answer_challenge(&self, image: &Reference, answer: &Response) -> Result<bool, Failure> {
+        let credentials = match (token_server(answer.headers()), &self.login) {
+            _ if !answer.headers().contains_key(WWW_AUTHENTICATE) => return Ok(false),
+            (Some(server), Login::Anonymous | Login::Basic(..)) => self.token(image, &server).await?,
+            (None, Login::Anonymous) => return Ok(false),
+            (_, login) => login.clone(),
+        };
+        self.check_tls(image, "server", &answer.url().origin().ascii_serialization())?;
+        self.credentials.set(answer.url(), image, credentials);
+        Ok(true)
+    }
+
+    async fn token(&self, image: &Reference, server: &TokenServer) -> Result<Login, Failure> {
+        #[derive(Deserialize)]
+        struct Answer {
+            token: Option<String>,
+            access_token: Option<String>,
+        }
+        let answer = self.token_request(image, server)?.send().await?;
+        let document = read(accepted(answer, true).await?, DOCUMENT_BYTES).await?;
+        let answer = go_json::from_slice::<Answer>(&document).ok();
+        let mut tokens = answer.into_iter().flat_map(|answer| [answer.token, answer.access_token]).flatten();
+        let token = tokens.find(|token| !token.is_empty());
+        // The answer is not shown, since it may have a secret.
+        let none = || Failure::Unusable(format!("the token server {} has sent no token", server.realm));
+        token.map(Login::Bearer).ok_or_else(none)
+    }
+
+    pub(super) fn token_request(
+        &self,
+        image: &Reference,
+        server: &TokenServer,
+    ) -> Result<RequestBuilder, Failure> {
+        self.check_tls(image, "token server", &server.realm)?;
+        let scopes = self.scopes(image, server);
+        let service = server.service.clone().map(|service| ("service", service));
+        let Some(Identity { token, http }) = &self.identity else {
+            let query = Vec::from_iter(scopes.into_iter().map(|scope| ("scope", scope)).chain(service));
+            return Ok(with_credentials(self.http.get(&server.realm).query(&query), &self.login));
+        };
+        let scope = (!scopes.is_empty()).then(|| ("scope", scopes.join(" ")));
+        let mut form = Vec::from_iter(scope.into_iter().chain(service));
+        form.extend([
+            ("grant_type", "refresh_token".to_owned()),
+            ("refresh_token", token.clone()),
+            ("client_id", "swarmd".to_owned()),
+        ]);
+        Ok(http.post(&server.realm).form(&form))
+    }
+
+    /// The rights that this client needs, and those that the challenge names: after a redirect the repository may have another name.
+    fn scopes(&self, image: &Reference, server: &TokenServer) -> Vec<String> {
+        let actions = match self.access {
+            Access::Login => None,
+            Access::Pull => Some("pull"),
+            Access::Push => Some("pull,push"),
+        };
+        let own = actions.map(|actions| format!("repository:{}:{actions}", image.repository()));
+        let others = server.scopes.iter().filter(|scope| Some(*scope) != own.as_ref());
+        own.iter().chain(others).cloned().collect()
+    }
+
+    fn check_tls(&self, image: &Reference, role: &str, url: &str) -> Result<(), Failure> {
+        let has_secret = self.identity.is_some() || self.login != Login::Anonymous;
+        if has_secret && self.transport == Transport::Https && !url.starts_with("https:") {
+            return Err(Failure::Unusable(format!(
+                "the {role} {url} has no TLS, so it gets no login: give it TLS, or start swarmd with --insecure-registry {}",
+                image.registry()
+            )));
+        }
+        Ok(())
+    }
+}
+
+/// `None` if the server wants no token.
+pub(super) fn token_server(headers: &HeaderMap) -> Option<TokenServer> {
+    let values = headers.get_all(WWW_AUTHENTICATE).iter().filter_map(|value| value.to_str().ok());
+    let mut challenges = values.flat_map(ChallengeParser::new).flatten();
+    let bearer = challenges.find(|challenge| challenge.scheme.eq_ignore_ascii_case("Bearer"))?;
+    let parameter = |name: &str| {
+        let found = bearer.params.iter().find(|(key, _)| key.eq_ignore_ascii_case(name));
+        found.map(|(_, value)| value.to_unescaped())
+    };
+    let scopes = parameter("scope").unwrap_or_default().split_whitespace().map(str::to_owned).collect();
+    Some(TokenServer { realm: parameter("realm")?, service: parameter("service"), scopes })
+}

@@ -1,0 +1,155 @@
+//! Decides which variant of an image a machine runs, by containerd's rules.
+//!
+//! A machine also runs the images of its 32-bit predecessors, if there is no better one.
+
+use serde::{Deserialize, Serialize};
+
+use super::manifest::Descriptor;
+
+const LINUX: &str = "linux";
+/// The variants of 32-bit ARM. Each runs those after it.
+const ARM_VARIANTS: [&str; 4] = ["v8", "v7", "v6", "v5"];
+
+/// An entry of an index has these fields, and so has the configuration of an image.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Platform {
+    pub os: String,
+    pub architecture: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub variant: String,
+}
+
+impl Platform {
+    /// The platform of this machine.
+    pub fn own() -> Self {
+        match std::env::consts::ARCH {
+            "arm" => {
+                let machine =
+                    nix::sys::utsname::uname().map(|name| name.machine().to_string_lossy().into_owned());
+                // A 32-bit system may have a 64-bit kernel.
+                Self::linux(&machine.unwrap_or_default().replace("aarch64", "armv8l"), "")
+            }
+            architecture => Self::linux(architecture, ""),
+        }
+    }
+
+    fn linux(architecture: &str, variant: &str) -> Self {
+        Self { os: LINUX.into(), architecture: architecture.into(), variant: variant.into() }.normalized()
+    }
+
+    /// The same platform with Go's names, and without a variant that every processor of the architecture has.
+    pub(super) fn normalized(&self) -> Self {
+        let (architecture, variant) =
+            (self.architecture.to_ascii_lowercase(), self.variant.to_ascii_lowercase());
+        let (architecture, variant) = match (architecture.as_str(), variant.trim_start_matches('v')) {
+            ("x86_64" | "x86-64" | "amd64", "" | "1") => ("amd64", ""),
+            ("x86_64" | "x86-64", level) => ("amd64", level),
+            ("i386" | "x86" | "386", _) => ("386", ""),
+            ("aarch64" | "arm64", "" | "8" | "8.0") => ("arm64", ""),
+            ("aarch64", level) => ("arm64", level),
+            ("armv8l", _) => ("arm", "8"),
+            ("armhf" | "armv7l", _) | ("arm", "") => ("arm", "7"),
+            ("armel" | "armv6l", _) => ("arm", "6"),
+            other => other,
+        };
+        Self {
+            os: if self.os.is_empty() { LINUX.into() } else { self.os.to_ascii_lowercase() },
+            architecture: architecture.into(),
+            variant: if variant.is_empty() { String::new() } else { format!("v{variant}") },
+        }
+    }
+
+    /// The platforms whose images a machine of this one runs, the best first.
+    fn runnable(&self) -> Vec<Self> {
+        let arm = ARM_VARIANTS.into_iter().map(|variant| Self::linux("arm", variant));
+        match self.architecture.as_str() {
+            "amd64" => vec![self.clone(), Self::linux("386", "")],
+            "arm64" => std::iter::once(self.clone()).chain(arm).collect(),
+            "arm" => arm.skip_while(|platform| platform != self).collect(),
+            _ => vec![self.clone()],
+        }
+    }
+
+    /// The entry of an index for a machine of this platform. An entry without a platform is the last resort.
+    pub(super) fn choose<'a>(&self, entries: &'a [Descriptor]) -> Option<&'a Descriptor> {
+        let runnable = self.runnable();
+        let rank = |entry: &Descriptor| match entry.platform.as_ref().map(Self::normalized) {
+            Some(platform) => runnable.iter().position(|other| *other == platform),
+            None => Some(runnable.len()),
+        };
+        let ranked = entries.iter().filter_map(|entry| Some((rank(entry)?, entry)));
+        ranked.min_by_key(|(rank, _)| *rank).map(|(_, entry)| entry)
+    }
+
+    /// Returns whether a text such as `linux`, `amd64` or `linux/arm64/v8` names this platform.
+    pub fn is_named(&self, text: &str) -> bool {
+        match Vec::from_iter(text.to_ascii_lowercase().split('/'))[..] {
+            [LINUX] => true,
+            [architecture] | [LINUX, architecture] => {
+                Self::linux(architecture, "").architecture == self.architecture
+            }
+            [LINUX, architecture, variant] => Self::linux(architecture, variant) == *self,
+            _ => false,
+        }
+    }
+}
+
+impl std::fmt::Display for Platform {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let slash = if self.variant.is_empty() { "" } else { "/" };
+        write!(f, "{}/{}{slash}{}", self.os, self.architecture, self.variant)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `-` is an entry without a platform.
+    fn entry(text: &str) -> Descriptor {
+        let mut parts = text.split('/').map(str::to_owned);
+        let [os, architecture, variant] = std::array::from_fn(|_| parts.next().unwrap_or_default());
+        let platform = (text != "-").then_some(Platform { os, architecture, variant });
+        Descriptor { digest: text.into(), platform, ..Descriptor::default() }
+    }
+
+    #[test]
+    fn each_machine_chooses_the_best_variant_that_it_runs() {
+        for (machine, index, expected) in [
+            (
+                "x86_64",
+                "windows/amd64 linux/amd64/v3 - linux/386 linux/amd64 linux/amd64/v1",
+                Some("linux/amd64"),
+            ),
+            ("x86_64", "linux/arm64 - linux/386", Some("linux/386")),
+            ("x86_64", "Linux/X86_64", Some("Linux/X86_64")),
+            ("x86_64", "linux/s390x -", Some("-")),
+            ("x86_64", "linux/arm/v7 linux/amd64/v8 unknown/unknown", None),
+            ("aarch64", "linux/arm/v7 linux/amd64 linux/arm64/v8", Some("linux/arm64/v8")),
+            ("aarch64", "linux/arm/v6 linux/arm/v7 linux/arm64/v9", Some("linux/arm/v7")),
+            ("aarch64", "linux/386 linux/amd64", None),
+            ("armv7l", "linux/arm64 linux/arm/v8 linux/arm/v6 linux/arm", Some("linux/arm")),
+            ("armv6l", "linux/arm/v7 linux/arm/5", Some("linux/arm/5")),
+            ("armv6l", "linux/armhf", None),
+            ("riscv64", "linux/amd64 linux/riscv64", Some("linux/riscv64")),
+        ] {
+            let entries = Vec::from_iter(index.split(' ').map(entry));
+            let chosen = Platform::linux(machine, "").choose(&entries).map(|entry| entry.digest.as_str());
+            assert_eq!(chosen, expected, "{machine}: {index}");
+        }
+    }
+
+    #[test]
+    fn a_platform_has_several_names() {
+        let machine = Platform::linux("aarch64", "");
+        assert!(
+            ["linux", "arm64", "Linux/aarch64", "linux/arm64/v8"].iter().all(|name| machine.is_named(name))
+        );
+        assert!(
+            !["linux/arm", "linux/arm64/v9", "windows/arm64", "amd64", ""]
+                .iter()
+                .any(|name| machine.is_named(name))
+        );
+    }
+}
