@@ -337,6 +337,9 @@ async fn request(
             Request::new(route::add_link_route(index, *net), Create).ignoring(Errno::EEXIST)
         }
         LinkChange::AddHostRoute(net) => Request::new(route::add_host_route(index, *net), Create),
+        LinkChange::DeleteHostRoute(net) => {
+            Request::new(route::delete_host_route(index, *net), Change).ignoring(Errno::ESRCH)
+        }
         LinkChange::SetVxlanFdb(..)
         | LinkChange::DeleteVxlanFdb(..)
         | LinkChange::SetNeighbour(..)

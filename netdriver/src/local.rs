@@ -3,6 +3,7 @@
 //! The caller chooses all names, addresses and ports, and keeps them apart.
 
 pub mod devices;
+pub mod host_access;
 pub mod interfaces;
 pub mod port_socket;
 pub mod table;
@@ -38,6 +39,8 @@ pub struct LocalNetwork {
     pub mtu: Option<u16>,
     /// The host forwards no packet between an internal bridge and another device.
     pub internal: bool,
+    /// The host's own addresses on a macvlan network, by which it and its sandboxes reach each other.
+    pub host_addresses: Vec<IpAddr>,
 }
 
 /// A `parent` is a device of the host. One like `eth0.10` is created as a VLAN device if it is missing, and an empty name

@@ -9,7 +9,7 @@
 //! | a network's namespace | `br0`, `vx0`, and a bridge port `v<hash>` for each sandbox; `host` for the host |
 //! | a sandbox | `eth0`, `eth1`, …; `ingress` and `published` for published ports |
 //! | the host's namespace | the gateway bridge, and a port `swg<hash>` of it for each sandbox; `swarm_in_…` for published ports |
-//! | the same, for local networks | bridges and VLAN devices as the caller names them; `dm-<network>`; `veth<hash>` for each attachment |
+//! | the same, for local networks | bridges and VLAN devices as the caller names them; `dm-<network>`; `mv-<network>`; `veth<hash>` for each attachment |
 //!
 //! A hash is 48 bits of the sandbox's key as 12 hex digits, since a device name has at most 15 bytes.
 
@@ -34,6 +34,7 @@ const INBOUND_LINK_PREFIX: &str = "swarm_in_";
 pub const DEVICE_NAME_MAX: usize = 15;
 
 const GATEWAY_PORT_PREFIX: &str = "swg";
+const HOST_MACVLAN_PREFIX: &str = "mv-";
 
 /// The file of a namespace in `netns_dir`. The host's namespace has none there.
 pub fn netns_file(netns: &Netns) -> Option<String> {
@@ -79,6 +80,16 @@ pub fn local_port(sandbox: &SandboxKey, network: &str) -> String {
 /// The parent of a macvlan or ipvlan network that names none.
 pub fn dummy_parent(network: &str) -> String {
     format!("dm-{network:.12}")
+}
+
+/// The host's own device on a macvlan network.
+pub fn host_macvlan(network: &str) -> String {
+    format!("{HOST_MACVLAN_PREFIX}{network:.12}")
+}
+
+/// Returns whether the driver adds routes to this device of the host.
+pub fn has_host_routes(device: &str) -> bool {
+    is_inbound_link(device) || device.starts_with(HOST_MACVLAN_PREFIX)
 }
 
 /// A locally administered address, with another prefix than those of sandboxes.

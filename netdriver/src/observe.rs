@@ -227,9 +227,9 @@ async fn read_routes(
     Ok(())
 }
 
-/// Only the links for published ports have routes of the driver, and the host may have very many of its own.
+/// Only a few devices have routes of the driver, and the host may have very many of its own.
 async fn read_host_routes(handle: &NetnsHandle, links: &mut [ParsedLink]) -> Result<(), NetlinkError> {
-    if links.iter().any(|link| name::is_inbound_link(&link.name)) {
+    if links.iter().any(|link| name::has_host_routes(&link.name)) {
         for route in handle.netlink.dump(route::dump()).await?.iter().filter_map(route::parse_host_route) {
             route
                 .index

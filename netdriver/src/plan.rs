@@ -128,6 +128,12 @@ fn rules_and_routes(netns: &Netns, wanted: &NetnsState, found: &NetnsState) -> V
             link.routes.iter().filter(|route| present.is_none_or(|present| !present.contains(route)));
         let add = if *netns == Netns::Host { LinkChange::AddHostRoute } else { LinkChange::AddRoute };
         actions.extend(missing.map(|route| Action::link(netns, name, add(*route))));
+        // In a sandbox, the task may have added routes. Those that were found on the host are marked as the driver's.
+        let surplus = present
+            .filter(|_| *netns == Netns::Host)
+            .into_iter()
+            .flat_map(|all| all.difference(&link.routes));
+        actions.extend(surplus.map(|route| Action::link(netns, name, LinkChange::DeleteHostRoute(*route))));
     }
     // Any default route will do: a task that may administer its network may have replaced the driver's.
     if let (Some(route), None) = (&wanted.default_route, &found.default_route) {

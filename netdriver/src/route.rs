@@ -1,7 +1,8 @@
 //! Netlink messages for routes: `RTM_NEWROUTE`, `RTM_GETROUTE`.
 //!
 //! In a sandbox the driver adds default routes and the routes to the other subnets of its networks; the kernel derives
-//! the others from addresses. On the host it adds only the routes to tasks with published ports.
+//! the others from addresses. On the host it adds only the routes to tasks with published ports, and to
+//! sandboxes on macvlan networks.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -138,16 +139,22 @@ pub fn change(index: u32, route: &StaticRoute, is_wanted: bool) -> RouteNetlinkM
 
 /// Adds a route of the host without a gateway. One to the loopback address lets packets for that arrive on the device.
 pub fn add_host_route(index: u32, destination: IpNet) -> RouteNetlinkMessage {
-    let mut message = add_link_route(index, destination);
-    if let RouteNetlinkMessage::NewRoute(route) = &mut message {
-        route.header.protocol = HOST_PROTOCOL.into();
-        if destination.addr().is_loopback() {
-            (route.header.kind, route.header.table) = (RouteType::Local, LOCAL_TABLE);
-            // Each device needs a metric of its own, and the loopback device has the lowest.
-            route.attributes.push(RouteAttribute::Priority(index.saturating_add(1024)));
-        }
+    RouteNetlinkMessage::NewRoute(host_route(index, destination))
+}
+
+pub fn delete_host_route(index: u32, destination: IpNet) -> RouteNetlinkMessage {
+    RouteNetlinkMessage::DelRoute(host_route(index, destination))
+}
+
+fn host_route(index: u32, destination: IpNet) -> RouteMessage {
+    let mut route = link_route(index, destination);
+    route.header.protocol = HOST_PROTOCOL.into();
+    if destination.addr().is_loopback() {
+        (route.header.kind, route.header.table) = (RouteType::Local, LOCAL_TABLE);
+        // Each device needs a metric of its own, and the loopback device has the lowest.
+        route.attributes.push(RouteAttribute::Priority(index.saturating_add(1024)));
     }
-    message
+    route
 }
 
 /// `None` for routes that are not unicast, not in the main table, or added by [`add_host_route`].

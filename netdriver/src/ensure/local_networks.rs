@@ -14,7 +14,7 @@ use crate::error::Error;
 use crate::kernel_state::{KernelState, Link, Netns, NetnsState};
 use crate::link;
 use crate::local::transaction::{self, WantedTable};
-use crate::local::{LocalNetwork, devices, table};
+use crate::local::{LocalNetwork, devices, host_access, table};
 use crate::netdriver::Netdriver;
 use crate::netns_handle::NetnsHandles;
 use crate::observe::{Extent, Observed, observe_host};
@@ -51,6 +51,15 @@ impl Netdriver {
         if let Err(error) = self.create_local_devices(&networks, &mut cache, &mut report).await {
             fail_all(networks.iter().copied(), &error, &mut report);
         }
+        // The network of a sandbox that was just removed is not covered, and has a route too many.
+        for network in local.networks.values() {
+            let Some((name, link)) = host_access::wanted(network, desired) else { continue };
+            cache.devices.insert(name.clone());
+            report.append(Report::new(
+                &Subject::Network(network.key()),
+                self.ensure_host_access(name, link, desired).await,
+            ));
+        }
         match self.ensure_bridge_rules(desired, thorough, &mut cache).await {
             Ok(outcome) => report.changes.extend(outcome.changes),
             Err(error) => {
@@ -81,7 +90,13 @@ impl Netdriver {
             cache.devices.extend(self.existing_local_devices().await?);
             cache.knows_all_devices = true;
         }
-        let wanted: BTreeSet<String> = desired.local.networks.values().filter_map(|of| of.device()).collect();
+        let wanted: BTreeSet<String> = desired
+            .local
+            .networks
+            .values()
+            .flat_map(|of| [of.device(), host_access::device(of)])
+            .flatten()
+            .collect();
         let unwanted: Vec<&str> = cache.devices.difference(&wanted).map(String::as_str).collect();
         if unwanted.is_empty() {
             return Ok(Outcome::default());
@@ -143,6 +158,29 @@ impl Netdriver {
             report.changes.extend(self.require_forwarding(host_file(&handles), needed).await?);
         }
         Ok(())
+    }
+
+    async fn ensure_host_access(
+        &self,
+        name: String,
+        wanted: Link,
+        desired: &Desired,
+    ) -> Result<Outcome, Error> {
+        let mut handles = self.handles().await;
+        let host = observe_host(&mut handles, Extent::LinksWithoutTables(&[&name])).await?;
+        if !host.foreign_links.is_empty() {
+            return Err(Error::NameInUse { name });
+        }
+        let is_unknown =
+            |netns: &Netns| matches!(netns, Netns::Sandbox(key) if !desired.sandboxes.contains_key(key));
+        let keeps_routes = self.existing_netns()?.iter().any(is_unknown);
+        let mut found = host.state.links;
+        for link in found.values_mut() {
+            link.kind = wanted.kind.clone();
+            // After a restart, further routes may lead to sandboxes that the caller has not adopted yet.
+            link.routes.retain(|route| !keeps_routes || wanted.routes.contains(route));
+        }
+        Ok(name_missing_kind(plan_and_apply(&mut handles, &on_host([(name, wanted)]), &on_host(found)).await))
     }
 
     async fn ensure_bridge_rules(

@@ -100,7 +100,7 @@ fn parent_kind(parent: &str) -> Option<LinkKind> {
 pub fn is_of_network(kind: &LinkKind) -> bool {
     match kind {
         LinkKind::Bridge => true,
-        LinkKind::Other(kind) => [DUMMY, VLAN].contains(&kind.as_str()),
+        LinkKind::Other(kind) => [DUMMY, VLAN, "macvlan"].contains(&kind.as_str()),
         _ => false,
     }
 }

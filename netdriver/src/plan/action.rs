@@ -100,6 +100,7 @@ pub enum LinkChange {
     AddRoute(IpNet),
     /// The same in the host's namespace, where the route is marked as the driver's.
     AddHostRoute(IpNet),
+    DeleteHostRoute(IpNet),
 }
 
 impl Action {
@@ -193,6 +194,7 @@ impl fmt::Display for LinkChange {
             Self::DeleteVxlanFdb(mac, vtep) => write!(f, "remove {mac} dst {vtep} from the fdb"),
             Self::SetNeighbour(address, mac) => write!(f, "put neighbour {address} lladdr {mac}"),
             Self::DeleteNeighbour(address) => write!(f, "remove neighbour {address}"),
+            Self::DeleteHostRoute(destination) => write!(f, "delete route {destination}"),
             Self::SetUp => f.write_str("set up"),
             Self::SetSysctls(_) => f.write_str("set kernel parameters"),
             Self::AddRoute(destination) | Self::AddHostRoute(destination) => {

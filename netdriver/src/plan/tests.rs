@@ -89,6 +89,7 @@ fn apply_link(kernel: &mut KernelState, netns: &Netns, name: &str, change: &Link
         LinkChange::DeleteVxlanFdb(mac, vtep) => assert_eq!(link.vxlan_fdb.remove(mac), Some(*vtep)),
         LinkChange::SetNeighbour(address, mac) => _ = link.neighbours.insert(*address, *mac),
         LinkChange::DeleteNeighbour(address) => assert!(link.neighbours.remove(address).is_some()),
+        LinkChange::DeleteHostRoute(net) => assert!(link.routes.remove(net)),
         LinkChange::SetUp => link.up = true,
         LinkChange::SetSysctls(_) => assert!(!link.up, "{name} is up without its parameters"),
         LinkChange::AddRoute(net) | LinkChange::AddHostRoute(net) => {

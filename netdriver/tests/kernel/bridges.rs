@@ -153,3 +153,30 @@ async fn kinds_of_devices_that_a_kernel_may_lack_work_or_are_named() {
         assert_eq!(host.traces(), before);
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_host_with_an_address_on_a_macvlan_network_and_its_sandboxes_reach_each_other() {
+    let (hosts, switch) = hosts(1).await;
+    let (host, before) = (&hosts[0], hosts[0].traces());
+    succeeded(&host.inside("ip addr add 10.1.0.9/16 dev up0"));
+    succeeded(&switch.inside("ip addr add 10.1.0.1/16 dev sw"));
+    let host_addresses = ["10.1.0.99", "fd00:1::99"].map(|address| address.parse().unwrap()).into();
+    let macvlan = LocalDriver::Macvlan { parent: "up0".to_owned(), mode: MacvlanMode::Bridge };
+    let lan = LocalNetwork { host_addresses, ..network(1, macvlan) };
+    let mut desired = local(&[("a", &[on(&lan, 0, 2)]), ("b", &[on(&lan, 0, 3)])]);
+    ensure_all(host, &desired).await;
+    wait_reached(host, &["10.1.0.9", "10.1.0.99", "fd00:1::99", "10.1.0.1"].map(|to| ("a", to))).await;
+    succeeded(&host.inside("ping -c 1 -W 10 10.1.0.3"));
+    succeeded(&switch.inside("ping -c 1 -W 10 10.1.0.9"));
+    assert!(
+        !succeeded(&switch.inside("ip neigh show 10.1.0.9")).contains("02:42:"),
+        "the LAN still uses the parent"
+    );
+
+    desired.sandboxes.remove(&"b".into());
+    ensure(host, &desired, Scope::sandbox("b")).await;
+    assert_eq!(succeeded(&host.inside("ip route show 10.1.0.3")), "");
+    assert_eq!(ensure_all(host, &desired).await, [""; 0]);
+    ensure_all(host, &local(&[])).await;
+    assert_eq!(host.traces(), before);
+}

@@ -13,7 +13,7 @@ pub const OUTSIDE: &str = "192.168.77.254";
 pub fn network(number: u8, driver: LocalDriver) -> LocalNetwork {
     let subnets = overlay(number, [0; 4].into()).subnets;
     let (id, name) = (format!("id{number}"), format!("net{number}"));
-    LocalNetwork { id, name, driver, subnets, mtu: None, internal: false }
+    LocalNetwork { id, name, driver, subnets, mtu: None, internal: false, host_addresses: Vec::new() }
 }
 
 pub fn bridge(number: u8, icc: bool) -> LocalNetwork {

@@ -174,6 +174,7 @@ fn bridge(number: u8, device: &str) -> Arc<LocalNetwork> {
     let subnet =
         Subnet { net: format!("10.{number}.0.0/24").parse().unwrap(), gateway: [10, number, 0, 1].into() };
     Arc::new(LocalNetwork {
+        host_addresses: Vec::new(),
         id: format!("{number:064x}"),
         name: format!("net{number}"),
         driver: LocalDriver::Bridge { device: device.to_owned(), masquerade: true, icc: true },

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Error;
 use super::options::Settings;
+use super::subnets::is_host_address;
 use crate::network_config::LocalNetwork;
 
 /// The names of the built-in networks. The first two are also the names of their drivers.
@@ -72,6 +73,13 @@ impl Pool {
         self.subnet.addr().is_ipv6()
     }
 
+    /// Returns whether the address is one for a host, and neither the gateway's nor one that the pool gives out.
+    pub(super) fn is_spare(&self, address: IpAddr) -> bool {
+        let is_kept = self.range.is_some_and(|range| !range.contains(&address))
+            || self.reserved.values().any(|other| *other == address);
+        is_kept && self.gateway != Some(address) && is_host_address(self.subnet, address)
+    }
+
     /// The address with the prefix length of the subnet.
     pub(super) fn with_prefix(&self, address: IpAddr) -> IpNet {
         IpNet::new(address, self.subnet.prefix_len()).unwrap_or_else(|_| address.into())
@@ -112,6 +120,7 @@ impl Network {
             driver,
             subnets: self.spec.pools.iter().filter_map(subnet).collect(),
             mtu: settings.mtu,
+            host_addresses: settings.addresses_of_host.clone(),
             internal: self.spec.internal || settings.is_isolated,
         });
         Ok((network, settings))

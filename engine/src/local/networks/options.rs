@@ -18,6 +18,7 @@ pub const DEFAULT_BRIDGE: &str = "com.docker.network.bridge.default_bridge";
 pub const HOST_BINDING: &str = "com.docker.network.bridge.host_binding_ipv4";
 pub const ICC: &str = "com.docker.network.bridge.enable_icc";
 pub const MASQUERADE: &str = "com.docker.network.bridge.enable_ip_masquerade";
+const HOST_ADDRESS: &str = "host_address";
 const MTU: &str = "com.docker.network.driver.mtu";
 const INTERFACE_PREFIX: &str = "com.docker.network.container_iface_prefix";
 pub const ENABLE_IPV4: &str = "com.docker.network.enable_ipv4";
@@ -51,6 +52,8 @@ pub struct Settings {
     pub mtu: Option<u16>,
     /// The address of published ports that name none; none for all addresses.
     pub host_address: Option<IpAddr>,
+    /// The host's own addresses on a macvlan network.
+    pub addresses_of_host: Vec<IpAddr>,
     pub interface_prefix: Option<String>,
     /// A macvlan or ipvlan network without a parent leads nowhere.
     pub is_isolated: bool,
@@ -77,10 +80,7 @@ impl Settings {
                     address.filter(|address| !(address.is_ipv4() && address.is_unspecified()));
                 options.bridge(network)?
             }
-            MACVLAN => LocalDriver::Macvlan {
-                parent: options.parent(&mut settings)?,
-                mode: options.choice("macvlan_mode", &MACVLAN_MODES)?,
-            },
+            MACVLAN => options.macvlan(network, &mut settings)?,
             IPVLAN => {
                 options.choice("ipvlan_flag", &[("bridge", ())])?;
                 let parent = options.parent(&mut settings)?;
@@ -94,7 +94,7 @@ impl Settings {
         settings.mtu = options.take(MTU, &format!("{least} to 65535 bytes"), mtu)?.filter(|mtu| *mtu != 0);
         let prefix = |text: &str| is_device_name(&format!("{text}00")).then(|| text.to_owned());
         settings.interface_prefix = options.take(INTERFACE_PREFIX, "the start of a device name", prefix)?;
-        match options.0.iter().find(|(key, _)| key.starts_with(DOCKERS_NAMESPACE)) {
+        match options.0.iter().find(|(key, _)| key.starts_with(DOCKERS_NAMESPACE) || **key == HOST_ADDRESS) {
             Some((key, value)) => Err(Error::Unsupported(format!(
                 "the option {key}={value} of the driver {}",
                 network.spec.driver
@@ -133,6 +133,19 @@ impl Options<'_> {
         let parent = self.device("parent")?;
         settings.is_isolated = parent.is_none();
         Ok(parent.unwrap_or_default())
+    }
+
+    fn macvlan(&mut self, network: &Network, settings: &mut Settings) -> Result<LocalDriver, Error> {
+        let mode = self.choice("macvlan_mode", &MACVLAN_MODES)?;
+        let is_spare = |address: &IpAddr| {
+            mode == MacvlanMode::Bridge
+                && network.pool_of(*address).is_some_and(|pool| pool.is_spare(*address))
+        };
+        let addresses =
+            |text: &str| text.split(',').map(|word| word.trim().parse().ok().filter(is_spare)).collect();
+        let expected = "macvlan_mode=bridge, and addresses of the subnet that are outside of --ip-range or named by --aux-address";
+        settings.addresses_of_host = self.take(HOST_ADDRESS, expected, addresses)?.unwrap_or_default();
+        Ok(LocalDriver::Macvlan { parent: self.parent(settings)?, mode })
     }
 
     fn bridge(&mut self, network: &Network) -> Result<LocalDriver, Error> {
@@ -175,12 +188,14 @@ pub fn is_device_name(name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::NetworkSpec;
+    use super::super::{NetworkSpec, Pool};
     use super::*;
 
     fn read(driver: &str, key: &str, value: &str) -> Result<Settings, String> {
         let options = [(key.to_owned(), value.to_owned())].into();
-        let spec = NetworkSpec { driver: driver.to_owned(), options, ..NetworkSpec::default() };
+        let (subnet, range) = ("10.1.0.0/24".parse().unwrap(), "10.1.0.128/25".parse().ok());
+        let pools = vec![Pool { subnet, range, ..Pool::default() }];
+        let spec = NetworkSpec { driver: driver.to_owned(), pools, options, ..NetworkSpec::default() };
         let network = Network { id: "ab".repeat(32), created: std::time::UNIX_EPOCH, spec };
         Settings::read(&network).map_err(|error| error.to_string())
     }
@@ -191,6 +206,10 @@ mod tests {
             LocalDriver::Bridge { device: "br-abababababab".to_owned(), masquerade: true, icc: false };
         assert_eq!(read("bridge", ICC, " False").unwrap().driver, Some(bridge));
         assert_eq!(read("macvlan", MTU, "1400").unwrap().mtu, Some(1400));
+        assert_eq!(
+            read("macvlan", HOST_ADDRESS, "10.1.0.9").unwrap().addresses_of_host,
+            [IpAddr::from([10, 1, 0, 9])]
+        );
         for (driver, key, value) in
             [("bridge", "note", "x"), ("bridge", FIXED[0].0, "nat"), ("weave", MTU, "x")]
         {
@@ -203,6 +222,9 @@ mod tests {
             ("bridge", MTU, "67"),
             ("macvlan", ICC, "false"),
             ("ipvlan", "ipvlan_mode", "l4"),
+            ("ipvlan", HOST_ADDRESS, "10.1.0.9"),
+            ("macvlan", HOST_ADDRESS, "10.1.0.200"),
+            ("macvlan", HOST_ADDRESS, "10.2.0.9"),
         ] {
             assert!(read(driver, key, value).unwrap_err().contains(&format!("{key}={value}")));
         }
