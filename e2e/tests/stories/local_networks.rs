@@ -181,9 +181,21 @@ fn a_plugin_connects(user: &User<'_>, plugin: &Plugin<'_>) {
     user.prints("exec thread ip route", "10.56.0.0/24 via 10.55.0.1");
     assert_eq!(user.endpoint("thread", "woven")["MacAddress"], "02:00:00:00:55:77");
     user.ok("rm --force thread");
+    let life = "RequestAddress CreateEndpoint Join Leave DeleteEndpoint ReleaseAddress";
+    assert_eq!(plugin.take_changes(), life);
+
+    // Without a gateway of the plugin, a second interface has the default route and the ports.
+    for (gateway, has_way_out) in [("none", true), ("forbidden", false)] {
+        user.ok(&format!(
+            "run -d --name lone --network name=woven,driver-opt=gateway={gateway} -p 8010:80 IMAGE"
+        ));
+        assert_eq!(user.ok("exec lone ip route").contains("default via"), has_way_out);
+        assert!(!has_way_out || user.page("8010").contains("hostname="));
+        user.ok("rm --force lone");
+        assert_eq!(plugin.take_changes(), life);
+    }
     user.ok("network rm woven");
-    let removal = "Leave DeleteEndpoint ReleaseAddress DeleteNetwork ReleaseAddress ReleasePool";
-    assert_eq!(plugin.take_changes(), format!("RequestAddress CreateEndpoint Join {removal}"));
+    assert_eq!(plugin.take_changes(), "DeleteNetwork ReleaseAddress ReleasePool");
 }
 
 #[test]

@@ -94,7 +94,10 @@ impl<'a> Plugin<'a> {
                 self.host.sh(&script).ok();
                 json!({ "Interface": { "MacAddress": "02:00:00:00:55:77" } })
             }
-            "Join" if self.is_global => json!({ "InterfaceName": { "SrcName": "inner" } }),
+            "Join" if self.is_global || request["Options"]["gateway"].is_string() => json!({
+                "InterfaceName": { "SrcName": "inner" },
+                "DisableGatewayService": request["Options"]["gateway"] == "forbidden",
+            }),
             "Join" => json!({
                 "InterfaceName": { "SrcName": "inner", "DstPrefix": "eth" },
                 "Gateway": "10.55.0.1",

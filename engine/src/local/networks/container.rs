@@ -77,7 +77,7 @@ pub struct Endpoint {
 pub struct Leases {
     /// By the name of the network.
     pub networks: BTreeMap<String, Lease>,
-    /// The endpoint on the gateway of overlay networks, which the user has not asked for.
+    /// The endpoint on the gateway of overlay and plugin networks, which the user has not asked for.
     pub gateway: Option<Endpoint>,
     pub ports: Vec<BoundPort>,
     /// The servers in the container's `/etc/resolv.conf`.
@@ -102,6 +102,8 @@ pub struct Lease {
     pub device: Option<String>,
     /// The routes that a plugin asks for.
     pub routes: Vec<(IpNet, Option<IpAddr>)>,
+    /// The plugin gives the container no way out, and lets this machine give it one.
+    pub needs_gateway: bool,
     /// Set on a network of the swarm. The lease has no addresses once the managers have revoked them.
     pub overlay: Option<Overlay>,
 }

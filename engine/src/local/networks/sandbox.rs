@@ -86,8 +86,9 @@ impl<'a> Layout<'a> {
         self.leased().filter_map(|(endpoint, lease)| Some((endpoint, lease, lease.joined_overlay()?)))
     }
 
-    /// The endpoint on the gateway, which stands in for the overlays that are not internal. It is needed unless a network of this
-    /// machine leads out with at least their priority, and then stays until they are disconnected.
+    /// The endpoint on the gateway, which stands in for the overlays, and the plugins' networks without a way out, that are
+    /// not internal. It is needed unless a network of this machine
+    /// leads out with at least their priority, and then stays until they are disconnected.
     pub fn wanted_gateway(&self) -> Option<Endpoint> {
         // A macvlan network is also internal on a node where it has no parent.
         let is_internal = |overlay: &Overlay| {
@@ -96,7 +97,9 @@ impl<'a> Layout<'a> {
         };
         let leads_out = |lease: &Lease| lease.overlay.as_ref().is_some_and(|overlay| !is_internal(overlay));
         let overlays = self.leased().filter(|(_, lease)| leads_out(lease));
-        let gw_priority = overlays.map(|(endpoint, _)| endpoint.config.gw_priority).max()?;
+        let of_plugins = self.interfaces.iter().filter(|it| it.lease.needs_gateway && !it.network.internal);
+        let endpoints = overlays.map(|(endpoint, _)| endpoint).chain(of_plugins.map(|it| it.endpoint));
+        let gw_priority = endpoints.map(|endpoint| endpoint.config.gw_priority).max()?;
         let is_outranked = self
             .best(|interface| !interface.lease.gateways.is_empty())
             .is_some_and(|best| best.endpoint.config.gw_priority >= gw_priority);

@@ -171,6 +171,8 @@ fn read_joined(answer: &Answer<'_>, lease: &mut Lease) -> Result<(), Error> {
         let destination = route.require(&["Destination"], |text| text.parse::<IpNet>().ok())?;
         lease.routes.push((destination.trunc(), route.parse(&["NextHop"], bare_address)?));
     }
+    let has_way_out = !lease.gateways.is_empty() || lease.routes.iter().any(|(to, _)| to.prefix_len() == 0);
+    lease.needs_gateway = !has_way_out && !answer.get::<bool>(&["DisableGatewayService"])?;
     Ok(())
 }
 
