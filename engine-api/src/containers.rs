@@ -2,6 +2,7 @@
 
 mod config;
 mod create;
+mod devices;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod host_config;
@@ -9,10 +10,15 @@ mod inspect;
 mod lifecycle;
 mod list;
 mod logs;
+mod machine;
 mod mounts;
+mod namespaces;
 mod networking;
 mod resources;
+mod security;
+mod task;
 
+use docker_json::read::{self, Object};
 use engine::Owner;
 use engine::local::Local;
 use engine::local::containers::{self, Container, Status};
@@ -37,7 +43,7 @@ const PROCESS_ACTIONS: [&str; 9] =
 pub async fn route(daemon: &Daemon, local: &Local, method: &str, path: &[&str], request: Request) -> Answer {
     match (method, path) {
         ("GET", ["json"]) => list::list(local, request).await,
-        ("POST", ["create"]) => create::create(local, request).await,
+        ("POST", ["create"]) => Box::pin(create::create(local, request)).await,
         ("POST", ["prune"]) => lifecycle::prune(local, request).await,
         ("DELETE", [name]) => lifecycle::remove(local, find(local, name).await?, request).await,
         (_, [name, "attach", "ws"]) => {
@@ -105,10 +111,17 @@ pub async fn act(
 }
 
 pub async fn find(local: &Local, name: &str) -> Result<Container, Error> {
-    match local.containers.find(name) {
-        Err(containers::Error::NotFound(_)) => Ok(local.tasks.find(name).await?),
-        found => Ok(found?),
-    }
+    Ok(local.containers.find_of_any_owner(name).await?)
+}
+
+/// Finds the container that a field of a new one names. With 404 a client would look for a missing image.
+async fn referenced(
+    local: &Local,
+    json: &Object<'_>,
+    field: &str,
+    name: &str,
+) -> Result<Container, read::Error> {
+    find(local, name).await.map_err(|error| json.error(field, error.message))
 }
 
 async fn networks_of(local: &Local, container: &Container) -> ContainerState {

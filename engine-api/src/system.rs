@@ -1,6 +1,8 @@
 //! Describes the daemon and its machine, and looks images up in their registries.
 
-use std::path::Path;
+mod machine;
+
+use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use engine::local::Local;
@@ -16,8 +18,10 @@ use crate::request::Request;
 use crate::response::{self, Answer};
 use crate::{containers, images, swarm, version, volumes};
 
-pub async fn version(daemon: &Daemon) -> Answer {
+pub async fn version(daemon: &Daemon, local: &Local) -> Answer {
     let info = daemon.node().info(InfoRequest {}).await?.into_inner();
+    let runtime = local.containers.runtime_info();
+    let oci = runtime.oci_runtime_version().await;
     let mut details = json!({
         "ApiVersion": version::NEWEST.to_string(),
         "MinAPIVersion": version::OLDEST.to_string(),
@@ -28,9 +32,14 @@ pub async fn version(daemon: &Daemon) -> Answer {
         "GoVersion": "",
         "BuildTime": "",
     });
+    let mut own = details.clone();
+    own["Experimental"] = "false".into();
+    // Clients look for the daemon's details under Docker's name.
     details["Components"] = json!([
+        { "Name": "Engine", "Version": info.version, "Details": own },
         { "Name": "swarmd", "Version": info.version },
         { "Name": "containerd", "Version": info.containerd_version },
+        { "Name": runtime.oci_runtime_name(), "Version": oci.version, "Details": { "GitCommit": oci.commit } },
     ]);
     details["Platform"] = json!({ "Name": "swarmd" });
     details["Version"] = info.version.into();
@@ -62,8 +71,9 @@ pub async fn info(daemon: &Daemon, local: &Local) -> Answer {
     let count = |status| containers.iter().filter(|container| container.state.status == status).count();
     let (running, paused) = (count(Status::Running), count(Status::Paused));
     let info = daemon.node().info(InfoRequest {}).await?.into_inner();
-    let images = daemon.node().list_images(ListImagesRequest {}).await?.into_inner().images;
-    Ok(response::json(&json!({
+    let names = daemon.node().list_images(ListImagesRequest {}).await?.into_inner().images;
+    let images = BTreeSet::from_iter(names.into_iter().map(|image| image.digest));
+    let mut shown = json!({
         "ID": engine_id(&info.data_root),
         "Name": info.hostname,
         "ServerVersion": info.version,
@@ -79,16 +89,14 @@ pub async fn info(daemon: &Daemon, local: &Local) -> Answer {
         "ContainersStopped": containers.len() - running - paused,
         "LoggingDriver": "json-file",
         "LiveRestoreEnabled": true,
-        "DefaultRuntime": "runc",
-        "Runtimes": { "runc": {} },
         "ContainerdCommit": { "ID": info.containerd_version },
-        "OperatingSystem": operating_system(),
-        "CgroupDriver": "cgroupfs",
-        "CgroupVersion": if has_cgroup_v2() { "2" } else { "1" },
-        "SecurityOptions": ["name=seccomp,profile=builtin"],
+        "Debug": tracing::enabled!(tracing::Level::DEBUG),
+        "ExperimentalBuild": false,
+        "Isolation": "",
         "Plugins": {
             "Volume": ["local"],
             "Network": ["bridge", "host", "ipvlan", "macvlan", "null", "overlay"],
+            "Authorization": null,
             "Log": proto::log_driver::DRIVERS,
         },
         "Images": images.len(),
@@ -97,8 +105,10 @@ pub async fn info(daemon: &Daemon, local: &Local) -> Answer {
         "IndexServerAddress": "https://index.docker.io/v1/",
         "SystemTime": docker_json::timestamp(SystemTime::now()),
         "Warnings": Vec::from_iter(info.warnings.iter().map(|warning| format!("WARNING: {warning}"))),
-        "Swarm": membership(daemon, &info).await?,
-    })))
+    });
+    shown["Swarm"] = membership(daemon, &info).await?;
+    machine::describe(&local.containers.runtime_info(), &mut shown).await;
+    Ok(response::json(&shown))
 }
 
 /// An id that stays over restarts and swarms, and differs between the daemons of one machine.
@@ -106,16 +116,6 @@ fn engine_id(data_root: &str) -> String {
     let machine = std::fs::read("/etc/machine-id").unwrap_or_default();
     let hash = ring::digest::digest(&ring::digest::SHA256, &[&machine[..], data_root.as_bytes()].concat());
     hash.as_ref()[..16].iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-pub fn has_cgroup_v2() -> bool {
-    Path::new("/sys/fs/cgroup/cgroup.controllers").exists()
-}
-
-fn operating_system() -> String {
-    let release = std::fs::read_to_string("/etc/os-release").unwrap_or_default();
-    let name = release.lines().find_map(|line| line.strip_prefix("PRETTY_NAME="));
-    name.unwrap_or("Linux").trim_matches('"').to_owned()
 }
 
 async fn membership(daemon: &Daemon, info: &InfoResponse) -> Result<Value, Error> {

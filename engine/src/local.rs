@@ -52,16 +52,17 @@ impl Local {
             images: ImageStore::new(runtime.clone(), events.clone(), services),
             networks: LocalNetworks::open(engine.networks(Owner::User), data_root, events.clone()).await?,
             processes: Processes::new(runtime.clone(), events.clone()),
+            tasks: SwarmTasks::new(runtime.clone(), engine.networks(Owner::SwarmTask)),
             volumes: runtime.volumes().clone(),
             events,
             runtime,
         };
         let containers = UserContainers::open(parts.clone(), data_root).await?;
-        let Parts { runtime, events, images, networks, processes, volumes } = parts;
+        let Parts { events, images, networks, processes, tasks, volumes, .. } = parts;
         Ok(Self {
             builder: Builder::open(images.clone(), buildkit_host, data_root).await,
             containers,
-            tasks: SwarmTasks::new(runtime, engine.networks(Owner::SwarmTask)),
+            tasks,
             events,
             images,
             networks,

@@ -28,6 +28,8 @@ use std::time::SystemTime;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use proto::log_driver::LogConfig;
+
+pub(crate) use files::current as current_file;
 use tokio::task::JoinHandle;
 
 pub use attributes::attributes;

@@ -45,10 +45,10 @@ use tokio::sync::watch;
 
 pub use auth::RegistryAuth;
 pub use container::{
-    BindOptions, ContainerConfig, Device, HostEntry, Mount, MountKind, Propagation, Resources, SecretFile,
-    TmpfsOptions, Ulimit, VolumeOptions,
+    BindOptions, BlockIo, ContainerConfig, Device, DeviceLimit, DeviceRule, HostEntry, Mount, MountKind,
+    Propagation, Resources, RunningContainer, SecretFile, SharedMemory, TmpfsOptions, Ulimit, VolumeOptions,
 };
-pub use controllers::Controller;
+pub use controllers::{CgroupSupport, Controller};
 pub use error::{Error, Verdict};
 pub use health::{HealthCheck, HealthSettings, Probed};
 pub use image::{ImageSummary, PullPhase, PullProgress, RemoteImage, ResolvedImage};

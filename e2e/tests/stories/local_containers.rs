@@ -1,5 +1,8 @@
 //! Users run containers on one machine, as the guide to container networks shows it.
 
+mod settings;
+mod tasks;
+
 use std::io::Read;
 use std::thread;
 use std::time::SystemTime;
@@ -113,6 +116,8 @@ fn tasks_run_beside_them(docker: &Docker<'_>) {
     docker.ok(&format!("rm --force {}", tasks[0].id));
     host.wait_running_without(&tasks[0], "my-web", 2);
 
+    self::tasks::tools_reach_into_a_task(docker);
+
     docker.ok("swarm leave --force");
     assert_eq!(docker.ok("ps --all --quiet"), before);
     assert!(docker.reaches("container2", "container3"));
@@ -127,6 +132,7 @@ fn containers_are_run_changed_and_adopted() {
     thread::scope(|scope| {
         scope.spawn(|| exit_codes_and_mistakes_are_reported(docker));
         scope.spawn(|| a_container_goes_through_all_states(docker));
+        scope.spawn(|| settings::reach_the_kernel(docker));
         scope.spawn(|| policies_and_health_checks_apply(docker));
     });
     containers_outlive_swarmd(docker);
@@ -214,7 +220,8 @@ fn exit_codes_and_mistakes_are_reported(docker: &Docker<'_>) {
     let mistakes = [
         ("IMG nothing", 127, "executable file not found"),
         ("--user nobody-here IMG", 125, "nobody-here"),
-        ("--blkio-weight 100 IMG", 125, "HostConfig.BlkioWeight"),
+        ("--storage-opt size=1g IMG", 125, "HostConfig.StorageOpt"),
+        ("--gpus device=none IMG", 125, "nvidia.com/gpu=none is no CDI device"),
         ("--network missing IMG", 125, "missing"),
         ("--link missing IMG", 125, "No such container: missing"),
         ("--mount type=bind,source=/missing,target=/a IMG", 125, "/missing"),

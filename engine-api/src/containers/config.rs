@@ -38,6 +38,10 @@ pub fn read(json: &Object<'_>, image: &Object<'_>, spec: &mut Spec) -> Result<Va
     config.stop_signal = (!signal.is_empty()).then(|| signal.parse().map_err(unknown)).transpose()?;
     config.stop_grace = timeout.map(grace);
     config.health = health(&json.object("Healthcheck")?)?;
+    let shell = words(json, "Shell")?.filter(|shell| !shell.is_empty());
+    if let Some(shell) = &shell {
+        use_shell(&mut config.health, image.object("Healthcheck")?.get("Test")?, shell);
+    }
     spec.exposed_ports =
         Vec::from_iter(keys(json, image, "ExposedPorts")?.keys().map(|port| with_protocol(port)));
 
@@ -52,6 +56,9 @@ pub fn read(json: &Object<'_>, image: &Object<'_>, spec: &mut Spec) -> Result<Va
         "Volumes": Some(keys(json, image, "Volumes")?).filter(|volumes| !volumes.is_empty()),
         "StopSignal": Some(&signal).filter(|signal| !signal.is_empty()),
         "StopTimeout": timeout,
+        "Shell": shell,
+        "OnBuild": json.optional::<Vec<String>>("OnBuild")?,
+        "NetworkDisabled": json.get::<bool>("NetworkDisabled")?,
     }))
 }
 
@@ -144,6 +151,14 @@ fn health(json: &Object<'_>) -> Result<HealthSettings, Error> {
     })
 }
 
+/// Lets a health check that is a line for a shell run in the container's own shell, and not in that of the image.
+fn use_shell(health: &mut HealthSettings, test_of_image: Vec<String>, shell: &[String]) {
+    let test = if health.test.is_empty() { test_of_image } else { health.test.clone() };
+    if let Some((_, line)) = test.split_first().filter(|(kind, _)| *kind == "CMD-SHELL") {
+        health.test = [&["CMD".to_owned()], shell, line].concat();
+    }
+}
+
 fn shown_health(json: &Object<'_>, image: &Object<'_>) -> Result<Option<Map<String, Value>>, Error> {
     let mut shown = Map::new();
     for name in HEALTH_FIELDS {
@@ -181,6 +196,14 @@ mod tests {
         assert!(
             shown(&json!({ "Entrypoint": "" })).unwrap_err().to_string().contains("no command specified")
         );
+    }
+
+    #[test]
+    fn a_health_check_runs_in_the_shell_of_the_container() {
+        let (_, spec) =
+            shown(&json!({ "Shell": ["ash", "-ec"], "Healthcheck": { "Test": ["CMD-SHELL", "a b"] } }))
+                .unwrap();
+        assert_eq!(spec.config.health.test, ["CMD", "ash", "-ec", "a b"]);
     }
 
     #[test]

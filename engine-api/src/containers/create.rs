@@ -3,9 +3,11 @@
 use docker_json::read::{self, Object};
 use engine::local::Local;
 use engine::local::containers::{NewContainer, Spec};
+use engine::local::networks::ContainerNetworking;
+use engine::runtime::SharedMemory;
 use serde_json::{Value, json};
 
-use super::{config, host_config, mounts, networking, resources};
+use super::{config, host_config, machine, mounts, namespaces, networking, resources};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{self, Answer};
@@ -22,15 +24,14 @@ pub async fn create(local: &Local, mut request: Request) -> Answer {
     let mut spec = Spec { image: image_name, image_id: image.id, ..Spec::default() };
     spec.config.image = image.reference;
     read_settings(&json, &image.config, &mut spec)?;
-    let declared =
-        spec.description["Config"]["Volumes"].as_object().into_iter().flat_map(|targets| targets.keys());
-    let mounts = mounts::read(local, &host, declared)?;
-    let networking = networking::read(local, &json, &mut spec)?;
+    let mut warnings = machine::fit(&host, &mut spec.config, &local.containers.runtime_info())?;
+    namespaces::resolve(local, &host, &mut spec).await?;
+    let declared = spec.description["Config"]["Volumes"].as_object();
+    let declared = declared.map(|volumes| Vec::from_iter(volumes.keys().cloned())).unwrap_or_default();
+    let mounts = mounts::read(local, &host, &declared).await?;
+    let networking = networking::read(local, &json, &mut spec).await?;
+    warnings.extend(without_effect(&spec, &networking));
 
-    let mut warnings = Vec::new();
-    if host.get::<String>("NetworkMode")? == "host" && !networking.ports.is_empty() {
-        warnings.push("Published ports are ignored, since the container is on the host's network");
-    }
     mounts.create_sources()?;
     spec.config.mounts = mounts.others;
     let new = NewContainer {
@@ -43,11 +44,34 @@ pub async fn create(local: &Local, mut request: Request) -> Answer {
     Ok(response::created(&json!({ "Id": id, "Warnings": warnings })))
 }
 
+/// Warns of the settings that others override. Docker accepts them, and tools that copy a container send them.
+fn without_effect(spec: &Spec, networking: &ContainerNetworking) -> Vec<String> {
+    let (config, mut warnings) = (&spec.config, Vec::new());
+    match networking
+        .endpoints
+        .first()
+        .filter(|_| !networking.ports.is_empty())
+        .map(|first| first.network.as_str())
+    {
+        Some("host") => {
+            warnings.push("Published ports are ignored, since the container is on the host's network");
+        }
+        Some("none") => warnings.push("Published ports are ignored, since the container has no network"),
+        _ => {}
+    }
+    let has_no_shm = config.host_ipc || spec.ipc_of.is_some() || config.shared_memory == SharedMemory::Absent;
+    if has_no_shm && config.shm_bytes.is_some_and(|bytes| bytes != host_config::DEFAULT_SHM_BYTES) {
+        warnings.push("ShmSize is ignored, since the container has no /dev/shm of its own");
+    }
+    warnings.into_iter().map(str::to_owned).collect()
+}
+
 /// Reads all settings that name no other object. `image` has the defaults.
 pub fn read_settings(json: &Object<'_>, image: &Value, spec: &mut Spec) -> Result<(), read::Error> {
     let host = json.object("HostConfig")?;
     let shown_config = config::read(json, &Object::new(image)?, spec)?;
     host_config::read(&host, spec)?;
+    resources::read_fixed(&host, &mut spec.config.resources)?;
     resources::read(&host, spec)?;
     spec.description = json!({ "Config": shown_config, "HostConfig": host_config::describe(&host)? });
     Ok(())
@@ -61,5 +85,82 @@ fn check_platform(platform: &str) -> Result<(), Error> {
         ["" | "linux"] => Ok(()),
         ["linux", given, ..] | [given] if crate::system::architecture(given) == own => Ok(()),
         _ => Err(Error::unsupported(&format!("the platform {platform} on linux/{own}"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(host: &Value) -> Result<Spec, String> {
+        let (json, mut spec) = (json!({ "Cmd": ["true"], "HostConfig": host }), Spec::default());
+        read_settings(&Object::new(&json).unwrap(), &Value::Null, &mut spec)
+            .map_err(|error| error.to_string())?;
+        Ok(spec)
+    }
+
+    #[test]
+    fn zero_false_and_empty_lists_are_values() {
+        let given = json!({
+            "MemorySwappiness": 0, "MaskedPaths": [], "ReadonlyPaths": [], "Init": false, "PidsLimit": 9,
+            "SecurityOpt": ["writable-cgroups=false"],
+        });
+        let mut spec = read(&given).unwrap();
+        assert_eq!((spec.config.resources.swappiness, spec.config.writable_cgroups), (Some(0), Some(false)));
+        assert_eq!([&spec.config.masked_paths, &spec.config.read_only_paths], [&Some(Vec::new()); 2]);
+        assert_eq!(spec.description["HostConfig"]["Init"], false);
+        for (update, expected) in [(json!({ "PidsLimit": null }), Some(9)), (json!({ "PidsLimit": 0 }), None)]
+        {
+            resources::read(&Object::new(&update).unwrap(), &mut spec).unwrap();
+            assert_eq!(spec.config.resources.pids, expected);
+        }
+    }
+
+    /// A field that [`read_settings`] ignored would leave the settings as they are.
+    #[test]
+    fn each_field_is_obeyed_or_refused_by_name() {
+        let limit = json!([{ "Path": "/dev/sda", "Rate": 9, "Weight": 10 }]);
+        let fields = [
+            (
+                "Memory MemoryReservation MemorySwap NanoCpus CpuShares CpuPeriod CpuQuota BlkioWeight ShmSize",
+                json!(1000),
+            ),
+            (
+                "CpuRealtimePeriod CpuRealtimeRuntime KernelMemoryTCP CpuCount CpuPercent IOMaximumIOps",
+                json!(1),
+            ),
+            ("IOMaximumBandwidth MemorySwappiness PidsLimit OomScoreAdj", json!(1)),
+            (
+                "BlkioWeightDevice BlkioDeviceReadBps BlkioDeviceWriteBps BlkioDeviceReadIOps BlkioDeviceWriteIOps",
+                limit,
+            ),
+            ("OomKillDisable Init AutoRemove Privileged ReadonlyRootfs", json!(true)),
+            (
+                "CgroupParent CpusetCpus CpusetMems CgroupnsMode IpcMode Cgroup PidMode UTSMode Isolation",
+                json!("host"),
+            ),
+            ("UsernsMode", json!("private")),
+            (
+                "DeviceCgroupRules CapAdd CapDrop DnsOptions DnsSearch ExtraHosts GroupAdd SecurityOpt",
+                json!(["/a"]),
+            ),
+            ("MaskedPaths ReadonlyPaths", json!(["/a"])),
+            ("Annotations StorageOpt Sysctls", json!({ "a": "b" })),
+            ("Devices DeviceRequests Ulimits", json!([{ "Count": 1 }])),
+            ("LogConfig RestartPolicy", json!({ "Type": "none", "Name": "always" })),
+            ("ConsoleSize", json!([24, 80])),
+        ];
+        let effect = |spec: Spec| json!(Spec { description: Value::Null, ..spec });
+        let plain = effect(read(&Value::Null).unwrap());
+        for (names, value) in fields {
+            for name in names.split(' ') {
+                match read(&json!({ name: value })) {
+                    Ok(spec) => assert_ne!(effect(spec), plain, "{name}"),
+                    Err(error) => {
+                        assert!(error.starts_with(&format!("invalid HostConfig.{name}: ")), "{error}");
+                    }
+                }
+            }
+        }
     }
 }

@@ -25,7 +25,9 @@ const CONTAINER: &str = r#"{
 "Healthcheck":{"Test":["CMD","t"],"Interval":1000000,"Retries":2},
 "HostConfig":{"Memory":9000000,"MemorySwap":-1,"NanoCpus":5,"PidsLimit":-1,"CpusetCpus":"0","PidMode":"host","ShmSize":1,
  "RestartPolicy":{"Name":"on-failure","MaximumRetryCount":3},"ExtraHosts":["a:::1","b=host-gateway"],"DnsSearch":["s"],
- "Ulimits":[{"Name":"nofile","Soft":1,"Hard":2}],"Devices":[{"PathOnHost":"/dev/fuse"}],"MemorySwappiness":-1,
+ "Ulimits":[{"Name":"nofile","Soft":1,"Hard":2}],"Devices":[{"PathOnHost":"/dev/fuse"}],"MemorySwappiness":0,
+ "DeviceCgroupRules":["c 1:* rw"],"DeviceRequests":[{"Count":2,"Capabilities":[["gpu"]]}],"IpcMode":"container:a",
+ "BlkioWeight":10,"BlkioDeviceReadBps":[{"Path":"/dev/sda","Rate":1}],"CgroupnsMode":"host","Annotations":{"a":""},
  "LogConfig":{"Type":"json-file","Config":{"max-size":"1k"}},"SecurityOpt":["no-new-privileges","seccomp=unconfined"]}}"#;
 
 /// The settings are the same after they were inspected and sent again.

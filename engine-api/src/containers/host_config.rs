@@ -5,23 +5,32 @@ use std::net::IpAddr;
 
 use docker_json::read::{Error, Object};
 use engine::local::containers::Spec;
-use engine::runtime::{ContainerConfig, Device, HostEntry, Ulimit};
+use engine::runtime::{ContainerConfig, HostEntry, Ulimit};
 use proto::log_driver::canonical_name;
 use serde_json::{Value, json};
 
-/// Fields of Docker whose features swarmd lacks.
-const UNSUPPORTED: &str = "Annotations BlkioDeviceReadBps BlkioDeviceReadIOps BlkioDeviceWriteBps BlkioDeviceWriteIOps \
-    BlkioWeight BlkioWeightDevice Cgroup CgroupParent CpuCount CpuPercent CpuRealtimePeriod CpuRealtimeRuntime CpusetMems \
-    DeviceCgroupRules DeviceRequests IOMaximumBandwidth IOMaximumIOps KernelMemory KernelMemoryTCP MaskedPaths \
-    MemorySwappiness OomKillDisable ReadonlyPaths StorageOpt";
+use super::{devices, namespaces, security};
+
+pub const DEFAULT_SHM_BYTES: u64 = 64 << 20;
+
+/// The fields that swarmd does not obey, with the reasons. `docs/containers.md` lists them too.
+const REFUSED: [(&str, &str); 5] = [
+    ("Cgroup CgroupParent", "all containers are in the cgroup of \"swarmd --cgroup-parent\""),
+    ("CpuCount CpuPercent IOMaximumBandwidth IOMaximumIOps", "it is only for Windows"),
+    ("CpuRealtimePeriod CpuRealtimeRuntime", "swarmd has no budget of real time to share out"),
+    ("KernelMemory KernelMemoryTCP", "OCI runtimes ignore it; Memory includes the kernel's memory"),
+    ("StorageOpt", "containerd's snapshots have no quotas; use a volume or a tmpfs with a size"),
+];
 
 /// Fails if the request asks for something that swarmd would not do.
 pub fn refuse_unsupported(json: &Object<'_>) -> Result<(), Error> {
-    for name in UNSUPPORTED.split_whitespace() {
-        let value: Value = json.get(name)?;
-        // Clients send -1 for the machine's default.
-        if is_set(&value) && value != -1 {
-            return Err(json.unsupported(name));
+    for (names, reason) in REFUSED {
+        for name in names.split(' ') {
+            let value: Value = json.get(name)?;
+            // Clients send -1 for no limit.
+            if is_set(&value) && value != -1 {
+                return Err(json.error(name, format!("swarmd does not support it: {reason}")));
+            }
         }
     }
     Ok(())
@@ -42,16 +51,15 @@ pub fn is_set(value: &Value) -> bool {
 pub fn read(json: &Object<'_>, spec: &mut Spec) -> Result<(), Error> {
     refuse_unsupported(json)?;
     word(json, "Isolation", &["default"])?;
-    word(json, "Runtime", &["runc", "io.containerd.runc.v2"])?;
-    word(json, "UsernsMode", &["host"])?;
-    // As in Docker, containers have a cgroup namespace only with version 2 of control groups.
-    word(json, "CgroupnsMode", &[if crate::system::has_cgroup_v2() { "private" } else { "host" }])?;
+    namespaces::read(json, spec)?;
     spec.auto_remove = json.get("AutoRemove")?;
     extra_hosts(json, spec)?;
     let config = &mut spec.config;
-    config.host_pid = word(json, "PidMode", &["host"])? == "host";
-    config.host_ipc = word(json, "IpcMode", &["host", "private", "shareable"])? == "host";
-    config.host_uts = word(json, "UTSMode", &["host"])? == "host";
+    config.terminal_size = json.optional("ConsoleSize")?.filter(|size| *size != [0, 0]);
+    config.annotations = json.get("Annotations")?;
+    if config.annotations.contains_key("") {
+        return Err(json.error("Annotations", "one has no name"));
+    }
     (config.cap_add, config.cap_drop) = (json.get("CapAdd")?, json.get("CapDrop")?);
     (config.privileged, config.read_only) = (json.get("Privileged")?, json.get("ReadonlyRootfs")?);
     (config.groups, config.sysctls, config.init) =
@@ -66,32 +74,48 @@ pub fn read(json: &Object<'_>, spec: &mut Spec) -> Result<(), Error> {
     config.ulimits = json.each("Ulimits", |json| {
         Ok(Ulimit { name: json.get("Name")?, soft: json.get("Soft")?, hard: json.get("Hard")? })
     })?;
-    config.devices = json.each("Devices", device)?;
+    devices::read(json, config)?;
     log_driver(&json.object("LogConfig")?, config)?;
-    security_options(json, config)
+    security::read(json, config)
+}
+
+/// The fields that `inspect` shows as the client has sent them, each with its value if the client has sent none.
+pub fn defaults() -> Value {
+    let lists = "Annotations Binds CapAdd CapDrop DeviceCgroupRules DeviceRequests Devices Dns DnsOptions DnsSearch \
+        ExtraHosts GroupAdd Init Links Mounts SecurityOpt Sysctls Tmpfs Ulimits VolumesFrom";
+    let texts =
+        "Cgroup CgroupParent CgroupnsMode ContainerIDFile Isolation PidMode UTSMode UsernsMode VolumeDriver";
+    let numbers = "CpuCount CpuPercent CpuRealtimePeriod CpuRealtimeRuntime IOMaximumBandwidth IOMaximumIOps OomScoreAdj";
+    let defaults = [
+        (lists, Value::Null),
+        (texts, json!("")),
+        (numbers, json!(0)),
+        ("AutoRemove Privileged PublishAllPorts ReadonlyRootfs", json!(false)),
+        ("ConsoleSize", json!([0, 0])),
+        ("IpcMode", json!("private")),
+        ("NetworkMode", json!("bridge")),
+        ("PortBindings", json!({})),
+        ("ShmSize", json!(DEFAULT_SHM_BYTES)),
+    ];
+    let each = |(names, default): (&'static str, Value)| {
+        names.split_whitespace().map(move |name| (name, default.clone()))
+    };
+    defaults.into_iter().flat_map(each).collect()
 }
 
 /// The settings as `inspect` shows them. Resources and the restart policy can change, and are added then.
 pub fn describe(json: &Object<'_>) -> Result<Value, Error> {
-    let lists = "Binds CapAdd CapDrop Devices Dns DnsOptions DnsSearch ExtraHosts GroupAdd Init Links Mounts SecurityOpt \
-        Sysctls Tmpfs Ulimits VolumesFrom";
-    let defaults = [
-        (lists, Value::Null),
-        ("AutoRemove Privileged PublishAllPorts ReadonlyRootfs", json!(false)),
-        ("CgroupnsMode ContainerIDFile Isolation PidMode UTSMode UsernsMode VolumeDriver", json!("")),
-        ("ConsoleSize", json!([0, 0])),
-        ("IpcMode", json!("private")),
-        ("NetworkMode", json!("bridge")),
-        ("OomScoreAdj", json!(0)),
-        ("PortBindings", json!({})),
-        ("Runtime", json!("runc")),
-        ("ShmSize", json!(64 << 20)),
-    ];
-    let mut shown = json!({});
-    for (names, default) in defaults {
-        for name in names.split_whitespace() {
-            shown[name] = json.optional(name)?.filter(is_set).unwrap_or_else(|| default.clone());
+    let mut shown = defaults();
+    for (name, value) in shown.as_object_mut().into_iter().flatten() {
+        // Where the default is `null`, `false` and an empty list differ from it.
+        if let Some(given) = json.optional::<Value>(name)?.filter(|given| value.is_null() || is_set(given)) {
+            *value = given;
         }
+    }
+    let bindings = shown["PortBindings"].as_object_mut().into_iter().flat_map(|ports| ports.values_mut());
+    for binding in bindings.filter_map(Value::as_array_mut).flatten() {
+        let text = |name| Object::new(binding).and_then(|binding| binding.get::<String>(name));
+        *binding = json!({ "HostIp": text("HostIp")?, "HostPort": text("HostPort")? });
     }
     let log = json.object("LogConfig")?;
     let (driver, options): (String, BTreeMap<String, String>) = (log.get("Type")?, log.get("Config")?);
@@ -100,7 +124,7 @@ pub fn describe(json: &Object<'_>) -> Result<Value, Error> {
 }
 
 /// Reads a field that is empty or has one of these values, in lower case.
-fn word(json: &Object<'_>, name: &str, allowed: &[&str]) -> Result<String, Error> {
+pub fn word(json: &Object<'_>, name: &str, allowed: &[&str]) -> Result<String, Error> {
     let given = json.get::<String>(name)?.to_ascii_lowercase();
     if given.is_empty() || allowed.contains(&given.as_str()) {
         return Ok(given);
@@ -137,16 +161,6 @@ fn extra_hosts(json: &Object<'_>, spec: &mut Spec) -> Result<(), Error> {
     Ok(())
 }
 
-fn device(json: &Object<'_>) -> Result<Device, Error> {
-    let (host, container, permissions): (String, String, String) =
-        (json.get("PathOnHost")?, json.get("PathInContainer")?, json.get("CgroupPermissions")?);
-    Ok(Device {
-        container: if container.is_empty() { &host } else { &container }.into(),
-        host: host.into(),
-        permissions: if permissions.is_empty() { "rwm".to_owned() } else { permissions },
-    })
-}
-
 fn log_driver(json: &Object<'_>, config: &mut ContainerConfig) -> Result<(), Error> {
     let (name, options): (String, BTreeMap<String, String>) = (json.get("Type")?, json.get("Config")?);
     engine::logs::config(&name, &options).map_err(|error| {
@@ -159,23 +173,6 @@ fn log_driver(json: &Object<'_>, config: &mut ContainerConfig) -> Result<(), Err
         }
     })?;
     (config.log_driver, config.log_options) = (canonical_name(&name).unwrap_or_default().to_owned(), options);
-    Ok(())
-}
-
-/// swarmd applies no labels of SELinux, so to switch those off is obeyed as well.
-fn security_options(json: &Object<'_>, config: &mut ContainerConfig) -> Result<(), Error> {
-    for option in json.get::<Vec<String>>("SecurityOpt")? {
-        match option.split_once(['=', ':']).unwrap_or((&option, "true")) {
-            ("no-new-privileges", value @ ("true" | "false")) => config.no_new_privileges = value == "true",
-            ("seccomp", "unconfined") => config.unconfined = true,
-            ("apparmor", "unconfined") => config.apparmor_profile = "unconfined".to_owned(),
-            ("seccomp", "builtin") | ("label", "disable") => {}
-            (name, _) => {
-                let known = "no-new-privileges, seccomp=unconfined, apparmor=unconfined and label=disable";
-                return Err(json.error("SecurityOpt", format!("{name}: swarmd supports only {known}")));
-            }
-        }
-    }
     Ok(())
 }
 

@@ -1,15 +1,15 @@
 //! Shows one container.
 
+use std::path::Path;
 use std::time::SystemTime;
 
 use docker_json::timestamp;
 use engine::local::Local;
 use engine::local::containers::{Container, Health, Spec, State, Status};
 use engine::local::images::ImageDetails;
-use proto::log_driver::canonical_name;
 use serde_json::{Map, Value, json};
 
-use super::{mounts, resources};
+use super::{mounts, resources, task};
 use crate::error::Error;
 use crate::networks::endpoints::network_settings;
 use crate::request::Request;
@@ -20,6 +20,7 @@ const NEVER: &str = "0001-01-01T00:00:00Z";
 
 pub async fn inspect(local: &Local, container: &Container, request: Request) -> Answer {
     let (spec, program) = (&container.spec, program(container));
+    let network = super::networks_of(local, container).await;
     let mut shown = json!({
         "Id": container.id,
         "Name": format!("/{}", container.name),
@@ -30,29 +31,45 @@ pub async fn inspect(local: &Local, container: &Container, request: Request) -> 
         "Image": spec.image_id,
         "RestartCount": container.state.restarts,
         "Platform": "linux",
+        "MountLabel": "",
+        "ProcessLabel": "",
         "ExecIDs": Some(local.processes.exec_ids(&container.id)).filter(|ids| !ids.is_empty()),
         "Config": config(container),
         "HostConfig": host_config(spec),
         "Mounts": mounts::describe(local, container),
-        "NetworkSettings": network_settings(&super::networks_of(local, container).await, &spec.exposed_ports),
+        "NetworkSettings": network_settings(&network, &spec.exposed_ports),
     });
     if super::is_task(container) {
-        shown["Image"] = image(local, container).await.map(|image| image.id).unwrap_or_default().into();
-        shown["Config"]["Hostname"] = spec
-            .config
-            .env
-            .iter()
-            .find_map(|variable| variable.strip_prefix("HOSTNAME="))
-            .unwrap_or_default()
-            .into();
-        shown["HostConfig"]["NetworkMode"] = "default".into();
-        shown["HostConfig"]["LogConfig"] =
-            json!({ "Type": canonical_name(&spec.config.log_driver), "Config": spec.config.log_options });
+        task::describe(&spec.config, image(local, container).await, &mut shown);
     }
+    add_applied(local, &container.id, &mut shown).await;
     if request.flag("size") {
         add_sizes(local, container, &mut shown).await?;
     }
     Ok(response::json(&shown))
+}
+
+/// Adds what depends on the machine, and not on the request alone.
+async fn add_applied(local: &Local, id: &str, shown: &mut Value) {
+    let runtime = local.containers.runtime_info();
+    shown["Driver"] = runtime.snapshotter.as_str().into();
+    shown["GraphDriver"] = json!({ "Name": runtime.snapshotter, "Data": null });
+    shown["HostConfig"]["Runtime"] = runtime.oci_runtime_name().into();
+    // A container can be inspected while containerd is down, and while it is being removed.
+    let Ok(applied) = local.containers.applied_settings(id).await else { return };
+    let without_profile = if runtime.has_apparmor { "unconfined" } else { "" };
+    shown["AppArmorProfile"] = applied.apparmor_profile.as_deref().unwrap_or(without_profile).into();
+    shown["HostConfig"]["CgroupnsMode"] =
+        if applied.has_cgroup_namespace { "private" } else { "host" }.into();
+    shown["HostConfig"]["MaskedPaths"] = json!(applied.masked_paths);
+    shown["HostConfig"]["ReadonlyPaths"] = json!(applied.read_only_paths);
+    shown["LogPath"] = applied.log_file.unwrap_or_default().to_string_lossy().into();
+    for (name, file) in
+        [("HostsPath", "hosts"), ("HostnamePath", "hostname"), ("ResolvConfPath", "resolv.conf")]
+    {
+        let source = applied.sources.get(&Path::new("/etc").join(file));
+        shown[name] = source.map(|source| source.to_string_lossy()).unwrap_or_default().into();
+    }
 }
 
 pub async fn add_sizes(local: &Local, container: &Container, shown: &mut Value) -> Result<(), Error> {
@@ -62,16 +79,14 @@ pub async fn add_sizes(local: &Local, container: &Container, shown: &mut Value) 
     Ok(())
 }
 
-/// A task knows its image only by the name. That has a digest, unless the registry could not be asked.
+/// A task knows its image by the reference that was pulled.
 async fn image(local: &Local, container: &Container) -> Option<ImageDetails> {
     let spec = &container.spec;
-    local.images.inspect(if super::is_task(container) { &spec.image } else { &spec.image_id }).await.ok()
-}
-
-/// The id of an image is its digest. Empty for a task whose image has none.
-pub fn image_id(spec: &Spec) -> &str {
-    let digest = spec.image.split_once('@').filter(|_| spec.image_id.is_empty());
-    digest.map_or(spec.image_id.as_str(), |(_, digest)| digest)
+    local
+        .images
+        .inspect(if super::is_task(container) { &spec.config.image } else { &spec.image_id })
+        .await
+        .ok()
 }
 
 /// The program and its arguments.
@@ -93,10 +108,17 @@ pub fn status_word(status: Status) -> &'static str {
 }
 
 pub fn host_config(spec: &Spec) -> Value {
-    let mut shown = spec.description["HostConfig"].clone();
+    let mut shown = super::host_config::defaults();
+    for (name, value) in spec.description["HostConfig"].as_object().into_iter().flatten() {
+        shown[name] = value.clone();
+    }
     resources::describe(spec, &mut shown);
-    if let Some(other) = &spec.network_of {
-        shown["NetworkMode"] = format!("container:{other}").into();
+    for (name, other) in
+        [("NetworkMode", &spec.network_of), ("PidMode", &spec.pid_of), ("IpcMode", &spec.ipc_of)]
+    {
+        if let Some(other) = other {
+            shown[name] = format!("container:{other}").into();
+        }
     }
     shown
 }
@@ -108,11 +130,17 @@ pub fn config(container: &Container) -> Value {
         "Hostname": config.hostname,
         "Domainname": config.domainname,
         "User": config.user,
+        "AttachStdin": false,
+        "AttachStdout": false,
+        "AttachStderr": false,
         "Tty": config.tty,
         "OpenStdin": config.open_stdin,
         "StdinOnce": config.stdin_once,
         "Env": config.env,
         "Cmd": config.args,
+        "Entrypoint": null,
+        "OnBuild": null,
+        "Volumes": null,
         "Image": spec.image,
         "WorkingDir": config.dir,
         "Labels": config.labels,

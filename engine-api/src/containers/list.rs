@@ -170,7 +170,7 @@ async fn summary(local: &Local, container: &Container) -> Value {
         "Id": container.id,
         "Names": [format!("/{}", container.name)],
         "Image": spec.image,
-        "ImageID": inspect::image_id(spec),
+        "ImageID": spec.image_id,
         "Command": Vec::from_iter(inspect::program(container).into_iter().map(quoted)).join(" "),
         "Created": container.created.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs(),
         "Labels": spec.config.labels,

@@ -61,7 +61,7 @@ fn details(container: &Container, log: &LogConfig) -> String {
             id: container.id.clone(),
             name: container.name.clone(),
             image: spec.image.clone(),
-            image_id: super::inspect::image_id(spec).to_owned(),
+            image_id: spec.image_id.clone(),
             command: [&config.command[..], &config.args].concat().join(" "),
             ..Origin::default()
         };

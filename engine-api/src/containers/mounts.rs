@@ -10,6 +10,7 @@ use engine::local::volumes::VolumeSpec;
 use engine::runtime::{BindOptions, Mount, MountKind, Propagation, TmpfsOptions};
 use serde_json::{Value, json};
 
+use super::referenced;
 use crate::error::Error;
 
 const PROPAGATIONS: [Propagation; 6] = {
@@ -18,6 +19,13 @@ const PROPAGATIONS: [Propagation; 6] = {
 };
 /// Options of `-v` that have no effect without SELinux, or on Linux.
 const WITHOUT_EFFECT: [&str; 5] = ["z", "Z", "cached", "delegated", "consistent"];
+/// The field with the options of each type of mount.
+const OPTIONS: [(&str, &str); 4] = [
+    ("BindOptions", "bind"),
+    ("VolumeOptions", "volume"),
+    ("TmpfsOptions", "tmpfs"),
+    ("ImageOptions", "image"),
+];
 /// Each mount is compared with the others.
 const MAX_MOUNTS: usize = 1000;
 
@@ -32,11 +40,7 @@ pub struct Mounts {
 }
 
 /// `declared` has the targets that get a volume without a name, unless another mount has them.
-pub fn read<'a>(
-    local: &Local,
-    json: &Object<'_>,
-    declared: impl Iterator<Item = &'a String>,
-) -> Result<Mounts, Error> {
+pub async fn read(local: &Local, json: &Object<'_>, declared: &[String]) -> Result<Mounts, Error> {
     let mut mounts = Mounts { driver: json.get("VolumeDriver")?, ..Mounts::default() };
     for bind in json.get::<Vec<String>>("Binds")? {
         mounts.add_bind(&bind).map_err(|reason| json.error("Binds", format!("{bind:?}: {reason}")))?;
@@ -54,13 +58,11 @@ pub fn read<'a>(
         if !["ro", "rw"].contains(&access) {
             return Err(json.error("VolumesFrom", format!("{source:?}: expected container[:ro|rw]")).into());
         }
-        // With 404 a client would look for a missing image.
-        let other =
-            local.containers.find(name).map_err(|error| json.error("VolumesFrom", error.to_string()))?;
+        let other = referenced(local, json, "VolumesFrom", name).await?;
         mounts.add_those_of(&other, access == "ro");
     }
     let taken = mounts.targets();
-    for target in BTreeSet::from_iter(declared.map(|target| clean(target))).difference(&taken) {
+    for target in BTreeSet::from_iter(declared.iter().map(|target| clean(target))).difference(&taken) {
         mounts.add_volume(None, target.clone(), false, true);
     }
     if mounts.volumes.len() + mounts.others.len() > MAX_MOUNTS {
@@ -139,7 +141,13 @@ impl Mounts {
     fn add_mount(&mut self, json: &Object<'_>) -> Result<(), read::Error> {
         let (source, target, read_only) =
             (json.get::<String>("Source")?, clean(&json.get::<String>("Target")?), json.get("ReadOnly")?);
-        let kind = match json.get::<String>("Type")?.to_ascii_lowercase().as_str() {
+        let kind = json.get::<String>("Type")?.to_ascii_lowercase();
+        for (name, of_kind) in OPTIONS {
+            if kind != of_kind && json.object(name)?.is_present() {
+                return Err(json.error(name, format!("only a mount of the type {of_kind} has them")));
+            }
+        }
+        let kind = match kind.as_str() {
             "bind" => self.bind(&json.object("BindOptions")?, clean(&source))?,
             "tmpfs" if source.is_empty() => tmpfs(&json.object("TmpfsOptions")?)?,
             "tmpfs" => return Err(json.error("Source", "a tmpfs has none")),
@@ -193,6 +201,8 @@ impl Mounts {
         for mount in other.spec.config.mounts.iter().filter(|mount| !taken.contains(&mount.target)) {
             let read_only = read_only || mount.read_only;
             match &mount.kind {
+                // A plugin's volume that was made for one task alone.
+                MountKind::Volume { name: None, .. } => {}
                 MountKind::Volume { name, options, .. } => self.volumes.push(VolumeMount {
                     volume: VolumeSpec { name: name.clone(), ..VolumeSpec::default() },
                     target: mount.target.clone(),

@@ -6,13 +6,13 @@ use std::net::IpAddr;
 use docker_json::read::Object;
 use engine::local::Local;
 use engine::local::containers::Spec;
-use engine::local::networks::{ContainerNetworking, EndpointConfig, Link};
+use engine::local::networks::{ContainerNetworking, EndpointConfig, Link, PortBinding};
 use http::StatusCode;
 use serde_json::{Map, Value};
 
 use super::config::with_protocol;
 use super::host_config::is_one_word;
-use super::{find, of_user};
+use super::{find, of_user, referenced};
 use crate::error::Error;
 use crate::networks::endpoints::{parse_port, read_endpoint, read_mac, read_port_bindings};
 use crate::request::Request;
@@ -36,7 +36,7 @@ pub async fn disconnect(local: &Local, network: &str, mut request: Request) -> A
 }
 
 /// Also sets the parts of `spec` that concern networks.
-pub fn read(local: &Local, json: &Object<'_>, spec: &mut Spec) -> Result<ContainerNetworking, Error> {
+pub async fn read(local: &Local, json: &Object<'_>, spec: &mut Spec) -> Result<ContainerNetworking, Error> {
     let host = json.object("HostConfig")?;
     let mut networking = ContainerNetworking {
         ports: read_port_bindings(&host)?,
@@ -44,28 +44,26 @@ pub fn read(local: &Local, json: &Object<'_>, spec: &mut Spec) -> Result<Contain
         resolver: spec.config.dns.clone(),
         ..ContainerNetworking::default()
     };
-    let bound = BTreeSet::from_iter(
-        host.get::<Map<String, Value>>("PortBindings")?.keys().map(|port| with_protocol(port)),
-    );
+    let bound: Map<String, Value> = host.get("PortBindings")?;
+    let exposed = spec.exposed_ports.drain(..).chain(bound.keys().map(|port| with_protocol(port)));
+    spec.exposed_ports = Vec::from_iter(BTreeSet::from_iter(exposed));
     if host.get("PublishAllPorts")? {
-        let others = spec.exposed_ports.iter().filter(|port| !bound.contains(*port));
-        networking.ports.extend(others.map(|port| parse_port(port)).collect::<Result<Vec<_>, _>>()?);
+        publish_others(&mut networking.ports, &spec.exposed_ports)?;
     }
-    spec.exposed_ports = Vec::from_iter(BTreeSet::from_iter(spec.exposed_ports.drain(..).chain(bound)));
 
     let mode: String =
         if json.get("NetworkDisabled")? { "none".to_owned() } else { host.get("NetworkMode")? };
     let mut links = links(local, &host)?;
     if let Some(other) = mode.strip_prefix("container:") {
         let has_own = !networking.ports.is_empty() || !networking.nameservers.is_empty() || !links.is_empty();
-        if has_own || !spec.config.hostname.is_empty() {
-            let reason =
-                "a container on another's network has no ports, name servers, links or host name of its own";
+        if has_own
+            || !spec.config.hostname.is_empty()
+            || endpoints(local, json, &mode)?.iter().any(has_settings)
+        {
+            let reason = "a container on another's network has no addresses, ports, name servers, links or host name of its own";
             return Err(host.error("NetworkMode", reason).into());
         }
-        let other =
-            local.containers.find(other).map_err(|error| host.error("NetworkMode", error.to_string()))?;
-        spec.network_of = Some(other.id);
+        spec.network_of = Some(referenced(local, &host, "NetworkMode", other).await?.id);
         return Ok(networking);
     }
     networking.endpoints = endpoints(local, json, &mode)?;
@@ -82,9 +80,28 @@ pub fn read(local: &Local, json: &Object<'_>, spec: &mut Spec) -> Result<Contain
         "host" | "none" if !links.is_empty() => {
             return Err(host.error("Links", format!("the network {mode} has none")).into());
         }
+        "host" | "none" if first.mac.is_some() => {
+            return Err(json.error("MacAddress", format!("the network {mode} has none")).into());
+        }
         _ => first.links = links,
     }
     Ok(networking)
+}
+
+/// Gives each exposed port that has no binding a free port of the host.
+fn publish_others(bindings: &mut Vec<PortBinding>, exposed: &[String]) -> Result<(), Error> {
+    let bound =
+        BTreeSet::from_iter(bindings.iter().map(|binding| (binding.container_port, binding.protocol)));
+    for port in exposed {
+        bindings.extend(
+            Some(parse_port(port)?).filter(|any| !bound.contains(&(any.container_port, any.protocol))),
+        );
+    }
+    Ok(())
+}
+
+fn has_settings(endpoint: &EndpointConfig) -> bool {
+    *endpoint != EndpointConfig { network: endpoint.network.clone(), ..EndpointConfig::default() }
 }
 
 /// The network of `NetworkMode` comes first. There is at least one.

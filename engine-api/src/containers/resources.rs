@@ -1,30 +1,85 @@
-//! Reads and shows the settings of a container that `docker update` can change: its limits and its restart policy.
+//! Reads and shows the limits and the restart policy of a container, most of which `docker update` can change.
+
+use std::path::PathBuf;
 
 use docker_json::read::{Error, Object};
 use engine::local::Local;
 use engine::local::containers::{Container, RestartPolicy, Spec};
+use engine::runtime::{DeviceLimit, Resources};
 use serde_json::{Value, json};
 
-use super::{host_config, of_user};
+use super::{host_config, inspect, machine, of_user};
 use crate::request::Request;
 use crate::response::{self, Answer};
+use crate::version::Version;
+
+/// The OCI runtime cannot change these in a container that runs.
+const FIXED: &str = "BlkioDeviceReadBps BlkioDeviceReadIOps BlkioDeviceWriteBps BlkioDeviceWriteIOps BlkioWeightDevice \
+    DeviceCgroupRules DeviceRequests Devices MemorySwappiness OomKillDisable Ulimits";
+/// Older clients send a `PidsLimit` of 0 if they want no change.
+const OPTIONAL_PIDS_LIMIT: Version = Version(1, 40);
 
 pub async fn update(local: &Local, container: &Container, mut request: Request) -> Answer {
-    let body = request.json().await?;
-    let json = Object::new(&body)?;
-    host_config::refuse_unsupported(&json)?;
-    json.refuse(&["Devices", "Ulimits"])?;
+    let (id, mut body) = (of_user(container)?, request.json().await?);
+    if request.api_version < OPTIONAL_PIDS_LIMIT && body["PidsLimit"] == 0 {
+        body["PidsLimit"].take();
+    }
+    refuse_fixed(&Object::new(&body)?, &container.spec)?;
+    let cgroups = local.containers.runtime_info().cgroups;
     let change = move |spec: &mut Spec| {
-        let read = Object::new(&body).and_then(|json| read(&json, spec));
-        read.map_err(|error| engine::runtime::Error::config("update", error.to_string()))
+        let json = Object::new(&body)?;
+        read(&json, spec)?;
+        machine::fit_limits(&json, &mut spec.config.resources, &cgroups)
     };
-    local.containers.update(of_user(container)?, change).await?;
-    Ok(response::json(&json!({ "Warnings": [] })))
+    let warnings = change(&mut Spec::clone(&container.spec))?;
+    // Another update may come first.
+    let invalid = |error: Error| engine::runtime::Error::config("update", error.to_string());
+    local.containers.update(id, move |spec| change(spec).map(drop).map_err(invalid)).await?;
+    Ok(response::json(&json!({ "Warnings": warnings })))
 }
 
-/// A field that is empty or 0 changes nothing.
+/// A client may repeat the values that the container has.
+fn refuse_fixed(json: &Object<'_>, spec: &Spec) -> Result<(), Error> {
+    host_config::refuse_unsupported(json)?;
+    let current = inspect::host_config(spec);
+    for name in FIXED.split_whitespace() {
+        let given: Value = json.get(name)?;
+        let is_value = if given.is_number() { given != -1 } else { host_config::is_set(&given) };
+        if is_value && given != current[name] {
+            return Err(json.error(name, "it cannot be changed: create the container anew"));
+        }
+    }
+    Ok(())
+}
+
+/// Reads the limits that no update can change.
+pub fn read_fixed(json: &Object<'_>, resources: &mut Resources) -> Result<(), Error> {
+    resources.swappiness = match json.optional::<i64>("MemorySwappiness")? {
+        None | Some(-1) => None,
+        Some(percent @ 0..=100) => percent.try_into().ok(),
+        Some(_) => {
+            return Err(json.error("MemorySwappiness", "expected 0 to 100, or -1 for that of the machine"));
+        }
+    };
+    resources.oom_kill_disabled = json.get("OomKillDisable")?;
+    let limits = |name, field| {
+        json.each(name, |json| {
+            Ok(DeviceLimit { path: json.get::<PathBuf>("Path")?, value: json.get(field)? })
+        })
+    };
+    let io = &mut resources.block_io;
+    io.device_weights = limits("BlkioWeightDevice", "Weight")?;
+    io.read_bps = limits("BlkioDeviceReadBps", "Rate")?;
+    io.write_bps = limits("BlkioDeviceWriteBps", "Rate")?;
+    io.read_iops = limits("BlkioDeviceReadIOps", "Rate")?;
+    io.write_iops = limits("BlkioDeviceWriteIOps", "Rate")?;
+    Ok(())
+}
+
+/// A field that is empty or 0 changes nothing, except that a `PidsLimit` of 0 lifts the limit.
 pub fn read(json: &Object<'_>, spec: &mut Spec) -> Result<(), Error> {
     let resources = &mut spec.config.resources;
+    let known_fault = fault(resources);
     let limits = [
         ("Memory", &mut resources.memory_bytes),
         ("MemoryReservation", &mut resources.reserved_memory_bytes),
@@ -32,7 +87,7 @@ pub fn read(json: &Object<'_>, spec: &mut Spec) -> Result<(), Error> {
         ("CpuShares", &mut resources.cpu_shares),
         ("CpuQuota", &mut resources.cpu_quota),
         ("CpuPeriod", &mut resources.cpu_period),
-        ("PidsLimit", &mut resources.pids),
+        ("BlkioWeight", &mut resources.block_io.weight),
     ];
     for (name, limit) in limits {
         match json.get::<i64>(name)? {
@@ -47,11 +102,54 @@ pub fn read(json: &Object<'_>, spec: &mut Spec) -> Result<(), Error> {
     if let Some(bytes) = json.optional::<i64>("MemorySwap")?.filter(|bytes| *bytes != 0) {
         resources.memory_swap_bytes = Some(bytes);
     }
-    if let Some(cpus) = json.optional::<String>("CpusetCpus")?.filter(|cpus| !cpus.is_empty()) {
-        resources.cpuset_cpus = cpus;
+    if let Some(limit) = json.optional::<i64>("PidsLimit")? {
+        resources.pids = u64::try_from(limit).ok().filter(|limit| *limit > 0);
+    }
+    for (name, set) in
+        [("CpusetCpus", &mut resources.cpuset_cpus), ("CpusetMems", &mut resources.cpuset_mems)]
+    {
+        if let Some(given) = json.optional::<String>(name)?.filter(|given| !given.is_empty()) {
+            *set = given;
+        }
+    }
+    // Earlier versions have accepted some faults, which must not prevent other changes.
+    if let Some((name, reason)) = fault(resources).filter(|fault| Some(*fault) != known_fault) {
+        return Err(json.error(name, reason));
     }
     spec.restart = restart_policy(&json.object("RestartPolicy")?)?.unwrap_or(spec.restart);
     Ok(())
+}
+
+/// Finds a limit that would have no effect or that the kernel would refuse, and returns its field and the reason.
+fn fault(resources: &Resources) -> Option<(&'static str, &'static str)> {
+    let Resources {
+        memory_bytes,
+        reserved_memory_bytes,
+        memory_swap_bytes,
+        nano_cpus,
+        cpu_quota,
+        cpu_period,
+        ..
+    } = *resources;
+    let io = &resources.block_io;
+    let is_no_weight = |weight: u64| !(10..=1000).contains(&weight);
+    if memory_bytes.is_none() && memory_swap_bytes > Some(0) {
+        Some(("MemorySwap", "it limits memory and swap together, so it needs Memory"))
+    } else if memory_bytes.is_some() && reserved_memory_bytes > memory_bytes {
+        Some(("MemoryReservation", "it cannot be above Memory"))
+    } else if nano_cpus.is_some() && cpu_quota.or(cpu_period).is_some() {
+        Some(("NanoCpus", "it excludes CpuQuota and CpuPeriod"))
+    } else if cpu_period.is_some_and(|period| !(1000..=1_000_000).contains(&period)) {
+        Some(("CpuPeriod", "expected 1000 to 1000000 microseconds"))
+    } else if cpu_quota.is_some_and(|quota| quota < 1000) {
+        Some(("CpuQuota", "expected 1000 microseconds or more"))
+    } else if io.weight.is_some_and(is_no_weight) {
+        Some(("BlkioWeight", "expected 10 to 1000"))
+    } else if io.device_weights.iter().any(|limit| limit.value != 0 && is_no_weight(limit.value)) {
+        Some(("BlkioWeightDevice", "expected a weight from 10 to 1000"))
+    } else {
+        None
+    }
 }
 
 fn restart_policy(json: &Object<'_>) -> Result<Option<RestartPolicy>, Error> {
@@ -83,7 +181,7 @@ pub fn describe(spec: &Spec, shown: &mut Value) {
         RestartPolicy::UnlessStopped => ("unless-stopped", 0),
         RestartPolicy::OnFailure { max_restarts } => ("on-failure", max_restarts),
     };
-    let resources = &spec.config.resources;
+    let (resources, io) = (&spec.config.resources, &spec.config.resources.block_io);
     let limits = [
         ("Memory", resources.memory_bytes),
         ("MemoryReservation", resources.reserved_memory_bytes),
@@ -91,10 +189,23 @@ pub fn describe(spec: &Spec, shown: &mut Value) {
         ("CpuShares", resources.cpu_shares),
         ("CpuQuota", resources.cpu_quota),
         ("CpuPeriod", resources.cpu_period),
+        ("BlkioWeight", io.weight),
     ];
     for (name, limit) in limits {
         shown[name] = limit.unwrap_or_default().into();
     }
+    for (name, field, limits) in [
+        ("BlkioWeightDevice", "Weight", &io.device_weights),
+        ("BlkioDeviceReadBps", "Rate", &io.read_bps),
+        ("BlkioDeviceWriteBps", "Rate", &io.write_bps),
+        ("BlkioDeviceReadIOps", "Rate", &io.read_iops),
+        ("BlkioDeviceWriteIOps", "Rate", &io.write_iops),
+    ] {
+        shown[name] = limits.iter().map(|limit| json!({ "Path": limit.path, field: limit.value })).collect();
+    }
+    shown["MemorySwappiness"] = resources.swappiness.into();
+    shown["OomKillDisable"] = resources.oom_kill_disabled.into();
+    shown["CpusetMems"] = resources.cpuset_mems.as_str().into();
     shown["PidsLimit"] = resources.pids.into();
     shown["MemorySwap"] = resources.memory_swap_bytes.unwrap_or_default().into();
     shown["CpusetCpus"] = resources.cpuset_cpus.as_str().into();

@@ -12,6 +12,7 @@ mod health;
 mod links;
 mod model;
 mod names;
+mod namespaces;
 mod networking;
 mod registry;
 mod remove;
@@ -47,7 +48,7 @@ use super::records::Records;
 use super::volumes::Volumes;
 use crate::logs::{LogQuery, LogStream};
 use crate::runtime::Runtime;
-use crate::runtime::containerd::Containerd;
+use crate::runtime::containerd::{AppliedSettings, Containerd, RuntimeInfo};
 use registry::{Entry, Registry};
 
 /// The other parts of the engine that a container needs.
@@ -58,6 +59,7 @@ pub(super) struct Parts {
     pub images: ImageStore,
     pub networks: LocalNetworks,
     pub processes: Processes,
+    pub tasks: SwarmTasks,
     pub volumes: Volumes,
 }
 
@@ -77,6 +79,14 @@ impl UserContainers {
         Ok(self.registry.read().find(name)?.get())
     }
 
+    /// Like [`find`](Self::find), but the container may also be that of a task.
+    pub async fn find_of_any_owner(&self, name: &str) -> Result<Container, Error> {
+        match self.find(name) {
+            Err(Error::NotFound(_)) => self.parts.tasks.find(name).await,
+            found => found,
+        }
+    }
+
     pub fn list(&self) -> Vec<Container> {
         self.registry.read().entries().map(|entry| entry.get()).collect()
     }
@@ -89,6 +99,15 @@ impl UserContainers {
     /// The size of the files that a container of any owner has written.
     pub async fn written_bytes(&self, id: &str) -> Result<u64, Error> {
         Ok(self.parts.runtime.written_bytes(id).await?)
+    }
+
+    /// The settings that the runtime has given to a container of any owner.
+    pub async fn applied_settings(&self, id: &str) -> Result<AppliedSettings, Error> {
+        Ok(self.parts.runtime.applied_settings(id).await?)
+    }
+
+    pub fn runtime_info(&self) -> RuntimeInfo {
+        self.parts.runtime.info()
     }
 
     /// The output of a container of any owner.

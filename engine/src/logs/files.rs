@@ -15,7 +15,7 @@ const MAX_FILES: usize = 1000;
 const NAMES_PAUSE: Duration = Duration::from_millis(1);
 const NAMES_ATTEMPTS: usize = 1000;
 
-pub(super) fn current(directory: &Path) -> PathBuf {
+pub(crate) fn current(directory: &Path) -> PathBuf {
     directory.join("json.log")
 }
 

@@ -15,6 +15,7 @@ use crate::Owner;
 
 const DEFAULT: &str = "swarmd-default";
 const PROFILE: &str = include_str!("apparmor.txt");
+const PARSER: &str = "apparmor_parser";
 const UNCONFINED: &str = "unconfined";
 const ENABLED: &str = "/sys/module/apparmor/parameters/enabled";
 /// One line for each loaded profile, such as `name (enforce)`.
@@ -32,6 +33,12 @@ impl AppArmor {
     pub(super) fn detect() -> Self {
         let is_enabled = std::fs::read(ENABLED).is_ok_and(|text| text.starts_with(b"Y"));
         Self { is_enabled, was_loaded: Mutex::default() }
+    }
+
+    /// Returns whether containers get the default profile.
+    pub(super) fn is_usable(&self) -> bool {
+        let has_failed = self.was_loaded.try_lock().is_ok_and(|was_loaded| *was_loaded == Some(false));
+        self.is_enabled && !has_failed && find_program(PARSER).is_some()
     }
 
     /// `None`: the container runs without a profile.
@@ -79,7 +86,7 @@ fn lists(loaded: &str, name: &str) -> bool {
 
 async fn load() -> io::Result<()> {
     let missing = || io::Error::other("apparmor_parser is not installed: install the package apparmor");
-    let mut command = Command::new(find_program("apparmor_parser").ok_or_else(missing)?);
+    let mut command = Command::new(find_program(PARSER).ok_or_else(missing)?);
     command.args(["--replace", "--skip-cache"]).kill_on_drop(true);
     let mut parser = command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
     let abi = if Path::new(ABI).exists() { "abi <abi/3.0>,\n" } else { "" };

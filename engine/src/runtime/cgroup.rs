@@ -10,7 +10,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::spec::Node;
-use super::{Controller, Error};
+use super::{CgroupSupport, Controller, Error};
 
 /// The number of checks whether a killed process has left its group, and the pause between them.
 const ROUNDS: u32 = 50;
@@ -97,6 +97,20 @@ impl Cgroups {
             unified: self.unified,
             missing: self.missing(),
             open_files,
+        }
+    }
+
+    pub(super) fn support(&self) -> CgroupSupport {
+        let has_any = |files: &[&str]| {
+            self.controllers.iter().any(|root| files.iter().any(|file| root.join(file).exists()))
+        };
+        CgroupSupport {
+            is_v2: self.unified,
+            missing: self.missing(),
+            swap: self.swap_accounting(),
+            io_limits: has_any(&["blkio.throttle.read_bps_device", "io.stat"]),
+            // The root has no weight, but other files of the schedulers that obey weights.
+            io_weights: has_any(&["blkio.weight", "blkio.bfq.io_serviced", "io.cost.qos"]),
         }
     }
 

@@ -21,6 +21,8 @@ pub struct ContainerConfig {
     pub id: String,
     /// A reference such as [`ResolvedImage::reference`](super::ResolvedImage), or a shorter name.
     pub image: String,
+    /// The name that the spec of a task has for `image`.
+    pub image_name: String,
     /// Replaces the image's entrypoint. The image's command is then ignored.
     pub command: Vec<String>,
     /// Ignores the image's entrypoint and command, although `command` is empty.
@@ -42,6 +44,8 @@ pub struct ContainerConfig {
     /// Runs a small init as process 1 that forwards signals and reaps orphans.
     pub init: bool,
     pub tty: bool,
+    /// The rows and the columns with which the terminal begins.
+    pub terminal_size: Option<[u16; 2]>,
     /// The process has a standard input, to which attached clients write. It needs `attachable`.
     pub open_stdin: bool,
     /// The standard input ends with that of the first client.
@@ -76,11 +80,21 @@ pub struct ContainerConfig {
     pub seccomp_profile: Option<String>,
     /// The name of a loaded AppArmor profile, or `unconfined`. Empty: the default profile, if the kernel has AppArmor.
     pub apparmor_profile: String,
+    /// The kernel's files that the container cannot read, and those that it cannot write. `None`: the default ones.
+    pub masked_paths: Option<Vec<PathBuf>>,
+    pub read_only_paths: Option<Vec<PathBuf>>,
+    /// `None`: only if the container is privileged.
+    pub writable_cgroups: Option<bool>,
+    /// The OCI runtime and its hooks get these.
+    pub annotations: BTreeMap<String, String>,
     pub devices: Vec<Device>,
+    pub device_rules: Vec<DeviceRule>,
     /// Names of the Container Device Interface, such as `nvidia.com/gpu=all`.
     pub cdi_devices: Vec<String>,
     /// The size of `/dev/shm`. `None`: 64 MiB.
     pub shm_bytes: Option<u64>,
+    /// It is ignored if the container shares the IPC namespace of the node or of another container.
+    pub shared_memory: SharedMemory,
     pub sysctls: BTreeMap<String, String>,
     pub ulimits: Vec<Ulimit>,
     pub oom_score_adj: Option<i32>,
@@ -96,6 +110,41 @@ pub struct ContainerConfig {
     pub host_pid: bool,
     pub host_ipc: bool,
     pub host_uts: bool,
+    /// The container has a cgroup namespace of its own. `None`: only with cgroup v2.
+    pub cgroup_namespace: Option<bool>,
+    /// The containers whose PID and IPC namespaces this one joins. They are looked up for each start.
+    #[serde(skip)]
+    pub pid_of: Option<RunningContainer>,
+    #[serde(skip)]
+    pub ipc_of: Option<RunningContainer>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RunningContainer {
+    pub id: String,
+    pub pid: u32,
+}
+
+/// The kind of a container's `/dev/shm`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SharedMemory {
+    #[default]
+    Private,
+    /// It is mounted on the node too, so that other containers can get it.
+    Shareable,
+    Absent,
+}
+
+/// Lets a container use devices that need not exist yet.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeviceRule {
+    /// `b` for block devices, `c` for character devices, or `a` for all.
+    pub kind: char,
+    /// `None`: any number.
+    pub major: Option<u32>,
+    pub minor: Option<u32>,
+    /// Some of the letters `rwm`.
+    pub permissions: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -226,10 +275,35 @@ pub struct Resources {
     pub cpu_period: Option<u64>,
     /// The CPUs to run on, such as `0-2,5`.
     pub cpuset_cpus: String,
+    /// The NUMA nodes to take memory from, in the same form.
+    pub cpuset_mems: String,
     /// The limit of memory and swap together; -1 is unlimited. `None`: twice `memory_bytes`.
     pub memory_swap_bytes: Option<i64>,
     /// 0 to 100.
     pub swappiness: Option<u8>,
+    /// At the limit of memory, processes wait instead of being killed.
+    pub oom_kill_disabled: bool,
+    pub block_io: BlockIo,
+}
+
+/// The container's share of busy disks, and its limits for each disk.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BlockIo {
+    /// 10 to 1000, also in `device_weights`.
+    pub weight: Option<u64>,
+    pub device_weights: Vec<DeviceLimit>,
+    pub read_bps: Vec<DeviceLimit>,
+    pub write_bps: Vec<DeviceLimit>,
+    pub read_iops: Vec<DeviceLimit>,
+    pub write_iops: Vec<DeviceLimit>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeviceLimit {
+    /// A block device of the node.
+    pub path: PathBuf,
+    pub value: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

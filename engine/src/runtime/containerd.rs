@@ -5,6 +5,7 @@
 
 mod control;
 mod daemon_paths;
+mod description;
 mod end;
 mod exec;
 mod inspection;
@@ -14,6 +15,7 @@ mod mounts;
 mod options;
 mod probe;
 mod record;
+mod shared_memory;
 mod shims;
 mod start;
 mod stdio;
@@ -53,6 +55,7 @@ use crate::logs::writer::Limits;
 use crate::logs::{self, LogQuery, LogStream};
 use shims::Shims;
 
+pub use description::{AppliedSettings, ProgramVersion, RuntimeInfo};
 pub use exec::{ExecConfig, StartedExec};
 pub use inspection::FileSettings;
 pub use stdio::{ProcessId, TerminalSize};

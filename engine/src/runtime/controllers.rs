@@ -12,6 +12,16 @@ pub enum Controller {
     Pids,
 }
 
+/// The limits that the cgroups of this machine can enforce.
+#[derive(Debug, Clone, Default)]
+pub struct CgroupSupport {
+    pub is_v2: bool,
+    pub missing: Vec<Controller>,
+    pub swap: bool,
+    pub io_limits: bool,
+    pub io_weights: bool,
+}
+
 impl Controller {
     pub(super) const ALL: [Self; 4] = [Self::Memory, Self::Cpu, Self::Cpuset, Self::Pids];
 
@@ -46,12 +56,13 @@ impl Controller {
             Self::Memory => {
                 (limits.memory_bytes, limits.reserved_memory_bytes) = (None, None);
                 (limits.memory_swap_bytes, limits.swappiness) = (None, None);
+                limits.oom_kill_disabled = false;
             }
             Self::Cpu => {
                 (limits.nano_cpus, limits.reserved_nano_cpus) = (None, None);
                 (limits.cpu_shares, limits.cpu_quota, limits.cpu_period) = (None, None, None);
             }
-            Self::Cpuset => limits.cpuset_cpus.clear(),
+            Self::Cpuset => (limits.cpuset_cpus, limits.cpuset_mems) = Default::default(),
             Self::Pids => limits.pids = None,
         }
     }

@@ -3,6 +3,7 @@
 //! Pure, except that it checks the sources of bind mounts, devices and some kernel files. The specification is
 //! built as JSON. The paths of generated files, volumes and secrets were determined before.
 
+mod block_io;
 mod capabilities;
 mod cdi;
 mod devices;
@@ -106,9 +107,17 @@ pub(super) fn write(input: Input<'_>) -> Result<Value, Error> {
     if !config.host_uts {
         spec["hostname"] = hostname(config).into();
     }
-    if !config.privileged {
-        spec["linux"]["maskedPaths"] = json!(masked_paths());
-        spec["linux"]["readonlyPaths"] = json!(READ_ONLY);
+    if !config.annotations.is_empty() {
+        spec["annotations"] = json!(config.annotations);
+    }
+    let is_confined = !config.privileged;
+    if let Some(paths) = config.masked_paths.clone().or_else(|| is_confined.then(masked_paths)) {
+        spec["linux"]["maskedPaths"] = json!(paths);
+    }
+    if let Some(paths) =
+        config.read_only_paths.clone().or_else(|| is_confined.then(|| READ_ONLY.map(PathBuf::from).into()))
+    {
+        spec["linux"]["readonlyPaths"] = json!(paths);
     }
     match &config.seccomp_profile {
         _ if config.unconfined => {}
@@ -146,14 +155,23 @@ pub(super) fn hostname(config: &ContainerConfig) -> &str {
 }
 
 fn namespaces(config: &ContainerConfig, node: &Node) -> Vec<Value> {
-    let kinds =
-        [("pid", config.host_pid), ("ipc", config.host_ipc), ("uts", config.host_uts), ("mount", false)];
-    let own = kinds.into_iter().filter(|(_, is_shared)| !is_shared);
-    let mut namespaces: Vec<Value> = own.map(|(kind, _)| json!({ "type": kind })).collect();
+    let kinds = [
+        ("pid", config.host_pid, config.pid_of.as_ref()),
+        ("ipc", config.host_ipc, config.ipc_of.as_ref()),
+        ("uts", config.host_uts, None),
+        ("mount", false, None),
+    ];
+    let mut namespaces = Vec::new();
+    for (kind, _, other) in kinds.into_iter().filter(|(_, is_of_node, _)| !is_of_node) {
+        namespaces.push(match other {
+            Some(other) => json!({"type": kind, "path": format!("/proc/{}/ns/{kind}", other.pid)}),
+            None => json!({ "type": kind }),
+        });
+    }
     if !config.host_network {
         namespaces.push(json!({"type": "network", "path": config.netns}));
     }
-    if node.unified {
+    if config.cgroup_namespace.unwrap_or(node.unified) {
         namespaces.push(json!({"type": "cgroup"}));
     }
     namespaces

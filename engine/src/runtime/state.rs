@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
+use super::ContainerConfig;
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContainerState {
     pub id: String,
@@ -12,17 +14,12 @@ pub struct ContainerState {
 }
 
 /// The state of a container, with the settings that users see of it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct ContainerDetails {
     pub state: ContainerState,
     pub created: SystemTime,
-    /// The program and its arguments.
-    pub args: Vec<String>,
-    pub env: Vec<String>,
-    pub tty: bool,
-    pub open_stdin: bool,
-    pub log_driver: String,
-    pub log_options: BTreeMap<String, String>,
+    /// Its `args` begin with the program. It has no secrets.
+    pub config: ContainerConfig,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

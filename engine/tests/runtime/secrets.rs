@@ -159,7 +159,7 @@ async fn users_reach_into_a_task_with_secrets() {
     let node = Node::start().await;
     let config = with_secrets(&node, "task", "read line; echo got $line");
     node.start_container(&ContainerConfig { open_stdin: true, attachable: true, ..config }).await;
-    assert!(node.runtime().find_details("task").await.unwrap()[0].open_stdin);
+    assert!(node.runtime().find_details("task").await.unwrap()[0].config.open_stdin);
     let (processes, target) = processes(&node, "task");
     assert_eq!(processes.top(&target, "").await.unwrap().rows.len(), 1);
     assert!(processes.usage("task").await.unwrap().is_some());

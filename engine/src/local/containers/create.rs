@@ -106,18 +106,20 @@ impl UserContainers {
     ) -> Result<(), Error> {
         let config = &mut spec.config;
         if let Some(other) = &spec.network_of {
-            let other = self.entry(other)?.get();
-            config.hostname.clone_from(&other.spec.config.hostname);
+            let other = self.find_of_any_owner(other).await?;
+            let shared = &other.spec.config;
+            (config.hostname, config.netns) = (shared.hostname.clone(), shared.netns.clone());
+            config.host_network = shared.host_network;
             spec.network_of = Some(other.sandbox_owner().to_owned());
         } else {
             let hostname = if config.hostname.is_empty() { &config.id[..SHORT_ID] } else { &config.hostname };
             let networking =
                 ContainerNetworking { name: name.to_owned(), hostname: hostname.to_owned(), ..networking };
             self.parts.networks.add_container(&config.id, networking).await?;
-        }
-        match self.parts.networks.sandbox_path(spec.network_of.as_ref().unwrap_or(&config.id)) {
-            Some(path) => config.netns = path,
-            None => config.host_network = true,
+            match self.parts.networks.sandbox_path(&config.id) {
+                Some(path) => config.netns = path,
+                None => config.host_network = true,
+            }
         }
         if config.hostname.is_empty() {
             let of_host = (config.host_network || config.host_uts).then(nix::unistd::gethostname);

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Health, RestartPolicy};
 use crate::local::networks::Link;
-use crate::runtime::{ContainerConfig, MountKind};
+use crate::runtime::{ContainerConfig, MountKind, SharedMemory};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Container {
@@ -31,6 +31,9 @@ pub struct Spec {
     pub image_id: String,
     /// The id of the container whose sandbox this one shares.
     pub network_of: Option<String>,
+    /// The ids of the containers whose PID and IPC namespaces this one shares.
+    pub pid_of: Option<String>,
+    pub ipc_of: Option<String>,
     /// Links on the default bridge, which become lines of `/etc/hosts` and variables.
     pub links: Vec<Link>,
     /// Names in `/etc/hosts` for the host, as the container reaches it.
@@ -114,6 +117,15 @@ impl Spec {
             MountKind::Volume { name, .. } => name.as_deref(),
             _ => None,
         })
+    }
+
+    /// Returns whether the runtime's specification has parts that are valid for one start only.
+    pub(super) fn changes_with_each_start(&self) -> bool {
+        !self.links.is_empty()
+            || self.has_movable_volumes()
+            || self.pid_of.is_some()
+            || self.ipc_of.is_some()
+            || self.config.shared_memory == SharedMemory::Shareable
     }
 
     /// Returns whether the container has a plugin's volume or a part of a volume. Their paths are valid only while they are mounted.

@@ -1,10 +1,11 @@
 //! Gives a container its sandbox, and the files that describe it.
 //!
 //! A sandbox exists as long as its own container or one that shares it runs. So `--network container:other` keeps its network
-//! while the other container restarts.
+//! while the other container restarts. The sandbox of a task ends with the task.
 
 use super::registry::Entry;
-use super::{Container, Error, UserContainers, warn_if_failed};
+use super::{Container, Error, UserContainers, tasks, warn_if_failed};
+use crate::Owner;
 use crate::local::networks::{EndpointConfig, Sandbox};
 use crate::runtime::{ContainerConfig, HostEntry};
 
@@ -36,9 +37,11 @@ impl UserContainers {
             let used = self.parts.networks.use_default_bridge().await;
             warn_if_failed(&container.id, "create the default bridge for host-gateway", used);
         }
-        let missing =
-            |other| Error::Dependency { name: container.name.clone(), other, purpose: "its network" };
-        let owner = container.sandbox_owner();
+        let (owner, purpose) = (container.sandbox_owner(), "its network");
+        if Owner::SwarmTask.has(owner) {
+            return Ok(tasks::sandbox_of(&self.dependency(container, owner, purpose).await?));
+        }
+        let missing = |other| Error::Dependency { name: container.name.clone(), other, purpose };
         let owner = self.entry(owner).map_err(|_| missing(owner.to_owned()))?;
         let mut users = owner.sandbox_users.lock().await;
         if users.is_empty() && owner.id != container.id {

@@ -67,10 +67,10 @@ impl UserContainers {
         self.check_links(&container)?;
         self.mount_volumes(&container).await?;
         let sandbox = self.enter_sandbox(&container).await?;
-        let config = self.config_in(&container, &sandbox);
+        let mut config = self.config_in(&container, &sandbox);
+        self.join_namespaces(&container, &mut config).await?;
         runtime.save_names(&config, &container.name, &container.spec.image, &container.spec.image_id)?;
-        // A volume may be in another place each time it is mounted.
-        if is_unchanged && container.spec.links.is_empty() && !container.spec.has_movable_volumes() {
+        if is_unchanged && !container.spec.changes_with_each_start() {
             runtime.write_files(&config)?;
         } else {
             runtime.reset(&config).await?;

@@ -1,19 +1,20 @@
 //! The swarm's tasks as users of this machine see them. They may look at them and signal them; all else is up to the swarm.
 
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use ipnet::IpNet;
-use netdriver::SandboxKey;
+use netdriver::{HostPort, SandboxKey};
 use proto::model::Network;
 
 use super::stop::GRACE;
 use super::{Container, Error, Spec, State, Status, StopOptions};
-use crate::Owner;
-use crate::local::networks::{Attached, ContainerState, EndpointConfig, EndpointState, Lease};
+use crate::local::networks::{Attached, ContainerState, EndpointConfig, EndpointState, Lease, Sandbox};
 use crate::network::Networks;
-use crate::network_config::Attachment;
+use crate::network_config::{Attachment, PortForward};
 use crate::runtime::containerd::{Containerd, ProcessId};
-use crate::runtime::{self, ContainerConfig, ContainerDetails, Runtime, Signal};
+use crate::runtime::{self, ContainerDetails, Runtime, Signal};
+use crate::{Owner, dns};
 
 pub(crate) const TASK_NAME_LABEL: &str = "com.docker.swarm.task.name";
 
@@ -47,7 +48,7 @@ impl SwarmTasks {
         found.pop().ok_or_else(|| Error::NotFound(wanted.to_owned()))
     }
 
-    /// The overlay networks of a task, with its addresses.
+    /// The networks of a task with its addresses, and its ports in host mode.
     pub async fn networks(&self, id: &str) -> ContainerState {
         let key = SandboxKey::new(id);
         let Some(sandbox) = self.networks.sandbox_state(&key, None).await else {
@@ -60,7 +61,8 @@ impl SwarmTasks {
             dns_names: Vec::new(),
         };
         let endpoints = sandbox.network.all_attachments().map(endpoint).collect();
-        ContainerState { sandbox: Some(self.networks.sandbox_path(&key)), endpoints, ports: Vec::new() }
+        let ports = sandbox.network.host_ports.iter().flat_map(forwards).collect();
+        ContainerState { sandbox: Some(self.networks.sandbox_path(&key)), endpoints, ports }
     }
 
     /// Each task of this machine, once for each of its networks.
@@ -115,6 +117,36 @@ impl SwarmTasks {
     }
 }
 
+/// The sandbox of a task, for a container that shares it.
+pub(super) fn sandbox_of(task: &Container) -> Sandbox {
+    let config = &task.spec.config;
+    let own = config.hosts.iter().filter(|entry| entry.names.contains(&config.hostname));
+    Sandbox {
+        netns: (!config.host_network).then(|| config.netns.clone()),
+        addresses: own.map(|entry| entry.address).collect(),
+        nameservers: config.nameservers.clone().unwrap_or_else(|| vec![dns::ADDRESS.into()]),
+        host_address: config.host_network.then_some(Ipv4Addr::LOCALHOST.into()),
+        default_bridge_address: None,
+    }
+}
+
+/// Docker's API cannot say that a port is restricted to a subnet, so such a port has the whole family.
+fn forwards(HostPort { port, target, restriction }: &HostPort) -> Vec<PortForward> {
+    let all: [IpAddr; 2] = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
+    let addresses = match restriction.host_ip {
+        Some(net) if net.prefix_len() == net.max_prefix_len() => vec![net.addr()],
+        Some(net) => vec![all[usize::from(net.addr().is_ipv6())]],
+        None => all.into_iter().filter(|address| address.is_ipv4() || netdriver::has_ipv6()).collect(),
+    };
+    let forward = |host_address| PortForward {
+        protocol: port.transport,
+        host_address,
+        host_port: port.number,
+        container_port: *target,
+    };
+    addresses.into_iter().map(forward).collect()
+}
+
 fn lease(addresses: &[IpNet]) -> Lease {
     let mac = ethernet::interface_mac(addresses.iter().map(IpNet::addr));
     Lease { addresses: addresses.to_vec(), mac, ..Lease::default() }
@@ -125,16 +157,7 @@ fn tasks_among(containers: Vec<ContainerDetails>) -> Vec<Container> {
 }
 
 fn container(details: ContainerDetails) -> Container {
-    let ContainerDetails {
-        state: runtime::ContainerState { id, image, labels, status },
-        created,
-        args,
-        env,
-        tty,
-        open_stdin,
-        log_driver,
-        log_options,
-    } = details;
+    let ContainerDetails { state: runtime::ContainerState { id, status, .. }, created, config } = details;
     let state = match status {
         runtime::Status::Created => State::default(),
         runtime::Status::Running { pid } => {
@@ -149,17 +172,15 @@ fn container(details: ContainerDetails) -> Container {
             ..State::default()
         },
     };
-    let name = labels.get(TASK_NAME_LABEL).unwrap_or(&id).clone();
-    let config = ContainerConfig {
-        id: id.clone(),
-        args,
-        env,
-        tty,
-        open_stdin,
-        labels,
-        log_driver,
-        log_options,
-        ..ContainerConfig::default()
-    };
-    Container { id, name, created, spec: Arc::new(Spec { config, image, ..Spec::default() }), state }
+    let name = config.labels.get(TASK_NAME_LABEL).unwrap_or(&id).clone();
+    let image = if config.image_name.is_empty() { &config.image } else { &config.image_name }.clone();
+    // The id of an image is its digest.
+    let image_id = config.image.split_once('@').map(|(_, digest)| digest.to_owned()).unwrap_or_default();
+    Container {
+        id,
+        name,
+        created,
+        spec: Arc::new(Spec { config, image, image_id, ..Spec::default() }),
+        state,
+    }
 }

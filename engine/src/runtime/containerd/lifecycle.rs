@@ -123,12 +123,12 @@ impl Containerd {
         let accounts = self.rootfs.accounts(snapshot).await?;
         let wanted = if config.user.is_empty() { image.user.as_deref() } else { Some(&*config.user) };
         let user = spec::resolve_user(wanted.unwrap_or_default(), &config.groups, &accounts)?;
-        let init = || init_program(self.config.init_binary.as_deref(), find_program);
-        let init = config.init.then(init).transpose()?;
+        let init = config.init.then(|| self.init_program()).transpose()?;
         let (secrets, cdi) = (Secrets::of(config)?, self.cdi_edits(config).await?);
         let apparmor_profile = self.apparmor.profile(config).await?;
         mounts::create_bind_sources(config)?;
         let mut provided = Box::pin(self.provide_volumes(config, image, snapshot)).await?;
+        provided.extend(self.provide_shared_memory(config).await?);
         provided.extend(secrets::binds(&self.host_mounts.directory(&config.id), &config.secret_files));
         let spec = spec::write(Input {
             config,
@@ -148,6 +148,10 @@ impl Containerd {
             self.host_mounts.add(&config.id, move |mounts| secrets.write(mounts, spec_bytes)).await?;
         }
         Ok(Any { type_url: SPEC_TYPE.to_owned(), value })
+    }
+
+    pub(super) fn init_program(&self) -> Result<PathBuf, Error> {
+        init_program(self.config.init_binary.as_deref(), find_program)
     }
 
     async fn cdi_edits(&self, config: &ContainerConfig) -> Result<Vec<spec::CdiEdits>, Error> {

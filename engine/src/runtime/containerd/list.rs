@@ -5,28 +5,12 @@ use std::time::UNIX_EPOCH;
 
 use containerd_client::services::v1::{Container, GetRequest, ListContainersRequest, ListTasksRequest};
 use containerd_client::types::v1::{Process, Status as TaskStatus};
-use serde::Deserialize;
 
 use super::Containerd;
-use super::record::{Record, saved_spec};
 use crate::runtime::client::{failed, or_absent};
 use crate::runtime::{ContainerDetails, ContainerState, Error, Status};
 
 const ACTION: &str = "list the containers";
-
-/// The part of a specification that is shown to users.
-#[derive(Default, Deserialize)]
-struct Spec {
-    process: ProcessSpec,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct ProcessSpec {
-    args: Vec<String>,
-    env: Vec<String>,
-    terminal: bool,
-}
 
 impl Containerd {
     pub(super) async fn list_containers(&self) -> Result<Vec<ContainerState>, Error> {
@@ -96,19 +80,9 @@ impl Containerd {
     }
 
     fn details_of(&self, container: Container, task: Option<Process>) -> ContainerDetails {
-        let ProcessSpec { args, env, terminal } = saved_spec::<Spec>(&container).process;
         let created = container.created_at.and_then(|time| time.try_into().ok()).unwrap_or(UNIX_EPOCH);
-        let Record { open_stdin, log_driver, log_options, .. } = Record::of(&container);
-        ContainerDetails {
-            state: self.state(container, task),
-            created,
-            args,
-            env,
-            tty: terminal,
-            open_stdin,
-            log_driver,
-            log_options,
-        }
+        let config = self.shown_config(&container);
+        ContainerDetails { state: self.state(container, task), created, config }
     }
 
     pub(super) fn state(&self, container: Container, task: Option<Process>) -> ContainerState {

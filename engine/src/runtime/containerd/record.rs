@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::Owner;
 use crate::logs::writer::Limits;
 use crate::runtime::exits::RecordedExit;
 use crate::runtime::folders::Folders;
@@ -37,6 +38,8 @@ pub(super) struct Record {
     pub log_options: std::collections::BTreeMap<String, String>,
     /// The settings of the image, for a user's container: it may be started again after the image was removed.
     pub image: Option<Value>,
+    /// The settings of a task, which has no other record on this node, without its labels and its variables.
+    pub task: Option<Box<ContainerConfig>>,
     pub health: Option<HealthCheck>,
     pub folders: Folders,
     /// The end of the container. The task in containerd has this as well, but it is removed then.
@@ -46,7 +49,10 @@ pub(super) struct Record {
 impl Record {
     /// Takes over the settings that may change between two runs.
     pub(super) fn with(self, config: &ContainerConfig) -> Self {
+        let of_task =
+            || Box::new(ContainerConfig { labels: BTreeMap::new(), env: Vec::new(), ..config.clone() });
         Self {
+            task: Owner::SwarmTask.has(&config.id).then(of_task),
             labels: config.labels.clone(),
             groups: config.groups.clone(),
             tty: config.tty,

@@ -7,7 +7,7 @@ use std::path::Path;
 use nix::sys::stat::{major, minor};
 use serde_json::{Value, json};
 
-use crate::runtime::{ContainerConfig, Device, Error};
+use crate::runtime::{ContainerConfig, Device, DeviceRule, Error};
 
 /// The character devices that the OCI runtime creates in each container, by major and minor number.
 const STANDARD: [(u32, u32); 8] = [(1, 3), (1, 5), (1, 7), (1, 8), (1, 9), (5, 0), (5, 1), (5, 2)];
@@ -37,6 +37,7 @@ pub(super) fn all(config: &ContainerConfig) -> Result<Devices, Error> {
             return Err(invalid("it is not a device node"));
         }
     }
+    devices.rules.extend(config.device_rules.iter().map(rule));
     if config.privileged {
         let all = Path::new("/dev");
         devices.add_directory(all, all, "rwm");
@@ -72,6 +73,16 @@ impl Devices {
             }
         }
     }
+}
+
+fn rule(DeviceRule { kind, major, minor, permissions }: &DeviceRule) -> Value {
+    let mut rule = json!({"allow": true, "type": kind, "access": permissions});
+    for (name, number) in [("major", major), ("minor", minor)] {
+        if let Some(number) = number {
+            rule[name] = json!(number);
+        }
+    }
+    rule
 }
 
 fn standard_rules() -> Vec<Value> {

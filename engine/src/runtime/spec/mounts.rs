@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::kernel;
 use super::process::INIT_PATH;
-use crate::runtime::{ContainerConfig, Error, Mount, MountKind, Propagation, TmpfsOptions};
+use crate::runtime::{ContainerConfig, Error, Mount, MountKind, Propagation, SharedMemory, TmpfsOptions};
 
 /// The first kernel that can make a whole tree of mounts read-only.
 const RECURSIVE_READ_ONLY: kernel::Version = (5, 12);
@@ -29,21 +29,31 @@ pub(crate) struct BindMount {
     pub options: Vec<&'static str>,
 }
 
+impl ContainerConfig {
+    /// The mount option with the size of `/dev/shm`.
+    pub(in crate::runtime) fn shm_size_option(&self) -> String {
+        self.shm_bytes.map_or("size=65536k".to_owned(), |bytes| format!("size={bytes}"))
+    }
+}
+
 /// The file systems of the kernel and tmpfs. Parents come before their children.
 fn defaults(config: &ContainerConfig) -> Vec<Value> {
     let mount = |target: &str, kind: &str, source: &str, options: &[&str]| json!({"destination": target, "type": kind, "source": source, "options": options});
     let access = if config.privileged { "rw" } else { "ro" };
-    let size = config.shm_bytes.map_or("size=65536k".to_owned(), |bytes| format!("size={bytes}"));
+    let cgroup_access = if config.writable_cgroups.unwrap_or(config.privileged) { "rw" } else { "ro" };
+    let size = config.shm_size_option();
     let ipc = match config.host_ipc {
         true => ["/dev/mqueue", "/dev/shm"]
             .into_iter()
             .filter(|path| Path::new(path).exists())
             .map(|path| BindMount::new(path.into(), path.into(), false).value())
             .collect(),
-        false => vec![
-            mount("/dev/mqueue", "mqueue", "mqueue", &["nosuid", "noexec", "nodev"]),
-            mount("/dev/shm", "tmpfs", "shm", &["nosuid", "noexec", "nodev", "mode=1777", &size]),
-        ],
+        false => {
+            let is_private = config.shared_memory == SharedMemory::Private && config.ipc_of.is_none();
+            let shm = mount("/dev/shm", "tmpfs", "shm", &["nosuid", "noexec", "nodev", "mode=1777", &size]);
+            let queues = mount("/dev/mqueue", "mqueue", "mqueue", &["nosuid", "noexec", "nodev"]);
+            Vec::from_iter([queues].into_iter().chain(is_private.then_some(shm)))
+        }
     };
     let mut mounts = vec![
         mount("/proc", "proc", "proc", &["nosuid", "noexec", "nodev"]),
@@ -56,7 +66,7 @@ fn defaults(config: &ContainerConfig) -> Vec<Value> {
         ),
         mount("/sys", "sysfs", "sysfs", &["nosuid", "noexec", "nodev", access]),
         // OCI runtimes use "cgroup" for both versions.
-        mount("/sys/fs/cgroup", "cgroup", "cgroup", &[access, "nosuid", "noexec", "nodev"]),
+        mount("/sys/fs/cgroup", "cgroup", "cgroup", &[cgroup_access, "nosuid", "noexec", "nodev"]),
     ];
     mounts.extend(ipc);
     mounts

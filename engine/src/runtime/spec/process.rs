@@ -26,7 +26,7 @@ pub(super) fn process(
     capabilities: &BTreeSet<String>,
     open_files: u64,
 ) -> Result<Value, Error> {
-    Ok(json!({
+    let mut process = json!({
         "terminal": config.tty,
         "user": {"uid": user.uid, "gid": user.gid, "additionalGids": user.additional},
         "args": arguments(config, image)?,
@@ -36,7 +36,11 @@ pub(super) fn process(
         "rlimits": rlimits(&config.ulimits, open_files)?,
         "oomScoreAdj": config.oom_score_adj.unwrap_or(0),
         "noNewPrivileges": config.no_new_privileges,
-    }))
+    });
+    if let Some([height, width]) = config.terminal_size.filter(|_| config.tty) {
+        process["consoleSize"] = json!({"height": height, "width": width});
+    }
+    Ok(process)
 }
 
 /// A further process of a container, whose first one is `process`. `user` is the one that `config` names.
@@ -60,6 +64,7 @@ pub(crate) fn exec(mut process: Value, config: &ExecConfig, user: Option<&User>)
     process["env"] = env.into();
     process["args"] = json!(config.command);
     process["terminal"] = config.tty.into();
+    process.as_object_mut().and_then(|process| process.remove("consoleSize"));
     if let Some(size) = config.size.filter(|_| config.tty) {
         process["consoleSize"] = json!({"height": size.height, "width": size.width});
     }

@@ -4,6 +4,7 @@ use proto::model::{MIN_LIMIT_MEMORY_BYTES, MIN_LIMIT_NANO_CPUS};
 use serde_json::{Map, Value, json};
 
 use super::Node;
+use super::block_io::block_io;
 use crate::runtime::{Controller, Error, Resources};
 
 /// 100 ms, the default of the kernel and of Docker.
@@ -25,6 +26,7 @@ pub(super) fn resources(given: &Resources, node: &Node) -> Result<Value, Error> 
     if let Some(weight) = reserved_weight(&given, DEFAULT_WEIGHT).filter(|_| node.unified) {
         resources.insert("unified".into(), json!({"cpu.weight": weight.min(MAX_WEIGHT).to_string()}));
     }
+    resources.extend(block_io(&given.block_io)?.map(|settings| ("blockIO".into(), settings)));
     if let Some(limit) = given.pids.filter(|limit| *limit > 0) {
         resources.insert("pids".into(), json!({"limit": limit}));
     }
@@ -72,6 +74,9 @@ fn memory(given: &Resources, node: &Node) -> Result<Value, Error> {
     if let Some(bytes) = given.reserved_memory_bytes.filter(|bytes| *bytes > 0) {
         memory.insert("reservation".into(), bytes.into());
     }
+    if given.oom_kill_disabled {
+        memory.insert("disableOOMKiller".into(), true.into());
+    }
     match given.swappiness {
         Some(value @ 101..) => {
             return Err(Error::config("swappiness", format!("{value} is too much; use 0 to 100")));
@@ -88,8 +93,8 @@ fn cpu(given: &Resources, node: &Node) -> Result<Value, Error> {
     for (name, microseconds) in [("period", given.cpu_period), ("quota", given.cpu_quota)] {
         cpu.extend(microseconds.filter(|time| *time > 0).map(|time| (name.into(), time.into())));
     }
-    if !given.cpuset_cpus.is_empty() {
-        cpu.insert("cpus".into(), given.cpuset_cpus.clone().into());
+    for (name, set) in [("cpus", &given.cpuset_cpus), ("mems", &given.cpuset_mems)] {
+        cpu.extend((!set.is_empty()).then(|| (name.into(), set.as_str().into())));
     }
     if let Some(nano) = given.nano_cpus.filter(|nano| *nano > 0) {
         if nano < MIN_LIMIT_NANO_CPUS {

@@ -57,7 +57,7 @@ pub(super) async fn prepare(
     let creating = async {
         for _ in 0..PULL_ATTEMPTS {
             let image = timed(id, "image", pull(context, assigned)).await?;
-            let mut config = ContainerConfig { image, ..config.clone() };
+            let mut config = ContainerConfig { image, image_name: config.image.clone(), ..config.clone() };
             add_hosts_of_gateway(context, assigned, &mut config, is_attached.clone()).await;
             // A file server or a plugin may take minutes, in which other tasks must start. Such a task gets its permit later.
             let permit = if assigned.has_remote_volume() {

@@ -1,0 +1,49 @@
+//! The rarer flags of `run` have their effect in the container.
+
+use std::fs;
+
+use serde_json::json;
+
+use super::Docker;
+
+const NO_MKDIR: &str = r#"{"defaultAction":"SCMP_ACT_ALLOW","syscalls":[{"names":["mkdir","mkdirat"],"action":"SCMP_ACT_ERRNO"}]}"#;
+
+/// No driver has the device 240:0, so the error tells whether the cgroup allows it.
+const CHECKS: &str = r#"set -ex
+    mkdir /new 2>&1 | grep -q 'not permitted'
+    mknod /dev/allowed c 240 0; cat /dev/allowed 2>&1 | grep -q 'No such device'
+    mknod /dev/other c 240 1; cat /dev/other 2>&1 | grep -q 'not permitted'
+    [ -z "$(grep -v ':/$' /proc/self/cgroup)" ]
+    [ -z "$(grep ' /proc/' /proc/mounts)" ]
+    [ -e /sys/fs/cgroup/cgroup.controllers ] || [ "$(cat /sys/fs/cgroup/memory/memory.swappiness)" = 0 ]
+    echo shared >/dev/shm/note"#;
+
+pub(super) fn reach_the_kernel(docker: &Docker<'_>) {
+    let (host, folder) = (docker.host, docker.host.folder().display());
+    fs::write(host.folder().join("seccomp.json"), NO_MKDIR).unwrap();
+    fs::write(host.folder().join("labels"), "# Two of them.\nkept=1\nreplaced=1\n").unwrap();
+    let flags = format!(
+        "run --detach --name tuned --cidfile {folder}/cid --label-file {folder}/labels --label replaced=2 \
+         --security-opt seccomp={folder}/seccomp.json --security-opt systempaths=unconfined --cgroupns private \
+         --memory-swappiness 0 --cpuset-mems 0 --ipc shareable --shm-size 8m"
+    );
+    let rest = ["--device-cgroup-rule", "c 240:0 r", &docker.image, "sleep", "1234"];
+    let id = host.ctl(&Vec::from_iter(flags.split_whitespace().chain(rest))).ok();
+    assert_eq!(fs::read_to_string(host.folder().join("cid")).unwrap(), id);
+    host.ctl(&["exec", "tuned", "sh", "-c", CHECKS]).ok();
+    let shown = docker.inspect("tuned");
+    assert_eq!(shown["Config"]["Labels"], json!({ "kept": "1", "replaced": "2" }));
+    assert_eq!(
+        json!([shown["HostConfig"]["CgroupnsMode"], shown["HostConfig"]["MaskedPaths"]]),
+        json!(["private", []])
+    );
+
+    let seen = docker
+        .ok("run --rm --pid container:tuned --ipc container:tuned IMG -- cat /dev/shm/note /proc/1/cmdline");
+    assert_eq!(seen, "shared\nsleep\x001234\0");
+    docker.ok("rm --force tuned");
+
+    let sized = json!({ "Image": docker.image, "Cmd": ["stty", "size"], "Tty": true, "HostConfig": { "ConsoleSize": [7, 9] } });
+    assert_eq!(host.request("POST /containers/create?name=sized", &sized.to_string()).0, 201);
+    assert_eq!(docker.ok("start --attach sized"), "7 9");
+}

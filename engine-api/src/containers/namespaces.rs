@@ -1,0 +1,62 @@
+//! Reads which namespaces a container shares with the machine or with another container. That of the network is left to `networking`.
+
+use docker_json::read::{self, Object};
+use engine::local::Local;
+use engine::local::containers::Spec;
+use engine::runtime::SharedMemory;
+
+use super::host_config::word;
+use super::referenced;
+
+/// Other containers keep the names that the request has for them, until [`resolve`].
+pub fn read(json: &Object<'_>, spec: &mut Spec) -> Result<(), read::Error> {
+    let config = &mut spec.config;
+    // swarmd maps no users, so every container is in the machine's namespace.
+    word(json, "UsernsMode", &["host"])?;
+    config.host_uts = word(json, "UTSMode", &["host"])? == "host";
+    if config.host_uts && !config.hostname.is_empty() {
+        return Err(json.error("UTSMode", "a container with the machine's host name has none of its own"));
+    }
+    let cgroup = word(json, "CgroupnsMode", &["host", "private"])?;
+    config.cgroup_namespace = (!cgroup.is_empty()).then(|| cgroup == "private");
+    spec.pid_of = other_container(json, "PidMode")?;
+    if spec.pid_of.is_none() {
+        config.host_pid = word(json, "PidMode", &["host", "container:<name>"])? == "host";
+    }
+    spec.ipc_of = other_container(json, "IpcMode")?;
+    if spec.ipc_of.is_none() {
+        match word(json, "IpcMode", &["host", "private", "shareable", "none", "container:<name>"])?.as_str() {
+            "host" => config.host_ipc = true,
+            "shareable" => config.shared_memory = SharedMemory::Shareable,
+            "none" => config.shared_memory = SharedMemory::Absent,
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+fn other_container(json: &Object<'_>, field: &str) -> Result<Option<String>, read::Error> {
+    let mode: String = json.get(field)?;
+    let other = mode.split_once(':').filter(|(kind, _)| kind.eq_ignore_ascii_case("container"));
+    Ok(other.map(|(_, name)| name.to_owned()))
+}
+
+/// Replaces the names of other containers by their ids.
+pub async fn resolve(local: &Local, json: &Object<'_>, spec: &mut Spec) -> Result<(), read::Error> {
+    if let Some(name) = &mut spec.pid_of {
+        *name = referenced(local, json, "PidMode", name).await?.id;
+    }
+    let Some(name) = spec.ipc_of.take() else { return Ok(()) };
+    let other = referenced(local, json, "IpcMode", &name).await?;
+    if other.spec.config.host_ipc {
+        spec.config.host_ipc = true;
+    } else if other.spec.config.shared_memory == SharedMemory::Shareable {
+        spec.ipc_of = Some(other.id);
+    } else {
+        return Err(json.error(
+            "IpcMode",
+            format!("container {name} has non-shareable IPC: create it with --ipc shareable"),
+        ));
+    }
+    Ok(())
+}
