@@ -14,7 +14,7 @@ use proto::wire;
 use crate::csv;
 use crate::text_file::is_blank;
 pub use data::{DataFlag, data};
-pub use device::{GPU_PREFIX, device, gpus, path_in_container};
+pub use device::{GPU_PREFIX, device, gpus, is_cdi_name, path_in_container};
 pub use mount::{mount, mount_with, volume_option};
 
 pub fn boolean(key: &str, value: &str) -> Result<bool, String> {

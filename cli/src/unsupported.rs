@@ -5,12 +5,11 @@ use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 /// Flags of Docker whose features this version does not have, by command. The word `container` is left out.
-const FLAGS: [(&str, &[&str]); 9] = [
+const FLAGS: [(&str, &[&str]); 8] = [
     ("create", &CONTAINER_FLAGS),
     ("image ls", &["--all", "--digests", "--no-trunc", "--tree", "-a"]),
     ("image rm", &["--no-prune"]),
     ("inspect", &["--size", "-s"]),
-    ("network connect", &["--link-local-ip"]),
     ("pull", &["--all-tags", "-a"]),
     ("rm", &["--link", "-l"]),
     ("run", &CONTAINER_FLAGS),
@@ -18,34 +17,14 @@ const FLAGS: [(&str, &[&str]); 9] = [
 ];
 
 /// Flags of `docker run` and `docker create`.
-const CONTAINER_FLAGS: [&str; 27] = [
-    "--annotation",
-    "--blkio-weight",
-    "--blkio-weight-device",
+const CONTAINER_FLAGS: [&str; 7] = [
     "--cgroup-parent",
-    "--cgroupns",
-    "--cidfile",
     "--cpu-rt-period",
     "--cpu-rt-runtime",
-    "--cpuset-mems",
-    "--device-cgroup-rule",
-    "--device-read-bps",
-    "--device-read-iops",
-    "--device-write-bps",
-    "--device-write-iops",
     "--disable-content-trust",
-    "--gpus",
-    "--isolation",
     "--kernel-memory",
-    "--label-file",
-    "--link-local-ip",
-    "--memory-swappiness",
-    "--oom-kill-disable",
-    "--runtime",
     "--storage-opt",
     "--use-api-socket",
-    "--userns",
-    "--volume-driver",
 ];
 
 /// Flags of `docker run`, and the flags of services that do the same.
@@ -184,7 +163,10 @@ mod tests {
             ("service update --name other web", "a service keeps its name"),
             ("context ls", "\"context\" is not supported yet"),
             ("images", "use \"swarmctl image ls\""),
-            ("container run --gpus all nginx", "container run: --gpus is not supported yet"),
+            (
+                "container run --storage-opt size=1g nginx",
+                "container run: --storage-opt is not supported yet",
+            ),
             ("container diff web", "\"container diff\" is not supported yet"),
             ("system events", "use \"swarmctl events\""),
             ("system info", "use \"swarmctl info\""),

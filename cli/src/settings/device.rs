@@ -1,4 +1,4 @@
-//! Parses `--device` and `--gpus` of services.
+//! Parses `--device` and `--gpus`.
 
 /// The beginning of the CDI names that `--gpus` stands for.
 pub const GPU_PREFIX: &str = "nvidia.com/gpu=";
@@ -32,7 +32,7 @@ pub fn path_in_container(device: &str) -> Option<&str> {
 }
 
 /// A CDI name is `<vendor>/<class>=<device>`.
-fn is_cdi_name(text: &str) -> bool {
+pub fn is_cdi_name(text: &str) -> bool {
     let Some((kind, device)) = text.split_once('=') else { return false };
     kind.split_once('/').is_some_and(|(vendor, class)| [vendor, class, device].into_iter().all(is_cdi_word))
 }

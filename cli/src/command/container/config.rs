@@ -8,7 +8,10 @@ mod networking;
 mod resources;
 mod storage;
 
-use anyhow::{Result, ensure};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 
@@ -19,7 +22,7 @@ use self::resources::Resources;
 use self::storage::Storage;
 use crate::environment::Environment;
 use crate::health::Health;
-use crate::units;
+use crate::{text_file, units};
 
 #[derive(Debug, Args)]
 pub struct Config {
@@ -46,6 +49,9 @@ pub struct Config {
     /// Label of the container
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = units::pair)]
     label: Vec<(String, String)>,
+    /// File with labels, one KEY=VALUE per line
+    #[arg(long, value_name = "FILE")]
+    label_file: Vec<PathBuf>,
     /// User: <name|uid>[:<group|gid>]
     #[arg(short, long)]
     user: Option<String>,
@@ -140,6 +146,23 @@ impl Config {
         }
     }
 
+    /// Reads the files. A label of `--label` replaces one of them.
+    fn labels(&self) -> Result<BTreeMap<String, String>> {
+        let mut labels = Vec::new();
+        for path in &self.label_file {
+            let text = text_file::read(path).context("--label-file")?;
+            for line in
+                text.lines().map(str::trim_start).filter(|line| !line.is_empty() && !line.starts_with('#'))
+            {
+                labels.push(
+                    units::pair(line)
+                        .map_err(|error| anyhow!("--label-file: {}: {error}", path.display()))?,
+                );
+            }
+        }
+        Ok(labels.into_iter().chain(self.label.clone()).collect())
+    }
+
     pub fn json(&self, streams: Streams) -> Result<Value> {
         let restarts = self.restart.as_ref().is_some_and(|(name, _)| name != "no");
         ensure!(!(self.rm && restarts), "--rm conflicts with --restart: give one of them");
@@ -152,7 +175,7 @@ impl Config {
             "Cmd": self.image.get(1..).filter(|command| !command.is_empty()),
             "Entrypoint": self.entrypoint.as_ref().map(|program| [program]),
             "Env": self.environment.variables()?,
-            "Labels": units::map(&self.label),
+            "Labels": self.labels()?,
             "User": self.user,
             "WorkingDir": self.workdir,
             "Tty": self.tty,
@@ -175,7 +198,7 @@ impl Config {
         self.networking.apply(&mut body)?;
         self.storage.apply(&mut body)?;
         self.resources.apply(&mut body["HostConfig"]);
-        self.isolation.apply(&mut body["HostConfig"]);
+        self.isolation.apply(&mut body["HostConfig"])?;
         Ok(body)
     }
 }
@@ -243,6 +266,20 @@ mod tests {
             ),
             ("--memory-swap -1 web", "/HostConfig/MemorySwap", json!(-1)),
             ("--device /dev/fuse:r web", "/HostConfig/Devices/0/PathInContainer", json!("/dev/fuse")),
+            (
+                "--gpus 1 --device a.b/c=d web",
+                "/HostConfig/DeviceRequests/0/DeviceIDs",
+                json!(["nvidia.com/gpu=0", "a.b/c=d"]),
+            ),
+            ("--memory-swappiness 0 web", "/HostConfig/MemorySwappiness", json!(0)),
+            ("--device-read-bps /dev/sda:1k web", "/HostConfig/BlkioDeviceReadBps/0/Rate", json!(1024)),
+            ("--security-opt systempaths=unconfined web", "/HostConfig/MaskedPaths", json!([])),
+            ("web", "/HostConfig/MaskedPaths", Value::Null),
+            (
+                "--net a --link-local-ip fe80::7 web",
+                &format!("{endpoint}/IPAMConfig/LinkLocalIPs"),
+                json!(["fe80::7"]),
+            ),
         ] {
             assert_eq!(body(line).unwrap().pointer(field), Some(&expected), "{line}");
         }

@@ -1,11 +1,13 @@
 //! `create`: creates a container, and pulls its image if that is missing.
 
+use std::fs::File;
 use std::io::Write as _;
+use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use clap::{ArgAction, Args, ValueEnum};
 use console::Term;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::config::{Config, Streams};
 use crate::command::image::pull;
@@ -24,6 +26,9 @@ pub struct Create {
     /// Platform of the image, such as linux/amd64
     #[arg(long)]
     platform: Option<String>,
+    /// Write the id of the container to this file, which must not exist
+    #[arg(long, value_name = "FILE")]
+    cidfile: Option<PathBuf>,
     /// Show no progress of a pull
     #[arg(short, long)]
     quiet: bool,
@@ -56,11 +61,22 @@ impl Create {
         streams: Streams,
         console_size: Option<(u16, u16)>,
     ) -> Result<String> {
-        let (image, mut body) = (self.config.image(), self.config.json(streams)?);
+        let mut body = self.config.json(streams)?;
         body["HostConfig"]["ConsoleSize"] = json!(console_size);
+        let Some(path) = &self.cidfile else { return self.send(api, &body).await };
+        let failed = || format!("--cidfile: cannot create {}", path.display());
+        // The file comes first, so that scripts can use it to prevent a second container.
+        let mut file = File::create_new(path).with_context(failed)?;
+        let id = self.send(api, &body).await.inspect_err(|_| drop(std::fs::remove_file(path)))?;
+        file.write_all(id.as_bytes()).with_context(failed)?;
+        Ok(id)
+    }
+
+    async fn send(&self, api: &EngineApi, body: &Value) -> Result<String> {
+        let image = self.config.image();
         let create = || {
             let request = api.post(&["containers", "create"]).optional("name", self.name.as_ref());
-            request.optional("platform", self.platform.as_ref()).body(&body).json()
+            request.optional("platform", self.platform.as_ref()).body(body).json()
         };
         let pull = || pull::pull(api, image, self.platform.as_deref(), (!self.quiet).then(Term::stderr));
         if self.pull == PullPolicy::Always {

@@ -28,6 +28,9 @@ pub struct EndpointOptions {
     /// IPv6 address of the container
     #[arg(long, value_name = "ADDR")]
     ip6: Option<Ipv6Addr>,
+    /// Further address of the container, in 169.254.0.0/16 or fe80::/10
+    #[arg(long, value_name = "ADDR")]
+    link_local_ip: Vec<IpAddr>,
     /// Reach another container by a name: <container>[:<alias>]
     #[arg(long, value_name = "CONTAINER")]
     pub link: Vec<String>,
@@ -38,12 +41,16 @@ impl Endpoint {
         Self { network: network.to_owned(), ..Self::default() }
     }
 
-    /// Parses the value of `--network`, which has two more keys than that of a service.
+    /// Parses the value of `--network`, which has three more keys than that of a service.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut endpoint = Self::default();
         let attachment = settings::network_with(text, |key, value| {
             match key {
                 "mac-address" => endpoint.mac_address = Some(value.to_owned()),
+                "link-local-ip" => {
+                    let invalid = |_| format!("link-local-ip={value}: expected an address");
+                    endpoint.options.link_local_ip.push(value.parse().map_err(invalid)?);
+                }
                 "gw-priority" => {
                     let invalid = |_| format!("gw-priority={value}: expected a whole number");
                     endpoint.gw_priority = value.parse().map_err(invalid)?;
@@ -67,6 +74,7 @@ impl Endpoint {
         set_once("ip", &mut self.options.ip, options.ip)?;
         set_once("ip6", &mut self.options.ip6, options.ip6)?;
         set_once("mac-address", &mut self.mac_address, mac_address.cloned())?;
+        self.options.link_local_ip.extend(&options.link_local_ip);
         // On the default bridge, links are a part of the `HostConfig`.
         if !["default", "bridge"].contains(&self.network.as_str()) {
             self.options.link.clone_from(&options.link);
@@ -80,10 +88,10 @@ impl Endpoint {
 
     /// The API's `EndpointSettings`.
     pub fn json(&self) -> Value {
-        let EndpointOptions { ip, ip6, link } = &self.options;
-        let addresses = json!({ "IPv4Address": ip, "IPv6Address": ip6 });
+        let EndpointOptions { ip, ip6, link_local_ip, link } = &self.options;
+        let addresses = json!({ "IPv4Address": ip, "IPv6Address": ip6, "LinkLocalIPs": link_local_ip });
         json!({
-            "IPAMConfig": (ip.is_some() || ip6.is_some()).then_some(addresses),
+            "IPAMConfig": (ip.is_some() || ip6.is_some() || !link_local_ip.is_empty()).then_some(addresses),
             "Links": link,
             "Aliases": self.aliases,
             "MacAddress": self.mac_address,

@@ -14,7 +14,7 @@ use crate::settings;
 #[derive(Debug, Args)]
 pub struct Networking {
     /// Attach to a network: a name, host, none, container:<name>, or name=<network>,alias=<name>,ip=<address>,
-    /// ip6=<address>,mac-address=<address>,gw-priority=<number>,driver-opt=<key>=<value> [default: bridge]
+    /// ip6=<address>,link-local-ip=<address>,mac-address=<address>,gw-priority=<number>,driver-opt=<key>=<value> [default: bridge]
     #[arg(long, alias = "net", value_parser = Endpoint::parse)]
     network: Vec<Endpoint>,
     #[command(flatten)]

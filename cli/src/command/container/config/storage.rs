@@ -24,6 +24,9 @@ pub struct Storage {
     /// Mount the volumes of another container: <container>[:ro]
     #[arg(long, value_name = "CONTAINER")]
     volumes_from: Vec<String>,
+    /// Driver of the volumes that --volume and the image create
+    #[arg(long, value_name = "DRIVER")]
+    volume_driver: Option<String>,
     /// Mount the container's root file system read-only
     #[arg(long)]
     read_only: bool,
@@ -47,6 +50,7 @@ impl Storage {
             "Mounts": self.mount,
             "Tmpfs": BTreeMap::from_iter(tmpfs),
             "VolumesFrom": self.volumes_from,
+            "VolumeDriver": self.volume_driver,
             "ReadonlyRootfs": self.read_only,
             "ShmSize": self.shm_size,
         });
