@@ -48,6 +48,7 @@ mod registry;
 mod restart;
 mod role_changes;
 mod root_rotation;
+mod same_as_dockerd;
 mod services;
 mod shared;
 mod tasks;
