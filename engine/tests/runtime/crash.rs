@@ -68,6 +68,20 @@ async fn a_container_that_ends_while_containerd_is_stopped_keeps_its_exit_code()
     runtime.shutdown().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_containerd_of_the_operator_keeps_an_exit_code_over_its_restart() {
+    let mut operator = Node::start().await;
+    let socket = operator.config.exec_root.join("containerd/containerd.sock");
+    let node = Node::start_with(|config| config.containerd = Some(socket)).await;
+    let pid = node.start_container(&node.script("job", COUNTING)).await;
+    std::fs::write(format!("/proc/{pid}/root/tmp/stop"), "").unwrap();
+    until("the container has ended", || !std::fs::exists(format!("/proc/{pid}")).unwrap()).await;
+    operator.restart().await;
+    assert_eq!(within_limit(node.runtime().wait("job")).await.unwrap().code, 4);
+    node.runtime().remove("job").await.unwrap();
+    operator.runtime().shutdown().await;
+}
+
 /// Cancels the start of a container at different times, as if the process that requested it was killed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cancelled_start_leaves_no_process() {

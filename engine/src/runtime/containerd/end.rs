@@ -163,6 +163,7 @@ impl Containerd {
         {
             self.shims.kill_lost(id).await;
         }
+        self.unpin_shim(id).await?;
         let container = async {
             let request = DeleteContainerRequest { id: id.to_owned() };
             or_absent(self.client.containers().delete(request).await)

@@ -5,6 +5,8 @@
 //!
 //! Invariant: a process that has run is not started a second time.
 
+mod pins;
+
 use containerd_client::services::v1::{CreateTaskRequest, StartRequest};
 use tonic::Code;
 
@@ -70,6 +72,7 @@ impl Containerd {
     }
 
     async fn create_task(&self, id: &str, record: &Record) -> Result<(Status, u32), Error> {
+        self.pin_shim(id).await?;
         failpoint::reached("container: make file system");
         let rootfs = timed(id, "snapshot", self.snapshot(id, &record.snapshot)).await?;
         let mut request = CreateTaskRequest {

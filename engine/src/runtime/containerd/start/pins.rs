@@ -1,0 +1,41 @@
+//! Makes a containerd that the operator runs keep the shims of containers that have ended, and so their exit codes.
+//!
+//! From version 1.7 on, containerd removes such shims when it starts, except for those with the id of one of its
+//! sandboxes. So each container is pinned by an empty sandbox record. The containerd that swarmd launches needs none, which
+//! saves two writes to disk for each container: see [`exits`](crate::runtime::exits).
+
+use containerd_client::services::v1::sandbox::{StoreCreateRequest, StoreDeleteRequest};
+use containerd_client::types::{Sandbox, sandbox};
+use tonic::{Code, Status};
+
+use super::Containerd;
+use crate::runtime::Error;
+use crate::runtime::client::failed;
+
+impl Containerd {
+    pub(super) async fn pin_shim(&self, id: &str) -> Result<(), Error> {
+        if self.config.containerd.is_none() {
+            return Ok(());
+        }
+        let runtime = Some(sandbox::Runtime::default());
+        let sandbox = Some(Sandbox { sandbox_id: id.to_owned(), runtime, ..Sandbox::default() });
+        let created = self.client.sandboxes().create(StoreCreateRequest { sandbox }).await;
+        done(created, Code::AlreadyExists).map_err(failed("keep the container's shim"))
+    }
+
+    pub(in crate::runtime::containerd) async fn unpin_shim(&self, id: &str) -> Result<(), Error> {
+        if self.config.containerd.is_none() {
+            return Ok(());
+        }
+        let deleted = self.client.sandboxes().delete(StoreDeleteRequest { sandbox_id: id.to_owned() }).await;
+        done(deleted, Code::NotFound).map_err(failed("release the container's shim"))
+    }
+}
+
+/// containerd 1.6 has no sandboxes, and keeps all shims.
+fn done<T>(outcome: Result<T, Status>, if_repeated: Code) -> Result<(), Status> {
+    match outcome {
+        Err(status) if ![if_repeated, Code::Unimplemented].contains(&status.code()) => Err(status),
+        _ => Ok(()),
+    }
+}
