@@ -98,11 +98,12 @@ fn remove_keys(folder: &Path) {
 /// Removes what a killed shim leaves outside of the lab: its socket, and the state of runc in
 /// `/run/containerd`.
 fn remove_shim_leftovers(folder: &Path) {
-    let found =
-        run("find", &[&folder.display().to_string(), "-path", "*/io.containerd.runtime.v2.task/*/*/address"]);
+    // The shims of containerd 2 have their address in a JSON file.
+    let files = r".*/io\.containerd\.runtime\.v2\.task/[^/]*/[^/]*/\(address\|bootstrap\.json\)";
+    let found = run("find", &[&folder.display().to_string(), "-regex", files]);
     for address in found.stdout.lines().map(Path::new) {
         let socket = fs::read_to_string(address).unwrap_or_default();
-        if let Some(socket) = socket.trim().strip_prefix("unix://") {
+        if let Some(socket) = socket.split('"').find_map(|part| part.trim().strip_prefix("unix://")) {
             let _ = fs::remove_file(socket);
         }
         let mut parts = address.components().rev().skip(1).map(|part| part.as_os_str().to_owned());

@@ -1,5 +1,7 @@
 //! Many short tasks and sudden crashes leave nothing on a node and do not disturb its other tasks.
 
+mod runtime_crashes;
+
 use std::collections::BTreeMap;
 use std::os::unix::process::ExitStatusExt;
 use std::time::Duration;

@@ -3,20 +3,21 @@
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
-use backon::{ConstantBuilder, Retryable};
+use backon::{BackoffBuilder, ExponentialBuilder};
 use futures_util::future::OptionFuture;
 use proto::with_causes;
 
 use super::registry::{Entry, Turn};
 use super::{Error, Health, State, Status, UserContainers, restart, warn_if_failed};
+use crate::backoff;
 use crate::runtime::{self, Exit, Runtime, Started, Verdict};
 
 /// Docker's exit code for a container whose end nobody has seen, as after a reboot.
 const UNKNOWN_EXIT: u32 = 255;
-/// The pause between attempts while containerd does not run.
-const RETRY: Duration = Duration::from_millis(500);
+/// The pauses between attempts while containerd does not run.
+const RETRY: ExponentialBuilder = backoff::between(Duration::from_millis(250), Duration::from_secs(2));
 /// The attempts that a start makes while containerd does not run. It is back within seconds.
-const START_ATTEMPTS: usize = 20;
+const START_ATTEMPTS: usize = 10;
 
 impl UserContainers {
     /// Returns false if the container runs already.
@@ -75,11 +76,23 @@ impl UserContainers {
         } else {
             runtime.reset(&config).await?;
         }
-        // If containerd is killed during the start, the process may run. A second start finds that out.
-        let start = || runtime.start(&entry.id);
-        let pauses = ConstantBuilder::new().with_delay(RETRY).with_max_times(START_ATTEMPTS);
-        let is_lost = |error: &runtime::Error| matches!(error, runtime::Error::Unavailable { .. });
-        Ok(start.retry(pauses).sleep(tokio::time::sleep).when(is_lost).await?)
+        Ok(self.start_process(&entry.id).await?)
+    }
+
+    /// If containerd is killed during the start, the process may run or have ended. A second start finds that out.
+    async fn start_process(&self, id: &str) -> Result<Started, runtime::Error> {
+        let mut started = self.parts.runtime.start(id).await;
+        for pause in RETRY.build().take(START_ATTEMPTS) {
+            if !matches!(started, Err(runtime::Error::Unavailable { .. })) {
+                break;
+            }
+            tokio::time::sleep(pause).await;
+            started = match self.parts.runtime.start(id).await {
+                Err(runtime::Error::Exists { .. }) => Ok(Started { pid: 0, is_checked: false }),
+                started => started,
+            };
+        }
+        started
     }
 
     /// Frees what only a running container needs.
@@ -109,11 +122,11 @@ impl UserContainers {
 
     async fn wait_for_exit(&self, id: &str) -> Exit {
         // The exit is known even if it cannot be saved, as on a full disk.
-        let seen = OnceLock::new();
+        let (seen, mut pauses) = (OnceLock::new(), RETRY.build());
         loop {
             match self.parts.runtime.watch(id, &|exit| _ = seen.set(exit.clone())).await {
                 Ok(exit) => return exit,
-                Err(error) if error.verdict() == Verdict::Retry => tokio::time::sleep(RETRY).await,
+                Err(error) if error.verdict() == Verdict::Retry => backoff::sleep(&mut pauses).await,
                 Err(error) => {
                     tracing::warn!(
                         container = id,
