@@ -1,18 +1,24 @@
-//! Lets a thousand tasks fail again and again while the leader is killed each minute. Afterwards each failure must be
-//! explained and nothing may be left; memory and the time of a command are compared with those before.
+//! Lets a thousand tasks fail again and again while the leader, a containerd and some shims are killed each minute.
+//! Afterwards each failure must be explained and nothing may be left; memory and the time of a command are compared with
+//! those before.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
 use e2e::bench::{Table, median, seconds};
 use e2e::leaks::{wait_no_trace, warm_up};
-use e2e::{Host, Lab, TIMEOUT, TaskRow, open_files, resident_kib, wait};
+use e2e::{Host, Lab, NodeRow, TIMEOUT, TaskRow, open_files, resident_kib, wait};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
-const SERVICES: usize = 200;
 const REPLICAS: &str = "5";
 const NETWORKS: usize = 10;
-/// With a shorter delay, two processors would not keep up with the restarts.
-const RESTART_DELAY: Duration = Duration::from_secs(180);
+/// The restart delay is this long for each service. With a shorter one, two processors would not keep up with the restarts.
+const DELAY_PER_SERVICE: Duration = Duration::from_millis(900);
+/// The most shims that are killed at a time.
+const KILLED_SHIMS: usize = 5;
+/// Parts of the errors of tasks that have failed because swarmd or containerd was killed during their start.
+const INTERRUPTED: [&str; 2] = ["the node may have been restarted", "containerd ended during the start"];
 
 /// A way in which tasks fail.
 struct Failure {
@@ -62,8 +68,8 @@ const FAILURES: [Failure; 5] = [
 ];
 
 fn main() {
-    let minutes =
-        std::env::var("SWARMD_SOAK_MINUTES").map_or(1, |text| text.parse().expect("a number of minutes"));
+    let setting = |name, default| std::env::var(name).map_or(default, |text| text.parse().expect("a number"));
+    let (minutes, count) = (setting("SWARMD_SOAK_MINUTES", 1), setting("SWARMD_SOAK_SERVICES", 200));
     // The daemon of the worker is never killed, so a leak of memory adds up there.
     let lab = Lab::swarm("soak", 3, 1);
     let h1 = lab.host(1);
@@ -73,8 +79,8 @@ fn main() {
     (0..NETWORKS)
         .for_each(|number| _ = h1.create_network(&format!("net{number}"), &format!("10.{number}.0.0/22")));
     let healthy = h1.create_web(&lab, "healthy", "net0", 4);
-    let services = create_all(&lab);
-    let failed = kill_leaders(&lab, minutes);
+    let services = create_all(&lab, count);
+    let failed = kill_each_minute(&lab, minutes, &healthy);
     let ids = |tasks: Vec<TaskRow>| tasks.into_iter().map(|task| task.id).collect::<Vec<_>>();
     let is_untouched = ids(h1.tasks("healthy")) == ids(healthy);
     let unexplained = unexplained(failed.values());
@@ -97,70 +103,104 @@ fn main() {
 }
 
 /// Spreads the services over one restart delay, so that their tasks fail at an even rate. Returns their names.
-fn create_all(lab: &Lab) -> Vec<String> {
-    println!("{SERVICES} services are created within {RESTART_DELAY:?}");
+fn create_all(lab: &Lab, count: usize) -> Vec<String> {
+    println!("{count} services are created within {:?}", delay_of(count));
     let start = Instant::now();
     let in_turn = |number: usize| {
-        let due = RESTART_DELAY.mul_f64(number as f64 / SERVICES as f64);
-        std::thread::sleep(due.saturating_sub(start.elapsed()));
-        create(lab, number)
+        std::thread::sleep(delay_of(number).saturating_sub(start.elapsed()));
+        create(lab, number, count)
     };
-    (0..SERVICES).map(in_turn).collect()
+    (0..count).map(in_turn).collect()
 }
 
-fn create(lab: &Lab, number: usize) -> String {
+fn delay_of(services: usize) -> Duration {
+    DELAY_PER_SERVICE.mul_f64(services as f64)
+}
+
+fn create(lab: &Lab, number: usize, count: usize) -> String {
     let failure = &FAILURES[number % FAILURES.len()];
-    let (name, network) =
-        (format!("{}-{number}", failure.name), format!("net{}", number * NETWORKS / SERVICES));
+    let (name, network) = (format!("{}-{number}", failure.name), format!("net{}", number * NETWORKS / count));
     let create = ["service", "create", "--detach", "--name", &name, "--network", &network];
-    let delay = format!("{}s", RESTART_DELAY.as_secs());
+    let delay = format!("{}s", delay_of(count).as_secs());
     let restart = ["--replicas", REPLICAS, "--restart-delay", &delay];
     let program = [&lab.image(failure.image), "sh", "-c", failure.script];
     lab.host(1).ctl(&[&create[..], &restart, failure.flags, &program].concat()).ok();
     name
 }
 
-/// Kills and restarts the leader once a minute. Returns the tasks that have failed meanwhile, by id.
-fn kill_leaders(lab: &Lab, minutes: u64) -> HashMap<String, TaskRow> {
+/// Once a minute, kills containerd and shims on the next host, and kills and restarts the leader. Returns the tasks that have failed
+/// meanwhile, by id, except those whose shims were killed.
+fn kill_each_minute(lab: &Lab, minutes: usize, spared: &[TaskRow]) -> HashMap<String, TaskRow> {
     let (start, mut failed) = (Instant::now(), HashMap::new());
-    for minute in 1..=minutes {
-        std::thread::sleep(Duration::from_secs(60 * minute).saturating_sub(start.elapsed()));
+    let mut killed = Vec::new();
+    let mut collect_failures = || {
         let has_failed =
             |task: &TaskRow| ["Failed", "Rejected"].iter().any(|state| task.current_state.starts_with(state));
-        failed.extend(
-            lab.host(1).all_tasks().into_iter().filter(has_failed).map(|task| (task.id.clone(), task)),
-        );
+        let tasks = wait("the list of tasks", TIMEOUT, || lab.host(1).try_rows::<TaskRow>(&["task", "ls"]));
+        failed.extend(tasks.into_iter().filter(has_failed).map(|task| (task.id.clone(), task)));
+        failed.len()
+    };
+    let sleep_until = |seconds: usize| {
+        std::thread::sleep(Duration::from_secs(seconds as u64).saturating_sub(start.elapsed()));
+    };
+    for (minute, host) in (1..=minutes).zip(lab.hosts().iter().rev().cycle()) {
+        sleep_until(60 * minute - 40);
+        let mut shims = kill_shims(host, spared);
+        sleep_until(60 * minute - 30);
+        host.processes("containerd").into_iter().for_each(end);
+        sleep_until(60 * minute);
+        let failures = collect_failures();
         let memory: Vec<f64> = lab.hosts().iter().map(memory_mib).collect();
         let leader = leader(lab);
         println!(
-            "minute {minute}: {} tasks have failed; the daemons have {memory:.0?} MiB; {} is killed",
-            failed.len(),
+            "minute {minute}: {failures} tasks have failed; the daemons have {memory:.0?} MiB; {} shims and containerd \
+             were killed on {}; {} is killed",
+            shims.len(),
+            host.name(),
             leader.name()
         );
+        killed.append(&mut shims);
         leader.kill();
         leader.start();
     }
     leader(lab);
+    collect_failures();
+    failed.retain(|id, _| !killed.iter().any(|task| task.starts_with(id)));
     failed
 }
 
+/// Returns the ids of the tasks whose shims were killed.
+fn kill_shims(host: &Host, spared: &[TaskRow]) -> Vec<String> {
+    let kill_unless_spared = |pid: i32| {
+        let command = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).ok()?;
+        let id = command.split('\0').skip_while(|word| *word != "-id").nth(1)?.to_owned();
+        spared.iter().all(|task| !id.starts_with(&task.id)).then(|| end(pid)).map(|()| id)
+    };
+    host.processes("containerd-shim").into_iter().filter_map(kill_unless_spared).take(KILLED_SHIMS).collect()
+}
+
+fn end(pid: i32) {
+    // An error means that the process has ended by itself.
+    let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+}
+
+/// Lists fail during an election.
 fn leader(lab: &Lab) -> &Host {
     wait("a leader", TIMEOUT, || {
-        let leader = lab.host(1).nodes().into_iter().find(|node| node.manager_status == "Leader");
-        leader.map(|node| lab.host_named(&node.hostname)).ok_or("there is none")
+        let nodes: Vec<NodeRow> = lab.host(1).try_rows(&["node", "ls"])?;
+        let leader = nodes.into_iter().find(|node| node.manager_status == "Leader");
+        leader.map(|node| lab.host_named(&node.hostname)).ok_or_else(|| "there is none".to_owned())
     })
 }
 
-/// Counts the errors that name neither the fault of their service nor the death of their daemon.
+/// Counts the errors that name neither the fault of their service nor the death of a process that they depend on.
 fn unexplained<'a>(failed: impl Iterator<Item = &'a TaskRow>) -> BTreeMap<(&'static str, &'a str), usize> {
     let mut errors = BTreeMap::new();
     for task in failed {
         let Some(failure) = FAILURES.iter().find(|failure| task.name.starts_with(failure.name)) else {
             continue;
         };
-        if !task.error.contains(failure.explanation)
-            && !task.error.contains("the node may have been restarted")
-        {
+        if !INTERRUPTED.iter().chain([&failure.explanation]).any(|part| task.error.contains(part)) {
             *errors.entry((failure.name, task.error.as_str())).or_default() += 1;
         }
     }

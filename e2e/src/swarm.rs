@@ -221,7 +221,8 @@ impl Host {
         self.try_rows(arguments).unwrap_or_else(|error| panic!("{error}"))
     }
 
-    fn try_rows<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<Vec<T>, String> {
+    /// Returns the rows that a list command prints, or why it has failed, as it may during an election.
+    pub fn try_rows<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<Vec<T>, String> {
         let output = self.ctl(&[arguments, &["--format", "json"]].concat());
         if !output.succeeded() {
             return Err(output.to_string());
