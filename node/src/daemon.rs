@@ -8,6 +8,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, anyhow, bail};
 use engine::local::Local;
 use engine::runtime::containerd::{self, Containerd};
+use engine::runtime::{Controller, Runtime};
 use engine::{Engine, Images, Owner, images, published_ports};
 use identity::{CertificateDir, listener};
 use netdriver::Netdriver;
@@ -197,6 +198,7 @@ async fn examine(netdriver: &Netdriver, containerd: &Containerd) -> Result<Vec<S
         bail!("this machine cannot be a node: {lack}");
     }
     let mut warnings: Vec<String> = lacks.iter().map(ToString::to_string).collect();
+    warnings.extend(containerd.missing_controllers().into_iter().map(Controller::warning));
     if !containerd.shares_layers() {
         warnings.push(
             "overlayfs is not available to containerd: each container has a copy of its whole image"
