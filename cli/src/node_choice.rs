@@ -96,7 +96,7 @@ pub async fn ask<T>(
     for (_, node, result) in results {
         match result {
             Ok(answer) => answers.received.push((node, answer)),
-            Err(error) => answers.failures.push(format!("node {}: {error:#}", name(&node))),
+            Err(error) => answers.failures.push(format!("node {}: {error:#}", node.name())),
         }
     }
     answers
@@ -107,9 +107,4 @@ pub fn reach(client: &Client, node: &Node) -> Result<EngineApi> {
     ensure!(node.status.state != NodeState::Down, "it is down");
     node.require(Capability::Tunnels).map_err(anyhow::Error::msg)?;
     Ok(client.engine_of(&node.id))
-}
-
-/// A node has no host name before its first session.
-pub fn name(node: &Node) -> &str {
-    if node.hostname().is_empty() { node.id.as_str() } else { node.hostname() }
 }

@@ -79,11 +79,8 @@ impl Prune {
         let answers = node_choice::ask(client, choice.nodes(client).await?, REMOVAL_TIMEOUT, prune).await;
         let mut all = Pruned { removed: Vec::new(), bytes: None, warnings: Vec::new() };
         for (node, pruned) in &answers.received {
-            all.removed
-                .extend(pruned.removed.iter().map(|name| format!("{}: {name}", node_choice::name(node))));
-            all.warnings.extend(
-                pruned.warnings.iter().map(|text| format!("node {}: {text}", node_choice::name(node))),
-            );
+            all.removed.extend(pruned.removed.iter().map(|name| format!("{}: {name}", node.name())));
+            all.warnings.extend(pruned.warnings.iter().map(|text| format!("node {}: {text}", node.name())));
             all.bytes = Some(all.bytes.unwrap_or(0).saturating_add(pruned.bytes.unwrap_or(0)));
         }
         all.print(kind)?;

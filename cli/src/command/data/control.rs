@@ -25,14 +25,14 @@ pub async fn list(
     match kind {
         DataKind::Secret => {
             let filters = Some(list_secrets_request::Filters { names, id_prefixes, ..Default::default() });
-            resolve::model(
-                client.control().list_secrets(wire::ListSecretsRequest { filters }).await.answer()?.secrets,
-            )
+            let answer =
+                client.control().list_secrets(wire::ListSecretsRequest { filters }).await.answer()?;
+            Ok(resolve::readable(kind.name(), answer.secrets))
         }
         DataKind::Config => {
             let filters = Some(list_configs_request::Filters { names, id_prefixes, ..Default::default() });
             let request = wire::ListConfigsRequest { filters, without_data: true };
-            resolve::model(client.control().list_configs(request).await.answer()?.configs)
+            Ok(resolve::readable(kind.name(), client.control().list_configs(request).await.answer()?.configs))
         }
     }
 }

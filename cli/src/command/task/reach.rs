@@ -12,7 +12,7 @@ use crate::command::container::{
 };
 use crate::engine_api::EngineApi;
 use crate::exit::Exit;
-use crate::{node_choice, resolve};
+use crate::resolve;
 
 #[derive(Debug, Args)]
 pub struct Exec {
@@ -106,7 +106,7 @@ async fn on_node(
     let place = format!(
         "task {} on node {}",
         task.annotations.name,
-        found.as_ref().map_or(node.as_str(), node_choice::name)
+        found.as_ref().map_or(node.as_str(), Node::name)
     );
     match error.downcast_mut::<Exit>() {
         Some(exit) => exit.cause = exit.cause.take().map(|cause| cause.context(place)),

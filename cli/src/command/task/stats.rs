@@ -49,7 +49,7 @@ impl Stats {
                 api: node_choice::reach(client, node).map_err(|error| error.to_string()),
                 id: task.id.to_string(),
                 name: short_name(&task.service_annotations.name, task),
-                node: Some(node_choice::name(node).to_owned()),
+                node: Some(node.name().to_owned()),
             })
         };
         Ok(tasks.iter().filter_map(subject).collect())

@@ -48,8 +48,7 @@ impl Inspect {
             (Vec::new(), BTreeSet::from_iter(names.iter().filter(|_| !received.is_empty())));
         for (node, found) in received {
             for (name, mut volume) in found {
-                (volume["Node"], volume["NodeID"]) =
-                    (node_choice::name(&node).into(), node.id.as_str().into());
+                (volume["Node"], volume["NodeID"]) = (node.name().into(), node.id.as_str().into());
                 volumes.push(volume);
                 missing.remove(name);
             }

@@ -39,9 +39,7 @@ impl Ls {
         // Otherwise each node would refuse the key.
         self.filters.conditions(&FILTERS)?;
         let nodes = self.nodes.nodes(client).await?;
-        let names = BTreeMap::from_iter(
-            nodes.iter().map(|node| (node.id.clone(), node_choice::name(node).to_owned())),
-        );
+        let names = BTreeMap::from_iter(nodes.iter().map(|node| (node.id.clone(), node.name().to_owned())));
         let mut placements = placements::list(client).await?;
         // A node may have got another name since.
         for placement in placements.values_mut() {
@@ -52,7 +50,7 @@ impl Ls {
         let answers = node_choice::ask(client, nodes, READ_TIMEOUT, async |api| self.list(api).await).await;
         let mut rows = Vec::new();
         for (node, listed) in answers.received {
-            rows.extend(listed.into_iter().map(|row| on_node(row, &node.id, node_choice::name(&node))));
+            rows.extend(listed.into_iter().map(|row| on_node(row, &node.id, node.name())));
         }
         if self.filters.parameter().is_none() && !self.format.is_quiet() {
             let is_chosen =

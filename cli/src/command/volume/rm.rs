@@ -57,15 +57,13 @@ impl Rm {
             for (name, result) in results {
                 missing.remove(name);
                 if result.is_ok() {
-                    try_println!("{}: {name}", node_choice::name(&node))?;
+                    try_println!("{}: {name}", node.name())?;
                 }
                 let result = async {
                     result?;
                     placements::forget(client, &node.id, name).await
                 };
-                failures.extend(
-                    result.await.err().map(|error| format!("node {}: {error:#}", node_choice::name(&node))),
-                );
+                failures.extend(result.await.err().map(|error| format!("node {}: {error:#}", node.name())));
             }
         }
         failures.extend(missing.iter().map(|name| self.nodes.not_found("volume", name)));
