@@ -38,6 +38,8 @@ pub enum Error {
          base=172.30.0.0/16,size=24"
     )]
     AddressPool { value: String },
+    #[error("--mtu {value}: expected 576 to 65535 bytes")]
+    Mtu { value: u32 },
     #[error("--image-gc-threshold {value}: expected a percentage from 1 to 100")]
     ImageGcThreshold { value: u8 },
     #[error(
@@ -147,6 +149,11 @@ pub struct Options {
     #[arg(long, value_name = "on|off", ignore_case = true)]
     vxlan_checksum_offload: Option<Switch>,
 
+    /// Bytes of the largest packet that reaches other machines; the interfaces of tasks and containers follow it
+    /// [default: the MTU of this machine's devices]
+    #[arg(long, value_name = "BYTES")]
+    mtu: Option<u32>,
+
     /// Address and port on which load balancers can ask over HTTP whether this node serves a published port, such as
     /// 0.0.0.0:7947 [default: none]
     #[arg(long, value_name = "ADDR:PORT")]
@@ -226,6 +233,8 @@ pub struct Settings {
     /// Empty: the default pools.
     pub address_pools: Vec<SubnetPool>,
     pub vxlan_checksum_offload: Switch,
+    /// None: that of the devices.
+    pub mtu: Option<u32>,
     pub port_status_addr: Option<SocketAddr>,
     pub log_level: LogLevel,
     pub log_format: LogFormat,
@@ -289,6 +298,7 @@ impl Options {
                 .vxlan_checksum_offload
                 .or(file.vxlan_checksum_offload)
                 .unwrap_or_default(),
+            mtu: self.mtu.or(file.mtu).map(checked_mtu).transpose()?,
             port_status_addr: self.port_status_addr.or(file.port_status_addr),
             log_level: self.log_level.or(file.log_level).unwrap_or_default(),
             log_format: self.log_format.or(file.log_format).unwrap_or_default(),
@@ -334,6 +344,11 @@ fn explain(error: &toml::de::Error, text: &str) -> String {
 
 fn one_line(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// Every IPv4 host must accept packets of 576 bytes (RFC 791).
+fn checked_mtu(value: u32) -> Result<u32, Error> {
+    if (576..=65_535).contains(&value) { Ok(value) } else { Err(Error::Mtu { value }) }
 }
 
 fn absolute(flag: &'static str, value: PathBuf) -> Result<PathBuf, Error> {

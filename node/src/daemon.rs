@@ -183,6 +183,7 @@ fn collect_images(
 async fn open_network(settings: &Settings) -> Result<Netdriver> {
     let mut config = netdriver::Config {
         vxlan_checksum_offload: settings.vxlan_checksum_offload == Switch::On,
+        mtu: settings.mtu,
         ..netdriver::Config::new(settings.exec_root.join("netns"))
     };
     if !settings.address_pools.is_empty() {
