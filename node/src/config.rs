@@ -117,6 +117,11 @@ pub struct Options {
     #[serde(default)]
     insecure_registry: Vec<String>,
 
+    /// Mirror (URL) that is asked for images of the Docker Hub first; may be given several times
+    #[arg(long, value_name = "URL")]
+    #[serde(default)]
+    registry_mirror: Vec<String>,
+
     /// Use of the disk, in percent, above which pulled images that no container uses are removed [default: they stay]
     #[arg(long, value_name = "PERCENT")]
     image_gc_threshold: Option<u8>,
@@ -224,6 +229,7 @@ pub struct Settings {
     pub buildkit_host: String,
     pub oci_runtime: Option<PathBuf>,
     pub insecure_registries: Vec<String>,
+    pub registry_mirrors: Vec<String>,
     /// Percent of the disk. None: unused images stay, since their registry may be gone when they are needed again.
     pub image_gc_threshold: Option<u8>,
     pub hostname: String,
@@ -281,6 +287,7 @@ impl Options {
             buildkit_host: self.buildkit_host.or(file.buildkit_host).unwrap_or_else(|| BUILDKIT_HOST.into()),
             oci_runtime: self.oci_runtime.or(file.oci_runtime),
             insecure_registries,
+            registry_mirrors: [self.registry_mirror, file.registry_mirror].concat(),
             image_gc_threshold: self
                 .image_gc_threshold
                 .or(file.image_gc_threshold)

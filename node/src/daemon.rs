@@ -152,6 +152,7 @@ async fn start_containerd(settings: &Settings, docker_api: Option<&DockerApi>) -
         runtime_binary: settings.oci_runtime.clone(),
         cgroup_parent: settings.cgroup_parent.clone(),
         insecure_registries: settings.insecure_registries.clone(),
+        registry_mirrors: settings.registry_mirrors.clone(),
         socket: Some(settings.socket.clone()),
         docker_socket: docker_api.map(|api| api.path().into()),
         ..containerd::Config::new(&settings.data_root, &settings.exec_root, logger)
