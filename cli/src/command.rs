@@ -89,7 +89,7 @@ impl Command {
             Self::Swarm(command) => command.run(&Client::connect(host).await?).await,
             Self::Node(command) => command.run(&Client::connect(host).await?).await,
             Self::Network(command) => command.run(&Client::connect(host).await?).await,
-            Self::Service(command) => command.run(&Client::connect(host).await?).await,
+            Self::Service(command) => Box::pin(command.run(&Client::connect(host).await?)).await,
             Self::Task(command) => command.run(&Client::connect(host).await?).await,
             Self::Secret(command) => command.run(&Client::connect(host).await?, DataKind::Secret).await,
             Self::Config(command) => command.run(&Client::connect(host).await?, DataKind::Config).await,

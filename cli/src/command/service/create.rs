@@ -122,13 +122,15 @@ impl Create {
     pub async fn run(self, client: &Client) -> Result<()> {
         let (wait_options, image_options) = (self.wait_options, self.options.image);
         let mut spec = self.spec()?;
-        let warning = image_options.resolve(client, container(spec.task.get_or_insert_default()), "").await;
+        let task = spec.task.get_or_insert_default();
+        let resolved = image_options.resolve(client, container(task), "").await;
+        resolved.apply(task);
         let request = wire::CreateServiceRequest { spec: Some(spec) };
         let created =
             idempotent::send(request, async |request| client.control().create_service(request).await);
         let service = service_of(created.await?.service)?;
         restart::warning(&service.spec.task.restart).into_iter().for_each(warn);
-        warning.show();
+        resolved.show_warning();
         try_println!("{}", service.id)?;
         options::announcement(None, &service, SystemTime::now()).into_iter().for_each(note);
         wait_options.wait_for_change(client, &Change::new(None, service)).await

@@ -7,8 +7,9 @@ use clap::Args;
 use clap::builder::BoolishValueParser;
 use proto::local::ResolveImageRequest;
 use proto::model::Registry;
-use proto::wire::ContainerSpec;
+use proto::wire::{ContainerSpec, Platform, TaskSpec};
 
+use super::options::container;
 use crate::client::{Answer as _, Client};
 use crate::warning::warn;
 use crate::{image_name, registry_auth};
@@ -23,9 +24,14 @@ pub struct ImageOptions {
     no_resolve_image: bool,
 }
 
-/// A warning that is shown once the service has been created or changed.
+/// The version of an image that a service gets.
 #[must_use]
-pub struct Warning(Option<String>);
+pub struct Resolved {
+    image: String,
+    /// `None`: the service has this image already, and keeps its platforms, since a change would replace its tasks.
+    platforms: Option<Vec<Platform>>,
+    warning: Option<String>,
+}
 
 /// Sets another image. A login for another registry is dropped.
 pub fn change(container: &mut ContainerSpec, image: &str) {
@@ -55,42 +61,53 @@ impl ImageOptions {
         Ok(())
     }
 
-    /// Adds to the image's tag the digest to which it leads now, so that all tasks run the same version. If the
-    /// registry does not tell it, the tag stays as it is. `current` is the image that the service has so far.
-    pub async fn resolve(self, client: &Client, container: &mut ContainerSpec, current: &str) -> Warning {
-        if self.no_resolve_image || container.image.contains('@') {
-            return Warning(None);
-        }
-        let registry_auth = container.pull_options.clone().unwrap_or_default().registry_auth;
-        let request = ResolveImageRequest { image: container.image.clone(), registry_auth };
-        match Box::pin(client.node().resolve_image(request)).await.answer() {
-            Ok(answer) => {
-                container.image = image_name::with_digest(&container.image, &answer.digest);
-                Warning(None)
+    /// Adds to the image's tag the digest to which it leads now, so that all tasks run the same version, and finds the
+    /// platforms of that. If the registry does not tell it, the tag stays as it is. `current` is the image that the service
+    /// has so far.
+    pub async fn resolve(self, client: &Client, container: &ContainerSpec, current: &str) -> Resolved {
+        let (mut image, mut platforms, mut warning) = (container.image.clone(), Vec::new(), None);
+        let is_pinned = image.contains('@');
+        if !(self.no_resolve_image || (is_pinned && image == current)) {
+            let registry_auth = container.pull_options.clone().unwrap_or_default().registry_auth;
+            let request = ResolveImageRequest { image: image.clone(), registry_auth };
+            match Box::pin(client.node().resolve_image(request)).await.answer() {
+                Ok(answer) if is_pinned => platforms = answer.platforms,
+                Ok(answer) => {
+                    (image, platforms) = (image_name::with_digest(&image, &answer.digest), answer.platforms);
+                }
+                Err(_) if is_pinned => {}
+                Err(error) => warning = Some(format!("{}: {error:#}", without_answer(&mut image, current))),
             }
-            Err(error) => Warning(Some(format!("{}: {error:#}", without_answer(container, current)))),
         }
+        Resolved { platforms: (image != current).then_some(platforms), image, warning }
     }
 }
 
 /// Keeps the digest that the service has for the same tag: without it, all tasks would be replaced while no node can
 /// pull the image. Returns what the user has to know.
-fn without_answer(container: &mut ContainerSpec, current: &str) -> String {
-    let image = container.image.clone();
+fn without_answer(image: &mut String, current: &str) -> String {
+    let tag = image.clone();
     match current.split_once('@') {
-        Some((_, digest)) if image_name::with_digest(&image, digest) == current => {
-            current.clone_into(&mut container.image);
-            format!("the service keeps its version of {image}, since the newest one is unknown")
+        Some((_, digest)) if image_name::with_digest(&tag, digest) == current => {
+            current.clone_into(image);
+            format!("the service keeps its version of {tag}, since the newest one is unknown")
         }
-        _ => format!("nodes may run different versions of {image}, since its digest is unknown"),
+        _ => format!("nodes may run different versions of {tag}, since its digest is unknown"),
     }
 }
 
-impl Warning {
-    pub fn show(self) {
-        if let Some(text) = self.0 {
-            warn(text);
+impl Resolved {
+    /// Sets the image, and limits the tasks to the nodes that can run it.
+    pub fn apply(&self, task: &mut TaskSpec) {
+        container(task).image.clone_from(&self.image);
+        if let Some(platforms) = &self.platforms {
+            task.placement.get_or_insert_default().platforms.clone_from(platforms);
         }
+    }
+
+    /// It is called once the service has been created or changed.
+    pub fn show_warning(self) {
+        self.warning.into_iter().for_each(warn);
     }
 }
 
@@ -110,9 +127,9 @@ mod tests {
             ("a.example/app:latest", current),
             ("a.example/app:2", "a.example/app:2"),
         ] {
-            let mut container = ContainerSpec { image: image.into(), ..Default::default() };
-            without_answer(&mut container, current);
-            assert_eq!(container.image, expected);
+            let mut image = image.to_owned();
+            without_answer(&mut image, current);
+            assert_eq!(image, expected);
         }
     }
 

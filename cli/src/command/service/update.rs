@@ -127,9 +127,7 @@ impl Update {
             let mut spec = wire::ServiceSpec::from(service.spec.as_ref());
             self.change(client, &service, &mut spec).await?;
             if self.image.is_some() {
-                let container = container(spec.task.get_or_insert_default());
-                self.resolve_image(client, container, &service.spec.task.container.image, &mut resolved)
-                    .await;
+                self.resolve_image(client, spec.task.get_or_insert_default(), &service, &mut resolved).await;
             }
             let request = wire::UpdateServiceRequest {
                 service_id: service.id.to_string(),
@@ -142,8 +140,8 @@ impl Update {
         });
         let service = service_of(answer.await?.service)?;
         restart::warning(&service.spec.task.restart).into_iter().for_each(warn);
-        if let Some((_, warning)) = resolved {
-            warning.show();
+        if let Some(resolved) = resolved {
+            resolved.show_warning();
         }
         try_println!("{}", self.service)?;
         options::announcement(before.as_ref(), &service, SystemTime::now()).into_iter().for_each(note);
@@ -183,17 +181,17 @@ impl Update {
     async fn resolve_image(
         &self,
         client: &Client,
-        container: &mut wire::ContainerSpec,
-        current: &str,
-        resolved: &mut Option<(String, image::Warning)>,
+        task: &mut wire::TaskSpec,
+        service: &Service,
+        resolved: &mut Option<image::Resolved>,
     ) {
-        match resolved {
-            Some((image, _)) => container.image.clone_from(image),
+        let answer = match resolved.take() {
+            Some(answer) => answer,
             None => {
-                let warning = self.options.image.resolve(client, container, current).await;
-                *resolved = Some((container.image.clone(), warning));
+                self.options.image.resolve(client, container(task), &service.spec.task.container.image).await
             }
-        }
+        };
+        resolved.insert(answer).apply(task);
     }
 
     async fn change_networks(
