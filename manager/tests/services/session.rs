@@ -128,7 +128,8 @@ async fn heartbeats_belong_to_a_session() {
     let beat = |session_id: &str| HeartbeatRequest { session_id: session_id.into(), leaving: false };
     let answer = first.client.heartbeat(beat(&first.first.session_id)).await.unwrap().into_inner();
     let period = std::time::Duration::try_from(answer.period.unwrap()).unwrap();
-    assert!((0.8..=1.0).contains(&period.as_secs_f64()), "{period:?}");
+    let interval = crate::swarm::HEARTBEAT_PERIOD / 5;
+    assert!((interval * 4 / 5..=interval).contains(&period), "{period:?}");
 
     let mut other = DispatcherClient::new(swarm.worker(&node_id(2)));
     let foreign = other.heartbeat(beat(&first.first.session_id)).await.unwrap_err();

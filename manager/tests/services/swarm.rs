@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use identity::{Connection, Peer, Signers};
 use manager::{Config, Manager};
-use proto::model::{NodeId, Role};
+use proto::model::{Cluster, NodeId, Role};
 use proto::{Clock, Dial};
 use raft_store::{Leadership, Store};
 use tokio::net::TcpListener;
@@ -19,12 +19,14 @@ use tonic::transport::{Channel, Endpoint, Server};
 use tonic::{Request, Status};
 use tower::util::MapRequestLayer;
 
-use crate::fixtures::{CLUSTER, store};
+use crate::fixtures::{CLUSTER, put, store};
 
 /// `<kind> <node id> <cluster>`.
 const PEER: &str = "test-peer";
 /// Longer than anything here takes.
 pub const TIMEOUT: Duration = Duration::from_secs(20);
+/// Longer than any test.
+pub const HEARTBEAT_PERIOD: Duration = Duration::from_secs(600);
 
 pub struct Swarm {
     pub store: Store,
@@ -63,6 +65,10 @@ impl Swarm {
 
     /// Starts the manager of the node `id`. Another manager leads, so no control loops run here.
     pub async fn start_on(store: Store, id: &str) -> Self {
+        // That leader never answers, and a manager closes its sessions after one heartbeat period without it.
+        let mut cluster = Cluster::clone(store.view().cluster().unwrap());
+        cluster.spec.dispatcher.heartbeat_period = HEARTBEAT_PERIOD;
+        put(&store, [cluster]).await;
         store.set_leadership(Leadership { leading: None, leader: Some(9) });
         Self::serve(store, id).await
     }
