@@ -95,7 +95,7 @@ impl Netdriver {
     }
 
     /// Removes the directory of namespaces, unless one is left in it.
-    pub fn remove_netns_dir(self) -> Result<(), Error> {
+    pub fn remove_netns_dir(&self) -> Result<(), Error> {
         let dir = &self.config.netns_dir;
         netns::remove_dir(dir).map_err(|cause| Error::file("remove", dir, cause))
     }

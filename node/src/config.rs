@@ -19,7 +19,6 @@ use crate::docker_tcp;
 const DATA_ROOT: &str = "/var/lib/swarmd";
 const EXEC_ROOT: &str = "/run/swarmd";
 const BUILDKIT_HOST: &str = "unix:///run/buildkit/buildkitd.sock";
-const CGROUP_PARENT: &str = "/swarmd";
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -140,7 +139,7 @@ pub struct Options {
     #[serde(default, alias = "node-generic-resources")]
     node_generic_resource: Vec<String>,
 
-    /// cgroup below which those of the tasks are made [default: /swarmd]
+    /// cgroup below which those of the tasks are made [default: one in swarmd-containers.service, else /swarmd]
     #[arg(long, value_name = "CGROUP")]
     cgroup_parent: Option<String>,
 
@@ -180,6 +179,8 @@ pub struct Options {
 /// Commands that swarmd runs instead of the daemon.
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    /// Stop all containers and remove their networks before the machine shuts down; the daemon must be stopped
+    Shutdown,
     /// Write the manual page to a folder
     #[command(hide = true)]
     Man {
@@ -235,7 +236,8 @@ pub struct Settings {
     pub hostname: String,
     pub labels: BTreeMap<String, String>,
     pub generic_resources: Vec<GenericResource>,
-    pub cgroup_parent: String,
+    /// None: a cgroup from systemd, or else the default one.
+    pub cgroup_parent: Option<String>,
     /// Empty: the default pools.
     pub address_pools: Vec<SubnetPool>,
     pub vxlan_checksum_offload: Switch,
@@ -250,6 +252,10 @@ impl Settings {
     /// The socket at which the tunnels of managers end.
     pub fn tunnel_socket(&self) -> PathBuf {
         self.exec_root.join("tunnel.sock")
+    }
+
+    pub fn netns_dir(&self) -> PathBuf {
+        self.exec_root.join("netns")
     }
 }
 
@@ -299,7 +305,7 @@ impl Options {
                 file.node_generic_resource,
                 self.node_generic_resource,
             )?,
-            cgroup_parent: self.cgroup_parent.or(file.cgroup_parent).unwrap_or_else(|| CGROUP_PARENT.into()),
+            cgroup_parent: self.cgroup_parent.or(file.cgroup_parent),
             address_pools: address_pools.into_iter().map(address_pool).collect::<Result<_, _>>()?,
             vxlan_checksum_offload: self
                 .vxlan_checksum_offload

@@ -34,20 +34,34 @@ use crate::port_status;
 use crate::snapshot::Snapshots;
 use crate::sockets;
 use crate::swarm::Context;
-use crate::systemd;
+use crate::systemd::{self, ContainersUnit};
+use crate::{record, shutdown};
 
 /// Clients send archives in parts of less than this size.
 const LARGEST_REQUEST_BYTES: usize = 4 << 20;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    Serve,
+    /// Adopt the containers of an earlier daemon, only to stop them.
+    ShutDown,
+}
+
 #[tokio::main]
-pub async fn run(settings: Settings) -> Result<()> {
+pub async fn run(settings: Settings, purpose: Purpose) -> Result<()> {
+    if purpose == Purpose::ShutDown && shutdown::is_complete(&settings) {
+        return Ok(());
+    }
     // One provider for every TLS library in the process; a second call would only find the first.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let terminated = CancellationToken::new();
     let mut signals = JoinSet::new();
     signals.spawn(await_signal(terminated.clone())?);
+    Box::pin(run_until(terminated, settings, purpose)).await
+}
 
-    let _locks = [lock("data-root", &settings.data_root)?, lock("exec-root", &settings.exec_root)?];
+async fn run_until(terminated: CancellationToken, settings: Settings, purpose: Purpose) -> Result<()> {
+    let _locks = claim_roots(&settings, purpose)?;
     let socket = sockets::listen(&settings.socket).await?;
     sockets::share(&settings.socket, settings.group.as_deref())?;
     let docker_api = DockerApi::listen(&settings).await?;
@@ -78,7 +92,7 @@ pub async fn run(settings: Settings) -> Result<()> {
     let snapshots = Snapshots::new(context.scratch_dir(), stop.clone());
     let (mut actor, membership) = Actor::new(Arc::new(context));
     // Clients that connect meanwhile wait, so that they see the node as it is once it has started.
-    let _ = terminated.run_until_cancelled(actor.resume()).await;
+    let _ = terminated.run_until_cancelled(Box::pin(actor.resume())).await;
     engine.networks(Owner::User).claims().finish_start();
 
     let mut tasks = JoinSet::new();
@@ -89,15 +103,16 @@ pub async fn run(settings: Settings) -> Result<()> {
     if let Some(listener) = port_status {
         tasks.spawn(serve_port_status(listener, netdriver.clone(), membership.clone(), stop.clone()));
     }
-    let api = LocalApi::new(membership, engine.images(), netdriver, machine, snapshots.clone());
+    let api =
+        LocalApi::new(membership.clone(), engine.images(), netdriver.clone(), machine, snapshots.clone());
     tasks.spawn(serve(socket, api, manager, stop.clone()));
     tasks.extend(docker_api.map(|api| api.serve(local.clone(), stop.clone())));
     tasks.spawn(tunnel_api.serve(local.clone(), stop.clone()));
-    tracing::info!(socket = %settings.socket.display(), "swarmd is ready");
-    systemd::notify_ready();
 
-    terminated.cancelled().await;
-    tracing::info!("swarmd is stopping; its tasks go on");
+    let shuts_down = purpose == Purpose::ShutDown || until_terminated(&settings, &terminated).await;
+    if shuts_down {
+        shutdown::stop_containers(&membership, &local).await;
+    }
     stop.cancel();
     while tasks.join_next().await.is_some() {}
     snapshots.wait().await;
@@ -106,7 +121,36 @@ pub async fn run(settings: Settings) -> Result<()> {
     engine_work.join_all().await;
     containerd.shutdown().await;
     let _ = std::fs::remove_file(&settings.socket);
-    Ok(())
+    if shuts_down { shutdown::remove_networks(&netdriver).await } else { Ok(()) }
+}
+
+/// Locks both directories, and refuses the data of a newer release before anything is changed.
+fn claim_roots(settings: &Settings, purpose: Purpose) -> Result<[Flock<File>; 2]> {
+    let remedy = match purpose {
+        Purpose::Serve => "give this one its own",
+        Purpose::ShutDown => "stop that one first",
+    };
+    let locks =
+        [lock("data-root", &settings.data_root, remedy)?, lock("exec-root", &settings.exec_root, remedy)?];
+    if let Err(error @ record::Error::NewerFormat { .. }) = record::load(&settings.data_root) {
+        return Err(error.into());
+    }
+    worker::check_format(&settings.data_root)?;
+    Ok(locks)
+}
+
+/// Reports that the daemon is ready, and waits for the signal to stop. Returns whether the containers must stop too.
+async fn until_terminated(settings: &Settings, terminated: &CancellationToken) -> bool {
+    tracing::info!(socket = %settings.socket.display(), "swarmd is ready");
+    systemd::notify_ready();
+    terminated.cancelled().await;
+    if let Some(unit) = ContainersUnit::find()
+        && unit.is_stopping().await
+    {
+        return true;
+    }
+    tracing::info!("swarmd is stopping; its tasks go on");
+    false
 }
 
 fn certificates(settings: &Settings) -> CertificateDir {
@@ -147,10 +191,18 @@ fn await_signal(terminated: CancellationToken) -> Result<impl Future<Output = ()
 
 async fn start_containerd(settings: &Settings, docker_api: Option<&DockerApi>) -> Result<Containerd> {
     let logger = std::env::current_exe().context("cannot find this program")?.with_file_name("swarm-logger");
+    let delegated = match ContainersUnit::find() {
+        Some(unit) => unit.cgroups().await,
+        None => None,
+    };
+    let (containers, containerd_cgroup) =
+        delegated.map(|cgroups| (cgroups.containers, cgroups.runtime)).unzip();
+    let cgroup_parent = settings.cgroup_parent.clone().or(containers);
     let config = containerd::Config {
         containerd: settings.containerd.clone(),
         runtime_binary: settings.oci_runtime.clone(),
-        cgroup_parent: settings.cgroup_parent.clone(),
+        cgroup_parent: cgroup_parent.unwrap_or_else(|| containerd::DEFAULT_CGROUP_PARENT.into()),
+        containerd_cgroup,
         insecure_registries: settings.insecure_registries.clone(),
         registry_mirrors: settings.registry_mirrors.clone(),
         socket: Some(settings.socket.clone()),
@@ -185,7 +237,7 @@ async fn open_network(settings: &Settings) -> Result<Netdriver> {
     let mut config = netdriver::Config {
         vxlan_checksum_offload: settings.vxlan_checksum_offload == Switch::On,
         mtu: settings.mtu,
-        ..netdriver::Config::new(settings.exec_root.join("netns"))
+        ..netdriver::Config::new(settings.netns_dir())
     };
     if !settings.address_pools.is_empty() {
         config.gateway_pools.clone_from(&settings.address_pools);
@@ -245,7 +297,7 @@ fn private_dir(path: &Path) -> Result<()> {
 }
 
 /// Creates the directory and locks it for this daemon. The kernel releases the lock when the daemon ends, however that happens.
-fn lock(flag: &str, dir: &Path) -> Result<Flock<File>> {
+fn lock(flag: &str, dir: &Path, remedy: &str) -> Result<Flock<File>> {
     private_dir(dir)?;
     let path = dir.join("swarmd.lock");
     let file = File::options().create(true).truncate(false).write(true).open(&path);
@@ -253,7 +305,7 @@ fn lock(flag: &str, dir: &Path) -> Result<Flock<File>> {
     Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|(_, error)| match error {
         Errno::EWOULDBLOCK => {
             let dir = dir.display();
-            anyhow!("--{flag} {dir}: another daemon uses it; give this one its own")
+            anyhow!("--{flag} {dir}: another daemon uses it; {remedy}")
         }
         error => anyhow!("cannot lock {}: {error}", path.display()),
     })

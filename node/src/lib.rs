@@ -19,6 +19,7 @@ mod record;
 mod removed_nodes;
 mod running_manager;
 mod sealing;
+mod shutdown;
 mod snapshot;
 mod sockets;
 mod status;
@@ -32,20 +33,25 @@ use clap::Parser as _;
 use proto::with_causes;
 
 use crate::config::{Command, Options};
+use crate::daemon::Purpose;
 
 /// Runs the daemon until it is stopped.
 pub fn main() -> ExitCode {
     let mut options = Options::parse();
-    if let Some(Command::Man { folder }) = options.command.take() {
-        return man::write_page(&folder).map_or_else(|error| refuse(&error), |()| ExitCode::SUCCESS);
-    }
+    let purpose = match options.command.take() {
+        Some(Command::Man { folder }) => {
+            return man::write_page(&folder).map_or_else(|error| refuse(&error), |()| ExitCode::SUCCESS);
+        }
+        Some(Command::Shutdown) => Purpose::ShutDown,
+        None => Purpose::Serve,
+    };
     let settings = match options.into_settings() {
         Ok(settings) => settings,
         Err(error) => return refuse(&error),
     };
     logging::start(settings.log_level, settings.log_format);
     forbid_dumps();
-    match daemon::run(settings) {
+    match daemon::run(settings, purpose) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             let remedy = if nix::unistd::geteuid().is_root() { "" } else { "; swarmd must run as root" };

@@ -44,6 +44,7 @@ enum Command {
     ChangeAddr(Box<ChangeAddrRequest>, Reply<()>),
     Restore(Box<(RestoreSettings, Backup)>, Reply<NodeId>),
     Leave { force: bool, reply: Reply<()> },
+    Evacuate(Reply<()>),
 }
 
 /// Sends requests to the actor.
@@ -77,6 +78,12 @@ impl Membership {
 
     pub async fn leave(&self, force: bool) -> Result<(), Error> {
         self.execute(|reply| Command::Leave { force, reply }).await
+    }
+
+    /// Ends the tasks of a machine that shuts down. The node stays in its swarm.
+    pub async fn evacuate(&self) {
+        // This fails only if the actor has stopped, and the worker with it.
+        let _ = self.execute(Command::Evacuate).await;
     }
 
     pub fn status(&self) -> Status {
@@ -273,6 +280,12 @@ impl Actor {
             Command::ChangeAddr(request, reply) => drop(reply.send(self.change_addr(&request).await)),
             Command::Restore(what, reply) => drop(reply.send(self.restore(*what).await)),
             Command::Leave { force, reply } => drop(reply.send(self.leave(force).await)),
+            Command::Evacuate(reply) => {
+                if let Some(worker) = self.swarm.as_ref().map(Swarm::worker).or(self.locked_worker.as_ref()) {
+                    worker.evacuate().await;
+                }
+                drop(reply.send(Ok(())));
+            }
         }
     }
 

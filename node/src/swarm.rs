@@ -215,6 +215,10 @@ impl Swarm {
         self.credentials.current().identity().subject().node.clone()
     }
 
+    pub const fn worker(&self) -> &Worker {
+        &self.worker
+    }
+
     /// The role in the node's certificate.
     pub fn role(&self) -> Role {
         self.credentials.current().identity().subject().role

@@ -1,9 +1,16 @@
 //! Follows systemd's rules for a service. Without systemd, nothing here has an effect.
 
+mod containers_unit;
+
 use std::io;
 use std::os::fd::AsFd;
 
 use sd_notify::NotifyState;
+
+pub use containers_unit::ContainersUnit;
+
+/// The time that containers have to stop, whatever their grace periods are. systemd forces a reboot after 30 minutes.
+const LONG_STOP_MICROSECONDS: u32 = 20 * 60 * 1_000_000;
 
 /// Ends the start of the unit: `systemctl start` returns, and the units that wait for this one start.
 pub fn notify_ready() {
@@ -13,6 +20,11 @@ pub fn notify_ready() {
 /// Sets the line that `systemctl status` shows.
 pub fn notify_status(status: &str) {
     notify(&[NotifyState::Status(status)]);
+}
+
+/// Asks for more time than the unit has for an ordinary stop.
+pub fn notify_long_stop(status: &str) {
+    notify(&[NotifyState::Status(status), NotifyState::ExtendTimeoutUsec(LONG_STOP_MICROSECONDS)]);
 }
 
 fn notify(states: &[NotifyState<'_>]) {

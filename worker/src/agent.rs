@@ -142,6 +142,7 @@ impl Agent {
                 lists.send_replace(Some(managers.all().to_vec()));
             }
         };
+        let shutdown = context.until_unreported_shutdown(&first);
         on_message(first);
         let saving = async {
             while unsaved.changed().await.is_ok() {
@@ -154,6 +155,7 @@ impl Agent {
                 Err(error) => error,
                 Ok(never) => match never {},
             },
+            error = shutdown => error,
             () = saving => std::future::pending().await,
         }
     }

@@ -39,6 +39,12 @@ const DIRECTORY: Table = TableDefinition::new("directory");
 
 const MANAGERS: &str = "managers";
 const UNDERLAY: &str = "underlay";
+/// The files of 0.1 and 0.2 lack this record, and have format 1.
+const FORMAT: &str = "format";
+
+const FILE: &str = "tasks.db";
+/// It rises with a change that an earlier daemon would misread.
+const FORMAT_VERSION: u32 = 1;
 
 /// Calls of [`Database::write`] that share one transaction at most.
 const MAX_BATCH: usize = 512;
@@ -58,6 +64,11 @@ pub enum Error {
     Database(#[source] Arc<redb::Error>),
     #[error("record {key:?} of the local database tasks.db is damaged: {reason}")]
     Damaged { key: String, reason: String },
+    #[error(
+        "the local database tasks.db has format {format}, but this swarmd reads only up to format {FORMAT_VERSION}: install \
+         the newer swarmd that has written it"
+    )]
+    NewerFormat { format: u32 },
     #[error("the local database is closed, since this node is stopping")]
     Closed,
 }
@@ -122,7 +133,7 @@ impl Database {
     /// Opens `<dir>/tasks.db`, which only its owner can read, and creates it if it is absent. The thread that writes it
     /// ends once all clones of the database are dropped and everything is written.
     pub fn open(dir: &Path) -> Result<(Self, SavedState, JoinHandle<()>), Error> {
-        let path = dir.join("tasks.db");
+        let path = dir.join(FILE);
         let file = open_file(&path)?;
         let saved = read(&file)?;
         let (writes, received) = mpsc::channel();
@@ -140,6 +151,21 @@ impl Database {
         let (done, written) = oneshot::channel();
         self.writes.send(Write { changes, done }).map_err(|_| Error::Closed)?;
         written.await.map_err(|_| Error::Closed)?
+    }
+}
+
+/// Fails only if `dir` has a database of a newer format.
+pub fn check_format(dir: &Path) -> Result<(), Error> {
+    let Ok(file) = redb::Database::open(dir.join(FILE)) else { return Ok(()) };
+    let Ok(read) = file.begin_read() else { return Ok(()) };
+    records(&read, NODE).map_or(Ok(()), |node| refuse_newer_format(&node))
+}
+
+fn refuse_newer_format(node: &[(String, Vec<u8>)]) -> Result<(), Error> {
+    let record = node.iter().find(|(key, _)| key == FORMAT);
+    match record.and_then(|(_, value)| String::from_utf8_lossy(value).parse().ok()) {
+        Some(format) if format > FORMAT_VERSION => Err(Error::NewerFormat { format }),
+        _ => Ok(()),
     }
 }
 
@@ -161,13 +187,15 @@ fn open_file(path: &Path) -> Result<redb::Database, Error> {
 /// Writes nothing, so that a node starts with a full disk.
 fn read(file: &redb::Database) -> Result<SavedState, Error> {
     let read = file.begin_read()?;
+    let node = records(&read, NODE)?;
+    refuse_newer_format(&node)?;
     let mut statuses: BTreeMap<String, Vec<u8>> = records(&read, STATUSES)?.into_iter().collect();
     let mut saved = SavedState { directory: records(&read, DIRECTORY)?, ..SavedState::default() };
     for (id, task) in records(&read, TASKS)? {
         let status = statuses.remove(&id).map(|status| decode(&id, &status)).transpose()?;
         saved.tasks.push((decode(&id, &task)?, status));
     }
-    for (key, value) in records(&read, NODE)? {
+    for (key, value) in node {
         match key.as_str() {
             MANAGERS => saved.managers = decode::<wire::SessionMessage>(MANAGERS, &value)?.managers,
             UNDERLAY => saved.underlay = Some(String::from_utf8_lossy(&value).into_owned()),
@@ -269,6 +297,25 @@ mod tests {
         let runtime = Some(wire::task_spec::Runtime::Container(container));
         let spec = Some(wire::TaskSpec { runtime, ..Default::default() });
         wire::Task { id: id.into(), spec, ..Default::default() }
+    }
+
+    #[tokio::test]
+    async fn the_format_is_written_and_a_newer_one_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let (database, _, thread) = Database::open(dir.path()).unwrap();
+        database.write(vec![Change::Clear]).await.unwrap();
+        drop(database);
+        thread.await.unwrap();
+        check_format(dir.path()).unwrap();
+
+        let file = open_file(&dir.path().join(FILE)).unwrap();
+        let write = file.begin_write().unwrap();
+        assert_eq!(write.open_table(NODE).unwrap().insert(FORMAT, &b"2"[..]).unwrap().unwrap().value(), b"1");
+        write.commit().unwrap();
+        drop(file);
+        for refused in [check_format(dir.path()), Database::open(dir.path()).map(drop)] {
+            assert!(matches!(refused, Err(Error::NewerFormat { format: 2 })), "{refused:?}");
+        }
     }
 
     #[tokio::test]

@@ -19,14 +19,14 @@ mod tunnels;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use engine::network::{self, CacheWriter, Membership, Networks, Underlay};
 use engine::{Engine, Owner};
 use proto::Dial;
-use proto::model::{GenericResource, NetworkId, NodeDescription, NodeId, TaskState, TlsInfo};
+use proto::model::{GenericResource, NetworkId, Node, NodeDescription, NodeId, TaskState, TlsInfo};
 use proto::with_causes;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
@@ -47,10 +47,15 @@ use tunnel_address::TunnelAddressMonitor;
 use tunnels::Tunnels;
 
 const OWNER: Owner = Owner::SwarmTask;
+/// The folder of the local database, below the data root.
+const FOLDER: &str = "worker";
 /// Instructions that may wait for the supervisor of tasks.
 const MAX_INSTRUCTIONS: usize = 16;
-/// The time that a node that leaves the swarm waits for a manager to acknowledge that its tasks have ended.
+/// The time that a node that leaves the swarm or shuts down waits for a manager to acknowledge that its tasks have ended.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time that the managers have to stop the tasks of a machine that shuts down. They take each task out of load
+/// balancing first, which lasts 5 s at most.
+const EVACUATION_TIMEOUT: Duration = Duration::from_secs(6);
 /// The default number of containers that are created and started side by side.
 pub const PARALLEL_STARTS: usize = 8;
 
@@ -122,6 +127,8 @@ pub struct Worker {
     leaves: CancellationToken,
     /// Ends only the session and the tunnels.
     stop_agent: CancellationToken,
+    /// Tells the managers that the machine shuts down.
+    report_shutdown: CancellationToken,
     /// Ends everything.
     stop: CancellationToken,
     /// The thread that writes the database.
@@ -132,7 +139,7 @@ impl Worker {
     /// Adopts the containers that run on this node and starts to look for a manager. Returns at once. Must be called
     /// within a tokio runtime.
     pub fn start(config: Config) -> Result<Self, Error> {
-        let (database, saved, database_thread) = Database::open(&config.data_root.join("worker"))?;
+        let (database, saved, database_thread) = Database::open(&config.data_root.join(FOLDER))?;
         let node = config.node_info();
         let stop = CancellationToken::new();
         let underlay = saved.underlay.as_deref().and_then(Underlay::parse);
@@ -155,6 +162,7 @@ impl Worker {
             tracker: TaskTracker::new(),
             leaves: CancellationToken::new(),
             stop_agent: stop.child_token(),
+            report_shutdown: CancellationToken::new(),
             stop,
             database_thread,
         };
@@ -185,6 +193,7 @@ impl Worker {
             data: Default::default(),
             node,
             starts: Arc::new(Semaphore::new(config.parallel_starts.max(1))),
+            shutdown: CancellationToken::new(),
         }
     }
 
@@ -225,6 +234,7 @@ impl Worker {
             tls: config.tls.clone(),
             database: self.database.clone(),
             route_reports: Default::default(),
+            shutdown: self.report_shutdown.clone(),
         }
     }
 
@@ -270,6 +280,24 @@ impl Worker {
         let _ = database_thread.await;
     }
 
+    /// Ends all tasks because the machine shuts down, and has the managers replace them. Their records and output stay.
+    pub async fn evacuate(&self) {
+        self.report_shutdown.cancel();
+        let mut session = self.session.clone();
+        let by_managers = async {
+            let is_reported = |view: &SessionView| view.node.as_ref().is_some_and(Node::is_shutting_down);
+            if session.wait_for(is_reported).await.is_ok() {
+                self.statuses.until_all_ended().await;
+            }
+        };
+        // The managers may be off too, or of a release that does not know shutdowns.
+        let _ = tokio::time::timeout(EVACUATION_TIMEOUT, by_managers).await;
+        let (ended, all_ended) = oneshot::channel();
+        let _ = self.instructions.send(Instruction::EndAll(ended)).await;
+        let _ = all_ended.await;
+        let _ = tokio::time::timeout(LEAVE_TIMEOUT, self.statuses.until_all_acknowledged()).await;
+    }
+
     /// Ends all tasks of a node that leaves the swarm, reports that to a manager if there is a session, and removes
     /// everything that belongs to the tasks. Takes as long as their grace periods and the runtime need; the caller has
     /// to limit that.
@@ -294,6 +322,11 @@ impl Worker {
         networks_removed?;
         Ok(())
     }
+}
+
+/// Fails if a newer release has written the local database. Other faults are left to [`Worker::start`].
+pub fn check_format(data_root: &Path) -> Result<(), Error> {
+    Ok(database::check_format(&data_root.join(FOLDER))?)
 }
 
 /// Connects the copy of the network directory with the database. It keeps the networks of the tasks that the node has,

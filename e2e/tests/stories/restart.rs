@@ -1,5 +1,7 @@
 //! Restarts of one `swarmd`, or of all, disturb nothing; after a reboot of all machines everything returns.
 
+mod shutdown;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::net::UnixStream;
@@ -229,4 +231,15 @@ fn a_reboot_of_all_machines_restores_all_services() {
             reached().then_some(()).ok_or("no answer")
         });
     }
+}
+
+#[test]
+fn a_daemon_refuses_the_data_of_a_newer_release() {
+    let lab = Lab::new("newer data", 1);
+    let h1 = lab.host(1);
+    fs::create_dir(h1.data_root()).unwrap();
+    fs::write(h1.data_root().join("node.json"), r#"{"format": 2}"#).unwrap();
+    h1.launch();
+    assert!(!h1.wait_exit().success());
+    assert!(h1.read_log().contains("node.json has format 2"), "{}", h1.read_log());
 }

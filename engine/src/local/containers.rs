@@ -70,6 +70,8 @@ pub struct UserContainers {
     records: Records,
     registry: Arc<RwLock<Registry>>,
     tasks: TaskTracker,
+    /// Cancelled when the machine shuts down: no container starts any more.
+    shutdown: CancellationToken,
     stop: CancellationToken,
 }
 

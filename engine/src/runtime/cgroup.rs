@@ -9,6 +9,7 @@ use nix::sys::resource::{Resource, getrlimit};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+use super::containerd::DEFAULT_CGROUP_PARENT;
 use super::spec::Node;
 use super::{CgroupSupport, Controller, Error};
 
@@ -79,8 +80,11 @@ impl Cgroups {
         format!("{}/{id}", self.parent)
     }
 
+    /// A container that was started before swarmd had a cgroup from systemd stays below the default parent.
     fn path(&self, root: &Path, id: &str) -> PathBuf {
-        root.join(self.group(id).trim_start_matches('/'))
+        let [own, default] = [&self.parent, DEFAULT_CGROUP_PARENT]
+            .map(|parent| root.join(parent.trim_start_matches('/')).join(id));
+        if !own.exists() && default.exists() { default } else { own }
     }
 
     /// Reads a file of a container's group, in the hierarchy that has it.

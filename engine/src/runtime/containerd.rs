@@ -14,6 +14,7 @@ mod list;
 mod mounts;
 mod options;
 mod probe;
+mod readiness;
 mod record;
 mod shared_memory;
 mod shims;
@@ -60,9 +61,7 @@ pub use exec::{ExecConfig, StartedExec};
 pub use inspection::FileSettings;
 pub use stdio::{ProcessId, TerminalSize};
 
-/// The time within which a new containerd must answer.
-const START_TIMEOUT: Duration = Duration::from_secs(30);
-const START_POLL: Duration = Duration::from_millis(20);
+pub const DEFAULT_CGROUP_PARENT: &str = "/swarmd";
 /// The snapshotters that can be used, the preferred one first.
 const SNAPSHOTTERS: [&str; 2] = ["overlayfs", "native"];
 
@@ -75,6 +74,8 @@ pub struct Config {
     pub containerd: Option<PathBuf>,
     /// The parent of the containers' control groups. Several daemons may share it.
     pub cgroup_parent: String,
+    /// The cgroup for the containerd that this process starts, and for its shims. `None`: the cgroup of this process.
+    pub containerd_cgroup: Option<String>,
     /// The OCI runtime. `None`: `runc` from the PATH.
     pub runtime_binary: Option<PathBuf>,
     /// The init for containers that use one. `None`: `docker-init` or `tini` from the PATH, if it is there by then.
@@ -110,7 +111,8 @@ impl Config {
             data_root,
             exec_root: exec_root.into(),
             containerd: None,
-            cgroup_parent: "/swarmd".to_owned(),
+            cgroup_parent: DEFAULT_CGROUP_PARENT.to_owned(),
+            containerd_cgroup: None,
             runtime_binary: None,
             init_binary: None,
             logger: logger.into(),
@@ -178,11 +180,15 @@ impl Containerd {
         let exits = Exits { containers: config.data_root.join("containers"), cgroups };
         let supervisor = match config.containerd {
             Some(_) => None,
-            None => Some(Supervisor::start(&config.data_root, &config.exec_root, exits.clone()).await?),
+            None => Some(Supervisor::start(&config, exits.clone()).await?),
         };
         let socket = config.containerd.as_deref().or(supervisor.as_ref().map(Supervisor::socket));
         let socket = socket.expect("one of them is there").to_owned();
-        match Box::pin(Self::open(config, socket, exits)).await {
+        let opening = async {
+            let version = readiness::wait_for_answer(&Client::lazy(&socket), supervisor.as_ref()).await?;
+            Self::open(config, socket, version, exits).await
+        };
+        match Box::pin(opening).await {
             Ok(opened) => Ok(Self { supervisor, ..opened }),
             Err(error) => match supervisor {
                 Some(supervisor) => {
@@ -194,9 +200,8 @@ impl Containerd {
         }
     }
 
-    async fn open(config: Config, socket: PathBuf, exits: Exits) -> Result<Self, Error> {
+    async fn open(config: Config, socket: PathBuf, version: String, exits: Exits) -> Result<Self, Error> {
         let client = Client::lazy(&socket);
-        let version = wait_for_answer(&client).await?;
         make_namespace(&client).await?;
         let snapshotter = snapshotter(&client).await?;
         create_private_directories(&config.data_root)?;
@@ -391,18 +396,6 @@ fn create_private_directories(data_root: &Path) -> Result<(), Error> {
         made.map_err(Error::io("create", path))?;
     }
     Ok(())
-}
-
-/// Waits until containerd answers, and returns its version.
-async fn wait_for_answer(client: &Client) -> Result<String, Error> {
-    let started = tokio::time::Instant::now();
-    loop {
-        match client.version().version(()).await.map_err(failed("report its version")) {
-            Ok(answer) => return Ok(answer.into_inner().version),
-            Err(error) if started.elapsed() > START_TIMEOUT => return Err(error),
-            Err(_) => tokio::time::sleep(START_POLL).await,
-        }
-    }
 }
 
 async fn make_namespace(client: &Client) -> Result<(), Error> {

@@ -24,6 +24,7 @@ pub(super) use process::find_program;
 
 use super::Error;
 use super::client::NAMESPACE;
+use super::containerd::Config;
 use super::exits::Exits;
 use crate::backoff;
 use process::Process;
@@ -44,10 +45,17 @@ const LOG_CHECK: Duration = Duration::from_secs(60);
 pub(super) struct Supervisor {
     socket: PathBuf,
     log: PathBuf,
-    pid: Arc<AtomicU32>,
+    status: Arc<Status>,
     stop: CancellationToken,
     abandon: CancellationToken,
     tasks: TaskTracker,
+}
+
+#[derive(Debug)]
+struct Status {
+    /// 0 while containerd does not run.
+    pid: AtomicU32,
+    ends: AtomicU32,
 }
 
 impl Drop for Supervisor {
@@ -96,7 +104,8 @@ pub(super) fn bundles_directory(exec_root: &Path) -> PathBuf {
 
 impl Supervisor {
     /// Adopts a running containerd or starts one. It may not answer yet when this returns.
-    pub(super) async fn start(data_root: &Path, exec_root: &Path, exits: Exits) -> Result<Self, Error> {
+    pub(super) async fn start(settings: &Config, exits: Exits) -> Result<Self, Error> {
+        let Config { data_root, exec_root, containerd_cgroup, .. } = settings;
         let missing = || Error::NotInstalled { program: "containerd", package: "containerd" };
         let directory = directory(exec_root);
         let paths = Paths {
@@ -107,18 +116,24 @@ impl Supervisor {
             log: data_root.join("containerd.log"),
             bundles: bundles_directory(exec_root),
         };
-        config::write(&paths, &data_root.join("containerd"), &state_directory(exec_root))?;
+        config::write(
+            &paths,
+            &data_root.join("containerd"),
+            &state_directory(exec_root),
+            containerd_cgroup.as_deref(),
+        )?;
         let first = match Process::adopt(&paths)? {
             Some(process) => Instance { process, saving_exits: async {}.boxed() },
             None => Instance::launch(&paths, &exits).await?,
         };
-        let (pid, stop) = (Arc::new(AtomicU32::new(first.process.pid())), CancellationToken::new());
+        let status = Arc::new(Status { pid: first.process.pid().into(), ends: 0.into() });
+        let stop = CancellationToken::new();
         let (tasks, socket, log) = (TaskTracker::new(), paths.socket.clone(), paths.log.clone());
         let abandon = CancellationToken::new();
-        let supervised = supervise(paths, exits, first, pid.clone(), stop.clone());
+        let supervised = supervise(paths, exits, first, status.clone(), stop.clone());
         tasks.spawn(abandon.clone().run_until_cancelled_owned(supervised));
         tasks.close();
-        Ok(Self { socket, log, pid, stop, abandon, tasks })
+        Ok(Self { socket, log, status, stop, abandon, tasks })
     }
 
     pub(super) fn socket(&self) -> &Path {
@@ -127,7 +142,12 @@ impl Supervisor {
 
     /// `None` while containerd does not run.
     pub(super) fn pid(&self) -> Option<u32> {
-        Some(self.pid.load(Ordering::Relaxed)).filter(|pid| *pid != 0)
+        Some(self.status.pid.load(Ordering::Relaxed)).filter(|pid| *pid != 0)
+    }
+
+    /// How often containerd has ended, or could not be started.
+    pub(super) fn ends(&self) -> u32 {
+        self.status.ends.load(Ordering::Relaxed)
     }
 
     /// Adds the path of containerd's log to an error.
@@ -152,9 +172,10 @@ async fn supervise(
     paths: Paths,
     exits: Exits,
     first: Instance,
-    pid: Arc<AtomicU32>,
+    status: Arc<Status>,
     stop: CancellationToken,
 ) {
+    let Status { pid, ends } = &*status;
     let (mut running, mut pauses) = (Some(first), RESTART_PAUSES.build());
     loop {
         if let Some(Instance { mut process, saving_exits }) = running.take() {
@@ -173,6 +194,7 @@ async fn supervise(
                 pauses = RESTART_PAUSES.build();
             }
         }
+        ends.fetch_add(1, Ordering::Relaxed);
         tokio::select! {
             () = backoff::sleep(&mut pauses) => {}
             () = stop.cancelled() => return,

@@ -22,11 +22,12 @@ use std::time::Duration;
 use engine::network::{DirectoryError, Networks, Underlay};
 use engine::services::Services;
 use futures_util::TryFutureExt;
-use proto::model::{ContainerAttachment, DEFAULT_VXLAN_PORT, MTU_LABEL, Node, TlsInfo};
+use proto::model::{ContainerAttachment, DEFAULT_VXLAN_PORT, MTU_LABEL, Node, SHUTDOWN_LABEL, TlsInfo};
 use proto::wire::dispatcher_client::DispatcherClient;
 use proto::wire::{AssignmentsRequest, HeartbeatRequest, SessionMessage, SessionRequest};
 use proto::{Dial, with_causes};
 use tokio::sync::{mpsc, watch};
+use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
@@ -73,6 +74,8 @@ pub enum Error {
     CertificateRenewed,
     #[error("this node has a new route and registers again, so that new networks do not get its subnet")]
     NewRoute,
+    #[error("this machine shuts down and registers again, so that its tasks are replaced")]
+    Shutdown,
     #[error("this node is stopping")]
     Stopped,
 }
@@ -89,7 +92,7 @@ impl Error {
     /// This node has ended the session itself, to register again.
     pub fn is_intended(&self) -> bool {
         let is_new_mtu = matches!(self, Self::TunnelAddress(tunnel_address::Error::MtuChanged { .. }));
-        is_new_mtu || matches!(self, Self::CertificateRenewed | Self::NewRoute)
+        is_new_mtu || matches!(self, Self::CertificateRenewed | Self::Shutdown | Self::NewRoute)
     }
 
     /// The name of the call that has failed, if it was one.
@@ -132,6 +135,8 @@ pub(crate) struct SessionContext {
     pub tls: watch::Receiver<TlsInfo>,
     pub database: Database,
     pub route_reports: RouteReports,
+    /// Cancelled when the machine begins to shut down.
+    pub shutdown: CancellationToken,
 }
 
 pub(super) struct Session<'a> {
@@ -183,6 +188,9 @@ impl<'a> Session<'a> {
         description.engine.labels.extend(mtu.map(|mtu| (MTU_LABEL.to_owned(), mtu.to_string())));
         let mut tls = context.tls.clone();
         description.tls = Some(tls.borrow_and_update().clone());
+        if context.shutdown.is_cancelled() {
+            description.engine.labels.insert(SHUTDOWN_LABEL.into(), true.to_string());
+        }
         let description = Some((&description).into());
         let request = SessionRequest { description, session_id: String::new() };
         let stream = dispatcher.session(request).await;
@@ -258,6 +266,18 @@ impl<'a> Session<'a> {
 }
 
 impl SessionContext {
+    /// Returns when the machine begins to shut down, unless the session that began with `first` has reported that.
+    pub fn until_unreported_shutdown(&self, first: &SessionMessage) -> impl Future<Output = Error> + use<'_> {
+        let is_reported = node(first).is_ok_and(|node| node.is_shutting_down());
+        async move {
+            if is_reported {
+                std::future::pending::<()>().await;
+            }
+            self.shutdown.cancelled().await;
+            Error::Shutdown
+        }
+    }
+
     pub async fn save(&self, changes: Vec<Change>) {
         if let Err(error) = self.database.write(changes).await {
             tracing::error!(error = with_causes(&error), "cannot write the local database");

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use prost::Message;
 use proto::wire;
 
-use super::{Change, DIRECTORY, Error, MANAGERS, NODE, STATUSES, TASKS, UNDERLAY};
+use super::{Change, DIRECTORY, Error, FORMAT, FORMAT_VERSION, MANAGERS, NODE, STATUSES, TASKS, UNDERLAY};
 
 /// Keys with their new values; a key without a value is removed.
 type Records = BTreeMap<String, Option<Vec<u8>>>;
@@ -68,6 +68,7 @@ impl Unwritten {
                 }
             }
         }
+        write.open_table(NODE)?.insert(FORMAT, FORMAT_VERSION.to_string().as_bytes())?;
         write.commit()?;
         Ok(())
     }

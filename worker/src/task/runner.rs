@@ -21,6 +21,7 @@ use engine::timed::timed;
 use proto::model::{ContainerStatus, TaskId, TaskState, TaskStatus};
 use proto::with_causes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio_util::sync::CancellationToken;
 
 use super::assigned::{AssignedTask, Goal};
 use super::data::{DataStore, TaskData};
@@ -47,6 +48,8 @@ pub struct RunnerContext {
     pub node: Arc<NodeInfo>,
     /// Limits how many containers are created and started at the same time.
     pub starts: Arc<Semaphore>,
+    /// Once this is cancelled, a runner returns when its task has ended, and leaves the task's record and output.
+    pub shutdown: CancellationToken,
 }
 
 pub struct Runner {
@@ -86,7 +89,7 @@ impl Runner {
         }
     }
 
-    /// Returns when the task is no longer assigned and nothing is left of it.
+    /// Returns when the task is no longer assigned and nothing is left of it, or when it has ended for a shutdown.
     pub async fn run(mut self) -> TaskId {
         let mut was_stopped = false;
         loop {
@@ -107,6 +110,11 @@ impl Runner {
                 TaskAction::Start => self.start().await,
                 TaskAction::ReadHealthCheck => self.read_health_check().await,
                 TaskAction::Watch => self.watch().await,
+                TaskAction::Wait if self.progress.state.is_terminal() => {
+                    if self.context.shutdown.run_until_cancelled(self.until_goal_changes()).await.is_none() {
+                        return self.assigned.task.id;
+                    }
+                }
                 TaskAction::Wait => self.until_goal_changes().await,
                 TaskAction::Stop => self.stop().await,
                 TaskAction::Detach => self.detach().await,
@@ -256,11 +264,11 @@ impl Runner {
         }
     }
 
-    /// Reports that the process has ended, so that other nodes send no new connections. The end of the task is reported
-    /// later, when its network is removed.
+    /// Reports that the process has ended, so that other nodes send no new connections and an update does not go on. The
+    /// end of the task is reported later, when its network is removed.
     fn report_exit(&self, exit: &Exit) {
-        let has_clients = self.progress.state == TaskState::Running && self.has_networks();
-        if has_clients && !self.goal.borrow().ends() {
+        let matters = self.has_networks() || self.assigned.task.job_iteration == 0;
+        if matters && self.progress.state == TaskState::Running && !self.goal.borrow().ends() {
             let mut status = self.status(self.progress.state);
             status.timestamp = self.since;
             if let Some(container) = &mut status.container {

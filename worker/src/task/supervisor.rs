@@ -4,7 +4,8 @@
 //! changes since. Until a manager has sent a set, they are the saved tasks whose containers exist. What a task does is
 //! left to its runner.
 //!
-//! Invariant: no task has two runners, and a runner ends only when nothing is left of its task.
+//! Invariant: no task has two runners, and a runner ends only when nothing is left of its task or the machine
+//! shuts down.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
@@ -44,6 +45,8 @@ pub enum Instruction {
     },
     /// Stops all tasks. Later assignments are ignored.
     StopAll,
+    /// Stops all tasks like `StopAll`, and answers when their containers and networks are gone.
+    EndAll(oneshot::Sender<()>),
     /// Removes all tasks, and answers when nothing is left of them.
     RemoveAll(oneshot::Sender<()>),
 }
@@ -67,10 +70,10 @@ pub struct Supervisor {
     rejected: BTreeSet<TaskId>,
     /// A manager has sent a complete set.
     is_confirmed: bool,
-    /// The node leaves the swarm.
+    /// The node leaves the swarm, or its machine shuts down.
     is_leaving: bool,
-    /// Gets the answer to [`Instruction::RemoveAll`].
-    all_removed: Option<oneshot::Sender<()>>,
+    /// Gets the answer to [`Instruction::EndAll`] or [`Instruction::RemoveAll`].
+    no_runners: Option<oneshot::Sender<()>>,
     local_tasks: watch::Sender<LocalTasks>,
 }
 
@@ -86,7 +89,7 @@ impl Supervisor {
             rejected: BTreeSet::new(),
             is_confirmed: false,
             is_leaving: false,
-            all_removed: None,
+            no_runners: None,
             local_tasks,
         }
     }
@@ -105,7 +108,7 @@ impl Supervisor {
             // The receiver may be gone.
             let _ = adopted.send(());
             loop {
-                self.answer_when_all_removed();
+                self.answer_without_runners();
                 tokio::select! {
                     instruction = instructions.recv() => match instruction {
                         Some(instruction) => self.follow(instruction).await,
@@ -177,19 +180,28 @@ impl Supervisor {
                     self.remove(task);
                 }
             }
-            Instruction::StopAll => {
-                self.is_leaving = true;
-                self.context.draining.cancel();
-                self.goals.values().for_each(|goal| goal.send_modify(|goal| goal.stop = true));
+            Instruction::StopAll => self.stop_all(),
+            Instruction::EndAll(all_ended) => {
+                self.stop_all();
+                self.reassigned.clear();
+                self.context.shutdown.cancel();
+                self.no_runners = Some(all_ended);
+                self.remove_strays();
             }
             Instruction::RemoveAll(all_removed) => {
                 self.is_leaving = true;
                 self.context.draining.cancel();
-                self.all_removed = Some(all_removed);
+                self.no_runners = Some(all_removed);
                 self.remove_all_but(&BTreeSet::new());
                 self.remove_strays();
             }
         }
+    }
+
+    fn stop_all(&mut self) {
+        self.is_leaving = true;
+        self.context.draining.cancel();
+        self.goals.values().for_each(|goal| goal.send_modify(|goal| goal.stop = true));
     }
 
     async fn replace_all(&mut self, tasks: Vec<wire::Task>) {
@@ -333,12 +345,12 @@ impl Supervisor {
         }
     }
 
-    fn answer_when_all_removed(&mut self) {
+    fn answer_without_runners(&mut self) {
         if self.runners.is_empty()
-            && let Some(all_removed) = self.all_removed.take()
+            && let Some(answer) = self.no_runners.take()
         {
             // The receiver may be gone.
-            let _ = all_removed.send(());
+            let _ = answer.send(());
         }
     }
 }

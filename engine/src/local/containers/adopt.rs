@@ -17,8 +17,8 @@ use crate::runtime::{self, Runtime, Started};
 impl UserContainers {
     pub(in crate::local) async fn open(parts: Parts, data_root: &Path) -> Result<Self, Error> {
         let records = Records::open(data_root.join("local/containers"))?;
-        let (registry, tasks, stop) = Default::default();
-        let this = Self { parts: Arc::new(parts), records, registry, tasks, stop };
+        let (registry, tasks, shutdown, stop) = Default::default();
+        let this = Self { parts: Arc::new(parts), records, registry, tasks, shutdown, stop };
         let (known, entries) = this.load()?;
         let states = this.parts.runtime.list().await?.into_iter().filter(|state| Owner::User.has(&state.id));
         let statuses: HashMap<_, _> = states.map(|state| (state.id, state.status)).collect();

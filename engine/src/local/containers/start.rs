@@ -28,6 +28,7 @@ impl UserContainers {
     pub(super) async fn start_entry(&self, entry: &Arc<Entry>) -> Result<bool, Error> {
         let mut turn = entry.turn().await?;
         match entry.status() {
+            _ if self.shutdown.is_cancelled() => return Err(Error::Interrupted),
             Status::Paused => return Err(Error::Paused(entry.name())),
             Status::Running | Status::Restarting => return Ok(false),
             _ => turn.short_runs = 0,
@@ -174,6 +175,7 @@ impl UserContainers {
                 let mut turn = entry.turn_in_any_status().await;
                 let state = entry.get().state;
                 if !is_due(&state)
+                    || this.shutdown.is_cancelled()
                     || this.launch(&entry, &mut turn, state.restarts.saturating_add(1)).await.is_ok()
                 {
                     return;

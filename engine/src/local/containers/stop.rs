@@ -4,8 +4,11 @@
 
 use std::time::Duration;
 
-use super::registry::Entry;
-use super::{Error, Status, UserContainers};
+use futures_util::future::join_all;
+use tokio::sync::MutexGuard;
+
+use super::registry::{Entry, Turn};
+use super::{Error, Status, UserContainers, warn_if_failed};
 use crate::runtime::{self, Runtime, Signal};
 
 /// Docker's default time between the stop signal and SIGKILL.
@@ -33,6 +36,21 @@ impl UserContainers {
             Ok(was_running)
         })
         .await
+    }
+
+    /// Ends all containers because the machine shuts down. Unlike after a stop, their restart policies apply at the next
+    /// start of the daemon.
+    pub async fn end_all(&self) {
+        self.shutdown.cancel();
+        let entries = Vec::from_iter(self.registry.read().entries().cloned());
+        let end = async |entry: &Entry| {
+            let turn = entry.turn_in_any_status().await;
+            if entry.status().has_process() {
+                let ended = self.end_process(entry, turn, StopOptions::default()).await;
+                warn_if_failed(&entry.id, "stop a container", ended);
+            }
+        };
+        join_all(entries.iter().map(|entry| end(entry))).await;
     }
 
     /// After SIGKILL it returns when the container has ended. That signal and the stop signal count as a stop.
@@ -102,8 +120,7 @@ impl UserContainers {
 
     pub(super) async fn stop_entry(&self, entry: &Entry, options: StopOptions) -> Result<bool, Error> {
         let turn = entry.turn().await?;
-        let container = entry.get();
-        match container.state.status {
+        match entry.status() {
             Status::Restarting => {
                 self.note(entry, |state| (state.status, state.is_stopped) = (Status::Exited, true)).await;
                 return Ok(true);
@@ -112,6 +129,16 @@ impl UserContainers {
             Status::Running | Status::Paused => self.note(entry, |state| state.is_stopped = true).await,
             _ => return Ok(false),
         }
+        self.end_process(entry, turn, options).await.map(|()| true)
+    }
+
+    async fn end_process(
+        &self,
+        entry: &Entry,
+        turn: MutexGuard<'_, Turn>,
+        options: StopOptions,
+    ) -> Result<(), Error> {
+        let container = entry.get();
         if container.state.status == Status::Paused {
             self.resume(entry).await?;
         }
@@ -128,7 +155,7 @@ impl UserContainers {
         }
         // With `--rm` the container is removed in the same turn as its end is noted.
         drop(entry.turn_in_any_status().await);
-        Ok(true)
+        Ok(())
     }
 
     /// Succeeds if the process has just ended.

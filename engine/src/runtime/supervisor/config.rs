@@ -29,7 +29,7 @@ const OOM_SCORE: i32 = -999;
 /// The longest path of a unix socket. containerd appends `.ttrpc` to it.
 const SOCKET_BYTES: usize = 106 - ".ttrpc".len();
 
-pub(super) fn write(paths: &Paths, root: &Path, state: &Path) -> Result<(), Error> {
+pub(super) fn write(paths: &Paths, root: &Path, state: &Path, cgroup: Option<&str>) -> Result<(), Error> {
     if paths.socket.as_os_str().len() > SOCKET_BYTES {
         let reason =
             format!("the socket's path {} is too long; choose a shorter --exec-root", paths.socket.display());
@@ -38,15 +38,16 @@ pub(super) fn write(paths: &Paths, root: &Path, state: &Path) -> Result<(), Erro
     for directory in [Some(root), Some(state), paths.config.parent()].into_iter().flatten() {
         std::fs::create_dir_all(directory).map_err(Error::io("create", directory))?;
     }
-    std::fs::write(&paths.config, text(paths, root, state)).map_err(Error::io("write", &paths.config))
+    std::fs::write(&paths.config, text(paths, root, state, cgroup)).map_err(Error::io("write", &paths.config))
 }
 
-fn text(paths: &Paths, root: &Path, state: &Path) -> String {
+fn text(paths: &Paths, root: &Path, state: &Path, cgroup: Option<&str>) -> String {
     let quoted = |path: &Path| format!("{:?}", path.to_string_lossy());
     let (root, state, socket) = (quoted(root), quoted(state), quoted(&paths.socket));
     let disabled = DISABLED.map(|plugin| format!("{plugin:?}")).join(", ");
+    let cgroup = cgroup.map(|path| format!("\n[cgroup]\npath = {path:?}\n")).unwrap_or_default();
     format!(
         "version = 2\nroot = {root}\nstate = {state}\noom_score = {OOM_SCORE}\n\
-         disabled_plugins = [{disabled}]\n\n[grpc]\naddress = {socket}\n"
+         disabled_plugins = [{disabled}]\n\n[grpc]\naddress = {socket}\n{cgroup}"
     )
 }

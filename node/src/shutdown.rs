@@ -1,0 +1,33 @@
+//! Stops all containers of the machine while its network is still up, and removes what they have used in the kernel.
+
+use anyhow::Result;
+use engine::local::Local;
+use netdriver::{Desired, LocalNetworks, Netdriver, Scope};
+use proto::with_causes;
+
+use crate::config::Settings;
+use crate::membership::Membership;
+use crate::systemd;
+
+/// Returns whether no daemon has run since the machine has started, or since the last shutdown.
+pub fn is_complete(settings: &Settings) -> bool {
+    !settings.netns_dir().exists()
+}
+
+/// Returns when all tasks and all containers of users have ended. Each has its own stop signal and grace period.
+pub async fn stop_containers(membership: &Membership, local: &Local) {
+    tracing::info!("swarmd is stopping all containers");
+    systemd::notify_long_stop("Stopping all containers");
+    tokio::join!(membership.evacuate(), local.containers.end_all());
+}
+
+/// Nothing else may use `netdriver` any more.
+pub async fn remove_networks(netdriver: &Netdriver) -> Result<()> {
+    let local = LocalNetworks { is_complete: true, ..LocalNetworks::default() };
+    for (_, error) in netdriver.ensure(&Desired { local, ..Desired::default() }, Scope::All).await.errors {
+        tracing::warn!(error = with_causes(&error), "cannot remove a part of this node's network");
+    }
+    netdriver.remove_netns_dir()?;
+    tracing::info!("all containers have stopped");
+    Ok(())
+}
