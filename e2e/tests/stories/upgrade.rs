@@ -1,11 +1,15 @@
 //! An upgrade from an earlier version, node by node.
 
+mod second_release;
+
 use std::path::{Path, PathBuf};
 
-use e2e::{Host, Lab, Load, TIMEOUT, TaskRow, wait};
+use e2e::{Host, Lab, Load, TIMEOUT, TaskRow, run, wait};
 
 /// The variable with the folder of this version's programs. The earlier ones are where this program is.
 const UPGRADE_TO: &str = "SWARMD_UPGRADE_TO";
+/// The variable with a folder that keeps the earlier programs.
+const UPGRADE_FROM: &str = "SWARMD_UPGRADE_FROM";
 const PROGRAMS: [&str; 3] = ["swarmd", "swarmctl", "swarm-logger"];
 
 #[test]
@@ -23,6 +27,8 @@ fn nodes_are_upgraded_one_by_one_while_tasks_serve_requests() {
     let service = ["service", "create", "--replicas", "4", "--network", "net", "--name", "web"];
     h1.ctl(&[&service[..], &[&format!("{}:1", lab.graceful_image()), "/bin/graceful"]].concat()).ok();
     let tasks = h1.wait_running("web", 4);
+    let is_first_release = earlier.starts_with("0.1.");
+    let described = (!is_first_release).then(|| second_release::create(&lab));
     let pids = |tasks: &[TaskRow]| tasks.iter().map(|task| lab.enter(task).pid).collect::<Vec<_>>();
     let (before, ids) = (pids(&tasks), h1.object_ids());
     let snapshot = h1.folder().join("earlier.snapshot").display().to_string();
@@ -54,21 +60,51 @@ fn nodes_are_upgraded_one_by_one_while_tasks_serve_requests() {
     }
 
     assert_eq!(h1.object_ids(), ids);
-    assert!(h1.ctl(&["swarm", "snapshot", "inspect", &snapshot]).ok().contains("Services: 1"));
+    let services = format!("Services: {}", h1.services().len());
+    assert!(h1.ctl(&["swarm", "snapshot", "inspect", &snapshot]).ok().contains(&services));
     let tally = load.finish();
     println!("{} requests were answered during the upgrade", tally.answered);
     assert_eq!(tally.failures, [""; 0], "of {} requests", tally.answered);
-    // Everything can still be changed.
+    described.inspect(|before| second_release::check(&lab, before));
+    everything_can_be_changed(&lab, members);
+    the_earlier_client_works(&lab);
+    if is_first_release {
+        let refused = late.join(&h1.token("manager"), h1);
+        assert!(refused.stderr.contains("published ports"), "{refused}");
+        h1.wait_nodes(members.len());
+    }
+}
+
+fn everything_can_be_changed(lab: &Lab, members: &[Host]) {
+    let h1 = lab.host(1);
     h1.ctl(&["service", "update", "--publish-add", "8080:80", "web"]).ok();
     h1.ctl(&["service", "scale", "web=5"]).ok();
     h1.wait_running("web", 5);
     for host in members {
         host.sh("busybox wget -qO- 127.0.0.1:8080").ok();
     }
-    if earlier.starts_with("0.1.") {
-        let refused = late.join(&h1.token("manager"), h1);
-        assert!(refused.stderr.contains("runs a version without published ports"), "{refused}");
-        h1.wait_nodes(members.len());
+}
+
+/// The swarm has a published port and a job by now, which 0.1 does not know.
+fn the_earlier_client_works(lab: &Lab) {
+    let (client, image) = (std::env::var(UPGRADE_FROM).expect(UPGRADE_FROM) + "/swarmctl", lab.web_image());
+    lab.shell(1, "swarmctl service create --name job --mode global-job $IMG true").ok();
+    let earlier = |line: &str| {
+        let line = format!("-H {} {line}", lab.host(1).socket());
+        run(&client, &Vec::from_iter(line.split(' '))).ok()
+    };
+    earlier(&format!("service create --detach --name classic --network net --stop-grace-period 0s {image}"));
+    earlier("service scale classic=2");
+    for (list, has) in
+        [("service ls", "classic"), ("task ls", "classic.2"), ("network ls", "net"), ("node ls", "h4")]
+    {
+        let listed = earlier(list);
+        assert!(listed.contains(has), "{list}: {listed}");
+    }
+    for line in
+        ["info", "service ps classic", "service logs classic", "network inspect net", "service rm classic"]
+    {
+        earlier(line);
     }
 }
 
