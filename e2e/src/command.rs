@@ -63,7 +63,7 @@ impl std::fmt::Display for Output {
 }
 
 /// Runs `program` and ends it after `bound`.
-pub(crate) fn run_within(bound: Duration, program: &str, arguments: &[&str]) -> Output {
+pub fn run_within(bound: Duration, program: &str, arguments: &[&str]) -> Output {
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let shown = [&[program], arguments].concat().join(" ");

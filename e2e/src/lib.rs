@@ -44,7 +44,7 @@ mod watch;
 pub mod web;
 
 pub use capture::Capture;
-pub use command::{Background, Output, run};
+pub use command::{Background, Output, run, run_within};
 pub use dns::{Answer, NameServer};
 pub use host::Host;
 pub use lab::Lab;

@@ -1,0 +1,43 @@
+//! Limits and AppArmor, with cgroup v2.
+
+use crate::Server;
+
+pub fn they_hold_with_runc_and_crun(server: &Server) {
+    hold(server, "runc");
+    server.sh(r#"sed -i 's|"$| --oci-runtime crun"|' /etc/default/swarmd; systemctl restart swarmd"#);
+    hold(server, "crun");
+    server.sh("sed -i 's| --oci-runtime crun||' /etc/default/swarmd; systemctl restart swarmd");
+}
+
+fn hold(server: &Server, runtime: &str) {
+    let run = |flags: &str, script: &str| {
+        server.sh(&format!("docker run --rm {flags} $IMG sh -c '{script}' 2>&1 || echo \"exit $?\""))
+    };
+    let info = server.sh("docker info");
+    assert!(info.contains("apparmor") && info.contains("cgroupns") && info.contains(runtime), "{info}");
+
+    let spin = "timeout 3 sh -c \"while :; do :; done\"; grep nr_throttled /sys/fs/cgroup/cpu.stat";
+    let cpu = run("--cpus 0.1", spin);
+    assert!(cpu.contains("nr_throttled ") && !cpu.ends_with("nr_throttled 0"), "{runtime}: {cpu}");
+    let memory = run("-m 32m", "dd if=/dev/zero of=/dev/null bs=64M count=1");
+    assert!(memory.ends_with("exit 137"), "{runtime}: {memory}");
+    let pids = run("--pids-limit 20", "for _ in $(seq 30); do sleep 60 & done");
+    assert!(pids.contains("can't fork"), "{runtime}: {pids}");
+
+    // The capability allows the mount, so only AppArmor can deny it.
+    let mount = "cat /proc/self/attr/current; mount -t tmpfs none /tmp && echo mounted";
+    let confined = run("--cap-add SYS_ADMIN", mount);
+    assert!(confined.contains("(enforce)") && confined.contains("denied"), "{runtime}: {confined}");
+    let unconfined = run("--cap-add SYS_ADMIN --security-opt apparmor=unconfined", mount);
+    assert!(unconfined.ends_with("mounted"), "{runtime}: {unconfined}");
+
+    server.sh(
+        "swarmctl service create --detach --name greedy --constraint node.role==manager --limit-memory 32M \
+            --restart-condition none $IMG dd if=/dev/zero of=/dev/null bs=64M count=1",
+    );
+    server.guest.wait(
+        "the task to run out of memory",
+        "swarmctl service ps --no-trunc greedy | grep 'out of memory'",
+    );
+    server.sh("swarmctl service rm greedy");
+}

@@ -1,0 +1,76 @@
+//! The Debian package on a whole server with systemd, used as `docs/install.md` and `docs/operations.md` describe. The guest is
+//! the manager, and a host of the lab is the worker. `make machine` runs it.
+
+#![allow(clippy::unwrap_used, reason = "a story that cannot go on has failed")]
+
+mod guest;
+mod limits;
+mod package;
+mod shutdown;
+mod swarm;
+mod unit;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
+use std::time::Instant;
+
+use e2e::Lab;
+
+use guest::Guest;
+
+/// The variable with the folder of the guest's disk and of both packages.
+const BUILT: &str = "SWARMD_MACHINE";
+
+struct Server {
+    guest: Guest,
+    lab: Lab,
+    nginx: String,
+    postgres: String,
+}
+
+impl Server {
+    /// Runs a script on the guest, in which `$IMG` is the test image, and returns its output.
+    #[track_caller]
+    fn sh(&self, script: &str) -> String {
+        self.guest.sh(&format!("IMG={}\n{script}", self.lab.web_image())).ok()
+    }
+}
+
+type Chapter = (&'static str, fn(&Server));
+
+macro_rules! chapters {
+    ($($module:ident::$chapter:ident,)+) => {
+        [$((stringify!($chapter), $module::$chapter as fn(&Server))),+]
+    };
+}
+
+#[test]
+#[ignore = "needs a guest and packages: see scripts/machine/run"]
+fn the_package_serves_on_a_whole_machine() {
+    let built = PathBuf::from(std::env::var_os(BUILT).expect(BUILT));
+    let lab = Lab::new("a whole machine", 1);
+    let (nginx, postgres) = (lab.nginx_image(), lab.postgres_image());
+    let server =
+        Server { guest: Guest::boot(&lab, &built, &["swarmd.deb", "earlier.deb"]), lab, nginx, postgres };
+    let chapters = chapters![
+        package::it_installs_and_a_member_of_the_group_can_work,
+        swarm::the_commands_of_the_readme_work,
+        unit::a_restart_or_a_stop_interrupts_nothing,
+        unit::a_start_reports_the_truth,
+        unit::ports_come_back_after_the_firewall_and_the_network_restart,
+        limits::they_hold_with_runc_and_crun,
+        shutdown::a_reboot_stops_containers_in_order,
+        shutdown::committed_data_survives_a_power_cut,
+        package::removal_stops_everything_and_keeps_the_data,
+        package::an_upgrade_adopts_the_containers_where_they_are,
+    ];
+    // A run takes long, so it reports every chapter that fails.
+    let fails = |(name, chapter): &Chapter| {
+        let start = Instant::now();
+        let has_failed = catch_unwind(AssertUnwindSafe(|| chapter(&server))).is_err();
+        println!("{} {name} ({:.0?})", if has_failed { "FAIL" } else { "PASS" }, start.elapsed());
+        has_failed
+    };
+    let failed = Vec::from_iter(chapters.into_iter().filter(fails).map(|(name, _)| name));
+    assert!(failed.is_empty(), "these have failed: {failed:?}");
+}

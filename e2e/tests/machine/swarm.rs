@@ -1,0 +1,47 @@
+//! The main job, with nginx.
+
+use e2e::wait;
+
+use crate::Server;
+use crate::guest::{ADDRESS, TIMEOUT};
+
+pub fn the_commands_of_the_readme_work(server: &Server) {
+    server.sh(&format!("swarmctl swarm init --advertise-addr {ADDRESS}"));
+    let (worker, token) = (server.lab.host(1), server.sh("swarmctl swarm join-token -q worker"));
+    // An emulated manager may answer late.
+    server.sh("swarmctl swarm update --dispatcher-heartbeat 60s");
+    worker.start();
+    worker.ctl(&["swarm", "join", "--token", &token, &format!("{ADDRESS}:2377")]).ok();
+    server.sh(&format!(
+        "swarmctl network create --driver overlay --subnet 10.0.9.0/24 my-multi-host-network
+        swarmctl service create --replicas 2 --network my-multi-host-network --name my-web {}:1
+        swarmctl service update --publish-add 8080:80 my-web",
+        server.nginx
+    ));
+    both_tasks_answer_on_both_nodes(server);
+    let inside = server.sh("swarmctl task exec my-web.1 -- wget -qO- my-web");
+    assert!(inside.starts_with("nginx on "), "{inside}");
+    let trace = server.sh("swarmctl network trace my-web.1 my-web.2:80");
+    assert!(trace.contains("All is well"), "{trace}");
+    let info = server.sh("swarmctl info 2>&1");
+    assert!(!info.to_lowercase().contains("warning"), "{info}");
+}
+
+pub fn both_tasks_answer_on_both_nodes(server: &Server) {
+    for node in [ADDRESS.to_owned(), server.lab.host(1).addr().to_string()] {
+        wait(&format!("two tasks to answer on {node}"), TIMEOUT, || {
+            let ask = format!("for _ in $(seq 20); do curl -sSf -m 5 {node}:8080 || break; done | sort -u");
+            let answers = server.lab.bridge_sh(&ask);
+            if answers.stdout.lines().count() == 2 { Ok(()) } else { Err(answers) }
+        });
+    }
+}
+
+#[track_caller]
+pub fn wait_for_replicas(server: &Server, service: &str, count: usize) {
+    let replicas = format!("swarmctl service ls --filter name=={service} --format '{{{{.Replicas}}}}'");
+    let check = format!(
+        "{replicas} | grep '^{count}/{count}' || {{ swarmctl service ps --no-trunc {service}; false; }}"
+    );
+    server.guest.wait(&format!("{count} tasks of {service}"), &check);
+}

@@ -1,0 +1,77 @@
+//! The daemon as a service of systemd.
+
+use std::thread;
+use std::time::Instant;
+
+use e2e::wait;
+
+use crate::Server;
+use crate::guest::{ADDRESS, TIMEOUT};
+
+/// Checks that the guest keeps its nginx, and answers every request to the published port, while `work` runs.
+pub fn without_interruption(server: &Server, work: impl FnOnce() + Send) {
+    wait_for_port(server, 8080);
+    let before = server.sh("pgrep --oldest nginx");
+    // A faster client would leave the guest no CPU time.
+    let ask = format!("curl -sSf -m 60 {ADDRESS}:8080; sleep 0.2");
+    let failures = thread::scope(|scope| {
+        let work = scope.spawn(work);
+        let answers =
+            std::iter::repeat_with(|| server.lab.bridge_sh(&ask)).take_while(|_| !work.is_finished());
+        Vec::from_iter(answers.filter(|answer| !answer.succeeded()))
+    });
+    assert!(failures.is_empty(), "{failures:#?}");
+    assert_eq!(server.sh("pgrep --oldest nginx"), before);
+}
+
+pub fn a_restart_or_a_stop_interrupts_nothing(server: &Server) {
+    without_interruption(server, || {
+        server.sh("systemctl restart swarmd && swarmctl info");
+        server.sh("systemctl stop swarmd; systemctl start swarmd && docker ps");
+    });
+    let journal = server.sh("journalctl -u swarmd -o cat");
+    assert!(!journal.contains("left-over") && !journal.contains("remains running"), "{journal}");
+    assert!(journal.lines().any(|line| line.starts_with("swarmd is ready")), "{journal}");
+    let cgroup = server.sh("cat /proc/$(pgrep --oldest nginx)/cgroup");
+    assert!(cgroup.starts_with("0::/system.slice/swarmd-containers.service/"), "{cgroup}");
+}
+
+pub fn a_start_reports_the_truth(server: &Server) {
+    for wrong in ["--no-such-flag", "--group no-such-group"] {
+        let script = format!(
+            r#"cp /etc/default/swarmd /root/options
+            trap 'mv /root/options /etc/default/swarmd' EXIT
+            echo 'SWARMD_OPTIONS="{wrong}"' >/etc/default/swarmd
+            systemctl restart swarmd"#
+        );
+        let started = server.guest.sh(&script);
+        assert!(started.stderr.contains("Job for swarmd.service failed"), "{started}");
+    }
+    let errors = server.sh("journalctl -u swarmd -o cat --priority err");
+    assert!(errors.contains("--group no-such-group: there is no such group"), "{errors}");
+
+    server.sh(r"printf '#!/bin/sh\nsleep 35\nexec /usr/bin/containerd %s\n' '$@' >/usr/local/bin/containerd
+        trap 'rm /usr/local/bin/containerd' EXIT
+        chmod +x /usr/local/bin/containerd
+        systemctl restart swarmd && swarmctl info
+        journalctl -u swarmd -o cat | grep 'waits for containerd'");
+}
+
+pub fn ports_come_back_after_the_firewall_and_the_network_restart(server: &Server) {
+    server.sh("docker run -d --name published -p 9090:80 $IMG");
+    wait_for_port(server, 9090);
+    server.sh("systemctl restart nftables systemd-networkd");
+    let start = Instant::now();
+    for port in [9090, 8080] {
+        wait_for_port(server, port);
+        println!("port {port} answers {:.1?} after the restart", start.elapsed());
+    }
+    server.sh("docker rm -f published");
+}
+
+pub fn wait_for_port(server: &Server, port: u16) {
+    wait(&format!("port {port} of the guest"), TIMEOUT, || {
+        let answer = server.lab.bridge_sh(&format!("curl -sSf -m 1 {ADDRESS}:{port}"));
+        if answer.succeeded() { Ok(()) } else { Err(answer) }
+    });
+}
