@@ -68,12 +68,18 @@ firewalls: build ## Run a swarm beside the real Docker, ufw and firewalld, in em
 	@scripts/setup run demo test firewalls
 	cargo test --locked --workspace --bins --lib --tests --quiet -- --ignored --test-threads=1 firewalls::
 
-FROM ?= b4bea57
+# The releases 0.1.0 and 0.2.0.
+FROM ?= b4bea57 f67cb850
 
 .PHONY: upgrade
-upgrade: build ## Upgrade a swarm node by node from an earlier revision, with tasks running (FROM=<revision>)
-	@scripts/setup run demo
+upgrade: build ## Upgrade a swarm node by node from each release, with tasks running (FROM=<revision>)
+	@scripts/setup run demo test
 	scripts/try-upgrade $(FROM)
+
+.PHONY: machine
+machine: build ## Use the Debian package on an emulated Debian 13 server: systemd, reboots, upgrade, removal (slow; CHAPTERS=<words>)
+	@scripts/setup run demo test package machine
+	scripts/machine/run $(lastword $(FROM))
 
 # The engine's tests with a real containerd, and the stories about containers, mounts, exec and restarts.
 RUNTIME_TESTS := binary(runtime) | package(e2e) & test(/^(endurance|health|local_containers|local_processes|restart)::|^shared::(on_one_host|with_secrets)/)

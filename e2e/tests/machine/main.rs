@@ -20,6 +20,8 @@ use guest::Guest;
 
 /// The variable with the folder of the guest's disk and of both packages.
 const BUILT: &str = "SWARMD_MACHINE";
+/// The variable that limits the run to the chapters whose names contain one of its words.
+const CHAPTERS: &str = "CHAPTERS";
 
 struct Server {
     guest: Guest,
@@ -71,6 +73,8 @@ fn the_package_serves_on_a_whole_machine() {
         println!("{} {name} ({:.0?})", if has_failed { "FAIL" } else { "PASS" }, start.elapsed());
         has_failed
     };
-    let failed = Vec::from_iter(chapters.into_iter().filter(fails).map(|(name, _)| name));
+    let words = std::env::var(CHAPTERS).unwrap_or_default();
+    let is_chosen = |(name, _): &Chapter| words.split(' ').any(|word| name.contains(word));
+    let failed = Vec::from_iter(chapters.into_iter().filter(is_chosen).filter(fails).map(|(name, _)| name));
     assert!(failed.is_empty(), "these have failed: {failed:?}");
 }

@@ -40,9 +40,11 @@ pub fn it_installs_and_a_member_of_the_group_can_work(server: &Server) {
 }
 
 pub fn removal_stops_everything_and_keeps_the_data(server: &Server) {
-    server.sh("docker network create own; docker run -d --network own -p 9091:80 --stop-timeout 1 $IMG");
+    server.sh("docker network create own
+        docker run -d --name last --network own -p 9091:80 -v kept:/kept --stop-timeout 1 $IMG
+        docker exec last touch /kept/precious");
     remove(server);
-    server.sh("find /var/lib/swarmd/volumes -name PG_VERSION | grep -q .; rm -r /var/lib/swarmd");
+    server.sh("find /var/lib/swarmd/volumes -name precious | grep -q .; rm -r /var/lib/swarmd");
     let worker = server.lab.host(1);
     worker.ctl(&["swarm", "leave"]).ok();
 }
