@@ -26,6 +26,7 @@ use engine::local::networks::ContainerState;
 use engine::local::processes::Target;
 use http::StatusCode;
 
+pub use inspect::config as settings;
 pub use list::{all, disk_usage};
 pub use networking::{connect, disconnect};
 

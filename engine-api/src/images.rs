@@ -3,6 +3,7 @@
 mod archive;
 mod build;
 pub mod changes;
+mod commit;
 mod describe;
 mod import;
 mod progress;
@@ -37,6 +38,7 @@ pub async fn route(local: &Local, method: &str, path: &[&str], request: Request)
         ("POST", ["images", "prune"]) => prune(local, request).await,
         ("POST", ["images", "load"]) => archive::load(local, request).await,
         ("POST", ["images", name @ .., "push"]) => push::push(local, &name.join("/"), request).await,
+        ("POST", ["commit"]) => Box::pin(commit::commit(local, request)).await,
         ("POST", ["auth"]) => push::login(local, request).await,
         ("POST", ["build"]) => build::build(local, request).await,
         // `docker system prune` ends with this. BuildKit's cache has other users too, and stays.

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The first segments of Docker's paths of which some or all are not served.
-const UNSUPPORTED: [&str; 3] = ["commit", "plugins", "system"];
+const UNSUPPORTED: [&str; 2] = ["plugins", "system"];
 
 /// A request that comes through a tunnel has no `daemon`.
 pub async fn answer(daemon: Option<&Daemon>, local: &Local, request: http::Request<Incoming>) -> Response {
@@ -87,7 +87,7 @@ async fn route(daemon: &Daemon, local: &Local, method: &str, segments: &[&str], 
         ("POST", ["networks", name, "connect"]) => containers::connect(local, name, request).await,
         ("POST", ["networks", name, "disconnect"]) => containers::disconnect(local, name, request).await,
         (_, ["networks", ..]) => networks::route(daemon, local, method, segments, request).await,
-        (_, ["images" | "auth" | "build" | "grpc" | "session", ..]) => {
+        (_, ["images" | "auth" | "build" | "commit" | "grpc" | "session", ..]) => {
             images::route(local, method, segments, request).await
         }
         (_, ["volumes", ..]) => volumes::route(local, method, segments, request).await,

@@ -147,7 +147,7 @@ pub fn wrong_requests_get_dockers_codes_and_name_the_cause(lab: &Lab) {
         ("GET /services/api-none", "", 404, "service api-none not found"),
         ("GET /services?filters={%22colour%22:[]}", "", 400, "invalid filter 'colour'"),
         ("GET /nothing", "", 404, "page not found"),
-        ("POST /commit", "", 501, "POST /commit"),
+        ("POST /commit?container=api-none", "", 404, "No such container"),
         ("POST /services/create", "{", 400, "invalid JSON"),
         ("POST /services/create", &"[".repeat(100_000), 400, "recursion limit"),
         ("POST /services/create", r#"{"Labels":[]}"#, 400, "invalid Labels"),

@@ -155,3 +155,89 @@ fn a_task_shows_the_progress_of_its_image_download() {
     assert!(message.starts_with("preparing: image downloading "), "{message}");
     h1.wait_running("large", 1);
 }
+
+#[test]
+fn the_platforms_of_an_image_choose_its_nodes() {
+    let lab = Lab::swarm("platforms of images", 1, 0);
+    let predecessor = if cfg!(target_arch = "aarch64") { "arm" } else { "386" };
+    let index = "application/vnd.oci.image.index.v1+json";
+    for (tag, architecture) in [("foreign", "riscv64"), ("older", predecessor)] {
+        let publish = format!(
+            "url=http://192.168.77.1:5000/v2/web/manifests; curl -sSf -H 'Accept: {index}' $url/1 |
+                jq '.manifests |= [.[1] | .platform.architecture = \"{architecture}\"]' |
+                curl -sSf -X PUT -H 'Content-Type: {index}' --data-binary @- $url/{tag}"
+        );
+        lab.host(1).sh(&publish).ok();
+    }
+    for client in ["swarmctl", "docker"] {
+        let (name, foreign, older) =
+            (format!("platform-{client}"), lab.image("web:foreign"), lab.image("web:older"));
+        lab.shell(1, &format!("{client} service create -d --name {name} {foreign}")).ok();
+        let error = task_error(lab.host(1), &name);
+        assert!(error.contains("unsupported platform"), "{error}");
+        lab.shell(1, &format!("{client} service update -d --image {older} {name}")).ok();
+        lab.host(1).wait_running(&name, 1);
+    }
+}
+
+/// The machine has no CA certificates, and a proxy for HTTPS that does not answer.
+#[test]
+fn a_committed_container_goes_to_a_local_registry_that_wants_a_client_certificate() {
+    let lab = Lab::new("commit and client certificates", 1);
+    let h1 = lab.host(1);
+    h1.launch_with_env(&[
+        ("SSL_CERT_FILE", "/dev/null"),
+        ("SSL_CERT_DIR", ""),
+        ("HTTPS_PROXY", "http://127.0.0.1:1"),
+    ]);
+    let (folder, certs) = (lab.folder().display(), h1.data_root().join("certs.d/127.0.0.1:5443"));
+    let certs = certs.display();
+    let prepare = format!(
+        "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=own -addext subjectAltName=IP:127.0.0.1 \
+            -addext basicConstraints=critical,CA:FALSE -keyout own.key -out own.pem
+        echo '{{version: 0.1, storage: {{filesystem: {{rootdirectory: {folder}/own}}}}, http: {{addr: \"127.0.0.1:5443\",
+            tls: {{certificate: {folder}/own.pem, key: {folder}/own.key, clientcas: [{folder}/own.pem]}}}}}}' > own.yml"
+    );
+    lab.shell(1, &prepare).ok();
+    let _registry = h1.start_program("docker-registry", &["serve", &format!("{folder}/own.yml")]);
+    h1.wait_ready();
+
+    let capabilities = |call: &str| {
+        let file = "/proc/$(docker inspect -f '{{.State.Pid}}' box)/root/etc/passwd";
+        lab.shell(
+            1,
+            &format!(
+                "/usr/bin/python3 -c \"import os; file = '{file}', 'security.capability'; print({call})\""
+            ),
+        )
+        .ok()
+    };
+    let (image, granted) = ("127.0.0.1:5443/box:1", "0100000200200000000000000000000000000000");
+    lab.shell(1, "docker run -d --name box --network none -e A=1 -v /data $IMG sleep 1d").ok();
+    let edit = "echo new > /new; ln /new /link; touch /data/left-out; rm /bin/serve; rm -r /www/cgi-bin; touch /www/cgi-bin";
+    lab.shell(1, &format!("docker exec box sh -ec '{edit}'")).ok();
+    capabilities(&format!("os.setxattr(*file, bytes.fromhex('{granted}'))"));
+    lab.shell(
+        1,
+        &format!("docker commit -m edited -c 'ENV B=2' box {image}; docker exec box true; docker rm -f box"),
+    )
+    .ok();
+
+    lab.shell(1, &format!("mkdir -p {certs}; cp own.pem {certs}/ca.crt")).ok();
+    wait("the registry", TIMEOUT, || {
+        let listening = h1.sh("ss -Hltn sport = 5443");
+        if listening.stdout.contains("5443") { Ok(()) } else { Err(listening) }
+    });
+    lab.shell(1, &format!("docker push {image} >/dev/null")).refused();
+    lab.shell(
+        1,
+        &format!("cp own.pem {certs}/client.cert; cp own.key {certs}/client.key; docker push {image}"),
+    )
+    .ok();
+    lab.shell(1, &format!("docker rmi {image}; docker run -d --name box --network none {image}")).ok();
+    let check = "test /new -ef /link -a ! -e /bin/serve -a -f /www/cgi-bin -a ! -e /data/left-out; echo $A $B $(cat /new)";
+    assert_eq!(lab.shell(1, &format!("docker exec box sh -ec '{check}'")).ok(), "1 2 new");
+    assert_eq!(capabilities("os.getxattr(*file).hex()"), granted);
+    assert_eq!(lab.shell(1, &format!("docker inspect -f '{{{{.Comment}}}}' {image}")).ok(), "edited");
+    lab.shell(1, "docker rm -f box").ok();
+}
