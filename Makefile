@@ -92,6 +92,11 @@ runtimes: build ## Test containers with containerd 1.7 and 2, the newest runc, a
 .PHONY: verify
 verify: format-check lint deny test ## What CI runs: format, clippy, licences, tests; changes no file
 
+.PHONY: arm64
+arm64: ## Type-check the libraries and programs for 64-bit ARM
+	@scripts/setup build arm64
+	scripts/check-arm64
+
 .PHONY: format-check
 format-check:
 	cargo fmt --all --check
