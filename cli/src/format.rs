@@ -1,10 +1,14 @@
 //! Prints answers as tables or text, as JSON, or through a template.
+//!
+//! Tables and text are for people, so the control characters of their values are escaped. JSON and templates without
+//! `table` are for programs, and have the exact values.
 
 use std::io::{self, Write};
 
 use anyhow::{Result, bail, ensure};
 use clap::Args;
 use comfy_table::Table;
+use proto::printable;
 use serde_json::Value;
 
 use go_template::{Template, text};
@@ -88,7 +92,7 @@ impl ListFormat {
         match self.format.as_str() {
             "table" if self.quiet => rows.iter().try_for_each(|row| writeln!(out, "{}", text(&row[id])))?,
             "table" => writeln!(out, "{}", table(columns, rows).trim_fmt())?,
-            "json" => rows.iter().try_for_each(|row| writeln!(out, "{row}"))?,
+            "json" => rows.iter().try_for_each(|row| print_json(&mut out, &row.to_string()))?,
             text => match text.strip_prefix("table ") {
                 Some(text) => {
                     writeln!(out, "{}", templated_table(&template(text)?, columns, rows)?.trim_fmt())?;
@@ -105,8 +109,8 @@ impl TextFormat {
     pub fn print(&self, lines: &[String], object: &Value) -> Result<()> {
         let mut out = io::stdout().lock();
         match self.format.as_deref() {
-            None => lines.iter().try_for_each(|line| writeln!(out, "{line}"))?,
-            Some("json") => writeln!(out, "{object}")?,
+            None => lines.iter().try_for_each(|line| writeln!(out, "{}", printable::line(line)))?,
+            Some("json") => print_json(&mut out, &object.to_string())?,
             Some(text) => print_each(&mut out, text, std::slice::from_ref(object))?,
         }
         Ok(())
@@ -138,11 +142,14 @@ impl InspectFormat {
     pub fn print(&self, objects: &[Value]) -> Result<()> {
         let mut out = io::stdout().lock();
         if self.format == "json" {
-            writeln!(out, "{}", serde_json::to_string_pretty(objects)?)?;
-            return Ok(());
+            return Ok(print_json(&mut out, &serde_json::to_string_pretty(objects)?)?);
         }
         print_each(&mut out, &self.format, objects)
     }
+}
+
+fn print_json(out: &mut impl Write, json: &str) -> io::Result<()> {
+    writeln!(out, "{}", printable::json(json))
 }
 
 /// Prints each object through the template `text`.
@@ -175,14 +182,32 @@ fn templated_table(template: &Template, columns: &[Column], rows: &[Value]) -> R
         let known = columns.iter().find(|(_, column)| *column == name);
         known.map_or_else(|| name.to_uppercase(), |(title, _)| (*title).to_owned())
     };
-    let rows = rows.iter().map(|row| template.render(row).map(cells)).collect::<Result<Vec<_>>>()?;
-    Ok(aligned_table(cells(template.titles(title)), rows))
+    let rows =
+        rows.iter().map(|row| template.render(&escaped(row)).map(cells)).collect::<Result<Vec<_>>>()?;
+    Ok(align(cells(template.titles(title)), rows))
+}
+
+/// Escapes all strings in `value`, so that only the template makes columns and lines.
+fn escaped(value: &Value) -> Value {
+    match value {
+        Value::String(text) => printable::cell(text).into(),
+        Value::Array(items) => items.iter().map(escaped).collect(),
+        Value::Object(members) => {
+            members.iter().map(|(name, value)| (printable::cell(name), escaped(value))).collect()
+        }
+        other => other.clone(),
+    }
 }
 
 pub fn aligned_table(
     titles: impl IntoIterator<Item = String>,
     rows: impl IntoIterator<Item = Vec<String>>,
 ) -> Table {
+    let escape = |cell: String| printable::cell(&cell).into_owned();
+    align(titles.into_iter().map(escape), rows.into_iter().map(|row| row.into_iter().map(escape).collect()))
+}
+
+fn align(titles: impl IntoIterator<Item = String>, rows: impl IntoIterator<Item = Vec<String>>) -> Table {
     let mut table = Table::new();
     table.load_preset(comfy_table::presets::NOTHING);
     table.set_header(titles);
@@ -225,6 +250,15 @@ mod tests {
         assert_eq!(render(r"{{.ID}}\t-\n", &object).unwrap(), "abc\t-\n");
         for wrong in ["{{.Nope}}", "{{.ID", "plain", "{{ID}}"] {
             assert!(render(wrong, &object).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn values_add_no_lines_or_columns_to_a_table() {
+        let (columns, rows) = ([("NAME", "Name")], [json!({"Name": "a\tb\nFORGED\x1b[2J"})]);
+        let templated = templated_table(&template("{{.Name}}").unwrap(), &columns, &rows).unwrap();
+        for table in [table(&columns, &rows), templated] {
+            assert_eq!(table.trim_fmt(), "NAME\na\\tb\\nFORGED\\u{1b}[2J");
         }
     }
 }

@@ -50,11 +50,13 @@ use std::process::ExitCode;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory as _, Parser};
+use proto::printable;
 
 use crate::command::Command;
 use crate::exit::Exit;
 use crate::interrupt::Interrupted;
 use crate::refusal::Refusal;
+use crate::warning::{Lines, note};
 
 /// Manages a swarm: its nodes, networks and services, and the containers of this machine.
 #[derive(Debug, Parser)]
@@ -119,7 +121,8 @@ fn describe(error: &anyhow::Error) -> String {
     let (_, command) = unsupported::find_command(&root, arguments.iter());
     let causes = error.chain().map(|cause| {
         let with_flag = cause.downcast_ref::<Refusal>().and_then(|refusal| refusal.in_terms_of(command));
-        with_flag.unwrap_or_else(|| cause.to_string())
+        let text = with_flag.unwrap_or_else(|| cause.to_string());
+        if cause.is::<Lines>() { text } else { printable::line(&text).into_owned() }
     });
     causes.collect::<Vec<_>>().join(": ")
 }
@@ -136,11 +139,11 @@ fn arguments() -> Vec<String> {
 /// line and with exit code 1. For everything else, clap prints the usage and chooses the exit code.
 fn report_usage_error(error: &clap::Error) -> ExitCode {
     if is_invalid_value(error) {
-        let _ = writeln!(std::io::stderr(), "Error: {}", invalid_value::explain(error));
+        note(format_args!("Error: {}", invalid_value::explain(error)));
         return ExitCode::FAILURE;
     }
     if let Some(text) = unsupported::explain(error, &Cli::command(), &arguments()) {
-        let _ = writeln!(std::io::stderr(), "Error: {text}");
+        note(format_args!("Error: {text}"));
         return u8::try_from(error.exit_code()).map_or(ExitCode::FAILURE, ExitCode::from);
     }
     match error.print() {
@@ -172,6 +175,12 @@ mod tests {
     #[test]
     fn no_command_has_a_flag_twice() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn the_values_in_an_error_cannot_add_lines() {
+        assert_eq!(describe(&anyhow::anyhow!("a\nb\x1b").context("c")), r"c: a\nb\u{1b}");
+        assert_eq!(describe(&Lines(vec!["a\nb".into(), "c".into()]).into()), "a\\nb\nc");
     }
 
     #[test]

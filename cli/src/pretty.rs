@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
+use proto::printable;
+
 const TAB_WIDTH: usize = 8;
 
 /// A name has as many spaces in front as it is nested. Empty values and empty sections are left out.
@@ -18,7 +20,7 @@ impl Page {
     }
 
     pub fn line(&mut self, line: &str) {
-        self.text.extend([line, "\n"]);
+        self.text.extend([&*printable::line(line), "\n"]);
     }
 
     pub fn field(&mut self, name: &str, value: impl Display) {
@@ -44,7 +46,7 @@ impl Page {
         let mut section = Self::new(self.column);
         fill(&mut section);
         if !section.text.is_empty() {
-            self.text.extend([name, ":\n", &section.text]);
+            self.text.extend([&*printable::line(name), ":\n", &section.text]);
         }
     }
 
@@ -85,5 +87,12 @@ mod tests {
             page.field(" Monitoring Period", "5s");
         });
         assert_eq!(page.into_text(), "ID:\t\tabc\nUpdateConfig:\n Parallelism:\t1\n Monitoring Period: 5s\n");
+    }
+
+    #[test]
+    fn a_label_adds_no_lines() {
+        let mut page = Page::new(16);
+        page.labels("Labels", " ", &[("k".into(), "a\nID:\x1b[2J".into())].into());
+        assert_eq!(page.into_text(), "Labels:\n k=a\\nID:\\u{1b}[2J\n");
     }
 }

@@ -116,7 +116,7 @@ impl WaitOptions {
         display.end();
         let message = outcome?.map_err(Failure::report)?;
         if !self.quiet {
-            try_println!("{message}")?;
+            crate::stdout::write_lines(&message)?;
         }
         Ok(())
     }

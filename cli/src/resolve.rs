@@ -12,6 +12,7 @@ use proto::wire::{
 };
 
 use crate::client::{Answer as _, Client};
+use crate::warning::Lines;
 use crate::warning::warn;
 
 const UNREADABLE: &str = "this swarmctl cannot read the daemon's answer, and may need an upgrade";
@@ -123,7 +124,7 @@ pub async fn for_each_concurrently(
 
 /// Ends a command that has gone on after errors.
 pub fn fail_with(failures: &[String]) -> Result<()> {
-    if failures.is_empty() { Ok(()) } else { bail!(failures.join("\n")) }
+    if failures.is_empty() { Ok(()) } else { Err(Lines(failures.to_vec()).into()) }
 }
 
 /// Finds a node; `self` is the node whose daemon answers.

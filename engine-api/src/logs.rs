@@ -4,6 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use async_stream::stream;
 use bytes::Bytes;
+use proto::long_lines::LongLines;
 use proto::model::{Service, Task};
 use proto::wire::{LogMessage, LogSelector, LogStream, LogSubscriptionOptions, SubscribeLogsRequest};
 
@@ -52,15 +53,22 @@ async fn follow(daemon: &Daemon, selector: LogSelector, has_terminal: bool, requ
     let subscription = SubscribeLogsRequest { selector: Some(selector), options: Some(options(&request)?) };
     let mut batches = daemon.logs().subscribe_logs(subscription).await?.into_inner();
     let (format, with_ids) = (Format::read(&request, has_terminal), request.flag("details"));
+    // Docker's client writes the name of the task before each frame, so a long line must be one frame.
+    let mut long_lines = LongLines::default();
+    let frame = move |line: LogMessage| task_line(format, &line, with_ids);
     let parts = stream! {
-        while let Some(batch) = batches.message().await.transpose() {
-            match batch {
-                Ok(batch) => yield Bytes::from_iter(batch.messages.iter().flat_map(|message| task_line(format, message, with_ids))),
-                Err(status) => {
-                    yield format.frame(FAILURE, format!("{}\n", status.message()).into_bytes()).into();
-                    break;
+        let failure = loop {
+            match batches.message().await {
+                Ok(Some(batch)) => {
+                    let lines = batch.messages.into_iter().filter_map(|message| long_lines.join(message));
+                    yield Bytes::from_iter(lines.flat_map(frame));
                 }
+                end => break end.err(),
             }
+        };
+        yield Bytes::from_iter(long_lines.rest().flat_map(frame));
+        if let Some(status) = failure {
+            yield format.frame(FAILURE, format!("{}\n", status.message()).into_bytes()).into();
         }
     };
     Ok(response::stream(format.media_type, parts))

@@ -5,6 +5,7 @@
 
 use std::fmt::Display;
 
+use proto::printable::abridged;
 use raft_store::{UpdateError, Violation};
 use tonic::{Code, Status};
 
@@ -73,7 +74,7 @@ impl Error {
 
 impl From<Error> for Status {
     fn from(error: Error) -> Self {
-        Self::new(error.code(), error.to_string())
+        Self::new(error.code(), abridged(&error.to_string()))
     }
 }
 
@@ -98,7 +99,7 @@ pub fn status(error: UpdateError<Error>) -> Status {
         UpdateError::NoSpace(_) => Code::ResourceExhausted,
         UpdateError::TooLarge { .. } | UpdateError::Unstorable(_) => Code::InvalidArgument,
     };
-    Status::new(code, error.to_string())
+    Status::new(code, abridged(&error.to_string()))
 }
 
 const fn violation_code(violation: &Violation) -> Code {

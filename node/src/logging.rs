@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 
+use proto::printable;
 use tracing::{Level, Metadata};
 use tracing_subscriber::filter::EnvFilter;
 use tracing_subscriber::fmt::{self, MakeWriter};
@@ -24,36 +25,44 @@ pub fn start(level: LogLevel, format: LogFormat) {
     let raft = if level == LogLevel::Debug { "warn" } else { "error" };
     let libraries = format!("{floor},openraft={raft}");
     let filter = crates.iter().fold(libraries, |filter, name| format!("{filter},{name}={ours}"));
-    let log = fmt::fmt().with_env_filter(EnvFilter::new(filter)).with_ansi(false);
-    match (format, systemd::logs_to_journal()) {
-        (LogFormat::Text, false) => log.with_writer(io::stderr).init(),
-        (LogFormat::Json, false) => log.with_writer(io::stderr).json().init(),
+    let has_priorities = systemd::logs_to_journal();
+    let stderr = Stderr { format, level: has_priorities.then_some(Level::INFO) };
+    let log = fmt::fmt().with_env_filter(EnvFilter::new(filter)).with_ansi(false).with_writer(stderr);
+    match format {
         // The journal has its own fields for the time and the level.
-        (LogFormat::Text, true) => {
-            log.with_writer(Journal(Level::INFO)).without_time().with_level(false).with_target(false).init();
-        }
-        (LogFormat::Json, true) => log.with_writer(Journal(Level::INFO)).json().init(),
+        LogFormat::Text if has_priorities => log.without_time().with_level(false).with_target(false).init(),
+        LogFormat::Text => log.init(),
+        LogFormat::Json => log.json().init(),
     }
 }
 
-/// Writes messages of one level to standard error, with the prefix from which the journal takes their priority.
+/// Writes each message as one line, whatever the names and errors in it contain.
 #[derive(Clone, Copy)]
-struct Journal(Level);
+struct Stderr {
+    format: LogFormat,
+    /// The level of the message, if the journal reads it. The journal takes the priority from a prefix.
+    level: Option<Level>,
+}
 
-impl Journal {
-    /// The numbers are syslog's severities (RFC 5424, section 6.2.1).
-    fn with_priority(self, message: &[u8]) -> Vec<u8> {
-        let prefix = match self.0 {
-            Level::ERROR => b"<3>",
-            Level::WARN => b"<4>",
-            Level::INFO => b"<6>",
-            _ => b"<7>",
+impl Stderr {
+    fn line(self, message: &str) -> String {
+        // The numbers are syslog's severities (RFC 5424, section 6.2.1).
+        let prefix = match self.level {
+            None => "",
+            Some(Level::ERROR) => "<3>",
+            Some(Level::WARN) => "<4>",
+            Some(Level::INFO) => "<6>",
+            Some(_) => "<7>",
         };
-        message.split_inclusive(|byte| *byte == b'\n').flat_map(|line| [prefix, line].concat()).collect()
+        let escape = match self.format {
+            LogFormat::Text => printable::line,
+            LogFormat::Json => printable::json,
+        };
+        format!("{prefix}{}\n", escape(message.trim_end()))
     }
 }
 
-impl MakeWriter<'_> for Journal {
+impl MakeWriter<'_> for Stderr {
     type Writer = Self;
 
     fn make_writer(&self) -> Self {
@@ -61,14 +70,16 @@ impl MakeWriter<'_> for Journal {
     }
 
     fn make_writer_for(&self, event: &Metadata<'_>) -> Self {
-        Self(*event.level())
+        Self { level: self.level.and(Some(*event.level())), ..*self }
     }
 }
 
-impl Write for Journal {
+impl Write for Stderr {
     /// The subscriber passes each message in one call.
     fn write(&mut self, message: &[u8]) -> io::Result<usize> {
-        io::stderr().write_all(&self.with_priority(message)).map(|()| message.len())
+        io::stderr()
+            .write_all(self.line(&String::from_utf8_lossy(message)).as_bytes())
+            .map(|()| message.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -81,7 +92,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_line_of_a_message_has_its_priority_in_the_journal() {
-        assert_eq!(Journal(Level::WARN).with_priority(b"first\n<0>second\n"), b"<4>first\n<4><0>second\n");
+    fn a_message_is_one_line_with_its_priority_in_the_journal() {
+        let stderr = Stderr { format: LogFormat::Text, level: Some(Level::WARN) };
+        assert_eq!(stderr.line("first\n<0>second\n"), "<4>first\\n<0>second\n");
     }
 }

@@ -1,5 +1,6 @@
 //! `events`: prints what happens on this machine and in the swarm, as it happens.
 
+use std::io::{self, Write as _};
 use std::time::{Duration, SystemTime};
 
 use anyhow::Result;
@@ -34,9 +35,11 @@ impl Events {
         let request = api.get(&["events"]).query("tasks", 1).optional("filters", self.filters.parameter());
         let events = request.optional("since", self.since).optional("until", self.until).send().await?;
         let print = |event: Value| {
-            let line =
-                template.as_ref().map_or_else(|| Ok(line(&event)), |template| template.render(&event))?;
-            Ok(try_println!("{line}")?)
+            match &template {
+                Some(template) => writeln!(io::stdout(), "{}", template.render(&event)?)?,
+                None => try_println!("{}", line(&event))?,
+            }
+            Ok(())
         };
         events.for_each_line(print).await
     }

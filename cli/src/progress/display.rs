@@ -6,6 +6,7 @@ use std::io::IsTerminal as _;
 use anyhow::Result;
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 use proto::model::{Task, TaskState};
+use proto::printable;
 
 use super::slots::{SlotKey, Slots, current_task};
 
@@ -74,6 +75,6 @@ fn describe(task: &Task) -> String {
     if status.state == TaskState::Running || details.is_empty() {
         status.state.to_string()
     } else {
-        format!("{} ({details})", status.state)
+        format!("{} ({})", status.state, printable::line(details))
     }
 }

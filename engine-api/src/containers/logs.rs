@@ -6,6 +6,7 @@ use engine::logs::{LogQuery, LogSource, Origin};
 use futures_util::StreamExt;
 use http::StatusCode;
 use proto::log_driver::LogConfig;
+use proto::long_lines::is_continued;
 
 use crate::error::Error;
 use crate::logs::{FAILURE, Format, STDERR, STDOUT, Selection};
@@ -34,13 +35,21 @@ pub fn logs(local: &Local, container: &Container, request: &Request) -> Answer {
     let follow = request.flag("follow") && container.state.status.has_process();
     let query = LogQuery { tail: tail.map(u64::from), since, until, follow, stdout, stderr };
     let format = Format::read(request, config.tty);
+    // The time and the details stand only before the first part of a long line.
+    let (mut stdout_is_within_line, mut stderr_is_within_line) = (false, false);
     let parts = local.containers.logs(&container.id, query).ready_chunks(BATCH).map(move |lines| {
         let mut frames = Vec::new();
         for line in lines {
             frames.append(&mut match line {
                 Ok(line) => {
-                    let stream = if line.source == LogSource::Stderr { STDERR } else { STDOUT };
-                    format.line(stream, line.time, &details, &line.data)
+                    let (stream, is_within_line) = match line.source {
+                        LogSource::Stdout => (STDOUT, &mut stdout_is_within_line),
+                        LogSource::Stderr => (STDERR, &mut stderr_is_within_line),
+                    };
+                    match std::mem::replace(is_within_line, is_continued(&line.data)) {
+                        true => format.frame(stream, line.data),
+                        false => format.line(stream, line.time, &details, &line.data),
+                    }
                 }
                 Err(error) => {
                     format.frame(FAILURE, format!("cannot read the output: {error}\n").into_bytes())

@@ -3,7 +3,7 @@
 use std::io::{self, BufRead, Read};
 
 /// Longer lines are split, as in Docker.
-pub(super) const LINE_BYTES: usize = 16 << 10;
+pub(super) const LINE_BYTES: usize = proto::long_lines::PART_BYTES;
 pub(super) const READ_BYTES: usize = 32 << 10;
 
 /// Reads `input` to its end. After each read, `emit` gets the complete lines and the full parts of a long line.

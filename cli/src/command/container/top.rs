@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use crate::engine_api::{EngineApi, items};
 use crate::format::aligned_table;
+use crate::stdout::write_lines;
 
 #[derive(Debug, Args)]
 pub struct Top {
@@ -29,5 +30,5 @@ pub async fn print_processes(api: &EngineApi, container: &str, options: &[String
     let answer = request.optional("ps_args", (!options.is_empty()).then(|| options.join(" "))).json().await?;
     let cells = |row: &Value| Vec::from_iter(items(row).iter().map(text));
     let table = aligned_table(cells(&answer["Titles"]), items(&answer["Processes"]).iter().map(cells));
-    Ok(try_println!("{}", table.trim_fmt())?)
+    Ok(write_lines(&table.trim_fmt())?)
 }

@@ -50,7 +50,7 @@ fn page(object: &DataObject) -> Page {
     page.field("Updated at", units::timestamp(object.meta.updated_at));
     if object.spec.kind == DataKind::Config {
         let data = String::from_utf8_lossy(object.spec.data.expose());
-        page.section("Data", |page| page.line(data.strip_suffix('\n').unwrap_or(&data)));
+        page.section("Data", |page| data.lines().for_each(|line| page.line(line)));
     }
     page
 }

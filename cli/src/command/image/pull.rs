@@ -70,6 +70,7 @@ impl Progress {
             "" => status.to_owned(),
             id => format!("{id}: {status}"),
         };
+        let line = proto::printable::line(&line);
         match ["current", "total"].map(|name| message["progressDetail"][name].as_u64().map(units::size)) {
             [None, None] => self.output.write_line(&line),
             [Some(current), Some(total)] if self.output.is_term() => {

@@ -1,6 +1,6 @@
 //! `network trace`: follows a packet through the networks and prints what is wrong on its way.
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 use clap::Args;
 use proto::network::trace_step::{Seen, State};
 use proto::network::{TraceRequest, TraceResponse, TraceStep};
@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use crate::client::{Answer as _, Client};
 use crate::format::TextFormat;
+use crate::warning::Lines;
 
 #[derive(Debug, Args)]
 pub struct Trace {
@@ -27,7 +28,7 @@ impl Trace {
         let traced = client.diagnosis().trace(request).await.answer()?;
         self.format.print(&lines(&traced), &object(&traced))?;
         match first_fault(&traced) {
-            Some(step) => Err(anyhow!("{}", error_message(step))),
+            Some(step) => Err(error_message(step).into()),
             None => Ok(()),
         }
     }
@@ -37,13 +38,10 @@ fn first_fault(traced: &TraceResponse) -> Option<&TraceStep> {
     traced.steps.iter().find(|step| step.state() == State::Wrong)
 }
 
-fn error_message(step: &TraceStep) -> String {
+fn error_message(step: &TraceStep) -> Lines {
     let TraceStep { name, fault, remedy, .. } = step;
-    if remedy.is_empty() {
-        format!("{name}: {fault}")
-    } else {
-        format!("{name}: {fault}\nWhat to do: {remedy}")
-    }
+    let remedy = (!remedy.is_empty()).then(|| format!("What to do: {remedy}"));
+    Lines([format!("{name}: {fault}")].into_iter().chain(remedy).collect())
 }
 
 /// Formats each step as one line per node. The fault of the first wrong step is left to `error_message`.
@@ -132,7 +130,7 @@ mod tests {
         ];
         assert_eq!(lines(&traced), expected);
         assert_eq!(
-            error_message(first_fault(&traced).unwrap()),
+            error_message(first_fault(&traced).unwrap()).to_string(),
             "neighbour: The entry is missing\nWhat to do: Mend it"
         );
         assert_eq!(object(&traced)["Wrong"], "neighbour");

@@ -3,7 +3,6 @@
 //! The managers end a stream that follows the output when a node or manager goes. Then the command subscribes again and
 //! continues where it was, also after a restart of the daemon on this machine.
 
-mod long_lines;
 mod position;
 mod printer;
 
@@ -12,6 +11,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Result, bail};
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use clap::Args;
+use proto::long_lines::LongLines;
 use proto::model::{Service, ServiceId, Task};
 use proto::wire::{LogSelector, LogSubscriptionOptions, SubscribeLogsMessage, SubscribeLogsRequest};
 use tokio::time::Instant;
@@ -19,7 +19,6 @@ use tonic::{Code, Status, Streaming};
 
 use crate::client::{Client, explain};
 use crate::{resolve, time, units};
-use long_lines::LongLines;
 use position::Position;
 use printer::{LineFormat, Printer};
 

@@ -35,7 +35,7 @@ impl Rebalance {
                 RebalanceServiceRequest { service_id: service.id.to_string(), dry_run: self.dry_run };
             let answer = Box::pin(client.control().rebalance_service(request)).await.answer()?;
             if self.dry_run || !self.wait_options.is_quiet() {
-                try_println!("{}", table(service.name(), &answer.moves, &hostnames))?;
+                crate::stdout::write_lines(&table(service.name(), &answer.moves, &hostnames))?;
             }
             if !self.dry_run && !answer.moves.is_empty() {
                 let tasks: Vec<String> = answer.moves.into_iter().map(|planned| planned.task_id).collect();

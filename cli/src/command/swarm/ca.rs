@@ -97,7 +97,8 @@ fn newest_root(cluster: &Cluster) -> &[u8] {
 }
 
 fn print(cluster: &Cluster) -> Result<()> {
-    try_println!("{}", String::from_utf8_lossy(newest_root(cluster)).trim())?;
+    let certificate = String::from_utf8_lossy(newest_root(cluster));
+    certificate.trim().lines().try_for_each(|line| try_println!("{line}"))?;
     Ok(())
 }
 

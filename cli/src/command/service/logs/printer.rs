@@ -6,6 +6,7 @@ use std::io::{self, Write};
 use anyhow::Result;
 use clap::Args;
 use proto::model::{Node, ServiceId, Slot, Task};
+use proto::printable;
 use proto::wire::list_tasks_request::Filters;
 use proto::wire::{LogMessage, LogStream};
 
@@ -80,7 +81,7 @@ impl Printer {
         // A task without a node has no output yet, and would keep a name without one.
         for (task, node) in tasks.iter().filter_map(|task| Some((task, task.node.as_ref()?))) {
             let hostname = hostnames.get(node).copied().unwrap_or_default();
-            self.names.insert(task.id.to_string(), self.format.name(task, hostname));
+            self.names.insert(task.id.to_string(), self.format.name(task, &printable::line(hostname)));
         }
         Ok(())
     }
@@ -117,7 +118,7 @@ impl Printer {
             let mut pairs =
                 Vec::from_iter(message.attrs.iter().map(|attr| format!("{}={}", attr.key, attr.value)));
             pairs.sort();
-            write!(line, "{} ", pairs.join(","))?;
+            write!(line, "{} ", printable::line(&pairs.join(",")))?;
         }
         line.extend_from_slice(message.data.strip_suffix(b"\n").unwrap_or(&message.data));
         line.push(b'\n');

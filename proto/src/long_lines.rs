@@ -1,28 +1,32 @@
-//! Puts the parts of long lines together.
+//! Puts the parts of long lines of output together.
 
 use std::collections::BTreeMap;
 
-use proto::wire::LogMessage;
-
-use super::position::{Source, source};
+use crate::wire::LogMessage;
 
 /// The size of the parts into which nodes split a longer line.
-const PART_BYTES: usize = 16 << 10;
-/// A longer line is printed as several ones.
+pub const PART_BYTES: usize = 16 << 10;
+/// A longer line is shown as several ones.
 const MAX_LINE_BYTES: usize = 1 << 20;
 
-/// The lines that have begun, and whose end has not come yet.
+/// Returns whether `data` is a part of a long line, and not its last one.
+pub fn is_continued(data: &[u8]) -> bool {
+    data.len() == PART_BYTES && !data.ends_with(b"\n")
+}
+
+/// The lines that have begun, and whose end has not come yet, by task and stream.
 #[derive(Debug, Default)]
-pub struct LongLines(BTreeMap<Source, LogMessage>);
+pub struct LongLines(BTreeMap<(String, i32), LogMessage>);
 
 impl LongLines {
     /// Returns the whole line once its last part has come.
     pub fn join(&mut self, message: LogMessage) -> Option<LogMessage> {
-        let is_last = message.data.len() != PART_BYTES || message.data.ends_with(b"\n");
+        let is_last = !is_continued(&message.data);
         if is_last && self.0.is_empty() {
             return Some(message);
         }
-        let source = source(&message);
+        let task = message.context.as_ref().map(|context| context.task_id.clone());
+        let source = (task.unwrap_or_default(), message.stream);
         let line = match self.0.remove(&source) {
             Some(mut line) => {
                 line.data.extend(message.data);
