@@ -5,6 +5,7 @@ mod container;
 mod data;
 pub mod detach_keys;
 pub mod event;
+mod field_names;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 pub mod labels;
@@ -23,6 +24,7 @@ use proto::model::{Annotations, GenericResource, Meta};
 use serde_json::{Map, Value, json};
 
 pub use data::data_object;
+pub use field_names::with_json_field;
 
 /// Fields that objects lack if they are empty, and fields of Docker whose features this version does not have.
 /// Templates read them as empty.

@@ -6,6 +6,7 @@
 mod cluster;
 mod container;
 mod data;
+mod limits;
 mod network;
 mod object;
 mod service;
@@ -14,6 +15,7 @@ use proto::wire::{self, NodeRole, node_spec};
 
 pub use cluster::{change_cluster, init, join};
 pub use data::{config_spec, secret_spec};
+pub use limits::check_limits;
 pub use network::network_spec;
 pub use object::{Error, Object};
 pub use service::service_spec;

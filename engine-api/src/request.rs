@@ -94,6 +94,7 @@ impl Request {
         if text[..text.len().min(4)].contains(&0) {
             return Err(Error::invalid("invalid JSON: it is not in UTF-8"));
         }
+        docker_json::read::check_limits(text)?;
         serde_json::from_slice(text).map_err(|error| Error::invalid(format!("invalid JSON: {error}")))
     }
 }

@@ -11,6 +11,7 @@ use http::{HeaderValue, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::Frame;
+use proto::printable;
 use serde_json::{Value, json};
 
 use crate::error::Error;
@@ -77,8 +78,10 @@ fn append(text: &mut Vec<u8>, items: impl IntoIterator<Item = Value>) {
     }
 }
 
+/// Docker's clients print the message as it is.
 pub fn error(Error { status, message }: Error) -> Response {
-    with_status(status, json(&json!({ "message": message })))
+    let message = docker_json::with_json_field(&message).unwrap_or(message);
+    with_status(status, json(&json!({ "message": printable::lines(&printable::abridged(&message)) })))
 }
 
 pub fn stream(kind: &'static str, parts: impl Stream<Item = Bytes> + Send + 'static) -> Response {

@@ -31,10 +31,15 @@ const PLACEHOLDERS: &[&str] = &[
 /// Every text can be written so that it stands for itself, and no placeholder changes what follows it.
 fn placeholders(input: &[u8]) -> Option<()> {
     let text = str::from_utf8(input).ok()?;
-    let outline = |text: &str| template::outline("env", text);
-    assert_eq!(outline(&text.replace("{{", r#"{{"{{"}}"#)).as_deref(), Ok(text));
-    let filled = outline(text).ok()?;
-    assert_eq!(outline(&format!("{text} {text}")), Ok(format!("{filled} {filled}")));
+    let example = template::Example { service: &Default::default(), is_global: false };
+    let expand = |text: &str| {
+        let container = proto::wire::ContainerSpec { hostname: text.into(), ..Default::default() };
+        let (container, errors) = example.expand_container(&container);
+        errors.is_empty().then_some(container.hostname)
+    };
+    assert_eq!(expand(&text.replace("{{", r#"{{"{{"}}"#)).as_deref(), Some(text));
+    let filled = expand(text)?;
+    assert_eq!(expand(&format!("{text} {text}")), Some(format!("{filled} {filled}")));
     Some(())
 }
 

@@ -89,6 +89,7 @@ fn healthcheck(json: &Object<'_>) -> Result<wire::HealthConfig, Error> {
 fn mount(json: &Object<'_>) -> Result<wire::Mount, Error> {
     let (bind, volume, tmpfs) =
         (json.object("BindOptions")?, json.object("VolumeOptions")?, json.object("TmpfsOptions")?);
+    json.refuse(&["ImageOptions"])?;
     let tmpfs_options: Vec<Vec<String>> = tmpfs.get("Options")?;
     Ok(wire::Mount {
         r#type: json.choice("Type", &MOUNT_TYPES)?.unwrap_or_default(),

@@ -8,8 +8,8 @@ use serde_json::{Map, Value};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid {field}: {reason}")]
 pub struct Error {
-    field: String,
-    reason: String,
+    pub(super) field: String,
+    pub(super) reason: String,
 }
 
 /// An object that is missing has no members.

@@ -40,11 +40,7 @@ const PUBLISH_MODES: [(&str, PublishMode); 2] =
 pub fn service_spec(json: &Object<'_>, current: &wire::ServiceSpec) -> Result<wire::ServiceSpec, Error> {
     let template = json.object("TaskTemplate")?;
     let attached = current.task.as_ref().map_or(&[][..], |task| &task.networks);
-    let mut networks = template.each("Networks", |json| attachment(json, attached))?;
-    // Clients before version 1.44 may name the networks beside the task.
-    if networks.is_empty() {
-        networks = json.each("Networks", |json| attachment(json, attached))?;
-    }
+    let networks = networks(json, &template, attached)?;
     let ports = current.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
     let ports = ports.map(|config| (identity(config), config)).collect();
     let endpoint = json.object("EndpointSpec")?;
@@ -70,6 +66,23 @@ pub fn service_spec(json: &Object<'_>, current: &wire::ServiceSpec) -> Result<wi
         }),
         ..wire::ServiceSpec::default()
     })
+}
+
+/// Clients before version 1.44 may name the networks beside the task, or in both places.
+fn networks(
+    service: &Object<'_>,
+    template: &Object<'_>,
+    current: &[NetworkAttachmentConfig],
+) -> Result<Vec<NetworkAttachmentConfig>, Error> {
+    let of_task = template.each("Networks", |json| attachment(json, current))?;
+    let of_service = service.each("Networks", |json| attachment(json, current))?;
+    if of_task.is_empty() {
+        return Ok(of_service);
+    }
+    match of_service.iter().find(|old| of_task.iter().all(|config| config.target != old.target)) {
+        Some(old) => Err(service.error("Networks", format!("add {:?} to TaskTemplate.Networks", old.target))),
+        None => Ok(of_task),
+    }
 }
 
 fn mode(json: &Object<'_>, current: Option<Mode>) -> Result<Mode, Error> {
@@ -135,8 +148,8 @@ fn task(json: &Object<'_>, settings: &mut Settings<'_>) -> Result<wire::TaskSpec
         restart: json.nested("RestartPolicy", restart_policy)?,
         placement: json.nested("Placement", placement)?,
         log_driver: driver(&json.object("LogDriver")?)?,
-        networks: Vec::new(),
         force_update: json.get("ForceUpdate")?,
+        ..wire::TaskSpec::default()
     })
 }
 
@@ -235,6 +248,9 @@ fn port(json: &Object<'_>, current: &BTreeMap<PortIdentity, &PortConfig>) -> Res
         ..config
     })
 }
+
+#[cfg(test)]
+mod every_field;
 
 #[cfg(test)]
 mod tests {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use proto::model::template;
 use proto::wire::mount::{BindOptions, Type, VolumeOptions};
 use proto::wire::{Driver, Mount};
 
@@ -61,8 +60,13 @@ fn check_tmpfs(field: &str, mount: &Mount) -> Result<(), Error> {
     Err(Error::invalid(format!("{field}.tmpfs_options.size_bytes"), size, "0 or more is needed"))
 }
 
-/// Checks the options of the mount's own type, and the name of a volume. Earlier versions stored them unchecked.
+/// Checks the paths and options of a mount whose placeholders are filled in. Earlier versions stored them unchecked.
 pub(super) fn check_options(field: &str, mount: &Mount) -> Result<(), Error> {
+    let paths = [("source", &mount.source), ("target", &mount.target)];
+    if let Some((name, path)) = paths.into_iter().find(|(_, path)| path.contains('\0')) {
+        return Err(Error::invalid(format!("{field}.{name}"), path, "a zero byte is not allowed"));
+    }
+    refuse_options_of_other_types(field, mount)?;
     match (mount.r#type(), &mount.bind_options, &mount.volume_options) {
         (Type::Bind, Some(options), _) => {
             check_bind(&format!("{field}.bind_options"), options, mount.readonly)
@@ -74,6 +78,27 @@ pub(super) fn check_options(field: &str, mount: &Mount) -> Result<(), Error> {
         }
         _ => Ok(()),
     }
+}
+
+/// The client of version 0.1 sends a propagation with mounts of every type, so that gets only a warning.
+fn refuse_options_of_other_types(field: &str, mount: &Mount) -> Result<(), Error> {
+    let bind = mount.bind_options.map(|options| BindOptions { propagation: 0, ..options });
+    let options = [
+        ("bind", Type::Bind, is_set(bind.as_ref())),
+        ("volume", Type::Volume, is_set(mount.volume_options.as_ref())),
+        ("tmpfs", Type::Tmpfs, is_set(mount.tmpfs_options.as_ref())),
+    ];
+    match options.into_iter().find(|(_, kind, is_set)| *is_set && *kind != mount.r#type()) {
+        Some((name, ..)) => Err(Error::Refused {
+            field: format!("{field}.{name}_options"),
+            reason: format!("only a mount of the type {name} has them: leave them out"),
+        }),
+        None => Ok(()),
+    }
+}
+
+fn is_set<T: Default + PartialEq>(options: Option<&T>) -> bool {
+    options.is_some_and(|options| *options != T::default())
 }
 
 fn check_bind(field: &str, options: &BindOptions, is_readonly: bool) -> Result<(), Error> {
@@ -88,17 +113,16 @@ fn check_bind(field: &str, options: &BindOptions, is_readonly: bool) -> Result<(
     Ok(())
 }
 
-/// A volume without a name goes with its task. A placeholder that is not known has an error of its own.
-fn check_volume_name(field: &str, source: &str) -> Result<(), Error> {
-    let Ok(name) = template::outline(field, source) else { return Ok(()) };
+/// A volume without a name goes with its task.
+fn check_volume_name(field: &str, name: &str) -> Result<(), Error> {
     let is_valid = name.len() <= MAX_VOLUME_NAME_BYTES
         && name.starts_with(|first: char| first.is_ascii_alphanumeric())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c));
-    if source.is_empty() || is_valid {
+    if name.is_empty() || is_valid {
         return Ok(());
     }
     let remedy = "the name of a volume has up to 255 letters, digits and, after the first, _ . -; use type=bind for a path";
-    Err(Error::invalid(field, source, remedy))
+    Err(Error::invalid(field, name, remedy))
 }
 
 fn check_volume(field: &str, options: &VolumeOptions, source: &str) -> Result<(), Error> {

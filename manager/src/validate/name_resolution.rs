@@ -4,19 +4,18 @@
 
 use std::net::IpAddr;
 
-use proto::model::{HOST_GATEWAY, template};
+use proto::model::HOST_GATEWAY;
 use proto::wire::ContainerSpec;
 
 use super::limits;
 use crate::error::Error;
 
-/// The longest host name (RFC 1123).
-const MAX_HOSTNAME_LENGTH: usize = 253;
+/// `HOST_NAME_MAX` of the kernel.
+const MAX_HOSTNAME_BYTES: usize = 64;
 /// The number of search domains that the C library reads: see resolv.conf(5).
 const MAX_SEARCH_DOMAINS: usize = 32;
 
 pub fn check(field: &str, container: &ContainerSpec) -> Result<(), Error> {
-    check_hostname(&format!("{field}.hostname"), &container.hostname)?;
     check_hosts(&format!("{field}.hosts"), &container.hosts)?;
     let Some(dns) = &container.dns_config else { return Ok(()) };
     let at = |name: &str| format!("{field}.dns_config.{name}");
@@ -38,17 +37,19 @@ pub fn check(field: &str, container: &ContainerSpec) -> Result<(), Error> {
     check_words(&at("options"), &dns.options, "an option of resolv.conf such as ndots:1 is needed")
 }
 
-/// Placeholders such as `{{.Task.Slot}}` are filled in for each task.
-fn check_hostname(field: &str, hostname: &str) -> Result<(), Error> {
+/// The placeholders of `hostname` are filled in.
+pub fn check_hostname(field: &str, hostname: &str) -> Result<(), Error> {
     let is_label = |label: &str| {
         (1..=63).contains(&label.len())
             && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_')
             && !label.starts_with('-')
             && !label.ends_with('-')
     };
-    let filled = template::outline(field, hostname)
-        .map_err(|error| Error::invalid(field, hostname, error.remedy()))?;
-    if filled.is_empty() || (filled.len() <= MAX_HOSTNAME_LENGTH && filled.split('.').all(is_label)) {
+    if hostname.len() > MAX_HOSTNAME_BYTES {
+        let remedy = format!("the kernel takes at most {MAX_HOSTNAME_BYTES} characters");
+        return Err(Error::invalid(field, hostname, remedy));
+    }
+    if hostname.is_empty() || hostname.split('.').all(is_label) {
         return Ok(());
     }
     Err(Error::invalid(field, hostname, "a host name of letters, digits, - and . is needed"))
@@ -90,14 +91,13 @@ mod tests {
     fn checked(change: impl FnOnce(&mut ContainerSpec)) -> Result<(), String> {
         let mut container = ContainerSpec::default();
         change(&mut container);
-        check("c", &container).map_err(|error| error.to_string())
+        let checked = check_hostname("c.hostname", &container.hostname).and(check("c", &container));
+        checked.map_err(|error| error.to_string())
     }
 
     #[test]
     fn valid_names_and_addresses_are_accepted() {
-        for name in
-            ["", "box", "a.b-c.d", "web-{{.Task.Slot}}", "{{ .Node.Hostname }}.{{.Service.Labels.zone}}"]
-        {
+        for name in ["", "box", "a.b-c.d"] {
             checked(|c| c.hostname = name.into()).unwrap();
         }
         checked(|c| {
@@ -119,8 +119,6 @@ mod tests {
         for (field, refused) in [
             ("hostname", checked(|c| c.hostname = "a b".into()).unwrap_err()),
             ("hostname", checked(|c| c.hostname = "-a".into()).unwrap_err()),
-            ("hostname", checked(|c| c.hostname = "{{.Nope}}".into()).unwrap_err()),
-            ("hostname", checked(|c| c.hostname = "{{.Task.Slot".into()).unwrap_err()),
             ("hosts", checked(|c| c.hosts = vec!["db 10.0.0.1".into()]).unwrap_err()),
             ("hosts", checked(|c| c.hosts = vec!["10.0.0.1".into()]).unwrap_err()),
             ("hosts", checked(|c| c.hosts = vec!["10.0.0.1 a\n10.0.0.2 b".into()]).unwrap_err()),

@@ -1,19 +1,17 @@
-//! Refuses settings with which no node could ever run a service.
+//! Refuses settings with which no node could ever run a service, and those that would have no effect.
 //!
 //! Earlier versions accepted some of them. A service that was stored with one can still be updated: only what the
 //! update adds is refused.
 
 use proto::convert::refused_settings;
-use proto::model::{MIN_LIMIT_MEMORY_BYTES, MIN_LIMIT_NANO_CPUS, Resources, ServiceSpec, template};
+use proto::model::template::Example;
+use proto::model::{MIN_LIMIT_MEMORY_BYTES, MIN_LIMIT_NANO_CPUS, Resources, ServiceSpec, UpdateConfig};
 use proto::wire::ContainerSpec;
 use proto::wire::privileges::seccomp_opts::SeccompMode;
 use proto::{log_driver, units};
 
-use super::mount;
+use super::{container, mount, name_resolution};
 use crate::error::Error;
-
-/// `HOST_NAME_MAX` of the kernel.
-const MAX_HOSTNAME_BYTES: usize = 64;
 
 /// `current` is the spec that an update replaces.
 pub fn check(spec: &ServiceSpec, current: Option<&ServiceSpec>) -> Result<(), Error> {
@@ -23,45 +21,55 @@ pub fn check(spec: &ServiceSpec, current: Option<&ServiceSpec>) -> Result<(), Er
 }
 
 fn obstacles(spec: &ServiceSpec) -> Vec<Error> {
-    let mut obstacles = in_container("spec.task.container", &spec.task.container);
+    let mut obstacles = in_container("spec.task.container", spec);
+    obstacles.extend(updates_of_job(spec));
     obstacles.extend(too_small("spec.task.resources.limits", spec.task.limits));
     let log_driver = spec.task.log_driver.as_ref().and_then(log_driver::refused_settings);
     obstacles.extend(log_driver.map(|error| Error::from(error.within("spec.task.log_driver"))));
     obstacles
 }
 
-fn in_container(field: &str, container: &ContainerSpec) -> Vec<Error> {
-    let settings = refused_settings(container).into_iter().map(|error| Error::from(error.within(field)));
-    let placeholders = template::errors(container)
+/// Values are checked as a task would get them: with their placeholders filled in.
+fn in_container(field: &str, spec: &ServiceSpec) -> Vec<Error> {
+    let example = Example { service: &spec.annotations, is_global: spec.mode.is_global() };
+    let (filled, placeholders) = example.expand_container(&spec.task.container);
+    let placeholders = placeholders
         .into_iter()
         .map(|error| Error::Refused { field: format!("{field}.{}", error.field()), reason: error.remedy() });
-    let mounts = container.mounts.iter().enumerate();
+    let settings = refused_settings(&filled).into_iter().map(|error| Error::from(error.within(field)));
+    let mounts = filled.mounts.iter().enumerate();
     let mounts =
         mounts.filter_map(|(i, entry)| mount::check_options(&format!("{field}.mounts[{i}]"), entry).err());
-    let hostname = too_long(&format!("{field}.hostname"), &container.hostname);
-    settings
-        .chain(placeholders)
-        .chain(hostname)
+    placeholders
+        .chain(settings)
+        .chain(name_resolution::check_hostname(&format!("{field}.hostname"), &filled.hostname).err())
+        .chain(container::check(field, &filled).err())
         .chain(mounts)
-        .chain(invalid_seccomp(field, container))
+        .chain(invalid_seccomp(field, &filled))
         .collect()
 }
 
 fn invalid_seccomp(field: &str, container: &ContainerSpec) -> Option<Error> {
-    let seccomp = container.privileges.as_ref()?.seccomp.as_ref();
-    let profile = &seccomp.filter(|seccomp| seccomp.mode() == SeccompMode::Custom)?.profile;
-    let reason = match serde_json::from_slice::<serde_json::Value>(profile) {
-        Ok(profile) if profile.is_object() => return None,
-        Ok(_) => "a JSON object is needed".into(),
-        Err(error) => format!("it is not valid JSON: {error}"),
+    let seccomp = container.privileges.as_ref()?.seccomp.as_ref()?;
+    let reason = match (seccomp.mode(), serde_json::from_slice::<serde_json::Value>(&seccomp.profile)) {
+        (SeccompMode::Custom, Ok(profile)) if profile.is_object() => return None,
+        (SeccompMode::Custom, Ok(_)) => "a JSON object is needed".into(),
+        (SeccompMode::Custom, Err(error)) => format!("it is not valid JSON: {error}"),
+        _ if seccomp.profile.is_empty() => return None,
+        _ => "only the mode custom has a profile: set that mode".into(),
     };
     Some(Error::Refused { field: format!("{field}.privileges.seccomp.profile"), reason })
 }
 
-fn too_long(field: &str, hostname: &str) -> Option<Error> {
-    let shortest = template::outline(field, hostname).ok()?;
-    let remedy = format!("the kernel takes at most {MAX_HOSTNAME_BYTES} characters");
-    (shortest.len() > MAX_HOSTNAME_BYTES).then(|| Error::invalid(field, hostname, remedy))
+/// Clients send the defaults back with each update, so these are accepted.
+fn updates_of_job(spec: &ServiceSpec) -> impl Iterator<Item = Error> {
+    let configs = [("spec.update", Some(&spec.update)), ("spec.rollback", spec.rollback.as_ref())];
+    let is_set =
+        |config: Option<&UpdateConfig>| config.is_some_and(|config| *config != UpdateConfig::default());
+    configs.into_iter().filter(move |(_, config)| spec.mode.is_job() && is_set(*config)).map(|(field, _)| {
+        let reason = "a job has no rolling updates: leave it out".into();
+        Error::Refused { field: field.into(), reason }
+    })
 }
 
 fn too_small(field: &str, limits: Resources) -> Option<Error> {
@@ -82,6 +90,9 @@ mod tests {
     use std::time::Duration;
 
     use proto::model::{Mode, TaskSpec, UpdateOrder};
+    use proto::wire::Mount;
+    use proto::wire::mount::{TmpfsOptions, Type};
+    use proto::wire::privileges::SeccompOpts;
 
     use super::*;
     use crate::fixtures::service;
@@ -134,5 +145,50 @@ mod tests {
         Arc::make_mut(&mut changed.task).container.env.push("G={{.Nope}}".into());
         let refused = check(&changed, Some(&stored)).unwrap_err().to_string();
         assert!(refused.contains("env[G]"), "{refused}");
+    }
+
+    #[test]
+    fn values_are_checked_with_their_placeholders_filled_in() {
+        type Case = (&'static str, &'static str, fn(&mut ContainerSpec, String));
+        fn mount(kind: Type, source: String, target: String) -> Vec<Mount> {
+            vec![Mount { r#type: kind.into(), source, target, ..Mount::default() }]
+        }
+        let cases: [Case; 7] = [
+            ("hostname", "a\n192.0.2.66 db", |c, label| c.hostname = label),
+            ("hostname", "a b", |c, label| c.hostname = label),
+            ("hostname", "{{.Task.Slot}}", |c, label| c.hostname = label),
+            ("hostname", "a-long-zone-name", |c, label| c.hostname = label + ".{{.Node.ID}}.{{.Task.ID}}"),
+            ("env[0]", "", |c, label| c.env = vec![label + "=1"]),
+            ("mounts[0].source", "../v", |c, label| c.mounts = mount(Type::Volume, label, "/d".into())),
+            ("mounts[0].target", "..", |c, label| {
+                c.mounts = mount(Type::Tmpfs, String::new(), format!("/{label}"));
+            }),
+        ];
+        for (field, value, change) in cases {
+            let mut spec = spec(|task| change(&mut task.container, "{{.Service.Labels.k}}".into()));
+            spec.annotations.labels.insert("k".into(), "valid".into());
+            check(&spec, None).unwrap();
+            let valid = spec.clone();
+            spec.annotations.labels.insert("k".into(), value.into());
+            for current in [None, Some(&valid)] {
+                let refused = check(&spec, current).unwrap_err().to_string();
+                assert!(refused.starts_with(&format!("spec.task.container.{field} has")), "{refused}");
+            }
+        }
+    }
+
+    #[test]
+    fn settings_that_would_be_ignored_are_refused() {
+        let tmpfs_options = Some(TmpfsOptions { size_bytes: 1, ..TmpfsOptions::default() });
+        let volume =
+            Mount { r#type: Type::Volume.into(), target: "/d".into(), tmpfs_options, ..Mount::default() };
+        assert!(refusal(|task| task.container.mounts.push(volume)).contains("mounts[0].tmpfs_options: "));
+        let seccomp = Some(SeccompOpts { profile: b"{}".into(), ..SeccompOpts::default() });
+        let refused = refusal(|task| task.container.privileges.get_or_insert_default().seccomp = seccomp);
+        assert!(refused.contains("seccomp.profile: only the mode custom"), "{refused}");
+        let mut job = ServiceSpec { mode: Mode::GlobalJob, update: UpdateConfig::default(), ..spec(|_| {}) };
+        check(&job, None).unwrap();
+        job.update.parallelism = 0;
+        assert!(check(&job, None).unwrap_err().to_string().starts_with("spec.update: a job"));
     }
 }

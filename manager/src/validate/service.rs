@@ -167,7 +167,7 @@ fn check_attachments(field: &str, configs: &[AttachmentConfig]) -> Result<(), Er
         limits::count(&format!("{field}.aliases"), config.aliases.len())?;
         if let Some((name, value)) = config.options.first_key_value() {
             let remedy = "the attachments of tasks have no options";
-            return Err(Error::invalid(format!("{field}.driver_attachment_opts.{name}"), value, remedy));
+            return Err(Error::invalid(format!("{field}.driver_attachment_opts[{name}]"), value, remedy));
         }
         for alias in &config.aliases {
             super::object_name(&format!("{field}.aliases"), alias)?;

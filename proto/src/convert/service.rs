@@ -70,6 +70,10 @@ impl TryFrom<wire::ServiceSpec> for ServiceSpec {
         #[allow(deprecated, reason = "read for older clients, never written")]
         if task.networks.is_empty() {
             task.networks = spec.networks;
+        } else if let Some(other) =
+            spec.networks.iter().find(|old| task.networks.iter().all(|config| config.target != old.target))
+        {
+            return Err(Error::invalid("networks", &other.target, "it among the networks of the task"));
         }
         let endpoint = spec.endpoint.unwrap_or_default();
         Ok(Self {

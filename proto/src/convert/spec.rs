@@ -12,6 +12,7 @@ impl TryFrom<wire::TaskSpec> for TaskSpec {
     type Error = Error;
 
     fn try_from(spec: wire::TaskSpec) -> Result<Self, Error> {
+        refuse_other_runtimes(&spec)?;
         let wire::task_spec::Runtime::Container(container) = required("container", spec.runtime)?;
         check_times(&container).within("container")?;
         let resources = spec.resources.unwrap_or_default();
@@ -58,8 +59,19 @@ impl From<&TaskSpec> for wire::TaskSpec {
             log_driver: spec.log_driver.as_ref().map(Into::into),
             networks: networks_out(spec),
             force_update: spec.force_update,
+            ..Self::default()
         }
     }
+}
+
+fn refuse_other_runtimes(spec: &wire::TaskSpec) -> Result<(), Error> {
+    let settings = [
+        ("attachment", "tasks without a container", spec.attachment.is_some()),
+        ("generic", "tasks without a container", spec.generic.is_some()),
+        ("resource_references", "references of other runtimes", !spec.resource_references.is_empty()),
+    ];
+    let used = settings.into_iter().find(|(.., is_used)| *is_used);
+    used.map_or(Ok(()), |(field, what, _)| Err(Error::unsupported(field, what)))
 }
 
 /// Managers and workers use these fields. The rest of the container spec is checked when the container is created.
@@ -97,11 +109,11 @@ fn networks_in(
     else {
         return Ok((NetworkMode::Attached, each("networks", configs, AttachmentConfig::try_from)?));
     };
-    if configs.len() > 1 || !special.addresses.is_empty() {
+    if configs.len() > 1 || !special.addresses.is_empty() || !special.driver_attachment_opts.is_empty() {
         return Err(Error::invalid(
             "networks",
             &special.target,
-            "host or none alone, without other networks or addresses",
+            "host or none alone, without other networks, addresses or options",
         ));
     }
     // Stack files give each service an alias on each network. No name server would know it here.

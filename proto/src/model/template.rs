@@ -4,11 +4,16 @@
 //! anything else in double braces is refused, so that no container starts with an unexpanded template. A string stands
 //! for its text: `{{"{{"}}` writes two braces.
 //!
-//! Nodes expand all settings of a container ([`Context::expand_container`]). Managers refuse a service whose settings
-//! could not be expanded ([`errors`]), and expand the host names of tasks.
+//! Nodes expand all settings of a container ([`Context::expand_container`]). Managers check a service with the values
+//! that are known before it has tasks ([`Example`]), and expand the host names of tasks.
 
-use super::{NodeDescription, NodeId, Task};
+use super::{Annotations, NodeDescription, NodeId, Task};
 use crate::wire;
+
+/// The most that placeholders may add to the settings of a container. A long label may be repeated in each of them.
+const MAX_GROWTH_BYTES: usize = 1 << 20;
+/// The length of the id of a service, a node or a task.
+const ID_LENGTH: usize = 25;
 
 /// All but the labels of the service.
 const FIELDS: [&str; 9] = [
@@ -30,12 +35,14 @@ pub enum Error {
     Unknown { field: String, placeholder: String },
     #[error("{field}: {}", self.remedy())]
     Open { field: String },
+    #[error("{field}: {}", self.remedy())]
+    TooLong { field: String },
 }
 
 impl Error {
     pub fn field(&self) -> &str {
         match self {
-            Self::Unknown { field, .. } | Self::Open { field } => field,
+            Self::Unknown { field, .. } | Self::Open { field } | Self::TooLong { field } => field,
         }
     }
 
@@ -48,14 +55,28 @@ impl Error {
                 FIELDS.join(", ")
             ),
             Self::Open { .. } => format!("{{{{ has no }}}}; use {BRACES}"),
+            Self::TooLong { .. } => {
+                format!(
+                    "placeholders may add at most {MAX_GROWTH_BYTES} bytes to the settings of a container"
+                )
+            }
         }
     }
 }
 
-/// Returns the errors that every node would find in the settings of the container.
-pub fn errors(container: &wire::ContainerSpec) -> Vec<Error> {
-    let mut container = container.clone();
-    settings(&mut container).filter_map(|(field, text)| outline(&field, text).err()).collect()
+/// Fills in all settings of the container. A setting with an error stays as it is.
+fn fill_container(
+    container: &wire::ContainerSpec,
+    value: impl Fn(&str) -> Option<String>,
+) -> (wire::ContainerSpec, Vec<Error>) {
+    let (mut container, mut errors, mut room) = (container.clone(), Vec::new(), MAX_GROWTH_BYTES);
+    for (field, text) in settings(&mut container) {
+        match fill(&field, text, &mut room, &value) {
+            Ok(filled) => *text = filled,
+            Err(error) => errors.push(error),
+        }
+    }
+    (container, errors)
 }
 
 /// The settings that may have placeholders, each with its name.
@@ -80,12 +101,36 @@ fn volume_settings(volume: &mut wire::mount::VolumeOptions) -> impl Iterator<Ite
     labels.chain(options.map(|(name, text)| (format!("volume_options.driver_config.options[{name}]"), text)))
 }
 
-/// Returns `text` with an `x` for each placeholder, or an error if one is unknown.
-pub fn outline(field: &str, text: &str) -> Result<String, Error> {
-    fill(field, text, |placeholder| {
-        let known = FIELDS.contains(&placeholder) || service_label(placeholder).is_some();
-        known.then(|| "x".to_owned())
-    })
+/// A task of a service that has none yet. The name and the labels of the service are real, and the other values are as
+/// short as those of a task can be. So a setting that is invalid here is invalid for the tasks too.
+#[derive(Clone, Copy)]
+pub struct Example<'a> {
+    pub service: &'a Annotations,
+    pub is_global: bool,
+}
+
+impl Example<'_> {
+    /// Returns the container with its placeholders replaced, and the errors that every node would find.
+    pub fn expand_container(&self, container: &wire::ContainerSpec) -> (wire::ContainerSpec, Vec<Error>) {
+        fill_container(container, |placeholder| self.value(placeholder))
+    }
+
+    fn value(&self, placeholder: &str) -> Option<String> {
+        let id = |letter: &str| letter.repeat(ID_LENGTH);
+        let slot = || if self.is_global { id("n") } else { "1".to_owned() };
+        Some(match placeholder {
+            ".Service.ID" => id("s"),
+            ".Service.Name" => self.service.name.clone(),
+            ".Node.ID" => id("n"),
+            ".Node.Hostname" => "h".to_owned(),
+            ".Node.Platform.Architecture" => "arm".to_owned(),
+            ".Node.Platform.OS" => "linux".to_owned(),
+            ".Task.ID" => id("t"),
+            ".Task.Name" => format!("{}.{}.{}", self.service.name, slot(), id("t")),
+            ".Task.Slot" => slot(),
+            other => label_value(self.service, other)?,
+        })
+    }
 }
 
 /// The values that placeholders refer to.
@@ -99,16 +144,14 @@ pub struct Context<'a> {
 impl Context<'_> {
     /// Replaces the placeholders of `text`, which is the value of `field`.
     pub fn expand(&self, field: &str, text: &str) -> Result<String, Error> {
-        fill(field, text, |placeholder| self.value(placeholder))
+        let mut room = MAX_GROWTH_BYTES;
+        fill(field, text, &mut room, |placeholder| self.value(placeholder))
     }
 
     /// Replaces the placeholders in all settings of a container.
     pub fn expand_container(&self, container: &wire::ContainerSpec) -> Result<wire::ContainerSpec, Error> {
-        let mut container = container.clone();
-        for (field, text) in settings(&mut container) {
-            *text = self.expand(&field, text)?;
-        }
-        Ok(container)
+        let (container, errors) = fill_container(container, |placeholder| self.value(placeholder));
+        errors.into_iter().next().map_or(Ok(container), Err)
     }
 
     /// Each placeholder with its value, except for the labels of the service.
@@ -130,23 +173,28 @@ impl Context<'_> {
             // Tasks of global services have no slot; Docker puts the node there.
             ".Task.Slot" if task.slot.0 == 0 => self.node.to_string(),
             ".Task.Slot" => task.slot.0.to_string(),
-            other => {
-                let label = service_label(other)?;
-                task.service_annotations.labels.get(label).cloned().unwrap_or_default()
-            }
+            other => label_value(&task.service_annotations, other)?,
         })
     }
 }
 
-fn fill(field: &str, text: &str, value: impl Fn(&str) -> Option<String>) -> Result<String, Error> {
+/// `room` is the number of bytes that values may still add.
+fn fill(
+    field: &str,
+    text: &str,
+    room: &mut usize,
+    value: impl Fn(&str) -> Option<String>,
+) -> Result<String, Error> {
     let mut filled = String::with_capacity(text.len());
     let mut rest = text;
     while let Some((before, after)) = rest.split_once("{{") {
         let (placeholder, after) = split_at_end(after).ok_or_else(|| Error::Open { field: field.into() })?;
         let unknown = || Error::Unknown { field: field.into(), placeholder: placeholder.into() };
         let trimmed = placeholder.trim();
-        filled.push_str(before);
-        filled.push_str(&quoted_text(trimmed).or_else(|| value(trimmed)).ok_or_else(unknown)?);
+        let replacement = quoted_text(trimmed).or_else(|| value(trimmed)).ok_or_else(unknown)?;
+        let growth = replacement.len().saturating_sub(placeholder.len());
+        *room = room.checked_sub(growth).ok_or_else(|| Error::TooLong { field: field.into() })?;
+        filled.extend([before, &replacement]);
         rest = after;
     }
     filled.push_str(rest);
@@ -189,6 +237,11 @@ fn quoted_text(placeholder: &str) -> Option<String> {
     Some(text)
 }
 
+/// A label that the service lacks is empty.
+fn label_value(service: &Annotations, placeholder: &str) -> Option<String> {
+    Some(service.labels.get(service_label(placeholder)?).cloned().unwrap_or_default())
+}
+
 /// The label's name in `.Service.Labels.name` or `index .Service.Labels "name"`.
 fn service_label(placeholder: &str) -> Option<&str> {
     if let Some(name) = placeholder.strip_prefix(".Service.Labels.") {
@@ -224,6 +277,36 @@ mod tests {
         task.try_into().unwrap()
     }
 
+    fn example(container: &wire::ContainerSpec) -> (wire::ContainerSpec, Vec<Error>) {
+        let labels = [("tier".into(), "front".into()), ("long".into(), "x".repeat(4096))].into();
+        let service = &Annotations { name: "web".into(), labels };
+        Example { service, is_global: false }.expand_container(container)
+    }
+
+    fn example_hostname(text: &str) -> Result<String, Error> {
+        let (container, mut errors) =
+            example(&wire::ContainerSpec { hostname: text.into(), ..Default::default() });
+        errors.pop().map_or(Ok(container.hostname), Err)
+    }
+
+    #[test]
+    fn an_example_has_every_field_and_the_labels_of_its_service() {
+        assert_eq!(
+            example_hostname("{{.Service.Name}}-{{.Task.Slot}}.{{.Service.Labels.tier}}").unwrap(),
+            "web-1.front"
+        );
+        for field in FIELDS {
+            example_hostname(&format!("{{{{{field}}}}}")).unwrap();
+        }
+    }
+
+    #[test]
+    fn placeholders_cannot_multiply_the_size_of_a_spec() {
+        let env = vec![format!("A={}", "{{.Service.Labels.long}}".repeat(100)); 3];
+        let (_, errors) = example(&wire::ContainerSpec { env, ..Default::default() });
+        assert_eq!(errors, [Error::TooLong { field: "env[A]".into() }]);
+    }
+
     #[test]
     fn fields_are_filled_in_and_the_rest_is_refused() {
         let (task, node) = (task(), "n1".into());
@@ -241,13 +324,12 @@ mod tests {
             assert_eq!(context.expand("env", text).unwrap(), value, "{text}");
         }
         assert_eq!(context.fields().count(), FIELDS.len());
-        assert_eq!(outline("env", "a-{{.Task.Slot}}.{{.Service.Labels.b}}").unwrap(), "a-x.x");
         for text in
             ["{{.Task.Slot", "{{if .Task}}x{{end}}", "{{.Nope}}", r#"{{"}}"#, r#"{{"a"b"}}"#, r#"{{"\n"}}"#]
         {
-            let error = context.expand("env", text).unwrap_err();
-            assert!(error.to_string().starts_with("env: "), "{text}: {error}");
-            assert_eq!(outline("env", text), Err(error));
+            let error = context.expand("hostname", text).unwrap_err();
+            assert!(error.to_string().starts_with("hostname: "), "{text}: {error}");
+            assert_eq!(example_hostname(text), Err(error));
         }
     }
 
@@ -275,9 +357,9 @@ mod tests {
         };
         let expanded = context.expand_container(&container("{{.Task.Slot}}"));
         assert_eq!(expanded, Ok(container("2")));
-        assert!(errors(&container("{{.Task.Slot}}")).is_empty());
+        assert_eq!(example(&container("{{.Task.Slot}}")), (container("1"), vec![]));
         let unknown = container("{{ .Extension }}");
-        let errors = errors(&unknown);
+        let (_, errors) = example(&unknown);
         let fields: Vec<&str> = errors.iter().map(Error::field).collect();
         assert_eq!(fields[..4], ["hostname", "env[F]", "mounts[0].source", "mounts[0].target"]);
         let of_volume = ["labels[slot]", "driver_config.options[device]"];
@@ -292,12 +374,12 @@ mod tests {
         #[test]
         fn every_text_can_be_written(text in "([{}\"\\\\ .a]|\\PC){0,20}") {
             let written = text.replace("{{", r#"{{"{{"}}"#);
-            prop_assert_eq!(outline("env", &written), Ok(text));
+            prop_assert_eq!(example_hostname(&written), Ok(text));
         }
 
         #[test]
         fn no_input_makes_the_parser_panic(text in "([{}\"`\\\\ .a]|\\PC){0,20}") {
-            let _ = outline("env", &text);
+            let _ = example_hostname(&text);
         }
     }
 }

@@ -22,6 +22,8 @@ use crate::description::NodeInfo;
 
 /// The label with the boot id during which a container was created: see `adopt`.
 pub const BOOT_LABEL: &str = "swarm.boot-id";
+/// `HOST_NAME_MAX` of the kernel.
+const MAX_HOSTNAME_BYTES: usize = 64;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
@@ -52,14 +54,17 @@ impl Error {
 /// and configs.
 pub fn config(assigned: &AssignedTask, node: &NodeInfo, netns: Netns) -> Result<ContainerConfig, Error> {
     let task = &assigned.task;
-    unsupported::refuse(task)?;
     let context = Context { task, node: &node.node_id, description: &node.description };
     let spec = &context.expand_container(&task.spec.container)?;
+    unsupported::refuse(task, spec)?;
+    // As in Docker, one empty word removes the entrypoint of the image.
+    let clear_entrypoint = spec.command == [""];
     let log_driver = log_driver(task).cloned().unwrap_or_default();
     let mut config = ContainerConfig {
         id: task.id.to_string(),
         image: spec.image.clone(),
-        command: spec.command.clone(),
+        command: if clear_entrypoint { Vec::new() } else { spec.command.clone() },
+        clear_entrypoint,
         args: spec.args.clone(),
         env: spec.env.iter().cloned().chain(resource_variables(&task.generic_resources)).collect(),
         dir: spec.dir.clone(),
@@ -83,7 +88,7 @@ pub fn config(assigned: &AssignedTask, node: &NodeInfo, netns: Netns) -> Result<
         sysctls: spec.sysctls.clone(),
         ulimits: spec.ulimits.iter().map(ulimit).collect(),
         oom_score_adj: oom_score(spec.oom_score_adj)?,
-        hostname: spec.hostname.clone(),
+        hostname: hostname(spec)?,
         ..ContainerConfig::default()
     };
     network::apply(&mut config, assigned, node, netns)?;
@@ -156,6 +161,17 @@ fn labels(task: &Task, node: &NodeInfo) -> BTreeMap<String, String> {
     labels
 }
 
+/// The name becomes a word in `/etc/hosts`. Managers have stricter rules, but do not know the values of this node.
+fn hostname(spec: &wire::ContainerSpec) -> Result<String, Error> {
+    let name = &spec.hostname;
+    if name.len() <= MAX_HOSTNAME_BYTES
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+    {
+        return Ok(name.clone());
+    }
+    Err(Error::invalid("hostname", name, "up to 64 letters, digits, - and ."))
+}
+
 fn stop_signal(spec: &wire::ContainerSpec) -> Result<Option<runtime::Signal>, Error> {
     let text = &spec.stop_signal;
     if text.is_empty() {
@@ -165,7 +181,7 @@ fn stop_signal(spec: &wire::ContainerSpec) -> Result<Option<runtime::Signal>, Er
     signal.map(Some).map_err(|_| Error::invalid("stop_signal", text, "a signal such as SIGTERM"))
 }
 
-fn resources(task: &Task) -> Result<Resources, Error> {
+pub(super) fn resources(task: &Task) -> Result<Resources, Error> {
     let pids = task.spec.container.pids_limit;
     if pids < -1 {
         return Err(Error::invalid("pids_limit", pids, "a number of processes, 0 or -1 for no limit"));
@@ -249,6 +265,19 @@ mod tests {
         assert_eq!(of_task(&assigned).unwrap().cdi_devices, ["nvidia.com/gpu=a", "nvidia.com/gpu=b"]);
         assigned.task.log_driver = Some(Driver { name: "nope".into(), options: BTreeMap::new() });
         assert!(of_task(&assigned).unwrap_err().to_string().starts_with("log_driver.name"));
+    }
+
+    #[test]
+    fn a_label_cannot_add_a_line_to_the_hosts() {
+        let mut assigned = samples::assigned(|spec| spec.hostname = "{{.Service.Labels.k}}".into());
+        assigned.task.service_annotations.labels.insert("k".into(), "a\n192.0.2.66 db".into());
+        assert!(of_task(&assigned).unwrap_err().to_string().starts_with("hostname has the value"));
+    }
+
+    #[test]
+    fn an_empty_command_removes_the_entrypoint() {
+        let config = converted(|spec| spec.command = vec![String::new()]).unwrap();
+        assert!(config.clear_entrypoint && config.command.is_empty());
     }
 
     #[test]

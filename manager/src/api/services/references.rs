@@ -116,6 +116,12 @@ impl<'a> KnownVersions<'a> {
         };
         let version =
             version.ok_or_else(|| Error::not_found(kind.name(), if id.is_empty() { name } else { id }))?;
+        if !name.is_empty() && name != version.name() {
+            let (kind, own) = (kind.name(), version.name());
+            let remedy =
+                format!("the {kind} with the id {id} has the name {own:?}: give the id or the name alone");
+            return Err(Error::invalid(format!("spec.task.container.{kind}s"), name, remedy));
+        }
         if !version.is_retired {
             return Ok(version);
         }

@@ -2,13 +2,14 @@
 //! harmful and stay unnoticed. Managers refuse such services as well, but earlier versions accepted more of them.
 
 use proto::convert::refused_settings;
-use proto::log_driver;
 use proto::model::Task;
+use proto::{log_driver, wire};
 
 use super::Error;
 
-pub(super) fn refuse(task: &Task) -> Result<(), Error> {
-    if let Some(error) = refused_settings(&task.spec.container).into_iter().next() {
+/// `container` is that of the task, with its placeholders filled in.
+pub(super) fn refuse(task: &Task, container: &wire::ContainerSpec) -> Result<(), Error> {
+    if let Some(error) = refused_settings(container).into_iter().next() {
         return Err(error.into());
     }
     match super::log_driver(task).and_then(log_driver::refused_settings) {
