@@ -1,9 +1,11 @@
 //! Generates `/etc/hosts`, `/etc/resolv.conf` and `/etc/hostname` of a container.
 //!
 //! The files are in the container's directory, are mounted over those of the image, and are removed with the container.
+//! Its processes may edit them, so a copy of the generated text stays beside each one, to tell the edits apart.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
-use std::io;
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 use super::spec::{self, BindMount};
@@ -19,6 +21,9 @@ ff02::1\tip6-allnodes
 ff02::2\tip6-allrouters
 ";
 
+/// The largest edited file that is updated. Its size is up to the container.
+const MAX_EDITED_BYTES: usize = 16 << 20;
+
 /// The directory of the generated files. It exists as long as the container does.
 pub(super) fn directory(container: &Path) -> PathBuf {
     container.join("etc")
@@ -28,19 +33,75 @@ pub(super) fn directory(container: &Path) -> PathBuf {
 pub(super) fn generate(container: &Path, config: &ContainerConfig) -> Result<Vec<BindMount>, Error> {
     let directory = directory(container);
     std::fs::create_dir_all(&directory).map_err(Error::io("create", &directory))?;
-    let files = [
+    let write = |(name, text): (&str, String)| {
+        let source = directory.join(name);
+        for path in [&source, &copy_of(&source)] {
+            std::fs::write(path, &text).map_err(Error::io("write", path))?;
+        }
+        Ok(BindMount::new(source, Path::new("/etc").join(name), config.read_only))
+    };
+    texts(config)?.into_iter().map(write).collect()
+}
+
+/// Brings the files of a running container up to date, and keeps its edits: `hosts` gets only the lines that have
+/// changed, and another file that was edited stays as it is.
+pub(super) fn update(container: &Path, config: &ContainerConfig) -> Result<(), Error> {
+    for (name, text) in texts(config)? {
+        let path = directory(container).join(name);
+        update_file(&path, text.as_bytes(), name == "hosts").map_err(Error::io("update", path))?;
+    }
+    Ok(())
+}
+
+fn update_file(path: &Path, new: &[u8], merges_lines: bool) -> io::Result<()> {
+    let mut present = Vec::new();
+    std::fs::File::open(path)?.take(MAX_EDITED_BYTES as u64 + 1).read_to_end(&mut present)?;
+    if present.len() > MAX_EDITED_BYTES {
+        return Err(io::Error::other(format!("the file has more than {MAX_EDITED_BYTES} bytes")));
+    }
+    // A container that an earlier version has started has no copies.
+    let old = std::fs::read(copy_of(path)).unwrap_or_else(|_| present.clone());
+    if old == new {
+        return Ok(());
+    }
+    if old == present {
+        std::fs::write(path, new)?;
+    } else if merges_lines {
+        std::fs::write(path, merge(&present, &old, new))?;
+    }
+    std::fs::write(copy_of(path), new)
+}
+
+/// Makes the change from `old` to `new` in `edited`, line by line.
+fn merge(edited: &[u8], old: &[u8], new: &[u8]) -> Vec<u8> {
+    fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+        text.split_inclusive(|byte| *byte == b'\n').map(|line| line.strip_suffix(b"\n").unwrap_or(line))
+    }
+    let (before, after) = (BTreeSet::from_iter(lines(old)), BTreeSet::from_iter(lines(new)));
+    let kept = lines(edited).filter(|line| after.contains(line) || !before.contains(line));
+    let added = lines(new).filter(|line| !before.contains(line));
+    kept.chain(added).flat_map(|line| line.iter().chain(b"\n")).copied().collect()
+}
+
+fn copy_of(file: &Path) -> PathBuf {
+    file.with_extension("generated")
+}
+
+/// Each file with its text. A value with a line break would add entries, whoever has failed to refuse it.
+fn texts(config: &ContainerConfig) -> Result<[(&'static str, String); 3], Error> {
+    let names = config.hosts.iter().flat_map(|entry| &entry.names).chain([&config.hostname]);
+    let mut values = names.chain(&config.dns.search).chain(&config.dns.options);
+    if let Some(value) = values.find(|value| value.contains(char::is_control)) {
+        return Err(Error::config(
+            "host name or setting of DNS",
+            format!("{value:?} has a control character"),
+        ));
+    }
+    Ok([
         ("hosts", hosts(config)),
         ("resolv.conf", resolv_conf(config, &node_resolv_conf()).to_string()),
         ("hostname", format!("{}\n", spec::hostname(config))),
-    ];
-    files
-        .into_iter()
-        .map(|(name, text)| {
-            let source = directory.join(name);
-            std::fs::write(&source, text).map_err(Error::io("write", &source))?;
-            Ok(BindMount::new(source, Path::new("/etc").join(name), config.read_only))
-        })
-        .collect()
+    ])
 }
 
 /// Removes the files that [`generate`] has written.
@@ -90,5 +151,30 @@ mod tests {
         let config = ContainerConfig { hosts: vec![entry], ..ContainerConfig::default() };
         assert!(hosts(&config).starts_with("127.0.0.1\tlocalhost\n"));
         assert!(hosts(&config).ends_with("\n10.0.0.2\ta b\n"));
+    }
+
+    #[test]
+    fn an_update_keeps_the_edits_of_the_container() {
+        let container = tempfile::tempdir().unwrap();
+        let config = |host: u8, name: &str| ContainerConfig {
+            hosts: vec![HostEntry { address: [10, 0, 0, host].into(), names: vec![name.into()] }],
+            nameservers: Some(vec![[192, 0, 2, host].into()]),
+            ..ContainerConfig::default()
+        };
+        let path = |name| directory(container.path()).join(name);
+        let read = |name| std::fs::read_to_string(path(name)).unwrap();
+        generate(container.path(), &config(2, "own")).unwrap();
+        update(container.path(), &config(3, "own")).unwrap();
+        assert!(read("hosts") == hosts(&config(3, "own")) && read("resolv.conf").contains("192.0.2.3"));
+
+        std::fs::write(path("hosts"), "10.0.0.3\town\n192.0.2.9 db").unwrap();
+        std::fs::write(path("resolv.conf"), "nameserver 192.0.2.53\n").unwrap();
+        update(container.path(), &config(4, "own")).unwrap();
+        assert_eq!(read("hosts"), "192.0.2.9 db\n10.0.0.4\town\n");
+        assert_eq!(read("resolv.conf"), "nameserver 192.0.2.53\n");
+
+        update(container.path(), &config(4, "own\n192.0.2.66 db")).unwrap_err();
+        generate(container.path(), &config(4, "own")).unwrap();
+        assert_eq!(read("hosts"), hosts(&config(4, "own")));
     }
 }

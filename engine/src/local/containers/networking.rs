@@ -96,7 +96,7 @@ impl UserContainers {
         let Ok(container) = self.entry(id).map(|entry| entry.get()) else { return };
         let sandbox = self.parts.networks.sandbox(container.sandbox_owner());
         if let Some(sandbox) = sandbox.filter(|_| container.state.status.has_process()) {
-            let written = self.parts.runtime.write_files(&self.config_in(&container, &sandbox));
+            let written = self.parts.runtime.update_files(&self.config_in(&container, &sandbox));
             warn_if_failed(id, "update /etc/hosts of a container", written);
         }
     }

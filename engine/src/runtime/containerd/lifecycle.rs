@@ -98,10 +98,16 @@ impl Containerd {
         self.client.containers().update(request).await.map_err(failed("reset the container")).map(drop)
     }
 
-    /// Rewrites `/etc/hosts`, `/etc/resolv.conf` and `/etc/hostname`, also while the container runs.
+    /// Rewrites `/etc/hosts`, `/etc/resolv.conf` and `/etc/hostname` before a start.
     pub fn write_files(&self, config: &ContainerConfig) -> Result<(), Error> {
         check_id(&config.id)?;
         files::generate(&self.config.container_dir(&config.id), config).map(drop)
+    }
+
+    /// Updates these files while the container runs, and keeps its edits of them.
+    pub fn update_files(&self, config: &ContainerConfig) -> Result<(), Error> {
+        check_id(&config.id)?;
+        files::update(&self.config.container_dir(&config.id), config)
     }
 
     /// Labels that protect the image's snapshot until the container starts, since the image may lose its name
