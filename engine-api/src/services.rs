@@ -111,9 +111,8 @@ pub async fn create(daemon: &Daemon, local: &Local, mut request: Request) -> Ans
     }
     container(&mut spec).pull_options = login(&request);
     let created = daemon.control().create_service(wire::CreateServiceRequest { spec: Some(spec) }).await?;
-    Ok(response::created(
-        &json!({ "ID": created.into_inner().service.unwrap_or_default().id, "Warnings": [] }),
-    ))
+    let wire::CreateServiceResponse { service, warnings } = created.into_inner();
+    Ok(response::created(&json!({ "ID": service.unwrap_or_default().id, "Warnings": warnings })))
 }
 
 pub async fn update(daemon: &Daemon, local: &Local, name: &str, mut request: Request) -> Answer {
@@ -131,8 +130,8 @@ pub async fn update(daemon: &Daemon, local: &Local, name: &str, mut request: Req
         spec,
         rollback: rollback.into(),
     };
-    daemon.control().update_service(update).await?;
-    Ok(response::json(&json!({ "Warnings": [] })))
+    let warnings = daemon.control().update_service(update).await?.into_inner().warnings;
+    Ok(response::json(&json!({ "Warnings": warnings })))
 }
 
 fn new_spec(

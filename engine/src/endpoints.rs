@@ -26,6 +26,8 @@ pub struct Endpoint {
     /// Empty for a task that does not belong to a service.
     pub service: ServiceId,
     pub service_name: String,
+    /// Empty if the service is in no stack.
+    pub stack: String,
     pub task_name: String,
     /// Further names of the service on this network.
     pub aliases: Vec<String>,
@@ -47,6 +49,8 @@ pub struct Endpoint {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VirtualIp {
     pub service_name: String,
+    /// Empty if the service is in no stack.
+    pub stack: String,
     pub addresses: Vec<IpAddr>,
     pub aliases: Vec<String>,
 }
@@ -101,10 +105,14 @@ impl NetworkEndpoints {
     }
 
     /// The tasks of a service, ready or not.
-    pub fn of_service(&self, service: &ServiceId) -> impl Iterator<Item = (&TaskId, &Arc<Endpoint>)> {
+    pub fn of_service<'a>(
+        &'a self,
+        service: &ServiceId,
+    ) -> impl Iterator<Item = (&'a TaskId, &'a Arc<Endpoint>)> + use<'a> {
+        let service = service.clone();
         let from = Bound::Included((service.clone(), TaskId::from("")));
         let endpoints = self.by_service.range((from, Bound::Unbounded));
-        let endpoints = endpoints.take_while(move |((of, _), _)| of == service);
+        let endpoints = endpoints.take_while(move |((of, _), _)| *of == service);
         endpoints.map(|((_, task), endpoint)| (task, endpoint))
     }
 
@@ -115,6 +123,18 @@ impl NetworkEndpoints {
     /// The services and tasks that have the name or alias `name`, which is in lower case.
     pub fn name_owners(&self, name: &str) -> impl Iterator<Item = &NameOwner> {
         self.names.get(name).into_iter().flatten().map(|(owner, _)| owner)
+    }
+
+    /// The stack of a service or a task, if it is in one.
+    pub fn stack(&self, owner: &NameOwner) -> Option<&str> {
+        let stack = match owner {
+            NameOwner::Service(service) => match self.virtual_ip(service) {
+                Some(virtual_ip) => &virtual_ip.stack,
+                None => &self.of_service(service).next()?.1.stack,
+            },
+            NameOwner::Task(task) => &self.get(task)?.stack,
+        };
+        Some(stack.as_str()).filter(|stack| !stack.is_empty())
     }
 
     pub fn address_owner(&self, address: IpAddr) -> Option<&NameOwner> {
@@ -249,6 +269,7 @@ mod tests {
             node: "n1".into(),
             service: format!("id-{service}").as_str().into(),
             service_name: service.into(),
+            stack: String::new(),
             task_name: format!("{service}.1.{task}"),
             aliases: aliases.iter().map(|&alias| alias.into()).collect(),
             hostname: String::new(),
@@ -266,7 +287,12 @@ mod tests {
 
     fn virtual_ip(service: &str, host: u8) -> VirtualIp {
         let addresses = vec![[10, 0, 9, host].into()];
-        VirtualIp { service_name: service.into(), addresses, aliases: vec!["front".into()] }
+        VirtualIp {
+            service_name: service.into(),
+            stack: String::new(),
+            addresses,
+            aliases: vec!["front".into()],
+        }
     }
 
     #[test]

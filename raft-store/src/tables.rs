@@ -52,12 +52,18 @@ pub struct Moment {
     pub mark: u64,
 }
 
+fn dns_name(name: &str) -> Text {
+    name.to_ascii_lowercase().as_str().into()
+}
+
 #[derive(Clone, Default)]
 pub struct Tables {
     index: u64,
     mark: u64,
     objects: Objects,
     service_names: OrdMap<Text, ServiceId>,
+    /// By their names in lower case. Earlier versions allowed names that differ only in case.
+    services_by_dns_name: Index<Text, ServiceId>,
     network_names: OrdMap<Text, NetworkId>,
     services_by_network: Index<NetworkId, ServiceId>,
     tasks_by_service: Index<ServiceId, (Slot, TaskId)>,
@@ -144,6 +150,11 @@ impl Tables {
 
     pub fn service_by_name(&self, name: &str) -> Option<&Arc<Service>> {
         self.objects.services.get(self.service_names.get(name)?)
+    }
+
+    /// Returns a service whose name is this one in any letter case.
+    pub fn service_by_dns_name(&self, name: &str) -> Option<&Arc<Service>> {
+        self.service(self.services_by_dns_name.get(&dns_name(name))?.get_min()?)
     }
 
     pub fn services_by_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Arc<Service>> {

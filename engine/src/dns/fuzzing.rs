@@ -23,8 +23,10 @@ static ENDPOINTS: LazyLock<NetworkEndpoints> = LazyLock::new(|| {
     let ipv6 = (1..20).map(|host| IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, host]));
     let addresses = ipv6.chain([IpAddr::from([192, 0, 2, 2])]).collect();
     let mut endpoints = NetworkEndpoints::default();
-    endpoints
-        .insert_virtual_ip("s1".into(), VirtualIp { service_name: "web".into(), addresses, aliases: vec![] });
+    endpoints.insert_virtual_ip(
+        "s1".into(),
+        VirtualIp { service_name: "web".into(), stack: String::new(), addresses, aliases: vec![] },
+    );
     endpoints
 });
 
@@ -65,7 +67,7 @@ fn query_seeds() -> Vec<Vec<u8>> {
 fn check_query(input: &[u8]) -> Option<()> {
     let bytes = match decide(input) {
         Decision::Reply(bytes) => bytes,
-        Decision::Forward => {
+        Decision::Forward(_) => {
             if search::is_searched(input) {
                 search::qualify(input, "example");
             }

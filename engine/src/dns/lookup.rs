@@ -1,8 +1,9 @@
 //! Finds the addresses of a name, and the name of an address, on the networks of one task.
 //!
 //! Pure. The networks are searched in the order of the task's interfaces, and the first one that knows the name
-//! decides. A known name always gets an answer here, even if no address belongs to it at the moment: another server
-//! would not know it, or would give it another meaning.
+//! decides. A task of a stack searches them for the names of its own stack first, since many stacks have a `db`. A known
+//! name always gets an answer here, even if no address belongs to it at the moment: another server would not know it, or
+//! would give it another meaning.
 
 use std::net::IpAddr;
 
@@ -29,6 +30,22 @@ pub struct Lookup<'a> {
     pub zones: Vec<Zone<'a>>,
 }
 
+/// The services and tasks among which a name is searched.
+#[derive(Clone, Copy)]
+enum Scope<'a> {
+    Stack(&'a str),
+    All,
+}
+
+impl Scope<'_> {
+    fn owners<'a>(self, endpoints: &'a NetworkEndpoints, name: &str) -> impl Iterator<Item = &'a NameOwner> {
+        endpoints.name_owners(name).filter(move |owner| match self {
+            Self::Stack(stack) => endpoints.stack(owner) == Some(stack),
+            Self::All => true,
+        })
+    }
+}
+
 /// The result of a reverse lookup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReverseName {
@@ -49,14 +66,17 @@ pub trait Names {
 
 impl Names for Lookup<'_> {
     fn addresses(&self, name: &str) -> Option<Vec<IpAddr>> {
-        let unqualified = self.zones.iter().find_map(|zone| self.find(&zone.endpoints, name));
-        let qualified = || {
+        let own = NameOwner::Task(self.task.clone());
+        let stack = self.zones.iter().find_map(|zone| zone.endpoints.stack(&own));
+        let scopes = || stack.map(Scope::Stack).into_iter().chain([Scope::All]);
+        let unqualified = |scope| self.zones.iter().find_map(|zone| self.find(&zone.endpoints, name, scope));
+        let qualified = |scope| {
             self.zones.iter().find_map(|zone| {
                 let network = zone.network.name.to_ascii_lowercase();
-                self.find(&zone.endpoints, name.strip_suffix(&network)?.strip_suffix('.')?)
+                self.find(&zone.endpoints, name.strip_suffix(&network)?.strip_suffix('.')?, scope)
             })
         };
-        unqualified.or_else(qualified)
+        scopes().find_map(unqualified).or_else(|| scopes().find_map(qualified))
     }
 
     fn reverse_name(&self, address: IpAddr) -> ReverseName {
@@ -79,13 +99,14 @@ impl Names for Lookup<'_> {
 }
 
 impl Lookup<'_> {
-    fn find(&self, endpoints: &NetworkEndpoints, name: &str) -> Option<Vec<IpAddr>> {
-        let of_tasks = |(prefix, selection)| task_addresses(endpoints, name.strip_prefix(prefix)?, selection);
+    fn find(&self, endpoints: &NetworkEndpoints, name: &str, scope: Scope<'_>) -> Option<Vec<IpAddr>> {
+        let of_tasks =
+            |(prefix, selection)| task_addresses(endpoints, name.strip_prefix(prefix)?, scope, selection);
         if let Some(tasks) = TASKS_PREFIXES.into_iter().find_map(of_tasks) {
             return Some(tasks);
         }
         let (services, tasks): (Vec<_>, Vec<_>) =
-            endpoints.name_owners(name).partition(|owner| matches!(owner, NameOwner::Service(_)));
+            scope.owners(endpoints, name).partition(|owner| matches!(owner, NameOwner::Service(_)));
         // A host name may also be the name of a service, often the task's own one. Then clients mean the service and
         // its virtual IP, but the task itself means its own address.
         let own =
@@ -133,8 +154,13 @@ impl Lookup<'_> {
 }
 
 /// The addresses of the selected tasks of the services named `service`; none if there is no such service.
-fn task_addresses(endpoints: &NetworkEndpoints, service: &str, selection: Selection) -> Option<Vec<IpAddr>> {
-    let services = endpoints.name_owners(service).filter_map(|owner| match owner {
+fn task_addresses(
+    endpoints: &NetworkEndpoints,
+    service: &str,
+    scope: Scope<'_>,
+    selection: Selection,
+) -> Option<Vec<IpAddr>> {
+    let services = scope.owners(endpoints, service).filter_map(|owner| match owner {
         NameOwner::Service(service) => Some(service),
         NameOwner::Task(_) => None,
     });

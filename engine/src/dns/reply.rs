@@ -35,8 +35,8 @@ pub enum Transport {
 #[derive(Debug, PartialEq, Eq)]
 pub enum Decision {
     Reply(Vec<u8>),
-    /// The task's networks do not know the name; another server may.
-    Forward,
+    /// Another server may have the record. If the task may ask none, the reply has this code.
+    Forward(ResponseCode),
     /// The message is not a query and gets no reply.
     Ignore,
 }
@@ -58,15 +58,17 @@ pub fn decide(message: &[u8], lookup: &impl Names, transport: Transport, random:
     match (question.query_type, addresses) {
         (RecordType::A, Some(found)) => reply_with(&query, transport, found, IpAddr::is_ipv4, random),
         (RecordType::AAAA, Some(found)) => reply_with(&query, transport, found, IpAddr::is_ipv6, random),
+        // An alias may be a real domain, whose other records are not ours.
+        (_, Some(_)) if name.contains('.') => Decision::Forward(ResponseCode::NoError),
         (_, Some(_)) => reply(ResponseCode::NoError, vec![]),
         (RecordType::PTR, None) => match arpa_address(&question.name).map(|ip| lookup.reverse_name(ip)) {
             Some(ReverseName::Found(name)) => {
                 reply(ResponseCode::NoError, ptr_data(&name).into_iter().collect())
             }
             Some(ReverseName::Unassigned) => reply(ResponseCode::NXDomain, vec![]),
-            Some(ReverseName::Foreign) | None => Decision::Forward,
+            Some(ReverseName::Foreign) | None => Decision::Forward(ResponseCode::NXDomain),
         },
-        (_, None) => Decision::Forward,
+        (_, None) => Decision::Forward(ResponseCode::NXDomain),
     }
 }
 

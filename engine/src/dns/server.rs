@@ -182,10 +182,8 @@ impl TaskServer {
         match self.decide(query, transport) {
             Some(Decision::Reply(reply)) => NextStep::Reply(reply),
             Some(Decision::Ignore) => NextStep::Ignore,
-            Some(Decision::Forward) if self.upstream == Upstream::None => {
-                reply_with_error(query, ResponseCode::NXDomain)
-            }
-            Some(Decision::Forward) | None => match self.acquire_permits() {
+            Some(Decision::Forward(code)) if self.upstream == Upstream::None => reply_with_error(query, code),
+            Some(Decision::Forward(_)) | None => match self.acquire_permits() {
                 Some(permits) => NextStep::Wait(permits),
                 None => reply_with_error(query, ResponseCode::ServFail),
             },
@@ -197,7 +195,7 @@ impl TaskServer {
         if self.is_local {
             let lookup = LocalLookup { names: &self.shared.local_names, container: self.sandbox.as_str() };
             let decision = reply::decide(query, &lookup, transport, rand::random());
-            if decision != Decision::Forward || self.attachments.is_empty() {
+            if decision != Decision::Forward(ResponseCode::NXDomain) || self.attachments.is_empty() {
                 return Some(decision);
             }
         }
@@ -219,15 +217,16 @@ impl TaskServer {
         match self.decide(query, transport) {
             Some(Decision::Reply(reply)) => Some(reply),
             Some(Decision::Ignore) => None,
-            Some(Decision::Forward) => self.forward(query, transport).await,
+            Some(Decision::Forward(code)) => self.forward(query, transport, code).await,
             None => reply::failure(query, ResponseCode::ServFail),
         }
     }
 
-    async fn forward(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
+    /// `code` is that of the reply if the task may ask no other server.
+    async fn forward(&self, query: &[u8], transport: Transport, code: ResponseCode) -> Option<Vec<u8>> {
         let node_servers;
         let servers = match &self.upstream {
-            Upstream::None => return reply::failure(query, ResponseCode::NXDomain),
+            Upstream::None => return reply::failure(query, code),
             Upstream::Node => {
                 node_servers = self.shared.node_servers.get();
                 let silent = &self.shared.silent_node_servers;

@@ -37,6 +37,7 @@ fn endpoint(service: &str, task: &str, address: [u8; 4], ready: bool) -> Endpoin
         node: "n2".into(),
         service: format!("id-{service}").as_str().into(),
         service_name: service.into(),
+        stack: String::new(),
         task_name: format!("{service}.1.{task}"),
         aliases: vec![format!("{service}-alias")],
         hostname: format!("{service}-{task}"),
@@ -54,7 +55,7 @@ fn endpoint(service: &str, task: &str, address: [u8; 4], ready: bool) -> Endpoin
 
 fn virtual_ip(service: &str, address: [u8; 4]) -> VirtualIp {
     let aliases = vec![format!("{service}-alias")];
-    VirtualIp { service_name: service.into(), addresses: vec![address.into()], aliases }
+    VirtualIp { service_name: service.into(), stack: String::new(), addresses: vec![address.into()], aliases }
 }
 
 /// A task id of the real length, 25 characters.
@@ -107,7 +108,7 @@ impl Client {
                     reply.answers.iter().map(|r| r.data.to_string()).collect(),
                 ))
             }
-            Decision::Forward => None,
+            Decision::Forward(_) => None,
             Decision::Ignore => panic!("{name} was ignored"),
         }
     }
@@ -118,6 +119,59 @@ fn query(name: &str, kind: RecordType) -> Message {
     message.metadata.recursion_desired = true;
     message.add_query(Query::query(Name::from_ascii(name).unwrap(), kind));
     message
+}
+
+#[test]
+fn a_name_means_the_own_stack_first() {
+    let mut client = Client::new();
+    let mut add = |network: usize, stack: &str, name: &str, host: u8| {
+        let (service, task) = (format!("{stack}_{name}"), format!("t{host}"));
+        let endpoint = endpoint(&service, &task, [10, 0, 1, host], true);
+        let endpoint = Endpoint { stack: stack.into(), aliases: vec![name.into()], ..endpoint };
+        client.endpoints[network].insert(task.into(), endpoint);
+    };
+    add(0, "blog", "cache", 41);
+    add(0, "blog", "queue", 42);
+    add(0, "shop", "queue", 43);
+    add(1, "shop", "cache", 44);
+    add(0, "shop", "app", 45);
+    // The stack keeps the name while its service has no task.
+    let stopped = VirtualIp {
+        stack: "shop".into(),
+        aliases: vec!["db".into()],
+        ..virtual_ip("shop_db", [10, 0, 2, 46])
+    };
+    client.endpoints[1].insert_virtual_ip("id-shop_db".into(), stopped);
+    let mut find = |task: &str, name| {
+        client.task = task.into();
+        client.ask(name, RecordType::A).unwrap().1.join(" ")
+    };
+    for (name, expected) in [
+        ("cache.", "10.0.1.44"),
+        ("tasks.cache.", "10.0.1.44"),
+        ("queue.front.", "10.0.1.43"),
+        ("db.", "10.0.2.46"),
+        ("tasks.db.", ""),
+        ("cache.front.", "10.0.1.41"),
+        ("blog_cache.", "10.0.1.41"),
+    ] {
+        assert_eq!(find("t45", name), expected, "{name}");
+    }
+    assert_eq!(find("t1", "queue."), "10.0.1.42 10.0.1.43");
+}
+
+#[test]
+fn only_the_addresses_of_a_domain_are_ours() {
+    let mut client = Client::new();
+    let shop = VirtualIp { aliases: vec!["shop.test".into()], ..virtual_ip("shop", [10, 0, 1, 3]) };
+    client.endpoints[0].insert_virtual_ip("id-shop".into(), shop);
+    assert_eq!(client.ask("shop.test.", RecordType::A).unwrap().1, ["10.0.1.3"]);
+    assert_eq!(client.ask("shop.test.", RecordType::AAAA), Some((ResponseCode::NoError, vec![])));
+    for kind in [RecordType::TXT, RecordType::MX, RecordType::SOA, RecordType::CAA, RecordType::SRV] {
+        let decision =
+            decide(&query("shop.test.", kind).to_vec().unwrap(), &client.lookup(), Transport::Udp, 0);
+        assert_eq!(decision, Decision::Forward(ResponseCode::NoError), "{kind}");
+    }
 }
 
 #[test]

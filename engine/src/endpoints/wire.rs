@@ -19,6 +19,7 @@ impl Endpoint {
             node: wire.node_id.into(),
             service: wire.service_id.into(),
             service_name: wire.service_name,
+            stack: wire.stack,
             task_name: wire.task_name,
             aliases: wire.aliases,
             hostname: wire.hostname,
@@ -43,6 +44,7 @@ impl Endpoint {
             addresses: self.peer.addresses.iter().map(ToString::to_string).collect(),
             service_id: self.service.to_string(),
             service_name: self.service_name.clone(),
+            stack: self.stack.clone(),
             task_name: self.task_name.clone(),
             aliases: self.aliases.clone(),
             ready: self.ready,
@@ -56,7 +58,7 @@ impl Endpoint {
 impl VirtualIp {
     pub fn from_wire(wire: wire::VirtualIp) -> Result<Self, String> {
         let addresses = parse_addresses(&wire.addresses)?;
-        Ok(Self { service_name: wire.service_name, addresses, aliases: wire.aliases })
+        Ok(Self { service_name: wire.service_name, stack: wire.stack, addresses, aliases: wire.aliases })
     }
 
     /// The virtual IP of the service with the id `service`.
@@ -64,6 +66,7 @@ impl VirtualIp {
         wire::VirtualIp {
             service_id: service.into(),
             service_name: self.service_name.clone(),
+            stack: self.stack.clone(),
             addresses: self.addresses.iter().map(ToString::to_string).collect(),
             aliases: self.aliases.clone(),
         }

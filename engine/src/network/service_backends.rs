@@ -104,6 +104,7 @@ mod tests {
             node: "n1".into(),
             service: "s1".into(),
             service_name: "web".into(),
+            stack: String::new(),
             task_name: format!("web.{host}"),
             aliases: vec![],
             hostname: String::new(),
@@ -124,7 +125,8 @@ mod tests {
     fn ready_tasks_are_backends_and_ending_tasks_are_leaving() {
         let mut endpoints = NetworkEndpoints::default();
         let addresses = vec!["10.0.9.2".parse().unwrap(), "fd00::2".parse().unwrap()];
-        let virtual_ip = VirtualIp { service_name: "web".into(), addresses, aliases: vec![] };
+        let virtual_ip =
+            VirtualIp { service_name: "web".into(), stack: String::new(), addresses, aliases: vec![] };
         endpoints.insert_virtual_ip("s1".into(), virtual_ip);
         endpoints.insert("ready".into(), endpoint(3, true, false));
         endpoints.insert("ending".into(), endpoint(4, false, false));
@@ -170,7 +172,8 @@ mod tests {
         for (number, has_ipv6) in services {
             let v6 = has_ipv6.then(|| IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 1, (*number).into()]));
             let addresses = std::iter::once([10, 0, 9, 100 + number].into()).chain(v6).collect();
-            let virtual_ip = VirtualIp { service_name: "web".into(), addresses, aliases: vec![] };
+            let virtual_ip =
+                VirtualIp { service_name: "web".into(), stack: String::new(), addresses, aliases: vec![] };
             endpoints.insert_virtual_ip(format!("s{number}").as_str().into(), virtual_ip);
         }
     }

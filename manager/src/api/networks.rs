@@ -120,8 +120,9 @@ fn copy_settings(tx: &mut Transaction, spec: &mut NetworkSpec, from: &str) -> Re
 /// The store enforces the same rules. An error from here can name the field.
 fn check_conflicts(tables: &Tables, spec: &NetworkSpec) -> Result<(), Error> {
     let name = &spec.annotations.name;
-    if tables.network_by_name(name).is_some() {
-        return Err(Error::Exists { kind: "network", name: name.clone() });
+    // The name of a network is a part of names in DNS, which ignores letter case.
+    if let Some(other) = tables.networks().find(|other| other.name().eq_ignore_ascii_case(name)) {
+        return Err(Error::Exists { kind: "network", name: other.name().into() });
     }
     if spec.is_config_only() {
         return Ok(());

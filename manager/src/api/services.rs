@@ -6,6 +6,7 @@ mod rebalance;
 pub(super) mod references;
 mod task_limit;
 mod volumes;
+mod warnings;
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -75,8 +76,8 @@ pub(super) async fn create(
         if tx.service(&id).is_some() {
             return Ok(());
         }
-        if tx.service_by_name(&spec.annotations.name).is_some() {
-            return Err(Error::Exists { kind: "service", name: spec.annotations.name.clone() });
+        if let Some(other) = tx.service_by_dns_name(&spec.annotations.name) {
+            return Err(Error::Exists { kind: "service", name: other.name().into() });
         }
         let spec = resolve(tx, &id, &spec, None)?;
         task_policy::check_service(tx, &spec.task)?;
@@ -99,7 +100,9 @@ pub(super) async fn create(
     });
     created.await.map_err(status)?;
     failpoint::reached("api: service created");
-    Ok(CreateServiceResponse { service: api.store.view().service(&id).map(|service| (&**service).into()) })
+    let view = api.store.view();
+    let service = view.service(&id).map(|service| (&**service).into());
+    Ok(CreateServiceResponse { service, warnings: warnings::of(&view, &id) })
 }
 
 pub(super) async fn update(
@@ -135,7 +138,7 @@ pub(super) async fn update(
     });
     updated.await.map_err(status)?;
     let service = api.store.view().service(&id).and_then(|service| client.service(service).ok());
-    Ok(UpdateServiceResponse { service })
+    Ok(UpdateServiceResponse { service, warnings: warnings::of(&api.store.view(), &id) })
 }
 
 /// The control loops then stop and remove the tasks of the service.
@@ -236,6 +239,7 @@ fn resolve(
     let replaced = current.map(|service| &*service.spec);
     capabilities::check_service(tables, spec, replaced)?;
     volumes::check(tables, id, spec, replaced)?;
+    attachment::check_mode(tables, spec, replaced)?;
     let mut spec = attachment::resolve(tables, id, spec)?;
     references::resolve(tables, &mut spec, current)?;
     Ok(spec)

@@ -212,7 +212,7 @@ struct TasksOnNode<'a> {
 /// The properties of a task that the directory contains. Most changes of a task do not affect them. A task that waits
 /// for confirmations waits for those of its last version, so then each version counts as a change.
 fn properties(task: &Task) -> impl PartialEq + use<'_> {
-    let names = (&task.annotations.name, &task.service_annotations.name);
+    let names = (&task.annotations.name, &task.service_annotations.name, task.service_annotations.stack());
     let awaited = is_leaving(task).then_some(task.meta.version);
     task.is_placed().then_some((
         &task.node,
@@ -225,7 +225,7 @@ fn properties(task: &Task) -> impl PartialEq + use<'_> {
 }
 
 fn addresses(service: &Service) -> impl PartialEq + use<'_> {
-    (&service.endpoint, &service.spec.task.networks, service.name())
+    (&service.endpoint, &service.spec.task.networks, service.name(), service.spec.annotations.stack())
 }
 
 fn placed_at(node: &Node) -> impl PartialEq + use<'_> {

@@ -147,6 +147,7 @@ pub fn endpoint(tables: &Tables, network: &NetworkId, task: &Task) -> Option<End
         task_name: task.annotations.name.clone(),
         aliases: attachment.aliases.clone(),
         hostname: hostname(task, node),
+        stack: task.service_annotations.stack().unwrap_or_default().into(),
         ..endpoint
     })
 }
@@ -170,6 +171,7 @@ fn virtual_ip(network: &NetworkId, service: &Service) -> Option<VirtualIp> {
         service_name: service.name().into(),
         addresses,
         aliases: config.map(|config| config.aliases.clone()).unwrap_or_default(),
+        stack: service.spec.annotations.stack().unwrap_or_default().into(),
     })
 }
 

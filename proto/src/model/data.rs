@@ -16,6 +16,12 @@ pub enum DataKind {
 }
 
 impl DataKind {
+    /// Returns whether the data are a secret of one line that ends with a line break. `echo` and editors add it to a
+    /// password, and few programs remove it.
+    pub fn has_stray_line_break(self, data: &[u8]) -> bool {
+        self == Self::Secret && data.strip_suffix(b"\n").is_some_and(|line| !line.contains(&b'\n'))
+    }
+
     pub const fn name(self) -> &'static str {
         match self {
             Self::Secret => "secret",

@@ -24,6 +24,13 @@ pub struct Annotations {
     pub labels: BTreeMap<String, String>,
 }
 
+impl Annotations {
+    /// The stack that the object belongs to, by the label of `docker stack deploy`.
+    pub fn stack(&self) -> Option<&str> {
+        self.labels.get("com.docker.stack.namespace").map(String::as_str).filter(|stack| !stack.is_empty())
+    }
+}
+
 /// A driver by name, with options that only the driver understands.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Driver {

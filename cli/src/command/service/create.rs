@@ -128,7 +128,9 @@ impl Create {
         let request = wire::CreateServiceRequest { spec: Some(spec) };
         let created =
             idempotent::send(request, async |request| client.control().create_service(request).await);
-        let service = service_of(created.await?.service)?;
+        let created = created.await?;
+        let service = service_of(created.service)?;
+        created.warnings.iter().for_each(warn);
         restart::warning(&service.spec.task.restart).into_iter().for_each(warn);
         resolved.show_warning();
         try_println!("{}", service.id)?;

@@ -138,7 +138,9 @@ impl Update {
             before = Some(service);
             Ok(client.control().update_service(request).await)
         });
-        let service = service_of(answer.await?.service)?;
+        let answer = answer.await?;
+        let service = service_of(answer.service)?;
+        answer.warnings.iter().for_each(warn);
         restart::warning(&service.spec.task.restart).into_iter().for_each(warn);
         if let Some(resolved) = resolved {
             resolved.show_warning();

@@ -38,6 +38,27 @@ pub(super) fn resolve(tables: &Tables, own: &ServiceId, spec: &ServiceSpec) -> R
     Ok(ServiceSpec { task: Arc::new(task), ..spec.clone() })
 }
 
+/// Version 0.1 allowed networks named `host` and `none`. A task that is meant for one of them must not get the network of
+/// its node instead. `current` is the spec that an update replaces.
+pub(super) fn check_mode(
+    tables: &Tables,
+    spec: &ServiceSpec,
+    current: Option<&ServiceSpec>,
+) -> Result<(), Error> {
+    let mode = spec.task.network_mode;
+    let is_new = current.is_none_or(|current| current.task.network_mode != mode);
+    let Some(network) = mode.network().filter(|_| is_new).and_then(|name| tables.network_by_name(name))
+    else {
+        return Ok(());
+    };
+    let remedy = format!(
+        "the name is ambiguous, since the swarm has a network of this name too: use its id {}, or remove it to use \
+         the built-in network",
+        network.id
+    );
+    Err(Error::invalid("spec.task.networks[0].target", network.name(), remedy))
+}
+
 /// A task has no route to its node if it is on internal networks alone, or has the gateway of a node-local driver.
 fn check_host_gateway(tables: &Tables, task: &TaskSpec) -> Result<(), Error> {
     let is_internal = |config: &AttachmentConfig| {
@@ -140,5 +161,31 @@ fn holder(tables: &Tables, own: &ServiceId, owner: &AddressOwner) -> Option<Stri
             tables.node(id).map_or(id.as_str(), |node| node.hostname())
         )),
         AddressOwner::Gateway | AddressOwner::Reserved(_) => Some(owner.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::model::NetworkMode;
+
+    use super::*;
+    use crate::fixtures::{network, put, service, store};
+
+    #[tokio::test]
+    async fn host_is_ambiguous_beside_an_overlay_of_that_name() {
+        let (mut overlay, attached) = (network(1), service(1, &[]).spec);
+        let mut on_host = ServiceSpec::clone(&attached);
+        Arc::make_mut(&mut on_host.task).network_mode = NetworkMode::Host;
+        let store = store().await;
+        check_mode(&store.view(), &on_host, None).unwrap();
+
+        overlay.spec.annotations.name = "host".into();
+        put(&store, [overlay]).await;
+        let tables = store.view();
+        for current in [None, Some(&*attached)] {
+            let refused = check_mode(&tables, &on_host, current).unwrap_err().to_string();
+            assert!(refused.contains("ambiguous") && refused.contains("its id network1"), "{refused}");
+        }
+        check_mode(&tables, &on_host, Some(&on_host)).unwrap();
     }
 }

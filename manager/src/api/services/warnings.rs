@@ -1,0 +1,121 @@
+//! Tells the user about the settings of a service that are accepted, but may not work as expected.
+
+use std::collections::BTreeSet;
+
+use proto::model::{AttachmentConfig, DataTarget, FailureAction, Service, ServiceId, data_references};
+use proto::wire::mount::Type;
+use raft_store::Tables;
+
+use crate::error::enumerate;
+
+/// Warnings beyond this number are left out.
+const MAX_WARNINGS: usize = 20;
+
+pub(super) fn of(tables: &Tables, service: &ServiceId) -> Vec<String> {
+    let Some(service) = tables.service(service) else { return Vec::new() };
+    let names = service.spec.task.networks.iter().flat_map(|config| ambiguous_names(tables, service, config));
+    names.chain(line_breaks(tables, service)).chain(without_effect(service)).take(MAX_WARNINGS).collect()
+}
+
+/// A name that services of different stacks have on one network. Services of one stack, or of none, share an alias on
+/// purpose.
+fn ambiguous_names(tables: &Tables, service: &Service, config: &AttachmentConfig) -> Vec<String> {
+    let Some(network) = tables.network(&config.network) else { return Vec::new() };
+    let names = |service: &Service| {
+        let configs = service.spec.task.networks.iter().filter(|config| config.network == network.id);
+        let names = configs.flat_map(|config| &config.aliases).chain([&service.spec.annotations.name]);
+        BTreeSet::from_iter(names.map(|name| name.to_ascii_lowercase()))
+    };
+    let stack = service.spec.annotations.stack();
+    let others =
+        tables.services_by_network(&network.id).filter(|other| other.spec.annotations.stack() != stack);
+    let others = Vec::from_iter(others.map(|other| (other.name(), names(other))));
+    let warning = |name: String| {
+        let sharing = others.iter().filter(|(_, names)| names.contains(&name));
+        let sharing = Vec::from_iter(sharing.map(|(other, _)| (*other).to_owned()));
+        (!sharing.is_empty()).then(|| {
+            format!(
+                "on network {}, the name {name} means both {} and {}: tasks of their stacks get their own, and all \
+                 others may get any of them; use the full names there",
+                network.name(),
+                service.name(),
+                enumerate(&sharing)
+            )
+        })
+    };
+    names(service).into_iter().filter_map(warning).collect()
+}
+
+fn line_breaks(tables: &Tables, service: &Service) -> impl Iterator<Item = String> {
+    data_references(&service.spec.task.container).filter_map(|reference| {
+        let DataTarget::Variable(variable) = reference.target() else { return None };
+        let spec = &tables.data_object(&reference.id.into())?.spec;
+        spec.kind.has_stray_line_break(spec.data.expose()).then(|| {
+            format!("secret {} ends with a line break, and so does the variable {variable}", reference.name)
+        })
+    })
+}
+
+/// Clients and stack files that work with Docker have these settings, so they cannot be refused.
+fn without_effect(service: &Service) -> impl Iterator<Item = String> {
+    let container = &service.spec.task.container;
+    let rollback =
+        service.spec.rollback.iter().filter(|config| config.failure_action == FailureAction::Rollback);
+    let rollback = rollback.map(|_| "a rollback that fails is not rolled back: it pauses".to_owned());
+    let modes = data_references(container).filter_map(|reference| {
+        let mode = reference.file.map(|file| file.mode).filter(|mode| *mode > 0o777)?;
+        let (kind, name) = (reference.kind.name(), reference.name);
+        Some(format!(
+            "{kind} {name} gets the mode 0{:o}, not 0{mode:o}: write a mode with a leading 0",
+            mode & 0o777
+        ))
+    });
+    let mounts = container.mounts.iter().filter(|mount| {
+        mount.r#type() != Type::Bind && mount.bind_options.is_some_and(|options| options.propagation != 0)
+    });
+    let mounts =
+        mounts.map(|mount| format!("the propagation of {} has no effect: it is no bind mount", mount.target));
+    rollback.chain(modes).chain(mounts)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use proto::model::UpdateConfig;
+
+    use super::*;
+    use crate::fixtures::{network, put, service, store};
+
+    fn db(number: u8, stack: &str, network: u8) -> Service {
+        let mut service = service(number, &[network]);
+        let spec = Arc::make_mut(&mut service.spec);
+        spec.annotations.labels.insert("com.docker.stack.namespace".into(), stack.into());
+        Arc::make_mut(&mut spec.task).networks[0].aliases = vec!["DB".into()];
+        service
+    }
+
+    #[tokio::test]
+    async fn a_name_of_two_stacks_on_one_network_is_ambiguous() {
+        let services = [db(1, "shop", 1), db(2, "shop", 1), db(3, "blog", 1), db(4, "wiki", 2)];
+        let store = store().await;
+        put(&store, [network(1), network(2)]).await;
+        put(&store, services.clone()).await;
+        let tables = store.view();
+        let warnings = of(&tables, &services[0].id);
+        let expected = "on network net1, the name db means both svc1 and svc3: ";
+        assert!(warnings.len() == 1 && warnings[0].starts_with(expected), "{warnings:?}");
+        assert_eq!(of(&tables, &services[3].id), [""; 0]);
+    }
+
+    #[test]
+    fn a_rollback_of_a_rollback_has_no_effect() {
+        let mut service = service(1, &[]);
+        Arc::make_mut(&mut service.spec).rollback =
+            Some(UpdateConfig { failure_action: FailureAction::Rollback, ..UpdateConfig::default() });
+        assert_eq!(
+            Vec::from_iter(without_effect(&service)),
+            ["a rollback that fails is not rolled back: it pauses"]
+        );
+    }
+}
