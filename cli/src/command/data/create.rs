@@ -33,6 +33,7 @@ impl Create {
             is_template: self.template_driver.is_some(),
         };
         let id = control::create(client, &spec).await?;
+        input::warn_of_line_break(kind, spec.data.expose());
         Ok(try_println!("{id}")?)
     }
 }

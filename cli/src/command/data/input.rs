@@ -8,7 +8,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, ensure};
 use proto::model::{DataKind, Sensitive};
 
-use crate::warning::note;
+use crate::warning::{note, warn};
 
 /// The path `-` is standard input.
 pub fn read(kind: DataKind, path: &Path) -> Result<Arc<Sensitive<Vec<u8>>>> {
@@ -24,6 +24,14 @@ pub fn read(kind: DataKind, path: &Path) -> Result<Arc<Sensitive<Vec<u8>>>> {
         ));
     }
     read_limited(kind, "standard input", io::stdin())
+}
+
+pub fn warn_of_line_break(kind: DataKind, data: &[u8]) {
+    if kind.has_stray_line_break(data) {
+        warn(
+            "the secret ends with a line break, which tasks get too: to leave it out, use printf %s instead of echo",
+        );
+    }
 }
 
 fn read_limited(kind: DataKind, name: &str, input: impl Read) -> Result<Arc<Sensitive<Vec<u8>>>> {

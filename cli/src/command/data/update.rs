@@ -52,6 +52,7 @@ impl Update {
             Ok(answer)
         });
         let updated = updated.await?;
+        input::warn_of_line_break(kind, data.expose());
         try_println!("{}", updated.id)?;
         if self.file.is_some() && !is_new {
             note(format_args!("The data are the same as before: {what} {name} has no new version."));

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use clap::Args;
 use proto::local::InfoRequest;
-use proto::model::{Membership, Node, Reachability};
+use proto::model::{Membership, Node, Reachability, RootCa};
 use serde_json::{Value, json};
 
 use crate::client::{Answer as _, Client};
 use crate::consistency::ReadOptions;
 use crate::filter::{Conditions, Filters};
 use crate::format::ListFormat;
-use crate::resolve::Named as _;
+use crate::resolve::{self, Named as _};
 
 const FILTERS: [&str; 6] = ["id", "label", "membership", "name", "node.label", "role"];
 
@@ -36,7 +36,8 @@ impl Ls {
         nodes.retain(|node| matches(node, conditions));
         nodes.sort_by(|a, b| (a.hostname(), &a.id).cmp(&(b.hostname(), &b.id)));
         let own = client.node().info(InfoRequest {}).await.answer()?.node_id;
-        let mut rows: Vec<Value> = nodes.iter().map(|node| row(node, node.id.as_str() == own)).collect();
+        let root_ca = resolve::cluster(client).await?.root_ca;
+        let mut rows = Vec::from_iter(nodes.iter().map(|node| row(node, node.id.as_str() == own, &root_ca)));
         if self.format.is_table() {
             rows.iter_mut()
                 .filter(|row| row["Self"] == true)
@@ -69,7 +70,7 @@ fn matches(node: &Node, conditions: Conditions<'_>) -> bool {
         && conditions.has_word("membership", membership)
 }
 
-fn row(node: &Node, is_self: bool) -> Value {
+fn row(node: &Node, is_self: bool, root_ca: &RootCa) -> Value {
     let manager = match &node.manager {
         None => "",
         Some(manager) if manager.leader => "Leader",
@@ -89,7 +90,17 @@ fn row(node: &Node, is_self: bool) -> Value {
         // Log entries that a manager lacks. Empty for workers, and if the leader does not know it.
         "Lag": lag.map(|lag| lag.to_string()).unwrap_or_default(),
         "EngineVersion": node.description.as_ref().map_or("", |description| &description.engine.version),
+        "TLSStatus": tls_status(node, root_ca),
         "Self": is_self,
         "Address": node.status.addr,
     })
+}
+
+/// A node needs rotation until it has a certificate of the newest root, and trusts no other.
+fn tls_status(node: &Node, root_ca: &RootCa) -> &'static str {
+    match node.description.as_ref().and_then(|description| description.tls.as_ref()) {
+        None => "Unknown",
+        Some(tls) if root_ca.rotation.is_none() && tls.trust_root == root_ca.cert => "Ready",
+        Some(_) => "Needs Rotation",
+    }
 }

@@ -6,6 +6,7 @@ use anyhow::Result;
 use clap::Args;
 use docker_json::port;
 use docker_json::service::update_state;
+use go_template::text;
 use proto::model::{Mode, Service, UpdateState, UpdateStatus};
 use proto::wire::ListServiceStatusesRequest;
 use proto::wire::list_service_statuses_response::ServiceStatus;
@@ -13,6 +14,7 @@ use serde_json::{Value, json};
 
 use crate::client::{Answer as _, Client};
 use crate::consistency::ReadOptions;
+use crate::engine_api::short_id;
 use crate::filter::Filters;
 use crate::format::{Column, ListFormat};
 use crate::image_name::without_digest;
@@ -38,6 +40,9 @@ pub struct Ls {
     filters: Filters,
     #[command(flatten)]
     format: ListFormat,
+    /// Do not shorten ids in the table
+    #[arg(long)]
+    no_trunc: bool,
     #[command(flatten)]
     read_options: ReadOptions,
 }
@@ -57,8 +62,10 @@ impl Ls {
         });
         services.sort_by(|a, b| a.name().cmp(b.name()));
         let (statuses, none) = (statuses(client, &services).await?, ServiceStatus::default());
-        let rows =
-            services.iter().map(|service| row(service, statuses.get(service.id.as_str()).unwrap_or(&none)));
+        let rows = services.iter().map(|service| {
+            let row = row(service, statuses.get(service.id.as_str()).unwrap_or(&none));
+            if self.format.is_table() { for_table(row, service, self.no_trunc) } else { row }
+        });
         self.format.print(&COLUMNS, &Vec::from_iter(rows))?;
         if self.format.is_table() {
             services.iter().filter_map(|it| way_out(it.name(), it.update_status.as_ref()?)).for_each(warn);
@@ -88,10 +95,34 @@ fn row(service: &Service, status: &ServiceStatus) -> Value {
         "Replicas": replicas(service.spec.mode, status),
         "Image": without_digest(&service.spec.task.container.image),
         "Ports": port::list(service.endpoint.mesh_ports()).join(", "),
+        "HostPorts": host_ports(service).join(", "),
+        "MaxReplicasPerNode": service.spec.task.placement.max_replicas,
         "UpdateState": update.map_or("", |update| update_state(update.state)),
         "UpdateMessage": update.map_or("", |update| &update.message),
         "Schedule": service.spec.schedule.as_ref().map_or("", |schedule| &schedule.cron),
     })
+}
+
+/// The table says more in its columns than the fields of the same names, which scripts compare and parse.
+fn for_table(mut row: Value, service: &Service, no_trunc: bool) -> Value {
+    if !no_trunc {
+        row["ID"] = short_id(service.id.as_str()).into();
+    }
+    if let max @ 1.. = service.spec.task.placement.max_replicas {
+        row["Replicas"] = format!("{} (max {max} per node)", text(&row["Replicas"])).into();
+    }
+    let mut ports = port::list(service.endpoint.mesh_ports());
+    ports.extend(host_ports(service).into_iter().map(|port| format!("{port} (host)")));
+    row["Ports"] = ports.join(", ").into();
+    row
+}
+
+/// A port whose number the scheduler chooses for each task has only its target here.
+fn host_ports(service: &Service) -> Vec<String> {
+    let dynamic = service.endpoint.host_ports().filter(|config| config.published.is_none());
+    let mut ports = port::list(service.endpoint.host_ports());
+    ports.extend(dynamic.map(|config| format!("{}/{}", config.target, config.protocol.name())));
+    ports
 }
 
 fn replicas(mode: Mode, status: &ServiceStatus) -> String {
@@ -122,7 +153,38 @@ fn way_out(name: &str, update: &UpdateStatus) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use proto::model::{PortConfig, PublishMode};
+    use proto::wire;
+
     use super::*;
+
+    #[test]
+    fn only_the_table_has_short_ids_limits_and_ports_of_nodes_in_its_columns() {
+        let task = wire::TaskSpec {
+            runtime: Some(wire::task_spec::Runtime::Container(Default::default())),
+            placement: Some(wire::Placement { max_replicas: 1, ..Default::default() }),
+            ..Default::default()
+        };
+        let mode = Some(Mode::Replicated { replicas: 2 }.into());
+        let spec = Some(wire::ServiceSpec { task: Some(task), mode, ..Default::default() });
+        let id = "abcdefghijkl0123456789xyz";
+        let mut service =
+            Service::try_from(wire::Service { id: id.into(), spec, ..Default::default() }).unwrap();
+        let port = |mode, published| PortConfig { mode, published, target: 80, ..PortConfig::default() };
+        service.endpoint.ports = vec![
+            port(PublishMode::Ingress, Some(81)),
+            port(PublishMode::Host, Some(82)),
+            port(PublishMode::Host, None),
+        ];
+
+        let fields = row(&service, &ServiceStatus::default());
+        let shown = |row: &Value| ["ID", "Replicas", "Ports"].map(|name| text(&row[name]));
+        assert_eq!(shown(&fields), [id, "0/0", "*:81->80/tcp"]);
+        assert_eq!(
+            shown(&for_table(fields, &service, false)),
+            [&id[..12], "0/0 (max 1 per node)", "*:81->80/tcp, *:82->80/tcp (host), 80/tcp (host)"]
+        );
+    }
 
     #[test]
     fn jobs_show_their_completions() {
