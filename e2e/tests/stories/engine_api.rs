@@ -141,6 +141,8 @@ pub fn wrong_requests_get_dockers_codes_and_name_the_cause(lab: &Lab) {
         json!({ "Name": name, "Mode": { "Replicated": { "Replicas": 0 } }, "TaskTemplate": { "ContainerSpec": { "Image": "web" } } }).to_string()
     };
     assert_eq!(h1.request("POST /v1.24/services/create", &spec("api-codes")).0, 201);
+    let mounts =
+        format!(r#"{{"TaskTemplate":{{"ContainerSpec":{{"Mounts":[{}{{}}]}}}}}}"#, "{},".repeat(1_000_000));
     for (request, body, status, cause) in [
         ("GET /v1.99/services", "", 400, "Maximum supported API version is 1.50"),
         ("GET /v1.12/services", "", 400, "Minimum supported API version is 1.24"),
@@ -152,6 +154,10 @@ pub fn wrong_requests_get_dockers_codes_and_name_the_cause(lab: &Lab) {
         ("POST /services/create", &"[".repeat(100_000), 400, "recursion limit"),
         ("POST /services/create", r#"{"Labels":[]}"#, 400, "invalid Labels"),
         ("POST /services/create", &spec("api-codes"), 409, "exists already"),
+        ("POST /services/create", &spec("API-Codes"), 409, "exists already"),
+        ("POST /services/create", &spec("a b"), 400, "Name has the value"),
+        ("POST /services/create", &spec(&"a".repeat(500_000)), 400, "bytes left out"),
+        ("POST /services/create", &mounts, 400, "Mounts: at most 1000 entries"),
         ("POST /services/api-codes/update", &spec("api-codes"), 400, "invalid version"),
         ("POST /services/api-codes/update?version=1", &spec("api-codes"), 500, "update out of sequence"),
         ("POST /networks/create", r#"{"Name":"host","Driver":"overlay"}"#, 409, "already exists"),

@@ -1,11 +1,14 @@
 //! Services with secrets, volumes and schedules, and the commands that reach into their tasks.
 //!
-//! The functions of the modules below run side by side in `shared`, on the managers h1 and h2 and the worker h3.
+//! The public functions of the modules below run side by side in `shared`, on the managers h1 and h2 and the worker h3.
 
 pub mod everyday;
 pub mod jobs;
 pub mod reach;
+mod real_software;
 pub mod secrets;
+pub mod stacks;
+pub mod text;
 pub mod volumes;
 
 use e2e::{Lab, TIMEOUT, wait};

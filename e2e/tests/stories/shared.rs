@@ -6,7 +6,7 @@ use std::thread;
 use e2e::Lab;
 
 use crate::published_ports::{self, host_mode, mesh};
-use crate::services::{everyday, jobs, reach, secrets, volumes};
+use crate::services::{everyday, jobs, reach, secrets, stacks, text, volumes};
 use crate::{addresses, bad_input, commands, engine_api, main_job, names, placement, registry, tasks};
 
 type Story = (&'static str, fn(&Lab));
@@ -108,6 +108,9 @@ fn with_secrets_volumes_and_jobs() {
         secrets::secrets_that_change_together_go_back_together,
         secrets::a_stack_gets_the_new_content_of_its_files,
         secrets::wrong_secrets_are_refused,
+        stacks::a_short_name_means_the_own_stack,
+        text::a_label_forges_no_lines,
+        text::a_long_line_has_one_prefix,
         volumes::each_replica_finds_its_volume_again,
         volumes::other_options_for_a_volume_are_refused,
         volumes::a_task_goes_to_the_node_that_has_its_path,
