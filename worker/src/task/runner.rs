@@ -397,6 +397,9 @@ impl Runner {
             other => other.name(),
         };
         let mut status = TaskStatus::new(state, message, SystemTime::now());
+        if state == TaskState::Running {
+            status.err = self.warning().unwrap_or_default();
+        }
         let (pid, exit_code) = match &self.progress.container {
             Container::Absent => return status,
             Container::Created => (0, 0),
@@ -407,6 +410,14 @@ impl Runner {
         status.container =
             Some(ContainerStatus { container_id: self.id().to_string(), pid, exit_code, health });
         status
+    }
+
+    /// Names the limits of the task that this node cannot enforce. It is sent as the error, since `docker service ps` shows
+    /// nothing else.
+    fn warning(&self) -> Option<String> {
+        let warnings =
+            self.context.containers.warnings(&super::container::resources(&self.assigned.task).ok()?);
+        (!warnings.is_empty()).then(|| format!("warning: {}", warnings.join("; ")))
     }
 
     fn final_status(&self, ending: Ending) -> TaskStatus {

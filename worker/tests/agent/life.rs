@@ -1,7 +1,7 @@
 //! The life of a task, from its assignment until everything is removed.
 
-use engine::runtime::Error;
 use engine::runtime::fake::{Call, Fault};
+use engine::runtime::{Controller, Error};
 use netdriver::{PeerKey, SandboxKey};
 use proto::wire::TaskState;
 
@@ -153,6 +153,20 @@ async fn a_task_fails_if_its_shim_is_killed_before_it_is_watched() {
     let worker = node.start(&[&manager]);
     assert_eq!(manager.reported("t1", TaskState::Failed).await.err, "task: the container's shim was killed");
     node.runtime.called(Call::Remove, "t1").await;
+    worker.stop().await;
+}
+
+#[tokio::test]
+async fn a_task_runs_with_a_warning_if_the_node_cannot_enforce_its_limit() {
+    let (node, manager) = (Node::new(), Manager::start("m1").await);
+    node.runtime.remove_controller(Controller::Pids);
+    let mut limited = task("t1", 3);
+    container(&mut limited).pids_limit = 10;
+    manager.assign(vec![limited, task("t2", 4)]);
+    let worker = node.start(&[&manager]);
+    let warning = manager.reported("t1", TaskState::Running).await.err;
+    assert!(warning.starts_with("warning: ") && warning.contains("cgroup_enable=pids"), "{warning}");
+    assert_eq!(manager.reported("t2", TaskState::Running).await.err, "");
     worker.stop().await;
 }
 
