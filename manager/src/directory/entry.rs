@@ -114,6 +114,14 @@ pub fn virtual_ip_of(tables: &Tables, network: &NetworkId, service: &ServiceId) 
     virtual_ip(network, tables.service(service)?)
 }
 
+/// A task that switches IPv6 off does not answer at its addresses of that family, so nobody is sent there. An endpoint needs
+/// at least one address, however.
+fn usable_addresses(task: &Task, attachment: &Attachment) -> Vec<String> {
+    let all = || attachment.addresses.iter().map(IpNet::addr);
+    let is_ipv4_only = task.disables_ipv6() && all().any(|address| address.is_ipv4());
+    all().filter(|address| address.is_ipv4() || !is_ipv4_only).map(|address| address.to_string()).collect()
+}
+
 /// Returns the task's addresses on the network, from its assignment until its end.
 ///
 /// A task on a node that is down keeps its entry, since it may still run and be reachable. But it does not count as
@@ -127,7 +135,7 @@ pub fn endpoint(tables: &Tables, network: &NetworkId, task: &Task) -> Option<End
         node_id: node.id.to_string(),
         vtep: node.vtep()?.to_string(),
         mac: mac.to_vec(),
-        addresses: attachment.addresses.iter().map(|address| address.addr().to_string()).collect(),
+        addresses: usable_addresses(task, attachment),
         service_id: task.service.to_string(),
         ready: is_ready(task) && node.status.state != NodeState::Down,
         starting: is_starting(task) && node.status.state != NodeState::Down,
