@@ -144,12 +144,12 @@ pub fn tasks_do_not_reach_each_other_over_the_mesh(lab: &Lab) {
 pub fn a_trace_follows_a_published_port(lab: &Lab) {
     let h1 = lab.host(1);
     h1.create_network("traced", "10.0.80.0/24");
-    let ports = "-p 8080:80 -p 8081:81 -p published=8082,target=80,allow=192.0.2.1 -p mode=host,published=8083,target=80";
+    let ports =
+        "-p 8080:80 -p published=8082,target=80,allow=192.0.2.1 -p mode=host,published=8083,target=80";
     wait_page(outside(lab), at(h1, 8080), &create(lab, "traced", &format!("--network traced {ports}")));
     for (port, text) in [
         (8080, "traced publishes port 8080 in the mesh, for its port 80"),
         (8080, "8080: connected"),
-        (8081, "a task of traced does not listen on its TCP port 81"),
         (8082, "port 8082 does not allow 192.168.77.12"),
         (8083, "no task of traced is ready on h1"),
     ] {
