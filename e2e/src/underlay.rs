@@ -9,7 +9,7 @@ use crate::lab::Lab;
 
 const ROUTER: &str = "192.168.77.1";
 
-/// Whether a router lets a host reach its own public address.
+/// The setting by which a router lets a host reach its own public address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LoopBack {
     Works,

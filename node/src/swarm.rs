@@ -229,7 +229,7 @@ impl Swarm {
         self.published.borrow().problem.clone()
     }
 
-    /// What the node still waits for before it is ready: its first session, or the managers' consent to its address.
+    /// The step that the node needs to become ready: its first session, or the managers' consent to its address.
     pub fn unready_reason(&self) -> Option<String> {
         if self.is_listed_elsewhere() {
             return Some("the other managers have not accepted its new address".into());

@@ -5,7 +5,7 @@ use engine::runtime::{ContainerConfig, Device, DeviceRule};
 
 /// No machine has more: a larger number is a mistake.
 const MAX_GPUS: i64 = 64;
-/// What a request may ask of a GPU. The CDI file of its vendor provides all of it.
+/// The GPU capabilities that a request may name. The vendor's CDI file provides all of them.
 const GPU_CAPABILITIES: [&str; 9] =
     ["gpu", "nvidia", "amd", "compute", "compat32", "graphics", "utility", "video", "display"];
 

@@ -145,7 +145,7 @@ impl Supervisor {
         Some(self.status.pid.load(Ordering::Relaxed)).filter(|pid| *pid != 0)
     }
 
-    /// How often containerd has ended, or could not be started.
+    /// The number of times that containerd has ended or could not be started.
     pub(super) fn ends(&self) -> u32 {
         self.status.ends.load(Ordering::Relaxed)
     }

@@ -10,7 +10,7 @@ use raft_store::{Kind, Tables};
 
 use crate::placement::volumes;
 
-/// What a manager or a client needs to read the spec and to write it again unchanged.
+/// The capabilities that a manager or a client needs to read the spec and to write it again unchanged.
 pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
     let of_service = used([
         (spec.mode.is_job(), Capability::Jobs),
@@ -23,7 +23,7 @@ pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
     of_service.chain(of_task_spec(&spec.task)).collect()
 }
 
-/// What a worker needs to run the task, which is on `networks`. Without it, the worker would reject the task, or run it
+/// The capabilities that a worker needs for a task on `networks`. Without them, the worker would reject the task, or run it
 /// without the feature.
 pub(crate) fn to_run(task: &Task, networks: &[&Network]) -> Capabilities {
     let ports = || task.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
@@ -37,7 +37,7 @@ pub(crate) fn to_run(task: &Task, networks: &[&Network]) -> Capabilities {
     of_networking.chain(of_container(task)).chain(of_task_spec(&task.spec)).collect()
 }
 
-/// What a new manager needs to read the store.
+/// The capabilities that a new manager needs to read the store.
 pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
     let has_policy =
         tables.cluster().is_some_and(|cluster| cluster.spec.task_policy != TaskPolicy::default());

@@ -1,6 +1,6 @@
 //! Describes this runtime and the containers in it to users.
 //!
-//! What is said of a container comes from its saved OCI specification, so it also holds for one that an earlier version has created.
+//! The description of a container comes from its saved OCI specification, so it also holds for one that an earlier version has created.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

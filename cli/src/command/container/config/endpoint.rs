@@ -41,7 +41,7 @@ impl Endpoint {
         Self { network: network.to_owned(), ..Self::default() }
     }
 
-    /// Parses the value of `--network`, which has three more keys than that of a service.
+    /// Parses the value of `--network`, which has three more keys than for a service.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut endpoint = Self::default();
         let attachment = settings::network_with(text, |key, value| {

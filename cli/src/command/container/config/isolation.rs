@@ -42,22 +42,22 @@ pub struct Isolation {
     /// Kernel parameter of the container's namespaces
     #[arg(long, value_name = "KEY=VALUE", value_parser = units::pair)]
     sysctl: Vec<(String, String)>,
-    /// PID namespace: host for that of this machine, or container:<name>
+    /// PID namespace: host to share the machine's, or container:<name>
     #[arg(long, value_name = "MODE")]
     pid: Option<String>,
-    /// IPC namespace: private, shareable, none, host for that of this machine, or container:<name>
+    /// IPC namespace: private, shareable, none, host to share the machine's, or container:<name>
     #[arg(long, value_name = "MODE")]
     ipc: Option<String>,
     /// UTS namespace: host for that of this machine
     #[arg(long, value_name = "MODE")]
     uts: Option<String>,
-    /// Cgroup namespace: private, or host for that of this machine [default: private with cgroup v2]
+    /// Cgroup namespace: private, or host to share the machine's [default: private with cgroup v2]
     #[arg(long, value_name = "MODE")]
     cgroupns: Option<String>,
     /// User namespace: host, which every container has
     #[arg(long, value_name = "MODE")]
     userns: Option<String>,
-    /// OCI runtime, which must be that of the daemon
+    /// OCI runtime, which must be the one that the daemon uses
     #[arg(long, value_name = "NAME")]
     runtime: Option<String>,
     /// Annotation for the OCI runtime
