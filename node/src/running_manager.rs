@@ -195,9 +195,11 @@ pub async fn ask_to_join(dialer: &Dialer, own: SocketAddr, managers: &[String]) 
     let mut outcome =
         Err(Error::Join { reason: "no other manager is known".into(), refused: false, removal: None });
     for addr in managers.iter().filter(|addr| **addr != own) {
-        outcome = request_join(dialer, &own, addr).await;
-        if outcome.is_ok() {
-            break;
+        let Err(error) = request_join(dialer, &own, addr).await else { return Ok(()) };
+        // A refusal says more than the failure to reach the next manager.
+        let was_refused = matches!(outcome, Err(Error::Join { refused: true, removal: None, .. }));
+        if !was_refused || matches!(error, Error::Join { refused: true, .. }) {
+            outcome = Err(error);
         }
     }
     outcome

@@ -197,7 +197,13 @@ impl Swarm {
     pub(super) fn start_join(&mut self) {
         failpoint::reached("role: ask to join");
         let (dialer, own) = (self.dialer.clone(), self.record.advertise);
-        let managers = self.managers.borrow().clone();
+        let mut managers = self.managers.borrow().clone();
+        // The replica can know a manager's new address before the worker has saved it.
+        for member in self.manager.iter().flat_map(|manager| manager.store().membership().members()) {
+            if !managers.contains(&member.addr) {
+                managers.push(member.addr);
+            }
+        }
         self.retry.delay_until(Instant::now() + LEADERLESS_TIMEOUT);
         if managers.iter().any(|addr| *addr != own.to_string()) {
             self.joining.spawn(async move { ask_to_join(&dialer, own, &managers).await });

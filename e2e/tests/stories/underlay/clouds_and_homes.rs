@@ -142,7 +142,9 @@ fn one_of_several_managers_gets_a_new_address() {
 
     // The leader sees its address change.
     h1.change_address(111);
-    wait_manager_at(h3, "h1", "192.168.77.111");
+    for manager in [h2, h3] {
+        wait_manager_at(manager, "h1", "192.168.77.111");
+    }
 
     // A manager that starts at another address may be a copy, so it waits for the operator.
     h2.kill();
