@@ -70,7 +70,7 @@ fn nodes_are_upgraded_one_by_one_while_tasks_serve_requests() {
     the_earlier_client_works(&lab);
     if is_first_release {
         let refused = late.join(&h1.token("manager"), h1);
-        assert!(refused.stderr.contains("published ports"), "{refused}");
+        assert!(refused.stderr.contains("runs a version without"), "{refused}");
         h1.wait_nodes(members.len());
     }
 }
