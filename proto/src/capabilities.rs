@@ -1,4 +1,4 @@
-//! What a node or a client can do.
+//! The capabilities of a node or a client.
 //!
 //! A node reports its capabilities in an engine label, which managers of every version store unchanged. A client reports
 //! them in a header of each call. This module also has the sets of the programs that report nothing, and it is the only

@@ -29,7 +29,7 @@ const SETTLE_TIME: Duration = Duration::from_millis(500);
 /// The time that a leader waits for the group to commit its new address.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a node knows about the addresses of its machine.
+/// The addresses of this node's machine, and how the node follows them.
 pub struct MachineAddresses {
     /// None until they have been read.
     pub locals: watch::Receiver<Option<Vec<HostAddress>>>,

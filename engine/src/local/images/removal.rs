@@ -1,7 +1,7 @@
 //! Removes names and images by Docker's rules.
 //!
 //! Invariant: the image of a running container is not deleted. With `force` it loses its names. An image that a
-//! service needs is treated like that of a stopped container.
+//! service needs is treated like a stopped container's image.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
