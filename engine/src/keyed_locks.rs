@@ -14,6 +14,11 @@ impl KeyedLocks {
         self.of(key).lock_owned().await
     }
 
+    /// `None` if the lock is held.
+    pub(crate) fn try_lock(&self, key: &str) -> Option<OwnedMutexGuard<()>> {
+        self.of(key).try_lock_owned().ok()
+    }
+
     fn of(&self, key: &str) -> Arc<tokio::sync::Mutex<()>> {
         let mut locks = self.0.lock();
         locks.retain(|_, lock| lock.strong_count() > 0);

@@ -4,8 +4,11 @@
 //! or containerd itself was killed. It may even continue with such a request, and create a task for a container that is
 //! removed meanwhile. Then only the command line of the process shows its container and its containerd.
 //!
-//! To search all processes takes milliseconds. It is done at the start, when a task is missing that this node has not
-//! removed, and once more some time later, since an interrupted request may still be in progress.
+//! A shim that is killed does not take its call of the OCI runtime with it. That call may create the container after containerd
+//! has cleaned up, and then only the runtime's state directory shows the container.
+//!
+//! A search for both takes milliseconds. It runs at the start, when a task is missing that this node has not removed, and once
+//! more some time later, since an interrupted request may still be in progress.
 //!
 //! Invariant: the shim of a container that this process is starting is never killed.
 
@@ -21,14 +24,15 @@ use nix::errno::Errno;
 use nix::mount::{MntFlags, umount2};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use proto::with_causes;
 use tokio::process::Command;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OwnedMutexGuard};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::Config;
+use crate::keyed_locks::KeyedLocks;
 use crate::runtime::cgroup::Cgroups;
 use crate::runtime::client::{Client, NAMESPACE, failed, or_absent};
 use crate::runtime::{Error, supervisor};
@@ -57,14 +61,8 @@ struct ShimReaper {
     /// The directory of the containers' bundles. `None`: containerd was started by the operator.
     bundles: Option<PathBuf>,
     cgroups: Cgroups,
-    /// Containers that are being started.
-    starting: Mutex<HashSet<String>>,
-}
-
-/// Held while a container is started.
-pub(super) struct StartGuard<'a> {
-    reaper: &'a ShimReaper,
-    id: &'a str,
+    /// Held while a container is started, or examined by the search.
+    locks: KeyedLocks,
 }
 
 impl Shims {
@@ -82,7 +80,7 @@ impl Shims {
             runc_root: config.runc_root().join(NAMESPACE),
             bundles: config.containerd.is_none().then(|| supervisor::bundles_directory(&config.exec_root)),
             cgroups,
-            starting: Mutex::default(),
+            locks: KeyedLocks::default(),
         });
         reaper.kill_all().await?;
         let (rescan, stop, tasks) = (Arc::new(Notify::new()), CancellationToken::new(), TaskTracker::new());
@@ -100,9 +98,8 @@ impl Shims {
     }
 
     /// Protects the shim of a container as long as the returned value exists.
-    pub(super) fn starting<'a>(&'a self, id: &'a str) -> StartGuard<'a> {
-        self.reaper.starting().insert(id.to_owned());
-        StartGuard { reaper: &self.reaper, id }
+    pub(super) async fn starting(&self, id: &str) -> OwnedMutexGuard<()> {
+        self.reaper.locks.lock(id).await
     }
 
     pub(super) fn set_interrupted(&self, id: &str, is_interrupted: bool) {
@@ -119,11 +116,11 @@ impl Shims {
 
     /// Kills the shim of a container that has no task, and removes what the OCI runtime has of the container.
     pub(super) async fn kill_lost(&self, id: &str) {
-        if let Some(pid) = running(&self.reaper.socket).remove(id) {
-            self.reaper.end(id, pid).await;
-        } else if self.reaper.runc_root.join(id).exists() {
-            self.reaper.remove_remains(id).await;
-        }
+        self.reaper.end(id, running(&self.reaper.socket).remove(id)).await;
+        self.search_later();
+    }
+
+    pub(super) fn search_later(&self) {
         self.rescan.notify_one();
     }
 }
@@ -145,27 +142,24 @@ async fn search_again(reaper: Arc<ShimReaper>, rescan: Arc<Notify>) {
     }
 }
 
-impl Drop for StartGuard<'_> {
-    fn drop(&mut self) {
-        self.reaper.starting().remove(self.id);
-    }
-}
-
 impl ShimReaper {
-    fn starting(&self) -> MutexGuard<'_, HashSet<String>> {
-        self.starting.lock()
-    }
-
-    /// Kills all shims without a task or a container.
+    /// Removes the shims and the runtime's containers that have no task.
     async fn kill_all(&self) -> Result<(), Error> {
-        for (id, pid) in running(&self.socket) {
-            // The starting containers are read first: if a start ends between the two, the task exists.
-            let starting = self.starting().contains(&id);
-            if !starting && !self.has_task(&id).await? {
-                self.end(&id, pid).await;
+        let shims = running(&self.socket);
+        let ids: HashSet<String> = shims.keys().cloned().chain(self.known_to_runtime()).collect();
+        for id in ids {
+            let Some(_not_starting) = self.locks.try_lock(&id) else { continue };
+            if !self.has_task(&id).await? {
+                self.end(&id, shims.get(&id).copied()).await;
             }
         }
         Ok(())
+    }
+
+    /// The containers that have a state directory. crun keeps its own files there too, under names with a dot.
+    fn known_to_runtime(&self) -> impl Iterator<Item = String> {
+        let entries = std::fs::read_dir(&self.runc_root).into_iter().flatten().flatten();
+        entries.filter_map(|entry| entry.file_name().into_string().ok()).filter(|id| !id.starts_with('.'))
     }
 
     /// Also false if there is no container, since containerd does not return its task then.
@@ -175,13 +169,17 @@ impl ShimReaper {
         found.map(|found| found.is_some()).map_err(failed("find a task"))
     }
 
-    async fn end(&self, id: &str, pid: Pid) {
-        tracing::warn!(container = id, %pid, "killing a shim that containerd has lost");
-        match kill(pid, Signal::SIGKILL) {
-            Ok(()) | Err(Errno::ESRCH) => {}
-            Err(error) => tracing::error!(container = id, %pid, %error, "cannot kill the shim"),
+    async fn end(&self, id: &str, shim: Option<Pid>) {
+        if let Some(pid) = shim {
+            tracing::warn!(container = id, %pid, "killing a shim that containerd has lost");
+            match kill(pid, Signal::SIGKILL) {
+                Ok(()) | Err(Errno::ESRCH) => {}
+                Err(error) => tracing::error!(container = id, %pid, %error, "cannot kill the shim"),
+            }
         }
-        self.remove_remains(id).await;
+        if shim.is_some() || self.runc_root.join(id).exists() {
+            self.remove_remains(id).await;
+        }
     }
 
     async fn remove_remains(&self, id: &str) {
@@ -196,12 +194,10 @@ impl ShimReaper {
             Err(error) => tracing::error!(container = id, %error, "cannot execute runc"),
         }
         if let Err(error) = self.cgroups.remove(id).await {
-            tracing::error!(
-                container = id,
-                error = with_causes(&error),
-                "cannot remove the control group of the shim"
-            );
+            tracing::error!(container = id, error = with_causes(&error), "cannot remove the shim's cgroup");
         }
+        // The runtime refuses to delete a container whose state it has written only in part.
+        let _ = tokio::fs::remove_dir_all(self.runc_root.join(id)).await;
         if let Some(bundles) = &self.bundles {
             let bundle = bundles.join(id);
             // Usually there is no mount: containerd has removed it with the task.

@@ -27,7 +27,7 @@ impl Containerd {
             self.volumes.mount_all(id).await?;
         }
         let _mounting = self.mount_locks.lock(id).await;
-        let _starting = self.shims.starting(id);
+        let _starting = self.shims.starting(id).await;
         let started = self.start_task(id, &record).await.map_err(|error| match error {
             Error::Start { reason } if self.shims.is_interrupted(id) => {
                 Error::Start { reason: format!("containerd ended during the start: {reason}") }
@@ -35,6 +35,9 @@ impl Containerd {
             error => error,
         });
         self.shims.set_interrupted(id, matches!(started, Err(Error::Unavailable { .. })));
+        if started.is_err() {
+            self.shims.search_later();
+        }
         Ok(Started { pid: started?, is_checked: record.health.is_some() })
     }
 
