@@ -11,7 +11,7 @@ use crate::logs::{LogLine, LogSource, record};
 use crate::resolv_conf::ResolvConf;
 pub use crate::runtime::images::fuzzing::IMAGE_NAMES;
 use crate::runtime::images::fuzzing::{ARCHIVES, MANIFESTS};
-use crate::runtime::{CDI_FILES, SECCOMP_PROFILES};
+use crate::runtime::{CDI_FILES, SECCOMP_PROFILES, SHIM_ANSWERS};
 
 pub const TARGETS: &[Target] = &[
     QUERIES,
@@ -31,6 +31,7 @@ pub const TARGETS: &[Target] = &[
     DOCKERFILES,
     SECCOMP_PROFILES,
     CDI_FILES,
+    SHIM_ANSWERS,
 ];
 
 const RESOLV_CONF: &str =

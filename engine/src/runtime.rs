@@ -55,10 +55,13 @@ pub use image::{ImageSummary, PullPhase, PullProgress, RemoteImage, ResolvedImag
 pub(crate) use images::Name as ImageName;
 pub use proto::model::Signal;
 pub use rootfs::view::View;
-#[cfg(any(test, feature = "fuzzing"))]
-pub(crate) use spec::{CDI_FILES, SECCOMP_PROFILES};
 pub use state::{ContainerDetails, ContainerState, Exit, Started, Status};
 pub use usage::{CpuUsage, DiskUsage, MemoryUsage, Traffic, Usage};
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) use {
+    shim_client::SHIM_ANSWERS,
+    spec::{CDI_FILES, SECCOMP_PROFILES},
+};
 
 pub use crate::resolv_conf::Dns;
 

@@ -8,13 +8,13 @@ use std::path::Path;
 use containerd_client::services::v1::{WaitRequest, WaitResponse};
 use prost::Message;
 use serde::Deserialize;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
 /// The header after the length: stream 1, a request, no flags.
 const FIRST_REQUEST: [u8; 6] = [0, 0, 0, 1, 1, 0];
 /// The answer has a number and a time, or one line of an error.
-const MAX_ANSWER_BYTES: u64 = 4096;
+const MAX_ANSWER_BYTES: u32 = 4096;
 
 #[derive(Clone, PartialEq, Message)]
 struct Request {
@@ -61,18 +61,43 @@ impl PendingWait {
         // The shim's messages have the same fields as those of containerd.
         let payload = WaitRequest { container_id: id.to_owned(), ..WaitRequest::default() }.encode_to_vec();
         let service = format!("containerd.task.v{version}.Task");
-        let request = Request { service, method: "Wait".to_owned(), payload }.encode_to_vec();
-        let length = u32::try_from(request.len()).map_err(io::Error::other)?;
-        socket.write_all(&[&length.to_be_bytes()[..], &FIRST_REQUEST, &request].concat()).await?;
+        socket.write_all(&frame(&Request { service, method: "Wait".to_owned(), payload })).await?;
         Ok(Self(socket))
     }
 
     /// `None` if the shim has no container.
-    pub(super) async fn answer(mut self) -> io::Result<Option<WaitResponse>> {
-        let length = u64::from(self.0.read_u32().await?);
-        self.0.read_exact(&mut [0; FIRST_REQUEST.len()]).await?;
-        let mut message = Vec::new();
-        self.0.take(length.min(MAX_ANSWER_BYTES)).read_to_end(&mut message).await?;
-        Ok(Response::decode(&*message)?.payload)
+    pub(super) async fn answer(self) -> io::Result<Option<WaitResponse>> {
+        read_answer(self.0).await
     }
 }
+
+fn frame(message: &impl Message) -> Vec<u8> {
+    let length = u32::try_from(message.encoded_len()).expect("a message has only an id or an exit");
+    [&length.to_be_bytes()[..], &FIRST_REQUEST, &message.encode_to_vec()].concat()
+}
+
+async fn read_answer(mut shim: impl AsyncRead + Unpin) -> io::Result<Option<WaitResponse>> {
+    let length = shim.read_u32().await?;
+    shim.read_exact(&mut [0; FIRST_REQUEST.len()]).await?;
+    let mut message = vec![0; length.min(MAX_ANSWER_BYTES) as usize];
+    shim.read_exact(&mut message).await?;
+    Ok(Response::decode(&*message)?.payload)
+}
+
+/// An exit is the same after it was sent again, and an answer that is cut off is an error.
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) const SHIM_ANSWERS: fuzz_target::Target = fuzz_target::Target {
+    name: "shim-answers",
+    seeds: || {
+        let exit = WaitResponse { exit_status: 137, exited_at: Some(std::time::UNIX_EPOCH.into()) };
+        vec![frame(&Response { payload: Some(exit) }), frame(&Response { payload: None })]
+    },
+    check: |input| {
+        use futures_util::FutureExt;
+        let read = |bytes: &[u8]| read_answer(bytes).now_or_never()?.ok();
+        let payload = read(input)?;
+        let again = frame(&Response { payload });
+        assert_eq!((read(&again), read(&again[..again.len() - 1])), (Some(payload), None));
+        Some(())
+    },
+};
