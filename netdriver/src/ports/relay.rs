@@ -5,7 +5,7 @@
 
 use std::fs::File;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
@@ -70,6 +70,14 @@ fn find_program(transport: Transport, wanted: SocketAddr) -> Option<SocketAddr> 
     Some(if local.ip().is_unspecified() { wanted } else { local })
 }
 
+/// Returns whether a socket takes IPv4 clients on a TCP port. `/proc` does not tell whether an IPv6 socket does, but a bind fails then.
+fn serves_ipv4(port: u16) -> bool {
+    let any = SocketAddr::from((Ipv4Addr::UNSPECIFIED, port));
+    // With this option, a program can still bind the port at the same moment.
+    let bound = tcp_socket(any.ip()).and_then(|socket| socket.set_reuseaddr(true).and(socket.bind(any)));
+    bound.is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
+}
+
 impl Relay<'_> {
     async fn serve_tcp(&self) -> io::Result<()> {
         if self.listen.is_ipv4() && !self.has_ipv6_listener().await? {
@@ -86,17 +94,20 @@ impl Relay<'_> {
         match proxy::serve_tcp(&listener, |peer| self.connect(peer)).await {}
     }
 
-    /// Waits until the task listens, and returns whether it does so on an IPv6 port that IPv4 lacks. Programs seldom do,
+    /// Waits until the task listens, and returns whether it has a port only for IPv6. Programs seldom do,
     /// and without a relay an IPv4 client of a closed port is refused, as health checks expect.
     async fn has_ipv6_listener(&self) -> io::Result<bool> {
+        let look = || {
+            let mut listeners = sockets::tcp_listeners();
+            listeners.retain(|local| local.ip().is_unspecified());
+            let is_ipv6_only = |local: &SocketAddr| local.is_ipv6() && !serves_ipv4(local.port());
+            (!listeners.is_empty()).then(|| listeners.iter().any(is_ipv6_only))
+        };
         let mut pause = Duration::from_millis(100);
         loop {
             sleep(pause).await;
-            let mut listeners = netns::run_in(Some(self.namespace), sockets::tcp_listeners).await?;
-            listeners.retain(|local| local.ip().is_unspecified());
-            if !listeners.is_empty() {
-                let has_ipv4 = |port| listeners.iter().any(|local| local.is_ipv4() && local.port() == port);
-                return Ok(listeners.iter().any(|local| !has_ipv4(local.port())));
+            if let Some(found) = netns::run_in(Some(self.namespace), look).await? {
+                return Ok(found);
             }
             pause = MAX_LISTEN_POLL.min(pause * 3 / 2);
         }
