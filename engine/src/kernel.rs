@@ -136,6 +136,10 @@ pub trait Kernel: Send + Sync + 'static {
         Err(NO_TRACES.to_owned())
     }
 
+    async fn tcp_listeners(&self, _: &SandboxKey) -> Result<Vec<SocketAddr>, String> {
+        Err(NO_TRACES.to_owned())
+    }
+
     async fn capture(&self, _: &CaptureFilter) -> Result<Capture, String> {
         Err(NO_TRACES.to_owned())
     }
@@ -304,6 +308,10 @@ impl Kernel for Netdriver {
 
     async fn read_path(&self, query: &PathQuery) -> Result<PathState, String> {
         Self::read_path(self, query).await.map_err(|error| with_causes(&error))
+    }
+
+    async fn tcp_listeners(&self, sandbox: &SandboxKey) -> Result<Vec<SocketAddr>, String> {
+        Self::tcp_listeners(self, sandbox).await.map_err(|error| with_causes(&error))
     }
 
     async fn capture(&self, filter: &CaptureFilter) -> Result<Capture, String> {

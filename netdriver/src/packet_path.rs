@@ -19,6 +19,7 @@ use crate::netdriver::Netdriver;
 use crate::netlink::NetlinkError;
 use crate::netns_handle::{NetnsHandle, NetnsHandles};
 use crate::observe::{Extent, observe};
+use crate::ports::relay::RELAY_PORT;
 use crate::route::{self, ResolvedRoute};
 use crate::sockets::tcp_listeners;
 use crate::xfrm::Xfrm;
@@ -124,7 +125,7 @@ impl Netdriver {
         let named = |state: &NetnsState, name: &str| Some((name.to_owned(), state.links.get(name)?.clone()));
         let vxlan_and_remote = network.links.get(name::VXLAN).zip(query.remote.as_ref());
         let remote_vtep = query.remote.as_ref().map(|remote| remote.vtep).filter(|vtep| *vtep != query.local);
-        let (service, listeners) = self.read_sandbox(query).await?;
+        let (service, listeners) = self.read_sandbox(&query.sandbox, query.virtual_ip).await?;
         Ok(PathState {
             interface: named(&sandbox, &interface),
             port: named(&network, &port),
@@ -148,18 +149,27 @@ impl Netdriver {
         })
     }
 
+    /// The addresses on which TCP sockets listen in a sandbox.
+    pub async fn tcp_listeners(&self, sandbox: &SandboxKey) -> Result<Vec<SocketAddr>, Error> {
+        Ok(self.read_sandbox(sandbox, None).await?.1)
+    }
+
     /// Reads what only a thread in the sandbox can read.
     async fn read_sandbox(
         &self,
-        query: &PathQuery,
+        sandbox: &SandboxKey,
+        virtual_ip: Option<IpAddr>,
     ) -> Result<(Option<ServiceEntry>, Vec<SocketAddr>), Error> {
-        let path = self.sandbox_path(&query.sandbox);
+        let path = self.sandbox_path(sandbox);
         let failed = |cause| Error::file("open namespace", &path, cause);
         let Some(namespace) = netns::open(&path).map_err(failed)? else { return Ok((None, vec![])) };
-        let virtual_ip = query.virtual_ip;
-        let read = move || (virtual_ip.map(load_balancer::inspect), tcp_listeners());
+        let read = move || {
+            let mut listeners = tcp_listeners();
+            listeners.retain(|local| local.port() != RELAY_PORT);
+            (virtual_ip.map(load_balancer::inspect), listeners)
+        };
         let (service, listeners) = netns::run_in(Some(&namespace), read).await.map_err(failed)?;
-        let failed = |cause| Error::LoadBalancer { sandbox: query.sandbox.clone(), cause };
+        let failed = |cause| Error::LoadBalancer { sandbox: sandbox.clone(), cause };
         Ok((service.transpose().map_err(failed)?, listeners))
     }
 }

@@ -111,6 +111,7 @@ impl Responder {
             Some(Kind::Listen(listen)) => self.start_capture(&task, listen.trail.unwrap_or_default()).await,
             Some(Kind::Heard(heard)) => self.finish_capture(heard.token),
             Some(Kind::Probe(probe)) => self.probe(&task, probe).await,
+            Some(Kind::ListSockets(_)) => self.list_sockets(&task).await,
             None => Err("its version does not know this question".to_owned()),
         };
         match kind {
@@ -145,6 +146,13 @@ impl Responder {
         let query = messages::path_query(task, &network, &state, &look)?;
         let path = self.networks.kernel().read_path(&query).await?;
         Ok(answer::Kind::Facts(messages::facts(&state, &look, &query, &path)))
+    }
+
+    async fn list_sockets(&self, task: &TaskId) -> Result<answer::Kind, String> {
+        self.state(task, None).await?;
+        let listeners = self.networks.kernel().tcp_listeners(&sandbox_key(task)).await?;
+        let listening = listeners.iter().map(ToString::to_string).collect();
+        Ok(answer::Kind::Sockets(wire::Sockets { listening }))
     }
 
     /// Starts to capture the packets of a probe from another node.

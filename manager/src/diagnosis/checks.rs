@@ -5,6 +5,7 @@
 //!
 //! Invariant: a step is wrong only on evidence. A step that could not be checked is unknown.
 
+mod listeners;
 mod loss;
 mod outside;
 mod path;
@@ -18,6 +19,7 @@ use std::net::IpAddr;
 
 use proto::network::{Facts, HeardOf, Probed, Resolved, TraceStep};
 
+pub use listeners::Listeners;
 pub use outside::{ExternalProbe, outside};
 pub use step::{StepBuilder, first_wrong};
 

@@ -6,12 +6,13 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use proto::model::{EndpointMode, Network, NetworkId, Service, Task};
-use proto::network::{Probe, Probed, Resolve, Resolved, TraceStep, Trail, answer, question};
+use proto::network::{ListSockets, Probe, Probed, Resolve, Resolved, TraceStep, Trail, answer, question};
 use raft_store::AddressOwner;
 use tonic::Status;
 
-use super::checks::{self, ExternalProbe, Name, StepBuilder};
+use super::checks::{self, ExternalProbe, Listeners, Name, StepBuilder};
 use super::published_port::{self, PublishedPort};
 use super::target::{self, Target};
 use super::trace::{Destination, Found, MAX_BACKENDS, Trace, UNEXPECTED_ANSWER, random_token};
@@ -151,9 +152,20 @@ impl Trace<'_> {
         let mut steps = vec![network.done()];
         steps.extend(port.steps(source_node.and_then(|node| node.vtep())));
         if checks::first_wrong(&steps).is_none() {
+            let ask = |task| async move { (task, self.listeners(task).await) };
+            steps.push(port.programs(&join_all(port.ready().take(MAX_BACKENDS).map(ask)).await));
+        }
+        if checks::first_wrong(&steps).is_none() {
             steps.push(port.connection(&self.probe_outside(address).await));
         }
         steps
+    }
+
+    async fn listeners(&self, task: &Arc<Task>) -> Result<Listeners, String> {
+        match self.ask(task, question::Kind::ListSockets(ListSockets {})).await? {
+            answer::Kind::Sockets(sockets) => Ok(Listeners::parse(&sockets.listening)),
+            _ => Err(UNEXPECTED_ANSWER.into()),
+        }
     }
 
     async fn probe_outside(&self, address: IpAddr) -> Result<Probed, String> {

@@ -1,6 +1,7 @@
 //! Follows a connection to a published port of a node: through the mesh, or to the node's own task in host mode. Pure.
 //!
-//! The store says whether the node takes the connection and where it sends it. One real connection shows whether that works.
+//! The store says whether the node takes the connection and where it sends it, and the tasks' nodes whether a program listens
+//! there. One real connection shows whether that works.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use proto::network::connection::State;
 use proto::network::{Probed, TraceStep};
 use raft_store::Tables;
 
-use super::checks::StepBuilder;
+use super::checks::{Listeners, StepBuilder};
 use super::target;
 
 /// The number of tasks that a step names.
@@ -115,6 +116,22 @@ impl<'a> PublishedPort<'a> {
         step.done()
     }
 
+    /// Checks that a program listens in each task. A connection cannot show that: it reaches one task, and a relay may accept it.
+    pub fn programs(&self, answers: &[(&Arc<Task>, Result<Listeners, String>)]) -> TraceStep {
+        let (mut step, port) = (StepBuilder::new("program"), self.config.target);
+        let mut known = answers.iter().filter_map(|(task, answer)| Some((task, answer.as_ref().ok()?)));
+        if let Some((task, listeners)) = known.find(|(_, listeners)| !listeners.serve(port)) {
+            let name = self.name(task);
+            step.saw("", format!("TCP port {port} of {name}: closed"));
+            step.wrong(format!("nobody listens on TCP port {port} of {name}"), listeners.remedy(port));
+        } else if let Some(why) = answers.iter().find_map(|(_, answer)| answer.as_ref().err()) {
+            return step.unknown(why);
+        } else {
+            step.saw("", format!("listens on TCP port {port}"));
+        }
+        step.done()
+    }
+
     /// Checks the answer to a connection from the source.
     pub fn connection(&self, probed: &Result<Probed, String>) -> TraceStep {
         let (mut step, to, node) = (StepBuilder::new("port"), self.to, self.node.name());
@@ -141,16 +158,17 @@ impl<'a> PublishedPort<'a> {
         step.done()
     }
 
-    fn ready(&self) -> impl Iterator<Item = &Arc<Task>> {
+    pub fn ready(&self) -> impl Iterator<Item = &Arc<Task>> {
         self.tasks.iter().copied().filter(|task| target::unready_reason(self.tables, task).is_none())
     }
 
     fn ready_names(&self) -> String {
-        let name = |task: &Arc<Task>| {
-            format!("{} on {}", target::display_name(self.tables, task), target::node_of(self.tables, task))
-        };
         let more = if self.ready().nth(MAX_NAMED).is_some() { " and others" } else { "" };
-        Vec::from_iter(self.ready().take(MAX_NAMED).map(name)).join(", ") + more
+        Vec::from_iter(self.ready().take(MAX_NAMED).map(|task| self.name(task))).join(", ") + more
+    }
+
+    fn name(&self, task: &Task) -> String {
+        format!("{} on {}", target::display_name(self.tables, task), target::node_of(self.tables, task))
     }
 }
 

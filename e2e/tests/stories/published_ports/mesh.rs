@@ -144,17 +144,20 @@ pub fn tasks_do_not_reach_each_other_over_the_mesh(lab: &Lab) {
 pub fn a_trace_follows_a_published_port(lab: &Lab) {
     let h1 = lab.host(1);
     h1.create_network("traced", "10.0.80.0/24");
-    let ports =
-        "-p 8080:80 -p published=8082,target=80,allow=192.0.2.1 -p mode=host,published=8083,target=80";
+    let ports = "-p 8080:80 -p 8081:81 -p published=8082,target=80,allow=192.0.2.1 -p mode=host,published=8083,target=80";
     wait_page(outside(lab), at(h1, 8080), &create(lab, "traced", &format!("--network traced {ports}")));
     for (port, text) in [
         (8080, "traced publishes port 8080 in the mesh, for its port 80"),
         (8080, "8080: connected"),
+        (8081, "nobody listens on TCP port 81 of traced.1"),
+        (8081, "the task listens on [::]:80"),
         (8082, "port 8082 does not allow 192.168.77.12"),
         (8083, "no task of traced is ready on h1"),
     ] {
         wait_text(h1, &["network", "trace", "traced", &at(h1, port).to_string()], text);
     }
+    // The program takes both families on one socket, so no relay accepts the connection for it.
+    wait_refused(outside(lab), at(h1, 8081));
 }
 
 pub fn a_program_listens_on_the_address_of_its_host_name(lab: &Lab) {

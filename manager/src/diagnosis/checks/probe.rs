@@ -1,16 +1,14 @@
 //! Checks the answers to the probes that were sent.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
 use proto::network::connection::State;
 use proto::network::{Echo, Probed, TraceStep};
 
+use super::listeners::Listeners;
 use super::loss::{Size, captured_at_task, lost};
 use super::step::StepBuilder;
 use super::{AUDIT_REMEDY, Evidence, Service};
-
-/// The address of the node's name server in the namespace of a task.
-const RESOLVER: [u8; 4] = [127, 0, 0, 11];
 
 pub fn small(evidence: &Evidence) -> TraceStep {
     let mut step = StepBuilder::new("probe");
@@ -117,7 +115,11 @@ pub fn port(evidence: &Evidence, port: u16) -> TraceStep {
             step.saw("", format!("TCP {address}: refused"));
             let fault =
                 format!("nobody listens on TCP port {port} of {} on {} ({address})", end.name, end.node);
-            step.wrong(fault, listens(evidence, port));
+            let remedy = match &evidence.far {
+                Ok(facts) => Listeners::parse(&facts.listening).remedy(port),
+                Err(_) => "start a program that listens on the port".into(),
+            };
+            step.wrong(fault, remedy);
         }
         State::Silent => {
             step.saw("", format!("TCP {address}: no answer"));
@@ -134,24 +136,6 @@ pub fn port(evidence: &Evidence, port: u16) -> TraceStep {
         }
     }
     step.done()
-}
-
-/// Returns a remedy that lists the ports on which the task listens.
-fn listens(evidence: &Evidence, port: u16) -> String {
-    let facts = match &evidence.far {
-        Ok(facts) => facts,
-        Err(_) => return "start a program that listens on the port".into(),
-    };
-    let sockets = facts.listening.iter().filter_map(|text| text.parse::<SocketAddr>().ok());
-    let sockets: Vec<SocketAddr> = sockets.filter(|socket| socket.ip() != IpAddr::from(RESOLVER)).collect();
-    if let Some(own) = sockets.iter().find(|socket| socket.port() == port && socket.ip().is_loopback()) {
-        return format!("it listens on {own} only: let it listen on 0.0.0.0 or the task's address");
-    }
-    let list: Vec<String> = sockets.iter().map(ToString::to_string).collect();
-    match list.as_slice() {
-        [] => "the task listens on no TCP port: has its program started?".into(),
-        list => format!("the task listens on {}", list.join(", ")),
-    }
 }
 
 pub fn virtual_address(evidence: &Evidence, service: &Service) -> TraceStep {
