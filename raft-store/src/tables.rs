@@ -152,9 +152,13 @@ impl Tables {
         self.objects.services.get(self.service_names.get(name)?)
     }
 
-    /// Returns a service whose name is this one in any letter case.
-    pub fn service_by_dns_name(&self, name: &str) -> Option<&Arc<Service>> {
-        self.service(self.services_by_dns_name.get(&dns_name(name))?.get_min()?)
+    /// The services whose name is this one in any letter case.
+    pub fn services_by_dns_name<'a>(
+        &'a self,
+        name: &str,
+    ) -> impl Iterator<Item = &'a Arc<Service>> + use<'a> {
+        let ids = self.services_by_dns_name.get(&dns_name(name)).into_iter().flatten();
+        ids.filter_map(|id| self.objects.services.get(id))
     }
 
     pub fn services_by_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Arc<Service>> {

@@ -14,10 +14,10 @@ use proto::wire::{
 use raft_store::{Store, Tables, Transaction, UpdateError};
 use tonic::Status;
 
-use super::Control;
 use super::clients::Client;
 use super::filter::common;
 use super::request_id::RequestId;
+use super::{Control, write};
 use crate::capabilities;
 use crate::directory::describe_attached;
 use crate::error::{Error, enumerate, status};
@@ -70,6 +70,12 @@ pub(super) async fn create(
         // The outcome does not matter: the update checks again whether the network is in use.
         let _ = tokio::time::timeout(TASKS_END_TIMEOUT, wait_for_ending_tasks(&api.store, &old)).await;
     }
+    // The name of a network is a part of names in DNS, which ignores letter case.
+    let twin = |tables: &Tables| {
+        let mut others = tables.networks().filter(|other| other.id != id);
+        let other = others.find(|other| other.name().eq_ignore_ascii_case(&spec.annotations.name))?;
+        Some((other.id.clone().into(), other.name().to_owned()))
+    };
     let created = api.store.update_once(once, |tx| {
         if tx.network(&id).is_some() {
             return Ok(());
@@ -88,11 +94,15 @@ pub(super) async fn create(
         if spec.is_node_local() {
             capabilities::check(tx, Capability::NodeLocalNetworks)?;
         }
+        if let Some((_, name)) = twin(tx) {
+            return Err(Error::Exists { kind: "network", name });
+        }
         check_conflicts(tx, &spec)?;
         tx.create(Network { id, meta: Default::default(), spec, state: None });
         Ok(())
     });
     created.await.map_err(status)?;
+    write::yield_to_twin(&api.store, id.clone().into(), "network", twin).await?;
     let view = api.store.view();
     Ok(CreateNetworkResponse { network: view.network(&id).map(|network| (&**network).into()) })
 }
@@ -119,11 +129,6 @@ fn copy_settings(tx: &mut Transaction, spec: &mut NetworkSpec, from: &str) -> Re
 
 /// The store enforces the same rules. An error from here can name the field.
 fn check_conflicts(tables: &Tables, spec: &NetworkSpec) -> Result<(), Error> {
-    let name = &spec.annotations.name;
-    // The name of a network is a part of names in DNS, which ignores letter case.
-    if let Some(other) = tables.networks().find(|other| other.name().eq_ignore_ascii_case(name)) {
-        return Err(Error::Exists { kind: "network", name: other.name().into() });
-    }
     if spec.is_config_only() {
         return Ok(());
     }

@@ -72,12 +72,16 @@ pub(super) async fn create(
     validate::runnable(&spec, None)?;
     job::check_schedule(&spec, None, api.clock.now())?;
     let id = ServiceId::from_random(once);
+    let twin = |tables: &Tables| {
+        let other = tables.services_by_dns_name(&spec.annotations.name).find(|other| other.id != id)?;
+        Some((other.id.clone().into(), other.name().to_owned()))
+    };
     let created = write::once(&api.store, once, |tx, attempt| {
         if tx.service(&id).is_some() {
             return Ok(());
         }
-        if let Some(other) = tx.service_by_dns_name(&spec.annotations.name) {
-            return Err(Error::Exists { kind: "service", name: other.name().into() });
+        if let Some((_, name)) = twin(tx) {
+            return Err(Error::Exists { kind: "service", name });
         }
         let spec = resolve(tx, &id, &spec, None)?;
         task_policy::check_service(tx, &spec.task)?;
@@ -99,6 +103,7 @@ pub(super) async fn create(
         Ok(())
     });
     created.await.map_err(status)?;
+    write::yield_to_twin(&api.store, id.clone().into(), "service", twin).await?;
     failpoint::reached("api: service created");
     let view = api.store.view();
     let service = view.service(&id).map(|service| (&**service).into());

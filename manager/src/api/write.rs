@@ -1,8 +1,9 @@
 //! Writes the change of a request that may compete with a request to another manager.
 
-use raft_store::{Kind, ObjectId, Store, Transaction, UpdateError, Violation};
+use raft_store::{Kind, ObjectId, Store, Tables, Transaction, UpdateError, Violation};
+use tonic::Status;
 
-use crate::error::Error;
+use crate::error::{Error, status};
 use crate::published_ports::Attempt;
 
 /// The attempts to write while other requests take the same ports, create the ingress network, or change the same secret.
@@ -29,6 +30,28 @@ pub(super) async fn once(
     }
 }
 
+/// Removes a new object again if `twin` finds another one whose name differs only in letter case, and fails with that name.
+///
+/// The store compares names exactly, as it did when its older entries were written, so it accepts both of two concurrent
+/// requests. If both come here, the first removal makes the second one conflict, and one object stays.
+pub(super) async fn yield_to_twin(
+    store: &Store,
+    own: ObjectId,
+    kind: &'static str,
+    twin: impl Fn(&Tables) -> Option<(ObjectId, String)> + Sync,
+) -> Result<(), Status> {
+    if twin(&store.view()).is_none() {
+        return Ok(());
+    }
+    let removed = store.update(|tx| {
+        let Some((other, name)) = twin(tx) else { return Ok::<_, Error>(None) };
+        tx.expect_unchanged(other);
+        tx.remove(own.clone());
+        Ok(Some(name))
+    });
+    removed.await.map_err(status)?.map_or(Ok(()), |name| Err(Error::Exists { kind, name }.into()))
+}
+
 fn is_race(violation: &Violation) -> bool {
     matches!(
         violation,
@@ -38,4 +61,28 @@ fn is_race(violation: &Violation) -> bool {
             | Violation::Missing { missing: ObjectId::DataObject(_), .. }
             | Violation::Immutable { id: ObjectId::Cluster(_), .. }
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::{put, service, service_id, store};
+
+    #[tokio::test]
+    async fn one_of_two_twins_stays() {
+        let store = store().await;
+        put(&store, [service(1, &[]), service(2, &[])]).await;
+        let check = |own, other| {
+            let twin = move |tables: &Tables| {
+                tables
+                    .service(&service_id(other))
+                    .map(|twin| (twin.id.clone().into(), twin.name().to_owned()))
+            };
+            yield_to_twin(&store, service_id(own).into(), "service", twin)
+        };
+        let (first, second) = tokio::join!(check(1, 2), check(2, 1));
+        assert!(first.unwrap_err().message().starts_with("service \"svc2\" exists already"));
+        second.unwrap();
+        assert_eq!(Vec::from_iter(store.view().services().map(|service| service.name())), ["svc2"]);
+    }
 }

@@ -35,6 +35,7 @@ async fn bad_networks_are_refused() {
         ),
         (network_spec("other", "10.1.0.0/31"), Code::InvalidArgument, "too small"),
         (network_spec("front", ""), Code::AlreadyExists, "network \"front\" exists already"),
+        (network_spec("FRONT", ""), Code::AlreadyExists, "network \"front\" exists already"),
         (network_spec("a b", ""), Code::InvalidArgument, "spec.annotations.name has the value \"a b\""),
         (network_spec("", ""), Code::InvalidArgument, "a name is needed"),
         (driver("bridge"), Code::InvalidArgument, "\"bridge\": the swarm does not support this driver"),
