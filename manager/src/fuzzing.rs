@@ -1,9 +1,12 @@
 //! The properties of the parsers for the settings of services. See `docs/fuzzing.md`.
 
 use fuzz_target::{Target, texts};
+use prost::Message;
 use proto::model::{Signal, template};
+use proto::wire::{ContainerSpec, Mount};
 
 use crate::placement::constraint::{self, KEYS};
+use crate::request_size::count_values;
 use crate::validate::{device, image};
 
 pub const TARGETS: &[Target] = &[
@@ -11,6 +14,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "constraints", seeds: constraint_seeds, check: constraint },
     Target { name: "signals", seeds: || texts(&["SIGTERM", "9", "RTMIN+3", "rtmax-1"]), check: signal },
     Target { name: "devices", seeds: || texts(DEVICES), check: device },
+    Target { name: "request-values", seeds: container_seeds, check: request_values },
     IMAGE_REFERENCES,
 ];
 
@@ -33,13 +37,29 @@ fn placeholders(input: &[u8]) -> Option<()> {
     let text = str::from_utf8(input).ok()?;
     let example = template::Example { service: &Default::default(), is_global: false };
     let expand = |text: &str| {
-        let container = proto::wire::ContainerSpec { hostname: text.into(), ..Default::default() };
+        let container = ContainerSpec { hostname: text.into(), ..Default::default() };
         let (container, errors) = example.expand_container(&container);
         errors.is_empty().then_some(container.hostname)
     };
     assert_eq!(expand(&text.replace("{{", r#"{{"{{"}}"#)).as_deref(), Some(text));
     let filled = expand(text)?;
     assert_eq!(expand(&format!("{text} {text}")), Some(format!("{filled} {filled}")));
+    Some(())
+}
+
+fn container_seeds() -> Vec<Vec<u8>> {
+    let mounts = vec![Mount::default(), Mount { target: "/data".into(), readonly: true, ..Mount::default() }];
+    vec![
+        ContainerSpec { mounts, env: vec!["A=1".into()], tty: true, ..ContainerSpec::default() }
+            .encode_to_vec(),
+    ]
+}
+
+/// Decoding gives no more entries of lists than were counted.
+fn request_values(input: &[u8]) -> Option<()> {
+    let count = count_values(input);
+    let container = ContainerSpec::decode(input).ok()?;
+    assert!(container.mounts.len() + container.env.len() <= count);
     Some(())
 }
 

@@ -37,6 +37,7 @@ mod pending_task;
 mod placement;
 mod published_ports;
 pub mod reconcile;
+mod request_size;
 pub mod rolemanager;
 pub mod scheduler;
 mod store_wait;
@@ -44,7 +45,7 @@ pub mod validate;
 
 use std::sync::Arc;
 
-use axum::middleware::from_fn_with_state;
+use axum::middleware::{from_fn, from_fn_with_state};
 use proto::model::{ClusterId, NodeId};
 use proto::network::confirmations_server::ConfirmationsServer;
 use proto::network::diagnosis_server::DiagnosisServer;
@@ -87,9 +88,6 @@ use node_requests::{NodeRequests, Registry, Tunnels};
 /// The unread data of a stalled tunnel or log count against it. With the default, one of them would hold up all calls on its
 /// connection, among them heartbeats. The window of each call still bounds the memory.
 pub const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
-
-/// A spec may have 1 MiB, and a report about many tasks more.
-const MAX_REQUEST_BYTES: usize = 8 << 20;
 
 /// A client without a certificate can only request one, which takes some KiB.
 const MAX_ANONYMOUS_REQUEST_BYTES: usize = 64 << 10;
@@ -163,10 +161,10 @@ impl Manager {
         let control = Control::new(store.clone(), clock, signers);
         let services = Services {
             keys: KeysServer::new(control.clone()),
-            control: ControlServer::new(control).max_decoding_message_size(MAX_REQUEST_BYTES),
+            control: ControlServer::new(control).max_decoding_message_size(request_size::MAX_BYTES),
             logs: LogsServer::new(logs.clone()),
             log_broker: LogBrokerServer::new(logs),
-            dispatcher: DispatcherServer::new(dispatcher).max_decoding_message_size(MAX_REQUEST_BYTES),
+            dispatcher: DispatcherServer::new(dispatcher).max_decoding_message_size(request_size::MAX_BYTES),
             directory: DirectoryServer::new(directory),
             confirmations: ConfirmationsServer::new(directory_tasks.receiver),
             diagnosis: DiagnosisServer::new(diagnosis.clone()),
@@ -230,7 +228,9 @@ impl Manager {
         let consistency = from_fn_with_state(self.store.clone(), api::consistency::layer);
         let access = from_fn_with_state(self.guard.clone(), access::layer);
         // The layer that is added last sees a call first.
-        Routes::from(routes.into_axum_router().layer(consistency).layer(access)).prepare()
+        let router =
+            routes.into_axum_router().layer(consistency).layer(from_fn(request_size::layer)).layer(access);
+        Routes::from(router).prepare()
     }
 
     /// Ends sessions and loops and waits for them. Nodes move to other managers.

@@ -117,6 +117,16 @@ async fn bad_services_are_refused() {
 }
 
 #[tokio::test]
+async fn a_million_empty_mounts_are_refused_before_they_are_decoded() {
+    let swarm = Swarm::start().await;
+    let (index, mut spec) = (swarm.store.view().index(), service_spec("web", &[]));
+    container(&mut spec).mounts = vec![wire::Mount::default(); 1_000_000];
+    let result = create_service(&mut control(&swarm), spec).await;
+    refused(&swarm, index, result, Code::InvalidArgument, "more than 200000 values");
+    swarm.stop().await;
+}
+
+#[tokio::test]
 async fn an_update_needs_the_current_version() {
     let swarm = Swarm::start().await;
     let mut control = control(&swarm);

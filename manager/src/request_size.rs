@@ -1,0 +1,82 @@
+//! Counts the values of a request before it is decoded.
+//!
+//! An empty message takes two bytes on the wire and hundreds in memory, so a limit on bytes alone lets one request take
+//! gigabytes. The count needs no schema: it takes each field with a length for a message, as far as it can be read as one. Text
+//! seldom can, so it adds little.
+
+use axum::body::{Body, to_bytes};
+use axum::extract::Request;
+use axum::middleware::Next;
+use axum::response::Response;
+use tonic::Status;
+
+use crate::error::Error;
+
+/// A spec may have 1 MiB, and a report about many tasks more.
+pub const MAX_BYTES: usize = 8 << 20;
+/// The most strings, messages and entries of maps in a request.
+const MAX_VALUES: usize = 200_000;
+/// The services that accept large requests. Each of their calls has one request.
+const SERVICES: [&str; 2] = ["/docker.swarmkit.v1.Control/", "/docker.swarmkit.v1.Dispatcher/"];
+/// The ends of the names of the calls that carry a file, whose bytes may look like any number of values. They have no lists.
+const WITH_FILES: [&str; 2] = ["Secret", "Config"];
+/// gRPC puts a flag and the length before each message.
+const PREFIX_BYTES: usize = 5;
+
+/// The layer, in the form that `axum::middleware` takes.
+pub async fn layer(request: Request, next: Next) -> Response {
+    let path = request.uri().path();
+    if !SERVICES.iter().any(|name| path.starts_with(name))
+        || WITH_FILES.iter().any(|name| path.ends_with(name))
+    {
+        return next.run(request).await;
+    }
+    let (head, body) = request.into_parts();
+    match check(body).await {
+        Ok(body) => next.run(Request::from_parts(head, body)).await,
+        Err(refusal) => refusal.into_http(),
+    }
+}
+
+async fn check(body: Body) -> Result<Body, Status> {
+    let too_large =
+        |_| Status::out_of_range(format!("the request is cut off, or has more than {MAX_BYTES} bytes"));
+    let bytes = to_bytes(body, PREFIX_BYTES + MAX_BYTES).await.map_err(too_large)?;
+    if count_values(bytes.get(PREFIX_BYTES..).unwrap_or_default()) > MAX_VALUES {
+        let reason = format!("it has more than {MAX_VALUES} values: shorten its lists");
+        return Err(Error::Refused { field: "request".into(), reason }.into());
+    }
+    Ok(bytes.into())
+}
+
+/// Counts the fields with a length, at all depths. It stops above the limit.
+pub(crate) fn count_values(message: &[u8]) -> usize {
+    let (mut count, mut unread) = (0, vec![message]);
+    while let Some(message) = unread.last_mut().filter(|_| count <= MAX_VALUES) {
+        match next_value(message) {
+            Some(value) => {
+                count += 1;
+                unread.push(value);
+            }
+            None => drop(unread.pop()),
+        }
+    }
+    count
+}
+
+/// Skips to the next field with a length, and returns its contents. `None` at the end, and at bytes that are no field.
+fn next_value<'a>(message: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let varint = |message: &mut &[u8]| prost::decode_length_delimiter(message).ok();
+    loop {
+        // The wire types: https://protobuf.dev/programming-guides/encoding/#structure
+        let skipped = match varint(message)? & 7 {
+            0 => varint(message).map(|_| 0)?,
+            1 => 8,
+            2 => return varint(message).and_then(|length| message.split_off(..length)),
+            3 | 4 => 0,
+            5 => 4,
+            _ => return None,
+        };
+        message.split_off(..skipped)?;
+    }
+}
