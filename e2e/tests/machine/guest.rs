@@ -33,12 +33,12 @@ impl Guest {
         }
         lab.bridge_sh("ip tuntap add guest mode tap; ip link set guest master br0 up").ok();
         let guest = Self { built: built.into(), folder, netns: lab.bridge_netns(), qemu: Mutex::default() };
-        guest.power_on();
+        guest.power_on("");
         guest
     }
 
-    /// Returns when systemd has started all units.
-    pub fn power_on(&self) {
+    /// Adds `options` to the kernel's command line. Returns when systemd has started all units.
+    pub fn power_on(&self, options: &str) {
         let (built, folder) = (self.built.display(), self.folder.display());
         let arguments = format!(
             "--net={} qemu-system-x86_64 -accel tcg -cpu max -smp 1 -m 3G -nodefaults -display none -no-reboot \
@@ -47,9 +47,11 @@ impl Guest {
              -netdev tap,id=lab,ifname=guest,script=no,downscript=no -device virtio-net-pci,netdev=lab",
             self.netns
         );
-        let kernel = "root=/dev/vda rw console=ttyS0 loglevel=4 panic=-1 mitigations=off cryptomgr.notests";
+        let kernel = format!(
+            "root=/dev/vda rw console=ttyS0 loglevel=4 panic=-1 mitigations=off cryptomgr.notests {options}"
+        );
         let mut qemu = Command::new("nsenter");
-        qemu.args(arguments.split_whitespace()).args(["-append", kernel]).stdin(Stdio::null());
+        qemu.args(arguments.split_whitespace()).args(["-append", &kernel]).stdin(Stdio::null());
         *self.qemu.lock() =
             Some(qemu.stdout(File::create(self.folder.join("console.log")).unwrap()).spawn().unwrap());
         wait("the guest to answer", TIMEOUT, || {
@@ -69,7 +71,7 @@ impl Guest {
         });
         let console = self.console();
         self.cut_power();
-        self.power_on();
+        self.power_on("");
         console
     }
 

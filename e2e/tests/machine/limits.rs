@@ -4,8 +4,10 @@ use crate::Server;
 
 pub fn they_hold_with_runc_and_crun(server: &Server) {
     hold(server, "runc");
+    a_reservation_raises_the_weight(server, "runc");
     server.sh(r#"sed -i 's|"$| --oci-runtime crun"|' /etc/default/swarmd; systemctl restart swarmd"#);
     hold(server, "crun");
+    a_reservation_raises_the_weight(server, "crun");
     server.sh("sed -i 's| --oci-runtime crun||' /etc/default/swarmd; systemctl restart swarmd");
 }
 
@@ -40,4 +42,28 @@ fn hold(server: &Server, runtime: &str) {
         "swarmctl service ps --no-trunc greedy | grep 'out of memory'",
     );
     server.sh("swarmctl service rm greedy");
+}
+
+fn a_reservation_raises_the_weight(server: &Server, runtime: &str) {
+    server.sh("swarmctl service create --name reserving --constraint node.role==manager --reserve-cpu 0.25 \
+        --stop-grace-period 1s $IMG");
+    let weight = server.sh("swarmctl task exec reserving.1 -- cat /sys/fs/cgroup/cpu.weight");
+    assert_eq!(weight, "125", "{runtime}");
+    let profile =
+        server.sh("docker inspect --format '{{.AppArmorProfile}}' $(docker ps -q -f name=reserving)");
+    assert_eq!(profile, "swarmd-default");
+    server.sh("swarmctl service rm reserving");
+}
+
+/// A stock Raspberry Pi boots like this.
+pub fn tasks_run_with_a_warning_without_the_memory_controller(server: &Server) {
+    server.sh("if grep -w memory /sys/fs/cgroup/cgroup.controllers; then false; fi");
+    server.sh("swarmctl service create --name small --constraint node.role==manager --limit-memory 32M \
+        --reserve-memory 16M --stop-grace-period 1s $IMG");
+    for command in ["swarmctl service ps --no-trunc small", "swarmctl info"] {
+        let shown = server.sh(&format!("{command} 2>&1"));
+        assert!(shown.contains("cgroup_enable=memory"), "{shown}");
+    }
+    assert_eq!(server.sh("docker run --rm -m 32m $IMG echo works"), "works");
+    server.sh("swarmctl service rm small");
 }

@@ -63,6 +63,7 @@ fn the_package_serves_on_a_whole_machine() {
         limits::they_hold_with_runc_and_crun,
         shutdown::a_reboot_stops_containers_in_order,
         shutdown::committed_data_survives_a_power_cut,
+        limits::tasks_run_with_a_warning_without_the_memory_controller,
         package::removal_stops_everything_and_keeps_the_data,
         package::an_upgrade_adopts_the_containers_where_they_are,
     ];

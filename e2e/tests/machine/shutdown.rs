@@ -52,7 +52,8 @@ pub fn committed_data_survives_a_power_cut(server: &Server) {
     sql(server, "INSERT INTO ledger VALUES (2)");
     server.sh("echo kept | swarmctl config create last -");
     server.guest.cut_power();
-    server.guest.power_on();
+    // The next chapter needs this option, and a boot takes minutes.
+    server.guest.power_on("cgroup_disable=memory");
     wait_for_database(server);
     assert_eq!(sql(server, "SELECT sum(id) FROM ledger"), "3");
     server.sh("swarmctl config inspect last");
