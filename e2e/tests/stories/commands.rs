@@ -39,6 +39,7 @@ pub fn tables_have_dockers_columns(lab: &Lab) {
     }
     let names = h1.ctl(&["service", "ls", "-q", "--format", "{{.Name}}"]).ok();
     assert!(names.lines().any(|name| name == "table-web"), "the template wins over -q: {names}");
+    assert_eq!(h1.ctl(&["node", "ls", "--format", "{{.TLSStatus}}"]).ok(), "Ready");
 }
 
 /// Runs `swarmctl` with its standard output in a pipe without a reader, and its standard error too if `both`.

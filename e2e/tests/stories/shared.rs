@@ -106,6 +106,7 @@ fn with_secrets_volumes_and_jobs() {
         reach::commands_reach_a_task_through_any_manager,
         reach::logs_have_details_and_reach_a_syslog_server,
         secrets::a_secret_is_a_file_or_a_variable_and_on_no_disk,
+        secrets::a_line_break_at_the_end_of_a_secret_gets_a_hint,
         secrets::services_follow_a_new_version_and_roll_back_with_it,
         secrets::a_version_that_breaks_a_service_fails_the_command,
         secrets::secrets_that_change_together_go_back_together,

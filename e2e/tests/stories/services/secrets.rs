@@ -123,3 +123,14 @@ pub fn wrong_secrets_are_refused(lab: &Lab) {
         assert_has(&lab.shell(1, line).refused(), words);
     }
 }
+
+pub fn a_line_break_at_the_end_of_a_secret_gets_a_hint(lab: &Lab) {
+    assert_has(
+        &lab.shell(1, "echo pw | swarmctl secret create echoed - 2>&1").ok(),
+        &["line break", "printf"],
+    );
+    let create =
+        "swarmctl service create -d --name echoed --replicas 0 --secret source=echoed,env=PW $IMG 2>&1";
+    assert_has(&lab.shell(1, create).ok(), &["line break, and so does the variable PW"]);
+    lab.shell(1, "swarmctl service rm echoed; swarmctl secret rm echoed").ok();
+}
