@@ -143,8 +143,8 @@ pub struct Options {
     #[arg(long, value_name = "CGROUP")]
     cgroup_parent: Option<String>,
 
-    /// Addresses for the bridge over which tasks reach the outside: base=<subnet>,size=<prefix length>; may be given
-    /// several times [default: 172.18.0.0/16, or another private subnet that the machine does not use]
+    /// Addresses for the NAT bridge of tasks and for local networks: base=<subnet>,size=<prefix length>; may be given
+    /// several times [default: private subnets that the machine does not use, such as 172.18.0.0/16]
     #[arg(long, value_name = "POOL")]
     #[serde(default)]
     default_address_pool: Vec<String>,
