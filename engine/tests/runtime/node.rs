@@ -6,7 +6,6 @@ use std::io::Cursor;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use engine::Images;
@@ -56,8 +55,8 @@ impl Node {
 
     /// A node whose containerd does not run yet.
     pub fn stopped() -> Self {
-        static COUNT: AtomicU32 = AtomicU32::new(0);
-        let name = format!("rt-{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
+        // A failed test keeps its directory, and process ids repeat.
+        let name = format!("rt-{:08x}", rand::random::<u32>());
         let place = Place { root: Path::new("/tmp/rt").join(&name), cgroup: format!("/{name}") };
         let (data, exec) = (place.root.join("data"), place.root.join("exec"));
         let mut config = Config::new(data, exec, env!("CARGO_BIN_EXE_test-logger"));
