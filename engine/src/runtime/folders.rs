@@ -10,6 +10,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use nix::fcntl::ResolveFlag;
+use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
 use serde::{Deserialize, Serialize};
 
 use super::rootfs::RootFs;
@@ -39,7 +40,7 @@ struct OwnedFolder {
 }
 
 impl Folders {
-    /// `snapshot` is that of the image; empty if the image has no layers.
+    /// `snapshot` names the image's snapshot; it is empty if the image has no layers.
     pub(super) async fn plan(
         config: &ContainerConfig,
         rootfs: &RootFs,
@@ -67,8 +68,11 @@ impl Folders {
         let root = PathBuf::from(format!("/proc/{pid}/root"));
         let open = |path: &Path| open_in(&root, path, ResolveFlag::RESOLVE_IN_ROOT);
         for (target, mode) in &self.modes {
-            let chmod =
-                |tmpfs: File| std::fs::set_permissions(path_of(&tmpfs), Permissions::from_mode(*mode));
+            // A link in the image may put the tmpfs below a later mount, which keeps its mode.
+            let chmod = |folder: File| match fstatfs(&folder)?.filesystem_type() {
+                TMPFS_MAGIC => std::fs::set_permissions(path_of(&folder), Permissions::from_mode(*mode)),
+                _ => Ok(()),
+            };
             where_possible(open(target).and_then(chmod)).map_err(Error::io("set the mode of", target))?;
         }
         for OwnedFolder { mount, path, uid, gid } in &self.owned {
