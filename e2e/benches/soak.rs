@@ -13,7 +13,7 @@ use nix::unistd::Pid;
 
 const REPLICAS: &str = "5";
 const NETWORKS: usize = 10;
-/// The restart delay is this long for each service. With a shorter one, two processors would not keep up with the restarts.
+/// The restart delay is this long for each service. With a shorter one, two cores would not keep up with the restarts.
 const DELAY_PER_SERVICE: Duration = Duration::from_millis(900);
 /// The most shims that are killed at a time.
 const KILLED_SHIMS: usize = 5;

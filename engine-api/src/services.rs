@@ -82,7 +82,7 @@ pub async fn inspect(daemon: &Daemon, local: &Local, name: &str, request: Reques
     template["ContainerSpec"]["Isolation"] = "default".into();
     if request.flag("insertDefaults") {
         *template = with_defaults(template.take());
-        // Without settings of its own, a rollback follows those of updates.
+        // Without settings of its own, a rollback follows the update settings.
         if service.spec.rollback.is_none() {
             json["Spec"]["RollbackConfig"] = json["Spec"]["UpdateConfig"].clone();
         }

@@ -75,7 +75,7 @@ impl Services {
         self.usage(Vec::new(), names).await
     }
 
-    /// Drops the placements of those of the `removed` volumes that `usage` shows as created, so that nobody takes them for lost.
+    /// Drops the placements of the `removed` volumes that `usage` shows as created, so that nobody takes them for lost.
     pub(crate) async fn report_removed(&self, usage: Usage, removed: &[String]) {
         let mut placed = usage.created_volumes;
         placed.retain(|name| removed.contains(name));

@@ -82,7 +82,7 @@ fn forwarding(family: Family, is_on: bool) -> DeviceSysctl {
     DeviceSysctl::new(family, "forwarding", if is_on { "1" } else { "0" })
 }
 
-/// Returns false also if the kernel lacks the family.
+/// Returns false if the kernel lacks the family.
 pub fn is_forwarding_off(family: Family) -> bool {
     forwarding(family, false).is_set("all")
 }

@@ -139,7 +139,7 @@ pub struct Options {
     #[serde(default, alias = "node-generic-resources")]
     node_generic_resource: Vec<String>,
 
-    /// cgroup below which those of the tasks are made [default: one in swarmd-containers.service, else /swarmd]
+    /// Parent of the containers' cgroups [default: one in swarmd-containers.service, else /swarmd]
     #[arg(long, value_name = "CGROUP")]
     cgroup_parent: Option<String>,
 
@@ -241,7 +241,7 @@ pub struct Settings {
     /// Empty: the default pools.
     pub address_pools: Vec<SubnetPool>,
     pub vxlan_checksum_offload: Switch,
-    /// None: that of the devices.
+    /// None: the devices' MTU.
     pub mtu: Option<u32>,
     pub port_status_addr: Option<SocketAddr>,
     pub log_level: LogLevel,

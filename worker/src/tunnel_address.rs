@@ -81,7 +81,7 @@ impl TunnelAddressMonitor {
         self.kernel.underlay(local).await.map(|(_, mtu)| mtu)
     }
 
-    /// Returns an error once the source address or its MTU is not that of `end` any more.
+    /// Returns an error once the source address or its MTU differs from `end`.
     pub async fn until_changed(&self, manager: &str, end: TunnelEnd) -> Result<Infallible, Error> {
         // The name is resolved once, not in each period.
         let Ok(resolved) = resolve(manager).await else { return std::future::pending().await };

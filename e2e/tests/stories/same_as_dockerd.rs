@@ -1,6 +1,6 @@
 //! Sends the same requests to the real dockerd and to swarmd, and compares the status codes and the shapes of the answers.
 //!
-//! An answer of swarmd may have more fields, since it is that of a newer version of the API. Each other difference must be listed
+//! An answer of swarmd may have more fields, since it follows a newer version of the API. Each other difference must be listed
 //! in `docs/dockerd-differences.md`, and each that is listed must occur.
 
 use std::collections::{BTreeMap, BTreeSet};

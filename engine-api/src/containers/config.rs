@@ -151,7 +151,7 @@ fn health(json: &Object<'_>) -> Result<HealthSettings, Error> {
     })
 }
 
-/// Lets a health check that is a line for a shell run in the container's own shell, and not in that of the image.
+/// Runs a `CMD-SHELL` health check in the container's shell instead of the image's.
 fn use_shell(health: &mut HealthSettings, test_of_image: Vec<String>, shell: &[String]) {
     let test = if health.test.is_empty() { test_of_image } else { health.test.clone() };
     if let Some((_, line)) = test.split_first().filter(|(kind, _)| *kind == "CMD-SHELL") {

@@ -1,4 +1,4 @@
-//! Shows the settings of a task's container. No client has sent them, so they are derived from those of the runtime.
+//! Shows the settings of a task's container. No client has sent them, so they are derived from the runtime's settings.
 
 use engine::local::images::ImageDetails;
 use engine::runtime::ContainerConfig;

@@ -222,7 +222,7 @@ impl TaskServer {
         }
     }
 
-    /// `code` is that of the reply if the task may ask no other server.
+    /// A task that may ask no other server gets a reply with `code`.
     async fn forward(&self, query: &[u8], transport: Transport, code: ResponseCode) -> Option<Vec<u8>> {
         let node_servers;
         let servers = match &self.upstream {

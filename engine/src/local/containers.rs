@@ -81,7 +81,7 @@ impl UserContainers {
         Ok(self.registry.read().find(name)?.get())
     }
 
-    /// Like [`find`](Self::find), but the container may also be that of a task.
+    /// Like [`find`](Self::find), but also finds the containers of tasks.
     pub async fn find_of_any_owner(&self, name: &str) -> Result<Container, Error> {
         match self.find(name) {
             Err(Error::NotFound(_)) => self.parts.tasks.find(name).await,

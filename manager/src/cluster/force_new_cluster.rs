@@ -25,7 +25,7 @@ pub fn demote_other_managers(tx: &mut Transaction, survivor: &NodeId) {
 /// Makes `first`, which is a new node, the only manager of a swarm that was restored from a backup.
 ///
 /// The new node takes the place of the nodes that cannot run any more, with their name and labels, so that no lost node
-/// is left behind whose tasks would count as running. `hostname` is that of its machine.
+/// is left behind whose tasks would count as running. `hostname` names its machine.
 pub fn replace_managers(tx: &mut Transaction, first: FirstNode, hostname: &str) {
     let former = predecessors(tx, &first.addr, hostname);
     demote_other_managers(tx, &first.id);

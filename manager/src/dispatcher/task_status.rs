@@ -142,7 +142,7 @@ type Update<'a> = (&'a NodeId, &'a (TaskId, TaskStatus));
 
 fn apply(tx: &mut Transaction, (node, (id, status)): Update<'_>) {
     let Some(task) = tx.task(id).cloned() else { return };
-    // Also for a repeated report: earlier versions have not recorded this for their tasks.
+    // A repeated report counts too, since earlier versions have not recorded this for their tasks.
     usage::record_created_volumes(tx, &task, status.state);
     if !is_new(&task, node, status) {
         return;

@@ -151,7 +151,7 @@ pub(super) fn plan<'a>(service: &Service, progress: &UpdateProgress<'a>, now: Sy
 }
 
 /// Returns whether the task's process runs. A busy node reports the end of the task well after that of its process, and the
-/// update must not go on in between.
+/// update must not continue in between.
 pub(super) fn is_alive(task: &Task) -> bool {
     task.status.state == TaskState::Running && !task.status.has_died()
 }

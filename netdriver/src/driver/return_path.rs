@@ -21,7 +21,7 @@ const OVERLAPPING: u32 = GROUP;
 
 /// The chains of the table, with `MARK` for their comments.
 ///
-/// The container sees the host's address as that of the client, since it may have the same subnet on one of its interfaces.
+/// The container sees the host's address in place of the client's, since it may have the same subnet on one of its interfaces.
 pub fn chains() -> String {
     let from_outside = format!(r#"ct state new iif != "lo" iifgroup != {GROUP}"#);
     let mark = format!("meta mark set {OVERLAPPING} ct mark set {OVERLAPPING}");

@@ -20,7 +20,7 @@ pub fn restricted(served: &ServedPorts) -> Vec<(Port, IpNet)> {
     host_mode.chain(mesh.filter(|(_, net)| net.prefix_len() < net.max_prefix_len())).collect()
 }
 
-/// Returns those of the `restricted` ports in whose subnet the namespace of the calling thread has no address.
+/// Returns the `restricted` ports in whose subnet the namespace of the calling thread has no address.
 pub fn lacking(restricted: Vec<(Port, IpNet)>) -> io::Result<Vec<TakenPort>> {
     let own: Vec<IpAddr> = getifaddrs()?.filter_map(|interface| ip_of(&interface.address?)).collect();
     let has_address = |net: &IpNet| net.addr().is_loopback() || own.iter().any(|own| net.contains(own));

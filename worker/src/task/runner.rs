@@ -264,7 +264,7 @@ impl Runner {
         }
     }
 
-    /// Reports that the process has ended, so that other nodes send no new connections and an update does not go on. The
+    /// Reports that the process has ended, so that other nodes send no new connections and an update waits. The
     /// end of the task is reported later, when its network is removed.
     fn report_exit(&self, exit: &Exit) {
         let matters = self.has_networks() || self.assigned.task.job_iteration == 0;

@@ -102,7 +102,7 @@ pub struct Lease {
     pub device: Option<String>,
     /// The routes that a plugin asks for.
     pub routes: Vec<(IpNet, Option<IpAddr>)>,
-    /// The plugin gives the container no way out, and lets this machine give it one.
+    /// The plugin gives the container no egress, and lets this machine provide it.
     pub needs_gateway: bool,
     /// Set on a network of the swarm. The lease has no addresses once the managers have revoked them.
     pub overlay: Option<Overlay>,

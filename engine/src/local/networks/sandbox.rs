@@ -86,7 +86,7 @@ impl<'a> Layout<'a> {
         self.leased().filter_map(|(endpoint, lease)| Some((endpoint, lease, lease.joined_overlay()?)))
     }
 
-    /// The endpoint on the gateway, which stands in for the overlays, and the plugins' networks without a way out, that are
+    /// The endpoint on the gateway, which stands in for the overlays, and the plugins' networks without egress, that are
     /// not internal. It is needed unless a network of this machine
     /// leads out with at least their priority, and then stays until they are disconnected.
     pub fn wanted_gateway(&self) -> Option<Endpoint> {

@@ -1,6 +1,6 @@
 //! Starts containers: containerd creates a task with its shim, and then lets the task's process run.
 //!
-//! containerd may be killed at any point of this. The next attempt goes on with the task if that is complete, and
+//! containerd may be killed at any point of this. The next attempt uses the task if that is complete, and
 //! otherwise removes its remains.
 //!
 //! Invariant: a process that has run is not started a second time.

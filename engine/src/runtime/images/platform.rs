@@ -38,7 +38,7 @@ impl Platform {
         Self { os: LINUX.into(), architecture: architecture.into(), variant: variant.into() }.normalized()
     }
 
-    /// The same platform with Go's names, and without a variant that every processor of the architecture has.
+    /// The same platform with Go's names, and without a variant that every CPU of the architecture has.
     pub(super) fn normalized(&self) -> Self {
         let (architecture, variant) =
             (self.architecture.to_ascii_lowercase(), self.variant.to_ascii_lowercase());

@@ -27,7 +27,7 @@ type FileId = (u64, u64, i64);
 pub(in crate::api) struct Executables(Mutex<HashMap<FileId, bool>>);
 
 impl Executables {
-    /// Returns false also if the process has ended, or is in another PID namespace.
+    /// A process that has ended, or is in another PID namespace, is not recognised.
     pub async fn is_swarmctl_0_1(self: &Arc<Self>, pid: i32) -> bool {
         let executables = Arc::clone(self);
         let searched = tokio::task::spawn_blocking(move || executables.search(pid)).await;

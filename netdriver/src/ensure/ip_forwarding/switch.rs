@@ -39,7 +39,7 @@ impl Switch {
         Ok(Family::ALL.into_iter().filter_map(read).collect())
     }
 
-    /// Records those of the families that are about to be switched on. Returns all records.
+    /// Records each of `families` that is about to be switched on. Returns all records.
     pub fn claim(&self, families: &[Family]) -> io::Result<SwitchedOn> {
         let recorded = self.read()?;
         for &family in families {
@@ -51,7 +51,7 @@ impl Switch {
         self.read()
     }
 
-    /// Switches those of the families on that are recorded, on all devices. Returns whether anything has changed.
+    /// Switches on each of `families` that is recorded, on all devices. Returns whether anything has changed.
     pub fn turn_on(&self, families: &[Family]) -> io::Result<bool> {
         let mut has_changed = false;
         for family in self.read()?.into_keys().filter(|family| families.contains(family)) {
@@ -65,7 +65,7 @@ impl Switch {
         Ok(has_changed)
     }
 
-    /// Leaves those of the families that are recorded as they were before. Returns whether there were any, and the other records.
+    /// Restores the earlier state of each of `families` that is recorded. Returns whether there were any, and the other records.
     pub fn turn_off(&self, families: &[Family]) -> io::Result<(bool, SwitchedOn)> {
         let (ended, kept): (SwitchedOn, SwitchedOn) =
             self.read()?.into_iter().partition(|(family, _)| families.contains(family));

@@ -7,7 +7,7 @@ use proto::{log_driver, wire};
 
 use super::Error;
 
-/// `container` is that of the task, with its placeholders filled in.
+/// `container` is the task's container spec, with its placeholders filled in.
 pub(super) fn refuse(task: &Task, container: &wire::ContainerSpec) -> Result<(), Error> {
     if let Some(error) = refused_settings(container).into_iter().next() {
         return Err(error.into());

@@ -114,7 +114,7 @@ async fn add_hosts_of_gateway(
         return;
     }
     if is_own && let Some(address) = context.networks.outbound_address(&sandbox_key(assigned.id())).await {
-        // The first entry is that of the host name.
+        // The first entry has the host name.
         config.hosts[0].address = address;
     }
     if !names.is_empty() {

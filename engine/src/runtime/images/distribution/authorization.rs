@@ -1,6 +1,6 @@
 //! Answers a registry's challenges with the login, or with a token for it (Docker's token authentication).
 //!
-//! The challenge that counts is that of the request that was refused: a registry may protect only some of its repositories, or
+//! The challenge of the refused request counts: a registry may protect only some of its repositories, or
 //! redirect to a server with a token server of its own.
 //!
 //! Invariant: a server gets credentials only after it has asked for them, and without TLS only for an insecure registry.
