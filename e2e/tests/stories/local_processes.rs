@@ -181,6 +181,9 @@ fn input_and_output_are_complete(user: &User<'_>) {
     assert_eq!(user.sh(script), "3\n7");
     let script = "{ head -c 9000000 /dev/zero | docker exec -i box sh -c 'cat; echo end >&2' | wc -c; } 2>&1";
     assert_eq!(user.sh(script), "end\n9000000");
+    let script = "docker exec -d -e FILE=/status$$ box sh -c 'echo out && echo err >&2; echo $? >$FILE'
+        docker exec -e FILE=/status$$ box sh -c 'until grep -s . $FILE; do sleep 0.1; done'";
+    assert_eq!(user.sh(script), "0", "a detached process can write its output");
 }
 
 fn an_exec_has_its_own_settings(user: &User<'_>) {

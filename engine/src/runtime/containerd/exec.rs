@@ -21,6 +21,8 @@ use crate::runtime::fifo::Fifo;
 use crate::runtime::{Error, rootfs, spec};
 
 const PROCESS_TYPE: &str = "types.containerd.io/opencontainers/runtime-spec/1/Process";
+/// The address of an output that nobody reads. With an empty address, the shim opens `/dev/null` read-only, and writes fail.
+const DISCARD: &str = "file:///dev/null";
 /// The capacity of a pipe.
 const READ_BYTES: usize = 64 << 10;
 /// The time for which the children of a process that has ended may keep its output open, as in Docker.
@@ -88,12 +90,16 @@ impl Containerd {
             }
         }
         let (container_id, exec_id) = (process.container.to_owned(), process.exec.to_owned());
+        let address = |fifo: &Option<Fifo>| match has_output {
+            true => Fifo::address(fifo.as_ref()),
+            false => DISCARD.to_owned(),
+        };
         let request = ExecProcessRequest {
             container_id: container_id.clone(),
             exec_id: exec_id.clone(),
             stdin: Fifo::address(stdin.as_ref()),
-            stdout: Fifo::address(stdout.as_ref()),
-            stderr: Fifo::address(stderr.as_ref()),
+            stdout: address(&stdout),
+            stderr: address(&stderr),
             terminal: config.tty,
             spec: Some(spec),
         };
