@@ -33,6 +33,9 @@ fn a_task_starts_and_stops_whenever_containerd_or_its_shim_is_killed() {
     h1.wait_ready();
     h1.init(&[]);
     let before = warm_up(&lab, h1);
+    // This is left if runc outlives its shim, and creates a mount point after containerd has unmounted the container's files.
+    let bundles = h1.folder().join("run/containerd/state/io.containerd.runtime.v2.task/swarm");
+    fs::create_dir_all(bundles.join("orphan/rootfs/proc")).unwrap();
 
     for victim in ["shim", "containerd"] {
         for moment in ["before", "after"] {

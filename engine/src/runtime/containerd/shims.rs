@@ -5,9 +5,10 @@
 //! removed meanwhile. Then only the command line of the process shows its container and its containerd.
 //!
 //! A shim that is killed does not take its call of the OCI runtime with it. That call may create the container after containerd
-//! has cleaned up, and then only the runtime's state directory shows the container.
+//! has cleaned up, and then only the runtime's state directory shows the container. Or it creates mount points in the bundle, which
+//! containerd then refuses to remove.
 //!
-//! A search for both takes milliseconds. It runs at the start, when a task is missing that this node has not removed, and once
+//! A search for all three takes milliseconds. It runs at the start, when a task is missing that this node has not removed, and once
 //! more some time later, since an interrupted request may still be in progress.
 //!
 //! Invariant: the shim of a container that this process is starting is never killed.
@@ -143,10 +144,10 @@ async fn search_again(reaper: Arc<ShimReaper>, rescan: Arc<Notify>) {
 }
 
 impl ShimReaper {
-    /// Removes the shims and the runtime's containers that have no task.
+    /// Removes the shims, the runtime's containers and the bundles that have no task.
     async fn kill_all(&self) -> Result<(), Error> {
         let shims = running(&self.socket);
-        let ids: HashSet<String> = shims.keys().cloned().chain(self.known_to_runtime()).collect();
+        let ids: HashSet<String> = shims.keys().cloned().chain(self.with_directories()).collect();
         for id in ids {
             let Some(_not_starting) = self.locks.try_lock(&id) else { continue };
             if !self.has_task(&id).await? {
@@ -156,9 +157,14 @@ impl ShimReaper {
         Ok(())
     }
 
-    /// The containers that have a state directory. crun keeps its own files there too, under names with a dot.
-    fn known_to_runtime(&self) -> impl Iterator<Item = String> {
-        let entries = std::fs::read_dir(&self.runc_root).into_iter().flatten().flatten();
+    /// The directories that contain one for each container: the runtime's state and the bundles.
+    fn parents(&self) -> impl Iterator<Item = &PathBuf> {
+        std::iter::once(&self.runc_root).chain(&self.bundles)
+    }
+
+    /// The containers that have a state directory or a bundle. Names with a dot belong to crun and containerd themselves.
+    fn with_directories(&self) -> impl Iterator<Item = String> {
+        let entries = self.parents().flat_map(std::fs::read_dir).flatten().flatten();
         entries.filter_map(|entry| entry.file_name().into_string().ok()).filter(|id| !id.starts_with('.'))
     }
 
@@ -177,7 +183,7 @@ impl ShimReaper {
                 Err(error) => tracing::error!(container = id, %pid, %error, "cannot kill the shim"),
             }
         }
-        if shim.is_some() || self.runc_root.join(id).exists() {
+        if shim.is_some() || self.parents().any(|parent| parent.join(id).exists()) {
             self.remove_remains(id).await;
         }
     }
