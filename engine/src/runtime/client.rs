@@ -124,8 +124,17 @@ pub(super) fn lost(status: &Status) -> bool {
 pub(super) fn failed(action: &'static str) -> impl Fn(Status) -> Error {
     move |status| match lost(&status) {
         true => Error::Unavailable { reason: root_cause(&status).to_string() },
+        // containerd is about to clean up after that shim, and then answers that the task does not exist.
+        false if is_shim_gone(status.message()) => {
+            Error::Unavailable { reason: "the container's shim has ended".to_owned() }
+        }
         false => Error::Containerd { action, reason: status.message().to_owned() },
     }
+}
+
+/// Recognises containerd's error for a shim that has died during the request.
+pub(super) fn is_shim_gone(message: &str) -> bool {
+    message.contains("ttrpc: closed")
 }
 
 /// Returns `None` if the object of the request does not exist.

@@ -3,7 +3,7 @@
 use tonic::Status;
 
 use crate::runtime::Error;
-use crate::runtime::client::{failed, lost};
+use crate::runtime::client::{failed, is_shim_gone, lost};
 
 /// Texts that containerd, its shim and the OCI runtime put before the reason, the outermost first.
 const PREFIXES: [&str; 10] = [
@@ -48,7 +48,7 @@ fn in_words_of_runc(reason: String) -> String {
 
 /// Names the setting of the service where the OCI runtime only says which of its steps has failed.
 fn with_flag(reason: String) -> String {
-    if reason.contains("ttrpc: closed") {
+    if is_shim_gone(&reason) {
         return "the container's shim was killed".to_owned();
     }
     if reason.starts_with("error setting rlimit") || reason.starts_with("setrlimit") {
@@ -76,6 +76,7 @@ fn reason(message: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::runtime::Verdict;
 
     #[test]
     fn the_error_is_shortened_to_its_reason() {
@@ -86,6 +87,13 @@ mod tests {
         assert!(
             with_flag("sethostname: invalid argument".to_owned()).starts_with("--hostname has more than 64")
         );
+    }
+
+    #[test]
+    fn a_dead_shim_fails_a_start_but_not_the_cleanup_before_it() {
+        let closed = || Status::unknown("failed to delete task: ttrpc: closed");
+        assert_eq!(not_started(closed()).verdict(), Verdict::Fail);
+        assert_eq!(failed("remove the task")(closed()).verdict(), Verdict::Retry);
     }
 
     #[test]
