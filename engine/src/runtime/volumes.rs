@@ -79,6 +79,10 @@ impl VolumeMount {
         self.subpath != Path::new("")
     }
 
+    pub(super) fn lacks_subpath(&self, held: &Held) -> bool {
+        held.files.join(&self.subpath).symlink_metadata().is_err()
+    }
+
     pub(super) fn of_whole(self, held: &Held) -> Volume {
         Volume { directory: held.files.clone(), mark: held.state.join("filling"), mount: self }
     }

@@ -17,6 +17,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::Code;
 
+use super::mounts::MissingSubpath;
 use super::record::Record;
 use super::{Containerd, mounts, options};
 use crate::Owner;
@@ -37,7 +38,8 @@ impl Containerd {
     pub(super) async fn create_container(&self, config: &ContainerConfig) -> Result<(), Error> {
         check_id(&config.id)?;
         let image = self.images.info(&config.image).await?;
-        let spec = self.spec(config, &image.config, &image.snapshot).await?;
+        let missing = if Owner::User.has(&config.id) { MissingSubpath::Skip } else { MissingSubpath::Refuse };
+        let spec = self.spec(config, &image.config, &image.snapshot, missing).await?;
         let record = Record {
             snapshot: image.snapshot.clone(),
             stop_signal: stop_signal(config, &image).map(Signal::number),
@@ -87,7 +89,7 @@ impl Containerd {
             Some(image) => image,
             None => self.images.info(&config.image).await?.config.clone(),
         };
-        let spec = Some(self.spec(config, &image, &record.snapshot).await?);
+        let spec = Some(self.spec(config, &image, &record.snapshot, MissingSubpath::Refuse).await?);
         let extensions = record.extensions();
         if spec == old.spec && extensions == old.extensions {
             return Ok(());
@@ -123,6 +125,7 @@ impl Containerd {
         config: &ContainerConfig,
         image: &ImageConfig,
         snapshot: &str,
+        missing: MissingSubpath,
     ) -> Result<Any, Error> {
         let config = &*self.with_stand_ins(config);
         let directory = self.config.container_dir(&config.id);
@@ -133,7 +136,7 @@ impl Containerd {
         let (secrets, cdi) = (Secrets::of(config)?, self.cdi_edits(config).await?);
         let apparmor_profile = self.apparmor.profile(config).await?;
         mounts::create_bind_sources(config)?;
-        let mut provided = Box::pin(self.provide_volumes(config, image, snapshot)).await?;
+        let mut provided = Box::pin(self.provide_volumes(config, image, snapshot, missing)).await?;
         provided.extend(self.provide_shared_memory(config).await?);
         provided.extend(secrets::binds(&self.host_mounts.directory(&config.id), &config.secret_files));
         let spec = spec::write(Input {

@@ -18,6 +18,15 @@ use crate::runtime::spec::BindMount;
 use crate::runtime::volumes::{self, Volume};
 use crate::runtime::{ContainerConfig, Error, MountKind, Status};
 
+/// What happens to a mount whose subpath does not exist in its volume.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum MissingSubpath {
+    Refuse,
+    /// For the creation of a user's container, whose start writes the specification again. Compose creates all containers before
+    /// one of them prepares the volume.
+    Skip,
+}
+
 impl Containerd {
     /// Creates, mounts and fills the volumes of a container.
     pub(super) async fn provide_volumes(
@@ -25,15 +34,21 @@ impl Containerd {
         config: &ContainerConfig,
         image: &ImageConfig,
         snapshot: &str,
+        missing: MissingSubpath,
     ) -> Result<Vec<BindMount>, Error> {
         let declared: Vec<_> = image.volumes.iter().flat_map(|volumes| volumes.keys().cloned()).collect();
         let mut placed = Vec::new();
         for (index, (spec, mount)) in volumes::wanted(&config.mounts, &declared)?.into_iter().enumerate() {
             let held = self.volumes.acquire(spec, &config.id, &mount.target).await?;
-            placed.push(match mount.has_subpath() {
-                true => self.host_mounts.add(&config.id, move |to| mount.of_part(&held, to, index)).await?,
-                false => mount.of_whole(&held),
-            });
+            if !mount.has_subpath() {
+                placed.push(mount.of_whole(&held));
+                continue;
+            }
+            let place = move |to: &Path| match missing == MissingSubpath::Skip && mount.lacks_subpath(&held) {
+                true => Ok(None),
+                false => mount.of_part(&held, to, index).map(Some),
+            };
+            placed.extend(self.host_mounts.add(&config.id, place).await?);
         }
         self.fill_volumes(snapshot, placed).await
     }
