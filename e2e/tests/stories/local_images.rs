@@ -40,7 +40,9 @@ fn containers_keep_their_volumes_and_images() {
     user.docker(&format!("pull {}", lab.web_image()));
     user.docker(&format!("tag {} app", lab.web_image()));
     user.fills_volumes_from_the_image();
+    user.prepares_a_subpath_after_the_creation();
     user.imports_what_was_exported();
+    user.commits_containers_that_are_just_ending();
     user.shares_a_device_across_a_restart();
     user.takes_the_image_away_from_a_container();
 }
@@ -180,9 +182,36 @@ impl User<'_> {
         assert!(!output.stderr.contains("hush") && !self.host.read_log().contains("hush"));
     }
 
+    /// Compose creates all containers, and then starts the one that prepares the volume.
+    fn prepares_a_subpath_after_the_creation(&self) {
+        let mount = json!({ "Type": "volume", "Source": "parts", "Target": "/mnt", "VolumeOptions": { "Subpath": "a" } });
+        let config = json!({ "Image": "app", "Cmd": ["ls", "/mnt"], "HostConfig": { "NetworkMode": "none", "Mounts": [mount] } });
+        assert_eq!(self.host.request("POST /containers/create?name=part", &config.to_string()).0, 201);
+        self.is_refused("start part", "does not exist");
+        self.docker(&format!("{RUN} --rm -v parts:/mnt app mkdir -p /mnt/a/b"));
+        assert_eq!(self.docker("start --attach part"), "b");
+        self.docker("rm part");
+        self.docker("volume rm parts");
+    }
+
+    fn commits_containers_that_are_just_ending(&self) {
+        self.docker("create --name brief --network none app true");
+        for _ in 0..10 {
+            assert_eq!(self.host.request("POST /containers/brief/start", "").0, 204);
+            let (status, answer) = self.host.request("POST /commit?container=brief&repo=brief", "");
+            assert_eq!(status, 201, "{answer}");
+            self.docker("wait brief");
+            self.docker("rmi brief");
+        }
+        self.docker("rm brief");
+    }
+
     fn imports_what_was_exported(&self) {
         let file = self.lab.folder().join("files.tar").display().to_string();
-        self.docker("create --name exported --network none app");
+        // Scripts give an empty command to a container that they never start.
+        self.host
+            .docker_with(self.client, &["create", "--name", "exported", "--network", "none", "app", ""])
+            .ok();
         self.docker(&format!("export --output {file} exported"));
         self.docker("rm exported");
         let import = ["import", "--change", "ENV A=imported", "--change", "CMD echo $A", &file, "flat:1"];

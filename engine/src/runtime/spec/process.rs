@@ -84,8 +84,10 @@ fn arguments(config: &ContainerConfig, image: &ImageConfig) -> Result<Vec<String
         true if config.args.is_empty() => [own(&image.entrypoint), own(&image.cmd)].concat(),
         true => [own(&image.entrypoint), config.args.clone()].concat(),
     };
-    if arguments.first().is_none_or(String::is_empty) {
-        let owner = if Owner::User.has(&config.id) { "container" } else { "service" };
+    // Scripts use `docker create IMAGE ""` to copy files out of an image that has no command.
+    let is_of_user = Owner::User.has(&config.id);
+    if arguments.first().is_none_or(|program| program.is_empty() && !is_of_user) {
+        let owner = if is_of_user { "container" } else { "service" };
         let reason = format!("the image names none and the {owner} gives none; add one after the image");
         return Err(Error::config("command", reason));
     }
