@@ -36,7 +36,7 @@ pub async fn commit(local: &Local, mut request: Request) -> Answer {
         take_settings(&containers::settings(&container), &mut settings);
     }
     let mut wanted = read_settings(&Object::new(&body)?)?;
-    changes::apply_all(&request, &mut wanted)?;
+    changes::apply_all(&request, &settings, &mut wanted)?;
     merge(wanted, &mut settings);
 
     let name = with_tag(request.parameter("repo"), &request);

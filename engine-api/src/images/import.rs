@@ -27,7 +27,7 @@ fn config(request: &Request) -> Result<Value, Error> {
     }
     check_platform(request)?;
     let mut settings = json!({});
-    changes::apply_all(request, &mut settings)?;
+    changes::apply_all(request, &Value::Null, &mut settings)?;
     let now = docker_json::timestamp(SystemTime::now());
     let comment = request.parameters("message").next().unwrap_or("Imported from -");
     Ok(json!({
