@@ -124,6 +124,11 @@ fn networks_are_checked_and_listed(user: &User<'_>) {
     assert_eq!(user.ok("network ls --format {{.Name}} -f dangling=true -f label=kind"), "six");
     user.prints("network prune --force --filter label=kind=spare", "six");
     assert_eq!(user.ok("network ls --quiet --filter name=six"), "");
+    let id = user.ok("network create first");
+    let namesake = user.ok(&format!("network create {id}"));
+    user.ok(&format!("network rm {id}"));
+    user.fails("network inspect first", "first");
+    user.ok(&format!("network rm {namesake}"));
 
     user.ok(&format!("swarm init --advertise-addr {}", user.host.addr()));
     user.ok("network create --driver overlay --config-from conf wide");

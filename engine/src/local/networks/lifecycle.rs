@@ -196,7 +196,7 @@ fn check_device(state: &State, new: &Entry) -> Result<(), Error> {
 }
 
 fn take_unused(state: &mut State, wanted: &str) -> Result<Entry, Error> {
-    let entry = state.find(wanted)?.clone();
+    let entry = state.find_by_id_first(wanted)?.clone();
     let name = entry.network.name();
     if entry.network.is_built_in() {
         return Err(Error::Forbidden(format!("{name} is a pre-defined network and cannot be removed")));

@@ -75,6 +75,11 @@ impl State {
         }
     }
 
+    /// Like [`find`](Self::find), but a whole id wins over another network's name, as in Docker. Endpoints must not use this.
+    pub fn find_by_id_first(&self, wanted: &str) -> Result<&Entry, Error> {
+        self.networks.values().find(|entry| entry.network.id == wanted).map_or_else(|| self.find(wanted), Ok)
+    }
+
     pub fn insert(&mut self, entry: Entry) {
         self.networks.insert(entry.network.name().to_owned(), entry);
     }

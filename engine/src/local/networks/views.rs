@@ -51,7 +51,7 @@ impl LocalNetworks {
 
     /// Finds a network by its name, else by its id or the beginning of that.
     pub fn find(&self, wanted: &str) -> Result<Arc<Network>, Error> {
-        Ok(self.shared.state.lock().find(wanted)?.network.clone())
+        Ok(self.shared.state.lock().find_by_id_first(wanted)?.network.clone())
     }
 
     /// Returns whether two names, ids or beginnings of ids mean one network, which need not exist.
