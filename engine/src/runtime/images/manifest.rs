@@ -151,7 +151,8 @@ impl Document {
         let either: Either = go_json::from_slice(bytes).map_err(unreadable)?;
         match either {
             Either { manifests: Some(manifests), .. } => Ok(Self::Index(manifests)),
-            Either { schema_version: 2, .. } => {
+            // Some tools leave the version out, and containerd accepts that.
+            Either { schema_version: 0 | 2, .. } => {
                 let manifest: Manifest = go_json::from_slice(bytes).map_err(unreadable)?;
                 manifest.check_sizes().map(|()| Self::Manifest(manifest))
             }
