@@ -32,6 +32,10 @@ const READ_BYTES: usize = 32 << 10;
 /// last read fail.
 const LINGER: Duration = Duration::from_secs(2);
 
+/// The pause between the head and the output. docker-py loses output that arrives together with the head: it reads the head through
+/// a buffer, and the rest from the socket. A process takes longer than this to start, so only logs are delayed.
+const HEAD_START: Duration = Duration::from_millis(20);
+
 pub struct Session {
     pub streams: Streams,
     pub format: Format,
@@ -219,6 +223,7 @@ async fn write_output(
     format: Format,
 ) -> io::Result<()> {
     client.write_all(head).await?;
+    tokio::time::sleep(HEAD_START).await;
     while let Some(chunk) = output.recv().await {
         let bytes = match chunk {
             Ok(Chunk { source: LogSource::Stdout, data }) => format.frame(STDOUT, data),
