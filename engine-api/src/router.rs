@@ -53,7 +53,7 @@ async fn dispatch(
 
 async fn route(daemon: &Daemon, local: &Local, method: &str, segments: &[&str], request: Request) -> Answer {
     match (method, segments) {
-        ("GET" | "HEAD", ["_ping"]) => Ok(response::text("OK")),
+        ("GET" | "HEAD", ["_ping"]) => Ok(system::ping()),
         ("GET", ["version"]) => system::version(daemon, local).await,
         ("GET", ["info"]) => system::info(daemon, local).await,
         ("GET", ["events"]) => events::events(local, &request),

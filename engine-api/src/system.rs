@@ -7,6 +7,7 @@ use std::time::SystemTime;
 
 use engine::local::Local;
 use engine::local::containers::Status;
+use http::{HeaderValue, header};
 use proto::local::info_response::State;
 use proto::local::{InfoRequest, InfoResponse, ListImagesRequest, ResolveImageRequest};
 use proto::model::Node;
@@ -15,8 +16,18 @@ use serde_json::{Value, json};
 use crate::daemon::{Daemon, Object};
 use crate::error::Error;
 use crate::request::Request;
-use crate::response::{self, Answer};
+use crate::response::{self, Answer, Response};
 use crate::{containers, images, swarm, version, volumes};
+
+/// A proxy must not answer for a daemon that is down.
+pub fn ping() -> Response {
+    let mut response = response::text("OK");
+    response.headers_mut().extend([
+        (header::CACHE_CONTROL, HeaderValue::from_static("no-cache, no-store, must-revalidate")),
+        (header::PRAGMA, HeaderValue::from_static("no-cache")),
+    ]);
+    response
+}
 
 pub async fn version(daemon: &Daemon, local: &Local) -> Answer {
     let info = daemon.node().info(InfoRequest {}).await?.into_inner();

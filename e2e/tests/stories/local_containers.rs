@@ -96,6 +96,9 @@ fn containers_meet_on_bridges(docker: &Docker<'_>) {
 
     let linked = docker.ok("run --rm --link container1:db IMG -- ping -c 1 db >/dev/null && echo $DB_PORT");
     assert_eq!(linked, format!("tcp://{first}:80"));
+    docker.ok("create --name linking --link container1:db IMG");
+    assert_eq!(docker.inspect("linking")["HostConfig"]["Links"][0], "/container1:/linking/db");
+    docker.ok("rm linking");
     docker.ok("network disconnect bridge container1");
     assert!(!docker.reaches("container1", &second));
 }

@@ -7,6 +7,7 @@ use docker_json::timestamp;
 use engine::local::Local;
 use engine::local::containers::{Container, Health, Spec, State, Status};
 use engine::local::images::ImageDetails;
+use engine::local::networks::Link;
 use serde_json::{Map, Value, json};
 
 use super::{mounts, resources, task};
@@ -42,11 +43,23 @@ pub async fn inspect(local: &Local, container: &Container, request: Request) -> 
     if super::is_task(container) {
         task::describe(&spec.config, image(local, container).await, &mut shown);
     }
+    if !spec.links.is_empty() {
+        shown["HostConfig"]["Links"] = links(local, container).into();
+    }
     add_applied(local, &container.id, &mut shown).await;
     if request.flag("size") {
         add_sizes(local, container, &mut shown).await?;
     }
     Ok(response::json(&shown))
+}
+
+/// The links on the default bridge as `/other:/container/alias`, with today's names. Ansible compares them in this form.
+fn links(local: &Local, container: &Container) -> Vec<String> {
+    let shown = |link: &Link| {
+        let other = local.containers.find(&link.container).ok()?;
+        Some(format!("/{}:/{}/{}", other.name, container.name, link.alias))
+    };
+    container.spec.links.iter().filter_map(shown).collect()
 }
 
 /// Adds what depends on the machine, and not on the request alone.

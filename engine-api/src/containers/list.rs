@@ -166,6 +166,11 @@ async fn summary(local: &Local, container: &Container) -> Value {
     let (spec, network) = (&container.spec, super::networks_of(local, container).await);
     let quoted = |word: &str| if word.contains(' ') { format!("'{word}'") } else { word.to_owned() };
     let exposed = if container.state.status.has_process() { &spec.exposed_ports[..] } else { &[] };
+    let mode = spec.description["HostConfig"]["NetworkMode"].as_str().unwrap_or("default");
+    let mut host_config = json!({ "NetworkMode": mode });
+    if !spec.config.annotations.is_empty() {
+        host_config["Annotations"] = json!(spec.config.annotations);
+    }
     json!({
         "Id": container.id,
         "Names": [format!("/{}", container.name)],
@@ -176,7 +181,7 @@ async fn summary(local: &Local, container: &Container) -> Value {
         "Labels": spec.config.labels,
         "State": inspect::status_word(container.state.status),
         "Status": status(&container.state),
-        "HostConfig": { "NetworkMode": spec.description["HostConfig"]["NetworkMode"].as_str().unwrap_or("default") },
+        "HostConfig": host_config,
         "Ports": listed_ports(&network, exposed),
         "NetworkSettings": listed_networks(&network),
         "Mounts": mounts::describe(local, container),

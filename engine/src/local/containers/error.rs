@@ -24,7 +24,7 @@ pub enum Error {
     #[error("container {0} is not paused")]
     NotPaused(String),
     #[error(
-        "cannot remove container {0:?}: container is running. You cannot remove a running container: stop it first, or use --force"
+        "cannot remove container {0:?}: container is running. You cannot remove a running container: stop the container before removing it, or use --force"
     )]
     Running(String),
     #[error("cannot remove container {0:?}: container is paused and must be unpaused first, or use --force")]
