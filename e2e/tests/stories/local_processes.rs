@@ -226,6 +226,8 @@ fn files_are_copied(user: &User<'_>) {
         user.sh("cat outside/file; docker diff stopped"),
         "secret\nA /copy\nA /copy/file\nA /copy/link"
     );
+    user.sh("docker create --name job --network none -w /new/app $IMG cat file; docker cp tree/file job:/new/app/");
+    assert_eq!(user.sh("docker start -a job"), "one");
     let exported = user.sh("docker export box | tar t");
     assert!(exported.contains("bin/busybox") && !exported.contains("tree"), "{exported}");
 }

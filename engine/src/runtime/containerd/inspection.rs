@@ -1,5 +1,7 @@
 //! Finds the processes of a container, the resources that it uses, and its files.
 
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 
 use containerd_client::services::v1::snapshots::UsageRequest;
@@ -37,6 +39,7 @@ struct MountSpec {
 #[derive(Default, Deserialize)]
 struct ProcessSpec {
     user: UserSpec,
+    cwd: PathBuf,
 }
 
 #[derive(Default, Deserialize)]
@@ -105,8 +108,13 @@ impl Containerd {
             Err(error) => return Err(error),
         };
         let lock = matches!(root, Root::Stopped { .. }).then_some(lock);
+        let needs_working_directory = lock.is_some() && matches!(view, View::WithMounts);
         let work = move || {
             let _lock = lock;
+            // The OCI runtime creates it only at the start, and scripts copy files into it before. If this fails, so does the copy.
+            if needs_working_directory {
+                let _ = DirBuilder::new().recursive(true).mode(0o755).create(process.cwd);
+            }
             work(settings)
         };
         self.rootfs.enter(root, view, mount_points, work).await
