@@ -98,7 +98,12 @@ fn containers_meet_on_bridges(docker: &Docker<'_>) {
     assert_eq!(linked, format!("tcp://{first}:80"));
     docker.ok("create --name linking --link container1:db IMG");
     assert_eq!(docker.inspect("linking")["HostConfig"]["Links"][0], "/container1:/linking/db");
-    docker.ok("rm linking");
+    docker.ok("create --name outside --network host IMG");
+    assert!(docker.run("create --link outside IMG").stderr.contains("is on the host's network"));
+    docker.ok("rm linking outside");
+    assert!(
+        docker.ok("run --rm --hostname db.example.com IMG -- cat /etc/hosts").ends_with("db.example.com db")
+    );
     docker.ok("network disconnect bridge container1");
     assert!(!docker.reaches("container1", &second));
 }

@@ -73,8 +73,10 @@ pub async fn read(local: &Local, json: &Object<'_>, spec: &mut Spec) -> Result<C
     links.dedup_by(|one, other| (&one.alias, &one.container) == (&other.alias, &other.container));
     match first.network.as_str() {
         DEFAULT_BRIDGE => {
-            let missing = links.iter().find_map(|link| local.containers.find(&link.container).err());
-            missing.map_or(Ok(()), |error| Err(host.error("Links", error.to_string())))?;
+            links
+                .iter()
+                .try_for_each(|link| check_link(local, link))
+                .map_err(|reason| host.error("Links", reason))?;
             spec.links = links;
         }
         "host" | "none" if !links.is_empty() => {
@@ -86,6 +88,15 @@ pub async fn read(local: &Local, json: &Object<'_>, spec: &mut Spec) -> Result<C
         _ => first.links = links,
     }
     Ok(networking)
+}
+
+/// A link on the default bridge needs a container that exists and has an address of its own.
+fn check_link(local: &Local, link: &Link) -> Result<(), String> {
+    let other = local.containers.find(&link.container).map_err(|error| error.to_string())?;
+    if other.spec.config.host_network {
+        return Err(format!("container {} is on the host's network: use the host's address", other.name));
+    }
+    Ok(())
 }
 
 /// Gives each exposed port that has no binding a free port of the host.

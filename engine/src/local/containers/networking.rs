@@ -75,9 +75,7 @@ impl UserContainers {
             gateway.map(|address| HostEntry { address, names: container.spec.gateway_names.clone() }),
         );
         self.add_links(container, &mut config);
-        let full_name =
-            (!config.domainname.is_empty()).then(|| format!("{}.{}", config.hostname, config.domainname));
-        let names = Vec::from_iter(full_name.into_iter().chain([config.hostname.clone()]));
+        let names = own_names(&config);
         config
             .hosts
             .extend(sandbox.addresses.iter().map(|&address| HostEntry { address, names: names.clone() }));
@@ -100,6 +98,14 @@ impl UserContainers {
             warn_if_failed(id, "update /etc/hosts of a container", written);
         }
     }
+}
+
+/// The container's names in its `/etc/hosts`, from the longest to the shortest.
+fn own_names(config: &ContainerConfig) -> Vec<String> {
+    let ContainerConfig { hostname, domainname, .. } = config;
+    let full_name = (!domainname.is_empty()).then(|| format!("{hostname}.{domainname}"));
+    let short_name = hostname.split_once('.').map(|(name, _)| name.to_owned());
+    full_name.into_iter().chain([hostname.clone()]).chain(short_name).collect()
 }
 
 fn check_own_network(entry: &Entry) -> Result<(), Error> {
