@@ -137,6 +137,17 @@ pub(super) fn is_shim_gone(message: &str) -> bool {
     message.contains("ttrpc: closed")
 }
 
+/// Sends a request that creates a snapshot. A containerd that was killed during such a request may have left a directory with
+/// the next number. That fails one later request, which also removes the directory.
+pub(super) async fn new_snapshot<T, F: Future<Output = Result<T, Status>>>(
+    send: impl Fn() -> F,
+) -> Result<T, Status> {
+    match send().await {
+        Err(status) if status.message().contains("failed to rename") => send().await,
+        outcome => outcome,
+    }
+}
+
 /// Returns `None` if the object of the request does not exist.
 pub(super) fn or_absent<T>(outcome: Result<T, Status>) -> Result<Option<T>, Status> {
     match outcome {

@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::Error;
-use super::client::{Client, failed};
+use super::client::{Client, failed, new_snapshot};
 use super::spec::Accounts;
 
 /// The number of images whose accounts are kept in memory.
@@ -90,7 +90,8 @@ impl RootFs {
             parent: snapshot.to_owned(),
             ..ViewSnapshotRequest::default()
         };
-        let view = self.client.snapshots().view(request).await.map_err(failed("look into the image"))?;
+        let view = || async { self.client.snapshots().view(request.clone()).await };
+        let view = new_snapshot(view).await.map_err(failed("look into the image"))?;
         let (mounts, target) = (view.into_inner().mounts, self.target.clone());
         let outcome = on_new_thread(move || mounted(&mounts, &target, work)).await;
         let _ = self.client.snapshots().remove(RemoveSnapshotRequest { snapshotter, key }).await;

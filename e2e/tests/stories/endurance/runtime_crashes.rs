@@ -54,6 +54,23 @@ fn a_task_starts_and_stops_whenever_containerd_or_its_shim_is_killed() {
     wait_no_trace(h1, &before);
 }
 
+/// containerd names a snapshot's directory before it saves the number.
+#[test]
+fn the_directory_of_an_unsaved_snapshot_fails_no_task() {
+    let lab = Lab::new("containerd was killed while it created a snapshot", 1);
+    let h1 = lab.host(1);
+    h1.start();
+    let snapshots = h1.data_root().join("containerd/io.containerd.snapshotter.v1.overlayfs/snapshots");
+    // A pull, a look into the image and a start each create a snapshot.
+    for number in 1..=5 {
+        fs::create_dir_all(snapshots.join(format!("{number}/fs"))).unwrap();
+    }
+    assert_eq!(
+        h1.ctl(&["run", "--rm", "--network", "none", &lab.web_image(), "echo", "works"]).ok(),
+        "works"
+    );
+}
+
 fn start(lab: &Lab, service: &str, plan: &Path) {
     let h1 = lab.host(1);
     let flags = ["--detach", "--restart-delay", "100ms", "--stop-grace-period", "100ms"];

@@ -21,7 +21,7 @@ use super::mounts::MissingSubpath;
 use super::record::Record;
 use super::{Containerd, mounts, options};
 use crate::Owner;
-use crate::runtime::client::{failed, or_absent};
+use crate::runtime::client::{failed, new_snapshot, or_absent};
 use crate::runtime::folders::Folders;
 use crate::runtime::images::{ImageConfig, ImageInfo, Name, holds_snapshot};
 use crate::runtime::secrets::{self, Secrets};
@@ -208,7 +208,7 @@ impl Containerd {
             parent: parent.to_owned(),
             ..PrepareSnapshotRequest::default()
         };
-        match self.client.snapshots().prepare(request).await {
+        match new_snapshot(|| async { self.client.snapshots().prepare(request.clone()).await }).await {
             Ok(answer) => Ok(answer.into_inner().mounts),
             Err(status) if status.code() == Code::AlreadyExists => {
                 let request = MountsRequest { snapshotter, key: id.to_owned() };

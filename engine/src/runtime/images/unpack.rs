@@ -11,7 +11,7 @@ use tonic::Code;
 
 use super::manifest::{self, chain_ids};
 use crate::runtime::Error;
-use crate::runtime::client::{Client, failed, or_absent};
+use crate::runtime::client::{Client, failed, new_snapshot, or_absent};
 
 const ACTION: &str = "unpack the image";
 
@@ -84,7 +84,8 @@ async fn apply(
         parent: parent.to_owned(),
         ..PrepareSnapshotRequest::default()
     };
-    let prepared = client.snapshots().prepare(request).await.map_err(failed(ACTION))?;
+    let prepare = || async { client.snapshots().prepare(request.clone()).await };
+    let prepared = new_snapshot(prepare).await.map_err(failed(ACTION))?;
     let diff = Descriptor {
         media_type: layer.media_type.clone(),
         digest: layer.digest.clone(),
