@@ -29,9 +29,16 @@ fn shown<M: for<'a> From<&'a DataObject>>(version: &DataObject, with_data: bool)
     }
 }
 
-/// Returns any version, also a retired one: services and tasks may name it.
+/// Returns any version, even a retired one: services and tasks may name it. A removed one that nothing names counts as gone,
+/// although the leader deletes it a moment later.
 fn find<'a>(tables: &'a Tables, kind: DataKind, id: &str) -> Result<&'a Arc<DataObject>, Error> {
-    let version = tables.data_object(&id.into()).filter(|version| version.spec.kind == kind);
+    let is_gone = |version: &DataObject| {
+        version.is_retired
+            && tables.present_version(version).is_none()
+            && tables.data_user(&version.id).is_none()
+    };
+    let version =
+        tables.data_object(&id.into()).filter(|version| version.spec.kind == kind && !is_gone(version));
     version.ok_or_else(|| Error::not_found(kind.name(), id))
 }
 

@@ -53,6 +53,17 @@ fn version_of(swarm: &Swarm, service: &str) -> String {
 }
 
 #[tokio::test]
+async fn a_removed_secret_is_gone_before_the_leader_deletes_it() {
+    let swarm = Swarm::start().await;
+    let mut control = control(&swarm);
+    let db = create(&mut control, "db", b"a").await.unwrap();
+    remove(&mut control, &db).await.unwrap();
+    let found = control.get_secret(wire::GetSecretRequest { secret_id: db.id }).await;
+    assert_eq!(found.unwrap_err().code(), Code::NotFound);
+    swarm.stop().await;
+}
+
+#[tokio::test]
 async fn no_answer_has_the_data_of_a_secret() {
     let swarm = Swarm::start().await;
     let mut control = control(&swarm);
