@@ -17,7 +17,7 @@ use proto::model::NodeId;
 use proto::wire::raft_membership_client::RaftMembershipClient;
 use proto::wire::{JoinRequest, LeaveRequest};
 use proto::{Clock, with_causes};
-use raft_store::{Leadership, ReadError, Store};
+use raft_store::{Leadership, ReadError, Store, membership};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -164,7 +164,9 @@ impl RunningManager {
         let group = self.store.membership();
         let leaving = tokio::time::timeout(LEAVE_TIMEOUT, group.remove(self.store.raft_id())).await;
         match leaving {
-            Ok(left) => left.map_err(|error| error.to_string()),
+            // No other manager waits for the vote of the last one.
+            Ok(Ok(()) | Err(membership::Error::LastManager)) => Ok(()),
+            Ok(Err(error)) => Err(error.to_string()),
             Err(_) => Err(format!("no answer within {LEAVE_TIMEOUT:?}")),
         }
     }

@@ -19,6 +19,9 @@ pub async fn resolve(manager: &str) -> io::Result<SocketAddr> {
     lookup_host(manager).await?.next().ok_or_else(no_address)
 }
 
+/// No path takes more, although the loopback device has a larger MTU.
+const MAX_PACKET_BYTES: u32 = 65535;
+
 /// The largest packet, in bytes, that reaches `manager` as far as the kernel has learnt. None for IPv6.
 pub async fn path_mtu(manager: &str) -> Option<u32> {
     let target = resolve(manager).await.ok().filter(SocketAddr::is_ipv4)?;
@@ -42,7 +45,7 @@ pub fn mtu_problem(
              networks, and everything else is slow; at least {least} are needed"
         ));
     }
-    let path_mtu = path_mtu.filter(|path_mtu| *path_mtu < mtu)?;
+    let path_mtu = path_mtu.filter(|path_mtu| *path_mtu < mtu.min(MAX_PACKET_BYTES))?;
     Some(format!(
         "the path to manager {manager} takes packets of {path_mtu} bytes, but the MTU of {device} is {mtu}: larger packets of \
          overlay networks are lost; set the MTU of {device} to {path_mtu}, or create networks with a smaller one \
@@ -64,6 +67,7 @@ mod tests {
         let [v4, v6]: [IpAddr; 2] = ["192.0.2.1", "2001:db8::1"].map(|addr| addr.parse().unwrap());
         let problem = |local, mtu, path_mtu| mtu_problem(local, "eth0", mtu, "m:2377", path_mtu);
         assert_eq!(problem(v4, 1500, Some(1500)), None);
+        assert_eq!(problem(v4, 65536, Some(65535)), None);
         assert_eq!((problem(v4, 1330, None), problem(v6, 1350, None)), (None, None));
         assert!(problem(v4, 1329, None).unwrap().ends_with("at least 1330 are needed"));
         assert!(problem(v6, 1349, None).unwrap().ends_with("at least 1350 are needed"));
