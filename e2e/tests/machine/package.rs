@@ -50,6 +50,8 @@ pub fn removal_stops_everything_and_keeps_the_data(server: &Server) {
 }
 
 pub fn an_upgrade_adopts_the_containers_where_they_are(server: &Server) {
+    // An earlier chapter has booted without the memory controller.
+    server.guest.reboot();
     install(server, "earlier.deb");
     server.guest.wait("the earlier daemon", "swarmctl info");
     server.sh(&format!(
