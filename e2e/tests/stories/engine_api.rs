@@ -21,6 +21,10 @@ fn dockers_clients_run_a_swarm() {
     assert_eq!(h2.docker(other, join).ok().trim(), "This node joined a swarm as a worker.");
     h1.wait_nodes(2);
 
+    // This comes first: a node can change after a service is removed, and Docker's client does not repeat an update.
+    for client in &clients {
+        the_swarm_and_its_nodes_are_changed(&lab, client);
+    }
     thread::scope(|scope| {
         for (number, client) in clients.iter().enumerate() {
             let lab = &lab;
@@ -28,9 +32,6 @@ fn dockers_clients_run_a_swarm() {
             scope.spawn(move || a_stack_is_deployed_twice_and_removed(lab, client, number));
         }
     });
-    for client in &clients {
-        the_swarm_and_its_nodes_are_changed(&lab, client);
-    }
 
     h2.docker(one, "swarm leave").ok();
     h1.docker(one, "node rm --force h2").ok();
@@ -122,6 +123,7 @@ fn the_swarm_and_its_nodes_are_changed(lab: &Lab, client: &str) {
         docker("node ls --filter node.label=disk=ssd --format {{.Hostname}},{{.Availability}}"),
         "h2,Pause"
     );
+    docker("node update --availability active h2");
     assert!(docker("node inspect --pretty self").contains("Issuer Public Key"));
 
     let before = h1.token("worker");
