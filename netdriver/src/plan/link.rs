@@ -57,12 +57,20 @@ fn difference<T: PartialEq + Clone>(wanted: &Option<T>, current: &Option<T>) -> 
 }
 
 /// Other addresses are deleted, except in sandboxes, where the task may have added them.
+///
+/// New addresses come first, since a device loses its routes with its last IPv4 address. An old address whose subnet
+/// overlaps a new one goes before them: the kernel would delete the new one with it.
 fn addresses(netns: &Netns, wanted: &Link, current: &Link) -> Vec<LinkChange> {
     let is_unwanted =
         |address: &&IpNet| !matches!(netns, Netns::Sandbox(_)) && !wanted.addresses.contains(address);
-    let deleted = current.addresses.iter().filter(is_unwanted).map(|a| LinkChange::DeleteAddress(*a));
-    let added = wanted.addresses.difference(&current.addresses).map(|a| LinkChange::AddAddress(*a));
-    deleted.chain(added).collect()
+    let added = Vec::from_iter(wanted.addresses.difference(&current.addresses).copied());
+    let overlaps = |old: &IpNet| added.iter().any(|new| new.contains(old) || old.contains(new));
+    let (early, late): (Vec<IpNet>, Vec<IpNet>) =
+        current.addresses.iter().filter(is_unwanted).copied().partition(overlaps);
+    let mut changes = Vec::from_iter(early.into_iter().map(LinkChange::DeleteAddress));
+    changes.extend(added.into_iter().map(LinkChange::AddAddress));
+    changes.extend(late.into_iter().map(LinkChange::DeleteAddress));
+    changes
 }
 
 /// A MAC address that moves to another VTEP is replaced in one step, and so is an IP address that moves to another MAC
