@@ -53,7 +53,7 @@ pub async fn inspect(local: &Local, container: &Container, request: Request) -> 
     Ok(response::json(&shown))
 }
 
-/// The links on the default bridge as `/other:/container/alias`, with today's names. Ansible compares them in this form.
+/// The links on the default bridge as `/other:/container/alias`, with the current names, as Docker shows them.
 fn links(local: &Local, container: &Container) -> Vec<String> {
     let shown = |link: &Link| {
         let other = local.containers.find(&link.container).ok()?;

@@ -33,7 +33,7 @@ const READ_BYTES: usize = 32 << 10;
 const LINGER: Duration = Duration::from_secs(2);
 
 /// The pause between the head and the output. docker-py loses output that arrives together with the head: it reads the head through
-/// a buffer, and the rest from the socket. A process takes longer than this to start, so only logs are delayed.
+/// a buffer, and the rest from the socket. The pause makes that unlikely, and is shorter than the start of a process.
 const HEAD_START: Duration = Duration::from_millis(20);
 
 pub struct Session {

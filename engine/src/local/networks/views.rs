@@ -49,7 +49,7 @@ impl LocalNetworks {
         self.shared.state.lock().networks.values().map(|entry| entry.network.clone()).collect()
     }
 
-    /// Finds a network by its name, else by its id or the beginning of that.
+    /// Finds a network by its id, else by its name, else by the beginning of its id.
     pub fn find(&self, wanted: &str) -> Result<Arc<Network>, Error> {
         Ok(self.shared.state.lock().find_by_id_first(wanted)?.network.clone())
     }

@@ -18,7 +18,7 @@ use crate::runtime::spec::BindMount;
 use crate::runtime::volumes::{self, Volume};
 use crate::runtime::{ContainerConfig, Error, MountKind, Status};
 
-/// What happens to a mount whose subpath does not exist in its volume.
+/// The treatment of a mount whose subpath does not exist in its volume.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum MissingSubpath {
     Refuse,
