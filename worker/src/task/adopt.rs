@@ -62,7 +62,7 @@ pub struct ReportedStatus {
     state: TaskState,
     /// The time at which the start of the container began, if that is the last report.
     started: Option<SystemTime>,
-    /// Set if the task was found unhealthy. It has then failed, however its container ends.
+    /// Set if the task was found unhealthy, or its start has failed. It has then failed, however its container ends.
     failure: Option<Failure>,
 }
 
@@ -76,7 +76,11 @@ impl From<&wire::TaskStatus> for ReportedStatus {
     fn from(status: &wire::TaskStatus) -> Self {
         let state = TaskState::from(status.state());
         let at = status.timestamp.and_then(|at| SystemTime::try_from(at).ok());
-        let failure = TaskStatus::try_from(status.clone()).ok().as_ref().and_then(health_failure);
+        // A starting task is saved with an error only if it has failed.
+        let failure = match state {
+            TaskState::Starting if !status.err.is_empty() => Some(Failure::failed(&status.err)),
+            _ => TaskStatus::try_from(status.clone()).ok().as_ref().and_then(health_failure),
+        };
         Self { state, started: at.filter(|_| state == TaskState::Starting), failure }
     }
 }

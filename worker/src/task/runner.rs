@@ -290,6 +290,11 @@ impl Runner {
     }
 
     async fn stop(&mut self) {
+        if self.progress.container == Container::Created && !self.goal.borrow().ends() {
+            // Otherwise the next process would judge a failed start by the exit code that this stop causes.
+            let Failure { err, .. } = self.progress.failure.clone().unwrap_or_else(Failure::lost);
+            self.save(TaskStatus { err, ..self.status(TaskState::Starting) }).await;
+        }
         if self.may_get_connections() {
             tokio::select! {
                 () = timed(self.id().as_str(), "drain", self.drain()) => {}

@@ -79,6 +79,11 @@ impl Failure {
         Self { rejected: false, cause: Cause::Task, err: err.into() }
     }
 
+    /// An earlier process has begun to start the container, and it does not run.
+    pub fn lost() -> Self {
+        Self::failed("task: its container is gone, the node may have been restarted")
+    }
+
     pub fn rejected(err: impl Into<String>) -> Self {
         Self { rejected: true, cause: Cause::Task, err: err.into() }
     }
@@ -226,9 +231,7 @@ fn lost(progress: &Progress) -> TaskAction {
     if progress.has_network {
         return TaskAction::Detach;
     }
-    TaskAction::End(Ending::Failure(Failure::failed(
-        "task: its container is gone, the node may have been restarted",
-    )))
+    TaskAction::End(Ending::Failure(Failure::lost()))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! A node that restarts adopts its tasks without disturbing them.
 
-use engine::runtime::fake::Call;
+use engine::runtime::fake::{Call, Fault};
 use engine::runtime::{ContainerConfig, Runtime, Status};
 use netdriver::SandboxKey;
 use proto::network::Endpoint;
@@ -106,6 +106,25 @@ async fn tasks_have_failed_after_a_reboot() {
     assert!(manager.reported("t1", TaskState::Failed).await.err.contains("restarted"));
     let starts = node.runtime.calls().into_iter().filter(|(call, _)| *call == Call::Start).count();
     assert_eq!(starts, 1);
+    worker.stop().await;
+}
+
+#[tokio::test]
+async fn an_interrupted_start_stays_the_cause_if_the_node_restarts_again() {
+    let (node, manager) = (Node::new(), Manager::start("m1").await);
+    manager.assign(vec![task("t1", 3)]);
+    for interrupted in [Call::Start, Call::Stop] {
+        node.runtime.fail(interrupted, Fault::Hang);
+        let worker = node.start(&[&manager]);
+        node.runtime.called(interrupted, "t1").await;
+        worker.stop().await;
+    }
+
+    // The stop has ended the process of the OCI runtime.
+    node.runtime.exit("t1", 2);
+    let worker = node.start(&[&manager]);
+    let failed = manager.reported("t1", TaskState::Failed).await;
+    assert!(failed.err.ends_with("the node may have been restarted"), "{}", failed.err);
     worker.stop().await;
 }
 
