@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use e2e::bench::{Table, median, seconds};
 use e2e::leaks::{wait_no_trace, warm_up};
-use e2e::{Host, Lab, NodeRow, TIMEOUT, TaskRow, open_files, resident_kib, wait};
+use e2e::{Host, Lab, NodeRow, ServiceRow, TIMEOUT, TaskRow, open_files, resident_kib, wait};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -19,6 +19,8 @@ const DELAY_PER_SERVICE: Duration = Duration::from_millis(900);
 const KILLED_SHIMS: usize = 5;
 /// Parts of the errors of tasks that have failed because swarmd or containerd was killed during their start.
 const INTERRUPTED: [&str; 2] = ["the node may have been restarted", "containerd ended during the start"];
+/// Parts of the errors of commands that meet an election.
+const WITHOUT_LEADER: [&str; 3] = ["no leader", "no answer within", "lost the leadership"];
 
 /// A way in which tasks fail.
 struct Failure {
@@ -79,20 +81,14 @@ fn main() {
     (0..NETWORKS)
         .for_each(|number| _ = h1.create_network(&format!("net{number}"), &format!("10.{number}.0.0/22")));
     let healthy = h1.create_web(&lab, "healthy", "net0", 4);
-    let services = create_all(&lab, count);
+    create_all(&lab, count);
     let failed = kill_each_minute(&lab, minutes, &healthy);
     let ids = |tasks: Vec<TaskRow>| tasks.into_iter().map(|task| task.id).collect::<Vec<_>>();
     let is_untouched = ids(h1.tasks("healthy")) == ids(healthy);
     let unexplained = unexplained(failed.values());
     println!("{} tasks have failed, without the expected error: {unexplained:#?}", failed.len());
 
-    let remove: Vec<&str> =
-        ["service", "rm", "healthy"].into_iter().chain(services.iter().map(String::as_str)).collect();
-    h1.ctl_within(TIMEOUT * 5, &remove).ok();
-    wait("all tasks to be removed", TIMEOUT * 5, || match h1.all_tasks().len() {
-        0 => Ok(()),
-        left => Err(format!("{left} are left")),
-    });
+    remove_all(h1);
     lab.hosts().iter().zip(&traces).for_each(|(host, traces)| wait_no_trace(host, traces));
     let table = Table::with_title("soak: nothing is left on the hosts; afterwards", "before");
     for ((what, unit, after), (.., before)) in measure(&lab).into_iter().zip(before) {
@@ -102,22 +98,39 @@ fn main() {
     assert!(unexplained.is_empty(), "some failures are not explained");
 }
 
-/// Spreads the services over one restart delay, so that their tasks fail at an even rate. Returns their names.
-fn create_all(lab: &Lab, count: usize) -> Vec<String> {
+/// Spreads the services over one restart delay, so that their tasks fail at an even rate.
+fn create_all(lab: &Lab, count: usize) {
     println!("{count} services are created within {:?}", delay_of(count));
     let start = Instant::now();
-    let in_turn = |number: usize| {
+    for number in 0..count {
         std::thread::sleep(delay_of(number).saturating_sub(start.elapsed()));
-        create(lab, number, count)
-    };
-    (0..count).map(in_turn).collect()
+        create(lab, number, count);
+    }
+}
+
+/// The machine is so overloaded that the managers lose their leader for seconds. Commands are refused meanwhile.
+fn remove_all(manager: &Host) {
+    wait("all services and tasks to be removed", TIMEOUT * 10, || {
+        let services: Vec<ServiceRow> = manager.try_rows(&["service", "ls"])?;
+        if !services.is_empty() {
+            let names = services.iter().map(|service| service.name.as_str());
+            let remove = Vec::from_iter(["service", "rm"].into_iter().chain(names));
+            let removed = manager.ctl_within(TIMEOUT * 5, &remove);
+            let lacks_leader = |line: &str| WITHOUT_LEADER.iter().any(|part| line.contains(part));
+            assert!(removed.succeeded() || removed.stderr.lines().any(lacks_leader), "{removed}");
+        }
+        match (services.len(), manager.try_rows::<TaskRow>(&["task", "ls"])?.len()) {
+            (0, 0) => Ok(()),
+            (services, tasks) => Err(format!("{services} services and {tasks} tasks are left")),
+        }
+    });
 }
 
 fn delay_of(services: usize) -> Duration {
     DELAY_PER_SERVICE.mul_f64(services as f64)
 }
 
-fn create(lab: &Lab, number: usize, count: usize) -> String {
+fn create(lab: &Lab, number: usize, count: usize) {
     let failure = &FAILURES[number % FAILURES.len()];
     let (name, network) = (format!("{}-{number}", failure.name), format!("net{}", number * NETWORKS / count));
     let create = ["service", "create", "--detach", "--name", &name, "--network", &network];
@@ -125,7 +138,6 @@ fn create(lab: &Lab, number: usize, count: usize) -> String {
     let restart = ["--replicas", REPLICAS, "--restart-delay", &delay];
     let program = [&lab.image(failure.image), "sh", "-c", failure.script];
     lab.host(1).ctl(&[&create[..], &restart, failure.flags, &program].concat()).ok();
-    name
 }
 
 /// Once a minute, kills containerd and shims on the next host, and kills and restarts the leader. Returns the tasks that have failed
