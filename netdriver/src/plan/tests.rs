@@ -233,6 +233,29 @@ fn other_subnets_of_a_network_get_direct_routes() {
 }
 
 #[test]
+fn an_old_address_is_deleted_last_unless_it_overlaps_the_new_one() {
+    let [old, apart, overlapping] =
+        ["10.1.0.2/24", "10.2.0.2/24", "10.1.0.3/24"].map(|net| net.parse().unwrap());
+    let host = |address| {
+        let mut state = Gateway { bridge: "gw", subnet: "172.18.0.0/16".parse().unwrap() }.wanted();
+        state.links.get_mut("gw").unwrap().addresses = BTreeSet::from([address]);
+        KernelState::from([(Netns::Host, state)])
+    };
+    let replace_with = |new| {
+        let mut found = empty();
+        converge(&host(old), &mut found);
+        let change_of_address = |action: Action| match action.change {
+            Change::Link { change: LinkChange::AddAddress(net), .. } => Some(("add", net)),
+            Change::Link { change: LinkChange::DeleteAddress(net), .. } => Some(("delete", net)),
+            _ => None,
+        };
+        Vec::from_iter(plan(&host(new), &found).into_iter().filter_map(change_of_address))
+    };
+    assert_eq!(replace_with(apart), [("add", apart), ("delete", old)]);
+    assert_eq!(replace_with(overlapping), [("delete", old), ("add", overlapping)]);
+}
+
+#[test]
 fn a_veth_pair_with_a_wrong_end_is_replaced() {
     let wanted = node(&[7], &[], &[(10, false, false)], 1450);
     let mut found = empty();
