@@ -173,3 +173,13 @@ pub async fn distribution(daemon: &Daemon, image: &str, request: Request) -> Ans
         &json!({ "Descriptor": { "digest": image.digest }, "Platforms": Vec::from_iter(platforms) }),
     ))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ping_is_never_cached() {
+        assert!(ping().headers()[header::CACHE_CONTROL].to_str().unwrap().contains("no-store"));
+    }
+}

@@ -242,6 +242,7 @@ fn the_last_manager_can_leave_by_force_and_create_a_new_swarm() {
     assert!(h1.ctl(&["swarm", "leave"]).refused().contains("--force"));
     h1.ctl(&["swarm", "leave", "--force"]).ok();
     assert_eq!(info(h1, "/Swarm/LocalNodeState"), "inactive");
+    assert!(!h1.read_log().contains("have not removed its vote"));
     assert!(h1.ctl(&["node", "ls"]).refused().contains("not a swarm manager"));
     h1.init(&[]);
     h1.wait_nodes(1);

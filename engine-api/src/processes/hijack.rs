@@ -238,3 +238,23 @@ async fn write_output(
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn output_that_is_already_there_does_not_arrive_with_the_head() {
+        let ((mut ours, mut client), (process, output)) = (tokio::io::duplex(READ_BYTES), mpsc::channel(1));
+        process.send(Ok(Chunk { source: LogSource::Stdout, data: b"logs".to_vec() })).await.unwrap();
+        drop(process);
+        let reading = async {
+            for expected in [b"head", b"logs"] {
+                let mut read = Vec::new();
+                client.read_buf(&mut read).await.unwrap();
+                assert_eq!(read, expected);
+            }
+        };
+        tokio::join!(write_output(&mut ours, b"head", output, Format::RAW), reading).0.unwrap();
+    }
+}

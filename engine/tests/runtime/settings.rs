@@ -1,7 +1,7 @@
 //! The effect of a container's settings inside the container.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -139,6 +139,29 @@ async fn a_user_can_write_to_a_tmpfs_and_beside_its_own_config() {
         ["/new/app/a", "/www/new/a", "/both/a", "/bin/a", "/run/secrets/a"].map(|target| file(target, 101));
     config.secret_files = own.into_iter().chain([file("/both/b", 0)]).collect();
     assert_eq!(node.stdout_of(&config).await.replace('\n', " "), "1773 1777 101 101 101 0 0 0 ");
+    node.runtime().shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mount_that_hides_a_tmpfs_keeps_its_mode() {
+    let node = Node::start().await;
+    let source = node.place.root.join("source");
+    fs::create_dir_all(&source).unwrap();
+    symlink("/deep/in/here", source.join("link")).unwrap();
+    let mode = fs::metadata(&source).unwrap().mode();
+    let bind = MountKind::Bind {
+        source: source.clone(),
+        propagation: Propagation::default(),
+        recursive: true,
+        options: Default::default(),
+    };
+    let tmpfs = MountKind::Tmpfs(TmpfsOptions::default());
+    let mounts = [("/links", bind.clone()), ("/links/link", tmpfs), ("/deep/in/here", bind)];
+    let mut config = node.script("hidden", "ls /deep/in/here");
+    config.mounts =
+        mounts.map(|(target, kind)| Mount { target: target.into(), read_only: false, kind }).into();
+    assert_eq!(node.stdout_of(&config).await, "link\n");
+    assert_eq!(fs::metadata(&source).unwrap().mode(), mode);
     node.runtime().shutdown().await;
 }
 

@@ -43,6 +43,13 @@ pub(super) fn reach_the_kernel(docker: &Docker<'_>) {
     assert_eq!(seen, "shared\nsleep\x001234\0");
     docker.ok("rm --force tuned");
 
+    let annotated = json!({ "Image": docker.image, "HostConfig": { "Annotations": { "a": "b" } } });
+    assert_eq!(host.request("POST /containers/create?name=annotated", &annotated.to_string()).0, 201);
+    let (_, listed) =
+        host.request("GET /containers/json?all=1&filters=%7B%22name%22:%5B%22annotated%22%5D%7D", "");
+    assert_eq!(listed[0]["HostConfig"]["Annotations"], json!({ "a": "b" }));
+    docker.ok("rm annotated");
+
     let sized = json!({ "Image": docker.image, "Cmd": ["stty", "size"], "Tty": true, "HostConfig": { "ConsoleSize": [7, 9] } });
     assert_eq!(host.request("POST /containers/create?name=sized", &sized.to_string()).0, 201);
     assert_eq!(docker.ok("start --attach sized"), "7 9");

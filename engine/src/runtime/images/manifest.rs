@@ -224,6 +224,7 @@ mod tests {
     #[test]
     fn an_index_is_distinguished_from_a_manifest() {
         assert!(matches!(Document::parse(br#"{"schemaVersion":2,"manifests":[]}"#), Ok(Document::Index(_))));
+        assert!(matches!(Document::parse(br#"{"manifests":[]}"#), Ok(Document::Index(_))));
         let error = Document::parse(br#"{"schemaVersion":1}"#).unwrap_err();
         assert_eq!(error, "manifest schema 1 is not supported");
         assert!(Document::parse(b"<html>").is_err());
