@@ -146,8 +146,8 @@ async fn a_user_can_write_to_a_tmpfs_and_beside_its_own_config() {
 async fn a_mount_that_hides_a_tmpfs_keeps_its_mode() {
     let node = Node::start().await;
     let source = node.place.root.join("source");
-    fs::create_dir_all(&source).unwrap();
-    symlink("/deep/in/here", source.join("link")).unwrap();
+    fs::create_dir_all(source.join("folder")).unwrap();
+    symlink("folder", source.join("link")).unwrap();
     let mode = fs::metadata(&source).unwrap().mode();
     let bind = MountKind::Bind {
         source: source.clone(),
@@ -156,11 +156,11 @@ async fn a_mount_that_hides_a_tmpfs_keeps_its_mode() {
         options: Default::default(),
     };
     let tmpfs = MountKind::Tmpfs(TmpfsOptions::default());
-    let mounts = [("/links", bind.clone()), ("/links/link", tmpfs), ("/deep/in/here", bind)];
-    let mut config = node.script("hidden", "ls /deep/in/here");
+    let mounts = [("/links", bind.clone()), ("/links/link", tmpfs), ("/links/folder", bind)];
+    let mut config = node.script("hidden", "ls /links/link/");
     config.mounts =
         mounts.map(|(target, kind)| Mount { target: target.into(), read_only: false, kind }).into();
-    assert_eq!(node.stdout_of(&config).await, "link\n");
+    assert_eq!(node.stdout_of(&config).await, "folder\nlink\n");
     assert_eq!(fs::metadata(&source).unwrap().mode(), mode);
     node.runtime().shutdown().await;
 }

@@ -35,15 +35,17 @@ pub fn commands_reach_a_task_through_any_manager(lab: &Lab) {
         read ready < pid; pkill -TERM -P $!; wait $!";
     assert_eq!(lab.shell(1, signalled).code, 5);
     let exec = format!("{} task exec", lab.host(2).ctl_line());
+    // crun sets the first size while the process already runs.
     let resized = format!(
         r#"cat > resize.sh <<'END'
             stty rows 31 cols 97; terminal=$(tty)
             (until {exec} far -- test -e /tmp/sized; do sleep 0.1; done; stty -F $terminal rows 40) &
-            {exec} -it far -- sh -c 'stty size; touch /tmp/sized; until [ "$(stty size)" = "40 97" ]; do sleep 0.1; done'
+            {exec} -it far -- sh -c 'sized() {{ until stty size | grep -x "$1"; do sleep 0.1; done; }}
+                sized "31 97"; touch /tmp/sized; sized "40 97"'
 END
         mkfifo keys; timeout 60 script -qec 'sh resize.sh' /dev/null 0<> keys"#
     );
-    assert_has(&lab.shell(2, &resized).ok(), &["31 97"]);
+    assert_has(&lab.shell(2, &resized).ok(), &["31 97", "40 97"]);
     assert_eq!(lab.shell(2, "swarmctl task attach far | head -1").ok(), "tick");
     assert_has(&lab.shell(1, "swarmctl task exec far.2 -- true").refused(), &["far"]);
     assert_has(&lab.shell(3, "swarmctl task exec far -- true").refused(), &["manager"]);
