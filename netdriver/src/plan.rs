@@ -16,13 +16,18 @@ pub use action::{Action, Change, LinkChange};
 pub(crate) use ipsec::{Ipsec, plan_ipsec};
 
 use crate::kernel_state::{KernelState, Link, LinkKind, LinkRef, Netns, NetnsState};
-use link::plan_link;
+use link::{addresses_in_the_way, plan_link};
 
 /// Removals come first, then namespaces, then devices (bridges before their ports, veth pairs before the changes to
 /// their other ends), and last rules and routes.
 pub fn plan(wanted: &KernelState, found: &KernelState) -> Vec<Action> {
     let mut found = found.clone();
     let mut actions = removals(wanted, &mut found);
+    for (netns, state) in wanted {
+        if let Some(found) = found.get_mut(netns) {
+            actions.extend(address_removals(netns, state, found));
+        }
+    }
     for netns in wanted.keys().filter(|netns| !found.contains_key(netns)) {
         actions.push(Action::new(netns, Change::CreateNamespace));
     }
@@ -76,6 +81,26 @@ fn remove_link(found: &mut KernelState, link: &LinkRef) -> Option<Link> {
     state.default_route.take_if(|route| route.link == link.name);
     state.gateway_routes.retain(|route| route.link != link.name);
     state.links.remove(&link.name)
+}
+
+/// Removes the addresses that are in the way of new ones. They are removed from `found` as well, with the routes and
+/// neighbours that the kernel drops with a device's last IPv4 address, so that the rest of the plan restores those.
+fn address_removals(netns: &Netns, wanted: &NetnsState, found: &mut NetnsState) -> Vec<Action> {
+    let mut actions = Vec::new();
+    for (name, wanted) in &wanted.links {
+        let Some(link) = found.links.get_mut(name) else { continue };
+        for address in addresses_in_the_way(netns, wanted, link) {
+            actions.push(Action::link(netns, name, LinkChange::DeleteAddress(address)));
+            link.addresses.remove(&address);
+            if address.addr().is_ipv4() && link.addresses.iter().all(|left| left.addr().is_ipv6()) {
+                link.routes.retain(|route| route.addr().is_ipv6());
+                link.neighbours.retain(|neighbour, _| neighbour.is_ipv6());
+                found.default_route.take_if(|route| route.link == *name);
+                found.gateway_routes.retain(|route| route.link != *name || route.via.is_ipv6());
+            }
+        }
+    }
+    actions
 }
 
 /// Creates and changes the devices of one namespace.

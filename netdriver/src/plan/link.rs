@@ -56,21 +56,27 @@ fn difference<T: PartialEq + Clone>(wanted: &Option<T>, current: &Option<T>) -> 
     wanted.clone().filter(|_| wanted != current)
 }
 
-/// Other addresses are deleted, except in sandboxes, where the task may have added them.
-///
-/// New addresses come first, since a device loses its routes with its last IPv4 address. An old address whose subnet
-/// overlaps a new one goes before them: the kernel would delete the new one with it.
+/// New addresses come first, since a device loses its routes with its last IPv4 address.
 fn addresses(netns: &Netns, wanted: &Link, current: &Link) -> Vec<LinkChange> {
-    let is_unwanted =
-        |address: &&IpNet| !matches!(netns, Netns::Sandbox(_)) && !wanted.addresses.contains(address);
-    let added = Vec::from_iter(wanted.addresses.difference(&current.addresses).copied());
-    let overlaps = |old: &IpNet| added.iter().any(|new| new.contains(old) || old.contains(new));
-    let (early, late): (Vec<IpNet>, Vec<IpNet>) =
-        current.addresses.iter().filter(is_unwanted).copied().partition(overlaps);
-    let mut changes = Vec::from_iter(early.into_iter().map(LinkChange::DeleteAddress));
-    changes.extend(added.into_iter().map(LinkChange::AddAddress));
-    changes.extend(late.into_iter().map(LinkChange::DeleteAddress));
-    changes
+    let added = wanted.addresses.difference(&current.addresses).copied().map(LinkChange::AddAddress);
+    added.chain(surplus_addresses(netns, wanted, current).map(LinkChange::DeleteAddress)).collect()
+}
+
+/// The old addresses whose subnet overlaps a new one. They must go first: the kernel would delete the new one with them.
+pub(super) fn addresses_in_the_way(netns: &Netns, wanted: &Link, current: &Link) -> Vec<IpNet> {
+    let added = wanted.addresses.difference(&current.addresses);
+    let overlaps = |old: &IpNet| added.clone().any(|new| new.contains(old) || old.contains(new));
+    surplus_addresses(netns, wanted, current).filter(overlaps).collect()
+}
+
+/// None in a sandbox, where the task may have added addresses.
+fn surplus_addresses<'a>(
+    netns: &Netns,
+    wanted: &'a Link,
+    current: &'a Link,
+) -> impl Iterator<Item = IpNet> + use<'a> {
+    let is_sandbox = matches!(netns, Netns::Sandbox(_));
+    current.addresses.difference(&wanted.addresses).copied().filter(move |_| !is_sandbox)
 }
 
 /// A MAC address that moves to another VTEP is replaced in one step, and so is an IP address that moves to another MAC

@@ -82,7 +82,13 @@ fn apply_link(kernel: &mut KernelState, netns: &Netns, name: &str, change: &Link
         }
         LinkChange::DisableIpv6Autoconf => link.no_ipv6_autoconf = true,
         LinkChange::AddAddress(net) => assert!(link.addresses.insert(*net)),
-        LinkChange::DeleteAddress(net) => assert!(link.addresses.remove(net)),
+        LinkChange::DeleteAddress(net) => {
+            assert!(link.addresses.remove(net));
+            if net.addr().is_ipv4() && link.addresses.iter().all(|left| left.addr().is_ipv6()) {
+                link.routes.retain(|route| route.addr().is_ipv6());
+                link.neighbours.retain(|neighbour, _| neighbour.is_ipv6());
+            }
+        }
         LinkChange::AddBridgeFdb(mac) => assert!(link.master.is_some() && link.bridge_fdb.insert(*mac)),
         LinkChange::DeleteBridgeFdb(mac) => assert!(link.bridge_fdb.remove(mac)),
         LinkChange::SetVxlanFdb(mac, vtep) => _ = link.vxlan_fdb.insert(*mac, *vtep),
@@ -233,12 +239,15 @@ fn other_subnets_of_a_network_get_direct_routes() {
 }
 
 #[test]
-fn an_old_address_is_deleted_last_unless_it_overlaps_the_new_one() {
+fn a_device_keeps_its_routes_and_neighbours_when_its_address_is_replaced() {
     let [old, apart, overlapping] =
         ["10.1.0.2/24", "10.2.0.2/24", "10.1.0.3/24"].map(|net| net.parse().unwrap());
     let host = |address| {
         let mut state = Gateway { bridge: "gw", subnet: "172.18.0.0/16".parse().unwrap() }.wanted();
-        state.links.get_mut("gw").unwrap().addresses = BTreeSet::from([address]);
+        let link = state.links.get_mut("gw").unwrap();
+        link.addresses = BTreeSet::from([address]);
+        link.routes.insert("10.9.0.0/16".parse().unwrap());
+        link.neighbours.insert([10, 9, 0, 1].into(), mac_for([10, 9, 0, 1]));
         KernelState::from([(Netns::Host, state)])
     };
     let replace_with = |new| {
@@ -249,7 +258,7 @@ fn an_old_address_is_deleted_last_unless_it_overlaps_the_new_one() {
             Change::Link { change: LinkChange::DeleteAddress(net), .. } => Some(("delete", net)),
             _ => None,
         };
-        Vec::from_iter(plan(&host(new), &found).into_iter().filter_map(change_of_address))
+        Vec::from_iter(converge(&host(new), &mut found).into_iter().filter_map(change_of_address))
     };
     assert_eq!(replace_with(apart), [("add", apart), ("delete", old)]);
     assert_eq!(replace_with(overlapping), [("delete", old), ("add", overlapping)]);
