@@ -19,8 +19,8 @@ const DELAY_PER_SERVICE: Duration = Duration::from_millis(900);
 const KILLED_SHIMS: usize = 5;
 /// Parts of the errors of tasks that have failed because swarmd or containerd was killed during their start.
 const INTERRUPTED: [&str; 2] = ["the node may have been restarted", "containerd ended during the start"];
-/// Parts of the errors of commands that meet an election.
-const WITHOUT_LEADER: [&str; 3] = ["no leader", "no answer within", "lost the leadership"];
+/// Parts of the errors of removals that meet an election. One that got no answer may take effect after the next listing.
+const WITHOUT_LEADER: [&str; 4] = ["no leader", "no answer within", "lost the leadership", "no such service"];
 
 /// A way in which tasks fail.
 struct Failure {
@@ -117,7 +117,8 @@ fn remove_all(manager: &Host) {
             let remove = Vec::from_iter(["service", "rm"].into_iter().chain(names));
             let removed = manager.ctl_within(TIMEOUT * 5, &remove);
             let lacks_leader = |line: &str| WITHOUT_LEADER.iter().any(|part| line.contains(part));
-            assert!(removed.succeeded() || removed.stderr.lines().any(lacks_leader), "{removed}");
+            let met_election = !removed.stderr.is_empty() && removed.stderr.lines().all(lacks_leader);
+            assert!(removed.succeeded() || met_election, "{removed}");
         }
         match (services.len(), manager.try_rows::<TaskRow>(&["task", "ls"])?.len()) {
             (0, 0) => Ok(()),
