@@ -56,7 +56,7 @@ FUZZ_SECONDS ?= 30
 .PHONY: fuzz
 fuzz: ## Fuzz the parsers (FUZZ_SECONDS=<for each target>, FUZZ_TARGETS="<name> ...")
 	@scripts/setup build fuzz
-	@fuzz/run $(FUZZ_SECONDS) $(FUZZ_TARGETS)
+	@e2e/fuzz/run $(FUZZ_SECONDS) $(FUZZ_TARGETS)
 
 .PHONY: seccomp
 seccomp: ## Compare the seccomp profile of containers with Docker's newest (PROFILE=<its default.json>)
@@ -123,7 +123,7 @@ bench: release ## Measure against Docker's swarm mode, etcd and a VXLAN made by 
 	@scripts/setup run demo test bench
 	cargo build --locked --release -p e2e --bins
 	cargo bench --locked -p e2e
-	cargo bench --locked -p node
+	cargo bench --locked -p swarmd
 
 MINUTES ?= 20
 

@@ -1,9 +1,9 @@
-//! The daemon of a node, which runs the worker and, on managers, the manager. The package `swarmd` has its program.
+//! The daemon of a node, which runs the worker and, on managers, the manager.
 
 mod addr;
 mod config;
 mod daemon;
-mod docker_api;
+mod docker_listeners;
 mod docker_tcp;
 mod error;
 mod info;

@@ -59,7 +59,7 @@ impl DockerApi {
     pub async fn serve(self, local: Local, stop: CancellationToken) {
         let Self { listener, path, daemon, tcp } = self;
         let (link, tcp) = (link(&daemon), tcp.map(|tcp| tcp.serve(path.clone(), stop.clone())));
-        tokio::join!(engine_api::serve(listener, daemon, local, stop), OptionFuture::from(tcp));
+        tokio::join!(docker_api::serve(listener, daemon, local, stop), OptionFuture::from(tcp));
         for file in [link, path] {
             let _ = std::fs::remove_file(file);
         }
@@ -82,7 +82,7 @@ impl TunnelApi {
     }
 
     pub async fn serve(self, local: Local, stop: CancellationToken) {
-        engine_api::serve_tunnels(self.listener, local, stop).await;
+        docker_api::serve_tunnels(self.listener, local, stop).await;
         let _ = std::fs::remove_file(self.path);
     }
 }

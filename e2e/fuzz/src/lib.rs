@@ -27,7 +27,7 @@ const TARGETS: &[&[Target]] = &[
     manager::fuzzing::TARGETS,
     netdriver::fuzzing::TARGETS,
     engine::fuzzing::TARGETS,
-    engine_api::fuzzing::TARGETS,
+    docker_api::fuzzing::TARGETS,
     &[IMAGE_AGREEMENT],
 ];
 

@@ -18,8 +18,17 @@ pub fn start(level: LogLevel, format: LogFormat) {
         LogLevel::Warn => "warn",
         LogLevel::Error => "error",
     };
-    let crates =
-        ["node", "proto", "identity", "raft_store", "manager", "netdriver", "engine", "engine_api", "worker"];
+    let crates = [
+        "swarmd",
+        "proto",
+        "identity",
+        "raft_store",
+        "manager",
+        "netdriver",
+        "engine",
+        "docker_api",
+        "worker",
+    ];
     let floor = if level == LogLevel::Error { "error" } else { "warn" };
     // openraft warns of each heartbeat that is not answered. The store logs once that a manager is unreachable.
     let raft = if level == LogLevel::Debug { "warn" } else { "error" };

@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 
 use crate::config::{Settings, Switch};
-use crate::docker_api::{DockerApi, TunnelApi};
+use crate::docker_listeners::{DockerApi, TunnelApi};
 use crate::info::Machine;
 use crate::local_api::LocalApi;
 use crate::local_router::LocalRouter;
