@@ -1,5 +1,13 @@
 //! The connection to the daemon on this machine.
 
+pub(crate) mod chunks;
+pub(crate) mod consistency;
+pub(crate) mod engine_api;
+pub(crate) mod idempotent;
+pub(crate) mod refusal;
+pub(crate) mod resolve;
+pub(crate) mod save;
+
 use std::error::Error;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
@@ -21,9 +29,9 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Response, Status};
 use tower::service_fn;
 
-use crate::consistency::{ControlChannel, ReadOptions};
-use crate::engine_api::EngineApi;
-use crate::refusal::Refusal;
+use consistency::{ControlChannel, ReadOptions};
+use engine_api::EngineApi;
+use refusal::Refusal;
 
 /// Largest answer that is accepted. A list of some ten thousand tasks fits.
 pub const MAX_ANSWER_BYTES: usize = 256 << 20;

@@ -24,7 +24,7 @@ use proto::model::DataKind;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use self::container::Transfer;
 use crate::client::Client;
-use crate::engine_api::EngineApi;
+use crate::client::engine_api::EngineApi;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {

@@ -10,7 +10,7 @@ use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use serde_json::json;
 
-use crate::time;
+use crate::input::time;
 
 #[derive(Debug, Args)]
 pub struct Filters {

@@ -6,7 +6,8 @@ use fuzz_target::{Target, texts};
 use serde_json::json;
 
 use crate::command::Transfer;
-use crate::{csv, publish, registry_auth, settings, text_file, time, units};
+use crate::input::{csv, publish, registry_auth, settings, text_file, time};
+use crate::units;
 use go_template::Template;
 
 pub const TARGETS: &[Target] = &[

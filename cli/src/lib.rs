@@ -4,46 +4,27 @@
 //! unix socket and print the answers as tables, as JSON in Docker's format, or through a template. The commands
 //! for the containers of this machine use the daemon's Engine API, as Docker's client does.
 
-#![deny(clippy::print_stdout, clippy::print_stderr, reason = "they panic if a write fails: see `stdout`")]
+#![deny(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "they panic if a write fails: see `output::stdout`"
+)]
 
 #[macro_use]
-mod stdout;
+mod output;
 
-mod chunks;
 mod client;
 mod command;
-mod confirm;
-mod consistency;
-mod csv;
-mod engine_api;
-mod environment;
 mod exit;
 mod filter;
-mod format;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
-mod health;
-mod idempotent;
 mod image_name;
-mod interrupt;
-mod invalid_value;
-mod list_changes;
+mod input;
 mod node_choice;
-mod pretty;
 mod progress;
-mod publish;
-mod refusal;
-mod registry_auth;
-mod resolve;
-mod save;
 mod session;
-mod settings;
-mod task_table;
-mod text_file;
-mod time;
 mod units;
-mod unsupported;
-mod warning;
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -52,11 +33,11 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory as _, Parser};
 use proto::printable;
 
+use crate::client::refusal::Refusal;
 use crate::command::Command;
 use crate::exit::Exit;
-use crate::interrupt::Interrupted;
-use crate::refusal::Refusal;
-use crate::warning::{Lines, note};
+use crate::output::warning::{Lines, note};
+use crate::progress::interrupt::Interrupted;
 
 /// Manages a swarm: its nodes, networks and services, and the containers of this machine.
 #[derive(Debug, Parser)]
@@ -118,7 +99,7 @@ fn report_error(error: &anyhow::Error) -> ExitCode {
 /// Shows an error with its causes. Where the daemon names a field, the text has the flag that sets it.
 fn describe(error: &anyhow::Error) -> String {
     let (root, arguments) = (Cli::command(), arguments());
-    let (_, command) = unsupported::find_command(&root, arguments.iter());
+    let (_, command) = input::unsupported::find_command(&root, arguments.iter());
     let causes = error.chain().map(|cause| {
         let with_flag = cause.downcast_ref::<Refusal>().and_then(|refusal| refusal.in_terms_of(command));
         let text = with_flag.unwrap_or_else(|| cause.to_string());
@@ -128,7 +109,7 @@ fn describe(error: &anyhow::Error) -> String {
 }
 
 fn is_run() -> bool {
-    unsupported::find_command(&Cli::command(), arguments().iter()).1.get_name() == "run"
+    input::unsupported::find_command(&Cli::command(), arguments().iter()).1.get_name() == "run"
 }
 
 fn arguments() -> Vec<String> {
@@ -139,10 +120,10 @@ fn arguments() -> Vec<String> {
 /// line and with exit code 1. For everything else, clap prints the usage and chooses the exit code.
 fn report_usage_error(error: &clap::Error) -> ExitCode {
     if is_invalid_value(error) {
-        note(format_args!("Error: {}", invalid_value::explain(error)));
+        note(format_args!("Error: {}", input::invalid_value::explain(error)));
         return ExitCode::FAILURE;
     }
-    if let Some(text) = unsupported::explain(error, &Cli::command(), &arguments()) {
+    if let Some(text) = input::unsupported::explain(error, &Cli::command(), &arguments()) {
         note(format_args!("Error: {text}"));
         return u8::try_from(error.exit_code()).map_or(ExitCode::FAILURE, ExitCode::from);
     }

@@ -8,9 +8,8 @@ use futures_util::{StreamExt as _, stream};
 use proto::capabilities::Capability;
 use proto::model::{Node, NodeState};
 
-use crate::client::Client;
-use crate::engine_api::EngineApi;
-use crate::resolve;
+use crate::client::engine_api::EngineApi;
+use crate::client::{Client, resolve};
 
 /// The number of requests to nodes at a time.
 pub const PARALLELISM: usize = 32;

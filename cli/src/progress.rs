@@ -9,6 +9,7 @@ mod display;
 mod failure;
 #[cfg(test)]
 pub mod fixtures;
+pub(crate) mod interrupt;
 mod job;
 mod rebalance;
 mod slots;
@@ -22,12 +23,11 @@ use clap::builder::BoolishValueParser;
 use proto::model::Service;
 use proto::wire;
 
-use crate::client::Client;
-use crate::interrupt::unless_interrupted;
-use crate::resolve;
+use crate::client::{Client, resolve};
 pub use change::Change;
 use display::Display;
 use failure::Failure;
+use interrupt::unless_interrupted;
 
 /// Time between two requests for the state of the service, short enough to show progress smoothly.
 const POLL_PERIOD: Duration = Duration::from_millis(200);
@@ -116,7 +116,7 @@ impl WaitOptions {
         display.end();
         let message = outcome?.map_err(Failure::report)?;
         if !self.quiet {
-            crate::stdout::write_lines(&message)?;
+            crate::output::stdout::write_lines(&message)?;
         }
         Ok(())
     }

@@ -18,8 +18,8 @@ use tokio::sync::mpsc;
 pub use self::detach_keys::DetachKeys;
 pub use self::signals::Signals;
 use self::terminal::RawMode;
-use crate::engine_api::frames::Printer;
-use crate::engine_api::{EngineApi, Stream};
+use crate::client::engine_api::frames::Printer;
+use crate::client::engine_api::{EngineApi, Stream};
 
 /// The capacity of a pipe.
 const BUFFER_BYTES: usize = 64 << 10;

@@ -5,12 +5,12 @@ use std::time::UNIX_EPOCH;
 use fuzz_target::{Target, texts};
 
 use crate::dns::fuzzing::{QUERIES, REPLIES};
-use crate::local::images::DOCKERFILES;
+use crate::image::DOCKERFILES;
+pub use crate::image::fuzzing::IMAGE_NAMES;
+use crate::image::fuzzing::{ARCHIVES, MANIFESTS};
 use crate::logs::fuzzing::{LOG_DECODERS, LOG_OPTIONS};
 use crate::logs::{LogLine, LogSource, record};
 use crate::resolv_conf::ResolvConf;
-pub use crate::runtime::images::fuzzing::IMAGE_NAMES;
-use crate::runtime::images::fuzzing::{ARCHIVES, MANIFESTS};
 use crate::runtime::{CDI_FILES, SECCOMP_PROFILES, SHIM_ANSWERS};
 
 pub const TARGETS: &[Target] = &[

@@ -3,13 +3,17 @@
 //! The engine works without a swarm. Each client gets handles for one [`Owner`], so none can remove what another has made.
 
 pub mod backoff;
-mod containers;
+pub mod container;
+mod containerd;
 pub mod dns;
 pub mod endpoints;
+mod error;
+pub mod events;
+pub mod exec;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod go_json;
-pub mod images;
+pub mod image;
 pub mod kernel;
 mod keyed_locks;
 pub mod local;
@@ -17,24 +21,26 @@ pub mod logs;
 pub mod network;
 pub mod network_config;
 mod owner;
-pub mod published_ports;
+pub mod plugin;
+pub mod records;
 mod resolv_conf;
 pub mod runtime;
 pub mod services;
 pub mod timed;
+pub mod volume;
 
 use std::process::ExitCode;
 use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
 
-pub use containers::Containers;
-pub use images::Images;
+pub use container::Containers;
+pub use image::garbage::Images;
 pub use owner::{NotOwned, Owner};
 
-use containers::ContainerEvents;
+use container::ContainerEvents;
+use events::Events;
 use kernel::Kernel;
-use local::events::Events;
 use network::Networks;
 use runtime::Runtime;
 use services::Services;

@@ -1,25 +1,16 @@
 //! The containers, networks, volumes and images that users of this machine work with. See `docs/containers.md`.
 
-pub mod containers;
-pub mod events;
-pub mod images;
-pub mod networks;
-pub mod plugins;
-pub mod processes;
-pub mod records;
-pub mod volumes;
-
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::container::standalone::{self, Parts, SwarmTasks, UserContainers};
+use crate::events::Events;
+use crate::exec::Processes;
+use crate::image::{Builder, ImageStore};
+use crate::network::local::LocalNetworks;
 use crate::runtime::containerd::Containerd;
+use crate::volume::Volumes;
 use crate::{Engine, Owner};
-use containers::{Parts, SwarmTasks, UserContainers};
-use events::Events;
-use images::{Builder, ImageStore};
-use networks::LocalNetworks;
-use processes::Processes;
-use volumes::Volumes;
 
 /// A handle; all clones share the same objects.
 #[derive(Clone)]
@@ -41,7 +32,7 @@ impl Local {
         runtime: Arc<Containerd>,
         data_root: &Path,
         buildkit_host: &str,
-    ) -> Result<Self, containers::Error> {
+    ) -> Result<Self, standalone::Error> {
         let events = engine.events();
         let services = engine.services();
         // A node has this directory from joining a swarm until leaving it.
@@ -73,12 +64,12 @@ impl Local {
 }
 
 /// 64 hexadecimal digits.
-fn random_id() -> String {
+pub(super) fn random_id() -> String {
     format!("{:032x}{:032x}", rand::random::<u128>(), rand::random::<u128>())
 }
 
 /// Docker's rule for the names of containers and volumes. Such a name is neither a path nor an option.
-fn is_name(name: &str, max_bytes: usize) -> bool {
+pub(super) fn is_name(name: &str, max_bytes: usize) -> bool {
     name.len() <= max_bytes
         && name.starts_with(|first: char| first.is_ascii_alphanumeric())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c))

@@ -8,23 +8,17 @@
 //! container again, and [`Runtime::remove`] leaves nothing of a container but its logs.
 
 mod apparmor;
-mod auth;
 mod cgroup;
-mod client;
-mod container;
+mod config;
 pub mod containerd;
 mod controllers;
-mod error;
 mod exits;
 pub mod fake;
 mod fifo;
 mod files;
 mod folders;
-mod garbage;
 mod health;
 mod host_mounts;
-mod image;
-pub(crate) mod images;
 mod processes;
 mod rootfs;
 pub(crate) mod runc_wrapper;
@@ -43,16 +37,16 @@ use async_trait::async_trait;
 use tokio::io::AsyncRead;
 use tokio::sync::watch;
 
-pub use auth::RegistryAuth;
-pub use container::{
+pub use crate::error::{Error, Verdict};
+pub use crate::image::auth::RegistryAuth;
+pub(crate) use crate::image::store::Name as ImageName;
+pub use crate::image::summary::{ImageSummary, PullPhase, PullProgress, RemoteImage, ResolvedImage};
+pub use config::{
     BindOptions, BlockIo, ContainerConfig, Device, DeviceLimit, DeviceRule, HostEntry, Mount, MountKind,
     Propagation, Resources, RunningContainer, SecretFile, SharedMemory, TmpfsOptions, Ulimit, VolumeOptions,
 };
 pub use controllers::{CgroupSupport, Controller};
-pub use error::{Error, Verdict};
 pub use health::{HealthCheck, HealthSettings, Probed};
-pub use image::{ImageSummary, PullPhase, PullProgress, RemoteImage, ResolvedImage};
-pub(crate) use images::Name as ImageName;
 pub use proto::model::Signal;
 pub use rootfs::view::View;
 pub use state::{ContainerDetails, ContainerState, Exit, Started, Status};

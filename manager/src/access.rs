@@ -7,7 +7,9 @@
 //! one counts. A node that is not in the store may do nothing.
 
 mod call_limits;
+pub(crate) mod caller;
 mod layer;
+pub(crate) mod request_size;
 mod table;
 
 use proto::model::{ClusterId, NodeId, Role};

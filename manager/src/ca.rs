@@ -31,7 +31,7 @@ use raft_store::Store;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
-use crate::caller;
+use crate::access::caller;
 use crate::capabilities::DOCKER_CANNOT_MANAGE;
 use crate::error::{Error, status};
 use crate::validate::limits;

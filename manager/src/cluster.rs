@@ -12,7 +12,7 @@ use raft_store::{Object, RaftId};
 
 use crate::ca::join_token;
 use crate::error::Error;
-use crate::rolemanager::manager_status;
+use crate::loops::rolemanager::manager_status;
 
 pub use self::network_defaults::NetworkDefaults;
 

@@ -30,7 +30,7 @@ use raft_store::Store;
 use tokio::sync::{Semaphore, oneshot};
 use tonic::{Request, Response, Status};
 
-use crate::caller;
+use crate::access::caller;
 use crate::dispatcher::Sessions;
 use crate::managers::{Connections, Managers};
 use crate::node_requests::{Pending, Registry, Scope, Unanswered};

@@ -32,18 +32,18 @@ use std::time::Duration;
 
 use futures_util::Stream;
 use proto::model::{NetworkId, NodeId};
-use proto::network::directory_server;
 use proto::network::{
     AttachContainersRequest, AttachContainersResponse, ConfirmRequest, ConfirmResponse, DrainRequest,
     DrainResponse, FindAttachableRequest, FindAttachableResponse, Moment, ReportKeysRequest,
     ReportKeysResponse, ReportPortsRequest, ReportPortsResponse, WatchRequest, WatchResponse,
+    directory_server,
 };
 use raft_store::Store;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
-use crate::caller;
+use crate::access::caller;
 use crate::dispatcher::Sessions;
 use crate::fanout::{BatchWindow, Fanout, Subscription};
 use crate::managers::Connections;

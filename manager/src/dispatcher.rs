@@ -32,11 +32,12 @@ use raft_store::Store;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
+use crate::access::caller;
 use crate::error::{Error, status};
 use crate::fanout::{BatchWindow, Fanout};
+use crate::heartbeat;
 use crate::liveness::Liveness;
 use crate::managers::Managers;
-use crate::{caller, heartbeat};
 use assignments::ChangedTasks;
 use session_stream::NodeChanged;
 

@@ -5,8 +5,8 @@ use prost::Message;
 use proto::model::{Signal, template};
 use proto::wire::{ContainerSpec, Mount};
 
+use crate::access::request_size::count_values;
 use crate::placement::constraint::{self, KEYS};
-use crate::request_size::count_values;
 use crate::validate::{device, image};
 
 pub const TARGETS: &[Target] = &[

@@ -6,13 +6,10 @@
 //! Invariant: nothing runs after `stop` has returned, and each call is checked against the access table.
 
 pub mod access;
-pub mod allocator;
 pub mod api;
 mod ca;
-mod caller;
 mod capabilities;
 pub mod cluster;
-mod data_reaper;
 mod diagnosis;
 mod directory;
 mod dispatcher;
@@ -23,23 +20,16 @@ mod fixtures;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod heartbeat;
-pub mod keymanager;
-pub mod leader;
 mod liveness;
 mod logbroker;
+pub mod loops;
 mod managers;
 mod membership;
 mod node_requests;
 mod node_streams;
-pub mod orchestrator;
 mod orphaned_task;
-mod pending_task;
 mod placement;
 mod published_ports;
-pub mod reconcile;
-mod request_size;
-pub mod rolemanager;
-pub mod scheduler;
 mod store_wait;
 pub mod validate;
 
@@ -76,9 +66,9 @@ use ca::Ca;
 use diagnosis::Diagnosis;
 use directory::Directory;
 use dispatcher::{Dispatcher, Sessions};
-use leader::ControlLoop;
 use liveness::Liveness;
 use logbroker::Logs;
+use loops::leader::ControlLoop;
 use managers::Connections;
 use membership::Membership;
 use node_requests::{NodeRequests, Registry, Tunnels};
@@ -161,10 +151,11 @@ impl Manager {
         let control = Control::new(store.clone(), clock, signers);
         let services = Services {
             keys: KeysServer::new(control.clone()),
-            control: ControlServer::new(control).max_decoding_message_size(request_size::MAX_BYTES),
+            control: ControlServer::new(control).max_decoding_message_size(access::request_size::MAX_BYTES),
             logs: LogsServer::new(logs.clone()),
             log_broker: LogBrokerServer::new(logs),
-            dispatcher: DispatcherServer::new(dispatcher).max_decoding_message_size(request_size::MAX_BYTES),
+            dispatcher: DispatcherServer::new(dispatcher)
+                .max_decoding_message_size(access::request_size::MAX_BYTES),
             directory: DirectoryServer::new(directory),
             confirmations: ConfirmationsServer::new(directory_tasks.receiver),
             diagnosis: DiagnosisServer::new(diagnosis.clone()),
@@ -186,7 +177,7 @@ impl Manager {
         });
         let (token, liveness_store) = (stop.clone(), store.clone());
         tasks.spawn(async move { liveness.run(&liveness_store, &connections, &*ping, &token).await });
-        tasks.spawn(leader::run(store.clone(), store.clock(), control_loops(&store), stop.clone()));
+        tasks.spawn(loops::leader::run(store.clone(), store.clock(), control_loops(&store), stop.clone()));
         tasks.close();
         Self { services, guard, store, tasks, stop }
     }
@@ -208,7 +199,7 @@ impl Manager {
             .add_service(services.node_ca.clone())
             .add_service(services.membership.clone())
             .add_service(services.liveness.clone())
-            .add_service(self.store.raft_service(caller::sender));
+            .add_service(self.store.raft_service(access::caller::sender));
         self.guarded(routes)
     }
 
@@ -228,8 +219,11 @@ impl Manager {
         let consistency = from_fn_with_state(self.store.clone(), api::consistency::layer);
         let access = from_fn_with_state(self.guard.clone(), access::layer);
         // The layer that is added last sees a call first.
-        let router =
-            routes.into_axum_router().layer(consistency).layer(from_fn(request_size::layer)).layer(access);
+        let router = routes
+            .into_axum_router()
+            .layer(consistency)
+            .layer(from_fn(access::request_size::layer))
+            .layer(access);
         Routes::from(router).prepare()
     }
 
@@ -251,6 +245,6 @@ impl Drop for Manager {
 fn control_loops(store: &Store) -> Vec<ControlLoop> {
     let store = store.clone();
     let roles =
-        ControlLoop::new("role manager", move |context| rolemanager::run(context, store.membership()));
-    leader::control_loops().into_iter().chain([roles]).collect()
+        ControlLoop::new("role manager", move |context| loops::rolemanager::run(context, store.membership()));
+    loops::leader::control_loops().into_iter().chain([roles]).collect()
 }

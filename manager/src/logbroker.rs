@@ -27,7 +27,7 @@ use raft_store::Store;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::caller;
+use crate::access::caller;
 use crate::error::Error;
 use crate::managers::{Connections, Managers};
 use crate::node_requests::{Pending, Registry, Scope};

@@ -12,13 +12,14 @@ use proto::wire::{
     JoinRequest, JoinResponse, LeaveRequest, LeaveResponse, RaftMember, RaftMemberStatus, raft_member_status,
     raft_membership_server,
 };
-use raft_store::{Member, Store, membership};
+use raft_store::membership;
+use raft_store::{Member, Store};
 use tonic::{Request, Response, Status};
 
-use crate::caller;
+use crate::access::caller;
 use crate::capabilities;
 use crate::error::{Error, status};
-use crate::rolemanager::{manager_status, with_status};
+use crate::loops::rolemanager::{manager_status, with_status};
 
 #[derive(Clone)]
 pub struct Membership {

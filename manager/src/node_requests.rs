@@ -20,7 +20,7 @@ pub use pending::{Pending, Ticket};
 pub use registry::{Registry, Scope};
 pub use tunnels::{MAX_MESSAGE_BYTES, Tunnels};
 
-use crate::caller;
+use crate::access::caller;
 use crate::dispatcher::Sessions;
 use tunnels::Chunks;
 

@@ -13,13 +13,13 @@ use nix::errno::Errno;
 
 use crate::driver::gateway;
 use crate::error::Error;
-use crate::ethtool::Ethtool;
+use crate::kernel::ethtool::Ethtool;
+use crate::kernel::netlink::{Mode, NetlinkError, batch, ignore};
+use crate::kernel::{address, link, neigh, netns, nft, route, routing_rule, sysctl};
 use crate::kernel_state::{DUMMY, Link, LinkKind, Netns, StaticRoute};
-use crate::netlink::{Mode, NetlinkError, batch, ignore};
 use crate::netns_handle::{NetnsHandle, NetnsHandles};
 use crate::plan::{Action, Change, LinkChange};
 use crate::report::Outcome;
-use crate::{address, link, neigh, netns, nft, route, routing_rule, sysctl};
 
 pub async fn apply(handles: &mut NetnsHandles<'_>, actions: Vec<Action>) -> Outcome {
     let mut outcome = Outcome::default();

@@ -13,13 +13,13 @@ use tokio::sync::{Mutex, RwLock};
 use crate::desired::{NetworkKey, SandboxKey};
 use crate::driver::encryption_filter::EncryptedNetworks;
 use crate::driver::filter_table::{FilterTable, Hook};
+use crate::driver::vxlan_tables::VxlanTables;
 use crate::family::Family;
 use crate::load_balancer::AppliedTable;
 use crate::local::{LocalInterfaces, transaction};
 use crate::lock_map::LockMapValue;
 use crate::ports::programs::KnownPrograms;
 use crate::ports::transaction::AppliedTables;
-use crate::vxlan_tables::VxlanTables;
 
 /// The state of one network.
 #[derive(Debug, Default)]

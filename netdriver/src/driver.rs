@@ -16,6 +16,7 @@ pub mod ipsec;
 pub mod overlay;
 pub mod return_path;
 pub mod sandbox;
+pub(crate) mod vxlan_tables;
 
 use std::collections::BTreeSet;
 

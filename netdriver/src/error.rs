@@ -9,11 +9,11 @@ use std::path::PathBuf;
 use ipnet::Ipv4Net;
 
 use crate::desired::{NetworkKey, PeerKey, SandboxKey};
+use crate::kernel::netlink::NetlinkError;
+use crate::kernel::nft;
+use crate::kernel::xfrm::AssociationId;
 use crate::local::PortForward;
-use crate::netlink::NetlinkError;
-use crate::nft;
 use crate::plan::Action;
-use crate::xfrm::AssociationId;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

@@ -14,10 +14,11 @@ use netlink_packet_route::RouteNetlinkMessage;
 use netlink_packet_xfrm::{UserSaInfoBuffer, XFRM_MSG_NEWPOLICY, XFRM_MSG_NEWSA, XfrmMessage};
 
 use crate::esp::KeyMaterial;
-use crate::neigh::{self, Entry};
-use crate::netlink::attributes::{self, Attributes};
-use crate::netlink::blocking::{self, HEADER_BYTES};
-use crate::{Association, AssociationId, Link, LinkKind, Vxlan, address, link, route, xfrm};
+use crate::kernel::neigh::{self, Entry};
+use crate::kernel::netlink::attributes::{self, Attributes};
+use crate::kernel::netlink::blocking::{self, HEADER_BYTES};
+use crate::kernel::{address, link, route, xfrm};
+use crate::{Association, AssociationId, Link, LinkKind, Vxlan};
 
 pub const TARGETS: &[Target] = &[
     Target { name: "netlink-replies", seeds: || vec![route_seeds().concat()], check: replies },

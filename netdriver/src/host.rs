@@ -1,5 +1,13 @@
 //! Reads the host's own networking: its routes, and the device below the VXLAN tunnels.
 
+pub(crate) mod addresses;
+pub(crate) mod check;
+pub(crate) mod encryption_support;
+mod filters;
+pub(crate) mod monitor;
+pub(crate) mod mtu;
+mod route_changes;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
@@ -7,11 +15,11 @@ use ipnet::IpNet;
 
 use crate::driver::gateway_subnet::{self, OtherNetwork};
 use crate::error::Error;
+use crate::kernel::route::{self, Route};
+use crate::kernel::{address, link, netns, sysctl};
 use crate::kernel_state::Netns;
 use crate::netdriver::Netdriver;
 use crate::netns_handle::NetnsHandles;
-use crate::route::Route;
-use crate::{address, link, netns, route, sysctl};
 
 impl Netdriver {
     /// The subnets that networks should not be given: the destinations of the host's own routes, without default

@@ -12,8 +12,8 @@ use ipnet::IpNet;
 
 use crate::desired::{NetworkKey, SandboxKey};
 use crate::family::Family;
+use crate::kernel::sysctl::DeviceSysctl;
 use crate::local::{IpvlanMode, MacvlanMode};
-use crate::sysctl::DeviceSysctl;
 
 /// The kernel's names for kinds of devices.
 pub const DUMMY: &str = "dummy";

@@ -35,9 +35,9 @@ use std::net::IpAddr;
 use nix::errno::Errno;
 
 use crate::error::Error;
-use crate::netlink::NetlinkError;
-use crate::nf_tables::read_generation;
-use crate::nfnetlink::BlockingSocket;
+use crate::kernel::netlink::NetlinkError;
+use crate::kernel::nf_tables::read_generation;
+use crate::kernel::nfnetlink::BlockingSocket;
 use merged_services::MergedServices;
 use operation::Operation;
 use table::{Found, Table};

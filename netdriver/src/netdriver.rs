@@ -16,14 +16,16 @@ use crate::desired::{NetworkKey, SandboxKey};
 use crate::driver::gateway;
 use crate::ensure::sandbox_tables::WatchedSandboxes;
 use crate::error::Error;
-use crate::host_mtu::HostMtus;
+use crate::host::encryption_support;
+use crate::host::mtu::HostMtus;
+use crate::kernel::netns;
+use crate::kernel::xfrm::AssociationId;
 use crate::kernel_state::{KernelState, Netns};
 use crate::lock_map::LockMap;
+use crate::name;
 use crate::netns_handle::{MAX_CONCURRENT, NetnsHandles};
 use crate::observe::{Extent, observe};
 use crate::ports::served::ServedPorts;
-use crate::xfrm::AssociationId;
-use crate::{encryption_support, name, netns};
 
 /// The kernel networking of one node. All methods may be called at the same time, so it can be shared behind an `Arc`.
 #[derive(Debug)]

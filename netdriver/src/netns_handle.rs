@@ -14,10 +14,10 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::config::Config;
 use crate::error::Error;
+use crate::kernel::link::{self, ParsedLink};
+use crate::kernel::netlink::{Netlink, NetlinkError};
+use crate::kernel::netns;
 use crate::kernel_state::Netns;
-use crate::link::{self, ParsedLink};
-use crate::netlink::{Netlink, NetlinkError};
-use crate::netns;
 
 /// The number of units of work that may have namespaces open at the same time. Each takes up to about ten file
 /// descriptors.

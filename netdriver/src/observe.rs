@@ -8,15 +8,15 @@ use netlink_packet_route::AddressFamily;
 use nix::errno::Errno;
 
 use crate::error::Error;
-use crate::ethtool::Ethtool;
+use crate::kernel::ethtool::Ethtool;
+use crate::kernel::link::{self, ParsedLink};
+use crate::kernel::netlink::NetlinkError;
+use crate::kernel::{address, neigh, netns, route, routing_rule};
 use crate::kernel_state::{
     DefaultRoute, GatewayRoute, KernelState, Link, LinkKind, LinkRef, Netns, NetnsState,
 };
-use crate::link::{self, ParsedLink};
 use crate::name;
-use crate::netlink::NetlinkError;
 use crate::netns_handle::{NetnsHandle, NetnsHandles};
-use crate::{address, neigh, netns, route, routing_rule};
 
 /// The part of a namespace that is read.
 #[derive(Debug, Clone, Copy)]

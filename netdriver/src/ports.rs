@@ -7,6 +7,7 @@ pub mod addresses;
 pub mod host_table;
 pub mod links;
 pub mod programs;
+pub(crate) mod proxy;
 pub mod relay;
 pub mod served;
 pub mod stale_connections;

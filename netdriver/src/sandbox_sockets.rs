@@ -9,8 +9,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use tokio::net::{TcpListener, TcpSocket, UdpSocket};
 
 use crate::desired::{RESOLVER_PORT, SandboxKey};
+use crate::kernel::netns;
 use crate::netdriver::Netdriver;
-use crate::netns;
 
 /// The name server's address in each sandbox, the same as Docker's. All of 127.0.0.0/8 exists as soon as loopback is
 /// up.

@@ -17,12 +17,12 @@ use std::time::{Duration, SystemTime};
 use argon2::{Algorithm, Argon2, Params, Version};
 use zeroize::Zeroizing;
 
-use crate::disk::{self, at};
-use crate::force_new_cluster::InitialState;
-use crate::key::DataKey;
-use crate::snapshot::{self, LoadedSnapshot, Snapshots};
-use crate::state_machine::ReplicatedState;
-use crate::types::{SnapshotMeta, log_id, term};
+use crate::raft::force_new_cluster::InitialState;
+use crate::raft_types::{SnapshotMeta, log_id, term};
+use crate::state::machine::ReplicatedState;
+use crate::storage::disk::{self, at};
+use crate::storage::key::DataKey;
+use crate::storage::snapshot::{self, LoadedSnapshot, Snapshots};
 use crate::{Store, Tables, Term, View};
 
 const MAGIC: &[u8; 8] = b"SWBACKUP";

@@ -1,6 +1,6 @@
 //! The reasons why a store cannot be opened, or cannot continue.
 
-use crate::{disk, key, log, snapshot};
+use crate::storage::{disk, key, log, snapshot};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

@@ -8,49 +8,23 @@
 //! Invariant: a change whose update returned survives the death of any minority of the managers at any instant.
 
 pub mod backup;
-mod change;
-mod change_set;
-mod codec;
-mod command;
-mod compaction;
-mod damage;
-mod disk;
-mod disk_error_signal;
 mod error;
 #[cfg(test)]
 #[path = "../tests/store/common/objects.rs"]
 mod fixtures;
-mod force_new_cluster;
-mod forward;
-mod hard_state;
 mod host;
-mod key;
-mod leadership;
-mod log;
-pub mod membership;
-mod membership_change;
 mod memory;
-mod object;
 mod options;
-mod proposal_batch;
-mod raft_service;
+mod raft;
+mod raft_types;
 mod read;
-mod read_index;
-mod rekey;
-mod replica;
-mod replicated;
 mod shared_clock;
 #[cfg(test)]
 mod simulation;
-mod snapshot;
-mod state_machine;
-mod step_down_on_disk_error;
-mod tables;
+mod state;
+mod storage;
 mod transaction;
-mod transport;
-mod types;
 mod update;
-mod violation;
 mod watch;
 
 use std::path::Path;
@@ -62,27 +36,27 @@ use proto::model::NodeId;
 use proto::raft::raft_server::RaftServer;
 use tonic::Extensions;
 
-pub use change::Change;
 pub use error::Error;
-pub use key::Seal;
-pub use leadership::Leadership;
-pub use membership::Member;
-pub use membership_change::Membership;
-pub use object::{Kind, Object, ObjectId};
 pub use options::{Options, Timing};
-pub use raft_service::Service;
+pub use raft::leadership::Leadership;
+pub use raft::membership::{self, Member};
+pub use raft::membership_change::Membership;
+pub use raft::service::Service;
 pub use read::Error as ReadError;
-pub use tables::{AllocationError, Moment, Tables};
+pub use state::change::Change;
+pub use state::object::{Kind, Object, ObjectId};
+pub use state::tables::{AllocationError, Moment, Tables};
+pub use state::violation::{AddressOwner, Violation};
+pub use storage::key::Seal;
 pub use transaction::Transaction;
 pub use update::Error as UpdateError;
-pub use violation::{AddressOwner, Violation};
 pub use watch::{Commit, Lagged, View, Watch};
 
 use crate::backup::Backup;
-use crate::change_set::Proposal;
 use crate::memory::Memory;
-use crate::replicated::Replicated;
-use crate::state_machine::Outcome;
+use crate::raft::replicated::Replicated;
+use crate::state::change_set::Proposal;
+use crate::state::machine::Outcome;
 use crate::watch::Feed;
 
 /// The id of a member of the Raft group. It is random, and never used again.
@@ -148,9 +122,11 @@ impl Store {
         options: &Options,
         change: impl FnOnce(&mut Transaction, RaftId) + Send,
     ) -> Result<(), Error> {
-        let initial =
-            force_new_cluster::read_surviving_state(options, &damage::quarantine_dir(&options.dir))?;
-        force_new_cluster::create_group(options, initial, change)
+        let initial = raft::force_new_cluster::read_surviving_state(
+            options,
+            &raft::damage::quarantine_dir(&options.dir),
+        )?;
+        raft::force_new_cluster::create_group(options, initial, change)
     }
 
     /// Makes a group of this member alone from a backup, in place of the contents of the directory.
@@ -162,7 +138,7 @@ impl Store {
         backup: Backup,
         change: impl FnOnce(&mut Transaction, RaftId),
     ) -> Result<(), Error> {
-        force_new_cluster::create_group(options, backup.initial, change)
+        raft::force_new_cluster::create_group(options, backup.initial, change)
     }
 
     /// Removes all files that a member, or an interrupted attempt to make a group, has left in `dir` and beside it. The
@@ -171,9 +147,9 @@ impl Store {
     /// # Errors
     /// A file cannot be removed.
     pub fn discard(dir: &Path) -> Result<(), Error> {
-        force_new_cluster::remove_unfinished(dir)?;
-        damage::remove_quarantined(dir)?;
-        force_new_cluster::discard(dir)
+        raft::force_new_cluster::remove_unfinished(dir)?;
+        raft::damage::remove_quarantined(dir)?;
+        raft::force_new_cluster::discard(dir)
     }
 
     /// Hands the leadership over if this manager leads, and ends the store. Updates that are still waiting return
@@ -213,7 +189,7 @@ impl Store {
 
     async fn with_key(
         &self,
-        change: impl FnOnce(&key::DataKey) -> Result<(), key::Error> + Send + 'static,
+        change: impl FnOnce(&storage::key::DataKey) -> Result<(), storage::key::Error> + Send + 'static,
     ) -> Result<(), Error> {
         let Backend::Replicated(replicated) = &self.0.backend else { return Ok(()) };
         let key = replicated.key.clone();
@@ -296,7 +272,7 @@ impl Store {
     pub async fn linearize(&self) -> Result<(), ReadError> {
         match &self.0.backend {
             Backend::Memory(memory) => memory.linearize(),
-            Backend::Replicated(replicated) => read_index::linearize(replicated, &self.0.feed).await,
+            Backend::Replicated(replicated) => raft::read_index::linearize(replicated, &self.0.feed).await,
         }
     }
 
@@ -416,7 +392,7 @@ impl Store {
             Backend::Replicated(replicated) => Some(replicated.clone()),
         };
         RaftServer::new(Service { member, caller: Arc::new(caller) })
-            .max_decoding_message_size(transport::MAX_MESSAGE_BYTES)
-            .max_encoding_message_size(transport::MAX_MESSAGE_BYTES)
+            .max_decoding_message_size(raft::transport::MAX_MESSAGE_BYTES)
+            .max_encoding_message_size(raft::transport::MAX_MESSAGE_BYTES)
     }
 }

@@ -6,8 +6,8 @@ use parking_lot::Mutex;
 use proto::model::Reachability;
 use tokio::sync::watch;
 
-use crate::change_set::Proposal;
-use crate::state_machine::{Outcome, Position, ReplicatedState};
+use crate::state::change_set::Proposal;
+use crate::state::machine::{Outcome, Position, ReplicatedState};
 use crate::update::{self, Failure};
 use crate::watch::{Feed, UnpublishedChanges};
 use crate::{Leadership, Member, Term, read};

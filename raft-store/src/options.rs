@@ -7,8 +7,8 @@ use std::time::Duration;
 use proto::model::NodeId;
 use proto::{Clock, Dial};
 
-use crate::key::Seal;
-use crate::log;
+use crate::storage::key::Seal;
+use crate::storage::log;
 
 /// The timing of Raft, which must be the same on all members of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]

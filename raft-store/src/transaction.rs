@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::time::SystemTime;
 
-use crate::change_set::{Proposal, ProposalId, Write};
+use crate::state::change_set::{Proposal, ProposalId, Write};
 use crate::{Object, ObjectId, Tables, Term, View};
 
 pub struct Transaction {

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use crate::change_set::{Proposal, ProposalId};
-use crate::codec;
-use crate::command::Command;
-use crate::state_machine::Outcome;
+use crate::state::change_set::{Proposal, ProposalId};
+use crate::state::codec;
+use crate::state::command::Command;
+use crate::state::machine::Outcome;
 use crate::{ReadError, Store, Term, Transaction, Violation};
 
 /// The number of times that a closure runs before its update fails with a conflict.

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::{broadcast, oneshot};
 
-use crate::change::{self, Change};
-use crate::object::Kind;
-use crate::tables::{Moment, Tables};
+use crate::state::change::{self, Change};
+use crate::state::object::Kind;
+use crate::state::tables::{Moment, Tables};
 
 /// The number of commits that are kept for a slow consumer.
 const MAX_BUFFERED_COMMITS: usize = 4096;

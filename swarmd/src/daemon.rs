@@ -6,10 +6,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use engine::image::garbage;
 use engine::local::Local;
+use engine::network::published_ports;
 use engine::runtime::containerd::{self, Containerd};
 use engine::runtime::{Controller, Runtime};
-use engine::{Engine, Images, Owner, images, published_ports};
+use engine::{Engine, Images, Owner};
 use identity::{CertificateDir, listener};
 use netdriver::Netdriver;
 use nix::errno::Errno;
@@ -30,12 +32,10 @@ use crate::local_api::LocalApi;
 use crate::local_router::LocalRouter;
 use crate::manager_availability::ManagerAvailability;
 use crate::membership::{Actor, Membership};
-use crate::port_status;
 use crate::snapshot::Snapshots;
-use crate::sockets;
 use crate::swarm::Context;
 use crate::systemd::{self, ContainersUnit};
-use crate::{record, shutdown};
+use crate::{port_status, record, shutdown, sockets};
 
 /// Clients send archives in parts of less than this size.
 const LARGEST_REQUEST_BYTES: usize = 4 << 20;
@@ -228,7 +228,7 @@ fn collect_images(
 ) -> impl Future<Output = ()> + Send + use<> {
     let data_root = settings.data_root.clone();
     async move {
-        let collecting = images.collect_garbage(threshold, move || images::disk_use(&data_root));
+        let collecting = images.collect_garbage(threshold, move || garbage::disk_use(&data_root));
         let _ = stop.run_until_cancelled(collecting).await;
     }
 }

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::local::events::Events;
+use engine::events::Events;
 use futures_util::FutureExt as _;
 use identity::{CertificateDir, Credentials, Dialer, Signers, listener};
 use manager::Manager;
@@ -17,7 +17,8 @@ use proto::model::NodeId;
 use proto::wire::raft_membership_client::RaftMembershipClient;
 use proto::wire::{JoinRequest, LeaveRequest};
 use proto::{Clock, with_causes};
-use raft_store::{Leadership, ReadError, Store, membership};
+use raft_store::membership;
+use raft_store::{Leadership, ReadError, Store};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

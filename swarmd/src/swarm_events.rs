@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use docker_json::event;
-use engine::local::events::{Events, Kind};
+use engine::events::{Events, Kind};
 use proto::model::DataKind;
 use raft_store::{Change, Object, Store, Tables};
 use tokio_util::sync::CancellationToken;

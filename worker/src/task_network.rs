@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use engine::network::published_ports;
 use engine::network_config::{Attachment, NetworkConfig, SwarmNetwork};
-use engine::published_ports;
 use engine::runtime::Dns;
 use ipnet::IpNet;
 use netdriver::{HostPort, SandboxKey};

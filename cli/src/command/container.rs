@@ -27,7 +27,7 @@ pub use self::stats::{StatsOptions, Subject};
 pub use self::top::print_processes;
 use super::inspect::{InspectObjects, Kind};
 use super::prune::Prune;
-use crate::engine_api::EngineApi;
+use crate::client::engine_api::EngineApi;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {

@@ -7,9 +7,10 @@ use anyhow::Result;
 use clap::Args;
 use serde_json::Value;
 
-use crate::engine_api::{EngineApi, pairs};
+use crate::client::engine_api::{EngineApi, pairs};
 use crate::filter::Filters;
-use crate::{format, units};
+use crate::output::format;
+use crate::units;
 use go_template::text;
 
 #[derive(Debug, Args)]

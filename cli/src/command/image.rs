@@ -13,10 +13,9 @@ use proto::local::{LoadImageRequest, PruneImagesRequest, RemoveImageRequest};
 use tokio::io::AsyncRead;
 
 use super::prune::Prune;
-use crate::chunks::{self, chunks};
-use crate::client::{Answer as _, Client};
+use crate::client::chunks::{self, chunks};
+use crate::client::{Answer as _, Client, resolve};
 use crate::node_choice::NodeChoice;
-use crate::resolve;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {

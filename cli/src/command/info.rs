@@ -7,9 +7,9 @@ use proto::local::{InfoRequest, InfoResponse};
 use proto::model::Cluster;
 use serde_json::{Value, json};
 
-use crate::client::{Answer as _, Client};
-use crate::format::TextFormat;
-use crate::{resolve, units};
+use crate::client::{Answer as _, Client, resolve};
+use crate::output::format::TextFormat;
+use crate::units;
 
 #[derive(Debug, Args)]
 pub struct Info {

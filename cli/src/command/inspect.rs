@@ -4,8 +4,8 @@ use anyhow::Result;
 use clap::{Args, ValueEnum};
 use serde_json::Value;
 
-use crate::engine_api::{EngineApi, is_invalid, is_not_found};
-use crate::format::InspectFormat;
+use crate::client::engine_api::{EngineApi, is_invalid, is_not_found};
+use crate::output::format::InspectFormat;
 
 #[derive(Debug, Args)]
 pub struct Inspect {

@@ -6,11 +6,12 @@ use go_template::text;
 use serde_json::Value;
 
 use crate::client::Client;
-use crate::engine_api::{EngineApi, items};
-use crate::filter::Conditions;
+use crate::client::engine_api::{EngineApi, items};
+use crate::filter::{self, Conditions};
+use crate::input::confirm;
 use crate::node_choice::{self, Answers, NodeChoice, REMOVAL_TIMEOUT};
-use crate::warning::warn;
-use crate::{confirm, filter, units};
+use crate::output::warning::warn;
+use crate::units;
 
 #[derive(Debug, Args)]
 pub struct Prune {

@@ -4,6 +4,7 @@ mod inspect;
 mod ls;
 mod reach;
 mod stats;
+pub(crate) mod table;
 mod target;
 
 use anyhow::Result;

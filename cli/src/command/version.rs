@@ -6,7 +6,7 @@ use proto::local::InfoRequest;
 use serde_json::{Value, json};
 
 use crate::client::{Answer as _, Client};
-use crate::format::TextFormat;
+use crate::output::format::TextFormat;
 
 #[derive(Debug, Args)]
 pub struct Version {

@@ -10,7 +10,7 @@ use tonic::Status;
 
 use crate::client::Client;
 use crate::exit;
-use crate::warning::note;
+use crate::output::warning::note;
 
 const MAX_LINES: u8 = 10;
 const MAX_LINE_CHARS: usize = 500;

@@ -6,8 +6,7 @@ use anyhow::Result;
 use proto::model::{Mode, NodeId, Service, Slot, Task, TaskState};
 use proto::wire::list_tasks_request::Filters;
 
-use crate::client::Client;
-use crate::resolve;
+use crate::client::{Client, resolve};
 
 /// Identifies a place for one task: a slot of a replicated service, or a node of a global one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -13,7 +13,7 @@ use super::convergence::{Convergence, Count, STABLE_TIME, is_updating, running_t
 use super::slots::{self, Slots};
 use super::{Awaited, Display, Failure, Outcome};
 use crate::client::Client;
-use crate::resolve::Named as _;
+use crate::client::resolve::Named as _;
 
 /// Time that the managers have to pause or roll back an update after a failure that they may tolerate.
 const REACTION_TIME: Duration = Duration::from_secs(2);

@@ -8,7 +8,7 @@ use anyhow::Result;
 use nix::sys::signal::Signal;
 use tokio::signal::unix::{self, SignalKind};
 
-use crate::engine_api::{EngineApi, Refused};
+use crate::client::engine_api::{EngineApi, Refused};
 use crate::exit;
 
 const CAUGHT: [Signal; 7] = [

@@ -10,8 +10,8 @@ use netdriver::{Frontend, MeshPorts};
 use proto::model::{PortConfig, ServiceId};
 use proto::network::NetworkDifference;
 
+use super::published_ports;
 use crate::endpoints::{Endpoint, NetworkEndpoints};
-use crate::published_ports;
 
 #[derive(Debug, Default)]
 pub struct MeshDirectory {

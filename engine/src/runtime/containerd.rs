@@ -22,8 +22,7 @@ mod start;
 mod stdio;
 mod task_error;
 
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -39,21 +38,21 @@ use tonic::Code;
 
 use super::apparmor::AppArmor;
 use super::cgroup::Cgroups;
-use super::client::{Client, NAMESPACE, failed};
 use super::exits::Exits;
 use super::host_mounts::HostMounts;
-use super::images::{Images, Requester};
 use super::rootfs::RootFs;
 use super::supervisor::Supervisor;
 use super::{
     ContainerConfig, ContainerState, Controller, Error, Exit, HealthCheck, ImageSummary, OnExit, Probed,
     PullProgress, RegistryAuth, RemoteImage, ResolvedImage, Runtime, Signal, Started,
 };
+use crate::containerd::{Client, NAMESPACE, failed};
+use crate::image::store::{Images, Requester};
 use crate::keyed_locks::KeyedLocks;
-use crate::local::plugins;
-use crate::local::volumes::Volumes;
 use crate::logs::writer::Limits;
 use crate::logs::{self, LogQuery, LogStream};
+use crate::plugin;
+use crate::volume::Volumes;
 use shims::Shims;
 
 pub use description::{AppliedSettings, ProgramVersion, RuntimeInfo};
@@ -119,7 +118,7 @@ impl Config {
             log_limits: Limits::default(),
             insecure_registries: Vec::new(),
             registry_mirrors: Vec::new(),
-            plugin_dirs: plugins::directories_from_environment(),
+            plugin_dirs: plugin::directories_from_environment(),
             cdi_dirs: vec!["/etc/cdi".into(), "/var/run/cdi".into()],
             socket: None,
             docker_socket: None,
@@ -213,7 +212,7 @@ impl Containerd {
         let runc = config.runtime_binary.as_ref().expect("it was settled at the start");
         super::runc_wrapper::install(&config.exec_root, &config.logger, runc)?;
         let mut collector = JoinSet::new();
-        collector.spawn(super::garbage::collect(client.clone()));
+        collector.spawn(crate::containerd::garbage::collect(client.clone()));
         let opened = Self {
             volumes: Volumes::open(&config.data_root, config.plugin_dirs.clone()).await?,
             host_mounts: HostMounts::new(&config.exec_root),

@@ -22,8 +22,8 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::Error;
-use super::client::{Client, failed, new_snapshot};
 use super::spec::Accounts;
+use crate::containerd::{Client, failed, new_snapshot};
 
 /// The number of images whose accounts are kept in memory.
 const MAX_CACHED: usize = 256;

@@ -29,9 +29,9 @@ pub(super) use user::{Accounts, resolve as resolve_user};
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use {cdi::files::CDI_FILES, seccomp::custom::SECCOMP_PROFILES};
 
-use super::images::ImageConfig;
 use super::{ContainerConfig, Controller, Error};
 use crate::dns::SHORT_ID;
+use crate::image::store::ImageConfig;
 use user::User;
 
 /// Kernel files with information about the machine, which containers cannot read.

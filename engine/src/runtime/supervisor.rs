@@ -23,10 +23,10 @@ use tokio_util::task::TaskTracker;
 pub(super) use process::find_program;
 
 use super::Error;
-use super::client::NAMESPACE;
 use super::containerd::Config;
 use super::exits::Exits;
 use crate::backoff;
+use crate::containerd::NAMESPACE;
 use process::Process;
 
 /// The pauses before containerd is started again.

@@ -1,4 +1,4 @@
-//! Turns the volumes of a container into mounts. [`Volumes`](crate::local::volumes::Volumes) keeps the volumes themselves.
+//! Turns the volumes of a container into mounts. [`Volumes`](crate::volume::Volumes) keeps the volumes themselves.
 //!
 //! An empty volume gets a copy of the image's files at its target, as in Docker.
 //!
@@ -19,7 +19,7 @@ use nix::mount::{MsFlags, mount};
 use super::host_mounts::remove_mount_point;
 use super::spec::BindMount;
 use super::{Error, Mount, MountKind, VolumeOptions};
-use crate::local::volumes::{Held, VolumeSpec, digest};
+use crate::volume::{Held, VolumeSpec, digest};
 
 /// The way in which a container mounts a volume.
 #[derive(Debug, Default)]

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::local::events::Events;
-use engine::local::processes::{AttachOptions, Processes, Streams, Target};
+use engine::events::Events;
+use engine::exec::{AttachOptions, Processes, Streams, Target};
 use engine::runtime::containerd::{ExecConfig, ProcessId};
 use engine::runtime::{ContainerConfig, HealthSettings, Runtime, SecretFile, Signal};
 use proto::model::Sensitive;

@@ -7,12 +7,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use engine::Engine;
+use engine::container::standalone::{NewContainer, Spec, VolumeMount};
+use engine::exec::Target;
 use engine::kernel::{Kernel, Outcome};
 use engine::local::Local;
-use engine::local::containers::{NewContainer, Spec, VolumeMount};
-use engine::local::networks::{ContainerNetworking, EndpointConfig, NONE};
-use engine::local::processes::Target;
-use engine::local::volumes::VolumeSpec;
+use engine::network::local::{ContainerNetworking, EndpointConfig, NONE};
+use engine::volume::VolumeSpec;
 use ipnet::IpNet;
 use netdriver::{Desired, ResolverSockets, SandboxKey, Scope};
 use tokio::net::{TcpSocket, UdpSocket};

@@ -4,10 +4,10 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
-use engine::local::volumes::VolumeSpec;
 use engine::runtime::{
     BindOptions, ContainerConfig, Mount, MountKind, Propagation, Runtime, Signal, Verdict, VolumeOptions,
 };
+use engine::volume::VolumeSpec;
 use nix::mount::{MsFlags, mount};
 
 use crate::node::{Node, within_limit};

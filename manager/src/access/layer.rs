@@ -12,8 +12,7 @@ use raft_store::Store;
 use tonic::Status;
 
 use super::call_limits::{ANONYMOUS_CALL_TIMEOUT, CallLimits};
-use super::{Denied, check, check_member};
-use crate::caller;
+use super::{Denied, caller, check, check_member};
 use crate::store_wait::until_found;
 
 /// The layer, in the form that `axum::middleware` takes.

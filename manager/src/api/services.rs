@@ -27,11 +27,10 @@ use super::clients::Client;
 use super::filter::{common, matches_any};
 use super::request_id::RequestId;
 use super::{Control, task_policy, write};
-use crate::capabilities;
 use crate::error::{Error, status};
-use crate::orchestrator;
-use crate::published_ports;
+use crate::loops::orchestrator;
 use crate::validate::{self, limits};
+use crate::{capabilities, published_ports};
 
 /// The only runtime of tasks. Filters may ask for it.
 pub(super) const RUNTIME: &str = "container";

@@ -16,7 +16,7 @@ use super::clients::Client;
 use super::filter::{common, matches_any};
 use super::services::{RUNTIME, is_up_to_date};
 use crate::error::{Error, status};
-use crate::orchestrator::wait_reasons;
+use crate::loops::orchestrator::wait_reasons;
 
 pub(super) async fn get(
     api: &Control,

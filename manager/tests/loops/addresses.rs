@@ -1,8 +1,8 @@
 //! Subnets of several families and pools, addresses that users choose, and that whatever happens no address or
 //! identifier is in use twice or leaked.
 
-use manager::allocator::Allocator;
-use manager::orchestrator::{Orchestrator, Reaper};
+use manager::loops::allocator::Allocator;
+use manager::loops::orchestrator::{Orchestrator, Reaper};
 use proptest::prelude::*;
 use proto::model::*;
 

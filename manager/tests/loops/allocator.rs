@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use manager::allocator::Allocator;
-use manager::orchestrator::Orchestrator;
+use manager::loops::allocator::Allocator;
+use manager::loops::orchestrator::Orchestrator;
 use proto::model::*;
 
 use crate::support::*;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use manager::leader;
+use manager::loops::leader;
 use proto::model::*;
 use raft_store::{Leadership, RaftId, Store, Tables, Term};
 use tokio::task::JoinSet;

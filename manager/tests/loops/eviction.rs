@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use manager::orchestrator::wait_reasons;
+use manager::loops::orchestrator::wait_reasons;
 use proto::model::*;
 use tokio::time::advance;
 

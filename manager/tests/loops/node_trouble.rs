@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use manager::allocator::Allocator;
-use manager::orchestrator::{Orchestrator, Reaper};
-use manager::scheduler::Scheduler;
+use manager::loops::allocator::Allocator;
+use manager::loops::orchestrator::{Orchestrator, Reaper};
+use manager::loops::scheduler::Scheduler;
 use proto::model::*;
 use tokio::time::advance;
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use manager::allocator::Allocator;
-use manager::orchestrator::{Orchestrator, Reaper};
-use manager::scheduler::Scheduler;
+use manager::loops::allocator::Allocator;
+use manager::loops::orchestrator::{Orchestrator, Reaper};
+use manager::loops::scheduler::Scheduler;
 use proto::model::*;
 
 use crate::support::*;
@@ -173,7 +173,7 @@ async fn tasks_of_a_removed_node_are_orphaned_and_removed() {
     let orphan = world.actions(&Reaper);
     world
         .write(|tx| {
-            use manager::reconcile::Reconciler;
+            use manager::loops::reconcile::Reconciler;
             orphan.iter().for_each(|action| Reaper.apply(action, now, tx));
         })
         .await;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use manager::allocator::Allocator;
-use manager::orchestrator::Orchestrator;
-use manager::scheduler::Scheduler;
+use manager::loops::allocator::Allocator;
+use manager::loops::orchestrator::Orchestrator;
+use manager::loops::scheduler::Scheduler;
 use proto::model::*;
 
 use crate::support::*;

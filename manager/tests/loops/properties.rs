@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use manager::allocator::Allocator;
-use manager::orchestrator::{Orchestrator, Reaper};
-use manager::scheduler::Scheduler;
+use manager::loops::allocator::Allocator;
+use manager::loops::orchestrator::{Orchestrator, Reaper};
+use manager::loops::scheduler::Scheduler;
 use proptest::prelude::*;
 use proto::model::*;
 

@@ -1,6 +1,6 @@
 //! The restart policy: whether and when an ended task is replaced.
 
-use manager::orchestrator::{Orchestrator, Reaper, wait_reasons};
+use manager::loops::orchestrator::{Orchestrator, Reaper, wait_reasons};
 use proto::model::*;
 use tokio::time::advance;
 

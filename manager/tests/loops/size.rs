@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use manager::allocator::Allocator;
-use manager::orchestrator::{Orchestrator, Reaper};
-use manager::reconcile::{Reconciler, WorkItems};
-use manager::scheduler::Scheduler;
+use manager::loops::allocator::Allocator;
+use manager::loops::orchestrator::{Orchestrator, Reaper};
+use manager::loops::reconcile::{Reconciler, WorkItems};
+use manager::loops::scheduler::Scheduler;
 use proto::model::*;
 
 use crate::support::*;

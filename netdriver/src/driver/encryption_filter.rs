@@ -14,9 +14,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use crate::kernel::nft::OwnedTable;
+use crate::kernel::xfrm::reqid;
 use crate::name;
-use crate::nft::OwnedTable;
-use crate::xfrm::reqid;
 
 pub const TABLE: OwnedTable = OwnedTable { family: "inet", name: "swarmd_encryption" };
 pub const MARKS: OwnedTable = OwnedTable { family: "bridge", name: "swarmd_encryption" };

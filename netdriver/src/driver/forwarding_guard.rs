@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use crate::family::Family;
-use crate::link::GROUP;
-use crate::nft::OwnedTable;
+use crate::kernel::link::GROUP;
+use crate::kernel::nft::OwnedTable;
 
 pub const TABLE: OwnedTable = OwnedTable { family: "inet", name: "swarmd_forwarding" };
 

@@ -17,9 +17,9 @@ use ipnet::{IpNet, Ipv4Net};
 
 use crate::desired::SandboxKey;
 use crate::error::Error;
+use crate::kernel::nft::OwnedTable;
 use crate::kernel_state::{BridgePort, Link, LinkKind, LinkRef, Netns, NetnsState};
 use crate::name;
-use crate::nft::OwnedTable;
 
 pub const TABLE: OwnedTable = OwnedTable { family: "ip", name: "swarmd_gateway" };
 

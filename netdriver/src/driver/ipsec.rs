@@ -7,8 +7,8 @@
 use std::net::IpAddr;
 
 use crate::esp::{self, Encryption};
+use crate::kernel::xfrm::{Association, AssociationId, Policy};
 use crate::plan::Ipsec;
-use crate::xfrm::{Association, AssociationId, Policy};
 
 pub fn wanted(vni: u32, port: u16, local: IpAddr, own_vtep: IpAddr, encryption: &Encryption) -> Ipsec {
     let mut ipsec = Ipsec::default();

@@ -9,8 +9,8 @@
 
 use std::net::Ipv4Addr;
 
-use crate::link::GROUP;
-use crate::nft::OwnedTable;
+use crate::kernel::link::GROUP;
+use crate::kernel::nft::OwnedTable;
 
 pub const TABLE: OwnedTable = OwnedTable { family: "ip", name: "swarmd_return_path" };
 

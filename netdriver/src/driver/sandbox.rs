@@ -11,12 +11,12 @@ use super::gateway::Gateway;
 use super::{Port, PortRequest, VethPair, eth};
 use crate::desired::{Attachment, Desired, Network, NetworkKey, Sandbox, SandboxKey};
 use crate::error::Error;
+use crate::kernel::route::MAIN_TABLE;
 use crate::kernel_state::{DefaultRoute, KernelState, Link, LinkRef, Netns};
 use crate::local::interfaces;
 use crate::name;
 use crate::ports::links;
 use crate::ports::task_tables::Inbound;
-use crate::route::MAIN_TABLE;
 
 /// The routing table of the first interface for published ports.
 const FIRST_INBOUND_TABLE: u32 = 100;

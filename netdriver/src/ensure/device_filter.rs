@@ -6,11 +6,11 @@ use nix::errno::Errno;
 
 use crate::driver::device_filter::program;
 use crate::driver::encryption_filter::EncryptedNetworks;
+use crate::kernel::link::{self, ParsedLink};
+use crate::kernel::netlink::{Mode, Netlink, NetlinkError, ignore};
+use crate::kernel::tc;
 use crate::kernel_state::Netns;
-use crate::link::{self, ParsedLink};
-use crate::netlink::{Mode, Netlink, NetlinkError, ignore};
 use crate::netns_handle::{NetnsHandle, NetnsHandles};
-use crate::tc;
 
 /// Sets the filter on all devices by which packets leave the host. Removes it from all devices if there is no encrypted
 /// network.

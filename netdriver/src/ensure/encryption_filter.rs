@@ -13,10 +13,10 @@ use crate::cache::EncryptionFilterCache;
 use crate::desired::{Desired, Overlay};
 use crate::driver::encryption_filter::{self, EncryptedNetworks, TABLE};
 use crate::error::Error;
+use crate::kernel::nft;
 use crate::kernel_state::Netns;
 use crate::netdriver::Netdriver;
 use crate::netns_handle::NetnsHandles;
-use crate::nft;
 use crate::plan::{Action, Change};
 use crate::report::{Outcome, Report, Subject};
 

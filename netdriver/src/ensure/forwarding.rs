@@ -12,10 +12,11 @@ use std::time::Duration;
 use crate::driver::filter_table::{BlockingFilter, FilterTable, Hook};
 use crate::driver::forwarding::{is_firewalld, legacy_obstacle};
 use crate::error::Error;
+use crate::kernel::{netns, nft};
 use crate::kernel_state::Netns;
+use crate::name;
 use crate::netdriver::Netdriver;
 use crate::plan::{Action, Change};
-use crate::{name, netns, nft};
 
 /// The time limit for `firewall-cmd`. It is above the 25 s of D-Bus, so that on a slow machine no second call begins while
 /// the first one still runs.

@@ -18,13 +18,14 @@ use crate::desired::{Desired, SandboxKey};
 use crate::driver::gateway::{self, Gateway, addresses_in_use};
 use crate::driver::gateway_subnet::{self, DEFAULT_POOLS, OtherNetwork, SubnetPool};
 use crate::error::Error;
+use crate::kernel::nft;
 use crate::kernel_state::{KernelState, Netns, NetnsState};
+use crate::name;
 use crate::netdriver::Netdriver;
 use crate::netns_handle::NetnsHandles;
 use crate::observe::{Extent, observe_host};
 use crate::plan::Change;
 use crate::report::{Outcome, Report, Subject};
-use crate::{name, nft};
 
 impl Netdriver {
     /// Reads from the kernel which subnet the gateway has, and which addresses are in use.

@@ -16,14 +16,15 @@ use crate::driver::forwarding_guard::{self, SwitchedOn};
 use crate::driver::return_path;
 use crate::error::Error;
 use crate::family::Family;
+use crate::kernel::link::{self, ParsedLink};
+use crate::kernel::nft::{self, OwnedTable};
+use crate::kernel::{netns, nf_tables};
 use crate::kernel_state::{LinkKind, Netns};
-use crate::link::{self, ParsedLink};
+use crate::name;
 use crate::netdriver::Netdriver;
 use crate::netns_handle::NetnsHandles;
-use crate::nft::{self, OwnedTable};
 use crate::plan::{Action, Change};
 use crate::report::Outcome;
-use crate::{name, netns, nf_tables};
 use switch::Switch;
 
 impl Netdriver {

@@ -9,12 +9,12 @@ use crate::desired::Overlay;
 use crate::driver::ipsec;
 use crate::error::Error;
 use crate::esp::Encryption;
+use crate::kernel::netlink::ignore;
+use crate::kernel::xfrm::{Association, AssociationId, Policy, Xfrm};
 use crate::kernel_state::Netns;
-use crate::netlink::ignore;
 use crate::netns_handle::NetnsHandles;
 use crate::plan::{Action, Change, Ipsec, plan_ipsec};
 use crate::report::Outcome;
-use crate::xfrm::{Association, AssociationId, Policy, Xfrm};
 
 /// Brings the associations and policies of one network to the desired state.
 ///

@@ -2,11 +2,11 @@
 
 use crate::desired::{Desired, NetworkKey, Sandbox, SandboxKey};
 use crate::error::Error;
+use crate::kernel::netlink::NetlinkError;
+use crate::kernel::netns;
 use crate::kernel_state::Netns;
 use crate::load_balancer::{self, AppliedTable, Changed, WantedTable};
 use crate::netdriver::Netdriver;
-use crate::netlink::NetlinkError;
-use crate::netns;
 use crate::plan::{Action, Change};
 use crate::report::{Outcome, Report, Subject};
 

@@ -12,15 +12,16 @@ use crate::cache::LocalSandboxCache;
 use crate::desired::{Desired, Sandbox, SandboxKey};
 use crate::driver::sandbox::add_interfaces;
 use crate::error::Error;
+use crate::kernel::netlink::NetlinkError;
+use crate::kernel::route;
 use crate::kernel_state::{KernelState, Netns, StaticRoute};
 use crate::local::{LocalAttachment, LocalInterfaces, interfaces};
+use crate::name;
 use crate::netdriver::Netdriver;
-use crate::netlink::NetlinkError;
 use crate::netns_handle::{NetnsHandle, NetnsHandles};
 use crate::observe::{self, Extent, Observed, observe};
 use crate::plan::{Action, Change, LinkChange, plan};
 use crate::report::Outcome;
-use crate::{name, route};
 
 impl Netdriver {
     /// The caller holds the lock of the sandbox.

@@ -8,19 +8,19 @@ use nix::errno::Errno;
 use super::{ipsec, plan_and_apply, validate_key};
 use crate::desired::{Network, NetworkKey, Overlay, PeerKey};
 use crate::driver::encryption_filter::{MARKS, marks};
+use crate::driver::vxlan_tables::VxlanTables;
 use crate::driver::{Devices, Driver, overlay};
 use crate::error::Error;
+use crate::kernel::nft::{self, OwnedTable};
+use crate::kernel::sockets::program_on_udp_port;
 use crate::kernel_state::{KernelState, Link, Netns, NetnsState};
 use crate::netdriver::Netdriver;
 use crate::netns_handle::NetnsHandles;
-use crate::nft::OwnedTable;
 use crate::observe::{Extent, observe};
 use crate::plan::{Action, Change, LinkChange, plan};
 use crate::ports::{self, links};
 use crate::report::{Outcome, Report, Subject};
-use crate::sockets::program_on_udp_port;
-use crate::vxlan_tables::VxlanTables;
-use crate::{apply, name, nft};
+use crate::{apply, name};
 
 impl Netdriver {
     /// With `thorough`, the network's ports are checked as well, and those that lead to no sandbox are removed.

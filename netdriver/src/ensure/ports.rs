@@ -12,7 +12,9 @@ use super::{Covered, plan_and_apply};
 use crate::cache::{Forwarding, PortsCache};
 use crate::desired::{Desired, SandboxKey};
 use crate::error::Error;
+use crate::kernel::{conntrack, link, netns, nf_tables};
 use crate::kernel_state::{KernelState, Netns, NetnsState};
+use crate::name;
 use crate::netdriver::Netdriver;
 use crate::netns_handle::NetnsHandles;
 use crate::observe::{self, Extent, observe, observe_host};
@@ -22,7 +24,6 @@ use crate::ports::served::ServedPorts;
 use crate::ports::stale_connections::StaleConnections;
 use crate::ports::{HostPort, Mesh, MeshMember, Port, TakenPort, addresses, programs, transaction};
 use crate::report::{Outcome, Report, Subject};
-use crate::{conntrack, link, name, netns, nf_tables};
 
 /// The time between two searches for programs on published ports. The kernel does not report new listeners. It gives
 /// them the clients of other machines at once, so only clients on the host itself and the report are late.

@@ -13,15 +13,15 @@ use tokio::task::JoinSet;
 
 use crate::desired::SandboxKey;
 use crate::error::Error;
+use crate::host::monitor::{self, HostChange};
+use crate::kernel::{netns, nf_tables};
 use crate::kernel_state::Netns;
 use crate::load_balancer::WantedTable;
-use crate::monitor::{self, HostChange};
 use crate::netdriver::Netdriver;
 use crate::netns_handle::NetnsHandles;
 use crate::plan::{Action, Change};
 use crate::ports::task_tables::{self, Inbound};
 use crate::report::{Outcome, Report, Subject};
-use crate::{netns, nf_tables};
 
 #[derive(Debug, Default)]
 pub struct WatchedSandboxes {

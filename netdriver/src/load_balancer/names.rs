@@ -1,7 +1,7 @@
 //! The names of the table and of its chains, maps and sets.
 
 use crate::family::Family;
-use crate::nf_tables::{INET, TableName};
+use crate::kernel::nf_tables::{INET, TableName};
 
 pub const TABLE: TableName = TableName { family: INET, name: "swarmd" };
 

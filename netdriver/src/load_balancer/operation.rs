@@ -4,11 +4,11 @@ use std::net::IpAddr;
 
 use super::names::TABLE;
 use super::rules;
-use crate::address::octets;
 use crate::family::Family;
-use crate::netlink::attributes::Attributes;
-use crate::nf_tables::{Chain, Value, message, set};
-use crate::nfnetlink::Message;
+use crate::kernel::address::octets;
+use crate::kernel::netlink::attributes::Attributes;
+use crate::kernel::nf_tables::{Chain, Value, message, set};
+use crate::kernel::nfnetlink::Message;
 
 /// `NFT_SET_MAP`
 const IS_MAP: u32 = 8;

@@ -9,12 +9,12 @@ use imbl::OrdMap;
 use super::names::TABLE;
 use super::rules;
 use super::table::{Found, NumberedBackends, Table};
-use crate::address::from_octets;
 use crate::desired::{Service, Services};
 use crate::family::Family;
-use crate::netlink::NetlinkError;
-use crate::nf_tables::{Chain, ChainSummary, Value};
-use crate::nfnetlink::BlockingSocket;
+use crate::kernel::address::from_octets;
+use crate::kernel::netlink::NetlinkError;
+use crate::kernel::nf_tables::{Chain, ChainSummary, Value};
+use crate::kernel::nfnetlink::BlockingSocket;
 
 pub fn table(socket: &mut BlockingSocket) -> Result<Found, NetlinkError> {
     if !TABLE.exists(socket)? {

@@ -4,10 +4,10 @@
 
 use crate::desired::RESOLVER_PORT;
 use crate::family::Family;
-use crate::nf_tables::builder::{
+use crate::kernel::nf_tables::builder::{
     FIRST_REGISTER, META_OUT_TYPE, NETWORK_HEADER, TRANSPORT_HEADER, VERDICT_REGISTER,
 };
-use crate::nf_tables::{Chain, Hook, Rule, hook, priority};
+use crate::kernel::nf_tables::{Chain, Hook, Rule, hook, priority};
 
 /// `ARPHRD_LOOPBACK`
 const LOOPBACK: u16 = 772;

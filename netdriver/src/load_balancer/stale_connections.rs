@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::merged_services::MergedServices;
-use crate::conntrack;
-use crate::netlink::NetlinkError;
-use crate::nfnetlink::BlockingSocket;
+use crate::kernel::conntrack;
+use crate::kernel::netlink::NetlinkError;
+use crate::kernel::nfnetlink::BlockingSocket;
 
 /// Deletes the connections to backends that `services` does not have, and returns how many. `pruned` are the services
 /// for which this was last done: then only the addresses are looked at that have lost a backend since.

@@ -7,10 +7,10 @@ use ipnet::{IpNet, Ipv6Net};
 
 use super::{LocalDriver, LocalNetwork};
 use crate::error::Error;
-use crate::host_mtu::MIN_IPV6_MTU;
+use crate::host::mtu::MIN_IPV6_MTU;
+use crate::kernel::sysctl::DeviceSysctl;
 use crate::kernel_state::{DUMMY, Link, LinkKind, Stacked, StackedKind, VLAN};
 use crate::name;
-use crate::sysctl::DeviceSysctl;
 
 /// The host solicits neighbours for forwarded packets only from a link-local address.
 const BRIDGE_LINK_LOCAL: Ipv6Net = Ipv6Net::new_assert(Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1), 64);

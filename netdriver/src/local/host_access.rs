@@ -10,9 +10,9 @@ use ipnet::IpNet;
 
 use super::{LocalNetwork, MacvlanMode};
 use crate::desired::Desired;
+use crate::kernel::sysctl::DeviceSysctl;
 use crate::kernel_state::{Link, LinkKind, Stacked, StackedKind};
 use crate::name;
-use crate::sysctl::DeviceSysctl;
 
 const SYSCTLS: &[DeviceSysctl] = &[
     // The device answers for all IPv4 addresses of the host, but only to its sandboxes, and tells others of none but its own.

@@ -9,12 +9,12 @@ use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use super::{IpvlanMode, LocalAttachment, LocalDriver, LocalInterfaces};
 use crate::desired::{Sandbox, SandboxKey};
 use crate::error::Error;
+use crate::kernel::sysctl::DeviceSysctl;
 use crate::kernel_state::{
     BridgePort, KernelState, Link, LinkKind, LinkRef, Netns, NetnsState, Stacked, StackedKind, StaticRoute,
 };
 use crate::name;
 use crate::plan::Change;
-use crate::sysctl::DeviceSysctl;
 
 /// The address may have been that of another sandbox, whose MAC address the neighbours still know.
 const ANNOUNCE: &[DeviceSysctl] =

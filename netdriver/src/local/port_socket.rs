@@ -13,10 +13,10 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 
 use super::PortForward;
 use crate::error::Error;
+use crate::kernel::{netns, sockets};
 use crate::netdriver::Netdriver;
+use crate::ports::proxy::{self, tcp_socket, udp_socket};
 use crate::ports::{Port, Transport, programs};
-use crate::proxy::{self, tcp_socket, udp_socket};
-use crate::{netns, sockets};
 
 const BACKLOG: i32 = 1024;
 

@@ -7,14 +7,13 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use super::{LocalAttachment, LocalDriver, LocalNetwork};
-use crate::address::octets;
-use crate::conntrack::Connection;
 use crate::family::Family;
-use crate::nf_tables::Value;
-use crate::nft::OwnedTable;
-use crate::ports::Port;
-use crate::ports::Transport;
+use crate::kernel::address::octets;
+use crate::kernel::conntrack::Connection;
+use crate::kernel::nf_tables::Value;
+use crate::kernel::nft::OwnedTable;
 use crate::ports::host_table::{Elements, backend_value, port_key};
+use crate::ports::{Port, Transport};
 
 pub const TABLE: OwnedTable = OwnedTable { family: "inet", name: "swarmd_bridges" };
 

@@ -6,12 +6,12 @@ use std::fs::File;
 
 use super::table::{CHAINS, SETS, StaleFlows, TABLE};
 use crate::error::Error;
-use crate::netlink::NetlinkError;
-use crate::nf_tables::{self, read_generation};
-use crate::nfnetlink::{BlockingSocket, Message};
+use crate::kernel::netlink::NetlinkError;
+use crate::kernel::nf_tables::{self, read_generation};
+use crate::kernel::nfnetlink::{BlockingSocket, Message};
+use crate::kernel::{conntrack, nft};
 use crate::plan::Change;
 use crate::ports::host_table::Elements;
-use crate::{conntrack, nft};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WantedTable {

@@ -7,9 +7,9 @@ use std::net::IpAddr;
 use ethernet::Mac;
 use ipnet::IpNet;
 
+use crate::kernel::sysctl::DeviceSysctl;
+use crate::kernel::xfrm::{Association, AssociationId, Policy};
 use crate::kernel_state::{BridgePort, DefaultRoute, GatewayRoute, Link, Netns, RoutingRule, StaticRoute};
-use crate::sysctl::DeviceSysctl;
-use crate::xfrm::{Association, AssociationId, Policy};
 
 /// One change to the kernel.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 
 use super::action::Change;
 use crate::esp::{EncryptionPeer, Handover};
-use crate::xfrm::{Association, AssociationId, Policy};
+use crate::kernel::xfrm::{Association, AssociationId, Policy};
 
 /// The associations and policies of one network.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

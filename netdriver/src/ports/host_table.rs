@@ -17,10 +17,10 @@ use ipnet::IpNet;
 use super::Transport::{self, Sctp, Tcp, Udp};
 use super::served::ServedPorts;
 use super::{Frontend, Port, links};
-use crate::address::octets;
 use crate::family::Family;
+use crate::kernel::address::octets;
+use crate::kernel::nf_tables::Value;
 use crate::name;
-use crate::nf_tables::Value;
 
 /// The set of all ports.
 const PORTS: &str = "ports";

@@ -13,13 +13,14 @@ use super::MeshMember;
 use crate::desired::{Attachment, Overlay, SandboxKey};
 use crate::driver::overlay;
 use crate::family::Family;
-use crate::host_mtu::MIN_IPV6_MTU;
+use crate::host::mtu::MIN_IPV6_MTU;
+use crate::kernel::route;
+use crate::kernel::sysctl::DeviceSysctl;
 use crate::kernel_state::{
     DefaultRoute, GatewayRoute, KernelState, Link, LinkKind, LinkRef, Netns, NetnsState, RoutingRule,
     Selector,
 };
-use crate::sysctl::DeviceSysctl;
-use crate::{name, route};
+use crate::name;
 
 /// The addresses of tasks on links in host mode: link-local for IPv4, and unique local for IPv6, since programs mistake
 /// link-local IPv6 addresses.

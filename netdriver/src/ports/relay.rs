@@ -14,12 +14,13 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::time::sleep;
 
 use super::Transport;
-use crate::conntrack::{self, Tuple};
+use super::proxy::{self, tcp_socket, udp_socket};
 use crate::desired::SandboxKey;
+use crate::kernel::conntrack::{self, Tuple};
+use crate::kernel::nfnetlink::BlockingSocket;
+use crate::kernel::{netns, sockets};
+use crate::name;
 use crate::netdriver::Netdriver;
-use crate::nfnetlink::BlockingSocket;
-use crate::proxy::{self, tcp_socket, udp_socket};
-use crate::{name, netns, sockets};
 
 /// The port is outside of the range from which Linux gives ports to clients, like that of the resolver.
 pub const RELAY_PORT: u16 = 61054;

@@ -12,7 +12,7 @@ use ipnet::IpNet;
 
 use super::served::ServedPorts;
 use super::{Transport, links};
-use crate::conntrack::Connection;
+use crate::kernel::conntrack::Connection;
 
 #[derive(Debug)]
 pub struct StaleConnections {
@@ -73,8 +73,8 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::conntrack::Tuple;
     use crate::desired::Subnet;
+    use crate::kernel::conntrack::Tuple;
     use crate::ports::{Frontend, Port};
 
     /// Port 53/udp, with the tasks that get new connections and those that keep theirs.

@@ -13,11 +13,12 @@ use super::links::{HOST_LINK_MARK, InboundInterface};
 use super::relay::RELAY_PORT;
 use super::{TABLE, Transport};
 use crate::family::Family;
-use crate::netlink::NetlinkError;
-use crate::nf_tables::builder::{FIRST_REGISTER, LINK_HEADER, META_MARK};
-use crate::nf_tables::{Chain, ChainSummary, Hook, INET, NETDEV, Rule, TableName, hook, priority};
-use crate::nfnetlink::BlockingSocket;
-use crate::{name, sysctl};
+use crate::kernel::netlink::NetlinkError;
+use crate::kernel::nf_tables::builder::{FIRST_REGISTER, LINK_HEADER, META_MARK};
+use crate::kernel::nf_tables::{Chain, ChainSummary, Hook, INET, NETDEV, Rule, TableName, hook, priority};
+use crate::kernel::nfnetlink::BlockingSocket;
+use crate::kernel::sysctl;
+use crate::name;
 
 /// The offsets in an Ethernet header of the last four bytes of its addresses.
 const DESTINATION_HOST: u32 = 2;

@@ -13,10 +13,11 @@ use super::served::ServedPorts;
 use super::{Port, TABLE};
 use crate::error::Error;
 use crate::family::Family;
-use crate::netlink::NetlinkError;
-use crate::nf_tables::{self, TableName, comment_for, read_generation};
-use crate::nfnetlink::{BlockingSocket, Message};
-use crate::{name, nft};
+use crate::kernel::netlink::NetlinkError;
+use crate::kernel::nf_tables::{self, TableName, comment_for, read_generation};
+use crate::kernel::nfnetlink::{BlockingSocket, Message};
+use crate::kernel::nft;
+use crate::name;
 
 /// The comments of the rules of each chain.
 type ChainComments = BTreeMap<String, Vec<Vec<u8>>>;

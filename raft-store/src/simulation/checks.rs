@@ -63,7 +63,7 @@ impl Checks {
         self.look_at_state(world, machine, store.view());
     }
 
-    fn look_at_log(&mut self, world: &World, machine: usize, member: &crate::replicated::Replicated) {
+    fn look_at_log(&mut self, world: &World, machine: usize, member: &crate::raft::replicated::Replicated) {
         let seen = self.seen.entry(machine).or_default();
         for found in member.log.newer_than(seen.serial) {
             seen.serial = found.serial;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::disk::Disk;
 use super::world;
-use crate::disk::real;
+use crate::storage::disk::real;
 
 /// The directory with one subdirectory for each machine, named by its index.
 pub(super) const ROOT: &str = "/simulated";

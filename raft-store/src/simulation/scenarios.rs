@@ -15,18 +15,17 @@ use proto::model::{Availability, Node, Reachability};
 use proto::raft as wire;
 use tokio::time::{Instant, sleep};
 
-use super::World;
-use super::clients;
 use super::disk::{Death, Disk, Loss};
 use super::machine::Machine;
 use super::run::{audit, boot, run_with, start_group, step};
-use crate::raft_service::install;
-use crate::read_index::leader_read_index;
-use crate::replicated::Replicated;
-use crate::state_machine::ReplicatedState;
-use crate::transport::ConnectionClass;
-use crate::types::codec::{put_log_id, put_vote};
-use crate::types::{Address, Payload, SnapshotMeta, StoredMembers, Vote, log_id};
+use super::{World, clients};
+use crate::raft::read_index::leader_read_index;
+use crate::raft::replicated::Replicated;
+use crate::raft::service::install;
+use crate::raft::transport::ConnectionClass;
+use crate::raft_types::codec::{put_log_id, put_vote};
+use crate::raft_types::{Address, Payload, SnapshotMeta, StoredMembers, Vote, log_id};
+use crate::state::machine::ReplicatedState;
 use crate::{Backend, Member, Term, Timing, Transaction};
 
 fn simulate(machines: usize, story: impl AsyncFnOnce(&Arc<World>)) {

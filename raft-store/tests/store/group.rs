@@ -6,7 +6,8 @@ use std::time::{Duration, SystemTime};
 
 use proto::model::Reachability;
 use proto::{Clock, Dial as _};
-use raft_store::{Options, Transaction, UpdateError, Violation, membership};
+use raft_store::membership;
+use raft_store::{Options, Transaction, UpdateError, Violation};
 use tokio::time::Instant;
 
 use crate::common::{

@@ -20,10 +20,10 @@ mod task;
 
 use docker_json::read::{self, Object};
 use engine::Owner;
+use engine::container::standalone::{self, Container, Status};
+use engine::exec::Target;
 use engine::local::Local;
-use engine::local::containers::{self, Container, Status};
-use engine::local::networks::ContainerState;
-use engine::local::processes::Target;
+use engine::network::local::ContainerState;
 use http::StatusCode;
 
 pub use inspect::config as settings;
@@ -68,7 +68,7 @@ pub async fn route(daemon: &Daemon, local: &Local, method: &str, path: &[&str], 
             }
         }
         // `docker inspect` tries the name of an image here first, which may have slashes.
-        ("GET", [name @ .., "json"]) => Err(containers::Error::NotFound(name.join("/")).into()),
+        ("GET", [name @ .., "json"]) => Err(standalone::Error::NotFound(name.join("/")).into()),
         _ => Err(Error::unsupported_endpoint(method, &[&["containers"], path].concat())),
     }
 }
@@ -99,7 +99,7 @@ pub async fn act(
         (_, "attach" | "attach/ws")
             if is_task(&container) && container.state.status == Status::Exited && request.flag("stream") =>
         {
-            Err(containers::Error::NotRunning(container.name).into())
+            Err(standalone::Error::NotRunning(container.name).into())
         }
         _ if PROCESS_ACTIONS.contains(&action) => {
             if action == "archive" && !is_task(&container) {
@@ -160,8 +160,8 @@ pub fn target(container: &Container) -> Target {
     }
 }
 
-impl From<containers::Error> for Error {
-    fn from(error: containers::Error) -> Self {
+impl From<standalone::Error> for Error {
+    fn from(error: standalone::Error) -> Self {
         use containers::Error::*;
         let status = match error {
             Runtime(error) => return error.into(),

@@ -5,8 +5,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use async_stream::stream;
 use bytes::Bytes;
+use engine::events::{Event, Kind};
 use engine::local::Local;
-use engine::local::events::{Event, Kind};
 use futures_util::future::OptionFuture;
 use serde_json::json;
 use tokio::sync::broadcast::Receiver;

@@ -11,8 +11,8 @@ mod pull;
 mod push;
 mod selection;
 
+use engine::image::{ImageDetails, Platform, Pruned, Removal, RemoveError};
 use engine::local::Local;
-use engine::local::images::{ImageDetails, Platform, Pruned, Removal, RemoveError};
 use http::StatusCode;
 use serde_json::{Value, json};
 
@@ -137,7 +137,7 @@ fn removed(removal: &Removal) -> Value {
 
 /// The parameter `tag`, which may be a digest, replaces the tag or digest in `name`.
 fn with_tag(name: &str, request: &Request) -> String {
-    let repository = engine::local::images::repository_of(name);
+    let repository = engine::image::repository_of(name);
     match request.parameter("tag") {
         "" => name.to_owned(),
         digest if digest.contains(':') => format!("{repository}@{digest}"),

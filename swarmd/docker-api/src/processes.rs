@@ -10,8 +10,8 @@ pub mod websocket;
 
 use std::io::ErrorKind;
 
+use engine::exec::{self, Target};
 use engine::local::Local;
-use engine::local::processes::{self, Target};
 use http::StatusCode;
 use serde_json::json;
 
@@ -60,8 +60,8 @@ pub async fn route_container(
     }
 }
 
-impl From<processes::Error> for Error {
-    fn from(error: processes::Error) -> Self {
+impl From<exec::Error> for Error {
+    fn from(error: exec::Error) -> Self {
         use processes::Error::*;
         let status = match error {
             Runtime(error) => return error.into(),

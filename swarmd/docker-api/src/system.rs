@@ -5,8 +5,8 @@ mod machine;
 use std::collections::BTreeSet;
 use std::time::SystemTime;
 
+use engine::container::standalone::Status;
 use engine::local::Local;
-use engine::local::containers::Status;
 use http::{HeaderValue, header};
 use proto::local::info_response::State;
 use proto::local::{InfoRequest, InfoResponse, ListImagesRequest, ResolveImageRequest};

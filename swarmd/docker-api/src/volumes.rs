@@ -2,7 +2,7 @@
 
 use docker_json::read::Object;
 use engine::local::Local;
-use engine::local::volumes::{self, Pruned, Volume, VolumeSpec};
+use engine::volume::{self, Pruned, Volume, VolumeSpec};
 use http::StatusCode;
 use serde_json::{Value, json};
 
@@ -79,8 +79,8 @@ async fn remove(local: &Local, name: &str, request: Request) -> Answer {
         false => local.volumes.remove(name).await,
     };
     match removed {
-        Err(volumes::Error::NotFound { .. }) if request.flag("force") => {}
-        Err(error @ (volumes::Error::Driver { .. } | volumes::Error::Plugin { .. }))
+        Err(volume::Error::NotFound { .. }) if request.flag("force") => {}
+        Err(error @ (volume::Error::Driver { .. } | volume::Error::Plugin { .. }))
             if request.flag("force") =>
         {
             local.volumes.forget(name).await.map_err(|_| error)?;
@@ -119,8 +119,8 @@ fn describe(volume: &Volume) -> Value {
     shown
 }
 
-impl From<volumes::Error> for Error {
-    fn from(error: volumes::Error) -> Self {
+impl From<volume::Error> for Error {
+    fn from(error: volume::Error) -> Self {
         use volumes::Error::*;
         let status = match error {
             NotFound { .. } => StatusCode::NOT_FOUND,

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 
 use super::config::Streams;
-use crate::engine_api::{EngineApi, Response, Stream};
+use crate::client::engine_api::{EngineApi, Response, Stream};
 use crate::exit;
 use crate::session::{DetachKeys, End, Session, Signals};
 

@@ -20,9 +20,10 @@ use self::isolation::Isolation;
 use self::networking::Networking;
 use self::resources::Resources;
 use self::storage::Storage;
-use crate::environment::Environment;
-use crate::health::Health;
-use crate::{text_file, units};
+use crate::input::environment::Environment;
+use crate::input::health::Health;
+use crate::input::text_file;
+use crate::units;
 
 #[derive(Debug, Args)]
 pub struct Config {

@@ -22,8 +22,8 @@ use tokio::task::spawn_blocking;
 
 pub use self::plan::Transfer;
 use self::plan::{Direction, Kind, Plan};
-use crate::chunks::chunks;
-use crate::engine_api::{EngineApi, Refused, Response};
+use crate::client::chunks::chunks;
+use crate::client::engine_api::{EngineApi, Refused, Response};
 
 /// Stands for a tar archive on standard input or output.
 const STANDARD_STREAM: &str = "-";

@@ -10,9 +10,9 @@ use console::Term;
 use serde_json::{Value, json};
 
 use super::config::{Config, Streams};
+use crate::client::engine_api::{EngineApi, is_not_found, items};
 use crate::command::image::pull;
-use crate::engine_api::{EngineApi, is_not_found, items};
-use crate::warning::warn;
+use crate::output::warning::warn;
 
 #[derive(Debug, Args)]
 #[command(mut_args = super::with_boolean_value, args_override_self = true, disable_help_flag = true)]

@@ -4,9 +4,9 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use serde_json::json;
 
-use crate::engine_api::EngineApi;
-use crate::environment::Environment;
+use crate::client::engine_api::EngineApi;
 use crate::exit;
+use crate::input::environment::Environment;
 use crate::session::{DetachKeys, End, Session, Signals};
 
 #[derive(Debug, Args)]

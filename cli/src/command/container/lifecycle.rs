@@ -5,8 +5,8 @@ use anyhow::Result;
 use clap::Args;
 
 use super::attach::exit_code;
-use crate::engine_api::{EngineApi, is_not_found};
-use crate::resolve;
+use crate::client::engine_api::{EngineApi, is_not_found};
+use crate::client::resolve;
 
 /// The number of requests at a time. Each `stop` may take its whole grace period.
 const PARALLELISM: usize = 50;

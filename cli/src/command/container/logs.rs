@@ -3,8 +3,8 @@
 use anyhow::Result;
 use clap::Args;
 
-use crate::engine_api::EngineApi;
-use crate::engine_api::frames::Printer;
+use crate::client::engine_api::EngineApi;
+use crate::client::engine_api::frames::Printer;
 use crate::units;
 
 #[derive(Debug, Args)]

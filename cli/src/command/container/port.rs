@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use clap::Args;
 use serde_json::Value;
 
-use crate::engine_api::{EngineApi, items, members};
+use crate::client::engine_api::{EngineApi, items, members};
 use go_template::text;
 
 #[derive(Debug, Args)]

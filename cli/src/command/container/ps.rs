@@ -7,9 +7,9 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::port::socket_address;
-use crate::engine_api::{EngineApi, items, members, pairs, short_id};
+use crate::client::engine_api::{EngineApi, items, members, pairs, short_id};
 use crate::filter::Filters;
-use crate::format::{Column, ListFormat};
+use crate::output::format::{Column, ListFormat};
 use crate::{image_name, units};
 use go_template::text;
 

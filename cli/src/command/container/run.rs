@@ -6,7 +6,7 @@ use clap::Args;
 use super::attach::Attachment;
 use super::config::Streams;
 use super::create::Create;
-use crate::engine_api::EngineApi;
+use crate::client::engine_api::EngineApi;
 use crate::exit;
 use crate::session::{DetachKeys, Session};
 

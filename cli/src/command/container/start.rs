@@ -5,8 +5,8 @@ use clap::Args;
 
 use super::attach::Attachment;
 use super::config::Streams;
-use crate::engine_api::EngineApi;
-use crate::resolve;
+use crate::client::engine_api::EngineApi;
+use crate::client::resolve;
 use crate::session::{DetachKeys, Session};
 
 #[derive(Debug, Args)]

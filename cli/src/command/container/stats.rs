@@ -17,11 +17,11 @@ use serde_json::Value;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use self::sample::Sample;
-use crate::engine_api::{EngineApi, is_not_found, items, short_id};
-use crate::format::{Column, ListFormat};
+use crate::client::engine_api::{EngineApi, is_not_found, items, short_id};
+use crate::client::resolve;
 use crate::node_choice::PARALLELISM;
-use crate::resolve;
-use crate::warning::warn;
+use crate::output::format::{Column, ListFormat};
+use crate::output::warning::warn;
 
 const PERIOD: Duration = Duration::from_secs(1);
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(10);

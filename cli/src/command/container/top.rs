@@ -5,9 +5,9 @@ use clap::Args;
 use go_template::text;
 use serde_json::Value;
 
-use crate::engine_api::{EngineApi, items};
-use crate::format::aligned_table;
-use crate::stdout::write_lines;
+use crate::client::engine_api::{EngineApi, items};
+use crate::output::format::aligned_table;
+use crate::output::stdout::write_lines;
 
 #[derive(Debug, Args)]
 pub struct Top {

@@ -5,8 +5,7 @@ use proto::model::{DataKind, DataObject, DataSpec};
 use proto::wire::{self, list_configs_request, list_secrets_request};
 use tonic::{Code, Response, Status};
 
-use crate::client::{Answer as _, Client, explain};
-use crate::{idempotent, resolve};
+use crate::client::{Answer as _, Client, explain, idempotent, resolve};
 
 /// The answer to an update.
 pub struct Updated {

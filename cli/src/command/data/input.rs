@@ -8,7 +8,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, ensure};
 use proto::model::{DataKind, Sensitive};
 
-use crate::warning::{note, warn};
+use crate::output::warning::{note, warn};
 
 /// The path `-` is standard input.
 pub fn read(kind: DataKind, path: &Path) -> Result<Arc<Sensitive<Vec<u8>>>> {

@@ -6,9 +6,9 @@ use proto::model::{DataKind, DataObject};
 
 use super::control;
 use crate::client::Client;
-use crate::consistency::ReadOptions;
-use crate::format::PrettyFormat;
-use crate::pretty::Page;
+use crate::client::consistency::ReadOptions;
+use crate::output::format::PrettyFormat;
+use crate::output::pretty::Page;
 use crate::units;
 
 #[derive(Debug, Args)]

@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 
 use super::control;
 use crate::client::Client;
-use crate::consistency::ReadOptions;
-use crate::engine_api::pairs;
+use crate::client::consistency::ReadOptions;
+use crate::client::engine_api::pairs;
 use crate::filter::{Filters, without_second_sign};
-use crate::format::{Column, ListFormat};
+use crate::output::format::{Column, ListFormat};
 use crate::units;
 
 const FILTERS: [&str; 4] = ["id", "label", "name", "names"];

@@ -8,8 +8,8 @@ use proto::model::{DataKind, Service, data_references};
 
 use super::control;
 use crate::client::Client;
+use crate::client::resolve::{self, Named as _};
 use crate::command::prune::{Prune, print_deleted};
-use crate::resolve::{self, Named as _};
 
 const FILTERS: [&str; 3] = ["label", "label!", "until"];
 /// The managers commit removals that come at the same time together.

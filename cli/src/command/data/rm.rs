@@ -5,8 +5,7 @@ use clap::Args;
 use proto::model::DataKind;
 
 use super::control;
-use crate::client::Client;
-use crate::resolve;
+use crate::client::{Client, resolve};
 
 #[derive(Debug, Args)]
 pub struct Rm {

@@ -9,14 +9,14 @@ use proto::model::{DataKind, Service, data_references};
 
 use super::{control, input};
 use crate::client::Client;
+use crate::client::resolve::{self, Named as _};
+use crate::client::save::save;
 use crate::exit::Exit;
-use crate::interrupt::Interrupted;
-use crate::list_changes::change_map;
+use crate::input::list_changes::change_map;
+use crate::output::warning::note;
 use crate::progress::WaitOptions;
-use crate::resolve::{self, Named as _};
-use crate::save::save;
+use crate::progress::interrupt::Interrupted;
 use crate::units;
-use crate::warning::note;
 
 #[derive(Debug, Args)]
 pub struct Update {

@@ -7,10 +7,10 @@ use clap::Args;
 use proto::local::{Image, ListImagesRequest};
 use serde_json::{Value, json};
 
+use crate::client::engine_api::items;
 use crate::client::{Answer as _, Client};
-use crate::engine_api::items;
 use crate::filter::Filters;
-use crate::format::{Column, ListFormat};
+use crate::output::format::{Column, ListFormat};
 use crate::units;
 
 const COLUMNS: [Column; 4] =

@@ -7,9 +7,10 @@ use clap::Args;
 use console::Term;
 use serde_json::Value;
 
-use crate::engine_api::EngineApi;
-use crate::warning::warn;
-use crate::{image_name, registry_auth, units};
+use crate::client::engine_api::EngineApi;
+use crate::input::registry_auth;
+use crate::output::warning::warn;
+use crate::{image_name, units};
 use go_template::text;
 
 #[derive(Debug, Args)]

@@ -6,7 +6,7 @@ use proto::local::AuditNetworkRequest;
 use serde_json::json;
 
 use crate::client::{Answer as _, Client};
-use crate::format::TextFormat;
+use crate::output::format::TextFormat;
 
 #[derive(Debug, Args)]
 pub struct Audit {

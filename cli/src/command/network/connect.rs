@@ -4,8 +4,8 @@ use anyhow::Result;
 use clap::Args;
 use serde_json::json;
 
+use crate::client::engine_api::EngineApi;
 use crate::command::container::{Endpoint, EndpointOptions};
-use crate::engine_api::EngineApi;
 use crate::units;
 
 #[derive(Debug, Args)]

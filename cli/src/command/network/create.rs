@@ -10,12 +10,11 @@ use proto::wire::network_spec::ConfigFrom;
 use proto::wire::{Annotations, CreateNetworkRequest, Driver, IpamConfig, IpamOptions, Network, NetworkSpec};
 use serde_json::json;
 
-use crate::client::Client;
-use crate::engine_api::EngineApi;
-use crate::idempotent;
-use crate::resolve::Named as _;
+use crate::client::engine_api::EngineApi;
+use crate::client::resolve::Named as _;
+use crate::client::{Client, idempotent};
+use crate::output::warning::warn;
 use crate::units;
-use crate::warning::warn;
 
 #[derive(Debug, Args)]
 pub struct Create {

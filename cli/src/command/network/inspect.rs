@@ -7,9 +7,9 @@ use proto::wire::list_tasks_request::Filters;
 
 use super::scope::{self, Found};
 use crate::client::Client;
-use crate::consistency::ReadOptions;
-use crate::format::InspectFormat;
-use crate::resolve::{self, Named as _};
+use crate::client::consistency::ReadOptions;
+use crate::client::resolve::{self, Named as _};
+use crate::output::format::InspectFormat;
 
 #[derive(Debug, Args)]
 pub struct Inspect {

@@ -10,13 +10,13 @@ use serde_json::{Value, json};
 
 use super::scope::{self, Role};
 use crate::client::Client;
-use crate::consistency::ReadOptions;
-use crate::engine_api::{items, short_id};
+use crate::client::consistency::ReadOptions;
+use crate::client::engine_api::{items, short_id};
+use crate::client::resolve::Named as _;
 use crate::filter::Filters;
-use crate::format::{Column, ListFormat};
-use crate::resolve::Named as _;
+use crate::output::format::{Column, ListFormat};
+use crate::output::warning::warn;
 use crate::units;
-use crate::warning::warn;
 use go_template::text;
 
 const COLUMNS: [Column; 5] = [

@@ -5,8 +5,7 @@ use clap::Args;
 use proto::wire::RemoveNetworkRequest;
 
 use super::scope::{self, Found, NotFound};
-use crate::client::Client;
-use crate::{idempotent, resolve};
+use crate::client::{Client, idempotent, resolve};
 
 #[derive(Debug, Args)]
 pub struct Rm {

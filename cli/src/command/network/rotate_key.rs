@@ -5,8 +5,7 @@ use clap::Args;
 use proto::model::Network;
 use proto::network::RotateRequest;
 
-use crate::client::{Answer as _, Client};
-use crate::resolve;
+use crate::client::{Answer as _, Client, resolve};
 
 #[derive(Debug, Args)]
 pub struct RotateKey {

@@ -7,10 +7,10 @@ use proto::local::info_response::State;
 use proto::model::Network;
 use serde_json::Value;
 
-use crate::client::{Answer as _, Client};
-use crate::engine_api::items;
-use crate::warning::warn;
-use crate::{filter, resolve};
+use crate::client::engine_api::items;
+use crate::client::{Answer as _, Client, resolve};
+use crate::filter;
+use crate::output::warning::warn;
 use go_template::text;
 
 /// The networks that every machine has.

@@ -7,8 +7,8 @@ use proto::network::{TraceRequest, TraceResponse, TraceStep};
 use serde_json::{Value, json};
 
 use crate::client::{Answer as _, Client};
-use crate::format::TextFormat;
-use crate::warning::Lines;
+use crate::output::format::TextFormat;
+use crate::output::warning::Lines;
 
 #[derive(Debug, Args)]
 pub struct Trace {

@@ -8,11 +8,11 @@ use docker_json::capitalized;
 use docker_json::node::{availability, state};
 use proto::model::{Node, NodeDescription};
 
-use crate::client::Client;
-use crate::consistency::ReadOptions;
-use crate::format::PrettyFormat;
-use crate::pretty::{Page, binary_size};
-use crate::{resolve, units};
+use crate::client::consistency::ReadOptions;
+use crate::client::{Client, resolve};
+use crate::output::format::PrettyFormat;
+use crate::output::pretty::{Page, binary_size};
+use crate::units;
 
 #[derive(Debug, Args)]
 pub struct Inspect {

@@ -8,11 +8,11 @@ use proto::local::InfoRequest;
 use proto::model::{Membership, Node, Reachability, RootCa};
 use serde_json::{Value, json};
 
+use crate::client::consistency::ReadOptions;
+use crate::client::resolve::{self, Named as _};
 use crate::client::{Answer as _, Client};
-use crate::consistency::ReadOptions;
 use crate::filter::{Conditions, Filters};
-use crate::format::ListFormat;
-use crate::resolve::{self, Named as _};
+use crate::output::format::ListFormat;
 
 const FILTERS: [&str; 6] = ["id", "label", "membership", "name", "node.label", "role"];
 

@@ -4,9 +4,8 @@ use anyhow::Result;
 use clap::Args;
 use proto::wire::list_tasks_request::Filters;
 
-use crate::client::Client;
-use crate::resolve;
-use crate::task_table::TaskTable;
+use crate::client::{Client, resolve};
+use crate::command::task::table::TaskTable;
 
 #[derive(Debug, Args)]
 pub struct Ps {

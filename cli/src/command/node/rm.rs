@@ -4,8 +4,7 @@ use anyhow::Result;
 use clap::Args;
 use proto::wire::RemoveNodeRequest;
 
-use crate::client::Client;
-use crate::{idempotent, resolve};
+use crate::client::{Client, idempotent, resolve};
 
 #[derive(Debug, Args)]
 pub struct Rm {

@@ -5,9 +5,8 @@ use proto::model::{NodeSpec, Role};
 use proto::wire::{self, UpdateNodeRequest, UpdateNodeResponse, Version};
 use tonic::Response;
 
-use crate::client::Client;
-use crate::resolve;
-use crate::save::save;
+use crate::client::save::save;
+use crate::client::{Client, resolve};
 
 /// Reads the node `name`, applies `change` to its spec and saves it. `change` returns whether there is anything to
 /// save, and so does this function.

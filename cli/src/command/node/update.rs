@@ -7,7 +7,7 @@ use proto::model;
 use super::spec;
 use crate::client::Client;
 use crate::command::swarm::Availability;
-use crate::list_changes::change_map;
+use crate::input::list_changes::change_map;
 use crate::units;
 
 #[derive(Debug, Args)]

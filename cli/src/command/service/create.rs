@@ -9,15 +9,14 @@ use proto::wire;
 
 use super::options::{self, Options, container};
 use super::restart;
-use crate::client::Client;
-use crate::environment::Environment;
-use crate::idempotent;
-use crate::list_changes::change_ulimits;
+use crate::client::{Client, idempotent};
+use crate::input::environment::Environment;
+use crate::input::list_changes::change_ulimits;
+use crate::input::publish::{self, Publish};
+use crate::input::settings::{self, DataFlag};
+use crate::output::warning::{note, warn};
 use crate::progress::{Change, WaitOptions, service_of};
-use crate::publish::{self, Publish};
-use crate::settings::{self, DataFlag};
 use crate::units;
-use crate::warning::{note, warn};
 
 #[derive(Debug, Args)]
 #[command(args_override_self = true, mut_args = options::with_any_value)]

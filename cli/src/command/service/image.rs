@@ -11,8 +11,9 @@ use proto::wire::{ContainerSpec, Platform, TaskSpec};
 
 use super::options::container;
 use crate::client::{Answer as _, Client};
-use crate::warning::warn;
-use crate::{image_name, registry_auth};
+use crate::image_name;
+use crate::input::registry_auth;
+use crate::output::warning::warn;
 
 #[derive(Clone, Copy, Debug, Args)]
 pub struct ImageOptions {

@@ -8,9 +8,9 @@ use clap::Args;
 use proto::model::{Network, Service};
 
 use crate::client::Client;
-use crate::consistency::ReadOptions;
-use crate::format::PrettyFormat;
-use crate::resolve::{self, Named as _};
+use crate::client::consistency::ReadOptions;
+use crate::client::resolve::{self, Named as _};
+use crate::output::format::PrettyFormat;
 
 #[derive(Debug, Args)]
 pub struct Inspect {

@@ -17,8 +17,9 @@ use proto::wire::{LogSelector, LogSubscriptionOptions, SubscribeLogsMessage, Sub
 use tokio::time::Instant;
 use tonic::{Code, Status, Streaming};
 
-use crate::client::{Client, explain};
-use crate::{resolve, time, units};
+use crate::client::{Client, explain, resolve};
+use crate::input::time;
+use crate::units;
 use position::Position;
 use printer::{LineFormat, Printer};
 

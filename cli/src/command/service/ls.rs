@@ -12,14 +12,14 @@ use proto::wire::ListServiceStatusesRequest;
 use proto::wire::list_service_statuses_response::ServiceStatus;
 use serde_json::{Value, json};
 
+use crate::client::consistency::ReadOptions;
+use crate::client::engine_api::short_id;
+use crate::client::resolve::Named as _;
 use crate::client::{Answer as _, Client};
-use crate::consistency::ReadOptions;
-use crate::engine_api::short_id;
 use crate::filter::Filters;
-use crate::format::{Column, ListFormat};
 use crate::image_name::without_digest;
-use crate::resolve::Named as _;
-use crate::warning::warn;
+use crate::output::format::{Column, ListFormat};
+use crate::output::warning::warn;
 
 const FILTERS: [&str; 5] = ["id", "label", "mode", "name", "runtime"];
 const MODES: [&str; 4] = ["replicated", "global", "replicated-job", "global-job"];

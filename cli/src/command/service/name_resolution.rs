@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use clap::Args;
 use proto::wire::ContainerSpec;
 
-use crate::list_changes::change_list;
-use crate::settings::{self, HostMapping};
+use crate::input::list_changes::change_list;
+use crate::input::settings::{self, HostMapping};
 
 #[derive(Debug, Args)]
 pub struct NameResolution {

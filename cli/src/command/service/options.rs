@@ -16,9 +16,10 @@ use proto::wire;
 use proto::wire::endpoint_spec::ResolutionMode;
 
 use super::image::ImageOptions;
-use crate::health::Health;
-use crate::warning::warn;
-use crate::{settings, units};
+use crate::input::health::Health;
+use crate::input::settings;
+use crate::output::warning::warn;
+use crate::units;
 pub use mode::scaled;
 pub use schedule::announcement;
 

@@ -8,9 +8,9 @@ use proto::model::{Node, NodeState, Port, PortConfig, Service, Task};
 use proto::wire::list_tasks_request::Filters;
 
 use crate::client::Client;
-use crate::resolve::{self, Named as _};
-use crate::task_table::TaskTable;
-use crate::warning::warn;
+use crate::client::resolve::{self, Named as _};
+use crate::command::task::table::TaskTable;
+use crate::output::warning::warn;
 
 #[derive(Debug, Args)]
 pub struct Ps {

@@ -8,9 +8,9 @@ use proto::model::Service;
 use proto::wire::RebalanceServiceRequest;
 use proto::wire::rebalance_service_response::Move;
 
-use crate::client::{Answer as _, Client};
+use crate::client::{Answer as _, Client, resolve};
+use crate::output::format;
 use crate::progress::{WaitOptions, service_of};
-use crate::{format, resolve};
 
 #[derive(Debug, Args)]
 pub struct Rebalance {
@@ -35,7 +35,7 @@ impl Rebalance {
                 RebalanceServiceRequest { service_id: service.id.to_string(), dry_run: self.dry_run };
             let answer = Box::pin(client.control().rebalance_service(request)).await.answer()?;
             if self.dry_run || !self.wait_options.is_quiet() {
-                crate::stdout::write_lines(&table(service.name(), &answer.moves, &hostnames))?;
+                crate::output::stdout::write_lines(&table(service.name(), &answer.moves, &hostnames))?;
             }
             if !self.dry_run && !answer.moves.is_empty() {
                 let tasks: Vec<String> = answer.moves.into_iter().map(|planned| planned.task_id).collect();

@@ -5,8 +5,7 @@ use clap::Args;
 use proto::model::Service;
 use proto::wire::RemoveServiceRequest;
 
-use crate::client::Client;
-use crate::{idempotent, resolve};
+use crate::client::{Client, idempotent, resolve};
 
 #[derive(Debug, Args)]
 pub struct Rm {

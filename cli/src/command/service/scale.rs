@@ -6,10 +6,9 @@ use proto::model::{Mode, Service};
 use proto::wire;
 
 use super::options::scaled;
-use crate::client::Client;
+use crate::client::save::save;
+use crate::client::{Client, resolve};
 use crate::progress::{Change, Detach, service_of};
-use crate::resolve;
-use crate::save::save;
 
 #[derive(Debug, Args)]
 pub struct Scale {

@@ -11,8 +11,8 @@ use proto::model::{
 use proto::wire;
 
 use super::{Command, options};
+use crate::input::{invalid_value, settings};
 use crate::progress::fixtures;
-use crate::{invalid_value, settings};
 
 /// The flags of `docker service create`. A short one comes before its long one.
 const CREATE: &str = "\

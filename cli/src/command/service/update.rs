@@ -14,13 +14,14 @@ use proto::wire::update_service_request::Rollback;
 use super::name_resolution::NameResolution;
 use super::options::{self, Options, container};
 use super::{image, restart};
-use crate::client::Client;
-use crate::list_changes::{change_by_key, change_environment, change_map};
+use crate::client::save::save;
+use crate::client::{Client, resolve};
+use crate::input::list_changes::{change_by_key, change_environment, change_map};
+use crate::input::publish::{self, Publish};
+use crate::input::settings;
+use crate::output::warning::{note, warn};
 use crate::progress::{Change, WaitOptions, service_of};
-use crate::publish::{self, Publish};
-use crate::save::save;
-use crate::warning::{note, warn};
-use crate::{resolve, settings, units};
+use crate::units;
 
 #[derive(Debug, Args)]
 #[command(args_override_self = true, mut_args = options::with_any_value)]

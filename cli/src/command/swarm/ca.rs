@@ -13,10 +13,10 @@ use proto::wire::{ClusterSpec, KeyRotation};
 
 use super::cluster;
 use super::external_ca::{self, ExternalCa, read};
-use crate::client::Client;
-use crate::consistency::ReadOptions;
-use crate::interrupt::unless_interrupted;
-use crate::{resolve, units};
+use crate::client::consistency::ReadOptions;
+use crate::client::{Client, resolve};
+use crate::progress::interrupt::unless_interrupted;
+use crate::units;
 
 /// Time between two requests for the state of the rotation, short enough to show progress smoothly.
 const POLL_PERIOD: Duration = Duration::from_millis(200);

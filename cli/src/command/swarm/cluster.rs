@@ -4,9 +4,8 @@ use anyhow::Result;
 use proto::model::Cluster;
 use proto::wire::{ClusterSpec, KeyRotation, UpdateClusterRequest, Version};
 
-use crate::client::Client;
-use crate::resolve;
-use crate::save::save;
+use crate::client::save::save;
+use crate::client::{Client, resolve};
 
 /// Applies `change` to the settings, replaces the keys that `rotation` names, and returns the result.
 ///

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use anyhow::{Context as _, Result};
 use proto::wire;
 
-use crate::{csv, text_file};
+use crate::input::{csv, text_file};
 
 const SYNTAX: &str = "protocol=cfssl,url=https://<host>[:port]/<path>[,cacert=<file>]";
 

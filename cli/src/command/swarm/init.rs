@@ -8,10 +8,8 @@ use proto::wire::{self, ClusterSpec, KeyRotation, node_spec};
 use super::addresses::Addresses;
 use super::external_ca::{ExternalCa, read_all};
 use super::settings::Settings;
-use super::unlock_key;
-use super::{Availability, ca, cluster, join_command};
-use crate::client::{Answer as _, Client};
-use crate::resolve;
+use super::{Availability, ca, cluster, join_command, unlock_key};
+use crate::client::{Answer as _, Client, resolve};
 
 #[derive(Debug, Args)]
 pub struct Init {

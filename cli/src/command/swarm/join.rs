@@ -8,7 +8,7 @@ use proto::wire::{NodeRole, node_spec};
 use super::Availability;
 use super::addresses::Addresses;
 use crate::client::{Answer as _, Client};
-use crate::text_file::trimmed;
+use crate::input::text_file::trimmed;
 
 #[derive(Debug, Args)]
 pub struct Join {

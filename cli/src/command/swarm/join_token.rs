@@ -6,9 +6,8 @@ use proto::local::InfoRequest;
 use proto::wire::KeyRotation;
 
 use super::{cluster, join_command};
-use crate::client::{Answer as _, Client};
-use crate::consistency::ReadOptions;
-use crate::resolve;
+use crate::client::consistency::ReadOptions;
+use crate::client::{Answer as _, Client, resolve};
 
 #[derive(Debug, Args)]
 pub struct JoinToken {

@@ -15,10 +15,11 @@ use serde_json::{Value, json};
 
 use super::Availability;
 use super::addresses::Addresses;
-use crate::chunks::{self, chunks};
+use crate::client::chunks::{self, chunks};
 use crate::client::{Answer as _, Client, explain};
-use crate::format::TextFormat;
-use crate::{text_file, units};
+use crate::input::text_file;
+use crate::output::format::TextFormat;
+use crate::units;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {

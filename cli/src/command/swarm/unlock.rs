@@ -9,7 +9,7 @@ use proto::local::info_response::State;
 use proto::local::{InfoRequest, UnlockRequest};
 
 use crate::client::{Answer as _, Client};
-use crate::text_file::trimmed;
+use crate::input::text_file::trimmed;
 
 #[derive(Debug, Args)]
 pub struct Unlock {}

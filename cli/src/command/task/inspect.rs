@@ -4,10 +4,9 @@ use anyhow::Result;
 use clap::Args;
 use proto::model::Task;
 
-use crate::client::Client;
-use crate::consistency::ReadOptions;
-use crate::format::InspectFormat;
-use crate::resolve;
+use crate::client::consistency::ReadOptions;
+use crate::client::{Client, resolve};
+use crate::output::format::InspectFormat;
 
 #[derive(Debug, Args)]
 pub struct Inspect {

@@ -4,8 +4,8 @@ use anyhow::Result;
 use clap::Args;
 use proto::wire::list_tasks_request::Filters;
 
+use super::table::TaskTable;
 use crate::client::Client;
-use crate::task_table::TaskTable;
 
 #[derive(Debug, Args)]
 pub struct Ls {

@@ -6,13 +6,12 @@ use clap::Args;
 use proto::model::{Node, Task};
 
 use super::target;
-use crate::client::Client;
+use crate::client::engine_api::EngineApi;
+use crate::client::{Client, resolve};
 use crate::command::container::{
     AttachOptions, CopyOptions, ExecOptions, Transfer, print_processes, split_command,
 };
-use crate::engine_api::EngineApi;
 use crate::exit::Exit;
-use crate::resolve;
 
 #[derive(Debug, Args)]
 pub struct Exec {

@@ -7,12 +7,12 @@ use clap::Args;
 use proto::model::Task;
 use proto::wire::list_tasks_request::Filters;
 
+use super::table::short_name;
 use super::target;
-use crate::client::Client;
+use crate::client::{Client, resolve};
 use crate::command::container::{StatsOptions, Subject};
-use crate::format::Column;
-use crate::task_table::short_name;
-use crate::{node_choice, resolve};
+use crate::node_choice;
+use crate::output::format::Column;
 
 const COLUMNS: [Column; 3] = [("ID", "ID"), ("NAME", "Name"), ("NODE", "Node")];
 

@@ -2,10 +2,11 @@
 
 use anyhow::{Context as _, Result, bail, ensure};
 use proto::model::{Node, Service, Task, TaskState};
-use proto::wire::{self, list_tasks_request::Filters};
+use proto::wire;
+use proto::wire::list_tasks_request::Filters;
 
 use crate::client::Client;
-use crate::resolve::{self, Named as _};
+use crate::client::resolve::{self, Named as _};
 
 /// Returns the task that is meant. Only one that is named by itself may have ended.
 pub async fn one(client: &Client, wanted: &str) -> Result<Task> {

@@ -5,7 +5,7 @@ use clap::Args;
 use go_template::text;
 use serde_json::json;
 
-use crate::engine_api::EngineApi;
+use crate::client::engine_api::EngineApi;
 use crate::units;
 
 #[derive(Debug, Args)]

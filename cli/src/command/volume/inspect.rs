@@ -6,11 +6,10 @@ use anyhow::Result;
 use clap::Args;
 
 use super::with_hint;
-use crate::client::Client;
+use crate::client::engine_api::EngineApi;
+use crate::client::{Client, resolve};
 use crate::command::inspect::{InspectObjects, Kind, NotFound, find};
-use crate::engine_api::EngineApi;
 use crate::node_choice::{self, Answers, NodeChoice, READ_TIMEOUT};
-use crate::resolve;
 
 #[derive(Debug, Args)]
 pub struct Inspect {

@@ -9,12 +9,11 @@ use proto::model::{NodeId, VolumePlacement};
 use serde_json::{Value, json};
 
 use super::placements::{self, Placements};
-use crate::client::Client;
-use crate::engine_api::{EngineApi, items, pairs};
+use crate::client::engine_api::{EngineApi, items, pairs};
+use crate::client::{Client, resolve};
 use crate::filter::Filters;
-use crate::format::{Column, ListFormat};
 use crate::node_choice::{self, NodeChoice, READ_TIMEOUT};
-use crate::resolve;
+use crate::output::format::{Column, ListFormat};
 
 const FILTERS: [&str; 4] = ["dangling", "driver", "label", "name"];
 /// The volumes of this machine have only the first two.

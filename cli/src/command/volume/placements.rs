@@ -8,8 +8,7 @@ use proto::model::{NodeId, VolumeName, VolumePlacement};
 use proto::wire::{ListVolumePlacementsRequest, RemoveVolumePlacementRequest};
 use tonic::Code;
 
-use crate::client::{Answer as _, Client, explain};
-use crate::{idempotent, resolve};
+use crate::client::{Answer as _, Client, explain, idempotent, resolve};
 
 pub type Placements = BTreeMap<VolumeName, VolumePlacement>;
 

@@ -4,11 +4,10 @@ use anyhow::Result;
 use clap::Args;
 
 use super::placements;
-use crate::client::Client;
+use crate::client::{Client, resolve};
 use crate::command::prune::Prune;
 use crate::node_choice::{Answers, NodeChoice};
-use crate::resolve;
-use crate::warning::note;
+use crate::output::warning::note;
 
 #[derive(Debug, Args)]
 pub struct PruneVolumes {

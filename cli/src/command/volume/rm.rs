@@ -6,10 +6,9 @@ use anyhow::Result;
 use clap::Args;
 
 use super::{placements, with_hint};
-use crate::client::Client;
-use crate::engine_api::{EngineApi, Refused, is_not_found};
+use crate::client::engine_api::{EngineApi, Refused, is_not_found};
+use crate::client::{Client, resolve};
 use crate::node_choice::{self, Answers, NodeChoice, REMOVAL_TIMEOUT};
-use crate::resolve;
 
 #[derive(Debug, Args)]
 pub struct Rm {

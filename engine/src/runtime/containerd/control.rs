@@ -8,7 +8,7 @@ use prost_types::Any;
 use tonic::{Response, Status};
 
 use super::{Containerd, ProcessId};
-use crate::runtime::client::{failed, or_absent};
+use crate::containerd::{failed, or_absent};
 use crate::runtime::{Error, Resources, spec};
 
 const RESOURCES_TYPE: &str = "types.containerd.io/opencontainers/runtime-spec/1/LinuxResources";

@@ -16,7 +16,7 @@ use tonic::Code;
 use super::record::Record;
 use super::{Containerd, ProcessId};
 use crate::backoff;
-use crate::runtime::client::{failed, lost, or_absent};
+use crate::containerd::{failed, lost, or_absent};
 use crate::runtime::{Error, Exit, OnExit, Signal, files, volumes};
 
 /// The pauses between attempts while containerd does not run.

@@ -14,9 +14,9 @@ use tonic::{Code, Request, Status};
 use super::record::{Record, saved_spec};
 use super::task_error::not_started;
 use super::{Containerd, ProcessId, TerminalSize};
+use crate::containerd::{failed, lost, or_absent};
 use crate::logs::LogSource;
 use crate::logs::live::{Chunk, Output};
-use crate::runtime::client::{failed, lost, or_absent};
 use crate::runtime::fifo::Fifo;
 use crate::runtime::{Error, rootfs, spec};
 

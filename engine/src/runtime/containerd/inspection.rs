@@ -10,7 +10,7 @@ use serde::Deserialize;
 
 use super::Containerd;
 use super::record::{Record, saved_spec};
-use crate::runtime::client::{failed, or_absent};
+use crate::containerd::{failed, or_absent};
 use crate::runtime::rootfs::view::{Bind, Root, View};
 use crate::runtime::{Error, Usage, usage};
 

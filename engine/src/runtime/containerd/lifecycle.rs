@@ -17,13 +17,13 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::Code;
 
-use super::mounts::MissingSubpath;
+use super::mounts::{self, MissingSubpath};
 use super::record::Record;
-use super::{Containerd, mounts, options};
+use super::{Containerd, options};
 use crate::Owner;
-use crate::runtime::client::{failed, new_snapshot, or_absent};
+use crate::containerd::{failed, new_snapshot, or_absent};
+use crate::image::store::{ImageConfig, ImageInfo, Name, holds_snapshot};
 use crate::runtime::folders::Folders;
-use crate::runtime::images::{ImageConfig, ImageInfo, Name, holds_snapshot};
 use crate::runtime::secrets::{self, Secrets};
 use crate::runtime::spec::{self, Input};
 use crate::runtime::supervisor::find_program;

@@ -7,7 +7,7 @@ use containerd_client::services::v1::{Container, GetRequest, ListContainersReque
 use containerd_client::types::v1::{Process, Status as TaskStatus};
 
 use super::Containerd;
-use crate::runtime::client::{failed, or_absent};
+use crate::containerd::{failed, or_absent};
 use crate::runtime::{ContainerDetails, ContainerState, Error, Status};
 
 const ACTION: &str = "list the containers";

@@ -13,7 +13,7 @@ use proto::with_causes;
 use super::Containerd;
 use super::inspection::mount_sources;
 use crate::Owner;
-use crate::runtime::images::ImageConfig;
+use crate::image::store::ImageConfig;
 use crate::runtime::spec::BindMount;
 use crate::runtime::volumes::{self, Volume};
 use crate::runtime::{ContainerConfig, Error, MountKind, Status};

@@ -20,7 +20,7 @@ use tonic::Code;
 
 use super::exec::not_begun;
 use super::{Containerd, ExecConfig, ProcessId};
-use crate::runtime::client::{failed, lost, or_absent};
+use crate::containerd::{failed, lost, or_absent};
 use crate::runtime::fifo::Fifo;
 use crate::runtime::{Error, HealthCheck, Probed, Signal, Status, files, processes};
 

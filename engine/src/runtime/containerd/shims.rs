@@ -33,9 +33,9 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::Config;
+use crate::containerd::{Client, NAMESPACE, failed, or_absent};
 use crate::keyed_locks::KeyedLocks;
 use crate::runtime::cgroup::Cgroups;
-use crate::runtime::client::{Client, NAMESPACE, failed, or_absent};
 use crate::runtime::{Error, supervisor};
 
 const PROGRAM: &str = "containerd-shim-runc-v2";

@@ -24,10 +24,10 @@ use tokio::sync::oneshot;
 use super::record::{Record, saved_spec};
 use super::{Containerd, end, percent_encode};
 use crate::backoff;
-use crate::local::containers::TASK_NAME_LABEL;
+use crate::container::standalone::TASK_NAME_LABEL;
+use crate::containerd::{failed, lost, or_absent};
 use crate::logs::live::{self, Chunk, Output};
 use crate::logs::{self, LogQuery, Origin, remote, timestamp};
-use crate::runtime::client::{failed, lost, or_absent};
 use crate::runtime::fifo::{self, Fifo};
 use crate::runtime::{ContainerConfig, Error, Runtime, files};
 

@@ -2,8 +2,8 @@
 
 use tonic::Status;
 
+use crate::containerd::{failed, is_shim_gone, lost};
 use crate::runtime::Error;
-use crate::runtime::client::{failed, is_shim_gone, lost};
 
 /// Texts that containerd, its shim and the OCI runtime put before the reason, the outermost first.
 const PREFIXES: [&str; 10] = [

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use super::capabilities;
 use super::user::User;
 use crate::Owner;
+use crate::image::store::ImageConfig;
 use crate::runtime::containerd::ExecConfig;
-use crate::runtime::images::ImageConfig;
 use crate::runtime::{ContainerConfig, Error, Ulimit};
 
 const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";

@@ -15,7 +15,7 @@ use nix::sys::stat::{Mode, SFlag, UtimensatFlags, fstatat, mkdirat, utimensat};
 use nix::sys::time::TimeSpec;
 use nix::unistd::{UnlinkatFlags, fchownat, symlinkat, unlinkat};
 
-use crate::local::volumes::digest;
+use crate::volume::digest;
 
 /// A file that exists stays as it is, since a container may have written it after an earlier attempt, also from another node.
 pub(super) fn copy_directory(from: &Path, to: &File) -> io::Result<()> {

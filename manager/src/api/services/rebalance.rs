@@ -11,7 +11,7 @@ use tonic::Status;
 use crate::api::Control;
 use crate::capabilities;
 use crate::error::{Error, status};
-use crate::orchestrator;
+use crate::loops::orchestrator;
 use crate::placement::moves::{self, Move};
 
 pub(in crate::api) async fn rebalance(

@@ -12,7 +12,8 @@ use std::{fs, io};
 use crate::config::Config;
 use crate::driver::forwarding_guard::SwitchedOn;
 use crate::family::Family;
-use crate::{name, sysctl};
+use crate::kernel::sysctl;
+use crate::name;
 
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 

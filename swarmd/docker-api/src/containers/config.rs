@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use docker_json::read::{Error, Object};
-use engine::local::containers::Spec;
+use engine::container::standalone::Spec;
 use engine::runtime::HealthSettings;
 use serde_json::{Map, Value, json};
 

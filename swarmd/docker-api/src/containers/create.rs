@@ -1,9 +1,9 @@
 //! Turns the request to create a container into its spec.
 
 use docker_json::read::{self, Object};
+use engine::container::standalone::{NewContainer, Spec};
 use engine::local::Local;
-use engine::local::containers::{NewContainer, Spec};
-use engine::local::networks::ContainerNetworking;
+use engine::network::local::ContainerNetworking;
 use engine::runtime::SharedMemory;
 use serde_json::{Value, json};
 

@@ -4,10 +4,10 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use docker_json::timestamp;
+use engine::container::standalone::{Container, Health, Spec, State, Status};
+use engine::image::ImageDetails;
 use engine::local::Local;
-use engine::local::containers::{Container, Health, Spec, State, Status};
-use engine::local::images::ImageDetails;
-use engine::local::networks::Link;
+use engine::network::local::Link;
 use serde_json::{Map, Value, json};
 
 use super::{mounts, resources, task};

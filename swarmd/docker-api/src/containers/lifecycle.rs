@@ -1,7 +1,7 @@
 //! Starts, stops and removes containers, and waits for them.
 
+use engine::container::standalone::{self, Container, Status, StopOptions};
 use engine::local::Local;
-use engine::local::containers::{self, Container, Status, StopOptions};
 use engine::runtime::Signal;
 use futures_util::stream;
 use http::StatusCode;
@@ -13,11 +13,11 @@ use crate::filters::Filters;
 use crate::request::Request;
 use crate::response::{self, Answer, Response};
 
-pub fn done(outcome: Result<(), containers::Error>) -> Answer {
+pub fn done(outcome: Result<(), standalone::Error>) -> Answer {
     changed(outcome.map(|()| true))
 }
 
-fn changed(outcome: Result<bool, containers::Error>) -> Answer {
+fn changed(outcome: Result<bool, standalone::Error>) -> Answer {
     Ok(response::empty(if outcome? { StatusCode::NO_CONTENT } else { StatusCode::NOT_MODIFIED }))
 }
 
@@ -79,9 +79,9 @@ pub async fn prune(local: &Local, request: Request) -> Answer {
             }
             // Another client has started or removed it meanwhile.
             Err(
-                containers::Error::Running(_)
-                | containers::Error::PausedAtRemoval(_)
-                | containers::Error::NotFound(_),
+                standalone::Error::Running(_)
+                | standalone::Error::PausedAtRemoval(_)
+                | standalone::Error::NotFound(_),
             ) => {}
             Err(error) => return Err(error.into()),
         }

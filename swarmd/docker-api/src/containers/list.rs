@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use engine::container::standalone::{Container, HealthStatus, State, Status};
 use engine::local::Local;
-use engine::local::containers::{Container, HealthStatus, State, Status};
 use engine::runtime::{Mount, MountKind};
 use regex::RegexSet;
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! Streams the output of a container.
 
+use engine::container::standalone::Container;
 use engine::local::Local;
-use engine::local::containers::Container;
 use engine::logs::{LogQuery, LogSource, Origin};
 use futures_util::StreamExt;
 use http::StatusCode;

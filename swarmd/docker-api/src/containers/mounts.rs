@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use docker_json::read::{self, Object};
+use engine::container::standalone::{Container, VolumeMount};
 use engine::local::Local;
-use engine::local::containers::{Container, VolumeMount};
-use engine::local::volumes::VolumeSpec;
 use engine::runtime::{BindOptions, Mount, MountKind, Propagation, TmpfsOptions};
+use engine::volume::VolumeSpec;
 use serde_json::{Value, json};
 
 use super::referenced;

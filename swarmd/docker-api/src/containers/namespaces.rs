@@ -1,8 +1,8 @@
 //! Reads which namespaces a container shares with the machine or with another container. That of the network is left to `networking`.
 
 use docker_json::read::{self, Object};
+use engine::container::standalone::Spec;
 use engine::local::Local;
-use engine::local::containers::Spec;
 use engine::runtime::SharedMemory;
 
 use super::host_config::word;

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use docker_json::read::Object;
+use engine::container::standalone::Spec;
 use engine::local::Local;
-use engine::local::containers::Spec;
-use engine::local::networks::{ContainerNetworking, EndpointConfig, Link, PortBinding};
+use engine::network::local::{ContainerNetworking, EndpointConfig, Link, PortBinding};
 use http::StatusCode;
 use serde_json::{Map, Value};
 

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use docker_json::read::{Error, Object};
+use engine::container::standalone::{Container, RestartPolicy, Spec};
 use engine::local::Local;
-use engine::local::containers::{Container, RestartPolicy, Spec};
 use engine::runtime::{DeviceLimit, Resources};
 use serde_json::{Value, json};
 

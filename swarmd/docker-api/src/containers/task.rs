@@ -1,6 +1,6 @@
 //! Shows the settings of a task's container. No client has sent them, so they are derived from the runtime's settings.
 
-use engine::local::images::ImageDetails;
+use engine::image::ImageDetails;
 use engine::runtime::ContainerConfig;
 use proto::log_driver::canonical_name;
 use serde_json::{Value, json};

@@ -3,8 +3,8 @@
 use std::time::SystemTime;
 
 use docker_json::read::Object;
+use engine::image::ImageDetails;
 use engine::local::Local;
-use engine::local::images::ImageDetails;
 use http::StatusCode;
 use serde_json::{Map, Value, json};
 

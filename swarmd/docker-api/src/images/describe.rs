@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::SystemTime;
 
-use engine::local::images::{ImageDetails, Step};
+use engine::image::{ImageDetails, Step};
 use serde_json::{Value, json};
 
 /// The size of each layer on disk, and the number of images that have it.

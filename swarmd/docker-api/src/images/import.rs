@@ -2,8 +2,8 @@
 
 use std::time::SystemTime;
 
+use engine::image::Platform;
 use engine::local::Local;
-use engine::local::images::Platform;
 use serde_json::{Value, json};
 
 use super::{archive, changes, check_platform, progress, with_tag};

@@ -1,7 +1,7 @@
 //! Pulls an image, with a line of progress for each layer.
 
+use engine::image::{Pulled, repository_of, short_name};
 use engine::local::Local;
-use engine::local::images::{Pulled, repository_of, short_name};
 use engine::runtime::{self, PullPhase, PullProgress, RegistryAuth};
 use http::StatusCode;
 use serde_json::{Value, json};

@@ -2,8 +2,8 @@
 
 use std::time::SystemTime;
 
+use engine::image::{ImageDetails, repository_of};
 use engine::local::Local;
-use engine::local::images::{ImageDetails, repository_of};
 
 use crate::error::Error;
 use crate::filters::Filters;
@@ -64,7 +64,7 @@ fn created(image: &ImageDetails) -> SystemTime {
 
 /// The pattern may leave out the tag, and may have the Docker Hub's prefix.
 fn fits_name(pattern: &str, name: &str) -> bool {
-    let pattern = engine::local::images::short_name(pattern);
+    let pattern = engine::image::short_name(pattern);
     [name, repository_of(name)].iter().any(|name| fits(pattern.as_bytes(), name.as_bytes()))
 }
 

@@ -6,10 +6,10 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 
 use docker_json::read::{self, Object};
-use engine::local::networks::{
+use engine::network::attachable;
+use engine::network::local::{
     self, BRIDGE, ContainerState, EndpointConfig, EndpointState, Lease, PortBinding, Transport, parse_mac,
 };
-use engine::network::attachable;
 use engine::network_config::PortForward;
 use http::StatusCode;
 use ipnet::IpNet;
@@ -19,8 +19,8 @@ use crate::error::Error;
 
 const PORT_SYNTAX: &str = "a port from 1 to 65535, alone or with /tcp, /udp or /sctp";
 
-impl From<networks::Error> for Error {
-    fn from(error: networks::Error) -> Self {
+impl From<local::Error> for Error {
+    fn from(error: local::Error) -> Self {
         use networks::Error::*;
         let status = match error {
             Invalid(_) | NoSubnetLeft | NoAddressLeft { .. } => StatusCode::BAD_REQUEST,

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use docker_json::read::{Error, Object};
-use engine::local::networks::{Attached, Network, NetworkSpec, Pool};
+use engine::network::local::{Attached, Network, NetworkSpec, Pool};
 use ipnet::IpNet;
 use serde_json::{Map, Value, json};
 

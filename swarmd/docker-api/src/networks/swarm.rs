@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use docker_json::network::Swarm;
 use docker_json::read;
-use engine::local::networks::{Attached, LocalNetworks};
+use engine::network::local::{Attached, LocalNetworks};
 use http::StatusCode;
 use proto::local::InfoRequest;
 use proto::model::{Network, Node, Service, Task, is_node_local_driver};

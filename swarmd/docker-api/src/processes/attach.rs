@@ -1,7 +1,7 @@
 //! Attaches to the first process of a container, and sets the size of its terminal.
 
 use docker_json::detach_keys::Scanner;
-use engine::local::processes::{AttachOptions, Processes, Target};
+use engine::exec::{AttachOptions, Processes, Target};
 use engine::runtime::containerd::TerminalSize;
 use http::StatusCode;
 

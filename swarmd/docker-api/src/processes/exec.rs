@@ -2,7 +2,7 @@
 
 use docker_json::detach_keys::Scanner;
 use docker_json::read::Object;
-use engine::local::processes::{ExecState, Processes, Target};
+use engine::exec::{ExecState, Processes, Target};
 use engine::runtime::Signal;
 use engine::runtime::containerd::{ExecConfig, TerminalSize};
 use http::StatusCode;

@@ -7,7 +7,7 @@ use std::time::UNIX_EPOCH;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use engine::local::processes::{Change, Download, ExtractOptions, PathStat, Processes, Target};
+use engine::exec::{Change, Download, ExtractOptions, PathStat, Processes, Target};
 use engine::logs::live::STALL_TIMEOUT;
 use futures_util::{TryStreamExt, stream};
 use http::{HeaderValue, StatusCode};

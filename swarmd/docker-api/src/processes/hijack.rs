@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use docker_json::detach_keys::Scanner;
-use engine::local::processes::Streams;
+use engine::exec::Streams;
 use engine::logs::LogSource;
 use engine::logs::live::{Chunk, STALL_TIMEOUT};
 use futures_util::FutureExt;

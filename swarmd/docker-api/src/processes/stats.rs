@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use async_stream::stream;
-use engine::local::processes::{Processes, Target};
+use engine::exec::{Processes, Target};
 use engine::runtime::{CpuUsage, DiskUsage, Traffic, Usage};
 use serde_json::{Map, Value, json};
 

@@ -3,8 +3,8 @@
 //! Invariant: a request that is not listed here is refused, and none reaches a container of this machine's users.
 
 use engine::Owner;
+use engine::container::standalone::{self as local_containers, Container};
 use engine::local::Local;
-use engine::local::containers::{self as local_containers, Container};
 use http::StatusCode;
 
 use super::{is_container_action, is_exec_action};

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use clap::Args;
 use serde_json::{Value, json};
 
-use crate::settings;
+use crate::input::settings;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Endpoint {

@@ -7,7 +7,8 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::extend;
-use crate::{settings, text_file, units};
+use crate::input::{settings, text_file};
+use crate::units;
 
 /// The option that lets a container see and write all of the kernel's files. The API has two fields for it.
 const ALL_SYSTEM_PATHS: &str = "systempaths=unconfined";

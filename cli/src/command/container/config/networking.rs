@@ -8,8 +8,8 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::{Endpoint, EndpointOptions, extend};
-use crate::publish::container::{self, Binding};
-use crate::settings;
+use crate::input::publish::container::{self, Binding};
+use crate::input::settings;
 
 #[derive(Debug, Args)]
 pub struct Networking {

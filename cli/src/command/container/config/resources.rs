@@ -5,7 +5,8 @@ use proto::wire::container_spec::Ulimit;
 use serde_json::{Value, json};
 
 use super::extend;
-use crate::{settings, units};
+use crate::input::settings;
+use crate::units;
 
 #[derive(Debug, Args)]
 pub struct Resources {

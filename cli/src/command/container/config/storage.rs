@@ -8,7 +8,8 @@ use proto::wire::mount::VolumeOptions;
 use serde_json::{Value, json};
 
 use super::extend;
-use crate::{settings, units};
+use crate::input::settings;
+use crate::units;
 
 #[derive(Debug, Args)]
 pub struct Storage {

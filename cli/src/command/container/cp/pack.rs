@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use tar::{Builder, Header, HeaderMode};
 
-use crate::warning::warn;
+use crate::output::warning::warn;
 
 /// Writes `root` and all below it, parents first, and follows no link. Without a `name` for `root`, the archive has only
 /// its contents. The files belong to root unless `keeps_owners` is set.

@@ -15,7 +15,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use tar::{Archive, Entry, EntryType, Header};
 
 use super::plan::Plan;
-use crate::warning::warn;
+use crate::output::warning::warn;
 
 /// The most that is read for the names and attributes of one entry, which the library keeps in memory.
 const MAX_HEADER_BYTES: u64 = 1 << 20;

@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::engine_api::{items, members};
-use crate::pretty::binary_size;
+use crate::client::engine_api::{items, members};
+use crate::output::pretty::binary_size;
 use crate::units;
 
 /// Stands for a figure that is not known.

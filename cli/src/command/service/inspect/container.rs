@@ -6,7 +6,7 @@ use proto::model::{DataKind, DataReference, DataTarget, ENV_TARGET, data_referen
 use proto::wire::{ContainerSpec, HealthConfig, Mount};
 
 use super::page::{unless_zero, word};
-use crate::pretty::{Page, binary_size};
+use crate::output::pretty::{Page, binary_size};
 use crate::units;
 
 pub fn describe(page: &mut Page, spec: &ContainerSpec) {

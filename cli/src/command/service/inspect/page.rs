@@ -10,7 +10,7 @@ use proto::model::{
 };
 
 use super::container;
-use crate::pretty::{Page, binary_size};
+use crate::output::pretty::{Page, binary_size};
 use crate::units;
 
 pub fn page(service: &Service, networks: &[Network]) -> Page {

@@ -11,9 +11,8 @@ use proto::wire::list_tasks_request::Filters;
 use proto::wire::{LogMessage, LogStream};
 
 use super::position;
-use crate::client::Client;
-use crate::engine_api::short_id;
-use crate::resolve;
+use crate::client::engine_api::short_id;
+use crate::client::{Client, resolve};
 use crate::units;
 
 /// The options that decide what stands before each line.

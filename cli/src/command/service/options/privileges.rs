@@ -7,8 +7,8 @@ use clap::builder::BoolishValueParser;
 use proto::wire::ContainerSpec;
 
 use super::set;
-use crate::list_changes::change_list;
-use crate::settings::{self, GPU_PREFIX};
+use crate::input::list_changes::change_list;
+use crate::input::settings::{self, GPU_PREFIX};
 
 const ALL: &str = "ALL";
 /// Stands for no capability, and empties the list instead.

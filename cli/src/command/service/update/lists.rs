@@ -9,10 +9,10 @@ use clap::Args;
 use proto::model::{DataKind, DataReference, DataTarget, GenericResource, data_references};
 use proto::wire;
 
-use crate::list_changes::{change_by_key, change_list, change_map, change_ulimits};
-use crate::settings::{self, DataFlag};
+use crate::input::list_changes::{change_by_key, change_list, change_map, change_ulimits};
+use crate::input::settings::{self, DataFlag};
+use crate::output::warning::warn;
 use crate::units;
-use crate::warning::warn;
 
 #[derive(Debug, Args)]
 pub struct Files {

@@ -9,8 +9,8 @@ use containerd_client::types::{Sandbox, sandbox};
 use tonic::{Code, Status};
 
 use super::Containerd;
+use crate::containerd::failed;
 use crate::runtime::Error;
-use crate::runtime::client::failed;
 
 impl Containerd {
     pub(super) async fn pin_shim(&self, id: &str) -> Result<(), Error> {

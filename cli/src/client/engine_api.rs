@@ -1,0 +1,272 @@
+//! Requests to an Engine API: that of this machine, or the part that another node serves through a tunnel.
+//!
+//! Each request has a connection of its own.
+
+pub mod frames;
+mod route;
+
+use std::convert::Infallible;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use futures_util::StreamExt as _;
+use http::header::{CONNECTION, CONTENT_TYPE, HOST, UPGRADE};
+use http::{Method, StatusCode};
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt as _, Full, StreamBody};
+use hyper::body::{Bytes, Frame, Incoming};
+use hyper::upgrade::Upgraded;
+use hyper_util::rt::TokioIo;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use proto::model::NodeId;
+use serde_json::Value;
+use tokio::task::JoinSet;
+use tonic::transport::Channel;
+
+use self::route::Route;
+use super::MAX_ANSWER_BYTES;
+use crate::client;
+
+/// The characters that RFC 3986 does not call unreserved.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const SHORT_ID_DIGITS: usize = 12;
+
+/// A connection that carries the input and output of a process.
+pub type Stream = TokioIo<Upgraded>;
+
+#[derive(Clone, Debug)]
+pub struct EngineApi {
+    route: Route,
+}
+
+/// An answer with the status of an error.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct Refused {
+    status: StatusCode,
+    message: String,
+}
+
+pub fn is_not_found(error: &anyhow::Error) -> bool {
+    has_status(error, StatusCode::NOT_FOUND)
+}
+
+pub fn is_invalid(error: &anyhow::Error) -> bool {
+    has_status(error, StatusCode::BAD_REQUEST)
+}
+
+fn has_status(error: &anyhow::Error, status: StatusCode) -> bool {
+    error.downcast_ref::<Refused>().is_some_and(|refused| refused.status == status)
+}
+
+impl EngineApi {
+    /// `host` is the daemon's own socket: `unix://<path>`.
+    pub fn new(host: &str) -> Result<Self> {
+        Ok(Self { route: Route::beside(client::socket_path(host)?) })
+    }
+
+    /// The API of `node`, through the manager at the end of `channel`.
+    pub const fn through_tunnels(channel: Channel, node: NodeId) -> Self {
+        Self { route: Route::Tunnel { channel, node } }
+    }
+
+    /// The error for a connection that has broken. The cause is left out, so that it is not taken for a closed standard
+    /// output.
+    pub fn broken(&self) -> anyhow::Error {
+        anyhow!(self.route.broken_message())
+    }
+
+    /// Returns false for a daemon of a version without this API.
+    pub fn is_served(&self) -> bool {
+        self.route.is_served()
+    }
+
+    pub fn get(&self, path: &[&str]) -> Request<'_> {
+        self.request(Method::GET, path)
+    }
+
+    pub fn post(&self, path: &[&str]) -> Request<'_> {
+        self.request(Method::POST, path)
+    }
+
+    pub fn head(&self, path: &[&str]) -> Request<'_> {
+        self.request(Method::HEAD, path)
+    }
+
+    pub fn put(&self, path: &[&str]) -> Request<'_> {
+        self.request(Method::PUT, path)
+    }
+
+    pub fn delete(&self, path: &[&str]) -> Request<'_> {
+        self.request(Method::DELETE, path)
+    }
+
+    fn request(&self, method: Method, path: &[&str]) -> Request<'_> {
+        Request {
+            api: self,
+            head: http::Request::builder().method(method).header(HOST, "swarmd.local"),
+            // `inspect` shows the names of containers with a slash in front.
+            path: path.iter().map(|segment| escape(segment.trim_start_matches('/'))).collect(),
+            query: Vec::new(),
+            body: Full::default().boxed_unsync(),
+        }
+    }
+}
+
+#[must_use]
+pub struct Request<'a> {
+    api: &'a EngineApi,
+    head: http::request::Builder,
+    path: Vec<String>,
+    query: Vec<String>,
+    body: UnsyncBoxBody<Bytes, Infallible>,
+}
+
+impl Request<'_> {
+    pub fn query(self, name: &str, value: impl ToString) -> Self {
+        self.optional(name, Some(value))
+    }
+
+    /// Adds a parameter to the query if it has a value.
+    pub fn optional(mut self, name: &str, value: Option<impl ToString>) -> Self {
+        self.query.extend(value.map(|value| format!("{name}={}", escape(&value.to_string()))));
+        self
+    }
+
+    pub fn header(mut self, name: &'static str, value: &str) -> Self {
+        self.head = self.head.header(name, value);
+        self
+    }
+
+    pub fn body(mut self, json: &Value) -> Self {
+        self.head = self.head.header(CONTENT_TYPE, "application/json");
+        self.body = Full::from(json.to_string()).boxed_unsync();
+        self
+    }
+
+    /// Sends a tar archive of any size, part by part.
+    pub fn archive(mut self, parts: impl futures_util::Stream<Item = Vec<u8>> + Send + 'static) -> Self {
+        self.head = self.head.header(CONTENT_TYPE, "application/x-tar");
+        self.body = StreamBody::new(parts.map(|part| Ok(Frame::data(Bytes::from(part))))).boxed_unsync();
+        self
+    }
+
+    /// Sends a request whose answer has no content of interest.
+    pub async fn call(self) -> Result<()> {
+        self.send().await.map(drop)
+    }
+
+    pub async fn json(self) -> Result<Value> {
+        self.send().await?.json().await
+    }
+
+    /// Turns the connection into a stream in both directions.
+    pub async fn upgrade(mut self) -> Result<Stream> {
+        self.head = self.head.header(CONNECTION, "Upgrade").header(UPGRADE, "tcp");
+        let api = self.api;
+        let mut response = self.send().await?;
+        Ok(TokioIo::new(hyper::upgrade::on(&mut response.http).await.map_err(|_| api.broken())?))
+    }
+
+    /// Returns as soon as the head of the answer has come.
+    ///
+    /// # Errors
+    ///
+    /// [`Refused`] if the daemon answers with an error.
+    pub async fn send(self) -> Result<Response> {
+        ensure!(!self.path.iter().any(String::is_empty), "a name is empty");
+        let uri = format!("/{}?{}", self.path.join("/"), self.query.join("&"));
+        let request = self.head.uri(uri.trim_end_matches('?')).body(self.body)?;
+        let stream = TokioIo::new(Box::pin(self.api.route.connect()).await?);
+        let broken = |_: hyper::Error| self.api.broken();
+        let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await.map_err(broken)?;
+        let mut tasks = JoinSet::new();
+        tasks.spawn(connection.with_upgrades());
+        let http = sender.send_request(request).await.map_err(broken)?;
+        let status = http.status();
+        let response = Response { http, broken_message: self.api.route.broken_message(), _connection: tasks };
+        if !status.is_client_error() && !status.is_server_error() {
+            return Ok(response);
+        }
+        let message = match response.json().await.unwrap_or_default()["message"].as_str() {
+            Some(message) => message.trim_end().to_owned(),
+            None => format!("the daemon refused the request: {status}"),
+        };
+        Err(Refused { status, message }.into())
+    }
+}
+
+pub struct Response {
+    http: http::Response<Incoming>,
+    broken_message: &'static str,
+    /// An error of the connection is also one of the body.
+    _connection: JoinSet<hyper::Result<()>>,
+}
+
+impl Response {
+    pub fn header(&self, name: &str) -> Option<&[u8]> {
+        self.http.headers().get(name).map(http::HeaderValue::as_bytes)
+    }
+
+    /// Returns the next part of the body, or `None` at its end.
+    pub async fn chunk(&mut self) -> Result<Option<Bytes>> {
+        let frame =
+            self.http.body_mut().frame().await.transpose().map_err(|_| anyhow!(self.broken_message))?;
+        Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
+    }
+
+    pub async fn json(mut self) -> Result<Value> {
+        let mut body = Vec::new();
+        while let Some(chunk) = self.chunk().await? {
+            append(&mut body, &chunk)?;
+        }
+        parse(&body)
+    }
+
+    /// Calls `handle` for each line of JSON as soon as it has come.
+    pub async fn for_each_line(mut self, mut handle: impl FnMut(Value) -> Result<()>) -> Result<()> {
+        let mut line = Vec::new();
+        while let Some(chunk) = self.chunk().await? {
+            for part in chunk.split_inclusive(|byte| *byte == b'\n') {
+                append(&mut line, part)?;
+                if line.ends_with(b"\n") && !line.trim_ascii().is_empty() {
+                    handle(parse(&std::mem::take(&mut line))?)?;
+                }
+            }
+        }
+        if line.trim_ascii().is_empty() { Ok(()) } else { handle(parse(&line)?) }
+    }
+}
+
+fn append(buffer: &mut Vec<u8>, part: &[u8]) -> Result<()> {
+    ensure!(buffer.len() < MAX_ANSWER_BYTES, "the daemon's answer has more than {MAX_ANSWER_BYTES} bytes");
+    buffer.extend_from_slice(part);
+    Ok(())
+}
+
+fn parse(json: &[u8]) -> Result<Value> {
+    serde_json::from_slice(json).context("the daemon's answer is not JSON")
+}
+
+fn escape(text: &str) -> String {
+    utf8_percent_encode(text, ESCAPED).to_string()
+}
+
+/// The elements of a list in an answer, where an empty list may be `null`.
+pub fn items(list: &Value) -> &[Value] {
+    list.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// The members of an object in an answer, where an empty object may be `null`.
+pub fn members(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    object.as_object().into_iter().flatten()
+}
+
+/// Writes an object such as `Labels` as `key=value` pairs.
+pub fn pairs(object: &Value) -> Vec<String> {
+    members(object).map(|(key, value)| format!("{key}={}", value.as_str().unwrap_or_default())).collect()
+}
+
+pub fn short_id(id: &str) -> &str {
+    let id = id.trim_start_matches("sha256:");
+    id.get(..SHORT_ID_DIGITS).unwrap_or(id)
+}

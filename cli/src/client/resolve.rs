@@ -1,0 +1,242 @@
+//! Finds objects by id, by name, or by the beginning of their id if it is unique.
+
+use std::sync::Once;
+
+use anyhow::{Context as _, Result, bail};
+use futures_util::future::try_join;
+use futures_util::{StreamExt as _, stream};
+use proto::model::{Cluster, Network, Node, Service, Task};
+use proto::wire::{
+    ListClustersRequest, ListNetworksRequest, ListNodesRequest, ListServicesRequest, ListTasksRequest,
+    list_networks_request, list_nodes_request, list_services_request, list_tasks_request,
+};
+
+use super::{Answer as _, Client};
+use crate::output::warning::{Lines, warn};
+
+const UNREADABLE: &str = "this swarmctl cannot read the daemon's answer, and may need an upgrade";
+
+/// The number of ids that the error for an ambiguous name shows.
+const MAX_NAMED: usize = 3;
+
+/// An object that users can refer to by name or id.
+pub trait Named: Sized {
+    const KIND: &'static str;
+
+    fn id(&self) -> &str;
+
+    /// The id, and what else tells the object from others with the same name.
+    fn distinction(&self) -> String;
+
+    /// Lists the objects whose name is in `names` or whose id begins with one of `prefixes`; all if both are
+    /// empty.
+    async fn list(client: &Client, names: Vec<String>, prefixes: Vec<String>) -> Result<Vec<Self>>;
+}
+
+/// Finds the object with the name, id or unique id prefix `wanted`; it is an error if there is none.
+pub async fn find<T: Named>(client: &Client, wanted: &str) -> Result<T> {
+    find_optional(client, wanted).await?.with_context(|| format!("no such {}: {wanted}", T::KIND))
+}
+
+/// Like `find`, but returns `None` if there is no such object.
+pub async fn find_optional<T: Named>(client: &Client, wanted: &str) -> Result<Option<T>> {
+    let found = search(T::KIND, wanted, T::id, |names, prefixes| T::list(client, names, prefixes)).await?;
+    only_one(T::KIND, wanted, found, T::distinction)
+}
+
+/// Like `find_optional`, for objects whose type does not tell their kind. `list` is like [`Named::list`].
+pub async fn find_with<T, F: Future<Output = Result<Vec<T>>>>(
+    kind: &str,
+    wanted: &str,
+    id: fn(&T) -> &str,
+    list: impl Fn(Vec<String>, Vec<String>) -> F,
+) -> Result<Option<T>> {
+    only_one(kind, wanted, search(kind, wanted, id, list).await?, |object| id(object).to_owned())
+}
+
+/// Returns the object with this id, else those with this name, else those whose id begins like this.
+async fn search<T, F: Future<Output = Result<Vec<T>>>>(
+    kind: &str,
+    wanted: &str,
+    id: fn(&T) -> &str,
+    list: impl Fn(Vec<String>, Vec<String>) -> F,
+) -> Result<Vec<T>> {
+    let (by_id, by_name) = (list(vec![], vec![wanted.into()]), list(vec![wanted.into()], vec![]));
+    let (by_id, by_name) = Box::pin(try_join(by_id, by_name)).await?;
+    if wanted.is_empty() {
+        bail!("the name of a {kind} is empty");
+    }
+    let (exact, by_prefix): (Vec<T>, Vec<T>) = by_id.into_iter().partition(|object| id(object) == wanted);
+    let candidates = [exact, by_name, by_prefix].into_iter().find(|found| !found.is_empty());
+    Ok(candidates.unwrap_or_default())
+}
+
+fn only_one<T>(
+    kind: &str,
+    wanted: &str,
+    mut found: Vec<T>,
+    describe: impl Fn(&T) -> String,
+) -> Result<Option<T>> {
+    if found.len() <= 1 {
+        return Ok(found.pop());
+    }
+    let ids: Vec<String> = found.iter().take(MAX_NAMED).map(describe).collect();
+    bail!("{wanted} matches {} {kind}s: use the id of one, such as {}", found.len(), ids.join(" or "))
+}
+
+/// Finds all of `wanted`, or fails at the first that does not exist.
+pub async fn find_all<T: Named>(client: &Client, wanted: &[String]) -> Result<Vec<T>> {
+    let mut found = Vec::with_capacity(wanted.len());
+    for name in wanted {
+        found.push(find(client, name).await?);
+    }
+    Ok(found)
+}
+
+/// Runs `action` for each of `names` and prints those for which it succeeds. The error has the messages of
+/// all others, each with its name.
+pub async fn for_each(names: &[String], action: impl AsyncFn(&str) -> Result<()>) -> Result<()> {
+    for_each_concurrently(names, 1, action).await
+}
+
+/// Like `for_each`, with up to `limit` actions at a time. The names are printed in their order.
+pub async fn for_each_concurrently(
+    names: &[String],
+    limit: usize,
+    action: impl AsyncFn(&str) -> Result<()>,
+) -> Result<()> {
+    let mut results =
+        stream::iter(names).map(|name| async { (name.as_str(), action(name).await) }).buffered(limit);
+    let mut failed = Vec::new();
+    while let Some((name, result)) = results.next().await {
+        match result {
+            Ok(()) => try_println!("{name}")?,
+            Err(error) => {
+                let text = format!("{error:#}");
+                let is_clear = names.len() == 1 || text.contains(name);
+                failed.push(if is_clear { text } else { format!("{name}: {text}") });
+            }
+        }
+    }
+    fail_with(&failed)
+}
+
+/// Ends a command that has gone on after errors.
+pub fn fail_with(failures: &[String]) -> Result<()> {
+    if failures.is_empty() { Ok(()) } else { Err(Lines(failures.to_vec()).into()) }
+}
+
+/// Finds a node; `self` is the node whose daemon answers.
+pub async fn node(client: &Client, wanted: &str) -> Result<Node> {
+    if wanted == "self" {
+        let info = client.node().info(proto::local::InfoRequest {}).await.answer()?;
+        return find(client, &info.node_id).await;
+    }
+    find(client, wanted).await
+}
+
+/// Reads the settings and tokens of the swarm, of which there is one object.
+pub async fn cluster(client: &Client) -> Result<Cluster> {
+    let answer = client.control().list_clusters(ListClustersRequest::default()).await.answer()?;
+    match answer.clusters.into_iter().next() {
+        Some(cluster) => Ok(cluster.try_into()?),
+        None => bail!("this manager does not have the settings of the swarm yet; try again"),
+    }
+}
+
+/// Lists all nodes.
+pub async fn nodes(client: &Client) -> Result<Vec<Node>> {
+    Node::list(client, vec![], vec![]).await
+}
+
+/// Converts objects from their form in the protocol.
+pub fn model<W, M>(objects: Vec<W>) -> Result<Vec<M>>
+where
+    M: TryFrom<W, Error = proto::convert::Error>,
+{
+    objects.into_iter().map(M::try_from).collect::<Result<_, _>>().context(UNREADABLE)
+}
+
+/// Like `model`, for lists. Leaves out the objects of a later version that this one cannot read, with one warning.
+pub fn readable<W, M>(kind: &str, objects: Vec<W>) -> Vec<M>
+where
+    M: TryFrom<W, Error = proto::convert::Error>,
+{
+    static WARNING: Once = Once::new();
+    let skip = |error: &proto::convert::Error| {
+        WARNING.call_once(|| warn(format!("some {kind}s are not shown: {UNREADABLE}: {error}")));
+    };
+    objects.into_iter().filter_map(|object| M::try_from(object).inspect_err(skip).ok()).collect()
+}
+
+macro_rules! named {
+    ($model:ty, $kind:literal, $list:ident, $request:ident, $filters:ident, $objects:ident $(, $detail:path)?) => {
+        impl Named for $model {
+            const KIND: &'static str = $kind;
+
+            fn id(&self) -> &str {
+                self.id.as_str()
+            }
+
+            fn distinction(&self) -> String {
+                [self.id.to_string() $(, $detail(self))?].join(" ")
+            }
+
+            async fn list(client: &Client, names: Vec<String>, prefixes: Vec<String>) -> Result<Vec<Self>> {
+                let wants_all = names.is_empty() && prefixes.is_empty();
+                let filters = $filters::Filters { names, id_prefixes: prefixes, ..Default::default() };
+                let request = $request { filters: Some(filters) };
+                let objects = client.control().$list(request).await.answer()?.$objects;
+                if wants_all { Ok(readable($kind, objects)) } else { model(objects) }
+            }
+        }
+    };
+}
+
+named!(Node, "node", list_nodes, ListNodesRequest, list_nodes_request, nodes, node_state);
+named!(Service, "service", list_services, ListServicesRequest, list_services_request, services);
+named!(Network, "network", list_networks, ListNetworksRequest, list_networks_request, networks);
+named!(Task, "task", list_tasks, ListTasksRequest, list_tasks_request, tasks);
+
+/// A machine that has joined again leaves a node with the same name behind, which is down.
+fn node_state(node: &Node) -> String {
+    format!("({:?}, at {})", node.status.state, node.status.addr)
+}
+
+/// Lists the tasks that match `filters`.
+pub async fn tasks(client: &Client, filters: list_tasks_request::Filters) -> Result<Vec<Task>> {
+    let answer = client.control().list_tasks(ListTasksRequest { filters: Some(filters) }).await.answer()?;
+    Ok(readable(Task::KIND, answer.tasks))
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::model::{NodeState, NodeStatus};
+    use proto::wire;
+
+    use super::*;
+
+    fn node(id: &str, role: i32) -> wire::Node {
+        wire::Node { id: id.into(), spec: Some(wire::NodeSpec::default()), role, ..Default::default() }
+    }
+
+    #[test]
+    fn nodes_with_one_name_are_told_apart_by_their_states() {
+        let mut twins: Vec<Node> = model(vec![node("old", 0), node("new", 0)]).unwrap();
+        for (twin, state) in twins.iter_mut().zip([NodeState::Down, NodeState::Ready]) {
+            twin.status = NodeStatus { state, addr: "192.0.2.3".into(), ..NodeStatus::default() };
+        }
+        assert_eq!(
+            only_one("node", "h3", twins, Node::distinction).unwrap_err().to_string(),
+            "h3 matches 2 nodes: use the id of one, such as old (Down, at 192.0.2.3) or new (Ready, at 192.0.2.3)"
+        );
+    }
+
+    #[test]
+    fn a_list_keeps_the_objects_that_this_version_can_read() {
+        let nodes = vec![node("later", 7), node("known", 0)];
+        let listed: Vec<Node> = readable("node", nodes.clone());
+        assert_eq!(Vec::from_iter(listed.iter().map(Named::id)), ["known"]);
+        assert!(model::<_, Node>(nodes).unwrap_err().to_string().contains("upgrade"));
+    }
+}

@@ -1,0 +1,14 @@
+//! Reads what users give to several commands: option values, files, logins and confirmations.
+
+pub(crate) mod confirm;
+pub(crate) mod csv;
+pub(crate) mod environment;
+pub(crate) mod health;
+pub(crate) mod invalid_value;
+pub(crate) mod list_changes;
+pub(crate) mod publish;
+pub(crate) mod registry_auth;
+pub(crate) mod settings;
+pub(crate) mod text_file;
+pub(crate) mod time;
+pub(crate) mod unsupported;

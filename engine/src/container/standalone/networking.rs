@@ -1,0 +1,114 @@
+//! Gives a container its sandbox, and the files that describe it.
+//!
+//! A sandbox exists as long as its own container or one that shares it runs. So `--network container:other` keeps its network
+//! while the other container restarts. The sandbox of a task ends with the task.
+
+use super::registry::Entry;
+use super::{Container, Error, UserContainers, warn_if_failed};
+use crate::Owner;
+use crate::container::tasks;
+use crate::network::local::{EndpointConfig, Sandbox};
+use crate::runtime::{ContainerConfig, HostEntry};
+
+impl UserContainers {
+    pub async fn connect(&self, id: &str, endpoint: EndpointConfig) -> Result<(), Error> {
+        self.operate(id, |this, entry| async move {
+            let _turn = entry.turn().await?;
+            check_own_network(&entry)?;
+            this.parts.networks.connect(&entry.id, endpoint).await?;
+            this.rewrite_files_of_sandbox(&entry).await;
+            Ok(())
+        })
+        .await
+    }
+
+    pub async fn disconnect(&self, id: &str, network: String) -> Result<(), Error> {
+        self.operate(id, |this, entry| async move {
+            let _turn = entry.turn().await?;
+            check_own_network(&entry)?;
+            this.parts.networks.disconnect(&entry.id, &network).await?;
+            this.rewrite_files_of_sandbox(&entry).await;
+            Ok(())
+        })
+        .await
+    }
+
+    pub(super) async fn enter_sandbox(&self, container: &Container) -> Result<Sandbox, Error> {
+        if !container.spec.gateway_names.is_empty() && !container.spec.config.host_network {
+            let used = self.parts.networks.use_default_bridge().await;
+            warn_if_failed(&container.id, "create the default bridge for host-gateway", used);
+        }
+        let (owner, purpose) = (container.sandbox_owner(), "its network");
+        if Owner::SwarmTask.has(owner) {
+            return Ok(tasks::sandbox_of(&self.dependency(container, owner, purpose).await?));
+        }
+        let missing = |other| Error::Dependency { name: container.name.clone(), other, purpose };
+        let owner = self.entry(owner).map_err(|_| missing(owner.to_owned()))?;
+        let mut users = owner.sandbox_users.lock().await;
+        if users.is_empty() && owner.id != container.id {
+            return Err(missing(owner.name()));
+        }
+        users.insert(container.id.clone());
+        Ok(self.parts.networks.start_container(&owner.id).await?)
+    }
+
+    pub(super) async fn leave_sandbox(&self, container: &Container) {
+        let Ok(owner) = self.entry(container.sandbox_owner()) else { return };
+        let mut users = owner.sandbox_users.lock().await;
+        if users.remove(&container.id) && users.is_empty() {
+            warn_if_failed(
+                &owner.id,
+                "remove a sandbox",
+                self.parts.networks.stop_container(&owner.id).await,
+            );
+        }
+    }
+
+    /// The container's settings, with the addresses that it and those that it links to have now.
+    pub(super) fn config_in(&self, container: &Container, sandbox: &Sandbox) -> ContainerConfig {
+        let mut config = container.spec.config.clone();
+        config.nameservers = Some(sandbox.nameservers.clone());
+        // People let the host's programs listen on the default bridge, whichever network the container is on.
+        let on_default_bridge = self.parts.networks.default_gateway().filter(|_| !config.host_network);
+        let gateway =
+            on_default_bridge.or(sandbox.host_address).filter(|_| !container.spec.gateway_names.is_empty());
+        config.hosts.extend(
+            gateway.map(|address| HostEntry { address, names: container.spec.gateway_names.clone() }),
+        );
+        self.add_links(container, &mut config);
+        let names = own_names(&config);
+        config
+            .hosts
+            .extend(sandbox.addresses.iter().map(|&address| HostEntry { address, names: names.clone() }));
+        config
+    }
+
+    async fn rewrite_files_of_sandbox(&self, owner: &Entry) {
+        for id in owner.sandbox_users.lock().await.iter() {
+            self.rewrite_files(id);
+        }
+        self.update_links_to(owner);
+    }
+
+    /// Brings `/etc/hosts` and `/etc/resolv.conf` of a container up to date, if it runs.
+    pub(super) fn rewrite_files(&self, id: &str) {
+        let Ok(container) = self.entry(id).map(|entry| entry.get()) else { return };
+        let sandbox = self.parts.networks.sandbox(container.sandbox_owner());
+        if let Some(sandbox) = sandbox.filter(|_| container.state.status.has_process()) {
+            let written = self.parts.runtime.update_files(&self.config_in(&container, &sandbox));
+            warn_if_failed(id, "update /etc/hosts of a container", written);
+        }
+    }
+}
+
+/// The container's names in its `/etc/hosts`, from the longest to the shortest.
+fn own_names(config: &ContainerConfig) -> Vec<String> {
+    let ContainerConfig { hostname, domainname, .. } = config;
+    let full_name = (!domainname.is_empty()).then(|| format!("{hostname}.{domainname}"));
+    let short_name = hostname.split_once('.').map(|(name, _)| name.to_owned());
+    full_name.into_iter().chain([hostname.clone()]).chain(short_name).collect()
+}
+
+fn check_own_network(entry: &Entry) -> Result<(), Error> {
+    entry.get().spec.network_of.as_ref().map_or(Ok(()), |_| Err(Error::SharedNetwork(entry.name())))
+}

@@ -1,0 +1,113 @@
+//! Reaches into containers of any owner: their input and output, further processes, and their files. See `docs/exec.md`.
+
+mod archive;
+mod attach;
+mod changes;
+mod extract;
+mod files;
+mod process;
+mod records;
+mod streams;
+mod top;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::task::JoinSet;
+
+pub use attach::AttachOptions;
+pub use changes::Change;
+pub use extract::ExtractOptions;
+pub use files::{Download, PathStat};
+pub use process::{Exec, ExecState};
+pub use streams::Streams;
+pub use top::ProcessTable;
+
+use super::events::{Events, Kind};
+use crate::runtime::containerd::Containerd;
+use crate::runtime::{self, Usage};
+use records::ExecRecords;
+
+/// A container, as its owner knows it at the time of a request.
+#[derive(Debug, Clone, Default)]
+pub struct Target {
+    pub id: String,
+    pub name: String,
+    pub tty: bool,
+    pub open_stdin: bool,
+    pub stdin_once: bool,
+    pub is_running: bool,
+    pub is_paused: bool,
+    /// The attributes of its events.
+    pub attributes: BTreeMap<String, String>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Runtime(#[from] runtime::Error),
+    #[error("container {name} is paused: unpause it first")]
+    Paused { name: String },
+    #[error("No such exec instance: {id}")]
+    NoSuchExec { id: String },
+    #[error("exec {id} has already run or is running: create a new one")]
+    ExecStarted { id: String },
+    #[error("exec {id} is not running")]
+    ExecNotRunning { id: String },
+    #[error("cannot list the processes with ps: {reason}")]
+    Ps { reason: String },
+    #[error("Could not find the file {path} in container {name}")]
+    NoSuchFile { path: String, name: String },
+    #[error("cannot {action} {path} in container {name}")]
+    File { action: &'static str, path: String, name: String, source: io::Error },
+}
+
+/// A handle. Dropping the last one ends all attaches; the processes go on.
+#[derive(Clone)]
+pub struct Processes {
+    runtime: Arc<Containerd>,
+    events: Events,
+    execs: Arc<Mutex<ExecRecords>>,
+    tasks: Arc<Mutex<JoinSet<()>>>,
+}
+
+impl Processes {
+    pub fn new(runtime: Arc<Containerd>, events: Events) -> Self {
+        Self { runtime, events, execs: Arc::default(), tasks: Arc::default() }
+    }
+
+    /// Ends the attaches that wait for the start of a container, and forgets its execs. Output that is under way arrives.
+    pub fn release(&self, id: &str) {
+        self.runtime.release(id);
+        self.execs.lock().remove_of(id);
+    }
+
+    /// `None` if the container does not run.
+    pub async fn usage(&self, id: &str) -> Result<Option<Usage>, Error> {
+        Ok(self.runtime.usage(id).await?)
+    }
+
+    fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        let mut tasks = self.tasks.lock();
+        while tasks.try_join_next().is_some() {}
+        tasks.spawn(work);
+    }
+}
+
+impl Target {
+    fn publish(&self, events: &Events, action: &str, details: &[(&str, String)]) {
+        let mut attributes = self.attributes.clone();
+        attributes.extend(details.iter().map(|(name, value)| ((*name).to_owned(), value.clone())));
+        events.publish(Kind::Container, action, &self.id, attributes);
+    }
+
+    fn check_running(&self) -> Result<(), Error> {
+        if self.is_running { Ok(()) } else { Err(runtime::Error::NotRunning { id: self.id.clone() }.into()) }
+    }
+
+    fn check_not_paused(&self) -> Result<(), Error> {
+        if self.is_paused { Err(Error::Paused { name: self.name.clone() }) } else { Ok(()) }
+    }
+}

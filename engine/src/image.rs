@@ -1,0 +1,170 @@
+//! The images of this machine as Docker's API knows them. See `docs/images.md`.
+//!
+//! containerd has the images. This module finds them by what users call them, decides what may be removed, and publishes the events.
+
+mod archive;
+pub(crate) mod auth;
+mod build;
+mod commit;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
+pub mod garbage;
+mod import;
+mod lookup;
+mod manifest;
+mod name;
+mod platform;
+mod registry;
+mod removal;
+pub(crate) mod store;
+pub(crate) mod summary;
+mod transfer;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use proto::with_causes;
+use serde_json::Value;
+
+use super::events::{Events, Kind};
+use crate::runtime::Error;
+use crate::runtime::containerd::Containerd;
+use crate::services::Services;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) use build::DOCKERFILES;
+pub use build::{Build, BuildError, BuildOptions, Builder, Built};
+pub use removal::{Pruned, Removal, RemoveError};
+use store::{CatalogEntry, Images, Name};
+pub use store::{
+    Description, Layer, LayerProgress, Platform, Pushed, RegistryError, SavedArchive, Step, repository_of,
+    short_name,
+};
+pub use transfer::Pulled;
+
+/// A handle; all clones share the same images.
+#[derive(Clone)]
+pub struct ImageStore {
+    runtime: Arc<Containerd>,
+    events: Events,
+    services: Services,
+    /// Lets one user at a time tag or remove, since both decide by all names of an image.
+    naming: Arc<tokio::sync::Mutex<()>>,
+}
+
+#[derive(Debug, Clone)]
+pub struct ImageDetails {
+    /// `sha256:…`
+    pub id: String,
+    /// A name for [`ContainerConfig::image`](crate::runtime::ContainerConfig::image) that always means this image.
+    pub reference: String,
+    /// The object `config` of the image's configuration.
+    pub config: Value,
+    /// Short names, such as `nginx:latest`.
+    pub tags: Vec<String>,
+    /// Short names, such as `nginx@sha256:…`.
+    pub digests: Vec<String>,
+    /// The unpacked size of all layers.
+    pub size_bytes: u64,
+    pub last_tagged: Option<SystemTime>,
+    pub description: Arc<Description>,
+}
+
+impl ImageStore {
+    pub(super) fn new(runtime: Arc<Containerd>, events: Events, services: Services) -> Self {
+        Self { runtime, events, services, naming: Arc::default() }
+    }
+
+    /// The newest image first.
+    pub async fn list(&self) -> Result<Vec<ImageDetails>, Error> {
+        let mut images = Vec::new();
+        for entry in self.images().catalog().await? {
+            images.push(self.details(&entry).await?);
+        }
+        images.sort_by_key(|image| std::cmp::Reverse(image.description.created));
+        Ok(images)
+    }
+
+    /// Finds an image by a name with a tag or digest, by its id, or by the beginning of that.
+    pub async fn inspect(&self, name_or_id: &str) -> Result<ImageDetails, Error> {
+        let catalog = self.images().catalog().await?;
+        self.details(lookup::find(&catalog, name_or_id)?.image).await
+    }
+
+    /// Users are not saved: the owner of the containers adds them again after a restart.
+    pub fn add_user(&self, image_id: &str, container_id: &str) {
+        self.images().add_user(image_id, container_id);
+    }
+
+    pub fn remove_user(&self, container_id: &str) {
+        self.images().remove_user(container_id);
+    }
+
+    /// The number of containers of all owners, by the id of their image. An image that a prune keeps for the services has one
+    /// at least.
+    pub async fn count_users(&self) -> Result<HashMap<String, usize>, Error> {
+        let catalog = self.images().catalog().await?;
+        let (containers, usage) = (self.containers(&catalog).await?, self.usage(&catalog).await);
+        let count = |image: &CatalogEntry| {
+            let containers = containers.get(image.id()).map_or(0, Vec::len);
+            (image.id().to_owned(), containers.max(removal::is_needed(image, &usage).into()))
+        };
+        Ok(catalog.iter().map(count).collect())
+    }
+
+    /// Gives an image another name. The image that had this name stays without it.
+    pub async fn tag(&self, name_or_id: &str, new_name: &str) -> Result<(), Error> {
+        let name = parse_tag(new_name)?;
+        let _naming = self.naming.lock().await;
+        let catalog = self.images().catalog().await?;
+        let image = lookup::find(&catalog, name_or_id)?.image;
+        self.images().tag(image, &name).await?;
+        self.publish("tag", image.id(), short_name(&name.full()));
+        Ok(())
+    }
+
+    async fn details(&self, image: &CatalogEntry) -> Result<ImageDetails, Error> {
+        let id = image.id();
+        // An image that another tool has stored incompletely is shown too, so that it can be removed.
+        let description = match self.images().describe(id).await {
+            Err(error @ (Error::Pull { .. } | Error::Platform { .. })) => {
+                tracing::debug!(error = with_causes(&error), "cannot read an image");
+                Arc::default()
+            }
+            description => description?.unwrap_or_default(),
+        };
+        let config = description.file["config"].as_object().cloned().unwrap_or_default();
+        Ok(ImageDetails {
+            id: id.to_owned(),
+            reference: Name::of_id(id),
+            config: config.into(),
+            tags: image.tags().into_iter().map(|tag| short_name(tag).to_owned()).collect(),
+            digests: image
+                .repositories()
+                .into_iter()
+                .map(|name| format!("{}@{id}", short_name(name)))
+                .collect(),
+            size_bytes: description.layers.iter().map(|layer| layer.size_bytes).sum(),
+            last_tagged: image.named,
+            description,
+        })
+    }
+
+    fn images(&self) -> &Images {
+        self.runtime.image_service()
+    }
+
+    fn publish(&self, action: &str, id: &str, name: &str) {
+        self.events.publish(Kind::Image, action, id, BTreeMap::from([("name".to_owned(), name.to_owned())]));
+    }
+}
+
+fn parse_tag(text: &str) -> Result<Name, Error> {
+    let name = Name::parse(text)?;
+    let full = name.full();
+    if full.contains('@') || short_name(&full).starts_with("sha256:") {
+        let reason = "a tag must not look like a digest".to_owned();
+        return Err(Error::Reference { reference: text.to_owned(), reason });
+    }
+    Ok(name)
+}

@@ -1,0 +1,126 @@
+//! The folder with the files of one build. It is removed when its last user has ended.
+
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, BufReader, Seek};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{DirBuilderExt, FileExt, symlink};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use futures_util::TryStreamExt;
+use nix::sys::memfd::{MFdFlags, memfd_create};
+use serde_json::{Value, json};
+use tokio::io::AsyncWriteExt;
+
+use super::BuildError;
+use crate::image::store::SavedArchive;
+use crate::runtime::{Error, RegistryAuth};
+
+pub struct Workspace {
+    folder: PathBuf,
+    /// A file in memory, since passwords must not reach the disk.
+    logins: File,
+}
+
+impl Workspace {
+    pub fn create(parent: &Path) -> Result<Arc<Self>, Error> {
+        let path = parent.join(format!("{:016x}", rand::random::<u64>()));
+        DirBuilder::new().recursive(true).mode(0o700).create(&path).map_err(Error::io("create", &path))?;
+        let logins = memfd_create("logins", MFdFlags::MFD_CLOEXEC);
+        let logins = logins.map_err(|errno| Error::io("create a file for", &path)(errno.into()))?.into();
+        Ok(Arc::new(Self { folder: path, logins }))
+    }
+
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.folder.join(name)
+    }
+
+    /// Writes the folder `logins` in the form of Docker's configuration. It has only a link to the file in memory.
+    pub fn save_logins(&self, logins: &BTreeMap<String, RegistryAuth>) -> Result<(), Error> {
+        let entry = |login: &RegistryAuth| {
+            let pair = format!("{}:{}", login.username, login.password);
+            let auth = if login.username.is_empty() { String::new() } else { STANDARD.encode(pair) };
+            json!({ "auth": auth, "identitytoken": login.identity_token, "registrytoken": login.registry_token })
+        };
+        let auths = Value::from_iter(logins.iter().map(|(address, login)| (address.clone(), entry(login))));
+        let (folder, text) = (self.path("logins"), json!({ "auths": auths }).to_string());
+        let in_memory = format!("/proc/{}/fd/{}", std::process::id(), self.logins.as_raw_fd());
+        let written = self.logins.write_all_at(text.as_bytes(), 0).and_then(|()| fs::create_dir(&folder));
+        let written = written.and_then(|()| symlink(in_memory, folder.join("config.json")));
+        written.map_err(Error::io("write to", &folder))
+    }
+
+    pub async fn spool(&self, mut archive: SavedArchive) -> Result<File, Error> {
+        let path = self.path("images.tar");
+        let opened = tokio::fs::File::options().read(true).write(true).create_new(true).open(&path).await;
+        let mut file = opened.map_err(Error::io("create", &path))?;
+        while let Some(chunk) = archive.chunks.try_next().await? {
+            file.write_all(&chunk).await.map_err(Error::io("write", &path))?;
+        }
+        file.flush().await.map_err(Error::io("write", &path))?;
+        Ok(file.into_std().await)
+    }
+
+    /// Unpacks a plain tar file into the folder `name`, and returns its path.
+    pub async fn unpack(self: &Arc<Self>, archive: File, name: &'static str) -> Result<PathBuf, BuildError> {
+        let workspace = self.clone();
+        let unpacking = move || unpack(archive, &workspace.path(name));
+        let unpacked = tokio::task::spawn_blocking(unpacking).await.expect("unpacking does not panic");
+        unpacked.map(|()| self.path(name)).map_err(|error| BuildError::Context(proto::with_causes(&error)))
+    }
+}
+
+/// The library writes nothing outside of `folder`, whatever names and links the archive has.
+fn unpack(mut archive: File, folder: &Path) -> io::Result<()> {
+    fs::create_dir(folder)?;
+    archive.rewind()?;
+    let mut archive = tar::Archive::new(BufReader::new(archive));
+    archive.set_preserve_permissions(true);
+    // BuildKit keeps a file of an earlier context if its size and time are the same, and tar has whole seconds only.
+    let nanos = rand::random_range(0..1_000_000_000);
+    // The error of the library would quote the file.
+    let damaged = |_| io::Error::other("it is no tar file, or it is damaged");
+    for entry in archive.entries()? {
+        let mut entry = entry.map_err(damaged)?;
+        if !entry.unpack_in(folder)? {
+            return Err(io::Error::other(format!("{} is outside of it", entry.path()?.display())));
+        }
+        let time = UNIX_EPOCH.checked_add(Duration::new(entry.header().mtime().unwrap_or(0), nanos));
+        if let Some(time) = time.filter(|_| entry.header().entry_type().is_file()) {
+            let name = entry.path()?;
+            File::open(folder.join(name.strip_prefix("/").unwrap_or(&name)))?.set_modified(time)?;
+        }
+    }
+    Ok(())
+}
+
+impl Drop for Workspace {
+    fn drop(&mut self) {
+        // A large context takes seconds. The runtime waits for this before it ends.
+        let path = std::mem::take(&mut self.folder);
+        drop(tokio::task::spawn_blocking(move || fs::remove_dir_all(path)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_link_in_the_context_leads_no_file_out_of_it() {
+        let root = tempfile::tempdir().unwrap();
+        let mut archive = tar::Builder::new(tempfile::tempfile().unwrap());
+        let mut header = tar::Header::new_gnu();
+        header.set_size(0);
+        header.set_entry_type(tar::EntryType::Symlink);
+        archive.append_link(&mut header.clone(), "link", root.path()).unwrap();
+        header.set_entry_type(tar::EntryType::Regular);
+        archive.append_data(&mut header, "link/file", io::empty()).unwrap();
+        assert!(unpack(archive.into_inner().unwrap(), &root.path().join("context")).is_err());
+        assert!(!root.path().join("file").exists());
+    }
+}

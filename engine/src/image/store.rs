@@ -1,0 +1,282 @@
+//! Pulls, pushes, loads, saves, lists and removes the images of this node.
+//!
+//! In containerd, an image is a name in the image store. It leads to documents and layers in the content store, which
+//! labels connect for the garbage collector, and to a chain of snapshots.
+//!
+//! Invariant: an image that has a name is complete, since its name is created last.
+
+mod catalog;
+mod commit;
+mod content;
+mod description;
+mod info;
+mod labels;
+mod load;
+mod pull;
+mod pull_policy;
+mod push;
+mod save;
+mod shared_pulls;
+mod unpack;
+
+use std::collections::{BTreeSet, HashMap};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use containerd_client::services::v1::{DeleteImageRequest, GetImageRequest};
+use containerd_client::types::Descriptor;
+use parking_lot::{Mutex, MutexGuard};
+use proto::model::Registry;
+use proto::with_causes;
+use tokio::sync::watch;
+
+pub(super) use super::manifest::ImageConfig;
+pub(crate) use super::manifest::digest_text;
+pub(crate) use super::name::Name;
+pub use super::name::{repository_of, short_name};
+pub use super::platform::Platform;
+pub use super::summary::LayerProgress;
+pub(crate) use catalog::{CatalogEntry, StoredName};
+pub use commit::{LayerWriter, NewLayer};
+pub use description::{Description, Layer, Step};
+pub(super) use info::ImageInfo;
+pub(crate) use load::Loaded;
+pub(super) use pull::holds_snapshot;
+pub use push::{Pushed, RegistryError};
+pub use save::SavedArchive;
+
+use super::manifest;
+use super::registry::remote;
+use super::registry::retry::Retry;
+use super::registry::{Mirrors, Registries};
+pub(super) use crate::containerd::lease::Lease;
+use crate::containerd::lease::Leases;
+use crate::containerd::{Client, failed, lease, or_absent};
+use crate::go_json;
+use crate::runtime::containerd::Config;
+use crate::runtime::{Error, ImageSummary, PullProgress, RegistryAuth, RemoteImage, ResolvedImage};
+use shared_pulls::SharedPulls;
+
+/// The number of image configurations in memory, each with a few KiB.
+const MAX_CACHED_INFOS: usize = 256;
+/// The time limit for a digest for which a user waits, with all that is repeated.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The rules for pulls and names differ between the swarm and the users of Docker's API.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Requester {
+    Swarm,
+    User,
+}
+
+pub(crate) struct Images {
+    shared: Arc<Shared>,
+    pulls: SharedPulls,
+    leases: Leases,
+}
+
+struct Shared {
+    client: Client,
+    snapshotter: String,
+    registries: Registries,
+    /// Images that are present and unpacked, by their digest.
+    infos: Mutex<HashMap<String, Arc<ImageInfo>>>,
+    descriptions: Mutex<HashMap<String, Arc<Description>>>,
+    /// The digests of the images of users' containers, by container.
+    users: Mutex<HashMap<String, String>>,
+    /// The directory for archives while they are read.
+    scratch: PathBuf,
+}
+
+impl Images {
+    pub(super) async fn open(
+        client: Client,
+        snapshotter: String,
+        config: &Config,
+        scratch: PathBuf,
+    ) -> Result<Self, Error> {
+        lease::release_stale(&client).await?;
+        let registries = Registries::new(&config.insecure_registries, config.certs_dir.clone())?
+            .with_mirrors(Mirrors::parse(&config.registry_mirrors)?);
+        let (infos, descriptions, users) = Default::default();
+        let shared = Shared { client, snapshotter, registries, infos, descriptions, users, scratch };
+        Ok(Self { shared: Arc::new(shared), pulls: SharedPulls::default(), leases: Leases::default() })
+    }
+
+    pub(crate) async fn pull(
+        &self,
+        image: &str,
+        auth: Option<&RegistryAuth>,
+        requester: Requester,
+        progress: &watch::Sender<PullProgress>,
+    ) -> Result<ResolvedImage, Error> {
+        let name = Name::parse(image)?;
+        let (shared, auth) = (self.shared.clone(), login_for(&name, auth).cloned());
+        let key = (name.full(), auth.clone(), requester);
+        self.pulls.join(key, progress, |handle| shared.pull(name, auth, requester, handle)).await
+    }
+
+    /// The digest to which the image's name leads in its registry. A user waits for it, and can go on without it.
+    pub(super) async fn resolve(
+        &self,
+        image: &str,
+        auth: Option<&RegistryAuth>,
+    ) -> Result<RemoteImage, Error> {
+        let name = Name::parse(image)?;
+        let auth = login_for(&name, auth);
+        let request = || self.shared.registries.resolve(&name, auth, false);
+        let progress = watch::Sender::default();
+        let querying = Retry::first_contact(&progress).at_most(QUERY_TIMEOUT).repeat(request);
+        let answer = tokio::time::timeout(QUERY_TIMEOUT, querying).await;
+        let (session, top) = answer.map_err(|_| Error::Unreachable {
+            registry: name.registry().to_owned(),
+            reason: format!("no answer within {} s", QUERY_TIMEOUT.as_secs()),
+        })??;
+        let platforms = tokio::time::timeout(QUERY_TIMEOUT, remote::platforms(&session, &top.document)).await;
+        Ok(RemoteImage { digest: top.digest, platforms: platforms.ok().flatten().unwrap_or_default() })
+    }
+
+    /// An image of this node, by its name.
+    pub(super) async fn info(&self, image: &str) -> Result<Arc<ImageInfo>, Error> {
+        let name = Name::parse(image)?;
+        let absent = || Error::NoSuchImage { image: name.full() };
+        let digest = self.shared.digest_of(&name).await?.ok_or_else(absent)?;
+        self.shared.info(&name, &digest).await?.ok_or_else(absent)
+    }
+
+    /// `used`: the names of the containers' images.
+    pub(super) async fn list(&self, used: &BTreeSet<String>) -> Result<Vec<ImageSummary>, Error> {
+        let images = self.shared.list(Vec::new()).await?;
+        let used_by_id: BTreeSet<String> = self.users().into_values().collect();
+        let (mut tags, mut summaries) = (labels::tags(&images), Vec::new());
+        for image in images {
+            let digest = image.target.as_ref().map(|target| target.digest.clone()).unwrap_or_default();
+            // Images that another tool has stored incompletely are listed as well.
+            let info = info::read(&self.shared.client, &image.name, &digest).await.ok().flatten();
+            summaries.push(ImageSummary {
+                is_pulled: labels::is_pulled(&image),
+                created: labels::created(&image),
+                tag: tags.remove(&image.name),
+                is_used: used.contains(&image.name) || used_by_id.contains(&digest),
+                reference: image.name,
+                digest,
+                size_bytes: info.map_or(0, |info| info.size_bytes),
+            });
+        }
+        Ok(summaries)
+    }
+
+    pub(super) async fn remove(&self, image: &str) -> Result<(), Error> {
+        let name = Name::parse(image)?.full();
+        let request = DeleteImageRequest { name: name.clone(), sync: true, ..DeleteImageRequest::default() };
+        let removed = or_absent(self.shared.client.images().delete(request).await);
+        self.shared.lock().clear();
+        match removed.map_err(failed("remove an image"))? {
+            Some(_) => Ok(()),
+            None => Err(Error::NoSuchImage { image: name }),
+        }
+    }
+
+    /// Cancels all pulls and waits until they have ended.
+    pub(super) async fn shutdown(&self) {
+        self.pulls.shutdown().await;
+        self.leases.shutdown().await;
+    }
+}
+
+impl Shared {
+    /// The digest to which the name leads on this node. An image with another name may have its digest or its tag; it
+    /// then gets this name as well.
+    async fn digest_of(&self, name: &Name) -> Result<Option<String>, Error> {
+        const ACTION: &str = "look for an image";
+        let request = GetImageRequest { name: name.full() };
+        let found = or_absent(self.client.images().get(request).await).map_err(failed(ACTION))?;
+        if let Some(target) = found.and_then(|found| found.into_inner().image?.target) {
+            return Ok(Some(target.digest));
+        }
+        let filters = vec![match name.digest() {
+            Some(digest) => format!("target.digest==\"{digest}\""),
+            None => labels::tag_filter(&name.full()),
+        }];
+        let newest = self.list(filters).await?.into_iter().max_by_key(labels::created);
+        let Some((is_pulled, target)) =
+            newest.and_then(|image| Some((labels::is_pulled(&image), image.target?)))
+        else {
+            return Ok(None);
+        };
+        let digest = target.digest.clone();
+        if !Name::is_of_id(&name.full()) {
+            self.write_name(name.full(), target, labels::new(name, is_pulled)).await?;
+        }
+        Ok(Some(digest))
+    }
+
+    /// `None` if the image is not complete. If only its snapshots are missing, it is unpacked again.
+    async fn info(&self, name: &Name, digest: &str) -> Result<Option<Arc<ImageInfo>>, Error> {
+        if let Some(info) = self.lock().get(digest) {
+            return Ok(Some(info.clone()));
+        }
+        let Some(info) = info::read(&self.client, &name.full(), digest).await? else {
+            return Ok(None);
+        };
+        if !info.snapshot.is_empty()
+            && !unpack::exists(&self.client, &self.snapshotter, &info.snapshot).await?
+        {
+            let (layers, diff_ids) = (&info.layers, &info.diff_ids);
+            let unpacked = unpack::unpack(&self.client, &self.snapshotter, layers, diff_ids, || ()).await;
+            if let Err(error) = unpacked {
+                tracing::warn!(
+                    image = name.full(),
+                    error = with_causes(&error),
+                    "cannot unpack an incomplete local image"
+                );
+                return Ok(None);
+            }
+        }
+        let info = Arc::new(info);
+        let mut infos = self.lock();
+        if infos.len() >= MAX_CACHED_INFOS {
+            infos.clear();
+        }
+        infos.insert(digest.to_owned(), info.clone());
+        Ok(Some(info))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, Arc<ImageInfo>>> {
+        self.infos.lock()
+    }
+}
+
+/// Returns the login if it is for the image's registry. No other registry gets it.
+fn login_for<'a>(name: &Name, auth: Option<&'a RegistryAuth>) -> Option<&'a RegistryAuth> {
+    let auth = auth?;
+    let is_usable = auth.is_for(&Registry::at(name.registry()));
+    if !is_usable {
+        let (image, registry) = (name.full(), &auth.server_address);
+        tracing::warn!(image, registry, "the credentials are for another registry: not using them");
+    }
+    is_usable.then_some(auth)
+}
+
+/// Describes the document to which an image's name leads.
+fn target(document: &[u8], digest: &str) -> Descriptor {
+    #[derive(serde::Deserialize, Default)]
+    #[serde(rename_all = "camelCase", default)]
+    struct Kind {
+        media_type: String,
+        manifests: Option<serde::de::IgnoredAny>,
+    }
+    let kind: Kind = go_json::from_slice(document).unwrap_or_default();
+    let media_type = match (kind.media_type.is_empty(), kind.manifests) {
+        (false, _) => kind.media_type,
+        (true, Some(_)) => manifest::OCI_INDEX.to_owned(),
+        (true, None) => manifest::OCI_MANIFEST.to_owned(),
+    };
+    Descriptor {
+        media_type,
+        digest: digest.to_owned(),
+        size: document.len().try_into().unwrap_or(i64::MAX),
+        ..Descriptor::default()
+    }
+}

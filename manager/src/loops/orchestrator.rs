@@ -1,0 +1,129 @@
+//! Decides which tasks a service has, and their desired states.
+//!
+//! One plan covers all of a service, so that scaling, restarts and updates never disagree about a slot. `replicated`
+//! and `global` decide which slots a service has, `restart` when a task that has ended is followed by another one, and
+//! `update` in which order tasks of an earlier spec are replaced. `rollback` takes a failed update back,
+//! `rebalance` moves tasks to other nodes, `eviction` empties a drained node, and `job` plans the services that run to an
+//! end. The `reaper`, a separate loop, removes tasks that have ended. Addresses and nodes are left to the allocator and the
+//! scheduler.
+//!
+//! A desired state is only ever raised. Nothing is kept but the objects themselves: delays and counts are derived
+//! from the tasks of a slot, so a new leader continues where the old one stopped.
+
+mod action;
+mod eviction;
+mod global;
+mod job;
+mod plan;
+mod reaper;
+mod rebalance;
+mod replicated;
+mod restart;
+mod rollback;
+mod slot;
+mod update;
+mod wait_reason;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use proto::model::{JobState, Mode, Node, Service, ServiceId, TaskState};
+use raft_store::{Change, Object, Tables, Transaction};
+
+pub use self::action::Action;
+pub use self::reaper::Reaper;
+pub use self::slot::SlotId;
+pub use self::update::is_updating;
+pub use self::wait_reason::wait_reasons;
+use super::reconcile::{Plan, Reconciler, WorkItems, versions};
+use crate::placement::filter::waits_for_path;
+
+pub struct Orchestrator;
+
+impl Reconciler for Orchestrator {
+    const NAME: &'static str = "orchestrator";
+    type Item = ServiceId;
+    type Action = Action;
+
+    fn affected(&self, change: &Change, view: &Tables) -> Vec<ServiceId> {
+        match change.object() {
+            Object::Service(service) if service_matters(change) => vec![service.id.clone()],
+            Object::Task(task) if task_matters(change) => vec![task.service.clone()],
+            Object::Node(node) if node_matters(change) => services_on(node, view),
+            _ => Vec::new(),
+        }
+    }
+
+    fn plan(&self, view: &Tables, items: &WorkItems<ServiceId>, now: SystemTime) -> Plan<ServiceId, Action> {
+        let services: BTreeSet<&ServiceId> = match items {
+            WorkItems::All => {
+                // Services that were removed may have left tasks behind.
+                let of_tasks = view.tasks().map(|task| &task.service);
+                view.services().map(|service| &service.id).chain(of_tasks).collect()
+            }
+            WorkItems::Only(services) => services.iter().collect(),
+        };
+        let mut plan = Plan::default();
+        for service in services {
+            let of_service = plan::service(view, service, now);
+            plan.actions.extend(of_service.actions);
+            plan.wake_ups.extend(of_service.wake_up.map(|at| (at, service.clone())));
+        }
+        plan
+    }
+
+    fn apply(&self, action: &Action, now: SystemTime, tx: &mut Transaction) {
+        action::apply(action, now, tx);
+    }
+}
+
+/// Returns how many tasks the service should have now.
+pub fn desired_tasks(view: &Tables, service: &Service) -> u64 {
+    match service.spec.mode {
+        Mode::Replicated { replicas } => replicas,
+        Mode::Global => global::desired_tasks(view, service) as u64,
+        Mode::ReplicatedJob { .. } | Mode::GlobalJob => job::desired_tasks(view, service) as u64,
+    }
+}
+
+fn service_matters(change: &Change) -> bool {
+    let (Some(before), Some(after)) = versions(change, Object::as_service) else { return true };
+    before.spec_version != after.spec_version
+        || before.update_status != after.update_status
+        || before.job_status != after.job_status
+        || before.rebalance_status != after.rebalance_status
+}
+
+/// The states on the way to `Running` change no decision, except that a job releases a task when it is `Ready`. That a
+/// task has to wait does, but most changes of the reason do not.
+fn task_matters(change: &Change) -> bool {
+    let (Some(before), Some(after)) = versions(change, Object::as_task) else { return true };
+    let first_state = if after.job_iteration > 0 { TaskState::Ready } else { TaskState::Running };
+    before.desired != after.desired
+        || (before.status.state != after.status.state && after.status.state >= first_state)
+        || (before.status.err != after.status.err
+            && (before.status.err.is_empty() || waits_for_path(after) || slot::is_refused_move(after)))
+}
+
+fn node_matters(change: &Change) -> bool {
+    let (Some(before), Some(after)) = versions(change, Object::as_node) else { return true };
+    before.status != after.status
+        || before.spec != after.spec
+        || before.role != after.role
+        || before.description != after.description
+}
+
+/// The services with a task on the node, and those that may want one there.
+fn services_on(node: &Node, view: &Tables) -> Vec<ServiceId> {
+    let follows_nodes = |service: &&Arc<Service>| match service.spec.mode {
+        Mode::Replicated { .. } => service.spec.rebalance_on_join,
+        Mode::Global => true,
+        Mode::ReplicatedJob { .. } => false,
+        Mode::GlobalJob => service.job_status.as_ref().is_some_and(|run| run.state == JobState::Running),
+    };
+    let following = view.services().filter(follows_nodes).map(|service| &service.id);
+    let with_task = view.tasks_by_node(&node.id).map(|task| &task.service);
+    let services: BTreeSet<&ServiceId> = following.chain(with_task).collect();
+    services.into_iter().cloned().collect()
+}

@@ -1,0 +1,106 @@
+//! Chooses a node for every task that waits for one.
+//!
+//! `placement` decides which nodes fit and which of them is best. Tasks of global services and of a rebalance already
+//! have their node, and others go back to that of their `volumes`: for them only the filters are checked. A task that
+//! fits on no node stays PENDING and says why; it is planned again when a node, a task or a placement changes, or when
+//! a missing path is tried again.
+//!
+//! Invariant: a task that the plan has placed counts for the rest of the plan, so no node is promised more than it has.
+
+mod plan;
+mod volumes;
+
+use std::time::SystemTime;
+
+use proto::model::{Task, TaskState};
+use raft_store::{Change, Object, Tables, Transaction};
+
+pub use self::plan::Action;
+use super::pending_task;
+use super::reconcile::{Plan, Reconciler, WorkItems, versions};
+use crate::placement;
+use crate::placement::missing_paths::has_bind_mounts;
+
+/// The state in which the scheduler takes tasks on.
+const INPUT_STATE: TaskState = TaskState::Pending;
+
+pub struct Scheduler;
+
+impl Reconciler for Scheduler {
+    const NAME: &'static str = "scheduler";
+    /// All waiting tasks are one work item, since they compete for the same nodes.
+    type Item = ();
+    type Action = Action;
+
+    fn affected(&self, change: &Change, _: &Tables) -> Vec<()> {
+        match change.object() {
+            Object::Node(_) if node_matters(change) => vec![()],
+            Object::Task(_) if task_matters(change) => vec![()],
+            Object::VolumePlacement(_) if change.before.is_some() => vec![()],
+            _ => Vec::new(),
+        }
+    }
+
+    fn plan(&self, view: &Tables, _: &WorkItems<()>, now: SystemTime) -> Plan<(), Action> {
+        plan::plan(view, now)
+    }
+
+    fn apply(&self, action: &Action, now: SystemTime, tx: &mut Transaction) {
+        match action {
+            Action::Assign { task, node, ports, generic_resources } => {
+                let node = tx.node(node).filter(|node| placement::accepts_tasks(node)).cloned();
+                let Some((mut task, node)) = pending_task::find(tx, task, INPUT_STATE).zip(node) else {
+                    return;
+                };
+                if !volumes::record(tx, &task, &node) {
+                    return;
+                }
+                task.node = Some(node.id.clone());
+                task.generic_resources.clone_from(generic_resources);
+                let configs = task.endpoint.iter_mut().flat_map(|endpoint| &mut endpoint.ports);
+                for (config, port) in configs.filter(|config| config.published.is_none()).zip(ports) {
+                    config.published = Some(*port);
+                }
+                task.status.state = TaskState::Assigned;
+                task.status.message = "scheduler assigned task to node".into();
+                task.status.err.clear();
+                task.status.timestamp = now;
+                tx.update(task);
+            }
+            Action::SetReason { task, reason } => pending_task::set_reason(tx, task, INPUT_STATE, reason),
+            Action::Release { volume } => tx.remove(volume),
+        }
+    }
+}
+
+fn is_waiting(task: &Task) -> bool {
+    pending_task::is_waiting(task, INPUT_STATE)
+}
+
+/// Returns whether the node may now take tasks that it could not take before, or refuses them for another reason.
+fn node_matters(change: &Change) -> bool {
+    let (Some(before), Some(after)) = versions(change, Object::as_node) else { return true };
+    before.status.state != after.status.state
+        || before.spec != after.spec
+        || before.role != after.role
+        || before.description != after.description
+        || before.status.addr != after.status.addr
+}
+
+/// Returns whether the task now waits for a node, leaves room for another one, or shows that its node has its paths.
+fn task_matters(change: &Change) -> bool {
+    let has_node = |task: &Task| task.node.is_some() && !task.status.state.is_terminal();
+    let is_live = |task: &Task| task.desired <= TaskState::Running;
+    match versions(change, Object::as_task) {
+        (before, Some(after)) if is_waiting(after) => !before.is_some_and(|before| is_waiting(before)),
+        (Some(before), Some(after)) => {
+            let has_started =
+                before.status.state < TaskState::Running && after.status.state == TaskState::Running;
+            (has_node(before) && !has_node(after))
+                || (is_live(before) && !is_live(after))
+                || (has_started && has_bind_mounts(&after.spec))
+        }
+        (Some(before), None) => has_node(before) || is_live(before),
+        (None, _) => false,
+    }
+}

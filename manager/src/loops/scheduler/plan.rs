@@ -1,0 +1,185 @@
+//! Plans which waiting task goes to which node.
+
+use std::collections::{BTreeMap, HashSet};
+use std::time::SystemTime;
+
+use proto::model::{GenericResource, NodeId, ServiceId, Slot, Task, TaskId, VolumeName};
+use raft_store::Tables;
+
+use super::is_waiting;
+use super::volumes::{PlacedVolume, Placements};
+use crate::loops::reconcile::Plan;
+use crate::placement::filter::{self, Requirements};
+use crate::placement::node_set::{NodeInfo, NodeSet};
+use crate::placement::rank::Ranking;
+use crate::placement::volumes::Affinity;
+use crate::placement::{accepts_tasks, missing_paths};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Also makes the node the placement of the task's volumes.
+    Assign {
+        task: TaskId,
+        node: NodeId,
+        /// The published ports in host mode that the task has left open.
+        ports: Vec<u16>,
+        generic_resources: Vec<GenericResource>,
+    },
+    /// The task still waits, for another reason than its status says.
+    SetReason { task: TaskId, reason: String },
+    /// Removes a placement that no task has used.
+    Release { volume: VolumeName },
+}
+
+/// Places all waiting tasks. Takes O(tasks + groups × nodes + waiting tasks × log nodes) steps.
+pub fn plan(view: &Tables, now: SystemTime) -> Plan<(), Action> {
+    let waiting: Vec<&Task> = view.tasks().map(|task| &**task).filter(|task| is_waiting(task)).collect();
+    if waiting.is_empty() {
+        return Plan::default();
+    }
+    let services: HashSet<&ServiceId> = waiting.iter().map(|task| &task.service).collect();
+    let nodes = NodeSet::new(view, &services, now);
+    let mut planner = Planner { view, nodes, placements: Placements::new(view), actions: Vec::new() };
+    let groups = group_by_requirements(view, waiting).into_iter();
+    let mut groups: Vec<_> = groups.map(|tasks| (Requirements::of(tasks[0], view, now), tasks)).collect();
+    // Tasks that can run on one node only come first, so that no other task takes their room.
+    for (requirements, tasks) in &mut groups {
+        tasks.retain(|task| {
+            !planner.place_on_own_node(task, requirements) && !planner.place_at_volumes(task, requirements)
+        });
+    }
+    for (requirements, tasks) in groups.iter().filter(|(_, tasks)| !tasks.is_empty()) {
+        planner.place_on_best_nodes(tasks, requirements);
+    }
+    let retries = groups.iter().filter_map(|(requirements, _)| requirements.missing_paths.next_retry(now));
+    Plan { actions: planner.actions, wake_ups: retries.map(|at| (at, ())).collect() }
+}
+
+/// Groups tasks with the same requirements. Groups whose tasks already have a node come first, then the one that has
+/// waited longest.
+fn group_by_requirements<'a>(view: &Tables, waiting: Vec<&'a Task>) -> Vec<Vec<&'a Task>> {
+    let mut groups: BTreeMap<_, Vec<&Task>> = BTreeMap::new();
+    for task in waiting {
+        let lacks_path =
+            |slot: &Slot| view.tasks_by_slot(&task.service, *slot).any(|task| task.status.is_missing_path());
+        let own_paths = missing_paths::slot_of(task).filter(lacks_path);
+        let key = (task.node.is_none(), &task.service, task.spec_version, own_paths);
+        groups.entry(key).or_default().push(task);
+    }
+    let mut groups: Vec<Vec<&Task>> = groups.into_values().collect();
+    for group in &mut groups {
+        group.sort_by_key(|task| (task.slot, &task.id));
+    }
+    let waits_since = |group: &Vec<&Task>| group.iter().map(|task| task.meta.created_at).min();
+    groups.sort_by_cached_key(|group| (group[0].node.is_none(), waits_since(group)));
+    groups
+}
+
+struct Planner<'a> {
+    view: &'a Tables,
+    nodes: NodeSet<'a>,
+    placements: Placements<'a>,
+    actions: Vec<Action>,
+}
+
+impl<'a> Planner<'a> {
+    /// Decides about a task that was created for a node, as those of global services are. Returns false for others.
+    fn place_on_own_node(&mut self, task: &'a Task, requirements: &Requirements<'_>) -> bool {
+        let Some(node) = &task.node else { return false };
+        // If the node was removed, the orchestrator removes the task.
+        let Some(index) = self.nodes.index_of(node) else { return true };
+        if filter::fits(requirements, &self.nodes, index) {
+            self.nodes.place(index, task);
+            self.assign(task, index);
+        } else {
+            let reasons = filter::reasons(requirements, &self.nodes, std::iter::once(index));
+            self.set_reason(task, &filter::no_suitable_node(&reasons));
+        }
+        true
+    }
+
+    /// Decides about a task whose volumes have a node. Returns false if the task may go to any node.
+    fn place_at_volumes(&mut self, task: &'a Task, requirements: &Requirements<'_>) -> bool {
+        let unused = self.placements.release_unused(task);
+        self.actions.extend(unused.into_iter().map(|volume| Action::Release { volume }));
+        let volumes = self.placements.of(task);
+        let Some(first) = volumes.first() else { return false };
+        let is_required = |volume: &PlacedVolume<'_>| volume.affinity == Affinity::Required;
+        if let Some(other) = volumes.iter().find(|other| is_required(other) && other.node != first.node) {
+            self.set_reason(task, &self.placements.explain(&[first, other], Vec::new()));
+            return true;
+        }
+        let is_usable =
+            |info: &NodeInfo<'_>| accepts_tasks(info.node) && (is_required(first) || !info.is_avoided);
+        let index = self.nodes.index_of(first.node).filter(|index| is_usable(self.nodes.info(*index)));
+        match index {
+            Some(index) if filter::fits(requirements, &self.nodes, index) => {
+                self.nodes.place(index, task);
+                self.assign(task, index);
+            }
+            _ if is_required(first)
+                || index.is_some_and(|index| self.gets_room(task, requirements, index)) =>
+            {
+                let reasons = filter::reasons(requirements, &self.nodes, index.into_iter());
+                self.set_reason(task, &self.placements.explain(&[first], reasons));
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    /// Returns whether the node lacks only room, while the task that `task` replaces is still there. Leaving then would
+    /// lose a preferred volume with each update.
+    fn gets_room(&self, task: &Task, requirements: &Requirements<'_>, index: usize) -> bool {
+        let node = Some(&self.nodes.info(index).node.id);
+        let mut of_slot = self.view.tasks_by_slot(&task.service, task.slot);
+        filter::lacks_only_room(requirements, &self.nodes, index)
+            && of_slot.any(|other| other.is_placed() && other.node.as_ref() == node)
+    }
+
+    fn place_on_best_nodes(&mut self, group: &[&'a Task], requirements: &Requirements<'_>) {
+        let is_avoided = |info: &NodeInfo<'_>| {
+            info.is_avoided || requirements.missing_paths.retry_at(&info.node.id).is_some()
+        };
+        let mut sound = Ranking::new(requirements, &self.nodes, |info| !is_avoided(info));
+        let (mut avoided, mut reason) = (None, None);
+        for task in group {
+            // This plan may have placed one of the task's volumes with another task meanwhile.
+            if self.place_at_volumes(task, requirements) {
+                continue;
+            }
+            let nodes = &mut self.nodes;
+            let index = sound.place(requirements, nodes, task).or_else(|| {
+                let avoided = avoided.get_or_insert_with(|| Ranking::new(requirements, nodes, is_avoided));
+                avoided.place(requirements, nodes, task)
+            });
+            match index {
+                Some(index) => self.assign(task, index),
+                None => {
+                    let explain =
+                        || filter::no_suitable_node(&filter::reasons(requirements, nodes, 0..nodes.len()));
+                    let reason: &String = reason.get_or_insert_with(explain);
+                    self.set_reason(task, reason);
+                }
+            }
+        }
+    }
+
+    /// Assigns a task that `nodes` counts already.
+    fn assign(&mut self, task: &'a Task, index: usize) {
+        let node = &self.nodes.info(index).node.id;
+        self.placements.place(task, node);
+        self.actions.push(Action::Assign {
+            task: task.id.clone(),
+            node: node.clone(),
+            ports: self.nodes.take_ports(index, task),
+            generic_resources: self.nodes.take_generic_resources(index, task),
+        });
+    }
+
+    fn set_reason(&mut self, task: &Task, reason: &str) {
+        if task.status.err != reason {
+            self.actions.push(Action::SetReason { task: task.id.clone(), reason: reason.into() });
+        }
+    }
+}

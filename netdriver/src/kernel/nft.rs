@@ -1,0 +1,98 @@
+//! Runs the program `nft`, for nftables tables that change with the node.
+//!
+//! A script is one transaction. A run costs 4 ms of processor time, and one that removes something also waits for a
+//! grace period of the kernel, 5 to 30 ms. What changes with every task is therefore sent over netlink (`nfnetlink`).
+
+mod owned_table;
+
+pub use owned_table::OwnedTable;
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::process::{Command, Output, Stdio};
+
+use super::{netns, nf_tables};
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("the program nft was not found: install nftables")]
+    NotInstalled,
+
+    #[error("cannot run nft: {0}")]
+    Io(io::Error),
+
+    /// The first line that `nft` printed.
+    #[error("nft: {0}")]
+    Failed(String),
+}
+
+/// Runs a script in the namespace. All of it takes effect, or nothing.
+pub async fn run(namespace: Option<&File>, script: String) -> Result<(), Error> {
+    let output = nft(namespace, &["-f", "-"], script).await?;
+    if output.status.success() { Ok(()) } else { Err(Error::Failed(first_error(&output))) }
+}
+
+/// A table as `nft` prints it; `None` if there is no such table.
+pub async fn list(namespace: Option<&File>, table: &OwnedTable) -> Result<Option<String>, Error> {
+    // Asking the kernel costs a fortieth of a run of the program.
+    let name = table.for_netlink();
+    if let Ok(false) = nf_tables::with_socket(namespace, move |socket| name.exists(socket)).await {
+        return Ok(None);
+    }
+    print(namespace, &["list", "table", table.family, table.name]).await
+}
+
+/// The chains of all tables without their rules.
+pub async fn list_chains(namespace: Option<&File>) -> Result<String, Error> {
+    Ok(print(namespace, &["list", "chains"]).await?.unwrap_or_default())
+}
+
+/// A table with the handles of its rules and without the values of counters; `None` if there is no such table.
+pub async fn list_with_handles(
+    namespace: Option<&File>,
+    family: &str,
+    table: &str,
+) -> Result<Option<String>, Error> {
+    print(namespace, &["-a", "-s", "list", "table", family, table]).await
+}
+
+async fn print(namespace: Option<&File>, arguments: &[&str]) -> Result<Option<String>, Error> {
+    let output = nft(namespace, arguments, String::new()).await?;
+    let error = first_error(&output);
+    match output.status.success() {
+        true => Ok(Some(String::from_utf8_lossy(&output.stdout).into_owned())),
+        false if error.contains("No such file or directory") => Ok(None),
+        false => Err(Error::Failed(error)),
+    }
+}
+
+async fn nft(namespace: Option<&File>, arguments: &[&str], input: String) -> Result<Output, Error> {
+    let arguments: Vec<String> = arguments.iter().map(|argument| (*argument).to_owned()).collect();
+    let work = move || -> io::Result<Output> {
+        let mut command = Command::new("nft");
+        // `list` looks for an English error message.
+        command
+            .args(arguments)
+            .env("LC_ALL", "C")
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
+        // The child inherits the thread's namespace.
+        let mut child = command.spawn()?;
+        if let Some(mut stdin) = child.stdin.take() {
+            stdin.write_all(input.as_bytes())?;
+        }
+        child.wait_with_output()
+    };
+    let result = netns::run_in(namespace, work).await.and_then(|output| output);
+    result.map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound => Error::NotInstalled,
+        _ => Error::Io(error),
+    })
+}
+
+/// The first line says what is wrong; the others show where in the script.
+fn first_error(output: &Output) -> String {
+    let text = String::from_utf8_lossy(&output.stderr);
+    text.lines().next().unwrap_or("failed without an error message").to_owned()
+}

@@ -1,0 +1,95 @@
+//! An nftables table that only the driver writes, always as a whole.
+//!
+//! The kernel does not return rules as they were given. A comment in the table therefore contains a hash of its text,
+//! by which the driver recognises the table after a restart or an upgrade.
+//!
+//! Invariant: the same chains always give the same text. Otherwise each upgrade would replace the tables of all nodes.
+
+use crate::family::Family;
+use crate::kernel::nf_tables::{BRIDGE, INET, TableName, comment_for};
+use crate::name;
+
+/// The text that stands in the chains for the comment with the hash.
+const MARK: &str = "MARK";
+
+#[derive(Debug)]
+pub struct OwnedTable {
+    /// `ip`, `inet` or `bridge`.
+    pub family: &'static str,
+    pub name: &'static str,
+}
+
+impl OwnedTable {
+    /// The script that creates the table with these chains, or replaces it. The chains contain `MARK` as a comment.
+    pub fn script(&self, chains: &str) -> String {
+        let text = self.text(chains);
+        format!("{}{}", self.removal(), text.replace(MARK, &name::rules_comment(text.as_bytes())))
+    }
+
+    /// The script that removes the table, whether it exists or not.
+    pub fn removal(&self) -> String {
+        let Self { family, name } = self;
+        format!("table {family} {name}\ndelete table {family} {name}\n")
+    }
+
+    /// Returns whether the table that `nft` prints as `listing` has these chains. `cached` is the listing of the table
+    /// when this process wrote or recognised these chains, and then decides alone; without it, the comments have to do.
+    pub fn is_current(&self, chains: &str, listing: &str, cached: Option<&str>) -> bool {
+        match cached {
+            Some(cached) => cached == listing,
+            None => {
+                let comment = name::rules_comment(self.text(chains).as_bytes());
+                let count = listing.matches(&comment).count();
+                count > 0 && count == chains.matches(MARK).count()
+            }
+        }
+    }
+
+    /// Returns whether rules with these comments are exactly those of `chains`, all of which must have a `MARK`.
+    pub fn has_rules(&self, chains: &str, comments: &[Vec<u8>]) -> bool {
+        let own = comment_for(self.text(chains).as_bytes());
+        comments.len() == chains.matches(MARK).count() && comments.iter().all(|comment| *comment == own)
+    }
+
+    pub fn for_netlink(&self) -> TableName {
+        let family = match self.family {
+            "ip" => Family::V4.number(),
+            "bridge" => BRIDGE,
+            _ => INET,
+        };
+        TableName { family, name: self.name }
+    }
+
+    fn text(&self, chains: &str) -> String {
+        let Self { family, name } = self;
+        format!("table {family} {name} {{\n{chains}}}\n")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TABLE: OwnedTable = OwnedTable { family: "ip", name: "t" };
+    const CHAINS: &str = "    chain a {\n        drop comment \"MARK\"\n    }\n";
+
+    /// A node that was upgraded must recognise the table of the earlier release.
+    #[test]
+    fn the_text_never_changes() {
+        let expected = "table ip t\ndelete table ip t\n\
+                        table ip t {\n    chain a {\n        drop comment \"swarmd 652531a65168fb95\"\n    }\n}\n";
+        assert_eq!(TABLE.script(CHAINS), expected);
+    }
+
+    #[test]
+    fn a_table_is_recognised_by_its_comment_or_by_an_earlier_listing() {
+        let listing = TABLE.script(CHAINS);
+        assert!(TABLE.is_current(CHAINS, &listing, None) && !TABLE.is_current("", &listing, None));
+        let two = CHAINS.to_owned() + &CHAINS.replace("chain a", "chain b");
+        let without_one = TABLE.script(&two).replacen("swarmd ", "", 1);
+        assert!(TABLE.is_current(&two, &TABLE.script(&two), None));
+        assert!(!TABLE.is_current(&two, &without_one, None), "a chain was flushed");
+        assert!(TABLE.is_current(CHAINS, "as printed", Some("as printed")));
+        assert!(!TABLE.is_current(CHAINS, &listing, Some("as printed")));
+    }
+}

@@ -1,0 +1,229 @@
+//! Adds managers to the Raft group, removes them, and hands over the leadership.
+//!
+//! A member joins as a learner, catches up, and only then becomes a voter, so that the group never depends on a member
+//! without data. The leader makes one change at a time; other managers forward changes to it. Joint consensus of Raft
+//! makes each step safe, and this module decides which steps are sensible.
+
+pub(crate) mod leader;
+
+use std::sync::Arc;
+
+use proto::model::{NodeId, Reachability};
+use proto::raft as wire;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::membership::joint_consensus::{CHANGE_TIMEOUT, POLL_INTERVAL};
+use super::membership::{Error, Member};
+use super::replicated::Replicated;
+use super::transport::{ConnectionClass, SETUP_TIMEOUT};
+use crate::host::random;
+use crate::memory::{self, Memory};
+use crate::state::codec::Malformed;
+use crate::{Backend, RaftId, Store};
+
+#[derive(Clone, Debug)]
+pub(crate) enum MembershipChange {
+    Add { node_id: NodeId, addr: String },
+    Remove(RaftId),
+    Transfer,
+}
+
+impl TryFrom<wire::ChangeMembershipRequest> for MembershipChange {
+    type Error = Malformed;
+
+    fn try_from(request: wire::ChangeMembershipRequest) -> Result<Self, Malformed> {
+        use wire::change_membership_request::Change as Wire;
+        Ok(match request.change.ok_or(Malformed::Missing("change"))? {
+            Wire::Add(add) => Self::Add { node_id: add.node_id.into(), addr: add.addr },
+            Wire::Remove(raft_id) => Self::Remove(raft_id),
+            Wire::Transfer(_) => Self::Transfer,
+        })
+    }
+}
+
+impl From<MembershipChange> for wire::ChangeMembershipRequest {
+    fn from(change: MembershipChange) -> Self {
+        use wire::change_membership_request::Change as Wire;
+        let change = match change {
+            MembershipChange::Add { node_id, addr } => {
+                Wire::Add(wire::AddMember { node_id: node_id.into(), addr })
+            }
+            MembershipChange::Remove(raft_id) => Wire::Remove(raft_id),
+            MembershipChange::Transfer => Wire::Transfer(wire::TransferLeadership {}),
+        };
+        Self { change: Some(change) }
+    }
+}
+
+/// The members of the group, and the changes to them. A change may be requested on any manager, and returns once it is
+/// complete.
+pub struct Membership(Store);
+
+impl Membership {
+    pub(crate) fn of(store: Store) -> Self {
+        Self(store)
+    }
+
+    /// Returns the members as this manager knows them.
+    pub fn members(&self) -> Vec<Member> {
+        match &self.0.0.backend {
+            Backend::Memory(memory) => memory.members.borrow().clone(),
+            Backend::Replicated(replicated) => replicated.members_now(),
+        }
+    }
+
+    /// Returns the members, with a notification when one joins or leaves, becomes the leader, or becomes reachable or
+    /// unreachable.
+    pub fn watch(&self) -> watch::Receiver<Vec<Member>> {
+        match &self.0.0.backend {
+            Backend::Memory(memory) => memory.members.subscribe(),
+            Backend::Replicated(replicated) => replicated.members.clone(),
+        }
+    }
+
+    /// Returns the members as the leader knows them, with the reachability and the lag of each. If the leader cannot be
+    /// reached, returns them as this manager knows them.
+    pub async fn status(&self) -> Vec<Member> {
+        match &self.0.0.backend {
+            Backend::Memory(_) => self.members(),
+            Backend::Replicated(replicated) => {
+                ask_leader(replicated).await.unwrap_or_else(|| replicated.members_now())
+            }
+        }
+    }
+
+    /// Makes the manager that listens at `addr` a voter. Its store must be open, and serve already.
+    ///
+    /// # Errors
+    /// The manager cannot be reached from the leader, is another node, or does not catch up.
+    pub async fn add(&self, node_id: NodeId, addr: String) -> Result<RaftId, Error> {
+        self.change(MembershipChange::Add { node_id, addr }).await
+    }
+
+    /// # Errors
+    /// Too few managers would be left for a quorum.
+    pub async fn remove(&self, raft_id: RaftId) -> Result<(), Error> {
+        self.change(MembershipChange::Remove(raft_id)).await.map(|_| ())
+    }
+
+    /// Hands the leadership from the present leader to another manager, and returns its id.
+    ///
+    /// # Errors
+    /// No other manager is able to lead.
+    pub async fn transfer_leadership(&self) -> Result<RaftId, Error> {
+        self.change(MembershipChange::Transfer).await
+    }
+
+    /// Hands the leadership over before this manager stops, if it leads and is not the only one. Returns once another
+    /// manager leads, or none has taken over for a few seconds.
+    pub async fn step_down(&self) {
+        let Backend::Replicated(replicated) = &self.0.0.backend else { return };
+        let voters = replicated.members_now().iter().filter(|member| member.voter).count();
+        if voters < 2 || replicated.leadership.borrow().leading.is_none() {
+            return;
+        }
+        match leader::transfer(replicated).await {
+            Ok(successor) => {
+                let successor = replicated.address_of(successor).map(|address| address.node_id);
+                tracing::info!(successor, "this manager has handed the leadership to another one");
+            }
+            Err(error) => tracing::warn!(%error, "this manager stops while it leads"),
+        }
+    }
+
+    async fn change(&self, wanted: MembershipChange) -> Result<RaftId, Error> {
+        match &self.0.0.backend {
+            Backend::Memory(memory) => change_in_memory(memory, wanted),
+            Backend::Replicated(replicated) => change(replicated, wanted).await,
+        }
+    }
+}
+
+/// Makes the change in the member list of a store in memory.
+fn change_in_memory(memory: &Memory, wanted: MembershipChange) -> Result<RaftId, Error> {
+    match wanted {
+        MembershipChange::Add { node_id, addr } => {
+            let raft_id = random();
+            let member = Member {
+                raft_id,
+                node_id,
+                addr,
+                voter: true,
+                leader: false,
+                reachability: Reachability::Reachable,
+                lag: Some(0),
+            };
+            memory.members.send_modify(|members| members.push(member));
+            Ok(raft_id)
+        }
+        MembershipChange::Remove(raft_id) if raft_id == memory::RAFT_ID => Err(Error::LastManager),
+        MembershipChange::Remove(raft_id) => {
+            memory.members.send_modify(|members| members.retain(|member| member.raft_id != raft_id));
+            Ok(raft_id)
+        }
+        MembershipChange::Transfer => Err(Error::NoSuccessor),
+    }
+}
+
+async fn ask_leader(member: &Replicated) -> Option<Vec<Member>> {
+    let leader = member.leadership.borrow().leader?;
+    if leader == member.raft_id {
+        return Some(member.members_now());
+    }
+    let address = member.address_of(leader)?;
+    let mut client = member.peers.client(&address.addr, ConnectionClass::Control);
+    let answer = timeout(SETUP_TIMEOUT, client.members(wire::MembersRequest {})).await;
+    let members = answer.ok()?.ok()?.into_inner().members;
+    let members: Option<Vec<Member>> = members.into_iter().map(get_member).collect();
+    members.filter(|members| !members.is_empty())
+}
+
+fn get_member(status: wire::MemberStatus) -> Option<Member> {
+    let member = status.member?;
+    Some(Member {
+        raft_id: member.raft_id,
+        node_id: member.node_id.into(),
+        addr: member.addr,
+        voter: status.voter,
+        leader: status.leader,
+        reachability: if status.reachable { Reachability::Reachable } else { Reachability::Unreachable },
+        lag: Some(status.lag),
+    })
+}
+
+/// Makes the change here, or sends it to the leader. Returns the id of the member that was added, was removed or now
+/// leads.
+async fn change(member: &Arc<Replicated>, change: MembershipChange) -> Result<RaftId, Error> {
+    let deadline = Instant::now() + CHANGE_TIMEOUT;
+    while Instant::now() < deadline {
+        let leader = member.leadership.borrow().leader;
+        let result = match leader {
+            Some(leader) if leader == member.raft_id => leader::make_change(member, change.clone()).await,
+            Some(leader) => forward(member, leader, change.clone()).await,
+            None => Err(Error::NotLeader),
+        };
+        match result {
+            Err(Error::NotLeader) => sleep(POLL_INTERVAL).await,
+            result => return result,
+        }
+    }
+    Err(Error::NoQuorum(CHANGE_TIMEOUT))
+}
+
+/// Sends the change to the leader. It may be sent again, since no change is made twice.
+async fn forward(member: &Replicated, leader: RaftId, change: MembershipChange) -> Result<RaftId, Error> {
+    use wire::change_membership_response::Result as Wire;
+    let address = member.address_of(leader).ok_or(Error::NotLeader)?;
+    let mut client = member.peers.client(&address.addr, ConnectionClass::Control);
+    let request = wire::ChangeMembershipRequest::from(change);
+    let answer = timeout(CHANGE_TIMEOUT, client.change_membership(request)).await;
+    match answer {
+        Ok(Ok(response)) => match response.into_inner().result {
+            Some(Wire::Done(raft_id)) => Ok(raft_id),
+            Some(Wire::Refused(reason)) => Err(Error::Refused(reason)),
+            Some(Wire::NotLeader(_)) | None => Err(Error::NotLeader),
+        },
+        Ok(Err(_)) | Err(_) => Err(Error::NotLeader),
+    }
+}

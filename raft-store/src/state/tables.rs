@@ -1,0 +1,371 @@
+//! Holds all objects, and the indexes over them.
+//!
+//! The tables are persistent: a clone costs nothing and never changes, so a view is a clone. Every look-up and every
+//! change takes logarithmic time. The indexes are derived from the objects, and only `write` changes them. Whether a
+//! change is admissible is decided by `rules`, on behalf of the state machine.
+
+mod addresses;
+mod audit;
+mod cursors;
+mod data;
+mod index;
+mod objects;
+pub(crate) mod rules;
+mod subnets;
+#[cfg(test)]
+mod tests;
+mod write;
+
+use std::borrow::Borrow;
+use std::fmt;
+use std::net::IpAddr;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet};
+use ipnet::IpNet;
+use proto::model::{
+    Cluster, ContainerAttachment, ContainerId, Keyring, KeyringId, Network, NetworkId, Node, NodeId, Port,
+    PublishMode, Service, ServiceId, Slot, Task, TaskId, Text, VolumeName, VolumePlacement,
+};
+
+use self::addresses::Addresses;
+pub use self::audit::AllocationError;
+use self::cursors::Cursors;
+use self::data::DataIndexes;
+use self::index::Index;
+use self::objects::Objects;
+use self::subnets::Subnets;
+use super::change::Change;
+use super::object::{Kind, Object, ObjectId};
+use super::violation::AddressOwner;
+
+/// One state in the history of a swarm.
+///
+/// The index alone does not name it: a swarm that was restored from a backup reaches an index a second time, with other
+/// content.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Moment {
+    /// The log index up to which everything is included.
+    pub index: u64,
+    /// A random number from the last change, the same on every manager.
+    pub mark: u64,
+}
+
+fn dns_name(name: &str) -> Text {
+    name.to_ascii_lowercase().as_str().into()
+}
+
+#[derive(Clone, Default)]
+pub struct Tables {
+    index: u64,
+    mark: u64,
+    objects: Objects,
+    service_names: OrdMap<Text, ServiceId>,
+    /// By their names in lower case. Earlier versions allowed names that differ only in case.
+    services_by_dns_name: Index<Text, ServiceId>,
+    network_names: OrdMap<Text, NetworkId>,
+    services_by_network: Index<NetworkId, ServiceId>,
+    tasks_by_service: Index<ServiceId, (Slot, TaskId)>,
+    tasks_by_node: Index<NodeId, TaskId>,
+    tasks_by_network: Index<NetworkId, TaskId>,
+    /// Tasks that were assigned and have not ended.
+    placed_tasks: Index<NetworkId, (NodeId, TaskId)>,
+    attached_nodes: Index<NetworkId, NodeId>,
+    containers: OrdMap<(NetworkId, ContainerId), (NodeId, Arc<ContainerAttachment>)>,
+    /// The services that publish each port, with that of the mesh first.
+    ports: Index<Port, (PublishMode, ServiceId)>,
+    ingress: Option<NetworkId>,
+    vnis: OrdMap<u32, NetworkId>,
+    subnets: Subnets,
+    addresses: Addresses,
+    cursors: Cursors,
+    data: DataIndexes,
+    /// Tasks whose container exists, by the sources of their volumes as their specs have them.
+    tasks_by_volume: Index<Text, TaskId>,
+    managers: OrdSet<NodeId>,
+}
+
+impl Tables {
+    /// The log index up to which everything is included.
+    pub fn index(&self) -> u64 {
+        self.index
+    }
+
+    pub fn moment(&self) -> Moment {
+        Moment { index: self.index, mark: self.mark }
+    }
+
+    pub fn get(&self, id: &ObjectId) -> Option<Object> {
+        self.objects.get(id)
+    }
+
+    pub fn count(&self, kind: Kind) -> usize {
+        self.objects.count(kind)
+    }
+
+    /// Objects come after those that they refer to.
+    pub fn objects(&self) -> impl Iterator<Item = Object> {
+        self.objects.iter()
+    }
+
+    /// The changes that make `newer` of these tables. Parts that both share cost nothing.
+    pub fn diff(&self, newer: &Self) -> Vec<Change> {
+        self.objects.diff(&newer.objects)
+    }
+
+    /// The one cluster object; none before the swarm is initialised.
+    pub fn cluster(&self) -> Option<&Arc<Cluster>> {
+        self.objects.clusters.values().next()
+    }
+
+    pub fn node(&self, id: &NodeId) -> Option<&Arc<Node>> {
+        self.objects.nodes.get(id)
+    }
+
+    pub fn nodes(&self) -> impl DoubleEndedIterator<Item = &Arc<Node>> + ExactSizeIterator {
+        self.objects.nodes.values()
+    }
+
+    /// The nodes that are members of the Raft group.
+    pub fn managers(&self) -> impl Iterator<Item = &Arc<Node>> {
+        self.managers.iter().filter_map(|id| self.node(id))
+    }
+
+    pub fn volume_placement(&self, volume: &VolumeName) -> Option<&Arc<VolumePlacement>> {
+        self.objects.volume_placements.get(volume)
+    }
+
+    pub fn volume_placements(&self) -> impl Iterator<Item = &Arc<VolumePlacement>> {
+        self.objects.volume_placements.values()
+    }
+
+    pub fn service(&self, id: &ServiceId) -> Option<&Arc<Service>> {
+        self.objects.services.get(id)
+    }
+
+    pub fn services(&self) -> impl DoubleEndedIterator<Item = &Arc<Service>> + ExactSizeIterator {
+        self.objects.services.values()
+    }
+
+    pub fn service_by_name(&self, name: &str) -> Option<&Arc<Service>> {
+        self.objects.services.get(self.service_names.get(name)?)
+    }
+
+    /// The services whose name is this one in any letter case.
+    pub fn services_by_dns_name<'a>(
+        &'a self,
+        name: &str,
+    ) -> impl Iterator<Item = &'a Arc<Service>> + use<'a> {
+        let ids = self.services_by_dns_name.get(&dns_name(name)).into_iter().flatten();
+        ids.filter_map(|id| self.objects.services.get(id))
+    }
+
+    pub fn services_by_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Arc<Service>> {
+        with_prefix(&self.objects.services, prefix)
+    }
+
+    /// Services with the network in their spec, that still have a virtual address on it, or whose ports it carries.
+    pub fn services_by_network<'a>(
+        &'a self,
+        network: &NetworkId,
+    ) -> impl Iterator<Item = &'a Arc<Service>> + use<'a> {
+        let ids = self.services_by_network.get(network).into_iter().flatten();
+        ids.filter_map(|id| self.objects.services.get(id))
+    }
+
+    /// The services that publish the port: one in the mesh, or any number in host mode.
+    pub fn port_holders(&self, port: Port) -> impl Iterator<Item = (PublishMode, &Service)> {
+        let holders = self.ports.get(&port).into_iter().flatten();
+        holders.filter_map(|(mode, id)| Some((*mode, &**self.objects.services.get(id)?)))
+    }
+
+    pub fn task(&self, id: &TaskId) -> Option<&Arc<Task>> {
+        self.objects.tasks.get(id)
+    }
+
+    pub fn tasks(&self) -> impl DoubleEndedIterator<Item = &Arc<Task>> + ExactSizeIterator {
+        self.objects.tasks.values()
+    }
+
+    pub fn tasks_by_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Arc<Task>> {
+        with_prefix(&self.objects.tasks, prefix)
+    }
+
+    /// Tasks of the service, in the order of their slots.
+    pub fn tasks_by_service<'a>(
+        &'a self,
+        service: &ServiceId,
+    ) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
+        let ids = self.tasks_by_service.get(service).into_iter().flatten();
+        ids.filter_map(|(_, id)| self.objects.tasks.get(id))
+    }
+
+    pub fn tasks_by_slot<'a>(
+        &'a self,
+        service: &ServiceId,
+        slot: Slot,
+    ) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
+        let ids = self.tasks_by_service.get(service).into_iter();
+        let ids = ids.flat_map(move |ids| ids.range((slot, TaskId::from(""))..));
+        ids.take_while(move |(at, _)| *at == slot).filter_map(|(_, id)| self.objects.tasks.get(id))
+    }
+
+    pub fn tasks_by_node<'a>(&'a self, node: &NodeId) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
+        let ids = self.tasks_by_node.get(node).into_iter().flatten();
+        ids.filter_map(|id| self.objects.tasks.get(id))
+    }
+
+    /// Tasks that have been prepared and have not ended, and that mount a volume with this source. Its placeholders are
+    /// compared as they are written.
+    pub fn tasks_by_volume<'a>(&'a self, source: &str) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
+        let ids = self.tasks_by_volume.get(&source.into()).into_iter().flatten();
+        ids.filter_map(|id| self.objects.tasks.get(id))
+    }
+
+    /// Tasks that are attached to the network or have it in their spec, ended ones too.
+    pub fn tasks_by_network<'a>(
+        &'a self,
+        network: &NetworkId,
+    ) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
+        let ids = self.tasks_by_network.get(network).into_iter().flatten();
+        ids.filter_map(|id| self.objects.tasks.get(id))
+    }
+
+    /// The container of a user on the network, with its node.
+    pub fn container(
+        &self,
+        network: &NetworkId,
+        id: &ContainerId,
+    ) -> Option<(&Arc<Node>, &ContainerAttachment)> {
+        let (node, container) = self.containers.get(&(network.clone(), id.clone()))?;
+        Some((self.node(node)?, container))
+    }
+
+    /// The containers of users on the network, each with its node.
+    pub fn containers_by_network<'a>(
+        &'a self,
+        network: &'a NetworkId,
+    ) -> impl Iterator<Item = (&'a Arc<Node>, &'a ContainerAttachment)> {
+        let containers = self.containers.range((network.clone(), ContainerId::from(""))..);
+        let containers = containers.take_while(move |((of, _), _)| of == network);
+        containers.filter_map(|(_, (node, container))| Some((self.node(node)?, &**container)))
+    }
+
+    /// Nodes that are attached to the network, themselves or with a container.
+    pub fn attached_nodes<'a>(
+        &'a self,
+        network: &NetworkId,
+    ) -> impl Iterator<Item = &'a Arc<Node>> + use<'a> {
+        let ids = self.attached_nodes.get(network).into_iter().flatten();
+        ids.filter_map(|id| self.objects.nodes.get(id))
+    }
+
+    /// Nodes on which the network exists, each once: they are attached to it, or have a task on it.
+    pub fn nodes_by_network<'a>(&'a self, network: &NetworkId) -> impl Iterator<Item = &'a NodeId> + use<'a> {
+        let attached = self.attached_nodes.get(network);
+        let is_other = move |node: &&NodeId| attached.is_none_or(|attached| !attached.contains(*node));
+        attached.into_iter().flatten().chain(self.nodes_with_tasks(network).filter(is_other))
+    }
+
+    /// Nodes that have a task on the network which was assigned and has not ended.
+    pub fn nodes_with_tasks<'a>(&'a self, network: &NetworkId) -> impl Iterator<Item = &'a NodeId> + use<'a> {
+        // No id sorts after a tilde.
+        let after = |node: &NodeId| Bound::Excluded((node.clone(), TaskId::from("~")));
+        let placed = self.placed_tasks.get(network);
+        let first = placed.and_then(|placed| placed.get_min()).map(|(node, _)| node);
+        std::iter::successors(first, move |node| {
+            placed?.range((after(node), Bound::Unbounded)).next().map(|(node, _)| node)
+        })
+    }
+
+    /// Tasks of the node on the network which were assigned and have not ended.
+    pub fn placed_tasks<'a>(
+        &'a self,
+        network: &NetworkId,
+        node: &'a NodeId,
+    ) -> impl Iterator<Item = &'a TaskId> + use<'a> {
+        let placed = self.placed_tasks.get(network).into_iter();
+        let placed = placed.flat_map(move |placed| placed.range((node.clone(), TaskId::from(""))..));
+        placed.take_while(move |(of, _)| of == node).map(|(_, task)| task)
+    }
+
+    /// The keys of an encrypted network.
+    pub fn keyring(&self, network: &NetworkId) -> Option<&Arc<Keyring>> {
+        self.objects.keyrings.get(&KeyringId::of(network))
+    }
+
+    pub fn keyrings(&self) -> impl DoubleEndedIterator<Item = &Arc<Keyring>> + ExactSizeIterator {
+        self.objects.keyrings.values()
+    }
+
+    pub fn network(&self, id: &NetworkId) -> Option<&Arc<Network>> {
+        self.objects.networks.get(id)
+    }
+
+    pub fn networks(&self) -> impl DoubleEndedIterator<Item = &Arc<Network>> + ExactSizeIterator {
+        self.objects.networks.values()
+    }
+
+    pub fn ingress_network(&self) -> Option<&Arc<Network>> {
+        self.objects.networks.get(self.ingress.as_ref()?)
+    }
+
+    pub fn network_by_name(&self, name: &str) -> Option<&Arc<Network>> {
+        self.objects.networks.get(self.network_names.get(name)?)
+    }
+
+    /// Networks that were made with the settings of the one of this name.
+    pub fn networks_configured_from<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Arc<Network>> {
+        self.objects.networks.values().filter(move |network| network.spec.config_from_swarm() == Some(name))
+    }
+
+    pub fn address_owner(&self, network: &NetworkId, address: IpAddr) -> Option<&AddressOwner> {
+        self.addresses.owner(network, &address)
+    }
+
+    /// All addresses in use, in order, with gateways and reserved ones.
+    pub fn addresses_in_use(&self, network: &NetworkId) -> impl Iterator<Item = (&IpAddr, &AddressOwner)> {
+        self.addresses.on_network(network)
+    }
+
+    /// The address that was allocated last in the subnet, in use or not. Those that users chose do not count.
+    pub fn last_address(&self, network: &NetworkId, subnet: &IpNet) -> Option<IpAddr> {
+        self.cursors.address(network, &subnet.trunc())
+    }
+
+    pub fn vni_owner(&self, vni: u32) -> Option<&NetworkId> {
+        self.vnis.get(&vni)
+    }
+
+    /// The VXLAN network identifier that was allocated last, in use or not; zero at first. Those that users chose do
+    /// not count.
+    pub fn last_vni(&self) -> u32 {
+        self.cursors.vni()
+    }
+
+    /// A subnet of some network that overlaps `subnet`.
+    pub fn overlapping_subnet(&self, subnet: &IpNet) -> Option<(&IpNet, &NetworkId)> {
+        self.subnets.overlapping(&subnet.trunc()).map(|(net, network)| (net, network))
+    }
+
+    /// The subnets of all networks, in order. They do not overlap.
+    pub fn subnets_in_use(&self) -> impl Iterator<Item = (&IpNet, &NetworkId)> {
+        self.subnets.iter()
+    }
+}
+
+fn with_prefix<'a, K: Ord + Borrow<str>, V>(
+    map: &'a OrdMap<K, V>,
+    prefix: &'a str,
+) -> impl Iterator<Item = &'a V> {
+    let entries = map.range::<_, str>((Bound::Included(prefix), Bound::Unbounded));
+    entries.take_while(move |(key, _)| (*key).borrow().starts_with(prefix)).map(|(_, value)| value)
+}
+
+// The objects are left out: there may be many, and some hold keys.
+impl fmt::Debug for Tables {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tables").field("index", &self.index).finish_non_exhaustive()
+    }
+}

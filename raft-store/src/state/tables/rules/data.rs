@@ -1,0 +1,94 @@
+//! Secrets and configs: a name has one present version, data never change, a version that is needed stays, and none is
+//! retired behind the back of a service that follows it.
+
+use proto::model::{DataId, DataObject, TaskSpec, data_references};
+
+use super::{Check, Rules};
+use crate::state::object::{Kind, Object, ObjectId};
+use crate::state::tables::Tables;
+use crate::state::violation::Violation;
+
+/// The size limit of the data of all versions. Each manager holds them in memory, and writes them into each snapshot.
+/// Like [`Rules::limit`], it must be the same on all managers.
+const MAX_TOTAL_BYTES: usize = 200 << 20;
+
+/// The versions that a task of the spec needs.
+pub(super) fn versions(spec: &TaskSpec) -> impl Iterator<Item = DataId> {
+    data_references(&spec.container).map(|reference| reference.id.into())
+}
+
+impl Rules for DataObject {
+    fn limit(&self) -> usize {
+        1 << 19
+    }
+
+    fn add_to_indexes(&self, tables: &mut Tables) {
+        tables.data.bytes += self.spec.data.expose().len();
+        if self.is_retired {
+            tables.data.retired.insert(&self.origin, self.id.clone());
+        } else {
+            tables.data.names.insert((self.spec.kind, self.name().into()), self.id.clone());
+        }
+    }
+
+    fn remove_from_indexes(&self, tables: &mut Tables) {
+        tables.data.bytes -= self.spec.data.expose().len();
+        tables.data.retired.remove(&self.origin, &self.id);
+        let name = (self.spec.kind, self.name().into());
+        if tables.data.names.get(&name) == Some(&self.id) {
+            tables.data.names.remove(&name);
+        }
+    }
+
+    fn check_unique(&self, tables: &Tables) -> Check {
+        match tables.data.names.get(&(self.spec.kind, self.name().into())).filter(|_| !self.is_retired) {
+            Some(by) => {
+                Err(Violation::NameTaken { kind: Kind::DataObject, name: self.name().into(), by: by.into() })
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Only the labels may change, and a present version may be retired.
+    fn check_transition(&self, before: &Object) -> Check {
+        let Some(before) = before.as_data_object() else { return Ok(()) };
+        let (old, new) = (&before.spec, &self.spec);
+        let changed = [
+            ("data", old.data != new.data || old.is_template != new.is_template),
+            ("name", old.kind != new.kind || before.name() != self.name()),
+            ("revision", before.origin != self.origin || before.revision != self.revision),
+            ("revision", before.is_retired && !self.is_retired),
+        ];
+        match changed.into_iter().find(|(_, has_changed)| *has_changed) {
+            Some((field, _)) => Err(Violation::Immutable { id: ObjectId::from(&self.id), field }),
+            None => Ok(()),
+        }
+    }
+
+    /// The manager that retires a version may not know a service that another one has just written. After an update
+    /// only pinned references to retired versions may be left, and after a removal none.
+    fn check_references(&self, before: Option<&Object>, tables: &Tables) -> Check {
+        let Some(before) = before.and_then(Object::as_data_object) else {
+            let fits = tables.data.bytes <= MAX_TOTAL_BYTES;
+            return if fits { Ok(()) } else { Err(Violation::TooMuchData { limit: MAX_TOTAL_BYTES }) };
+        };
+        if before.is_retired || !self.is_retired {
+            return Ok(());
+        }
+        let is_replaced = tables.present_version(self).is_some();
+        match tables.references_to(self).find(|(_, reference)| !(is_replaced && reference.is_pinned)) {
+            Some((service, reference)) => Err(Violation::Missing {
+                missing: DataId::from(reference.id).into(),
+                by: ObjectId::from(&service.id),
+            }),
+            None => Ok(()),
+        }
+    }
+
+    fn check_removal(&self, tables: &Tables) -> Check {
+        match tables.data_user(&self.id) {
+            Some(by) => Err(Violation::Missing { missing: ObjectId::from(&self.id), by }),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! Networks: their names, VXLAN network identifiers and subnets are unique, one at most is for ingress, and one that is in
+//! use stays.
+
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+use proto::model::{Network, Subnet, VXLAN_ID_LIST};
+
+use super::{Check, Rules};
+use crate::state::object::{Kind, Object, ObjectId};
+use crate::state::tables::addresses::HeldAddress;
+use crate::state::tables::{Tables, subnets};
+use crate::state::violation::{AddressOwner, Violation};
+
+/// The VXLAN network identifier that the allocator gave to the object, if it is a network and no user chose it.
+pub(crate) fn allocated_vni(object: &Object) -> Option<u32> {
+    let Object::Network(network) = object else { return None };
+    let is_chosen = network.spec.driver.options.contains_key(VXLAN_ID_LIST);
+    network.vni().filter(|_| !is_chosen)
+}
+
+impl Rules for Network {
+    /// The gateways of its subnets, and the addresses that users have reserved.
+    fn held_addresses(&self) -> Vec<HeldAddress> {
+        let held = |subnet: &Subnet, address: IpAddr, owner| HeldAddress {
+            network: self.id.clone(),
+            address: IpNet::new(address, subnet.net.prefix_len()).unwrap_or_else(|_| address.into()),
+            owner,
+            is_allocated: false,
+        };
+        let mut all = Vec::new();
+        for subnet in self.state.iter().flat_map(|state| &state.subnets) {
+            all.push(held(subnet, subnet.gateway, AddressOwner::Gateway));
+            let reserved = subnet.reserved.iter().filter(|(_, address)| **address != subnet.gateway);
+            all.extend(
+                reserved.map(|(name, address)| held(subnet, *address, AddressOwner::Reserved(name.clone()))),
+            );
+        }
+        all
+    }
+
+    fn add_to_indexes(&self, tables: &mut Tables) {
+        tables.network_names.insert(self.name().into(), self.id.clone());
+        if self.spec.ingress {
+            tables.ingress = Some(self.id.clone());
+        }
+        if let Some(vni) = self.vni() {
+            tables.vnis.insert(vni, self.id.clone());
+        }
+        for subnet in subnets::of(self) {
+            tables.subnets.insert(subnet, &self.id);
+        }
+    }
+
+    fn remove_from_indexes(&self, tables: &mut Tables) {
+        tables.ingress.take_if(|id| *id == self.id);
+        if tables.network_names.get(self.name()) == Some(&self.id) {
+            tables.network_names.remove(self.name());
+        }
+        if let Some(vni) = self.vni()
+            && tables.vnis.get(&vni) == Some(&self.id)
+        {
+            tables.vnis.remove(&vni);
+        }
+        for subnet in subnets::of(self) {
+            tables.subnets.remove(&subnet, &self.id);
+        }
+    }
+
+    fn check_unique(&self, tables: &Tables) -> Check {
+        if let Some(by) = tables.network_names.get(self.name()) {
+            let name = self.name().into();
+            return Err(Violation::NameTaken { kind: Kind::Network, name, by: by.into() });
+        }
+        if let Some(vni) = self.vni()
+            && let Some(by) = tables.vnis.get(&vni)
+        {
+            return Err(Violation::VniTaken { vni, by: by.clone() });
+        }
+        if let Some(other) = tables.ingress.as_ref().filter(|_| self.spec.ingress) {
+            return Err(Violation::Exists { id: other.into() });
+        }
+        // The network's own subnets must not overlap either.
+        let mut taken = tables.subnets.clone();
+        for subnet in subnets::of(self) {
+            if let Some((other, owner)) = taken.overlapping(&subnet) {
+                let name = tables.network(owner).map_or(self.name(), |owner| owner.name()).into();
+                return Err(Violation::SubnetOverlap { subnet, other: *other, name });
+            }
+            taken.insert(subnet, &self.id);
+        }
+        Ok(())
+    }
+
+    /// The network from which this one takes its settings is known by its name only.
+    fn check_references(&self, _before: Option<&Object>, tables: &Tables) -> Check {
+        match self.spec.config_from_swarm() {
+            Some(name) if tables.network_by_name(name).is_none() => Err(Violation::Missing {
+                missing: ObjectId::Network(name.into()),
+                by: ObjectId::from(&self.id),
+            }),
+            _ => Ok(()),
+        }
+    }
+
+    /// A network is in use while a service names it, a task holds an address on it, a node is attached to it or another
+    /// network has its settings.
+    fn check_removal(&self, tables: &Tables) -> Check {
+        let services = tables.services_by_network(&self.id).map(|service| ObjectId::from(&service.id));
+        let tasks = tables.tasks_by_network(&self.id).filter(|task| !task.status.state.is_terminal());
+        let tasks = tasks.map(|task| ObjectId::from(&task.id));
+        let nodes = tables.attached_nodes(&self.id).map(|node| ObjectId::from(&node.id));
+        let others = tables.networks_configured_from(self.name()).map(|other| ObjectId::from(&other.id));
+        let by: Vec<ObjectId> = services.chain(tasks).chain(nodes).chain(others).collect();
+        let holds_address = |owner: &AddressOwner| matches!(owner, AddressOwner::Task(_));
+        let is_held = tables.addresses_in_use(&self.id).any(|(_, owner)| holds_address(owner));
+        if by.is_empty() && !is_held {
+            return Ok(());
+        }
+        Err(Violation::InUse { network: self.id.clone(), by })
+    }
+}

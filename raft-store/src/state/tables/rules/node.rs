@@ -1,0 +1,72 @@
+//! Nodes: the networks to which they or their containers are attached exist, and a container is on one node.
+
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+use proto::model::{Attachment, Node};
+
+use super::{Check, Rules};
+use crate::state::object::{Object, ObjectId};
+use crate::state::tables::Tables;
+use crate::state::tables::addresses::HeldAddress;
+use crate::state::violation::{AddressOwner, Violation};
+
+impl Rules for Node {
+    /// A node holds the addresses of its containers, too.
+    fn held_addresses(&self) -> Vec<HeldAddress> {
+        let mut all = Vec::new();
+        let mut hold = |attachment: &Attachment, chosen: &[IpAddr]| {
+            let held = |address: &IpNet| HeldAddress {
+                network: attachment.network.clone(),
+                address: *address,
+                owner: AddressOwner::Node(self.id.clone()),
+                is_allocated: !chosen.contains(&address.addr()),
+            };
+            all.extend(attachment.addresses.iter().map(held));
+        };
+        self.attachments.iter().for_each(|attachment| hold(attachment, &[]));
+        self.containers.iter().for_each(|container| hold(&container.attachment, &container.chosen_addresses));
+        all
+    }
+
+    fn add_to_indexes(&self, tables: &mut Tables) {
+        if self.manager.is_some() {
+            tables.managers.insert(self.id.clone());
+        }
+        for network in self.networks() {
+            tables.attached_nodes.insert(network, self.id.clone());
+        }
+        for container in &self.containers {
+            let key = (container.network().clone(), container.id.clone());
+            tables.containers.insert(key, (self.id.clone(), container.clone()));
+        }
+    }
+
+    fn remove_from_indexes(&self, tables: &mut Tables) {
+        tables.managers.remove(&self.id);
+        for network in self.networks() {
+            tables.attached_nodes.remove(network, &self.id);
+        }
+        for container in &self.containers {
+            tables.containers.remove(&(container.network().clone(), container.id.clone()));
+        }
+    }
+
+    fn check_unique(&self, tables: &Tables) -> Check {
+        let mut containers = self.containers.iter();
+        match containers.find_map(|container| tables.container(container.network(), &container.id)) {
+            Some((other, _)) => Err(Violation::Exists { id: ObjectId::from(&other.id) }),
+            None => Ok(()),
+        }
+    }
+
+    /// A network is not removed while a node is attached to it, so old attachments need no exception.
+    fn check_references(&self, _before: Option<&Object>, tables: &Tables) -> Check {
+        match self.networks().into_iter().find(|network| tables.network(network).is_none()) {
+            Some(missing) => {
+                Err(Violation::Missing { missing: missing.into(), by: ObjectId::from(&self.id) })
+            }
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Services: their names and their ports in the mesh are unique, and the networks, secrets and configs that they name
+//! exist.
+
+use std::collections::BTreeSet;
+
+use proto::model::{DataId, NetworkId, Port, PublishMode, Service, VirtualIp};
+
+use super::{Check, Rules, data};
+use crate::state::object::{Kind, Object, ObjectId};
+use crate::state::tables::addresses::HeldAddress;
+use crate::state::tables::{Tables, dns_name};
+use crate::state::violation::{AddressOwner, Violation};
+
+/// The networks in the spec of the service, those on which it has a virtual address, and that of its ports.
+pub(in crate::state::tables) fn networks(service: &Service) -> impl Iterator<Item = &NetworkId> {
+    let requested = service.spec.task.networks.iter().map(|config| &config.network);
+    requested
+        .chain(service.endpoint.virtual_ips.iter().map(|vip| &vip.network))
+        .chain(&service.endpoint.ingress)
+}
+
+fn ports(service: &Service) -> impl Iterator<Item = (Port, PublishMode)> {
+    service.endpoint.ports.iter().filter_map(|config| Some((config.port()?, config.mode)))
+}
+
+/// The versions of secrets and configs in the spec, and those that a rollback needs.
+fn data_versions(service: &Service) -> impl Iterator<Item = DataId> {
+    std::iter::once(&service.spec).chain(&service.previous_spec).flat_map(|spec| data::versions(&spec.task))
+}
+
+/// A version that is new to the service must be the present one: no later update would bring the service along.
+fn check_data(service: &Service, before: Option<&Service>, tables: &Tables) -> Check {
+    let old: BTreeSet<DataId> = before.into_iter().flat_map(data_versions).collect();
+    let is_present = |id: &DataId| tables.data_object(id).is_some_and(|version| !version.is_retired);
+    match data_versions(service).find(|id| !old.contains(id) && !is_present(id)) {
+        Some(missing) => Err(Violation::Missing { missing: missing.into(), by: ObjectId::from(&service.id) }),
+        None => Ok(()),
+    }
+}
+
+impl Rules for Service {
+    fn held_addresses(&self) -> Vec<HeldAddress> {
+        let held = |vip: &VirtualIp| HeldAddress {
+            network: vip.network.clone(),
+            address: vip.addr,
+            owner: AddressOwner::Service(self.id.clone()),
+            is_allocated: true,
+        };
+        self.endpoint.virtual_ips.iter().map(held).collect()
+    }
+
+    fn add_to_indexes(&self, tables: &mut Tables) {
+        tables.service_names.insert(self.name().into(), self.id.clone());
+        tables.services_by_dns_name.insert(&dns_name(self.name()), self.id.clone());
+        for network in networks(self) {
+            tables.services_by_network.insert(network, self.id.clone());
+        }
+        for (port, mode) in ports(self) {
+            tables.ports.insert(&port, (mode, self.id.clone()));
+        }
+        for version in data_versions(self) {
+            tables.data.services.insert(&version, self.id.clone());
+        }
+    }
+
+    fn remove_from_indexes(&self, tables: &mut Tables) {
+        if tables.service_names.get(self.name()) == Some(&self.id) {
+            tables.service_names.remove(self.name());
+        }
+        tables.services_by_dns_name.remove(&dns_name(self.name()), &self.id);
+        for network in networks(self) {
+            tables.services_by_network.remove(network, &self.id);
+        }
+        for (port, mode) in ports(self) {
+            tables.ports.remove(&port, &(mode, self.id.clone()));
+        }
+        for version in data_versions(self) {
+            tables.data.services.remove(&version, &self.id);
+        }
+    }
+
+    fn check_unique(&self, tables: &Tables) -> Check {
+        if let Some(by) = tables.service_names.get(self.name()) {
+            return Err(Violation::NameTaken {
+                kind: Kind::Service,
+                name: self.name().into(),
+                by: by.into(),
+            });
+        }
+        for (port, own) in ports(self) {
+            if let Some((mode, by)) = tables.port_holders(port).next()
+                && [own, mode].contains(&PublishMode::Ingress)
+            {
+                return Err(Violation::PortTaken { port: port.to_string(), by: by.name().into() });
+            }
+        }
+        Ok(())
+    }
+
+    fn check_references(&self, before: Option<&Object>, tables: &Tables) -> Check {
+        let before = before.and_then(Object::as_service);
+        check_data(self, before.map(|before| &**before), tables)?;
+        let is_old =
+            |id: &NetworkId| before.is_some_and(|before| networks(before).any(|network| network == id));
+        match networks(self).find(|id| !is_old(id) && tables.network(id).is_none()) {
+            Some(missing) => {
+                Err(Violation::Missing { missing: missing.into(), by: ObjectId::from(&self.id) })
+            }
+            None => Ok(()),
+        }
+    }
+}

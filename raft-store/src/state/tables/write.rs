@@ -1,0 +1,81 @@
+//! Writing to the tables: objects go in and out, and the indexes with them. Nothing is checked here.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+use proto::model::NetworkId;
+
+use super::Tables;
+use super::addresses::HeldAddress;
+use super::cursors::Cursors;
+use super::rules::allocated_vni;
+use crate::state::object::{Object, ObjectId};
+
+impl Tables {
+    pub(crate) fn set_index(&mut self, index: u64) {
+        self.index = index;
+    }
+
+    pub(crate) fn set_mark(&mut self, mark: u64) {
+        self.mark = mark;
+    }
+
+    /// Puts `after` in the place of `before`, its earlier form, which must have been removed.
+    pub(crate) fn insert(&mut self, after: Object, before: Option<&Object>) {
+        let held_before = before.map(|before| before.rules().held_addresses()).unwrap_or_default();
+        let key = |held: &HeldAddress| (held.network.clone(), held.address, held.is_allocated);
+        let held_before = BTreeSet::from_iter(held_before.iter().map(key));
+        for held in after.rules().held_addresses() {
+            self.addresses.insert(&held);
+            if !held_before.contains(&key(&held)) {
+                self.cursors.advance_address(&held);
+            }
+        }
+        if let Some(vni) = allocated_vni(&after)
+            && before.and_then(allocated_vni) != Some(vni)
+        {
+            self.cursors.advance_vni(vni);
+        }
+        if let (None, Some(created)) = (before, after.as_data_object()) {
+            self.data.created_bytes += created.spec.data.expose().len();
+        }
+        after.rules().add_to_indexes(self);
+        self.objects.insert(after);
+    }
+
+    /// Takes an object out, to be replaced or for good.
+    pub(crate) fn remove(&mut self, id: &ObjectId) -> Option<Object> {
+        let object = self.objects.remove(id)?;
+        for held in object.rules().held_addresses() {
+            self.addresses.remove(&held);
+        }
+        object.rules().remove_from_indexes(self);
+        Some(object)
+    }
+
+    pub(crate) fn cursors(&self) -> &Cursors {
+        &self.cursors
+    }
+
+    pub(crate) fn set_cursors(&mut self, cursors: Cursors) {
+        self.cursors = cursors;
+    }
+
+    pub(crate) fn set_last_vni(&mut self, vni: u32) {
+        self.cursors.set_vni(vni);
+    }
+
+    pub(crate) fn last_addresses(&self) -> impl Iterator<Item = (&NetworkId, &IpNet, &IpAddr)> {
+        self.cursors.addresses()
+    }
+
+    pub(crate) fn set_last_address(&mut self, network: &NetworkId, subnet: IpNet, address: IpAddr) {
+        self.cursors.set_address(network, subnet, address);
+    }
+
+    /// Drops the cursors of a network that is gone for good.
+    pub(crate) fn remove_last_addresses(&mut self, network: &NetworkId) {
+        self.cursors.remove_network(network);
+    }
+}
