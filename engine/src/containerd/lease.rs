@@ -4,13 +4,10 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
-use containerd_client::services::v1::{
-    AddResourceRequest, CreateRequest, DeleteRequest, ListRequest, Resource,
-};
+use containerd_api::leases::{AddResourceRequest, CreateRequest, DeleteRequest, ListRequest, Resource};
 use tokio_util::task::TaskTracker;
 
 use super::{Client, failed, or_absent};
-use crate::image::store::info::{self, Documents};
 use crate::logs::timestamp;
 use crate::runtime::Error;
 
@@ -38,12 +35,12 @@ impl Lease {
     }
 
     /// A client whose new objects are protected by the lease.
-    pub(super) fn client(&self) -> Client {
+    pub(crate) fn client(&self) -> Client {
         self.client.leased(&self.id)
     }
 
     /// An error is only logged, since the lease expires by itself.
-    pub(super) async fn release(self) {
+    pub(crate) async fn release(self) {
         let request = DeleteRequest { id: self.id, sync: false };
         if let Err(status) = or_absent(self.client.leases().delete(request).await) {
             let error = failed("release a lease")(status);
@@ -61,25 +58,25 @@ impl Lease {
 
 /// Gives out leases for work that a client may abandon at any time.
 #[derive(Default)]
-pub(super) struct Leases {
+pub(crate) struct Leases {
     releases: TaskTracker,
 }
 
 /// A lease that is also released when it is dropped.
-pub(super) struct LeaseGuard {
+pub(crate) struct LeaseGuard {
     lease: Option<Lease>,
     client: Client,
     releases: TaskTracker,
 }
 
 impl Leases {
-    pub(super) async fn take(&self, client: &Client) -> Result<LeaseGuard, Error> {
+    pub(crate) async fn take(&self, client: &Client) -> Result<LeaseGuard, Error> {
         let lease = Lease::take(client).await?;
         Ok(LeaseGuard { client: lease.client(), lease: Some(lease), releases: self.releases.clone() })
     }
 
     /// Waits for the releases that have begun.
-    pub(super) async fn shutdown(&self) {
+    pub(crate) async fn shutdown(&self) {
         self.releases.close();
         self.releases.wait().await;
     }
@@ -87,24 +84,19 @@ impl Leases {
 
 impl LeaseGuard {
     /// A client whose new objects are protected by the lease.
-    pub(super) fn client(&self) -> &Client {
+    pub(crate) fn client(&self) -> &Client {
         &self.client
     }
 
-    /// Protects an image from the garbage collector, and reads its documents.
-    pub(super) async fn hold_image(&self, digest: &str) -> Result<Documents, Error> {
+    /// Protects a blob from the garbage collector, with all that its labels refer to.
+    pub(crate) async fn hold(&self, digest: &str) -> Result<(), Error> {
         let id = self.lease.as_ref().map(|lease| lease.id.clone()).unwrap_or_default();
         let resource = Some(Resource { id: digest.to_owned(), r#type: "content".to_owned() });
-        self.client
-            .leases()
-            .add_resource(AddResourceRequest { id, resource })
-            .await
-            .map_err(failed("hold an image"))?;
-        let documents = info::documents(&self.client, digest, digest).await?;
-        documents.ok_or_else(|| Error::NoSuchImage { image: digest.to_owned() })
+        let added = self.client.leases().add_resource(AddResourceRequest { id, resource }).await;
+        added.map(drop).map_err(failed("hold an image"))
     }
 
-    pub(super) async fn release(mut self) {
+    pub(crate) async fn release(mut self) {
         if let Some(lease) = self.lease.take() {
             let _ = self.releases.spawn(lease.release()).await;
         }
@@ -121,7 +113,7 @@ impl Drop for LeaseGuard {
 }
 
 /// Releases the leases of earlier processes. Must be called before this process creates a lease.
-pub(super) async fn release_stale(client: &Client) -> Result<(), Error> {
+pub(crate) async fn release_stale(client: &Client) -> Result<(), Error> {
     let leases = client.leases().list(ListRequest::default()).await.map_err(failed("list leases"))?;
     for lease in leases.into_inner().leases.into_iter().filter(|lease| lease.id.starts_with(PREFIX)) {
         Lease { client: client.clone(), id: lease.id }.release().await;

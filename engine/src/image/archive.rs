@@ -9,7 +9,7 @@ pub mod fuzzing;
 mod oci;
 mod tarball;
 
-use containerd_client::types::Descriptor;
+use containerd_api::Descriptor;
 use tokio::io::AsyncRead;
 
 use super::manifest::{self, Manifest};

@@ -7,31 +7,31 @@
 
 mod catalog;
 mod commit;
-mod content;
+pub(super) mod content;
 mod description;
-mod info;
+pub(crate) mod info;
 mod labels;
 mod load;
-mod pull;
+pub(super) mod pull;
 mod pull_policy;
 mod push;
 mod save;
 mod shared_pulls;
-mod unpack;
+pub(super) mod unpack;
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use containerd_client::services::v1::{DeleteImageRequest, GetImageRequest};
-use containerd_client::types::Descriptor;
+use containerd_api::Descriptor;
+use containerd_api::images::{DeleteImageRequest, GetImageRequest};
 use parking_lot::{Mutex, MutexGuard};
 use proto::model::Registry;
 use proto::with_causes;
 use tokio::sync::watch;
 
-pub(super) use super::manifest::ImageConfig;
+pub(crate) use super::manifest::ImageConfig;
 pub(crate) use super::manifest::digest_text;
 pub(crate) use super::name::Name;
 pub use super::name::{repository_of, short_name};
@@ -40,19 +40,17 @@ pub use super::summary::LayerProgress;
 pub(crate) use catalog::{CatalogEntry, StoredName};
 pub use commit::{LayerWriter, NewLayer};
 pub use description::{Description, Layer, Step};
-pub(super) use info::ImageInfo;
+pub(crate) use info::ImageInfo;
 pub(crate) use load::Loaded;
-pub(super) use pull::holds_snapshot;
+pub(crate) use pull::holds_snapshot;
 pub use push::{Pushed, RegistryError};
 pub use save::SavedArchive;
 
 use super::manifest;
-use super::registry::remote;
 use super::registry::retry::Retry;
-use super::registry::{Mirrors, Registries};
-pub(super) use crate::containerd::lease::Lease;
-use crate::containerd::lease::Leases;
-use crate::containerd::{Client, failed, lease, or_absent};
+use super::registry::{Mirrors, Registries, remote};
+use crate::containerd::lease::{self, Leases};
+use crate::containerd::{Client, failed, or_absent};
 use crate::go_json;
 use crate::runtime::containerd::Config;
 use crate::runtime::{Error, ImageSummary, PullProgress, RegistryAuth, RemoteImage, ResolvedImage};
@@ -90,7 +88,7 @@ struct Shared {
 }
 
 impl Images {
-    pub(super) async fn open(
+    pub(crate) async fn open(
         client: Client,
         snapshotter: String,
         config: &Config,
@@ -118,7 +116,7 @@ impl Images {
     }
 
     /// The digest to which the image's name leads in its registry. A user waits for it, and can go on without it.
-    pub(super) async fn resolve(
+    pub(crate) async fn resolve(
         &self,
         image: &str,
         auth: Option<&RegistryAuth>,
@@ -138,7 +136,7 @@ impl Images {
     }
 
     /// An image of this node, by its name.
-    pub(super) async fn info(&self, image: &str) -> Result<Arc<ImageInfo>, Error> {
+    pub(crate) async fn info(&self, image: &str) -> Result<Arc<ImageInfo>, Error> {
         let name = Name::parse(image)?;
         let absent = || Error::NoSuchImage { image: name.full() };
         let digest = self.shared.digest_of(&name).await?.ok_or_else(absent)?;
@@ -146,7 +144,7 @@ impl Images {
     }
 
     /// `used`: the names of the containers' images.
-    pub(super) async fn list(&self, used: &BTreeSet<String>) -> Result<Vec<ImageSummary>, Error> {
+    pub(crate) async fn list(&self, used: &BTreeSet<String>) -> Result<Vec<ImageSummary>, Error> {
         let images = self.shared.list(Vec::new()).await?;
         let used_by_id: BTreeSet<String> = self.users().into_values().collect();
         let (mut tags, mut summaries) = (labels::tags(&images), Vec::new());
@@ -167,7 +165,7 @@ impl Images {
         Ok(summaries)
     }
 
-    pub(super) async fn remove(&self, image: &str) -> Result<(), Error> {
+    pub(crate) async fn remove(&self, image: &str) -> Result<(), Error> {
         let name = Name::parse(image)?.full();
         let request = DeleteImageRequest { name: name.clone(), sync: true, ..DeleteImageRequest::default() };
         let removed = or_absent(self.shared.client.images().delete(request).await);
@@ -179,7 +177,7 @@ impl Images {
     }
 
     /// Cancels all pulls and waits until they have ended.
-    pub(super) async fn shutdown(&self) {
+    pub(crate) async fn shutdown(&self) {
         self.pulls.shutdown().await;
         self.leases.shutdown().await;
     }
@@ -260,7 +258,7 @@ fn login_for<'a>(name: &Name, auth: Option<&'a RegistryAuth>) -> Option<&'a Regi
 }
 
 /// Describes the document to which an image's name leads.
-fn target(document: &[u8], digest: &str) -> Descriptor {
+pub(super) fn target(document: &[u8], digest: &str) -> Descriptor {
     #[derive(serde::Deserialize, Default)]
     #[serde(rename_all = "camelCase", default)]
     struct Kind {

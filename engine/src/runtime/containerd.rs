@@ -29,7 +29,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use containerd_client::services::v1::{CreateNamespaceRequest, Namespace, PluginsRequest};
+use containerd_api::introspection::PluginsRequest;
+use containerd_api::namespaces::{CreateNamespaceRequest, Namespace};
 use parking_lot::Mutex;
 use tokio::io::AsyncRead;
 use tokio::sync::{Semaphore, watch};

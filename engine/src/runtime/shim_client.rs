@@ -5,7 +5,7 @@
 use std::io;
 use std::path::Path;
 
-use containerd_client::services::v1::{WaitRequest, WaitResponse};
+use containerd_api::tasks::{WaitRequest, WaitResponse};
 use prost::Message;
 use serde::Deserialize;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};

@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use containerd_client::services::v1::{
+use containerd_api::Descriptor;
+use containerd_api::images::{
     CreateImageRequest, DeleteImageRequest, GetImageRequest, Image, ListImagesRequest, UpdateImageRequest,
 };
-use containerd_client::types::Descriptor;
 use tonic::Code;
 
 use super::description::{self, Description};

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use async_stream::try_stream;
-use containerd_client::services::v1::{
+use containerd_api::content::{
     Info, ReadContentRequest, UpdateRequest, WriteAction, WriteContentRequest, WriteContentResponse,
 };
 use futures_util::Stream;
@@ -17,19 +17,19 @@ use crate::containerd::{Client, failed};
 use crate::image::manifest;
 use crate::runtime::Error;
 
-pub(super) type Labels = HashMap<String, String>;
+pub(crate) type Labels = HashMap<String, String>;
 
 /// Bytes of a blob in one message. containerd accepts messages of up to 16 MiB.
-pub(super) const CHUNK_BYTES: usize = 1 << 20;
+pub(crate) const CHUNK_BYTES: usize = 1 << 20;
 /// The largest document that is read into memory. Manifests and configurations are smaller.
-pub(super) const DOCUMENT_BYTES: usize = 8 << 20;
+pub(crate) const DOCUMENT_BYTES: usize = 8 << 20;
 /// The actions in error messages.
 const READ: &str = "read image data";
 const WRITE: &str = "store image data";
 
 /// A blob that is being written. If it is dropped before [`commit`](Self::commit), containerd removes the unfinished
 /// data with the lease.
-pub(super) struct Ingest {
+pub(crate) struct Ingest {
     requests: mpsc::Sender<WriteContentRequest>,
     responses: Streaming<WriteContentResponse>,
     template: WriteContentRequest,
@@ -39,7 +39,7 @@ pub(super) struct Ingest {
 
 impl Ingest {
     /// `None` if the blob exists already. The client's lease protects it then.
-    pub(super) async fn open(client: &Client, digest: &str, size: u64) -> Result<Option<Self>, Error> {
+    pub(crate) async fn open(client: &Client, digest: &str, size: u64) -> Result<Option<Self>, Error> {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         // Each writer needs another name, since containerd allows one writer for a name at a time.
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
@@ -65,11 +65,11 @@ impl Ingest {
         }
     }
 
-    pub(super) fn offset(&self) -> u64 {
+    pub(crate) fn offset(&self) -> u64 {
         self.template.offset.try_into().unwrap_or(0)
     }
 
-    pub(super) async fn write(&mut self, data: Vec<u8>) -> Result<(), Error> {
+    pub(crate) async fn write(&mut self, data: Vec<u8>) -> Result<(), Error> {
         let length = i64::try_from(data.len()).expect("a chunk is far smaller");
         let request =
             WriteContentRequest { action: WriteAction::Write.into(), data, ..self.template.clone() };
@@ -84,7 +84,7 @@ impl Ingest {
     }
 
     /// Fails if the digest does not match.
-    pub(super) async fn commit(mut self, client: &Client, labels: Labels) -> Result<(), Error> {
+    pub(crate) async fn commit(mut self, client: &Client, labels: Labels) -> Result<(), Error> {
         if self.is_stored {
             // The client's lease protects the blob only once it was opened with it.
             let size = self.template.total.try_into().unwrap_or(0);
@@ -110,7 +110,7 @@ impl Ingest {
 }
 
 /// Stores a document and returns its digest.
-pub(super) async fn put(client: &Client, document: &[u8], labels: Labels) -> Result<String, Error> {
+pub(crate) async fn put(client: &Client, document: &[u8], labels: Labels) -> Result<String, Error> {
     let digest = manifest::digest(document);
     if let Some(mut ingest) = Ingest::open(client, &digest, document.len() as u64).await? {
         ingest.write(document.to_vec()).await?;

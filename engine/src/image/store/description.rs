@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use containerd_client::services::v1::snapshots::UsageRequest;
+use containerd_api::snapshots::UsageRequest;
 use serde::Deserialize;
 use serde_json::Value;
 

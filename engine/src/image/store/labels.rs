@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::time::SystemTime;
 
-use containerd_client::services::v1::Image;
+use containerd_api::images::Image;
 
 use crate::image::name::Name;
 

@@ -2,11 +2,11 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use containerd_client::services::v1::ApplyRequest;
-use containerd_client::services::v1::snapshots::{
+use containerd_api::Descriptor;
+use containerd_api::diff::ApplyRequest;
+use containerd_api::snapshots::{
     CommitSnapshotRequest, PrepareSnapshotRequest, RemoveSnapshotRequest, StatSnapshotRequest,
 };
-use containerd_client::types::Descriptor;
 use tonic::Code;
 
 use crate::containerd::{Client, failed, new_snapshot, or_absent};
@@ -17,7 +17,7 @@ const ACTION: &str = "unpack the image";
 
 /// Creates the missing snapshots, and calls `layer` for each that exists. Returns the name of the topmost one, which is
 /// empty for an image without layers.
-pub(super) async fn unpack(
+pub(crate) async fn unpack(
     client: &Client,
     snapshotter: &str,
     layers: &[manifest::Descriptor],

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use containerd_client::services::v1::{PauseTaskRequest, ResumeTaskRequest, UpdateTaskRequest};
-use containerd_client::types::v1::Status as TaskStatus;
+use containerd_api::process::Status as TaskStatus;
+use containerd_api::tasks::{PauseTaskRequest, ResumeTaskRequest, UpdateTaskRequest};
 use prost_types::Any;
 use tonic::{Response, Status};
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use containerd_client::services::v1::Container;
+use containerd_api::containers::Container;
 use serde::Deserialize;
 use tokio::process::Command;
 

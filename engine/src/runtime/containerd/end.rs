@@ -6,10 +6,9 @@
 use std::time::{Duration, SystemTime};
 
 use backon::{BackoffBuilder, ExponentialBuilder};
-use containerd_client::services::v1::snapshots::RemoveSnapshotRequest;
-use containerd_client::services::v1::{
-    Container, DeleteContainerRequest, DeleteTaskRequest, KillRequest, UpdateContainerRequest, WaitRequest,
-};
+use containerd_api::containers::{Container, DeleteContainerRequest, UpdateContainerRequest};
+use containerd_api::snapshots::RemoveSnapshotRequest;
+use containerd_api::tasks::{DeleteTaskRequest, KillRequest, WaitRequest};
 use prost_types::FieldMask;
 use tonic::Code;
 

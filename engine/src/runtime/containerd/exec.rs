@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use containerd_client::services::v1::{DeleteProcessRequest, ExecProcessRequest, StartRequest};
-use containerd_client::types::v1::Status as TaskStatus;
+use containerd_api::process::Status as TaskStatus;
+use containerd_api::tasks::{DeleteProcessRequest, ExecProcessRequest, StartRequest};
 use futures_util::{StreamExt, stream};
 use prost_types::Any;
 use serde_json::Value;

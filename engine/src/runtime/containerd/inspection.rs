@@ -4,8 +4,9 @@ use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 
-use containerd_client::services::v1::snapshots::UsageRequest;
-use containerd_client::services::v1::{Container, ListPidsRequest};
+use containerd_api::containers::Container;
+use containerd_api::snapshots::UsageRequest;
+use containerd_api::tasks::ListPidsRequest;
 use serde::Deserialize;
 
 use super::Containerd;

@@ -6,12 +6,11 @@
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
-use containerd_client::services::v1::container::Runtime as Shim;
-use containerd_client::services::v1::snapshots::{MountsRequest, PrepareSnapshotRequest};
-use containerd_client::services::v1::{
-    Container, CreateContainerRequest, GetContainerRequest, UpdateContainerRequest,
+use containerd_api::Mount;
+use containerd_api::containers::{
+    Container, CreateContainerRequest, GetContainerRequest, Shim, UpdateContainerRequest,
 };
-use containerd_client::types::Mount;
+use containerd_api::snapshots::{MountsRequest, PrepareSnapshotRequest};
 use prost_types::{Any, FieldMask};
 use serde::Deserialize;
 use serde_json::{Value, json};

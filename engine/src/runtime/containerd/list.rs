@@ -3,8 +3,9 @@
 use std::collections::HashMap;
 use std::time::UNIX_EPOCH;
 
-use containerd_client::services::v1::{Container, GetRequest, ListContainersRequest, ListTasksRequest};
-use containerd_client::types::v1::{Process, Status as TaskStatus};
+use containerd_api::containers::{Container, ListContainersRequest};
+use containerd_api::process::{Process, Status as TaskStatus};
+use containerd_api::tasks::{GetRequest, ListTasksRequest};
 
 use super::Containerd;
 use crate::containerd::{failed, or_absent};

@@ -9,9 +9,7 @@ use std::future::pending;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use containerd_client::services::v1::{
-    ExecProcessRequest, GetRequest, KillRequest, StartRequest, WaitRequest,
-};
+use containerd_api::tasks::{ExecProcessRequest, GetRequest, KillRequest, StartRequest, WaitRequest};
 use prost_types::Any;
 use proto::with_causes;
 use tokio::io::AsyncReadExt;

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use containerd_client::services::v1::Container;
+use containerd_api::containers::Container;
 use prost_types::Any;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

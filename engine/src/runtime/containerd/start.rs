@@ -7,7 +7,7 @@
 
 mod pins;
 
-use containerd_client::services::v1::{CreateTaskRequest, StartRequest};
+use containerd_api::tasks::{CreateTaskRequest, StartRequest};
 use tonic::Code;
 
 use super::Containerd;

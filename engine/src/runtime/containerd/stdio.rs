@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use backon::BackoffBuilder;
-use containerd_client::services::v1::{CloseIoRequest, CreateTaskRequest, ResizePtyRequest, WaitRequest};
+use containerd_api::tasks::{CloseIoRequest, CreateTaskRequest, ResizePtyRequest, WaitRequest};
 use futures_util::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use proto::log_driver::{LogConfig, Tag};

@@ -4,8 +4,7 @@
 //! sandboxes. So each container is pinned by an empty sandbox record. The containerd that swarmd launches needs none, which
 //! saves two writes to disk for each container: see [`exits`](crate::runtime::exits).
 
-use containerd_client::services::v1::sandbox::{StoreCreateRequest, StoreDeleteRequest};
-use containerd_client::types::{Sandbox, sandbox};
+use containerd_api::sandboxes::{Sandbox, SandboxRuntime, StoreCreateRequest, StoreDeleteRequest};
 use tonic::{Code, Status};
 
 use super::Containerd;
@@ -17,8 +16,8 @@ impl Containerd {
         if self.config.containerd.is_none() {
             return Ok(());
         }
-        let runtime = Some(sandbox::Runtime::default());
-        let sandbox = Some(Sandbox { sandbox_id: id.to_owned(), runtime, ..Sandbox::default() });
+        let runtime = Some(SandboxRuntime::default());
+        let sandbox = Some(Sandbox { sandbox_id: id.to_owned(), runtime });
         let created = self.client.sandboxes().create(StoreCreateRequest { sandbox }).await;
         done(created, Code::AlreadyExists).map_err(failed("keep the container's shim"))
     }
