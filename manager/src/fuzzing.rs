@@ -7,7 +7,7 @@ use proto::wire::{ContainerSpec, Mount};
 
 use crate::access::request_size::count_values;
 use crate::placement::constraint::{self, KEYS};
-use crate::validate::{device, image};
+use crate::validate::device;
 
 pub const TARGETS: &[Target] = &[
     Target { name: "placeholders", seeds: || texts(PLACEHOLDERS), check: placeholders },
@@ -15,14 +15,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "signals", seeds: || texts(&["SIGTERM", "9", "RTMIN+3", "rtmax-1"]), check: signal },
     Target { name: "devices", seeds: || texts(DEVICES), check: device },
     Target { name: "request-values", seeds: container_seeds, check: request_values },
-    IMAGE_REFERENCES,
 ];
-
-pub const IMAGE_REFERENCES: Target = Target {
-    name: "image-references",
-    seeds: || texts(&["a.example:5000/b/c__d:V1", &format!("[2001:db8::1]/a@sha256:{:064}", 0)]),
-    check: image_reference,
-};
 
 const DEVICES: &[&str] = &["/dev/fuse", "/dev/sda:/dev/xvda:rw", "/dev/dri:r", "nvidia.com/gpu=0:1"];
 
@@ -93,17 +86,6 @@ fn device(input: &[u8]) -> Option<()> {
     device::check("devices", text).ok()?;
     assert!(!text.contains('\0') && !text.contains("/../"));
     assert_eq!(device::check("devices", text.split(':').next()?), Ok(()));
-    Some(())
-}
-
-/// A reference has nothing that changes the meaning of a URL, and remains valid when it gets a digest.
-fn image_reference(input: &[u8]) -> Option<()> {
-    let text = str::from_utf8(input).ok()?;
-    image::check("image", text).ok()?;
-    assert!(text.chars().all(|c| c.is_ascii_alphanumeric() || "._-:/@[]".contains(c)));
-    assert!(text.split('/').all(|part| !matches!(part, "" | "." | "..")));
-    let with_digest = image::check("image", &format!("{text}@sha256:{:064}", 0));
-    assert_eq!(with_digest.is_ok(), !text.contains('@'));
     Some(())
 }
 

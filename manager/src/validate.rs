@@ -6,7 +6,6 @@ mod container;
 mod data;
 pub(crate) mod device;
 mod health;
-pub(crate) mod image;
 pub mod limits;
 mod mount;
 mod name_resolution;

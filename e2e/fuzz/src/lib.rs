@@ -9,17 +9,6 @@ use std::{env, fs, process};
 
 use fuzz_target::Target;
 
-/// Workers can read each name that managers accept. This target is here since neither crate imports the other.
-const IMAGE_AGREEMENT: Target = Target {
-    name: "image-agreement",
-    seeds: engine::fuzzing::IMAGE_NAMES.seeds,
-    check: |input| {
-        (manager::fuzzing::IMAGE_REFERENCES.check)(input)?;
-        assert!((engine::fuzzing::IMAGE_NAMES.check)(input).is_some(), "only managers accept the name");
-        Some(())
-    },
-};
-
 const TARGETS: &[&[Target]] = &[
     cli::fuzzing::TARGETS,
     docker_json::fuzzing::TARGETS,
@@ -28,7 +17,6 @@ const TARGETS: &[&[Target]] = &[
     netdriver::fuzzing::TARGETS,
     engine::fuzzing::TARGETS,
     docker_api::fuzzing::TARGETS,
-    &[IMAGE_AGREEMENT],
 ];
 
 static CHOSEN: LazyLock<&Target> = LazyLock::new(|| {

@@ -25,10 +25,14 @@ fn name_seeds() -> Vec<Vec<u8>> {
     texts(&["nginx", "localhost/a", "a.example:5000/b/c__d:V1", "[2001:db8::1]:5000/web", &pinned])
 }
 
-/// A full name stands for itself, and its registry is the one for which the client looks up a login.
+/// A name contains nothing that changes the meaning of a URL, and remains valid when it gets a digest. A full name stands
+/// for itself, and its registry is the one for which the client looks up a login.
 fn check_name(input: &[u8]) -> Option<()> {
     let text = str::from_utf8(input).ok()?;
     let name = Name::parse(text).ok()?;
+    assert!(text.chars().all(|c| c.is_ascii_alphanumeric() || "._-:/@[]".contains(c)));
+    assert!(text.split('/').all(|part| !matches!(part, "" | "." | "..")));
+    assert_eq!(Name::parse(&format!("{text}@sha256:{:064}", 0)).is_ok(), !text.contains('@'));
     assert_eq!(Registry::at(name.registry()), Registry::of_image(text));
     assert_eq!(Name::parse(&name.full()).ok().map(|again| again.full()), Some(name.full()));
     Some(())

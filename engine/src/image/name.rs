@@ -1,9 +1,6 @@
 //! Parses and completes names of images by Docker's rules: `nginx` means `docker.io/library/nginx:latest`.
 
-use std::net::Ipv6Addr;
-
-use oci_client::{ParseError, Reference};
-use proto::model::Registry;
+use proto::model::{ImageReference, Registry};
 
 use crate::runtime::Error;
 
@@ -12,16 +9,16 @@ const BY_ID: &str = "untagged.invalid/image";
 
 #[derive(Debug, Clone)]
 pub(crate) struct Name {
-    reference: Reference,
+    reference: ImageReference,
 }
 
 impl Name {
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
-        let invalid = |reason: String| Error::Reference { reference: text.to_owned(), reason };
-        if text.trim().is_empty() {
-            return Err(invalid("it is empty".to_owned()));
-        }
-        let reference = parse_reference(text).map_err(|error| invalid(error.to_string()))?;
+        // Docker's tools look for the first words of the reason.
+        let reference = text.parse().map_err(|remedy| Error::Reference {
+            reference: text.to_owned(),
+            reason: format!("invalid reference format: {remedy}"),
+        })?;
         Ok(Self { reference })
     }
 
@@ -30,23 +27,21 @@ impl Name {
         let host = Registry::at(if address.is_empty() { "docker.io" } else { address }).to_string();
         // Parsing a whole name would take a host without a dot for a user of the Docker Hub.
         match !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || ".-_:[]".contains(c)) {
-            true => {
-                Ok(Self { reference: Reference::with_tag(host, "login".to_owned(), "latest".to_owned()) })
-            }
+            true => Ok(Self {
+                reference: ImageReference {
+                    registry: host,
+                    repository: "login".to_owned(),
+                    tag: Some("latest".to_owned()),
+                    digest: None,
+                },
+            }),
             false => Err(Error::config("serveraddress", "expected a host, perhaps with a port")),
         }
     }
 
     /// The same image at another server.
     pub(super) fn at(&self, address: &str) -> Self {
-        let (registry, repository) = (address.to_owned(), self.repository().to_owned());
-        let reference = match self.digest() {
-            Some(digest) => Reference::with_digest(registry, repository, digest.to_owned()),
-            None => {
-                Reference::with_tag(registry, repository, self.reference.tag().unwrap_or("latest").to_owned())
-            }
-        };
-        Self { reference }
+        Self { reference: ImageReference { registry: address.to_owned(), ..self.reference.clone() } }
     }
 
     /// A full name that means the image with this digest, whatever names it has.
@@ -60,31 +55,34 @@ impl Name {
 
     /// The name of the image in containerd. If there is a digest, a tag is ignored.
     pub(crate) fn full(&self) -> String {
-        match self.reference.digest() {
+        match self.digest() {
             Some(digest) => format!("{}/{}@{digest}", self.registry(), self.repository()),
-            None => self.reference.whole(),
+            None => self.with_tag(self.reference.tag.as_deref().unwrap_or("latest")),
         }
     }
 
     /// The name with only its tag, if it has both a tag and a digest.
     pub(super) fn tagged(&self) -> Option<String> {
-        let tag = self.reference.tag().filter(|_| self.digest().is_some())?;
-        Some(format!("{}/{}:{tag}", self.registry(), self.repository()))
+        self.reference.tag.as_ref().filter(|_| self.digest().is_some()).map(|tag| self.with_tag(tag))
+    }
+
+    fn with_tag(&self, tag: &str) -> String {
+        format!("{}/{}:{tag}", self.registry(), self.repository())
     }
 
     pub(super) fn digest(&self) -> Option<&str> {
-        self.reference.digest()
+        self.reference.digest.as_deref()
     }
 
     pub(super) fn registry(&self) -> &str {
-        self.reference.registry()
+        &self.reference.registry
     }
 
     pub(super) fn repository(&self) -> &str {
-        self.reference.repository()
+        &self.reference.repository
     }
 
-    pub(super) fn reference(&self) -> &Reference {
+    pub(super) fn reference(&self) -> &ImageReference {
         &self.reference
     }
 }
@@ -99,34 +97,6 @@ pub fn short_name(full: &str) -> &str {
 pub fn repository_of(name: &str) -> &str {
     let name = name.split_once('@').map_or(name, |(name, _)| name);
     name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(repository, _)| repository)
-}
-
-fn parse_reference(text: &str) -> Result<Reference, ParseError> {
-    let reference = match text.strip_prefix('[').and_then(|text| text.split_once(']')) {
-        Some((address, rest)) => at_ipv6_address(address, rest)?,
-        None => text.parse()?,
-    };
-    // The library allows upper case in `Me/app` as if `Me` were a host, and then takes it for a part of the repository.
-    if reference.repository().contains(char::is_uppercase) {
-        return Err(ParseError::NameContainsUppercase);
-    }
-    Ok(reference)
-}
-
-/// Parses `[<address>]<rest>`. The library knows no such hosts, so it gets a name in place of the address.
-fn at_ipv6_address(address: &str, rest: &str) -> Result<Reference, ParseError> {
-    const HOST: &str = "localhost";
-    if address.parse::<Ipv6Addr>().is_err() || !rest.starts_with([':', '/']) {
-        return Err(ParseError::ReferenceInvalidFormat);
-    }
-    let named: Reference = format!("{HOST}{rest}").parse()?;
-    let port = named.registry().strip_prefix(HOST).ok_or(ParseError::ReferenceInvalidFormat)?;
-    let (registry, repository) = (format!("[{address}]{port}"), named.repository().to_owned());
-    Ok(match (named.tag().map(str::to_owned), named.digest().map(str::to_owned)) {
-        (Some(tag), Some(digest)) => Reference::with_tag_and_digest(registry, repository, tag, digest),
-        (None, Some(digest)) => Reference::with_digest(registry, repository, digest),
-        (tag, None) => Reference::with_tag(registry, repository, tag.unwrap_or_default()),
-    })
 }
 
 #[cfg(test)]

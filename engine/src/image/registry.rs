@@ -16,7 +16,6 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use oci_client::errors::OciErrorCode;
 use parking_lot::{Mutex, MutexGuard};
 use proto::root_cause;
 use reqwest::redirect::Policy;
@@ -26,7 +25,7 @@ use tokio::time::Instant;
 use super::name::Name;
 use crate::runtime::{Error, RegistryAuth};
 use certificates::Certificates;
-use distribution::{Blob, Distribution, Failure, Identity, Refusal, Transport};
+use distribution::{Blob, Distribution, ErrorCode, Failure, Identity, Login, Refusal, Transport};
 use insecure::Insecure;
 pub(super) use mirrors::Mirrors;
 pub(super) use upload::Upload;
@@ -290,7 +289,7 @@ impl Session {
     /// Gets the manifest or index with this digest, which is verified. Without `digest` it is that of the image's name.
     pub(super) async fn manifest(&self, digest: Option<&str>) -> Result<Fetched, Error> {
         let reference = match digest {
-            Some(digest) => self.name.reference().clone_with_digest(digest.to_owned()),
+            Some(digest) => self.name.reference().with_digest(digest),
             None => self.name.reference().clone(),
         };
         let answer = self.client.manifest(&reference).await;
@@ -311,14 +310,13 @@ fn host_of(address: &str) -> &str {
 }
 
 /// The login that the registry itself may get, which excludes an identity token.
-fn credentials(auth: Option<&RegistryAuth>) -> oci_client::secrets::RegistryAuth {
-    use oci_client::secrets::RegistryAuth as Oci;
+fn credentials(auth: Option<&RegistryAuth>) -> Login {
     match auth {
-        Some(auth) if !auth.registry_token.is_empty() => Oci::Bearer(auth.registry_token.clone()),
+        Some(auth) if !auth.registry_token.is_empty() => Login::Bearer(auth.registry_token.clone()),
         Some(auth) if auth.identity_token.is_empty() && !auth.username.is_empty() => {
-            Oci::Basic(auth.username.clone(), auth.password.clone())
+            Login::Basic(auth.username.clone(), auth.password.clone())
         }
-        _ => Oci::Anonymous,
+        _ => Login::Anonymous,
     }
 }
 
@@ -335,7 +333,7 @@ fn explain(name: &Name, failure: Failure) -> Error {
 }
 
 fn refused(name: &Name, refusal: &Refusal) -> Error {
-    use OciErrorCode::{Denied, ManifestUnknown, NameUnknown, NotFound, Unauthorized};
+    use ErrorCode::{Denied, ManifestUnknown, NameUnknown, NotFound, Unauthorized};
     let (image, status) = (name.full(), refusal.status);
     if refusal.is_momentary() {
         let registry = name.registry().to_owned();
@@ -403,7 +401,7 @@ mod tests {
     }
 
     fn message(status: u16, body: &str, by_token_server: bool) -> String {
-        let errors = serde_json::from_str::<oci_client::errors::OciEnvelope>(body);
+        let errors = serde_json::from_str::<distribution::Envelope>(body);
         let refusal = Refusal {
             status: StatusCode::from_u16(status).unwrap(),
             retry_after: (status == 429).then_some(Duration::from_secs(90)),

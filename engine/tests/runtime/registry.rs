@@ -5,9 +5,8 @@ use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
-use oci_client::Reference;
-use oci_client::client::{Client, ClientConfig, ClientProtocol};
-use oci_client::secrets::RegistryAuth;
+use reqwest::header::{CONTENT_TYPE, LOCATION};
+use reqwest::{Method, Url};
 
 use crate::image::{Image, MANIFEST};
 use crate::node::{LIMIT, until};
@@ -58,21 +57,21 @@ impl Registry {
     }
 
     pub async fn push(&self, name: &str, image: &Image) {
-        let config = ClientConfig {
-            protocol: if self.tls { ClientProtocol::Https } else { ClientProtocol::Http },
-            accept_invalid_certificates: true,
-            ..ClientConfig::default()
-        };
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let client = Client::new(config);
-        let reference: Reference = format!("{}/{name}", self.host).parse().unwrap();
-        let auth = RegistryAuth::Basic("user".into(), "secret".into());
-        client.auth(&reference, &auth, oci_client::RegistryOperation::Push).await.unwrap();
+        let client = reqwest::Client::builder().danger_accept_invalid_certs(true).no_proxy().build().unwrap();
+        let request = |method, url: Url| client.request(method, url).basic_auth("user", Some("secret"));
+        let (repository, tag) = name.split_once(':').unwrap_or((name, "latest"));
+        let scheme = if self.tls { "https" } else { "http" };
+        let base = Url::parse(&format!("{scheme}://{}/v2/{repository}/", self.host)).unwrap();
         for blob in image.layers.iter().chain([&image.config]) {
-            client.push_blob(&reference, blob.clone(), &crate::image::digest(blob)).await.unwrap();
+            let started = request(Method::POST, base.join("blobs/uploads/").unwrap()).send().await.unwrap();
+            let mut upload = base.join(started.headers()[LOCATION].to_str().unwrap()).unwrap();
+            upload.query_pairs_mut().append_pair("digest", &crate::image::digest(blob));
+            request(Method::PUT, upload).body(blob.clone()).send().await.unwrap().error_for_status().unwrap();
         }
-        let content_type = MANIFEST.parse().unwrap();
-        client.push_manifest_raw(&reference, image.manifest.clone(), content_type).await.unwrap();
+        let put = request(Method::PUT, base.join(&format!("manifests/{tag}")).unwrap());
+        let put = put.header(CONTENT_TYPE, MANIFEST).body(image.manifest.clone());
+        put.send().await.unwrap().error_for_status().unwrap();
     }
 
     pub fn stop(&mut self) {

@@ -1,15 +1,16 @@
 //! Checks the container of a service. Settings that no node accepts are left to `runnable`, and rules that depend on
 //! the machine to the node's runtime.
 
-use proto::model::Signal;
+use proto::model::{ImageReference, Signal};
 use proto::wire::ContainerSpec;
 
-use super::{device, health, image, limits, mount, name_resolution};
+use super::{device, health, limits, mount, name_resolution};
 use crate::error::Error;
 
 pub fn check(field: &str, container: &ContainerSpec) -> Result<(), Error> {
     let at = |name: &str| format!("{field}.{name}");
-    image::check(&at("image"), &container.image)?;
+    let image = container.image.parse::<ImageReference>();
+    image.map_err(|remedy| Error::invalid(at("image"), &container.image, remedy.to_string()))?;
     limits::map(&at("labels"), &container.labels)?;
     limits::map(&at("sysctls"), &container.sysctls)?;
     for (name, entries) in [

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use super::image::is_host_like;
+
 const DOCKER_HUB: &str = "docker.io";
 /// Other names of the Docker Hub, which logins and images have as well.
 const DOCKER_HUB_ALIASES: [&str; 3] = ["index.docker.io", "registry-1.docker.io", "registry.hub.docker.com"];
@@ -14,7 +16,7 @@ impl Registry {
     /// The registry of an image, by Docker's rules: `nginx` and `me/app` are on the Docker Hub.
     pub fn of_image(image: &str) -> Self {
         match image.split_once('/') {
-            Some((host, _)) if host.contains(['.', ':']) || host == "localhost" => Self::at(host),
+            Some((host, _)) if is_host_like(host) => Self::at(host),
             _ => Self::at(DOCKER_HUB),
         }
     }

@@ -1,7 +1,7 @@
 //! Sends the requests of a pull to a registry (OCI distribution specification).
 //!
-//! A refusal keeps its status and the pause that it asks for, which decide whether the request is repeated. The client
-//! of `oci-client` returns neither of them, so only the types of that library are used.
+//! A refusal keeps its status and the pause that it asks for, which decide whether the request is repeated. The crate
+//! `oci-client` returns neither of them, so it is not used.
 
 mod authorization;
 mod upload;
@@ -10,11 +10,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use oci_client::Reference;
-use oci_client::errors::{OciEnvelope, OciError, OciErrorCode};
-use oci_client::secrets::RegistryAuth as Login;
+use proto::model::ImageReference;
 use reqwest::header::{ACCEPT, DATE, HeaderMap, HeaderName, HeaderValue, RANGE, RETRY_AFTER};
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
+use serde::Deserialize;
 
 use crate::image::manifest::{self, MANIFEST_TYPES};
 use crate::image::store::content::DOCUMENT_BYTES;
@@ -34,7 +33,7 @@ pub(super) enum Transport {
 
 /// The rights that a client asks a token server for.
 #[derive(Clone, Copy)]
-pub(super) enum Access {
+pub(crate) enum Access {
     Login,
     Pull,
     Push,
@@ -51,6 +50,15 @@ pub(super) struct Distribution {
     credentials: Arc<authorization::Credentials>,
 }
 
+/// The credentials that a request carries.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) enum Login {
+    Anonymous,
+    /// A user name and a password.
+    Basic(String, String),
+    Bearer(String),
+}
+
 /// An OAuth 2 refresh token in place of a password. Only the server that issues the registry's tokens gets it.
 #[derive(Clone)]
 pub(super) struct Identity {
@@ -60,7 +68,7 @@ pub(super) struct Identity {
 }
 
 /// The part of a layer that a request returns.
-pub(super) struct Blob {
+pub(in crate::image) struct Blob {
     answer: Response,
     /// The bytes at the beginning that were not requested.
     skip: u64,
@@ -82,9 +90,37 @@ pub(super) struct Refusal {
     /// The pause that the server asks for.
     pub retry_after: Option<Duration>,
     /// Empty if the answer is not in the format of the specification.
-    pub errors: Vec<OciError>,
+    pub errors: Vec<Reason>,
     /// The answer is that of the server that issues the registry's tokens.
     pub by_token_server: bool,
+}
+
+/// The body of a refusal (OCI distribution specification, "Error Codes").
+#[derive(Deserialize)]
+pub(super) struct Envelope {
+    pub errors: Vec<Reason>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Reason {
+    code: ErrorCode,
+    #[serde(default)]
+    message: String,
+}
+
+/// The codes that change what happens next.
+#[derive(Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub(super) enum ErrorCode {
+    Denied,
+    Unauthorized,
+    ManifestUnknown,
+    NameUnknown,
+    NotFound,
+    #[serde(rename = "TOOMANYREQUESTS")]
+    TooManyRequests,
+    #[serde(other)]
+    Other,
 }
 
 impl Distribution {
@@ -98,10 +134,10 @@ impl Distribution {
     }
 
     /// Gets a manifest or index, with its digest. If the image's name has a digest, the document is verified.
-    pub(super) async fn manifest(&self, image: &Reference) -> Result<(Vec<u8>, String), Failure> {
+    pub(super) async fn manifest(&self, image: &ImageReference) -> Result<(Vec<u8>, String), Failure> {
         let answer = self.send(Method::GET, image, &manifest_path(image), accept_manifests()).await?;
         let document = read(answer, DOCUMENT_BYTES).await?;
-        match image.digest() {
+        match image.digest.as_deref() {
             Some(digest) if !manifest::is_digest_of(digest, &document) => {
                 Err(Failure::Unusable(format!("the registry has sent another document than {digest}")))
             }
@@ -114,14 +150,19 @@ impl Distribution {
     }
 
     /// The digest of the manifest or index, without downloading it; `None` if the registry does not name it.
-    pub(super) async fn digest(&self, image: &Reference) -> Result<Option<String>, Failure> {
+    pub(super) async fn digest(&self, image: &ImageReference) -> Result<Option<String>, Failure> {
         let answer = self.send(Method::HEAD, image, &manifest_path(image), accept_manifests()).await?;
         let digest = answer.headers().get("docker-content-digest");
         Ok(digest.and_then(|digest| digest.to_str().ok()).map(str::to_owned))
     }
 
     /// Gets a layer or configuration from the byte `offset` on.
-    pub(super) async fn blob(&self, image: &Reference, digest: &str, offset: u64) -> Result<Blob, Failure> {
+    pub(super) async fn blob(
+        &self,
+        image: &ImageReference,
+        digest: &str,
+        offset: u64,
+    ) -> Result<Blob, Failure> {
         let headers = match offset {
             0 => HeaderMap::new(),
             _ => header(RANGE, &format!("bytes={offset}-")),
@@ -135,7 +176,7 @@ impl Distribution {
     async fn send(
         &self,
         method: Method,
-        image: &Reference,
+        image: &ImageReference,
         path: &str,
         headers: HeaderMap,
     ) -> Result<Response, Failure> {
@@ -143,20 +184,20 @@ impl Distribution {
         self.send_authorized(image, &self.url(image, path), request).await
     }
 
-    fn url(&self, image: &Reference, path: &str) -> String {
-        format!("{}{}/{path}", self.base(image), image.repository())
+    fn url(&self, image: &ImageReference, path: &str) -> String {
+        format!("{}{}/{path}", self.base(image), image.repository)
     }
 
-    fn base(&self, image: &Reference) -> String {
+    fn base(&self, image: &ImageReference) -> String {
         let scheme = if self.transport == Transport::Http { "http" } else { "https" };
-        let host = if image.registry() == "docker.io" { DOCKER_HUB } else { image.registry() };
+        let host = if image.registry == "docker.io" { DOCKER_HUB } else { &image.registry };
         format!("{scheme}://{host}/v2/")
     }
 }
 
 impl Blob {
     /// Appends the next bytes to `data`. Returns false at the end.
-    pub(super) async fn read(&mut self, data: &mut Vec<u8>) -> Result<bool, reqwest::Error> {
+    pub(crate) async fn read(&mut self, data: &mut Vec<u8>) -> Result<bool, reqwest::Error> {
         let Some(part) = self.answer.chunk().await? else { return Ok(false) };
         let skipped = part.len().min(usize::try_from(self.skip).unwrap_or(usize::MAX));
         self.skip -= skipped as u64;
@@ -176,17 +217,17 @@ impl Refusal {
         let (status, retry_after) = (answer.status(), retry_after(answer.headers()));
         // Many refusals have a text for humans, or none.
         let body = read(answer, REFUSAL_BYTES).await.unwrap_or_default();
-        let envelope = serde_json::from_slice::<OciEnvelope>(&body);
+        let envelope = serde_json::from_slice::<Envelope>(&body);
         let errors = envelope.map(|envelope| envelope.errors).unwrap_or_default();
         Self { status, retry_after, errors, by_token_server }
     }
 
     /// Returns whether the same request may succeed later.
     pub(super) fn is_momentary(&self) -> bool {
-        is_momentary(self.status) || self.has_code(&[OciErrorCode::Toomanyrequests])
+        is_momentary(self.status) || self.has_code(&[ErrorCode::TooManyRequests])
     }
 
-    pub(super) fn has_code(&self, codes: &[OciErrorCode]) -> bool {
+    pub(super) fn has_code(&self, codes: &[ErrorCode]) -> bool {
         self.errors.iter().any(|error| codes.contains(&error.code))
     }
 }
@@ -221,8 +262,8 @@ fn is_momentary(status: StatusCode) -> bool {
     )
 }
 
-fn manifest_path(image: &Reference) -> String {
-    format!("manifests/{}", image.digest().or(image.tag()).unwrap_or("latest"))
+fn manifest_path(image: &ImageReference) -> String {
+    format!("manifests/{}", image.digest.as_deref().or(image.tag.as_deref()).unwrap_or("latest"))
 }
 
 fn accept_manifests() -> HeaderMap {

@@ -84,8 +84,7 @@ impl Upload {
         document: &[u8],
     ) -> Result<(), Error> {
         let tagged = self.name.reference();
-        let reference =
-            digest.map_or_else(|| tagged.clone(), |digest| tagged.clone_with_digest(digest.to_owned()));
+        let reference = digest.map_or_else(|| tagged.clone(), |digest| tagged.with_digest(digest));
         self.client
             .put_manifest(&reference, media_type, document)
             .await

@@ -8,8 +8,8 @@
 use std::collections::HashMap;
 
 use http_auth::ChallengeParser;
-use oci_client::Reference;
 use parking_lot::Mutex;
+use proto::model::ImageReference;
 use reqwest::header::{HeaderMap, WWW_AUTHENTICATE};
 use reqwest::{RequestBuilder, Response, StatusCode, Url};
 use serde::Deserialize;
@@ -35,24 +35,24 @@ pub(super) struct TokenServer {
 }
 
 impl Credentials {
-    pub(super) fn get(&self, url: &Url, image: &Reference) -> Option<Login> {
+    pub(super) fn get(&self, url: &Url, image: &ImageReference) -> Option<Login> {
         self.0.lock().get(&key(url, image)).cloned()
     }
 
-    fn set(&self, url: &Url, image: &Reference, credentials: Login) {
+    fn set(&self, url: &Url, image: &ImageReference, credentials: Login) {
         self.0.lock().insert(key(url, image), credentials);
     }
 }
 
-fn key(url: &Url, image: &Reference) -> (String, String) {
-    (url.origin().ascii_serialization(), image.repository().to_owned())
+fn key(url: &Url, image: &ImageReference) -> (String, String) {
+    (url.origin().ascii_serialization(), image.repository.to_owned())
 }
 
 impl Distribution {
     /// `request` makes the request for `url`, or for the place to which the registry redirects it.
     pub(super) async fn send_authorized(
         &self,
-        image: &Reference,
+        image: &ImageReference,
         url: &str,
         request: impl Fn(Url) -> RequestBuilder,
     ) -> Result<Response, Failure> {
@@ -87,7 +87,7 @@ impl Distribution {
 
     /// Asks `/v2/` what the registry wants, since some registries hide a private repository from a client without credentials,
     /// and do not challenge it there.
-    async fn greet(&self, image: &Reference, registry: &Url) -> Result<(), Failure> {
+    async fn greet(&self, image: &ImageReference, registry: &Url) -> Result<(), Failure> {
         if let Login::Bearer(_) = self.login {
             self.credentials.set(registry, image, self.login.clone());
             return Ok(());
@@ -105,7 +105,7 @@ impl Distribution {
     }
 
     /// Gets the credentials that the server of `answer` asks for. Returns false if it asks for none, or this client has none.
-    async fn answer_challenge(&self, image: &Reference, answer: &Response) -> Result<bool, Failure> {
+    async fn answer_challenge(&self, image: &ImageReference, answer: &Response) -> Result<bool, Failure> {
         let credentials = match (token_server(answer.headers()), &self.login) {
             _ if !answer.headers().contains_key(WWW_AUTHENTICATE) => return Ok(false),
             (Some(server), Login::Anonymous | Login::Basic(..)) => self.token(image, &server).await?,
@@ -117,7 +117,7 @@ impl Distribution {
         Ok(true)
     }
 
-    async fn token(&self, image: &Reference, server: &TokenServer) -> Result<Login, Failure> {
+    async fn token(&self, image: &ImageReference, server: &TokenServer) -> Result<Login, Failure> {
         #[derive(Deserialize)]
         struct Answer {
             token: Option<String>,
@@ -135,7 +135,7 @@ impl Distribution {
 
     pub(super) fn token_request(
         &self,
-        image: &Reference,
+        image: &ImageReference,
         server: &TokenServer,
     ) -> Result<RequestBuilder, Failure> {
         self.check_tls(image, "token server", &server.realm)?;
@@ -156,23 +156,23 @@ impl Distribution {
     }
 
     /// The rights that this client needs, and those that the challenge names: after a redirect the repository may have another name.
-    fn scopes(&self, image: &Reference, server: &TokenServer) -> Vec<String> {
+    fn scopes(&self, image: &ImageReference, server: &TokenServer) -> Vec<String> {
         let actions = match self.access {
             Access::Login => None,
             Access::Pull => Some("pull"),
             Access::Push => Some("pull,push"),
         };
-        let own = actions.map(|actions| format!("repository:{}:{actions}", image.repository()));
+        let own = actions.map(|actions| format!("repository:{}:{actions}", image.repository));
         let others = server.scopes.iter().filter(|scope| Some(*scope) != own.as_ref());
         own.iter().chain(others).cloned().collect()
     }
 
-    fn check_tls(&self, image: &Reference, role: &str, url: &str) -> Result<(), Failure> {
+    fn check_tls(&self, image: &ImageReference, role: &str, url: &str) -> Result<(), Failure> {
         let has_secret = self.identity.is_some() || self.login != Login::Anonymous;
         if has_secret && self.transport == Transport::Https && !url.starts_with("https:") {
             return Err(Failure::Unusable(format!(
                 "the {role} {url} has no TLS, so it gets no login: give it TLS, or start swarmd with --insecure-registry {}",
-                image.registry()
+                image.registry
             )));
         }
         Ok(())

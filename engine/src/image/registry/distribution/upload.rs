@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use oci_client::Reference;
+use proto::model::ImageReference;
 use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, LOCATION};
 use reqwest::{Body, Method, StatusCode};
 
@@ -16,11 +16,15 @@ impl Distribution {
     }
 
     /// Succeeds if the registry accepts the login, or needs none.
-    pub(in crate::image) async fn ping(&self, image: &Reference) -> Result<(), Failure> {
+    pub(in crate::image) async fn ping(&self, image: &ImageReference) -> Result<(), Failure> {
         self.send_authorized(image, &self.base(image), |url| self.http.get(url)).await.map(drop)
     }
 
-    pub(in crate::image) async fn has_blob(&self, image: &Reference, digest: &str) -> Result<bool, Failure> {
+    pub(in crate::image) async fn has_blob(
+        &self,
+        image: &ImageReference,
+        digest: &str,
+    ) -> Result<bool, Failure> {
         match self.send(Method::HEAD, image, &format!("blobs/{digest}"), HeaderMap::new()).await {
             Err(Failure::Refused(refusal)) if refusal.status == StatusCode::NOT_FOUND => Ok(false),
             answer => answer.map(|_| true),
@@ -31,7 +35,7 @@ impl Distribution {
     pub(in crate::image) async fn put_blob(
         &self,
         http: &reqwest::Client,
-        image: &Reference,
+        image: &ImageReference,
         blob: &Descriptor,
         body: Body,
     ) -> Result<(), Failure> {
@@ -59,7 +63,7 @@ impl Distribution {
 
     pub(in crate::image) async fn put_manifest(
         &self,
-        image: &Reference,
+        image: &ImageReference,
         media_type: &str,
         document: &[u8],
     ) -> Result<(), Failure> {

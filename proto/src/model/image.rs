@@ -1,6 +1,6 @@
-//! Checks references to images, by the rules of registries and Docker: `[host[:port]/]path[:tag][@digest]`.
+//! References to images, by the rules of registries and Docker: `[host[:port]/]path[:tag][@digest]`.
 
-use crate::error::Error;
+use std::str::FromStr;
 
 /// The longest host and path together, as in Docker.
 const MAX_NAME_LENGTH: usize = 255;
@@ -8,52 +8,77 @@ const MAX_TAG_LENGTH: usize = 128;
 /// The algorithms of digests that workers accept, each with its number of hexadecimal digits.
 const DIGESTS: [(&str, usize); 3] = [("sha256", 64), ("sha384", 96), ("sha512", 128)];
 
-pub fn check(field: &str, reference: &str) -> Result<(), Error> {
-    remedy(reference).map_or(Ok(()), |remedy| Err(Error::invalid(field, reference, remedy)))
+/// A reference with Docker's defaults filled in: `nginx` means `docker.io/library/nginx:latest`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ImageReference {
+    pub registry: String,
+    pub repository: String,
+    /// `None` only if there is a digest.
+    pub tag: Option<String>,
+    pub digest: Option<String>,
 }
 
-/// Says what is wrong with the reference. None if it is valid.
-fn remedy(reference: &str) -> Option<&'static str> {
-    if reference.is_empty() {
-        return Some("an image is needed, such as nginx:1.27");
+/// Says what is wrong with a reference, and what is allowed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidReference(&'static str);
+
+impl ImageReference {
+    /// Another document in the same repository.
+    pub fn with_digest(&self, digest: &str) -> Self {
+        Self { tag: None, digest: Some(digest.to_owned()), ..self.clone() }
     }
-    if reference.contains("://") {
-        return Some("an image is not a URL: leave out http:// or https://");
+}
+
+impl FromStr for ImageReference {
+    type Err = InvalidReference;
+
+    fn from_str(text: &str) -> Result<Self, InvalidReference> {
+        let require = |holds: bool, remedy| if holds { Ok(()) } else { Err(InvalidReference(remedy)) };
+        require(!text.is_empty(), "an image is needed, such as nginx:1.27")?;
+        require(!text.contains("://"), "an image is not a URL: leave out http:// or https://")?;
+        let (rest, digest) = match text.split_once('@') {
+            Some((rest, digest)) => (rest, Some(digest)),
+            None => (text, None),
+        };
+        // A colon before the last slash belongs to the port of the host.
+        let (name, tag) = match rest.rsplit_once(':') {
+            Some((name, tag)) if !tag.contains('/') => (name, Some(tag)),
+            _ => (rest, None),
+        };
+        let (host, path) = match name.split_once('/') {
+            Some((host, path)) if is_host_like(host) => (Some(host), path),
+            _ => (None, name),
+        };
+        let implied = if name.contains('/') { "" } else { "library/" };
+        require(implied.len() + name.len() <= MAX_NAME_LENGTH, "the name has more than 255 characters")?;
+        require(digest.is_none_or(is_digest), "the digest must look like sha256:<64 hexadecimal digits>")?;
+        require(
+            tag.is_none_or(is_tag),
+            "the tag must be letters, digits and _ . - and not start with . or -",
+        )?;
+        require(
+            host.is_none_or(is_host),
+            "the registry must be a host name or address with an optional port",
+        )?;
+        require(
+            path.split('/').all(is_path_component),
+            "the repository must be lower-case letters and digits, with . _ - between them, and /",
+        )?;
+
+        let registry = host.filter(|host| *host != "index.docker.io").unwrap_or("docker.io");
+        let is_official = registry == "docker.io" && !path.contains('/');
+        Ok(Self {
+            registry: registry.to_owned(),
+            repository: if is_official { format!("library/{path}") } else { path.to_owned() },
+            tag: tag.or(digest.is_none().then_some("latest")).map(str::to_owned),
+            digest: digest.map(str::to_owned),
+        })
     }
-    let (rest, digest) = match reference.split_once('@') {
-        Some((rest, digest)) => (rest, Some(digest)),
-        None => (reference, None),
-    };
-    // A colon before the last slash belongs to the port of the host.
-    let (name, tag) = match rest.rsplit_once(':') {
-        Some((name, tag)) if !tag.contains('/') => (name, Some(tag)),
-        _ => (rest, None),
-    };
-    let implied = if name.contains('/') { "" } else { "library/" };
-    if implied.len() + name.len() > MAX_NAME_LENGTH {
-        return Some("the name has more than 255 characters");
-    }
-    if digest.is_some_and(|digest| !is_digest(digest)) {
-        return Some("the digest must look like sha256:<64 hexadecimal digits>");
-    }
-    if tag.is_some_and(|tag| !is_tag(tag)) {
-        return Some("the tag must be letters, digits and _ . - and not start with . or -");
-    }
-    let (host, path) = match name.split_once('/') {
-        Some((host, path)) if is_host_like(host) => (Some(host), path),
-        _ => (None, name),
-    };
-    if host.is_some_and(|host| !is_host(host)) {
-        return Some("the registry must be a host name or address with an optional port");
-    }
-    if !path.split('/').all(is_path_component) {
-        return Some("the repository must be lower-case letters and digits, with . _ - between them, and /");
-    }
-    None
 }
 
 /// Docker's rule that distinguishes a registry from the first part of a repository.
-fn is_host_like(first: &str) -> bool {
+pub(super) fn is_host_like(first: &str) -> bool {
     first.contains(['.', ':']) || first == "localhost"
 }
 
@@ -113,7 +138,7 @@ mod tests {
             &digest,
             &format!("localhost:5000/web:1@sha256:{}", "0".repeat(64)),
         ] {
-            assert_eq!(remedy(image), None, "{image}");
+            assert_eq!(image.parse::<ImageReference>().err(), None, "{image}");
         }
     }
 
@@ -140,7 +165,7 @@ mod tests {
             &format!("nginx@md5:{}", "a".repeat(32)),
             &format!("nginx@sha512:{}", "a".repeat(64)),
         ] {
-            assert!(remedy(image).is_some(), "{image}");
+            assert!(image.parse::<ImageReference>().is_err(), "{image}");
         }
     }
 }
