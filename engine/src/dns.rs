@@ -44,7 +44,6 @@ use lookup::{Lookup, Names};
 use server::{Shared, TaskServer};
 use upstream::{NodeServers, Upstream};
 
-use crate::backoff;
 use crate::kernel::Kernel;
 use crate::network_config::NetworkConfig;
 use crate::owner::Owner;

@@ -2,7 +2,6 @@
 //!
 //! The engine works without a swarm. Each client gets handles for one [`Owner`], so none can remove what another has made.
 
-pub mod backoff;
 pub mod container;
 mod containerd;
 pub mod dns;
@@ -15,7 +14,6 @@ pub mod fuzzing;
 mod go_json;
 pub mod image;
 pub mod kernel;
-mod keyed_locks;
 pub mod local;
 pub mod logs;
 pub mod network;

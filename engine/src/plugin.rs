@@ -14,8 +14,6 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::backoff;
-
 /// The variable with the directories of plugins, separated by colons.
 const PATH_VARIABLE: &str = "SWARMD_PLUGIN_PATH";
 const DOCKERS_PATH: &str = "/run/docker/plugins:/etc/docker/plugins:/usr/lib/docker/plugins";

@@ -19,6 +19,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
 use futures_util::future::join_all;
+use lock_map::KeyedLocks;
 use parking_lot::Mutex;
 use proto::with_causes;
 
@@ -27,7 +28,6 @@ pub use error::Error;
 pub use removal::Pruned;
 
 use super::events::{Events, Kind};
-use crate::keyed_locks::KeyedLocks;
 use crate::local::{is_name, random_id};
 use crate::plugin::Plugins;
 use crate::services::Services;

@@ -2,12 +2,16 @@
 //!
 //! A new process starts with empty caches and reads the kernel. After an error, the cache of the network or sandbox is
 //! cleared.
+//!
+//! Rules against deadlocks: a sandbox is locked before any network. A caller that locks several networks does so for
+//! reading only, in the order of their keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use ipnet::Ipv4Net;
+use lock_map::LockMapValue;
 use tokio::sync::{Mutex, RwLock};
 
 use crate::desired::{NetworkKey, SandboxKey};
@@ -17,7 +21,6 @@ use crate::driver::vxlan_tables::VxlanTables;
 use crate::family::Family;
 use crate::load_balancer::AppliedTable;
 use crate::local::{LocalInterfaces, transaction};
-use crate::lock_map::LockMapValue;
 use crate::ports::programs::KnownPrograms;
 use crate::ports::transaction::AppliedTables;
 
@@ -40,12 +43,6 @@ impl LockMapValue for NetworkCache {
 
 /// The nftables table that a sandbox was given.
 pub type SandboxCache = Mutex<Option<AppliedTable>>;
-
-impl LockMapValue for SandboxCache {
-    fn is_empty(&self) -> bool {
-        self.try_lock().is_ok_and(|table| table.is_none())
-    }
-}
 
 #[derive(Debug, Default)]
 pub struct GatewayCache {

@@ -23,7 +23,6 @@ mod kernel;
 mod kernel_state;
 mod load_balancer;
 mod local;
-mod lock_map;
 mod name;
 mod netdriver;
 mod netns_handle;

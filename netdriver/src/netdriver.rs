@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use lock_map::LockMap;
 use tokio::sync::{Mutex, Semaphore, watch};
 
 use crate::cache::{
@@ -21,7 +22,6 @@ use crate::host::mtu::HostMtus;
 use crate::kernel::netns;
 use crate::kernel::xfrm::AssociationId;
 use crate::kernel_state::{KernelState, Netns};
-use crate::lock_map::LockMap;
 use crate::name;
 use crate::netns_handle::{MAX_CONCURRENT, NetnsHandles};
 use crate::observe::{Extent, observe};

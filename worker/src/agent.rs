@@ -10,7 +10,6 @@ mod session;
 use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
-use engine::backoff;
 use proto::model::Node;
 use proto::wire::{SessionMessage, WeightedPeer};
 use proto::with_causes;

@@ -20,7 +20,6 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
-use engine::backoff;
 use prost::Message;
 use proto::model::{TaskId, TaskStatus};
 use proto::wire;

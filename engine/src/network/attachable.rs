@@ -20,7 +20,6 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::backoff;
 use ledger::{Ledger, Membership, Status};
 
 /// The time that a container waits for the managers, as in Docker.

@@ -29,6 +29,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
+use lock_map::KeyedLocks;
 use nix::net::if_::if_nametoindex;
 use parking_lot::Mutex;
 use proto::with_causes;
@@ -47,7 +48,6 @@ pub use views::{Attached, ContainerState, EndpointState};
 
 use super::Networks;
 use crate::events::{Events, Kind};
-use crate::keyed_locks::KeyedLocks;
 use crate::plugin::{Plugins, directories_from_environment};
 use crate::records::Records;
 use built_in::{BRIDGE_DEVICE, Seed};
@@ -79,7 +79,7 @@ struct Shared {
 
 impl LocalNetworks {
     /// Reads what an earlier process has stored. The kernel stays as it is until [`adopt`](Self::adopt).
-    pub(super) async fn open(kernel: Networks, data_root: &Path, events: Events) -> Result<Self, Error> {
+    pub(crate) async fn open(kernel: Networks, data_root: &Path, events: Events) -> Result<Self, Error> {
         let records = |kind| Records::open(data_root.join("local").join(kind));
         let shared = Shared {
             state: Mutex::default(),

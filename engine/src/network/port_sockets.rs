@@ -12,7 +12,6 @@ use proto::with_causes;
 use tokio::task::JoinSet;
 
 use super::error::Error;
-use crate::backoff;
 use crate::kernel::Kernel;
 use crate::network_config::NetworkConfig;
 use crate::owner::Owner;

@@ -30,7 +30,6 @@ use super::directory;
 use super::directory_cache::writer::CacheWriter;
 use super::encryption::KeysReport;
 use super::error::Error;
-use crate::backoff;
 use crate::dns::{Zones, resolvable};
 use crate::endpoints::NetworkEndpoints;
 use crate::kernel::{Kernel, Outcome};

@@ -16,7 +16,6 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::reconciler::Request;
-use crate::backoff;
 use crate::kernel::Kernel;
 
 /// The routes are read so often even if the kernel reports no change, as it does not report all of them.

@@ -31,6 +31,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use containerd_api::introspection::PluginsRequest;
 use containerd_api::namespaces::{CreateNamespaceRequest, Namespace};
+use lock_map::KeyedLocks;
 use parking_lot::Mutex;
 use tokio::io::AsyncRead;
 use tokio::sync::{Semaphore, watch};
@@ -49,7 +50,6 @@ use super::{
 };
 use crate::containerd::{Client, NAMESPACE, failed};
 use crate::image::store::{Images, Requester};
-use crate::keyed_locks::KeyedLocks;
 use crate::logs::writer::Limits;
 use crate::logs::{self, LogQuery, LogStream};
 use crate::plugin;
@@ -150,7 +150,7 @@ pub struct Containerd {
     client: Client,
     version: String,
     snapshotter: String,
-    pub(super) images: Images,
+    pub(crate) images: Images,
     rootfs: RootFs,
     cgroups: Cgroups,
     exits: Exits,

@@ -17,7 +17,6 @@ use tokio::net::UnixStream;
 use super::cgroup::Cgroups;
 use super::shim_client::PendingWait;
 use super::{Error, Exit, files};
-use crate::backoff;
 use crate::logs::timestamp;
 
 const FILE: &str = "exit.json";

@@ -8,10 +8,10 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use lock_map::KeyedLocks;
 use nix::mount::{MntFlags, umount2};
 
 use super::Error;
-use crate::keyed_locks::KeyedLocks;
 
 pub(super) struct HostMounts {
     root: PathBuf,

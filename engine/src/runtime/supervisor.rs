@@ -20,12 +20,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-pub(super) use process::find_program;
+pub(crate) use process::find_program;
 
 use super::Error;
 use super::containerd::Config;
 use super::exits::Exits;
-use crate::backoff;
 use crate::containerd::NAMESPACE;
 use process::Process;
 

@@ -14,7 +14,6 @@ use std::time::{Duration, SystemTime};
 use crate::task_network::sandbox_key;
 use backon::{BackoffBuilder, ExponentialBuilder};
 use engine::Containers;
-use engine::backoff;
 use engine::network::Networks;
 use engine::runtime::{self, Exit, Status, Verdict};
 use engine::timed::timed;

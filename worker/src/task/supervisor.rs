@@ -11,11 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
 use backon::{BackoffBuilder, ExponentialBuilder};
-use engine::backoff;
 use engine::runtime::ContainerState;
 use proto::model::{ServiceId, TaskId, TaskState, TaskStatus};
-use proto::wire;
-use proto::with_causes;
+use proto::{wire, with_causes};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;

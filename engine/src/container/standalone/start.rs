@@ -9,7 +9,6 @@ use proto::with_causes;
 
 use super::registry::{Entry, Turn};
 use super::{Error, Health, State, Status, UserContainers, restart, warn_if_failed};
-use crate::backoff;
 use crate::runtime::{self, Exit, Runtime, Started, Verdict};
 
 /// Docker's exit code for a container whose end nobody has seen, as after a reboot.

@@ -13,7 +13,6 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::CERTIFICATE;
-use crate::backoff;
 use crate::runtime::{Error, PullProgress};
 
 /// The longest time that a pull waits for a busy registry. Then the task is rejected, and the managers try another
@@ -24,7 +23,7 @@ const INTERRUPTED_TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSES: ExponentialBuilder = backoff::between(Duration::from_millis(500), Duration::from_secs(15));
 
 /// The back-off and the time limit for the retries of one request.
-pub(super) struct Retry<'a> {
+pub(crate) struct Retry<'a> {
     progress: &'a watch::Sender<PullProgress>,
     pauses: ExponentialBackoff,
     since: Instant,
@@ -34,7 +33,7 @@ pub(super) struct Retry<'a> {
 }
 
 impl<'a> Retry<'a> {
-    pub(super) fn new(progress: &'a watch::Sender<PullProgress>) -> Self {
+    pub(crate) fn new(progress: &'a watch::Sender<PullProgress>) -> Self {
         Self {
             progress,
             pauses: PAUSES.build(),
@@ -45,17 +44,17 @@ impl<'a> Retry<'a> {
     }
 
     /// For a registry that may not exist.
-    pub(super) fn first_contact(progress: &'a watch::Sender<PullProgress>) -> Self {
+    pub(crate) fn first_contact(progress: &'a watch::Sender<PullProgress>) -> Self {
         Self { is_first_contact: true, ..Self::new(progress) }
     }
 
     /// Waits no longer than `limit`.
-    pub(super) fn at_most(self, limit: Duration) -> Self {
+    pub(crate) fn at_most(self, limit: Duration) -> Self {
         Self { limit, ..self }
     }
 
     /// Repeats `request` until it succeeds, its error is permanent or the time is up.
-    pub(super) async fn repeat<T, F>(mut self, request: impl Fn() -> F) -> Result<T, Error>
+    pub(crate) async fn repeat<T, F>(mut self, request: impl Fn() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
     {
@@ -71,7 +70,7 @@ impl<'a> Retry<'a> {
     ///
     /// # Errors
     /// The error itself, if it is permanent or the pull has waited long enough.
-    pub(super) async fn wait(&mut self, error: Error) -> Result<(), Error> {
+    pub(crate) async fn wait(&mut self, error: Error) -> Result<(), Error> {
         let (limit, wanted) = match &error {
             Error::Busy { pause, .. } => (BUSY_TIMEOUT, pause.unwrap_or_default()),
             Error::Unreachable { reason, .. } if !self.is_first_contact && !reason.contains(CERTIFICATE) => {

@@ -12,7 +12,6 @@ use tokio::time::Instant;
 
 use super::local_networks::Keeping;
 use super::{RETRY, Reconciler, Running, repairs};
-use crate::backoff;
 use crate::endpoints::NetworkEndpoints;
 use crate::kernel::Outcome;
 use crate::network::confirmations::AppliedUpdates;

@@ -11,7 +11,6 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use crate::backoff;
 use crate::kernel::{Kernel, Outcome};
 
 /// Changes that are written to the log each time; the rest is only counted.

@@ -14,7 +14,6 @@ use tonic::Code;
 
 use super::record::Record;
 use super::{Containerd, ProcessId};
-use crate::backoff;
 use crate::containerd::{failed, lost, or_absent};
 use crate::runtime::{Error, Exit, OnExit, Signal, files, volumes};
 

@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use containerd_api::tasks::GetRequest;
+use lock_map::{KeyGuard, KeyedLocks};
 use nix::errno::Errno;
 use nix::mount::{MntFlags, umount2};
 use nix::sys::signal::{Signal, kill};
@@ -28,13 +29,12 @@ use nix::unistd::Pid;
 use parking_lot::Mutex;
 use proto::with_causes;
 use tokio::process::Command;
-use tokio::sync::{Notify, OwnedMutexGuard};
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::Config;
 use crate::containerd::{Client, NAMESPACE, failed, or_absent};
-use crate::keyed_locks::KeyedLocks;
 use crate::runtime::cgroup::Cgroups;
 use crate::runtime::{Error, supervisor};
 
@@ -99,7 +99,7 @@ impl Shims {
     }
 
     /// Protects the shim of a container as long as the returned value exists.
-    pub(super) async fn starting(&self, id: &str) -> OwnedMutexGuard<()> {
+    pub(super) async fn starting(&self, id: &str) -> KeyGuard {
         self.reaper.locks.lock(id).await
     }
 

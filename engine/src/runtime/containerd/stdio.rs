@@ -23,7 +23,6 @@ use tokio::sync::oneshot;
 
 use super::record::{Record, saved_spec};
 use super::{Containerd, end, percent_encode};
-use crate::backoff;
 use crate::container::standalone::TASK_NAME_LABEL;
 use crate::containerd::{failed, lost, or_absent};
 use crate::logs::live::{self, Chunk, Output};

@@ -10,7 +10,6 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
-use engine::backoff;
 use engine::network::HostRoutes;
 use ipnet::IpNet;
 use parking_lot::Mutex;

@@ -4,7 +4,6 @@
 use std::time::{Duration, SystemTime};
 
 use backon::BackoffBuilder;
-use engine::backoff;
 use engine::runtime;
 use proto::model::{HealthState, TaskState, TaskStatus};
 use proto::with_causes;

@@ -6,11 +6,11 @@ use std::time::{Duration, SystemTime};
 
 use crate::task_network::sandbox_key;
 use backon::{BackoffBuilder, ExponentialBuilder};
+use engine::network;
 use engine::runtime::{
     self, ContainerConfig, HostEntry, PullPhase, PullProgress, RegistryAuth, Status, Verdict,
 };
 use engine::timed::timed;
-use engine::{backoff, network};
 use proto::model::{TaskState, TaskStatus};
 use proto::with_causes;
 use tokio::sync::{OwnedSemaphorePermit, watch};
