@@ -13,6 +13,7 @@ mod config;
 pub mod containerd;
 mod controllers;
 mod exits;
+#[cfg(any(test, feature = "fake"))]
 pub mod fake;
 mod fifo;
 mod files;
@@ -26,7 +27,7 @@ mod secrets;
 mod shim_client;
 mod spec;
 mod state;
-mod supervisor;
+pub(super) mod supervisor;
 mod usage;
 mod volumes;
 

@@ -59,7 +59,9 @@ use tonic::service::Routes;
 
 pub use ca::manager_certificate;
 pub use error::Error;
-pub use liveness::ping::{Icmp, NoPing, Ping};
+#[cfg(feature = "fake")]
+pub use liveness::ping::NoPing;
+pub use liveness::ping::{Icmp, Ping};
 
 use api::Control;
 use ca::Ca;

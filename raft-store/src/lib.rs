@@ -13,6 +13,7 @@ mod error;
 #[path = "../tests/store/common/objects.rs"]
 mod fixtures;
 mod host;
+#[cfg(any(test, feature = "memory"))]
 mod memory;
 mod options;
 mod raft;
@@ -53,7 +54,6 @@ pub use update::Error as UpdateError;
 pub use watch::{Commit, Lagged, View, Watch};
 
 use crate::backup::Backup;
-use crate::memory::Memory;
 use crate::raft::replicated::Replicated;
 use crate::state::change_set::Proposal;
 use crate::state::machine::Outcome;
@@ -77,7 +77,8 @@ struct Inner {
 }
 
 enum Backend {
-    Memory(Box<Memory>),
+    #[cfg(any(test, feature = "memory"))]
+    Memory(Box<memory::Memory>),
     Replicated(Arc<Replicated>),
 }
 
@@ -101,7 +102,7 @@ impl Store {
     /// # Errors
     /// The store cannot be written, or the objects violate an invariant.
     pub async fn bootstrap(&self, objects: Vec<Object>) -> Result<(), Error> {
-        if let Backend::Replicated(replicated) = &self.0.backend {
+        if let Some(replicated) = self.replicated() {
             replicated.initialize().await?;
         }
         let create = |transaction: &mut Transaction| {
@@ -156,7 +157,7 @@ impl Store {
     /// `Stopped`.
     pub async fn shutdown(&self) {
         self.membership().step_down().await;
-        if let Backend::Replicated(replicated) = &self.0.backend {
+        if let Some(replicated) = self.replicated() {
             replicated.shutdown().await;
         }
     }
@@ -176,7 +177,7 @@ impl Store {
     /// The file cannot be written, and is unchanged.
     pub async fn seal_only(&self, seal: Option<Arc<dyn Seal>>) -> Result<(), Error> {
         self.with_key(move |key| key.replace_envelopes(seal)).await?;
-        if let Backend::Replicated(replicated) = &self.0.backend {
+        if let Some(replicated) = self.replicated() {
             replicated.rekeying.notify_one();
         }
         Ok(())
@@ -184,14 +185,23 @@ impl Store {
 
     /// Returns whether files that were encrypted with earlier data keys are still being replaced.
     pub fn is_rekeying(&self) -> bool {
-        matches!(&self.0.backend, Backend::Replicated(replicated) if replicated.key.is_changing())
+        self.replicated().is_some_and(|replicated| replicated.key.is_changing())
+    }
+
+    /// `None` for a store in memory.
+    fn replicated(&self) -> Option<&Arc<Replicated>> {
+        match &self.0.backend {
+            #[cfg(any(test, feature = "memory"))]
+            Backend::Memory(_) => None,
+            Backend::Replicated(replicated) => Some(replicated),
+        }
     }
 
     async fn with_key(
         &self,
         change: impl FnOnce(&storage::key::DataKey) -> Result<(), storage::key::Error> + Send + 'static,
     ) -> Result<(), Error> {
-        let Backend::Replicated(replicated) = &self.0.backend else { return Ok(()) };
+        let Some(replicated) = self.replicated() else { return Ok(()) };
         let key = replicated.key.clone();
         let changing = tokio::task::spawn_blocking(move || change(&key));
         Ok(changing.await.map_err(|error| Error::Raft(error.to_string()))??)
@@ -200,7 +210,7 @@ impl Store {
     /// Waits until the store has stopped by itself because its disk failed, and returns the reason. The store must then
     /// be opened again.
     pub async fn failed(&self) -> String {
-        let Backend::Replicated(replicated) = &self.0.backend else { return std::future::pending().await };
+        let Some(replicated) = self.replicated() else { return std::future::pending().await };
         let mut failed = replicated.failed.clone();
         let reason = failed.wait_for(Option::is_some).await.map(|reason| reason.clone());
         match reason {
@@ -211,36 +221,11 @@ impl Store {
 
     /// Says what to do if the disk is full. The store continues to answer reads.
     pub fn space_problem(&self) -> Option<String> {
-        let Backend::Replicated(replicated) = &self.0.backend else { return None };
+        let Some(replicated) = self.replicated() else { return None };
         replicated.log.is_disk_full().then(|| {
             let dir = replicated.dir.display();
             format!("No space left on the disk of this manager: free some space in {dir}")
         })
-    }
-
-    /// Makes a store without Raft and disk, with the real state machine. It leads, in term 1.
-    pub fn in_memory() -> Self {
-        Self::in_memory_with_clock(Clock::system())
-    }
-
-    pub fn in_memory_with_clock(clock: Clock) -> Self {
-        let feed = Arc::new(Feed::new(View::default()));
-        Self(Arc::new(Inner { feed, clock, backend: Backend::Memory(Box::new(Memory::new())) }))
-    }
-
-    /// Makes the next `count` proposals conflict. Only for tests, with a store in memory.
-    pub fn inject_conflicts(&self, count: usize) {
-        if let Backend::Memory(memory) = &self.0.backend {
-            memory.inject_conflicts(count);
-        }
-    }
-
-    /// Sets what `leadership` shows from now on; updates for another term are refused. Only for tests, with a store in
-    /// memory.
-    pub fn set_leadership(&self, leadership: Leadership) {
-        if let Backend::Memory(memory) = &self.0.backend {
-            memory.leadership.send_replace(leadership);
-        }
     }
 }
 
@@ -271,6 +256,7 @@ impl Store {
     /// No majority of the managers can be reached, or this manager does not receive the entries that it lacks.
     pub async fn linearize(&self) -> Result<(), ReadError> {
         match &self.0.backend {
+            #[cfg(any(test, feature = "memory"))]
             Backend::Memory(memory) => memory.linearize(),
             Backend::Replicated(replicated) => raft::read_index::linearize(replicated, &self.0.feed).await,
         }
@@ -325,6 +311,7 @@ impl Store {
     /// Returns the term that this member is in.
     pub(crate) fn term(&self) -> Term {
         match &self.0.backend {
+            #[cfg(any(test, feature = "memory"))]
             Backend::Memory(memory) => memory.leadership.borrow().leading.unwrap_or_default(),
             Backend::Replicated(replicated) => Term(replicated.metrics().current_term),
         }
@@ -338,7 +325,7 @@ impl Store {
     /// Sets the clock forward to the newest change. A manager that leads without having followed another one since its
     /// start does not have the time of the others yet.
     pub fn advance_clock(&self) {
-        let Backend::Replicated(replicated) = &self.0.backend else { return };
+        let Some(replicated) = self.replicated() else { return };
         let view = self.view();
         let nodes = view.nodes().map(|node| node.meta.updated_at);
         let services = view.services().map(|service| service.meta.updated_at);
@@ -354,6 +341,7 @@ impl Store {
 
     pub(crate) async fn propose(&self, proposal: Proposal) -> Result<Outcome, update::Failure> {
         match &self.0.backend {
+            #[cfg(any(test, feature = "memory"))]
             Backend::Memory(memory) => memory.propose(&proposal, &self.0.feed),
             Backend::Replicated(replicated) => replicated.propose(&proposal).await,
         }
@@ -364,6 +352,7 @@ impl Store {
 impl Store {
     pub fn leadership(&self) -> tokio::sync::watch::Receiver<Leadership> {
         match &self.0.backend {
+            #[cfg(any(test, feature = "memory"))]
             Backend::Memory(memory) => memory.leadership.subscribe(),
             Backend::Replicated(replicated) => replicated.leadership.clone(),
         }
@@ -372,6 +361,7 @@ impl Store {
     /// Returns the id of this member.
     pub fn raft_id(&self) -> RaftId {
         match &self.0.backend {
+            #[cfg(any(test, feature = "memory"))]
             Backend::Memory(_) => memory::RAFT_ID,
             Backend::Replicated(replicated) => replicated.raft_id,
         }
@@ -387,10 +377,7 @@ impl Store {
         &self,
         caller: impl Fn(&Extensions) -> Option<NodeId> + Send + Sync + 'static,
     ) -> RaftServer<Service> {
-        let member = match &self.0.backend {
-            Backend::Memory(_) => None,
-            Backend::Replicated(replicated) => Some(replicated.clone()),
-        };
+        let member = self.replicated().cloned();
         RaftServer::new(Service { member, caller: Arc::new(caller) })
             .max_decoding_message_size(raft::transport::MAX_MESSAGE_BYTES)
             .max_encoding_message_size(raft::transport::MAX_MESSAGE_BYTES)

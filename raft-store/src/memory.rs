@@ -1,24 +1,28 @@
 //! A store without Raft and disk, for tests of the parts that use a store. The state machine is the real one.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use proto::Clock;
 use proto::model::Reachability;
 use tokio::sync::watch;
 
+use crate::host::random;
+use crate::raft::membership_change::MembershipChange;
 use crate::state::change_set::Proposal;
 use crate::state::machine::{Outcome, Position, ReplicatedState};
 use crate::update::{self, Failure};
 use crate::watch::{Feed, UnpublishedChanges};
-use crate::{Leadership, Member, Term, read};
+use crate::{Backend, Inner, Leadership, Member, RaftId, Store, Term, View, membership, read};
 
 pub(crate) struct Memory {
-    state: Mutex<Inner>,
+    state: Mutex<State>,
     pub(crate) leadership: watch::Sender<Leadership>,
     pub(crate) members: watch::Sender<Vec<Member>>,
 }
 
-struct Inner {
+struct State {
     state: ReplicatedState,
     /// The number of coming proposals that are answered with a conflict.
     conflicts: usize,
@@ -27,8 +31,34 @@ struct Inner {
 /// The id of the only member.
 pub(crate) const RAFT_ID: u64 = 1;
 
+impl Store {
+    /// Makes a store without Raft and disk, with the real state machine. It leads, in term 1.
+    pub fn in_memory() -> Self {
+        Self::in_memory_with_clock(Clock::system())
+    }
+
+    pub fn in_memory_with_clock(clock: Clock) -> Self {
+        let feed = Arc::new(Feed::new(View::default()));
+        Self(Arc::new(Inner { feed, clock, backend: Backend::Memory(Box::new(Memory::new())) }))
+    }
+
+    /// Makes the next `count` proposals conflict. Only for a store in memory.
+    pub fn inject_conflicts(&self, count: usize) {
+        if let Backend::Memory(memory) = &self.0.backend {
+            memory.inject_conflicts(count);
+        }
+    }
+
+    /// Sets what `leadership` shows from now on; updates for another term are refused. Only for a store in memory.
+    pub fn set_leadership(&self, leadership: Leadership) {
+        if let Backend::Memory(memory) = &self.0.backend {
+            memory.leadership.send_replace(leadership);
+        }
+    }
+}
+
 impl Memory {
-    pub(crate) fn new() -> Self {
+    fn new() -> Self {
         let member = Member {
             raft_id: RAFT_ID,
             node_id: "memory".into(),
@@ -40,7 +70,7 @@ impl Memory {
         };
         let leadership = Leadership { leading: Some(Term(1)), leader: Some(RAFT_ID) };
         Self {
-            state: Mutex::new(Inner { state: ReplicatedState::default(), conflicts: 0 }),
+            state: Mutex::new(State { state: ReplicatedState::default(), conflicts: 0 }),
             leadership: watch::Sender::new(leadership),
             members: watch::Sender::new(vec![member]),
         }
@@ -71,7 +101,32 @@ impl Memory {
         leader.map(drop).ok_or(read::Error::NoQuorum(Duration::ZERO))
     }
 
-    pub(crate) fn inject_conflicts(&self, count: usize) {
+    pub(crate) fn change_members(&self, wanted: MembershipChange) -> Result<RaftId, membership::Error> {
+        match wanted {
+            MembershipChange::Add { node_id, addr } => {
+                let raft_id = random();
+                let member = Member {
+                    raft_id,
+                    node_id,
+                    addr,
+                    voter: true,
+                    leader: false,
+                    reachability: Reachability::Reachable,
+                    lag: Some(0),
+                };
+                self.members.send_modify(|members| members.push(member));
+                Ok(raft_id)
+            }
+            MembershipChange::Remove(raft_id) if raft_id == RAFT_ID => Err(membership::Error::LastManager),
+            MembershipChange::Remove(raft_id) => {
+                self.members.send_modify(|members| members.retain(|member| member.raft_id != raft_id));
+                Ok(raft_id)
+            }
+            MembershipChange::Transfer => Err(membership::Error::NoSuccessor),
+        }
+    }
+
+    fn inject_conflicts(&self, count: usize) {
         self.state.lock().conflicts = count;
     }
 }

@@ -14,8 +14,10 @@ pub trait Ping: Send + Sync + 'static {
 }
 
 /// Pings nothing: nodes are judged by their heartbeats alone.
+#[cfg(any(test, feature = "fake"))]
 pub struct NoPing;
 
+#[cfg(any(test, feature = "fake"))]
 impl Ping for NoPing {
     fn send(&self, _: IpAddr) -> bool {
         false

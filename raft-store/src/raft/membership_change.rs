@@ -17,8 +17,6 @@ use super::membership::joint_consensus::{CHANGE_TIMEOUT, POLL_INTERVAL};
 use super::membership::{Error, Member};
 use super::replicated::Replicated;
 use super::transport::{ConnectionClass, SETUP_TIMEOUT};
-use crate::host::random;
-use crate::memory::{self, Memory};
 use crate::state::codec::Malformed;
 use crate::{Backend, RaftId, Store};
 
@@ -68,6 +66,7 @@ impl Membership {
     /// Returns the members as this manager knows them.
     pub fn members(&self) -> Vec<Member> {
         match &self.0.0.backend {
+            #[cfg(any(test, feature = "memory"))]
             Backend::Memory(memory) => memory.members.borrow().clone(),
             Backend::Replicated(replicated) => replicated.members_now(),
         }
@@ -77,6 +76,7 @@ impl Membership {
     /// unreachable.
     pub fn watch(&self) -> watch::Receiver<Vec<Member>> {
         match &self.0.0.backend {
+            #[cfg(any(test, feature = "memory"))]
             Backend::Memory(memory) => memory.members.subscribe(),
             Backend::Replicated(replicated) => replicated.members.clone(),
         }
@@ -86,6 +86,7 @@ impl Membership {
     /// reached, returns them as this manager knows them.
     pub async fn status(&self) -> Vec<Member> {
         match &self.0.0.backend {
+            #[cfg(any(test, feature = "memory"))]
             Backend::Memory(_) => self.members(),
             Backend::Replicated(replicated) => {
                 ask_leader(replicated).await.unwrap_or_else(|| replicated.members_now())
@@ -118,7 +119,7 @@ impl Membership {
     /// Hands the leadership over before this manager stops, if it leads and is not the only one. Returns once another
     /// manager leads, or none has taken over for a few seconds.
     pub async fn step_down(&self) {
-        let Backend::Replicated(replicated) = &self.0.0.backend else { return };
+        let Some(replicated) = self.0.replicated() else { return };
         let voters = replicated.members_now().iter().filter(|member| member.voter).count();
         if voters < 2 || replicated.leadership.borrow().leading.is_none() {
             return;
@@ -134,35 +135,10 @@ impl Membership {
 
     async fn change(&self, wanted: MembershipChange) -> Result<RaftId, Error> {
         match &self.0.0.backend {
-            Backend::Memory(memory) => change_in_memory(memory, wanted),
+            #[cfg(any(test, feature = "memory"))]
+            Backend::Memory(memory) => memory.change_members(wanted),
             Backend::Replicated(replicated) => change(replicated, wanted).await,
         }
-    }
-}
-
-/// Makes the change in the member list of a store in memory.
-fn change_in_memory(memory: &Memory, wanted: MembershipChange) -> Result<RaftId, Error> {
-    match wanted {
-        MembershipChange::Add { node_id, addr } => {
-            let raft_id = random();
-            let member = Member {
-                raft_id,
-                node_id,
-                addr,
-                voter: true,
-                leader: false,
-                reachability: Reachability::Reachable,
-                lag: Some(0),
-            };
-            memory.members.send_modify(|members| members.push(member));
-            Ok(raft_id)
-        }
-        MembershipChange::Remove(raft_id) if raft_id == memory::RAFT_ID => Err(Error::LastManager),
-        MembershipChange::Remove(raft_id) => {
-            memory.members.send_modify(|members| members.retain(|member| member.raft_id != raft_id));
-            Ok(raft_id)
-        }
-        MembershipChange::Transfer => Err(Error::NoSuccessor),
     }
 }
 
