@@ -90,7 +90,7 @@ runtimes: build ## Test containers with containerd 1.7 and 2, the newest runc, a
 	scripts/try-runtimes cargo nextest run --locked --workspace -E '$(RUNTIME_TESTS)'
 
 .PHONY: verify
-verify: format-check lint deny test arm64 ## What CI runs: format, clippy, licences, tests, the check for ARM; changes no file
+verify: format-check lint deny test arm64 ## What CI runs: format, clippy, dependencies, tests, the check for ARM; changes no file
 
 .PHONY: arm64
 arm64: ## Type-check the libraries and programs for 64-bit ARM
@@ -111,6 +111,7 @@ lint:
 deny:
 	@scripts/setup build lint
 	cargo deny --locked check licenses bans sources
+	cargo machete
 
 .PHONY: fix
 fix: ## Format, and apply what clippy can mend by itself

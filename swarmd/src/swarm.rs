@@ -30,7 +30,6 @@ use netdriver::Netdriver;
 use proto::local::info_response::State;
 use proto::model::{Availability, MACHINE_LABEL, NodeId, Role, TlsInfo};
 use proto::{Clock, with_causes};
-use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -140,7 +139,7 @@ fn prepare_renewal(
         clock: Clock::system(),
     };
     let certificates = context.certificates.clone();
-    Renewal::new(credentials.clone(), certificates, issuer, Clock::system(), StdRng::from_os_rng())
+    Renewal::new(credentials.clone(), certificates, issuer, Clock::system(), rand::make_rng::<StdRng>())
 }
 
 impl Swarm {

@@ -57,7 +57,7 @@ impl Probed {
 
 impl HealthSettings {
     /// Fills in missing settings one by one, as Docker does. `None`: there is no health check.
-    pub(super) fn merge(&self, image: &Self, shell: Option<&[String]>) -> Option<HealthCheck> {
+    pub(crate) fn merge(&self, image: &Self, shell: Option<&[String]>) -> Option<HealthCheck> {
         let test = if self.test.is_empty() { &image.test } else { &self.test };
         let time = |field: fn(&Self) -> Duration, default| {
             [field(self), field(image)].into_iter().find(|time| !time.is_zero()).unwrap_or(default)

@@ -6,6 +6,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::time::SystemTime;
 
+use procfs::net::DeviceStatus;
+use procfs::process::Process;
+use procfs::{Current, CurrentSI, KernelStats, Meminfo, ProcResult};
+
 use super::cgroup::Cgroups;
 
 /// The unit of times in `/proc/stat` and `cpuacct.stat`: `USER_HZ` is 100 on all architectures that containerd supports.
@@ -65,13 +69,13 @@ pub struct Traffic {
 
 pub(super) fn read(cgroups: &Cgroups, id: &str, pid: u32) -> Usage {
     let group = |name: &str| cgroups.read(id, name);
-    let proc = |name: &str| fs::read_to_string(format!("/proc/{name}")).unwrap_or_default();
+    let node = Node::read().unwrap_or_default();
     let namespace = |process: &str| fs::read_link(format!("/proc/{process}/ns/net")).ok();
     let has_own_network = namespace(&pid.to_string()) != namespace("thread-self");
     Usage {
         time: SystemTime::now(),
-        cpu: cpu(&group, &proc("stat")),
-        memory: memory(&group, &proc("meminfo")),
+        cpu: cpu(&group, node),
+        memory: memory(&group, node),
         pids: number(group("pids.current")).unwrap_or(0),
         pids_limit: number(group("pids.max")),
         disks: disks(
@@ -79,25 +83,37 @@ pub(super) fn read(cgroups: &Cgroups, id: &str, pid: u32) -> Usage {
                 .or_else(|| group("blkio.throttle.io_service_bytes_recursive"))
                 .unwrap_or_default(),
         ),
-        interfaces: if has_own_network {
-            interfaces(&proc(&format!("{pid}/net/dev")))
-        } else {
-            BTreeMap::new()
-        },
+        interfaces: if has_own_network { interfaces(pid).unwrap_or_default() } else { BTreeMap::new() },
     }
 }
 
-/// Reads a file of the container's control group.
+/// The totals of the machine, against which a container's share is shown.
+#[derive(Clone, Copy, Default)]
+struct Node {
+    cpu_ticks: u64,
+    cpus: usize,
+    memory_bytes: u64,
+}
+
+impl Node {
+    fn read() -> ProcResult<Self> {
+        let KernelStats { total, cpu_time, .. } = KernelStats::current()?;
+        // The time of guests is a part of `user` and `nice`.
+        let rest = [total.iowait, total.irq, total.softirq, total.steal].into_iter().flatten();
+        let cpu_ticks = rest.chain([total.user, total.nice, total.system, total.idle]).sum();
+        Ok(Self { cpu_ticks, cpus: cpu_time.len(), memory_bytes: Meminfo::current()?.mem_total })
+    }
+}
+
+/// Reads a file of the container's cgroup.
 type Group<'a> = dyn Fn(&str) -> Option<String> + 'a;
 
-fn cpu(group: &Group<'_>, node: &str) -> CpuUsage {
+fn cpu(group: &Group<'_>, node: Node) -> CpuUsage {
     let (stat, ticks) = (table(group("cpu.stat")), table(group("cpuacct.stat")));
     let scaled = |table: &BTreeMap<String, u64>, name: &str, unit| {
         table.get(name).map(|value| value.saturating_mul(unit))
     };
     let time = |name, in_version_1: Option<u64>| in_version_1.or(scaled(&stat, name, 1000)).unwrap_or(0);
-    // The later columns repeat the time of guests.
-    let node_ticks = numbers(node.lines().next().unwrap_or_default()).take(8).fold(0, u64::saturating_add);
     CpuUsage {
         total_ns: time("usage_usec", number(group("cpuacct.usage"))),
         user_ns: time("user_usec", scaled(&ticks, "user", TICK_NS)),
@@ -106,18 +122,17 @@ fn cpu(group: &Group<'_>, node: &str) -> CpuUsage {
         periods: scaled(&stat, "nr_periods", 1).unwrap_or(0),
         throttled_periods: scaled(&stat, "nr_throttled", 1).unwrap_or(0),
         throttled_ns: time("throttled_usec", scaled(&stat, "throttled_time", 1)),
-        node_ns: node_ticks.saturating_mul(TICK_NS),
-        node_cpus: node.lines().skip(1).filter(|line| line.starts_with("cpu")).count(),
+        node_ns: node.cpu_ticks.saturating_mul(TICK_NS),
+        node_cpus: node.cpus,
     }
 }
 
-fn memory(group: &Group<'_>, node: &str) -> MemoryUsage {
+fn memory(group: &Group<'_>, node: Node) -> MemoryUsage {
     let either = |first, second| number(group(first)).or_else(|| number(group(second)));
-    let node_bytes = numbers(node).next().unwrap_or(0).saturating_mul(1024);
     MemoryUsage {
         bytes: either("memory.usage_in_bytes", "memory.current").unwrap_or(0),
         peak_bytes: either("memory.max_usage_in_bytes", "memory.peak").unwrap_or(0),
-        limit_bytes: either("memory.limit_in_bytes", "memory.max").unwrap_or(u64::MAX).min(node_bytes),
+        limit_bytes: either("memory.limit_in_bytes", "memory.max").unwrap_or(u64::MAX).min(node.memory_bytes),
         details: table(group("memory.stat")),
     }
 }
@@ -141,15 +156,14 @@ fn disks(text: &str) -> Vec<DiskUsage> {
     disks.into_values().collect()
 }
 
-/// Reads `/proc/net/dev`, which has eight columns for each direction.
-fn interfaces(text: &str) -> BTreeMap<String, Traffic> {
-    let interface = |line: &str| {
-        let (name, counters) = line.split_once(':').filter(|(name, _)| name.trim() != "lo")?;
-        let counters = Vec::from_iter(numbers(counters));
-        let from = |column| counters.get(column..)?.first_chunk().copied();
-        Some((name.trim().to_owned(), Traffic { received: from(0)?, sent: from(8)? }))
+fn interfaces(pid: u32) -> ProcResult<BTreeMap<String, Traffic>> {
+    let traffic = |device: &DeviceStatus| Traffic {
+        received: [device.recv_bytes, device.recv_packets, device.recv_errs, device.recv_drop],
+        sent: [device.sent_bytes, device.sent_packets, device.sent_errs, device.sent_drop],
     };
-    text.lines().filter_map(interface).collect()
+    let devices =
+        Process::new(pid.cast_signed())?.dev_status()?.into_values().filter(|device| device.name != "lo");
+    Ok(devices.map(|device| (device.name.clone(), traffic(&device))).collect())
 }
 
 fn number(text: Option<String>) -> Option<u64> {
@@ -192,12 +206,12 @@ mod tests {
             ("memory.current", "4096\n"),
             ("memory.max", "max\n"),
         ]);
-        let (stat, meminfo) = ("cpu  1 1 1 1 1 1 1 1 9 9\ncpu0 1\ncpu1 1\nintr 5\n", "MemTotal:   8 kB\n");
-        let used = cpu(&first, stat);
-        assert_eq!(used, cpu(&second, stat));
+        let node = Node { cpu_ticks: 8, cpus: 2, memory_bytes: 8192 };
+        let used = cpu(&first, node);
+        assert_eq!(used, cpu(&second, node));
         assert_eq!((used.total_ns, used.node_ns, used.node_cpus), (30_000_000, 80_000_000, 2));
-        assert_eq!(memory(&first, meminfo), memory(&second, meminfo));
-        assert_eq!(memory(&first, meminfo).limit_bytes, 8192);
+        assert_eq!(memory(&first, node), memory(&second, node));
+        assert_eq!(memory(&first, node).limit_bytes, 8192);
         let disk = [DiskUsage { major: 8, minor: 0, read_bytes: 512, written_bytes: 9 }];
         assert_eq!(disks("8:0 Read 512\n8:0 Write 9\n8:0 Total 521\nTotal 521\n"), disk);
         assert_eq!(disks("8:0 rbytes=512 wbytes=9 rios=1\n"), disk);
@@ -207,7 +221,7 @@ mod tests {
         #[test]
         fn no_text_makes_the_readers_panic(text in "([0-9]{1,20}|user|Read|[ :=\n]){0,40}") {
             let group = |_: &str| Some(text.clone());
-            let _ = (cpu(&group, &text), memory(&group, &text), disks(&text), interfaces(&text));
+            let _ = (cpu(&group, Node::default()), memory(&group, Node::default()), disks(&text));
         }
     }
 }

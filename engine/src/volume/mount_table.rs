@@ -1,4 +1,6 @@
 //! Reads the mount points of this process (proc_pid_mountinfo(5)).
+//!
+//! `procfs` leaves spaces in paths escaped, and fails on the whole table if one path is not UTF-8.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;

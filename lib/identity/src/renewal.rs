@@ -16,7 +16,7 @@ use std::time::{Duration, SystemTime};
 
 use proto::model::Role;
 use proto::{Clock, with_causes};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;

@@ -20,7 +20,7 @@ pub fn seal(key: &[u8; KEY_BYTES], nonce: [u8; NONCE_BYTES], purpose: &[u8], pla
 
 /// Returns `None` if the ciphertext was altered, or was made with another key or for another purpose.
 pub fn open(key: &[u8; KEY_BYTES], purpose: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
-    let (nonce, ciphertext) = sealed.split_at_checked(NONCE_BYTES)?;
+    let (nonce, ciphertext) = sealed.split_first_chunk::<NONCE_BYTES>()?;
     let payload = Payload { msg: ciphertext, aad: purpose };
-    XChaCha20Poly1305::new(key.into()).decrypt(XNonce::from_slice(nonce), payload).ok()
+    XChaCha20Poly1305::new(key.into()).decrypt(nonce.into(), payload).ok()
 }

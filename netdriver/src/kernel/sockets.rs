@@ -1,8 +1,12 @@
 //! Finds out from `/proc` which sockets exist in a network namespace.
+//!
+//! `procfs` would read every connection of a busy host and knows no SCTP, so the socket tables are parsed here.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::net::{IpAddr, SocketAddr};
+
+use procfs::process::{FDTarget, Process, Stat, all_processes};
 
 use super::address::from_octets;
 use super::netns;
@@ -69,14 +73,11 @@ pub async fn program_on_udp_port(namespace: Option<&File>, port: u16) -> Option<
 
 /// Name and process id of a program that has the socket. A program chooses its name, so it is made printable.
 pub fn program_with_socket(inode: u64) -> Option<String> {
-    let target = format!("socket:[{inode}]");
-    let entries = fs::read_dir("/proc").ok()?.flatten();
-    let mut processes = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
-    let pid = processes.find(|pid| {
-        let mut descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
-        descriptors.any(|fd| fs::read_link(fd.path()).is_ok_and(|link| link.as_os_str() == target.as_str()))
-    })?;
-    let name = fs::read_to_string(format!("/proc/{pid}/comm")).ok()?;
+    let has_socket = |process: &Process| {
+        let mut descriptors = process.fd().into_iter().flatten().flatten();
+        descriptors.any(|descriptor| matches!(descriptor.target, FDTarget::Socket(found) if found == inode))
+    };
+    let Stat { pid, comm: name, .. } = all_processes().ok()?.flatten().find(has_socket)?.stat().ok()?;
     Some(format!("{} (PID {pid})", name.trim().replace(char::is_control, "?")))
 }
 
@@ -88,7 +89,7 @@ struct Socket {
     inode: u64,
 }
 
-/// Parses a line of `/proc/net/tcp` or `/proc/net/udp`. Addresses are words of four bytes in the processor's order.
+/// Parses a line of `/proc/net/tcp` or `/proc/net/udp`. Addresses are words of four bytes in the CPU's byte order.
 fn parse(line: &str) -> Option<Socket> {
     let fields: Vec<&str> = line.split_whitespace().collect();
     let (address, port) = fields.get(1)?.split_once(':')?;

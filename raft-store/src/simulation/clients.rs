@@ -193,7 +193,7 @@ impl Client<'_> {
         if tasks.is_empty() {
             return;
         }
-        let chosen = self.world.draw(|chance| rand::Rng::random_range(chance, 0..tasks.len()));
+        let chosen = self.world.draw(|chance| rand::RngExt::random_range(chance, 0..tasks.len()));
         let release = |tx: &mut Transaction| {
             tx.remove(tasks[chosen].clone());
             Ok::<_, Infallible>(())

@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use proto::Dial;
-use rand::Rng;
+use rand::RngExt;
 use rand::distr::{Distribution, StandardUniform};
 use tonic::body::Body;
 use tonic::transport::Channel;
@@ -23,7 +23,7 @@ pub(crate) fn random<T>() -> T
 where
     StandardUniform: Distribution<T>,
 {
-    world().map_or_else(real::random, |world| world.draw(Rng::random))
+    world().map_or_else(real::random, |world| world.draw(RngExt::random))
 }
 
 /// A simulated machine has no other threads, so the work is done at once, after the delay of the disk.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::model::NodeId;
-use rand::Rng;
+use rand::RngExt;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 use openraft::async_runtime::AsyncRuntime;
 use openraft::{OptionalSend, TokioRuntime};
 use openraft_rt_sim::SimWatch;
-use rand_of_openraft::SeedableRng;
-use rand_of_openraft::rngs::SmallRng;
+use rand::SeedableRng;
+use rand::rngs::SmallRng;
 
 use super::machine::Process;
 use crate::host::random;

@@ -107,12 +107,9 @@ fn handle(pid: u32) -> std::io::Result<AsyncFd<OwnedFd>> {
     AsyncFd::new(pidfd_open(pid, PidfdFlags::NONBLOCK)?)
 }
 
-/// The start time of a process in clock ticks since boot: field 22 of `/proc/<pid>/stat`. Fields are counted after the
-/// name, which may contain spaces.
+/// The start time of a process, in clock ticks since boot.
 fn start_time(pid: u32) -> Option<u64> {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    let (_, after_name) = stat.rsplit_once(')')?;
-    after_name.split_whitespace().nth(19)?.parse().ok()
+    Some(procfs::process::Process::new(pid.cast_signed()).ok()?.stat().ok()?.starttime)
 }
 
 fn runs_with(pid: u32, config: &Path) -> bool {
@@ -128,7 +125,7 @@ fn search_path() -> String {
 }
 
 /// Finds a program by its name in the PATH and in the directories of system programs.
-pub(in crate::runtime) fn find_program(name: &str) -> Option<PathBuf> {
+pub(crate) fn find_program(name: &str) -> Option<PathBuf> {
     use std::os::unix::fs::PermissionsExt;
     let executable = |path: &PathBuf| {
         File::open(path)

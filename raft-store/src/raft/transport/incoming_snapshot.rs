@@ -165,7 +165,7 @@ mod tests {
     use std::path::Path;
 
     use rand::rngs::StdRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     use super::*;
     use crate::storage::key::DataKey;
