@@ -11,12 +11,12 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use tokio::sync::watch;
 
+use crate::Error;
+use crate::health::{HealthCheck, Probed};
+use crate::image::{PullProgress, RegistryAuth, ResolvedImage};
 use crate::logs::{LogQuery, LogStream};
 use crate::owner::Owner;
-use crate::runtime::{
-    ContainerConfig, ContainerState, Error, Exit, HealthCheck, OnExit, Probed, PullProgress, RegistryAuth,
-    ResolvedImage, Resources, Runtime, Signal, Started,
-};
+use crate::runtime::{ContainerConfig, ContainerState, Exit, OnExit, Resources, Runtime, Signal, Started};
 pub(crate) use events::ContainerEvents;
 
 /// The methods are those of [`Runtime`]. They fail with [`Error::NotOwned`] for a container of another owner.

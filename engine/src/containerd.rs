@@ -27,7 +27,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Code, Request, Status};
 
-use crate::runtime::Error;
+use crate::Error;
 
 /// The containerd namespace of all containers and images of this node.
 pub(super) const NAMESPACE: &str = "swarm";

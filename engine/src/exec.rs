@@ -26,8 +26,8 @@ pub use streams::Streams;
 pub use top::ProcessTable;
 
 use super::events::{Events, Kind};
+use crate::runtime::Usage;
 use crate::runtime::containerd::Containerd;
-use crate::runtime::{self, Usage};
 use records::ExecRecords;
 
 /// A container, as its owner knows it at the time of a request.
@@ -47,7 +47,7 @@ pub struct Target {
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(transparent)]
-    Runtime(#[from] runtime::Error),
+    Runtime(#[from] crate::Error),
     #[error("container {name} is paused: unpause it first")]
     Paused { name: String },
     #[error("No such exec instance: {id}")]
@@ -80,13 +80,13 @@ impl Processes {
 
     /// Ends the attaches that wait for the start of a container, and forgets its execs. Output that is under way arrives.
     pub fn release(&self, id: &str) {
-        self.runtime.release(id);
+        self.runtime.stdio.release(id);
         self.execs.lock().remove_of(id);
     }
 
     /// `None` if the container does not run.
     pub async fn usage(&self, id: &str) -> Result<Option<Usage>, Error> {
-        Ok(self.runtime.usage(id).await?)
+        Ok(self.runtime.control.usage(id).await?)
     }
 
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
@@ -104,7 +104,7 @@ impl Target {
     }
 
     fn check_running(&self) -> Result<(), Error> {
-        if self.is_running { Ok(()) } else { Err(runtime::Error::NotRunning { id: self.id.clone() }.into()) }
+        if self.is_running { Ok(()) } else { Err(crate::Error::NotRunning { id: self.id.clone() }.into()) }
     }
 
     fn check_not_paused(&self) -> Result<(), Error> {

@@ -6,8 +6,8 @@ use fuzz_target::{Target, texts};
 
 use crate::dns::fuzzing::{QUERIES, REPLIES};
 use crate::image::DOCKERFILES;
-pub use crate::image::fuzzing::IMAGE_NAMES;
-use crate::image::fuzzing::{ARCHIVES, MANIFESTS};
+pub use crate::image::store::fuzzing::IMAGE_NAMES;
+use crate::image::store::fuzzing::{ARCHIVES, MANIFESTS};
 use crate::logs::fuzzing::{LOG_DECODERS, LOG_OPTIONS};
 use crate::logs::{LogLine, LogSource, record};
 use crate::resolv_conf::ResolvConf;

@@ -2,19 +2,16 @@
 //!
 //! containerd has the images. This module finds them by what users call them, decides what may be removed, and publishes the events.
 
-mod archive;
 pub(crate) mod auth;
 mod build;
 mod commit;
-#[cfg(any(test, feature = "fuzzing"))]
-pub mod fuzzing;
 pub mod garbage;
 mod import;
 mod lookup;
-mod manifest;
-mod name;
+pub(crate) mod manifest;
+pub(crate) mod name;
 mod platform;
-mod registry;
+pub(crate) mod registry;
 mod removal;
 pub(crate) mod store;
 pub(crate) mod summary;
@@ -28,18 +25,21 @@ use proto::with_causes;
 use serde_json::Value;
 
 use super::events::{Events, Kind};
-use crate::runtime::Error;
+use crate::Error;
 use crate::runtime::containerd::Containerd;
 use crate::services::Services;
+pub use auth::RegistryAuth;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use build::DOCKERFILES;
 pub use build::{Build, BuildError, BuildOptions, Builder, Built};
+use name::Name;
+pub use name::{repository_of, short_name};
+pub use platform::Platform;
 pub use removal::{Pruned, Removal, RemoveError};
-use store::{CatalogEntry, Images, Name};
-pub use store::{
-    Description, Layer, LayerProgress, Platform, Pushed, RegistryError, SavedArchive, Step, repository_of,
-    short_name,
-};
+use store::{CatalogEntry, Images};
+pub use store::{Description, Layer, Pushed, RegistryError, SavedArchive, Step};
+pub use summary::LayerProgress;
+pub use summary::{ImageSummary, PullPhase, PullProgress, RemoteImage, ResolvedImage};
 pub use transfer::Pulled;
 
 /// A handle; all clones share the same images.
@@ -151,7 +151,7 @@ impl ImageStore {
     }
 
     fn images(&self) -> &Images {
-        self.runtime.image_service()
+        &self.runtime.images
     }
 
     fn publish(&self, action: &str, id: &str, name: &str) {

@@ -12,14 +12,17 @@ pub mod exec;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod go_json;
+pub mod health;
 pub mod image;
 pub mod kernel;
 pub mod local;
 pub mod logs;
+mod name;
 pub mod network;
 pub mod network_config;
 mod owner;
 pub mod plugin;
+mod program;
 pub mod records;
 mod resolv_conf;
 pub mod runtime;
@@ -33,6 +36,7 @@ use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
 pub use container::Containers;
+pub use error::{Error, Verdict};
 pub use image::garbage::Images;
 pub use owner::{NotOwned, Owner};
 

@@ -16,6 +16,7 @@ pub mod program;
 mod reader;
 pub(crate) mod record;
 pub(crate) mod remote;
+mod store;
 mod tail;
 pub mod timestamp;
 pub mod writer;
@@ -30,6 +31,8 @@ use futures_util::{StreamExt, TryStreamExt};
 use proto::log_driver::LogConfig;
 
 pub(crate) use files::current as current_file;
+pub(crate) use store::ATTRIBUTES;
+pub use store::Logs;
 use tokio::task::JoinHandle;
 
 pub use attributes::attributes;

@@ -18,12 +18,13 @@ pub mod fake;
 mod fifo;
 mod files;
 mod folders;
-mod health;
 mod host_mounts;
-mod processes;
+mod kill;
+mod process;
 mod rootfs;
 pub(crate) mod runc_wrapper;
 mod secrets;
+mod settings;
 mod shim_client;
 mod spec;
 mod state;
@@ -38,18 +39,15 @@ use async_trait::async_trait;
 use tokio::io::AsyncRead;
 use tokio::sync::watch;
 
-pub use crate::error::{Error, Verdict};
-pub use crate::image::auth::RegistryAuth;
-pub(crate) use crate::image::store::Name as ImageName;
-pub use crate::image::summary::{ImageSummary, PullPhase, PullProgress, RemoteImage, ResolvedImage};
 pub use config::{
     BindOptions, BlockIo, ContainerConfig, Device, DeviceLimit, DeviceRule, HostEntry, Mount, MountKind,
     Propagation, Resources, RunningContainer, SecretFile, SharedMemory, TmpfsOptions, Ulimit, VolumeOptions,
 };
 pub use controllers::{CgroupSupport, Controller};
-pub use health::{HealthCheck, HealthSettings, Probed};
+pub use process::{ExecConfig, ProcessId, TerminalSize};
 pub use proto::model::Signal;
 pub use rootfs::view::View;
+pub use settings::{Config, DEFAULT_CGROUP_PARENT};
 pub use state::{ContainerDetails, ContainerState, Exit, Started, Status};
 pub use usage::{CpuUsage, DiskUsage, MemoryUsage, Traffic, Usage};
 #[cfg(any(test, feature = "fuzzing"))]
@@ -60,6 +58,9 @@ pub(crate) use {
 
 pub use crate::resolv_conf::Dns;
 
+use crate::Error;
+use crate::health::{HealthCheck, Probed};
+use crate::image::{ImageSummary, PullProgress, RegistryAuth, RemoteImage, ResolvedImage};
 use crate::logs::{LogQuery, LogStream};
 
 /// Is called with the exit of a container's process.

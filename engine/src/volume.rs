@@ -28,7 +28,7 @@ pub use error::Error;
 pub use removal::Pruned;
 
 use super::events::{Events, Kind};
-use crate::local::{is_name, random_id};
+use crate::name::{is_name, random_id};
 use crate::plugin::Plugins;
 use crate::services::Services;
 use directory::Directory;

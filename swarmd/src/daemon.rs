@@ -198,10 +198,10 @@ async fn start_containerd(settings: &Settings, docker_api: Option<&DockerApi>) -
     let (containers, containerd_cgroup) =
         delegated.map(|cgroups| (cgroups.containers, cgroups.runtime)).unzip();
     let cgroup_parent = settings.cgroup_parent.clone().or(containers);
-    let config = containerd::Config {
+    let config = engine::runtime::Config {
         containerd: settings.containerd.clone(),
         runtime_binary: settings.oci_runtime.clone(),
-        cgroup_parent: cgroup_parent.unwrap_or_else(|| containerd::DEFAULT_CGROUP_PARENT.into()),
+        cgroup_parent: cgroup_parent.unwrap_or_else(|| engine::runtime::DEFAULT_CGROUP_PARENT.into()),
         containerd_cgroup,
         insecure_registries: settings.insecure_registries.clone(),
         registry_mirrors: settings.registry_mirrors.clone(),

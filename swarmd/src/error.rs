@@ -97,7 +97,7 @@ pub enum Error {
     #[error("cannot start the worker")]
     Worker(#[from] worker::Error),
     #[error("cannot end the containers of the swarm that was left")]
-    Containers(#[from] engine::runtime::Error),
+    Containers(#[from] engine::Error),
     #[error("cannot remove {path}")]
     RemoveData { path: std::path::PathBuf, source: std::io::Error },
 }

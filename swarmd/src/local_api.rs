@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use engine::Images;
-use engine::runtime::{ImageSummary, RegistryAuth};
+use engine::image::{ImageSummary, RegistryAuth};
 use futures_util::TryStreamExt;
 use futures_util::future::try_join;
 use identity::UnlockKey;
@@ -29,11 +29,10 @@ use tonic::{Request, Response, Status, Streaming};
 use zeroize::Zeroizing;
 
 use crate::error::Error;
-use crate::info;
 use crate::membership::Membership;
 use crate::snapshot::{self, Part, Snapshots};
-use crate::status;
 use crate::swarm::RestoreSettings;
+use crate::{info, status};
 
 /// The time in which the packet filters of this machine are read for a user, who should not have to wait for other
 /// programs that hold their lock.
@@ -233,6 +232,6 @@ fn to_wire(image: ImageSummary) -> Image {
     }
 }
 
-fn refused(error: engine::runtime::Error) -> Status {
+fn refused(error: engine::Error) -> Status {
     Status::internal(with_causes(&error))
 }

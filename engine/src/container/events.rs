@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::standalone::TASK_NAME_LABEL;
 use crate::events::{Events, Kind};
+use crate::owner::TASK_NAME_LABEL;
 use crate::runtime::{ContainerConfig, ContainerState, Exit, Status};
 
 /// The exit code of a container that was killed by its removal.

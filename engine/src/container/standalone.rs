@@ -31,7 +31,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub use super::tasks::SwarmTasks;
-pub(crate) use super::tasks::TASK_NAME_LABEL;
 pub use create::{NewContainer, VolumeMount};
 pub use error::Error;
 pub use health::{Health, HealthStatus, Probe};
@@ -99,7 +98,7 @@ impl UserContainers {
 
     /// The size of the files that a container of any owner has written.
     pub async fn written_bytes(&self, id: &str) -> Result<u64, Error> {
-        Ok(self.parts.runtime.written_bytes(id).await?)
+        Ok(self.parts.runtime.file_systems.written_bytes(id).await?)
     }
 
     /// The settings that the runtime has given to a container of any owner.

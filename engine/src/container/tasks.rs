@@ -12,11 +12,10 @@ use super::standalone::{Container, Error, Spec, State, Status, StopOptions};
 use crate::network::Networks;
 use crate::network::local::{Attached, ContainerState, EndpointConfig, EndpointState, Lease, Sandbox};
 use crate::network_config::{Attachment, PortForward};
-use crate::runtime::containerd::{Containerd, ProcessId};
-use crate::runtime::{self, ContainerDetails, Runtime, Signal};
+use crate::owner::TASK_NAME_LABEL;
+use crate::runtime::containerd::Containerd;
+use crate::runtime::{self, ContainerDetails, ProcessId, Runtime, Signal};
 use crate::{Owner, dns};
-
-pub(crate) const TASK_NAME_LABEL: &str = "com.docker.swarm.task.name";
 
 #[derive(Clone)]
 pub struct SwarmTasks {
@@ -30,7 +29,7 @@ impl SwarmTasks {
     }
 
     pub async fn list(&self) -> Result<Vec<Container>, Error> {
-        Ok(tasks_among(self.runtime.list_details().await?))
+        Ok(tasks_among(self.runtime.inventory.list_details().await?))
     }
 
     /// Finds a task's container by its name or the beginning of its id.
@@ -40,7 +39,7 @@ impl SwarmTasks {
         if id.is_empty() {
             return Err(Error::NotFound(wanted.to_owned()));
         }
-        let mut found = tasks_among(self.runtime.find_details(id).await?);
+        let mut found = tasks_among(self.runtime.inventory.find_details(id).await?);
         found.retain(|task| task.name == wanted.trim_start_matches('/') || task.id.starts_with(wanted));
         if found.len() > 1 {
             return Err(Error::Ambiguous(wanted.to_owned()));
@@ -85,7 +84,9 @@ impl SwarmTasks {
     /// Returns the exit code when the task has ended.
     pub async fn wait(&self, task: &Container) -> u32 {
         match task.state.status {
-            Status::Running => self.runtime.exit_code(ProcessId { container: &task.id, exec: "" }).await,
+            Status::Running => {
+                self.runtime.control.exit_code(ProcessId { container: &task.id, exec: "" }).await
+            }
             _ => task.state.exit_code,
         }
     }
@@ -97,10 +98,13 @@ impl SwarmTasks {
     /// The swarm sees a task that has ended, and replaces it as the service's restart policy says.
     pub async fn stop(&self, id: &str, options: StopOptions) -> Result<(), Error> {
         // `Runtime::stop` would also free the container, which the task's runner does at the same time.
-        let ended = || self.runtime.exit_code(ProcessId { container: id, exec: "" });
+        let ended = || self.runtime.control.exit_code(ProcessId { container: id, exec: "" });
         let stop = async {
-            let signal =
-                if let Some(signal) = options.signal { signal } else { self.runtime.stop_signal(id).await? };
+            let signal = if let Some(signal) = options.signal {
+                signal
+            } else {
+                self.runtime.inventory.stop_signal(id).await?
+            };
             self.runtime.kill(id, signal).await?;
             if tokio::time::timeout(options.grace.unwrap_or(GRACE), ended()).await.is_err() {
                 self.runtime.kill(id, Signal::KILL).await?;
@@ -109,9 +113,7 @@ impl SwarmTasks {
             Ok(())
         };
         match stop.await {
-            Ok(()) | Err(runtime::Error::NoSuchContainer { .. } | runtime::Error::NotRunning { .. }) => {
-                Ok(())
-            }
+            Ok(()) | Err(crate::Error::NoSuchContainer { .. } | crate::Error::NotRunning { .. }) => Ok(()),
             Err(error) => Err(error.into()),
         }
     }

@@ -8,8 +8,8 @@ use containerd_api::leases::{AddResourceRequest, CreateRequest, DeleteRequest, L
 use tokio_util::task::TaskTracker;
 
 use super::{Client, failed, or_absent};
+use crate::Error;
 use crate::logs::timestamp;
-use crate::runtime::Error;
 
 const PREFIX: &str = "swarm-import-";
 /// A lease that was not released, because this process was killed, expires after this time.

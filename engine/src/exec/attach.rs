@@ -11,7 +11,8 @@ use super::streams::{self, InputReceiver, OutputSender};
 use super::{Error, Processes, Streams, Target};
 use crate::logs::LogQuery;
 use crate::logs::live::{Output, STALL_TIMEOUT};
-use crate::runtime::containerd::{Containerd, ProcessId, TerminalSize};
+use crate::runtime::containerd::Containerd;
+use crate::runtime::{ProcessId, TerminalSize};
 
 #[derive(Debug, Clone, Copy)]
 pub struct AttachOptions {
@@ -30,7 +31,7 @@ impl Processes {
         target.check_not_paused()?;
         let (streams, input, client) = Streams::new(options.stream && options.stdin && target.open_stdin);
         let live = if options.stream {
-            Some(self.runtime.attach(&target.id, target.is_running).await)
+            Some(self.runtime.stdio.attach(&target.id, target.is_running).await)
         } else {
             None
         };
@@ -40,8 +41,12 @@ impl Processes {
             if options.logs {
                 let query =
                     LogQuery { stdout: options.stdout, stderr: options.stderr, ..LogQuery::default() };
-                streams::send_output(&mut runtime.logged_output(&target.id, query), &client, pending::<()>())
-                    .await;
+                streams::send_output(
+                    &mut runtime.stdio.logged_output(&target.id, query),
+                    &client,
+                    pending::<()>(),
+                )
+                .await;
             }
             if let Some(live) = live {
                 serve(&runtime, &target, options, live, input, client).await;
@@ -59,7 +64,7 @@ impl Processes {
     }
 
     pub async fn resize(&self, target: &Target, size: TerminalSize) -> Result<(), Error> {
-        self.runtime.resize(ProcessId { container: &target.id, exec: "" }, size).await?;
+        self.runtime.stdio.resize(ProcessId { container: &target.id, exec: "" }, size).await?;
         target.publish(
             &self.events,
             "resize",
@@ -91,7 +96,7 @@ async fn serve(
     let mut input = pin!(streams::send_input(runtime, process, input, target.stdin_once && !target.tty));
     let mut live = streams::select(live, options.stdout, options.stderr);
     let has_more_input = {
-        let mut output = pin!(streams::send_output(&mut live, &client, runtime.exit_code(process)));
+        let mut output = pin!(streams::send_output(&mut live, &client, runtime.control.exit_code(process)));
         tokio::select! {
             () = &mut output => true,
             () = &mut input => { output.await; false }

@@ -13,8 +13,8 @@ use tokio::sync::oneshot;
 use super::archive::{Writer, capabilities, walk};
 use super::{Error, Processes, Target};
 use crate::image::store::{LayerWriter, NewLayer};
+use crate::runtime::View;
 use crate::runtime::containerd::FileSettings;
-use crate::runtime::{self, View};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Change {
@@ -62,14 +62,14 @@ impl Processes {
         target: &Target,
         work: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
-        match self.runtime.pause(&target.id).await {
+        match self.runtime.control.pause(&target.id).await {
             // It has ended meanwhile, or it waits for its restart.
-            Err(runtime::Error::NotRunning { .. }) => return work.await,
+            Err(crate::Error::NotRunning { .. }) => return work.await,
             paused => paused?,
         }
         target.publish(&self.events, "pause", &[]);
         let outcome = work.await;
-        match self.runtime.resume(&target.id).await {
+        match self.runtime.control.resume(&target.id).await {
             Ok(()) => target.publish(&self.events, "unpause", &[]),
             Err(error) => tracing::warn!(
                 container = target.id,
@@ -86,10 +86,11 @@ impl Processes {
         target: &Target,
         work: impl FnOnce(Changes) -> io::Result<T> + Send + 'static,
     ) -> Result<T, Error> {
-        let image = self.runtime.with_image_files(&target.id, list).await?.transpose();
+        let image = self.runtime.file_systems.with_image_files(&target.id, list).await?.transpose();
         let image = image.map_err(target.file_error("read", "the image"))?.unwrap_or_default();
         let work = move |settings: FileSettings| work(compare(&image, &list()?, &settings.mount_points));
         self.runtime
+            .file_systems
             .with_files(&target.id, View::RootOnly, work)
             .await?
             .map_err(target.file_error("read", "/"))

@@ -32,7 +32,8 @@ pub struct PathStat {
 impl Processes {
     pub async fn stat(&self, target: &Target, path: &str) -> Result<PathStat, Error> {
         let owned = path.to_owned();
-        let found = self.runtime.with_files(&target.id, View::WithMounts, move |_| stat(&owned)).await?;
+        let found =
+            self.runtime.file_systems.with_files(&target.id, View::WithMounts, move |_| stat(&owned)).await?;
         found.map_err(target.file_error("read", path))
     }
 
@@ -59,7 +60,7 @@ impl Processes {
     ) -> Result<(), Error> {
         let directory = Path::new("/").join(path);
         let reader = PartReader { parts, current: io::Cursor::default() };
-        let extracted = self.runtime.with_files(&target.id, View::WithMounts, move |settings| {
+        let extracted = self.runtime.file_systems.with_files(&target.id, View::WithMounts, move |settings| {
             extract::extract(reader, &directory, options, settings.owner)
         });
         extracted.await?.map_err(target.file_error("copy to", path))?;
@@ -88,7 +89,7 @@ impl Processes {
         let (runtime, id) = (self.runtime.clone(), target.id.clone());
         self.spawn(async move {
             // The client may have left.
-            let _ = report_failure.send(runtime.with_files(&id, view, work).await);
+            let _ = report_failure.send(runtime.file_systems.with_files(&id, view, work).await);
         });
         if let Ok(found) = found.await {
             return Ok((found.map_err(target.file_error("read", path))?, download));

@@ -14,11 +14,11 @@ use super::records::ExecRecords;
 use super::streams::{self, InputReceiver, OutputSender};
 use super::{Error, Processes, Streams, Target};
 use crate::events::Events;
-use crate::local::random_id;
 use crate::logs::LogSource;
 use crate::logs::live::Chunk;
-use crate::runtime;
-use crate::runtime::containerd::{Containerd, ExecConfig, ProcessId, StartedExec, TerminalSize};
+use crate::name::random_id;
+use crate::runtime::containerd::{Containerd, StartedExec};
+use crate::runtime::{self, ExecConfig, ProcessId, TerminalSize};
 
 /// The exit codes of a shell for a program that cannot be executed, and for one that is not found.
 const NOT_EXECUTABLE: u32 = 126;
@@ -136,14 +136,14 @@ impl Processes {
     pub async fn resize_exec(&self, exec: &Exec, size: TerminalSize) -> Result<(), Error> {
         // Clients send the size as soon as their start is answered.
         match exec.wait_for(|state| *state != ExecState::Starting).await {
-            ExecState::Running { .. } => Ok(self.runtime.resize(exec.process(), size).await?),
+            ExecState::Running { .. } => Ok(self.runtime.stdio.resize(exec.process(), size).await?),
             _ => Err(Error::ExecNotRunning { id: exec.id.clone() }),
         }
     }
 
     pub async fn kill_exec(&self, exec: &Exec, signal: runtime::Signal) -> Result<(), Error> {
         match exec.wait_for(|state| *state != ExecState::Starting).await {
-            ExecState::Running { .. } => Ok(self.runtime.signal(exec.process(), signal).await?),
+            ExecState::Running { .. } => Ok(self.runtime.control.signal(exec.process(), signal).await?),
             _ => Err(Error::ExecNotRunning { id: exec.id.clone() }),
         }
     }
@@ -153,9 +153,10 @@ impl Processes {
         &self,
         exec: Arc<Exec>,
         config: ExecConfig,
-    ) -> Result<(Streams, oneshot::Receiver<runtime::Error>), Error> {
+    ) -> Result<(Streams, oneshot::Receiver<crate::Error>), Error> {
         let Target { id, name, .. } = &exec.container;
-        let (pid, is_paused) = tokio::join!(self.runtime.running_pid(id), self.runtime.is_paused(id));
+        let (pid, is_paused) =
+            tokio::join!(self.runtime.inventory.running_pid(id), self.runtime.inventory.is_paused(id));
         if pid.and(is_paused)? {
             return Err(Error::Paused { name: name.clone() });
         }
@@ -180,7 +181,7 @@ impl Processes {
             config,
         };
         self.spawn(async move {
-            match run.runtime.start_exec(run.exec.process(), &run.config).await {
+            match run.runtime.execs.start_exec(run.exec.process(), &run.config).await {
                 Ok(started) => {
                     run.exec.state.send_replace(ExecState::Running { pid: started.pid });
                     drop(report);
@@ -219,8 +220,8 @@ impl Run {
             drop(client);
         };
         let end = async {
-            self.finish(started.pid, self.runtime.exit_code(process).await);
-            if let Err(error) = self.runtime.remove_exec(process).await {
+            self.finish(started.pid, self.runtime.control.exit_code(process).await);
+            if let Err(error) = self.runtime.execs.remove_exec(process).await {
                 tracing::debug!(
                     container = process.container,
                     error = with_causes(&error),
@@ -236,7 +237,7 @@ impl Run {
         }
     }
 
-    async fn fail(&self, error: &runtime::Error, client: OutputSender) {
+    async fn fail(&self, error: &crate::Error, client: OutputSender) {
         let reason = with_causes(error);
         let is_missing = reason.contains("exec: ")
             && ["not found", "no such file"].iter().any(|words| reason.contains(words));

@@ -75,7 +75,7 @@ fn size(Exec { container, config, .. }: &Exec) -> usize {
 mod tests {
     use super::*;
     use crate::exec::Target;
-    use crate::runtime::containerd::ExecConfig;
+    use crate::runtime::ExecConfig;
 
     #[test]
     fn only_the_oldest_execs_that_do_not_run_are_forgotten() {

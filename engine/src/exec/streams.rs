@@ -10,7 +10,8 @@ use tokio::sync::mpsc;
 
 use crate::logs::LogSource;
 use crate::logs::live::{Chunk, Output};
-use crate::runtime::containerd::{Containerd, ProcessId};
+use crate::runtime::ProcessId;
+use crate::runtime::containerd::Containerd;
 
 /// The chunks that may wait in each direction. With more, the writer is held up.
 const QUEUED_CHUNKS: usize = 4;
@@ -86,12 +87,12 @@ pub(super) async fn send_input(
     close: bool,
 ) {
     let Some(mut input) = input else { return };
-    let Ok(mut stdin) = runtime.open_stdin(process).await else { return };
+    let Ok(mut stdin) = runtime.stdio.open_stdin(process).await else { return };
     while let Some(data) = input.recv().await
         && stdin.write_all(&data).await.is_ok()
     {}
     drop((input, stdin));
-    if close && let Err(error) = runtime.close_stdin(process).await {
+    if close && let Err(error) = runtime.stdio.close_stdin(process).await {
         tracing::debug!(
             container = process.container,
             error = with_causes(&error),

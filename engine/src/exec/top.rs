@@ -8,7 +8,6 @@ use std::time::Duration;
 use tokio::process::Command;
 
 use super::{Error, Processes, Target};
-use crate::runtime;
 
 const DEFAULT_OPTIONS: &str = "-ef";
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -22,7 +21,7 @@ pub struct ProcessTable {
 impl Processes {
     pub async fn top(&self, target: &Target, options: &str) -> Result<ProcessTable, Error> {
         target.check_running()?;
-        let pids = self.runtime.pids(&target.id).await?;
+        let pids = self.runtime.control.pids(&target.id).await?;
         let listing = ps(if options.is_empty() { DEFAULT_OPTIONS } else { options }).await?;
         let table = select(&listing, &pids.into_iter().collect());
         let table =
@@ -45,7 +44,7 @@ async fn ps(options: &str) -> Result<String, Error> {
             String::from_utf8_lossy(&output.stderr).lines().next().unwrap_or("the options select no process"),
         )),
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            Err(runtime::Error::NotInstalled { program: "ps", package: "procps" }.into())
+            Err(crate::Error::NotInstalled { program: "ps", package: "procps" }.into())
         }
         Err(error) => Err(failed(&error.to_string())),
     }

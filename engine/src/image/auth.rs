@@ -8,7 +8,7 @@ use proto::model::Registry;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use crate::runtime::Error;
+use crate::Error;
 
 /// The contents of the header `X-Registry-Auth`, which Docker's client sends.
 #[derive(Clone, Default, PartialEq, Eq, Hash, Deserialize)]

@@ -13,9 +13,9 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 use tokio::process::Command;
 use tokio::sync::mpsc;
 
-use super::store::Name;
-use super::{ImageStore, lookup, repository_of, short_name};
-use crate::runtime::{Error, RegistryAuth};
+use super::name::Name;
+use super::{ImageStore, RegistryAuth, lookup, repository_of, short_name};
+use crate::Error;
 use workspace::Workspace;
 
 #[cfg(any(test, feature = "fuzzing"))]

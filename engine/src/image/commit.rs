@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::store::{LayerWriter, NewLayer};
 use super::{ImageStore, parse_tag};
-use crate::runtime::Error;
+use crate::Error;
 
 impl ImageStore {
     /// Returns the writer for the changes of the container, unless `tag` is invalid.

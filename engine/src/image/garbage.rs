@@ -14,7 +14,10 @@ use proto::with_causes;
 use tokio::io::AsyncRead;
 use tokio::time::{Instant, sleep};
 
-use crate::runtime::{Error, ImageName, ImageSummary, RegistryAuth, RemoteImage, Runtime};
+use super::name::Name;
+use super::{ImageSummary, RegistryAuth, RemoteImage};
+use crate::Error;
+use crate::runtime::Runtime;
 use crate::services::{Services, Usage};
 
 /// The fewest digits by which users name a digest: as many as Docker shows.
@@ -192,7 +195,7 @@ async fn remove_present(runtime: &dyn Runtime, image: &ImageSummary) -> Result<b
 
 /// `name` may be incomplete, such as `nginx`.
 fn has_name(image: &ImageSummary, name: &str) -> bool {
-    let full = ImageName::parse(name).map_or_else(|_| name.to_owned(), |name| name.full());
+    let full = Name::parse(name).map_or_else(|_| name.to_owned(), |name| name.full());
     image.reference == name || image.reference == full || image.name() == full
 }
 
@@ -216,7 +219,7 @@ mod tests {
     /// An image whose digest consists of the first letter of its name.
     fn image(name: &str) -> ImageSummary {
         let digest = format!("sha256:{}", name[..1].repeat(64));
-        let reference = ImageName::parse(name).unwrap().full();
+        let reference = Name::parse(name).unwrap().full();
         let created = Some(SystemTime::UNIX_EPOCH);
         ImageSummary { reference, tag: None, digest, size_bytes: 1, created, is_pulled: true, is_used: false }
     }

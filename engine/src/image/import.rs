@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-use super::store::digest_text;
+use super::manifest::digest_text;
 use super::{ImageStore, parse_tag};
-use crate::runtime::Error;
+use crate::Error;
 
 const BLOCK_BYTES: u64 = 512;
 

@@ -1,7 +1,8 @@
 //! Finds the image that a user means. As in Docker, a name wins over the beginning of an id.
 
-use super::store::{CatalogEntry, Name, short_name};
-use crate::runtime::Error;
+use super::name::{Name, short_name};
+use super::store::CatalogEntry;
+use crate::Error;
 
 pub(super) struct Found<'a> {
     pub image: &'a CatalogEntry,

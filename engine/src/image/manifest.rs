@@ -8,10 +8,18 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256, Sha512};
 
 use super::platform::Platform;
-use super::store::LayerProgress;
+use super::summary::LayerProgress;
 use crate::go_json;
-use crate::runtime::{HealthCheck, HealthSettings};
+use crate::health::{HealthCheck, HealthSettings};
 
+/// A document with its digest.
+pub(super) struct Fetched {
+    pub document: Vec<u8>,
+    pub digest: String,
+}
+
+/// The largest document that is read into memory. Manifests and configurations are smaller.
+pub(super) const DOCUMENT_BYTES: usize = 8 << 20;
 pub(super) const MANIFEST_TYPES: [&str; 4] = [OCI_INDEX, DOCKER_INDEX, OCI_MANIFEST, DOCKER_MANIFEST];
 pub(super) const OCI_MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 pub(super) const OCI_INDEX: &str = "application/vnd.oci.image.index.v1+json";
@@ -49,6 +57,12 @@ pub(super) struct Manifest {
     pub media_type: String,
     pub config: Descriptor,
     pub layers: Vec<Descriptor>,
+}
+
+impl AsRef<Option<Platform>> for Descriptor {
+    fn as_ref(&self) -> &Option<Platform> {
+        &self.platform
+    }
 }
 
 impl Manifest {

@@ -2,7 +2,7 @@
 
 use proto::model::{ImageReference, Registry};
 
-use crate::runtime::Error;
+use crate::Error;
 
 /// The repository of [`Name::of_id`]. Its domain cannot exist (RFC 2606).
 const BY_ID: &str = "untagged.invalid/image";

@@ -4,8 +4,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::manifest::Descriptor;
-
 const LINUX: &str = "linux";
 /// The variants of 32-bit ARM. Each runs those after it.
 const ARM_VARIANTS: [&str; 4] = ["v8", "v7", "v6", "v5"];
@@ -72,9 +70,9 @@ impl Platform {
     }
 
     /// The entry of an index for a machine of this platform. An entry without a platform is the last resort.
-    pub(super) fn choose<'a>(&self, entries: &'a [Descriptor]) -> Option<&'a Descriptor> {
+    pub(super) fn choose<'a, T: AsRef<Option<Self>>>(&self, entries: &'a [T]) -> Option<&'a T> {
         let runnable = self.runnable();
-        let rank = |entry: &Descriptor| match entry.platform.as_ref().map(Self::normalized) {
+        let rank = |entry: &T| match entry.as_ref().as_ref().map(Self::normalized) {
             Some(platform) => runnable.iter().position(|other| *other == platform),
             None => Some(runnable.len()),
         };
@@ -105,6 +103,7 @@ impl std::fmt::Display for Platform {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::image::manifest::Descriptor;
 
     /// `-` is an entry without a platform.
     fn entry(text: &str) -> Descriptor {

@@ -22,12 +22,14 @@ use reqwest::redirect::Policy;
 use reqwest::{ClientBuilder, StatusCode};
 use tokio::time::Instant;
 
+use super::RegistryAuth;
+use super::manifest::Fetched;
 use super::name::Name;
-use crate::runtime::{Error, RegistryAuth};
+use crate::Error;
 use certificates::Certificates;
 use distribution::{Blob, Distribution, ErrorCode, Failure, Identity, Login, Refusal, Transport};
 use insecure::Insecure;
-pub(super) use mirrors::Mirrors;
+pub(crate) use mirrors::Mirrors;
 pub(super) use upload::Upload;
 
 /// A third of `RESOLVE_TIMEOUT`, which leaves time to try another transport.
@@ -47,7 +49,7 @@ const ALERT: &str = "received fatal alert";
 /// The number of clients that are kept. Each new client reads all root certificates.
 const MAX_CACHED_CLIENTS: usize = 64;
 
-pub(super) struct Registries {
+pub(crate) struct Registries {
     insecure: Insecure,
     mirrors: Mirrors,
     certs_dir: PathBuf,
@@ -69,14 +71,8 @@ pub(super) struct Session {
     name: Name,
 }
 
-/// A document with its digest.
-pub(super) struct Fetched {
-    pub document: Vec<u8>,
-    pub digest: String,
-}
-
 impl Registries {
-    pub(super) fn new(insecure: &[String], certs_dir: PathBuf) -> Result<Self, Error> {
+    pub(crate) fn new(insecure: &[String], certs_dir: PathBuf) -> Result<Self, Error> {
         // An error means that a provider is installed already.
         let _ = rustls::crypto::ring::default_provider().install_default();
         Ok(Self {
@@ -87,7 +83,7 @@ impl Registries {
         })
     }
 
-    pub(super) fn with_mirrors(self, mirrors: Mirrors) -> Self {
+    pub(crate) fn with_mirrors(self, mirrors: Mirrors) -> Self {
         Self { mirrors, ..self }
     }
 

@@ -6,11 +6,12 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::lookup::{self, Found};
-use super::store::{CatalogEntry, Name, StoredName, repository_of, short_name};
+use super::name::{Name, repository_of, short_name};
+use super::store::{CatalogEntry, StoredName};
 use super::{ImageDetails, ImageStore};
 use crate::Owner;
 use crate::events::Kind;
-use crate::runtime::{self, Runtime, Status};
+use crate::runtime::{Runtime, Status};
 use crate::services::{Unanswered, Usage};
 
 #[derive(Debug, PartialEq, Eq)]
@@ -35,7 +36,7 @@ pub enum RemoveError {
     #[error("conflict: {0}")]
     Conflict(String),
     #[error(transparent)]
-    Runtime(#[from] runtime::Error),
+    Runtime(#[from] crate::Error),
 }
 
 /// A container of any owner.
@@ -72,7 +73,7 @@ impl ImageStore {
     }
 
     /// Deletes the images that are `chosen`, and that no container and no service needs.
-    pub async fn prune(&self, chosen: impl Fn(&ImageDetails) -> bool) -> Result<Pruned, runtime::Error> {
+    pub async fn prune(&self, chosen: impl Fn(&ImageDetails) -> bool) -> Result<Pruned, crate::Error> {
         let _naming = self.naming.lock().await;
         let catalog = self.images().catalog().await?;
         let containers = self.containers(&catalog).await?;
@@ -108,7 +109,7 @@ impl ImageStore {
     pub(super) async fn containers(
         &self,
         catalog: &[CatalogEntry],
-    ) -> Result<HashMap<String, Vec<Container>>, runtime::Error> {
+    ) -> Result<HashMap<String, Vec<Container>>, crate::Error> {
         let names =
             catalog.iter().flat_map(|image| image.names.iter().map(|stored| (&*stored.name, image.id())));
         let ids: HashMap<&str, &str> = names.collect();
@@ -128,7 +129,7 @@ impl ImageStore {
         Ok(containers)
     }
 
-    async fn apply(&self, image: &CatalogEntry, plan: Plan<'_>) -> Result<Vec<Removal>, runtime::Error> {
+    async fn apply(&self, image: &CatalogEntry, plan: Plan<'_>) -> Result<Vec<Removal>, crate::Error> {
         let (id, is_deleted) = (image.id(), plan == Plan::Delete);
         let names = match plan {
             Plan::Untag(names) => names,

@@ -5,10 +5,13 @@
 //!
 //! Invariant: an image that has a name is complete, since its name is created last.
 
+mod archive;
 mod catalog;
 mod commit;
 pub(super) mod content;
 mod description;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
 pub(crate) mod info;
 mod labels;
 mod load;
@@ -31,12 +34,6 @@ use proto::model::Registry;
 use proto::with_causes;
 use tokio::sync::watch;
 
-pub(crate) use super::manifest::ImageConfig;
-pub(crate) use super::manifest::digest_text;
-pub(crate) use super::name::Name;
-pub use super::name::{repository_of, short_name};
-pub use super::platform::Platform;
-pub use super::summary::LayerProgress;
 pub(crate) use catalog::{CatalogEntry, StoredName};
 pub use commit::{LayerWriter, NewLayer};
 pub use description::{Description, Layer, Step};
@@ -46,14 +43,13 @@ pub(crate) use pull::holds_snapshot;
 pub use push::{Pushed, RegistryError};
 pub use save::SavedArchive;
 
-use super::manifest;
+use super::name::Name;
 use super::registry::retry::Retry;
-use super::registry::{Mirrors, Registries, remote};
+use super::registry::{Registries, remote};
+use super::{ImageSummary, PullProgress, RegistryAuth, RemoteImage, ResolvedImage, manifest};
 use crate::containerd::lease::{self, Leases};
 use crate::containerd::{Client, failed, or_absent};
-use crate::go_json;
-use crate::runtime::containerd::Config;
-use crate::runtime::{Error, ImageSummary, PullProgress, RegistryAuth, RemoteImage, ResolvedImage};
+use crate::{Error, go_json};
 use shared_pulls::SharedPulls;
 
 /// The number of image configurations in memory, each with a few KiB.
@@ -91,12 +87,10 @@ impl Images {
     pub(crate) async fn open(
         client: Client,
         snapshotter: String,
-        config: &Config,
+        registries: Registries,
         scratch: PathBuf,
     ) -> Result<Self, Error> {
         lease::release_stale(&client).await?;
-        let registries = Registries::new(&config.insecure_registries, config.certs_dir.clone())?
-            .with_mirrors(Mirrors::parse(&config.registry_mirrors)?);
         let (infos, descriptions, users) = Default::default();
         let shared = Shared { client, snapshotter, registries, infos, descriptions, users, scratch };
         Ok(Self { shared: Arc::new(shared), pulls: SharedPulls::default(), leases: Leases::default() })

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::SystemTime;
 
-use super::store::Platform;
+use super::platform::Platform;
 
 /// An image that is present and unpacked on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,12 +5,11 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use tokio::io::AsyncRead;
 use tokio::sync::watch;
 
-use super::store::{
-    CatalogEntry, LayerProgress, Loaded, Name, Pushed, RegistryError, Requester, SavedArchive, repository_of,
-    short_name,
-};
-use super::{ImageStore, lookup};
-use crate::runtime::{Error, PullProgress, RegistryAuth};
+use super::name::{Name, repository_of, short_name};
+use super::store::{CatalogEntry, Loaded, Pushed, RegistryError, Requester, SavedArchive};
+use super::summary::LayerProgress;
+use super::{ImageStore, PullProgress, RegistryAuth, lookup};
+use crate::Error;
 
 /// The result of a pull.
 #[derive(Debug)]

@@ -8,10 +8,10 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 use tokio::sync::Mutex;
 
+use super::ContainerConfig;
 use super::spec::effective_capabilities;
-use super::supervisor::find_program;
-use super::{ContainerConfig, Error};
-use crate::Owner;
+use crate::program::find_program;
+use crate::{Error, Owner};
 
 const DEFAULT: &str = "swarmd-default";
 const PROFILE: &str = include_str!("apparmor.txt");

@@ -9,9 +9,9 @@ use nix::sys::resource::{Resource, getrlimit};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::containerd::DEFAULT_CGROUP_PARENT;
 use super::spec::Node;
-use super::{CgroupSupport, Controller, Error};
+use super::{CgroupSupport, Controller, DEFAULT_CGROUP_PARENT};
+use crate::Error;
 
 /// The number of checks whether a killed process has left its group, and the pause between them.
 const ROUNDS: u32 = 50;

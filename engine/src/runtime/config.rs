@@ -9,7 +9,8 @@ use std::time::Duration;
 use proto::model::Sensitive;
 use serde::{Deserialize, Serialize};
 
-use super::{HealthSettings, Signal};
+use super::Signal;
+use crate::health::HealthSettings;
 use crate::logs::writer::Limits;
 use crate::resolv_conf::Dns;
 
@@ -19,7 +20,7 @@ use crate::resolv_conf::Dns;
 pub struct ContainerConfig {
     /// It determines the [owner](crate::Owner). The container of a task has the id of the task.
     pub id: String,
-    /// A reference such as [`ResolvedImage::reference`](super::ResolvedImage), or a shorter name.
+    /// A reference such as [`ResolvedImage::reference`](crate::image::ResolvedImage), or a shorter name.
     pub image: String,
     /// The name that the spec of a task has for `image`.
     pub image_name: String,

@@ -2,22 +2,27 @@
 //!
 //! containerd has the state of all containers; this module keeps only copies that it can read again. Each container is
 //! a container, a snapshot and a task in containerd, all with the same id.
+//!
+//! [`Containerd`] drives the life of a container (`lifecycle`, `start`, `end`). Each of its parts owns one concern and the
+//! state for it, and knows only the parts that it holds.
 
 mod control;
 mod daemon_paths;
 mod description;
 mod end;
 mod exec;
-mod inspection;
+mod file_systems;
+mod inventory;
 mod lifecycle;
-mod list;
 mod mounts;
 mod options;
+mod pins;
 mod probe;
 mod readiness;
 mod record;
 mod shared_memory;
 mod shims;
+mod specs;
 mod start;
 mod stdio;
 mod task_error;
@@ -26,6 +31,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -45,124 +51,50 @@ use super::host_mounts::HostMounts;
 use super::rootfs::RootFs;
 use super::supervisor::Supervisor;
 use super::{
-    ContainerConfig, ContainerState, Controller, Error, Exit, HealthCheck, ImageSummary, OnExit, Probed,
-    PullProgress, RegistryAuth, RemoteImage, ResolvedImage, Runtime, Signal, Started,
+    Config, ContainerConfig, ContainerState, Controller, Exit, OnExit, ProcessId, Runtime, Signal, Started,
 };
-use crate::containerd::{Client, NAMESPACE, failed};
+use crate::Error;
+use crate::containerd::{Client, NAMESPACE, failed, garbage};
+use crate::health::{HealthCheck, Probed};
 use crate::image::store::{Images, Requester};
-use crate::logs::writer::Limits;
-use crate::logs::{self, LogQuery, LogStream};
-use crate::plugin;
+use crate::image::{ImageSummary, PullProgress, RegistryAuth, RemoteImage, ResolvedImage};
+use crate::logs::{LogQuery, LogStream, Logs};
 use crate::volume::Volumes;
+use control::Control;
+use exec::Execs;
+use file_systems::FileSystems;
+use inventory::Inventory;
+use mounts::Mounts;
+use pins::Pins;
+use probe::Probes;
 use shims::Shims;
+use specs::Specs;
+use stdio::Stdio;
 
 pub use description::{AppliedSettings, ProgramVersion, RuntimeInfo};
-pub use exec::{ExecConfig, StartedExec};
-pub use inspection::FileSettings;
-pub use stdio::{ProcessId, TerminalSize};
+pub use exec::StartedExec;
+pub use file_systems::FileSettings;
 
-pub const DEFAULT_CGROUP_PARENT: &str = "/swarmd";
 /// The snapshotters that can be used, the preferred one first.
 const SNAPSHOTTERS: [&str; 2] = ["overlayfs", "native"];
 
-/// Settings of this node's runtime.
-#[derive(Debug, Clone)]
-pub struct Config {
-    pub data_root: PathBuf,
-    pub exec_root: PathBuf,
-    /// The socket of a running containerd. `None`: this process starts one.
-    pub containerd: Option<PathBuf>,
-    /// The parent of the containers' control groups. Several daemons may share it.
-    pub cgroup_parent: String,
-    /// The cgroup for the containerd that this process starts, and for its shims. `None`: the cgroup of this process.
-    pub containerd_cgroup: Option<String>,
-    /// The OCI runtime. `None`: `runc` from the PATH.
-    pub runtime_binary: Option<PathBuf>,
-    /// The init for containers that use one. `None`: `docker-init` or `tini` from the PATH, if it is there by then.
-    pub init_binary: Option<PathBuf>,
-    /// The `swarm-logger` program.
-    pub logger: PathBuf,
-    pub log_limits: Limits,
-    /// `host`, `host:port` or CIDR block.
-    pub insecure_registries: Vec<String>,
-    /// The URLs of mirrors of the Docker Hub.
-    pub registry_mirrors: Vec<String>,
-    /// The CAs and client certificates of registries, as in `/etc/docker/certs.d`. The directory does not have to exist.
-    pub certs_dir: PathBuf,
-    /// The directories with the sockets of volume plugins.
-    pub plugin_dirs: Vec<PathBuf>,
-    /// The directories with the files of the Container Device Interface. A later one takes precedence.
-    pub cdi_dirs: Vec<PathBuf>,
-    /// The sockets that this process serves for `swarmctl` and for Docker's clients. Containers may mount them.
-    pub socket: Option<PathBuf>,
-    pub docker_socket: Option<PathBuf>,
-}
-
-impl Config {
-    /// The default settings for a node with these directories.
-    pub fn new(
-        data_root: impl Into<PathBuf>,
-        exec_root: impl Into<PathBuf>,
-        logger: impl Into<PathBuf>,
-    ) -> Self {
-        let data_root = data_root.into();
-        Self {
-            certs_dir: data_root.join("certs.d"),
-            data_root,
-            exec_root: exec_root.into(),
-            containerd: None,
-            cgroup_parent: DEFAULT_CGROUP_PARENT.to_owned(),
-            containerd_cgroup: None,
-            runtime_binary: None,
-            init_binary: None,
-            logger: logger.into(),
-            log_limits: Limits::default(),
-            insecure_registries: Vec::new(),
-            registry_mirrors: Vec::new(),
-            plugin_dirs: plugin::directories_from_environment(),
-            cdi_dirs: vec!["/etc/cdi".into(), "/var/run/cdi".into()],
-            socket: None,
-            docker_socket: None,
-        }
-    }
-
-    fn scratch(&self) -> PathBuf {
-        self.data_root.join("tmp")
-    }
-
-    /// The directory for the generated files and the output of one container.
-    fn container_dir(&self, id: &str) -> PathBuf {
-        self.data_root.join("containers").join(id)
-    }
-
-    fn log_dir(&self, id: &str) -> PathBuf {
-        self.container_dir(id).join("log")
-    }
-
-    /// The directory in which runc keeps the state of containers, for each namespace of containerd.
-    pub(super) fn runc_root(&self) -> PathBuf {
-        self.exec_root.join("runc")
-    }
-}
-
 pub struct Containerd {
-    config: Config,
+    pub inventory: Arc<Inventory>,
+    pub control: Control,
+    pub stdio: Arc<Stdio>,
+    pub execs: Arc<Execs>,
+    pub file_systems: FileSystems,
+    pub mounts: Arc<Mounts>,
+    pub logs: Logs,
+    pub(crate) images: Arc<Images>,
+    specs: Specs,
+    probes: Probes,
+    pins: Pins,
+    shims: Shims,
+    config: Arc<Config>,
     client: Client,
     version: String,
     snapshotter: String,
-    pub(crate) images: Images,
-    rootfs: RootFs,
-    cgroups: Cgroups,
-    exits: Exits,
-    shims: Shims,
-    volumes: Volumes,
-    host_mounts: HostMounts,
-    apparmor: AppArmor,
-    /// One caller at a time mounts the file system of a container, since an overlay must not be mounted twice.
-    mount_locks: KeyedLocks,
-    waiting: stdio::Waiting,
-    /// Limits how many health checks are started at the same time.
-    probe_starts: Semaphore,
     supervisor: Option<Supervisor>,
     /// Dropping it ends the collection of garbage.
     collector: Mutex<JoinSet<Infallible>>,
@@ -175,7 +107,7 @@ impl Containerd {
     /// # Errors
     /// A program that is missing, or a containerd that does not answer in time.
     pub async fn start(mut config: Config) -> Result<Self, Error> {
-        check(&mut config)?;
+        config.complete()?;
         let cgroups = Cgroups::detect(&config.cgroup_parent);
         let exits = Exits { containers: config.data_root.join("containers"), cgroups };
         let supervisor = match config.containerd {
@@ -201,45 +133,86 @@ impl Containerd {
     }
 
     async fn open(config: Config, socket: PathBuf, version: String, exits: Exits) -> Result<Self, Error> {
+        let config = Arc::new(config);
         let client = Client::lazy(&socket);
         make_namespace(&client).await?;
         let snapshotter = snapshotter(&client).await?;
         create_private_directories(&config.data_root)?;
-        let scratch = config.scratch();
-        let rootfs = RootFs::new(client.clone(), snapshotter.clone(), &scratch)?;
-        let images = Images::open(client.clone(), snapshotter.clone(), &config, scratch).await?;
+        let rootfs = Arc::new(RootFs::new(client.clone(), snapshotter.clone(), &config.scratch())?);
+        let images =
+            Images::open(client.clone(), snapshotter.clone(), config.registries()?, config.scratch()).await?;
         let cgroups = exits.cgroups.clone();
         let shims = Shims::open(client.clone(), socket, &config, cgroups.clone()).await?;
         let runc = config.runtime_binary.as_ref().expect("it was settled at the start");
         super::runc_wrapper::install(&config.exec_root, &config.logger, runc)?;
-        let mut collector = JoinSet::new();
-        collector.spawn(crate::containerd::garbage::collect(client.clone()));
-        let opened = Self {
-            volumes: Volumes::open(&config.data_root, config.plugin_dirs.clone()).await?,
-            host_mounts: HostMounts::new(&config.exec_root),
-            apparmor: AppArmor::detect(),
+        let volumes = Volumes::open(&config.data_root, config.plugin_dirs.clone()).await?;
+
+        let logs = config.logs();
+        let inventory = Arc::new(Inventory { client: client.clone(), exits, volumes: volumes.clone() });
+        let mounts = Arc::new(Mounts {
+            config: config.clone(),
+            inventory: inventory.clone(),
+            rootfs: rootfs.clone(),
+            volumes,
+            host: HostMounts::new(&config.exec_root),
+        });
+        let stdio = Arc::new(Stdio {
+            client: client.clone(),
+            config: config.clone(),
+            inventory: inventory.clone(),
+            logs: logs.clone(),
+            waiting: Mutex::default(),
+        });
+        let execs =
+            Arc::new(Execs { client: client.clone(), inventory: inventory.clone(), stdio: stdio.clone() });
+        mounts.adopt_mounts().await?;
+        daemon_paths::renew_sockets(&config, &inventory).await?;
+        Ok(Self {
+            control: Control {
+                client: client.clone(),
+                inventory: inventory.clone(),
+                cgroups: cgroups.clone(),
+            },
+            file_systems: FileSystems {
+                client: client.clone(),
+                inventory: inventory.clone(),
+                snapshotter: snapshotter.clone(),
+                rootfs: rootfs.clone(),
+                mount_locks: KeyedLocks::default(),
+            },
+            specs: Specs {
+                config: config.clone(),
+                rootfs,
+                mounts: mounts.clone(),
+                cgroups,
+                apparmor: AppArmor::detect(),
+            },
+            probes: Probes {
+                client: client.clone(),
+                config: config.clone(),
+                inventory: inventory.clone(),
+                execs: execs.clone(),
+                starts: Semaphore::new(probe::STARTS),
+            },
+            pins: Pins { client: client.clone(), are_needed: config.containerd.is_some() },
+            collector: Mutex::new(JoinSet::from_iter([garbage::collect(client.clone())])),
+            images: Arc::new(images),
+            supervisor: None,
+            inventory,
+            stdio,
+            execs,
+            mounts,
+            logs,
+            shims,
             config,
             client,
             version,
             snapshotter,
-            images,
-            rootfs,
-            cgroups,
-            exits,
-            shims,
-            mount_locks: KeyedLocks::default(),
-            waiting: Mutex::default(),
-            probe_starts: Semaphore::new(probe::STARTS),
-            supervisor: None,
-            collector: Mutex::new(collector),
-        };
-        opened.adopt_mounts().await?;
-        opened.renew_sockets().await?;
-        Ok(opened)
+        })
     }
 
     pub fn volumes(&self) -> &Volumes {
-        &self.volumes
+        &self.mounts.volumes
     }
 
     /// Cancels pulls, and stops containerd if this process has started it. Containers go on.
@@ -296,7 +269,7 @@ impl Runtime for Containerd {
     }
 
     async fn kill(&self, id: &str, signal: Signal) -> Result<(), Error> {
-        self.signal(ProcessId { container: id, exec: "" }, signal).await
+        self.control.signal(ProcessId { container: id, exec: "" }, signal).await
     }
 
     async fn stop(&self, id: &str, signal: Option<Signal>, grace: Duration) -> Result<(), Error> {
@@ -304,16 +277,16 @@ impl Runtime for Containerd {
     }
 
     fn missing_controllers(&self) -> Vec<Controller> {
-        self.cgroups.missing()
+        self.control.cgroups.missing()
     }
 
     async fn health_check(&self, id: &str) -> Result<Option<HealthCheck>, Error> {
-        let record = self.record(id).await?.ok_or_else(|| Error::NoSuchContainer { id: id.to_owned() })?;
+        let record = self.inventory.existing_record(id).await?;
         Ok(record.health)
     }
 
     async fn probe(&self, id: &str, check: &HealthCheck) -> Result<Probed, Error> {
-        self.run_probe(id, check).await
+        self.probes.run_probe(id, check).await
     }
 
     async fn remove(&self, id: &str) -> Result<(), Error> {
@@ -321,11 +294,11 @@ impl Runtime for Containerd {
     }
 
     async fn list(&self) -> Result<Vec<ContainerState>, Error> {
-        self.list_containers().await
+        self.inventory.list_containers().await
     }
 
     async fn inspect(&self, id: &str) -> Result<Option<ContainerState>, Error> {
-        self.inspect_container(id).await
+        self.inventory.inspect_container(id).await
     }
 
     async fn load_image(&self, archive: Box<dyn AsyncRead + Send + Unpin>) -> Result<Vec<String>, Error> {
@@ -333,7 +306,7 @@ impl Runtime for Containerd {
     }
 
     async fn images(&self) -> Result<Vec<ImageSummary>, Error> {
-        let containers = self.list_containers().await?;
+        let containers = self.inventory.list_containers().await?;
         let used: BTreeSet<String> = containers.into_iter().map(|container| container.image).collect();
         self.images.list(&used).await
     }
@@ -343,48 +316,16 @@ impl Runtime for Containerd {
     }
 
     fn log_attributes(&self, id: &str) -> BTreeMap<String, String> {
-        let saved = std::fs::read(self.config.log_dir(id).join(stdio::ATTRIBUTES)).ok();
-        saved.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default()
+        self.logs.attributes(id)
     }
 
     fn logs(&self, id: &str, query: LogQuery) -> LogStream {
-        // The generated files exist as long as the container does.
-        let files = super::files::directory(&self.config.container_dir(id));
-        logs::read(self.config.log_dir(id), query, move || files.exists())
+        self.logs.read(id, query)
     }
 
     async fn remove_logs(&self, id: &str) -> Result<(), Error> {
-        failpoint::reached("container: remove output");
-        let directory = self.config.container_dir(id);
-        match tokio::fs::remove_dir_all(&directory).await {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(Error::io("remove", directory)(error))
-            }
-            _ => Ok(()),
-        }
+        self.logs.remove(id).await
     }
-}
-
-/// Fills in missing settings, and makes all paths absolute, since other processes use them.
-fn check(config: &mut Config) -> Result<(), Error> {
-    for path in [&mut config.data_root, &mut config.exec_root, &mut config.logger, &mut config.certs_dir] {
-        *path = std::path::absolute(&*path).map_err(Error::io("find", &*path))?;
-    }
-    if !config.logger.is_file() {
-        return Err(Error::config("logger", format!("{} does not exist", config.logger.display())));
-    }
-    if !config.cgroup_parent.starts_with('/') || config.cgroup_parent.contains("..") {
-        return Err(Error::config(
-            "cgroup parent",
-            format!("{:?} is not an absolute path", config.cgroup_parent),
-        ));
-    }
-    if config.runtime_binary.is_none() {
-        let runc = super::supervisor::find_program("runc");
-        let missing = || Error::NotInstalled { program: "runc", package: "runc" };
-        config.runtime_binary = Some(runc.ok_or_else(missing)?);
-    }
-    Ok(())
 }
 
 /// Creates the directories for output and volumes, which only root may read. Containers reach them through their
@@ -416,15 +357,4 @@ async fn snapshotter(client: &Client) -> Result<String, Error> {
     let none =
         || Error::Containerd { action: ACTION, reason: "neither overlayfs nor native works".to_owned() };
     found.map(str::to_owned).ok_or_else(none)
-}
-
-/// Encodes a path for a URL.
-fn percent_encode(path: &Path) -> String {
-    let text = path.to_string_lossy();
-    text.bytes().fold(String::new(), |encoded, byte| match byte {
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'/' | b'-' | b'_' | b'.' | b'~' => {
-            encoded + &char::from(byte).to_string()
-        }
-        _ => format!("{encoded}%{byte:02X}"),
-    })
 }

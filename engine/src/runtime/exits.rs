@@ -16,7 +16,8 @@ use tokio::net::UnixStream;
 
 use super::cgroup::Cgroups;
 use super::shim_client::PendingWait;
-use super::{Error, Exit, files};
+use super::{Exit, files};
+use crate::Error;
 use crate::logs::timestamp;
 
 const FILE: &str = "exit.json";

@@ -9,11 +9,10 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::io::AsyncRead;
 use tokio::sync::watch;
 
-use super::{
-    ContainerConfig, ContainerState, Controller, Error, Exit, HealthCheck, HealthSettings, ImageSummary,
-    OnExit, Probed, PullPhase, PullProgress, RegistryAuth, RemoteImage, ResolvedImage, Runtime, Signal,
-    Started, Status,
-};
+use super::{ContainerConfig, ContainerState, Controller, Exit, OnExit, Runtime, Signal, Started, Status};
+use crate::Error;
+use crate::health::{HealthCheck, HealthSettings, Probed};
+use crate::image::{ImageSummary, PullPhase, PullProgress, RegistryAuth, RemoteImage, ResolvedImage};
 use crate::logs::{LogLine, LogQuery, LogStream};
 
 /// A method of [`Runtime`] that can be made to fail or to hang.

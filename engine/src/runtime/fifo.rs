@@ -8,7 +8,7 @@ use nix::errno::Errno;
 use nix::sys::stat::Mode;
 use tokio::net::unix::pipe;
 
-use super::Error;
+use crate::Error;
 
 /// The shim opens its end of an input in the background, so it may be a moment late. The pauses for that double, from the
 /// first to the last.

@@ -8,10 +8,10 @@ use std::fmt::Write;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
+use super::ContainerConfig;
 use super::spec::{self, BindMount};
-use super::{ContainerConfig, Error};
-use crate::dns;
 use crate::resolv_conf::ResolvConf;
+use crate::{Error, dns};
 
 const LOCALHOST: &str = "127.0.0.1\tlocalhost
 ::1\tlocalhost ip6-localhost ip6-loopback

@@ -15,7 +15,8 @@ use serde::{Deserialize, Serialize};
 
 use super::rootfs::RootFs;
 use super::volumes::{open_in, path_of};
-use super::{ContainerConfig, Error, Mount, MountKind, SecretFile};
+use super::{ContainerConfig, Mount, MountKind, SecretFile};
+use crate::Error;
 
 /// These folders stay root's, whoever owns the files in them.
 const OF_ROOT: [&str; 4] = ["/", "/etc", "/run", "/run/secrets"];

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use lock_map::KeyedLocks;
 use nix::mount::{MntFlags, umount2};
 
-use super::Error;
+use crate::Error;
 
 pub(super) struct HostMounts {
     root: PathBuf,

@@ -21,8 +21,8 @@ use nix::sched::{CloneFlags, unshare};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use super::Error;
 use super::spec::Accounts;
+use crate::Error;
 use crate::containerd::{Client, failed, new_snapshot};
 
 /// The number of images whose accounts are kept in memory.

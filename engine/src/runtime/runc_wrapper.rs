@@ -18,8 +18,9 @@ use nix::sys::memfd::{MFdFlags, memfd_create};
 use serde_json::{Value, json};
 
 use super::host_mounts::HostMounts;
-use super::supervisor::find_program;
-use super::{Error, secrets};
+use super::secrets;
+use crate::Error;
+use crate::program::find_program;
 
 const WRAPPER: &str = "swarm-runc";
 /// The link to the OCI runtime, beside that of the wrapper.

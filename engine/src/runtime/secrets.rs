@@ -18,7 +18,8 @@ use proto::model::Sensitive;
 
 use super::host_mounts::remove_mount_point;
 use super::spec::BindMount;
-use super::{ContainerConfig, Error, SecretFile};
+use super::{ContainerConfig, SecretFile};
+use crate::Error;
 
 /// The file with the variables, as a JSON object.
 pub(super) const VARIABLES: &str = "variables.json";

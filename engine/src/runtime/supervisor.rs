@@ -20,12 +20,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-pub(crate) use process::find_program;
-
-use super::Error;
-use super::containerd::Config;
+use super::Config;
 use super::exits::Exits;
+use crate::Error;
 use crate::containerd::NAMESPACE;
+use crate::program::find_program;
 use process::Process;
 
 /// The pauses before containerd is started again.

@@ -18,7 +18,8 @@ use nix::mount::{MsFlags, mount};
 
 use super::host_mounts::remove_mount_point;
 use super::spec::BindMount;
-use super::{Error, Mount, MountKind, VolumeOptions};
+use super::{Mount, MountKind, VolumeOptions};
+use crate::Error;
 use crate::volume::{Held, VolumeSpec, digest};
 
 /// The way in which a container mounts a volume.

@@ -15,7 +15,7 @@ use proto::with_causes;
 use serde::{Deserialize, Serialize};
 
 use super::{ANONYMOUS, DRIVER, Error, MAX_NAME_BYTES, Volume, VolumeSpec, mount_table};
-use crate::local::{is_name, random_id};
+use crate::name::{is_name, random_id};
 
 const FORMAT: u32 = 1;
 /// A program that knows no plugins must not take their volumes for empty directories.

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use proto::with_causes;
 
+use crate::plugin;
 use crate::services::Unanswered;
-use crate::{plugin, runtime};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -72,7 +72,7 @@ impl Error {
     }
 }
 
-impl From<Error> for runtime::Error {
+impl From<Error> for crate::Error {
     fn from(error: Error) -> Self {
         match error {
             Error::Io { action, path, source } => Self::io(action, path)(source),

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use serde_json::{Value, json};
 
 use super::{MAX_NAME_BYTES, Volume};
-use crate::local::is_name;
+use crate::name::is_name;
 use crate::plugin::{Answer, Error, Plugin, Plugins};
 
 const INTERFACE: &str = "VolumeDriver";

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use engine::Error;
 use engine::runtime::containerd::Containerd;
-use engine::runtime::{Error, Runtime, Status};
+use engine::runtime::{Runtime, Status};
 use nix::sys::signal::{Signal as Kill, kill};
 use nix::unistd::Pid;
 

@@ -1,6 +1,7 @@
 //! Errors of containers and images, with their texts.
 
-use engine::runtime::{Error, Mount, MountKind, Propagation, Runtime, Verdict};
+use engine::runtime::{Mount, MountKind, Propagation, Runtime};
+use engine::{Error, Verdict};
 use proto::with_causes;
 
 use crate::node::Node;
@@ -83,7 +84,7 @@ async fn programs_that_cannot_be_executed_fail_at_the_start() {
 #[tokio::test]
 async fn invalid_settings_of_the_runtime_are_refused() {
     let node = Node::stopped();
-    let fails = async |adjust: &dyn Fn(&mut engine::runtime::containerd::Config), part: &str| {
+    let fails = async |adjust: &dyn Fn(&mut engine::runtime::Config), part: &str| {
         let mut config = node.config.clone();
         adjust(&mut config);
         let error = engine::runtime::containerd::Containerd::start(config).await.err();

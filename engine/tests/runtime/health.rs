@@ -4,8 +4,10 @@ use std::fs;
 use std::io::Cursor;
 use std::time::{Duration, Instant};
 
+use engine::Error;
+use engine::health::{HealthCheck, HealthSettings, Probed};
 use engine::runtime::containerd::Containerd;
-use engine::runtime::{ContainerConfig, Error, HealthCheck, HealthSettings, Probed, Runtime};
+use engine::runtime::{ContainerConfig, Runtime};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::json;

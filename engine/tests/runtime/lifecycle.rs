@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use engine::Error;
 use engine::logs::LogSource;
-use engine::runtime::{ContainerConfig, Error, Runtime, Signal, Status};
+use engine::runtime::{ContainerConfig, Runtime, Signal, Status};
 
 use crate::node::{Node, until, within_limit};
 

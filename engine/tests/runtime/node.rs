@@ -8,10 +8,11 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::Images;
+use engine::image::ResolvedImage;
 use engine::logs::{LogLine, LogQuery, LogSource};
-use engine::runtime::containerd::{Config, Containerd};
-use engine::runtime::{ContainerConfig, Error, Exit, ResolvedImage, Runtime};
+use engine::runtime::containerd::Containerd;
+use engine::runtime::{Config, ContainerConfig, Exit, Runtime};
+use engine::{Error, Images};
 use futures_util::StreamExt;
 use tokio::sync::watch;
 

@@ -86,7 +86,7 @@ async fn a_remote_driver_sends_the_output_and_keeps_the_files() {
     config.env = vec!["APP_TIER=front".to_owned()];
     config.secret_env.insert("APP_PASSWORD".to_owned(), Arc::new(Sensitive::new(b"pw-17".to_vec())));
     runtime.create(&config).await.unwrap();
-    runtime.save_names(&config, "web", "plain", "sha256:0123456789abcdef").unwrap();
+    runtime.stdio.save_names(&config, "web", "plain", "sha256:0123456789abcdef").unwrap();
     runtime.start("gelf").await.unwrap();
     let mut sent = String::new();
     let (mut stream, _) = within_limit(listener.accept()).await.unwrap();
@@ -126,7 +126,7 @@ async fn a_container_has_its_own_limits_or_no_files() {
     assert_eq!(Vec::from_iter(names("small")), ["json.log", "json.log.1.gz", "lock"]);
 
     runtime.create(&with_driver(node.script("none", "echo hello"), "none", &[])).await.unwrap();
-    let attached = runtime.attach("none", false).await;
+    let attached = runtime.stdio.attach("none", false).await;
     runtime.start("none").await.unwrap();
     within_limit(runtime.wait("none")).await.unwrap();
     let chunks = within_limit(attached.await.unwrap().map(|chunk| chunk.unwrap().data).concat()).await;

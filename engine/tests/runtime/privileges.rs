@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use engine::runtime::{ContainerConfig, Mount, MountKind, Runtime, Verdict};
+use engine::Verdict;
+use engine::runtime::{ContainerConfig, Mount, MountKind, Runtime};
 use rustix::fs::{XattrFlags, setxattr};
 
 use crate::node::Node;

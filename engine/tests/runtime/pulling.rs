@@ -3,7 +3,9 @@
 use std::io::{Cursor, Write};
 use std::time::{Duration, Instant};
 
-use engine::runtime::{Error, PullPhase, PullProgress, RegistryAuth, Runtime, Verdict};
+use engine::image::{PullPhase, PullProgress, RegistryAuth};
+use engine::runtime::Runtime;
+use engine::{Error, Verdict};
 use flate2::write::GzEncoder;
 use proto::with_causes;
 use serde_json::json;

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use engine::events::Events;
 use engine::exec::{AttachOptions, Processes, Streams, Target};
-use engine::runtime::containerd::{ExecConfig, ProcessId};
-use engine::runtime::{ContainerConfig, HealthSettings, Runtime, SecretFile, Signal};
+use engine::health::HealthSettings;
+use engine::runtime::{ContainerConfig, ExecConfig, ProcessId, Runtime, SecretFile, Signal};
 use proto::model::Sensitive;
 
 use crate::node::{Node, within_limit};
@@ -115,7 +115,7 @@ async fn all_processes_have_the_secrets_and_no_file_of_the_node() {
     let check = node.runtime().health_check("task").await.unwrap().unwrap();
     assert!(node.runtime().probe("task", &check).await.unwrap().output.starts_with(OF_VARIABLE));
 
-    assert!(!format!("{:?}", node.runtime().list_details().await.unwrap()).contains("FROM="));
+    assert!(!format!("{:?}", node.runtime().inventory.list_details().await.unwrap()).contains("FROM="));
     assert_eq!(leaks(&node.place.root), Vec::<PathBuf>::new());
     let tmpfs = node.config.exec_root.join("mounts/task/secrets");
     assert_eq!(leaks(&tmpfs).len(), 3, "the search finds the file, the variables and the specification");
@@ -135,7 +135,7 @@ async fn a_restart_unmounts_the_secrets_that_no_task_needs() {
     let mut node = Node::start().await;
     node.start_container(&with_secrets(&node, "ended", "true")).await;
     let ended = ProcessId { container: "ended", exec: "" };
-    assert_eq!(within_limit(node.runtime().exit_code(ended)).await, 0);
+    assert_eq!(within_limit(node.runtime().control.exit_code(ended)).await, 0);
     for id in ["created", "rebooted", "lost"] {
         node.runtime().create(&with_secrets(&node, id, "test -n \"$FROM\" -a -s /big")).await.unwrap();
     }
@@ -159,7 +159,7 @@ async fn users_reach_into_a_task_with_secrets() {
     let node = Node::start().await;
     let config = with_secrets(&node, "task", "read line; echo got $line");
     node.start_container(&ContainerConfig { open_stdin: true, attachable: true, ..config }).await;
-    assert!(node.runtime().find_details("task").await.unwrap()[0].config.open_stdin);
+    assert!(node.runtime().inventory.find_details("task").await.unwrap()[0].config.open_stdin);
     let (processes, target) = processes(&node, "task");
     assert_eq!(processes.top(&target, "").await.unwrap().rows.len(), 1);
     assert!(processes.usage("task").await.unwrap().is_some());

@@ -4,8 +4,9 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
+use engine::Verdict;
 use engine::runtime::{
-    BindOptions, ContainerConfig, Mount, MountKind, Propagation, Runtime, Signal, Verdict, VolumeOptions,
+    BindOptions, ContainerConfig, Mount, MountKind, Propagation, Runtime, Signal, VolumeOptions,
 };
 use engine::volume::VolumeSpec;
 use nix::mount::{MsFlags, mount};

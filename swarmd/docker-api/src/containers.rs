@@ -162,7 +162,7 @@ pub fn target(container: &Container) -> Target {
 
 impl From<standalone::Error> for Error {
     fn from(error: standalone::Error) -> Self {
-        use containers::Error::*;
+        use standalone::Error::*;
         let status = match error {
             Runtime(error) => return error.into(),
             Network(error) => return error.into(),

@@ -81,9 +81,9 @@ impl From<Status> for Error {
     }
 }
 
-impl From<runtime::Error> for Error {
-    fn from(error: runtime::Error) -> Self {
-        use runtime::Error::*;
+impl From<engine::Error> for Error {
+    fn from(error: engine::Error) -> Self {
+        use engine::Error::*;
         let status = match error {
             NoSuchImage { .. } | NoSuchContainer { .. } | Denied { .. } | Platform { .. } => {
                 StatusCode::NOT_FOUND

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use docker_json::read;
 use engine::local::Local;
-use engine::network::local::{self, LocalNetworks, Scope};
+use engine::network::local::{Attached, LocalNetworks, Scope, is_built_in};
 use http::StatusCode;
 use proto::model::{Network, NetworkMode, OVERLAY_DRIVER, is_node_local_driver};
 use serde_json::json;
@@ -59,7 +59,7 @@ async fn list(daemon: &Daemon, local: &Local, request: Request) -> Answer {
             && filters.has_labels("label", it.labels)
             && filters.any("driver", |driver| driver == it.driver)
             && has_scope(it.scope)
-            && (built_in.is_empty() || built_in.contains(&(it.scope == LOCAL && local::is_built_in(it.name))))
+            && (built_in.is_empty() || built_in.contains(&(it.scope == LOCAL && is_built_in(it.name))))
             && dangling.is_none_or(|wanted| wanted == it.is_dangling)
     };
     let mut of_swarm = if has_scope(SWARM) {
@@ -84,7 +84,7 @@ async fn list(daemon: &Daemon, local: &Local, request: Request) -> Answer {
         })
     });
     let of_machine = networks.list().into_iter().filter(|network| {
-        let local::NetworkSpec { name, driver, labels, .. } = &network.spec;
+        let engine::network::local::NetworkSpec { name, driver, labels, .. } = &network.spec;
         let is_dangling = !network.is_built_in() && !networks.is_in_use(network);
         matches(Summary { id: &network.id, name, driver, scope: LOCAL, labels, is_dangling })
     });
@@ -93,7 +93,7 @@ async fn list(daemon: &Daemon, local: &Local, request: Request) -> Answer {
 }
 
 /// The networks of the swarm on which tasks or users' containers of this machine run, with these. A worker knows no others.
-async fn joined(local: &Local) -> Result<Vec<(Arc<Network>, Vec<local::Attached>)>, Error> {
+async fn joined(local: &Local) -> Result<Vec<(Arc<Network>, Vec<Attached>)>, Error> {
     let mut all = BTreeMap::new();
     for (network, attached) in
         local.networks.swarm_attachments().into_iter().chain(local.tasks.attachments().await?)
@@ -104,10 +104,10 @@ async fn joined(local: &Local) -> Result<Vec<(Arc<Network>, Vec<local::Attached>
 }
 
 enum Found {
-    Local(Arc<local::Network>),
+    Local(Arc<engine::network::local::Network>),
     Swarm(Box<Network>),
     /// A network of the swarm that this node knows only from these containers.
-    Joined(Arc<Network>, Vec<local::Attached>),
+    Joined(Arc<Network>, Vec<Attached>),
 }
 
 /// A whole name or id counts before the beginning of an id, and then this machine before the swarm. An empty scope means both.
@@ -167,7 +167,7 @@ async fn create(daemon: &Daemon, networks: &LocalNetworks, mut request: Request)
         SWARM => true,
         _ => return Err(json.error("Scope", format!("{scope:?} is not one of local, swarm")).into()),
     };
-    let exists = || Error::from(local::Error::Exists(name.clone()));
+    let exists = || Error::from(engine::network::local::Error::Exists(name.clone()));
     let id = if is_of_swarm {
         if networks.find(&name).is_ok_and(|network| network.name() == name) {
             return Err(exists());

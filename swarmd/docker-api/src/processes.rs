@@ -10,7 +10,7 @@ pub mod websocket;
 
 use std::io::ErrorKind;
 
-use engine::exec::{self, Target};
+use engine::exec::Target;
 use engine::local::Local;
 use http::StatusCode;
 use serde_json::json;
@@ -60,9 +60,9 @@ pub async fn route_container(
     }
 }
 
-impl From<exec::Error> for Error {
-    fn from(error: exec::Error) -> Self {
-        use processes::Error::*;
+impl From<engine::exec::Error> for Error {
+    fn from(error: engine::exec::Error) -> Self {
+        use engine::exec::Error::*;
         let status = match error {
             Runtime(error) => return error.into(),
             NoSuchExec { .. } | NoSuchFile { .. } => StatusCode::NOT_FOUND,

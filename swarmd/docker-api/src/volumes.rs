@@ -121,7 +121,7 @@ fn describe(volume: &Volume) -> Value {
 
 impl From<volume::Error> for Error {
     fn from(error: volume::Error) -> Self {
-        use volumes::Error::*;
+        use volume::Error::*;
         let status = match error {
             NotFound { .. } => StatusCode::NOT_FOUND,
             // With 404 a client that creates a container would look for a missing image.

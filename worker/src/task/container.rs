@@ -9,7 +9,8 @@ mod unsupported;
 
 use std::collections::BTreeMap;
 
-use engine::runtime::{self, ContainerConfig, HealthSettings, Resources, Ulimit};
+use engine::health::HealthSettings;
+use engine::runtime::{self, ContainerConfig, Resources, Ulimit};
 use proto::model::template::{self, Context};
 use proto::model::{Driver, GenericResource, HOST_GATEWAY, Task};
 use proto::wire;

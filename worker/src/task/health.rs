@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use engine::runtime::HealthCheck;
+use engine::health::HealthCheck;
 use proto::model::{Health, HealthState, Probe};
 
 /// The number of results that managers get, and the largest size of their output.

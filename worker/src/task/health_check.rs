@@ -6,7 +6,7 @@
 use std::time::{Duration, SystemTime};
 
 use engine::Containers;
-use engine::runtime::{HealthCheck, Probed};
+use engine::health::{HealthCheck, Probed};
 use proto::model::{Health, Probe};
 use proto::with_causes;
 use tokio::time::{Instant, sleep_until};

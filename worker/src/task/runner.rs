@@ -13,10 +13,10 @@ use std::time::{Duration, SystemTime};
 
 use crate::task_network::sandbox_key;
 use backon::{BackoffBuilder, ExponentialBuilder};
-use engine::Containers;
 use engine::network::Networks;
-use engine::runtime::{self, Exit, Status, Verdict};
+use engine::runtime::{Exit, Status};
 use engine::timed::timed;
+use engine::{Containers, Verdict};
 use proto::model::{ContainerStatus, TaskId, TaskState, TaskStatus};
 use proto::with_causes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -194,7 +194,7 @@ impl Runner {
                     let health = if started.is_checked { unknown } else { ContainerHealth::Healthy };
                     return Ok((Container::Running { pid: started.pid }, health));
                 }
-                Err(runtime::Error::Exists { .. }) => {}
+                Err(engine::Error::Exists { .. }) => {}
                 Err(error) if error.verdict() == Verdict::Retry => {}
                 Err(error) => return Err(error.into()),
             }
@@ -249,10 +249,10 @@ impl Runner {
             let on_exit = |exit: &Exit| self.report_exit(exit);
             match self.context.containers.watch(self.id().as_str(), &on_exit).await {
                 Ok(exit) => return Ok(exit),
-                Err(runtime::Error::NoSuchContainer { .. }) => {
+                Err(engine::Error::NoSuchContainer { .. }) => {
                     return Err(Failure::failed("task: its container was removed by another program"));
                 }
-                Err(runtime::Error::NotRunning { .. }) => {
+                Err(engine::Error::NotRunning { .. }) => {
                     return Err(Failure::failed("task: the container's shim was killed"));
                 }
                 Err(error) => {
@@ -304,7 +304,7 @@ impl Runner {
         while let Err(error) =
             self.context.containers.stop(self.id().as_str(), None, self.stop_grace_period()).await
         {
-            if matches!(error, runtime::Error::NoSuchContainer { .. }) {
+            if matches!(error, engine::Error::NoSuchContainer { .. }) {
                 break;
             }
             tracing::warn!(task = %self.id(), error = with_causes(&error), "cannot stop the container");

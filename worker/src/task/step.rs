@@ -8,7 +8,8 @@
 
 use std::time::SystemTime;
 
-use engine::runtime::{self, Exit, Verdict};
+use engine::Verdict;
+use engine::runtime::Exit;
 use proto::model::TaskState;
 
 use super::assigned::Goal;
@@ -89,13 +90,13 @@ impl Failure {
     }
 }
 
-impl From<runtime::Error> for Failure {
-    fn from(error: runtime::Error) -> Self {
+impl From<engine::Error> for Failure {
+    fn from(error: engine::Error) -> Self {
         let rejected = error.verdict() != Verdict::Fail;
         let cause = match error {
-            runtime::Error::BindSource(_) => Cause::MissingPath,
+            engine::Error::BindSource(_) => Cause::MissingPath,
             _ if error.is_node_fault() => Cause::Node,
-            runtime::Error::Unreachable { .. } | runtime::Error::Busy { .. } => Cause::Registry,
+            engine::Error::Unreachable { .. } | engine::Error::Busy { .. } => Cause::Registry,
             _ => Cause::Task,
         };
         Self { rejected, cause, err: proto::with_causes(&error) }

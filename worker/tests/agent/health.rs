@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use engine::runtime::Error;
+use engine::Error;
 use engine::runtime::fake::{Call, Fault};
 use proto::health::health::State;
 use proto::wire::{self, TaskState};

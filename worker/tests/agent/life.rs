@@ -1,7 +1,8 @@
 //! The life of a task, from its assignment until everything is removed.
 
+use engine::Error;
+use engine::runtime::Controller;
 use engine::runtime::fake::{Call, Fault};
-use engine::runtime::{Controller, Error};
 use netdriver::{PeerKey, SandboxKey};
 use proto::wire::TaskState;
 

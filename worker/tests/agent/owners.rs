@@ -1,8 +1,8 @@
 //! The swarm and the users of a machine leave each other's containers and sandboxes alone.
 
-use engine::Owner;
 use engine::network_config::NetworkConfig;
-use engine::runtime::{ContainerConfig, Error, Status};
+use engine::runtime::{ContainerConfig, Status};
+use engine::{Error, Owner};
 use netdriver::SandboxKey;
 use proto::wire::TaskState;
 

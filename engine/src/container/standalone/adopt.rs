@@ -69,7 +69,7 @@ impl UserContainers {
         Ok((known, entries))
     }
 
-    async fn remove_stray(&self, id: &str) -> Result<(), runtime::Error> {
+    async fn remove_stray(&self, id: &str) -> Result<(), crate::Error> {
         self.parts.runtime.remove(id).await?;
         self.parts.runtime.remove_logs(id).await
     }
@@ -82,7 +82,7 @@ impl UserContainers {
             let started = Started { pid, is_checked };
             self.note(entry, |state| begin_run(state, started, SystemTime::now(), state.restarts)).await;
         }
-        let status = if runtime.is_paused(&entry.id).await.unwrap_or(false) {
+        let status = if runtime.inventory.is_paused(&entry.id).await.unwrap_or(false) {
             Status::Paused
         } else {
             Status::Running

@@ -167,7 +167,11 @@ impl UserContainers {
 
     pub(super) async fn unmount_volumes(&self, container: &Container) {
         let id = &container.id;
-        warn_if_failed(id, "unmount a part of a volume", self.parts.runtime.remove_host_mounts(id).await);
+        warn_if_failed(
+            id,
+            "unmount a part of a volume",
+            self.parts.runtime.mounts.remove_host_mounts(id).await,
+        );
         for name in container.spec.volumes() {
             self.parts.volumes.unmount_or_warn(name, id).await;
         }

@@ -1,7 +1,7 @@
 //! Errors of users' containers. Scripts and tools look for Docker's words in some of them.
 
 use crate::network::local;
-use crate::{records, runtime, volume};
+use crate::{records, volume};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -42,7 +42,7 @@ pub enum Error {
     #[error("the request was interrupted, since swarmd is stopping")]
     Interrupted,
     #[error(transparent)]
-    Runtime(#[from] runtime::Error),
+    Runtime(#[from] crate::Error),
     #[error(transparent)]
     Network(#[from] local::Error),
     #[error(transparent)]

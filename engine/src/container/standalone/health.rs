@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::registry::Entry;
 use super::{Status, UserContainers};
-use crate::runtime::{HealthCheck, Runtime};
+use crate::health::HealthCheck;
+use crate::runtime::Runtime;
 
 /// The number of results that are kept, as in Docker.
 const MAX_PROBES: usize = 5;

@@ -3,7 +3,7 @@
 use rand::seq::IndexedRandom;
 
 use super::Error;
-use crate::local::{is_name, random_id};
+use crate::name::{is_name, random_id};
 
 /// The longest name that DNS can serve.
 const MAX_NAME_BYTES: usize = 253;

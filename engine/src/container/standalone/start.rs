@@ -9,7 +9,8 @@ use proto::with_causes;
 
 use super::registry::{Entry, Turn};
 use super::{Error, Health, State, Status, UserContainers, restart, warn_if_failed};
-use crate::runtime::{self, Exit, Runtime, Started, Verdict};
+use crate::Verdict;
+use crate::runtime::{Exit, Runtime, Started};
 
 /// Docker's exit code for a container whose end nobody has seen, as after a reboot.
 const UNKNOWN_EXIT: u32 = 255;
@@ -70,7 +71,12 @@ impl UserContainers {
         let sandbox = self.enter_sandbox(&container).await?;
         let mut config = self.config_in(&container, &sandbox);
         self.join_namespaces(&container, &mut config).await?;
-        runtime.save_names(&config, &container.name, &container.spec.image, &container.spec.image_id)?;
+        runtime.stdio.save_names(
+            &config,
+            &container.name,
+            &container.spec.image,
+            &container.spec.image_id,
+        )?;
         if is_unchanged && !container.spec.changes_with_each_start() {
             runtime.write_files(&config)?;
         } else {
@@ -80,15 +86,15 @@ impl UserContainers {
     }
 
     /// If containerd is killed during the start, the process may run or have ended. A second start finds that out.
-    async fn start_process(&self, id: &str) -> Result<Started, runtime::Error> {
+    async fn start_process(&self, id: &str) -> Result<Started, crate::Error> {
         let mut started = self.parts.runtime.start(id).await;
         for pause in RETRY.build().take(START_ATTEMPTS) {
-            if !matches!(started, Err(runtime::Error::Unavailable { .. })) {
+            if !matches!(started, Err(crate::Error::Unavailable { .. })) {
                 break;
             }
             tokio::time::sleep(pause).await;
             started = match self.parts.runtime.start(id).await {
-                Err(runtime::Error::Exists { .. }) => Ok(Started { pid: 0, is_checked: false }),
+                Err(crate::Error::Exists { .. }) => Ok(Started { pid: 0, is_checked: false }),
                 started => started,
             };
         }
@@ -230,7 +236,7 @@ pub(super) fn unknown_exit() -> Exit {
 
 /// The code that a shell has for the same failure, or else Docker's.
 fn exit_code(error: &Error) -> u32 {
-    let Error::Runtime(runtime::Error::Start { reason }) = error else { return 128 };
+    let Error::Runtime(crate::Error::Start { reason }) = error else { return 128 };
     if reason.contains("executable file not found") || reason.contains("no such file or directory") {
         127
     } else if reason.contains("permission denied") || reason.contains("is a directory") {

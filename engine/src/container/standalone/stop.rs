@@ -9,7 +9,7 @@ use tokio::sync::MutexGuard;
 
 use super::registry::{Entry, Turn};
 use super::{Error, Status, UserContainers, warn_if_failed};
-use crate::runtime::{self, Runtime, Signal};
+use crate::runtime::{Runtime, Signal};
 
 /// Docker's default time between the stop signal and SIGKILL.
 pub(crate) const GRACE: Duration = Duration::from_secs(10);
@@ -89,7 +89,7 @@ impl UserContainers {
         self.operate(id, |this, entry| async move {
             let _turn = entry.turn().await?;
             match entry.status() {
-                Status::Running => this.parts.runtime.pause(&entry.id).await?,
+                Status::Running => this.parts.runtime.control.pause(&entry.id).await?,
                 Status::Paused => return Err(Error::Paused(entry.name())),
                 _ => return Err(Error::NotRunning(entry.name())),
             }
@@ -112,7 +112,7 @@ impl UserContainers {
     }
 
     async fn resume(&self, entry: &Entry) -> Result<(), Error> {
-        self.parts.runtime.resume(&entry.id).await?;
+        self.parts.runtime.control.resume(&entry.id).await?;
         self.note(entry, |state| state.status = Status::Running).await;
         self.publish(entry, "unpause", &[]);
         Ok(())
@@ -162,7 +162,7 @@ impl UserContainers {
     async fn signal(&self, entry: &Entry, signal: Signal) -> Result<(), Error> {
         match self.parts.runtime.kill(&entry.id, signal).await {
             Ok(()) => self.publish(entry, "kill", &[("signal", signal.number().to_string())]),
-            Err(runtime::Error::NotRunning { .. }) => {}
+            Err(crate::Error::NotRunning { .. }) => {}
             Err(error) => return Err(error.into()),
         }
         Ok(())

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use super::{Error, RestartPolicy, Spec, Status, UserContainers, names};
-use crate::runtime;
 
 impl UserContainers {
     pub async fn rename(&self, id: &str, name: &str) -> Result<(), Error> {
@@ -28,7 +27,7 @@ impl UserContainers {
     pub async fn update(
         &self,
         id: &str,
-        change: impl FnOnce(&mut Spec) -> Result<(), runtime::Error> + Send + 'static,
+        change: impl FnOnce(&mut Spec) -> Result<(), crate::Error> + Send + 'static,
     ) -> Result<(), Error> {
         self.operate(id, |this, entry| async move {
             let mut turn = entry.turn().await?;
@@ -41,7 +40,9 @@ impl UserContainers {
             if spec.config.resources != old.config.resources {
                 turn.is_unchanged = false;
                 match entry.status().has_process() {
-                    true => this.parts.runtime.set_resources(&entry.id, &spec.config.resources).await?,
+                    true => {
+                        this.parts.runtime.control.set_resources(&entry.id, &spec.config.resources).await?
+                    }
                     // This checks the limits now, and not only at the next start.
                     false => {
                         // The runtime mounts the volumes for the new specification.

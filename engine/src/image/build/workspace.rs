@@ -17,8 +17,9 @@ use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 
 use super::BuildError;
+use crate::Error;
+use crate::image::RegistryAuth;
 use crate::image::store::SavedArchive;
-use crate::runtime::{Error, RegistryAuth};
 
 pub struct Workspace {
     folder: PathBuf,

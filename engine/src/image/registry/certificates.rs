@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use proto::root_cause;
 use reqwest::{Certificate, Identity};
 
-use crate::runtime::Error;
+use crate::Error;
 
 #[derive(Default)]
 pub(super) struct Certificates {

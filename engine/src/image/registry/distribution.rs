@@ -15,8 +15,7 @@ use reqwest::header::{ACCEPT, DATE, HeaderMap, HeaderName, HeaderValue, RANGE, R
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use serde::Deserialize;
 
-use crate::image::manifest::{self, MANIFEST_TYPES};
-use crate::image::store::content::DOCUMENT_BYTES;
+use crate::image::manifest::{self, DOCUMENT_BYTES, MANIFEST_TYPES};
 
 /// The server for the images of `docker.io`. Firewalls and proxies know it by this name.
 const DOCKER_HUB: &str = "registry-1.docker.io";

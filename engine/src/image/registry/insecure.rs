@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use crate::runtime::Error;
+use crate::Error;
 
 /// The entries of `--insecure-registry`: `host`, `host:port`, or a CIDR block for registries whose name is an IP
 /// address.

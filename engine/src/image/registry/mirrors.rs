@@ -2,12 +2,12 @@
 
 use reqwest::Url;
 
+use crate::Error;
 use crate::image::name::Name;
-use crate::runtime::Error;
 
 /// The entries of `--registry-mirror`, in their order.
 #[derive(Default)]
-pub(in crate::image) struct Mirrors {
+pub(crate) struct Mirrors {
     /// The registry whose images they have.
     pub upstream: String,
     mirrors: Vec<Mirror>,
@@ -20,7 +20,7 @@ struct Mirror {
 }
 
 impl Mirrors {
-    pub(in crate::image) fn parse(entries: &[String]) -> Result<Self, Error> {
+    pub(crate) fn parse(entries: &[String]) -> Result<Self, Error> {
         // The entry is not shown, since it may have a password.
         let invalid = || {
             Error::config(

@@ -2,9 +2,8 @@
 
 use super::Session;
 use crate::go_json;
-use crate::image::manifest::Document;
+use crate::image::manifest::{DOCUMENT_BYTES, Document};
 use crate::image::platform::Platform;
-use crate::image::store::content::DOCUMENT_BYTES;
 
 /// The platform of the signatures and attestations in an index.
 const UNKNOWN: &str = "unknown";

@@ -13,7 +13,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::CERTIFICATE;
-use crate::runtime::{Error, PullProgress};
+use crate::Error;
+use crate::image::PullProgress;
 
 /// The longest time that a pull waits for a busy registry. Then the task is rejected, and the managers try another
 /// node.
@@ -106,7 +107,7 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
-    use crate::runtime::Verdict;
+    use crate::Verdict;
 
     fn busy(seconds: u64) -> Error {
         let pause = Some(Duration::from_secs(seconds));

@@ -7,9 +7,10 @@ use reqwest::redirect::Policy;
 
 use super::distribution::{Access, Distribution};
 use super::{RESOLVE_TIMEOUT, Registries, explain};
+use crate::Error;
+use crate::image::RegistryAuth;
 use crate::image::manifest::Descriptor;
 use crate::image::name::Name;
-use crate::runtime::{Error, RegistryAuth};
 
 /// The library counts the time for an answer from the beginning of the request, so this limits a whole upload.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(24 * 3600);

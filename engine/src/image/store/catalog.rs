@@ -14,10 +14,10 @@ use containerd_api::images::{
 use tonic::Code;
 
 use super::description::{self, Description};
-use super::{Images, MAX_CACHED_INFOS, Name, Requester, Shared, labels, repository_of};
+use super::{Images, MAX_CACHED_INFOS, Requester, Shared, labels};
+use crate::Error;
 use crate::containerd::{failed, or_absent};
-use crate::runtime::Error;
-use crate::runtime::containerd::Containerd;
+use crate::image::name::{Name, repository_of};
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CatalogEntry {
@@ -52,12 +52,6 @@ impl CatalogEntry {
     /// The full names of the repositories in which the image has a name.
     pub(crate) fn repositories(&self) -> BTreeSet<&str> {
         self.visible_names().map(|stored| repository_of(&stored.name)).collect()
-    }
-}
-
-impl Containerd {
-    pub(crate) fn image_service(&self) -> &Images {
-        &self.images
     }
 }
 

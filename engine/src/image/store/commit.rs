@@ -11,12 +11,13 @@ use sha2::{Digest, Sha256};
 use tokio::io::AsyncReadExt;
 
 use super::content::{self, CHUNK_BYTES, Ingest, Labels};
-use super::{Images, Name, info, pull, target, unpack};
+use super::{Images, archive, info, pull, target, unpack};
+use crate::Error;
 use crate::containerd::Client;
-use crate::image::archive;
-use crate::image::manifest::{self, DOCKER_MANIFEST, Descriptor, Manifest, OCI_MANIFEST, digest_text};
-use crate::image::registry::Fetched;
-use crate::runtime::Error;
+use crate::image::manifest::{
+    self, DOCKER_MANIFEST, Descriptor, Fetched, Manifest, OCI_MANIFEST, digest_text,
+};
+use crate::image::name::Name;
 
 /// The types of a manifest, its configuration and a gzipped layer. Registries refuse a manifest that mixes the two families.
 const DOCKER_TYPES: [&str; 3] = [

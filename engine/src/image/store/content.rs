@@ -13,16 +13,14 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
+use crate::Error;
 use crate::containerd::{Client, failed};
-use crate::image::manifest;
-use crate::runtime::Error;
+use crate::image::manifest::{self, DOCUMENT_BYTES};
 
 pub(crate) type Labels = HashMap<String, String>;
 
 /// Bytes of a blob in one message. containerd accepts messages of up to 16 MiB.
 pub(crate) const CHUNK_BYTES: usize = 1 << 20;
-/// The largest document that is read into memory. Manifests and configurations are smaller.
-pub(crate) const DOCUMENT_BYTES: usize = 8 << 20;
 /// The actions in error messages.
 const READ: &str = "read image data";
 const WRITE: &str = "store image data";

@@ -8,10 +8,10 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::info::{self, damaged};
+use crate::Error;
 use crate::containerd::{Client, failed, or_absent};
 use crate::go_json::{self, Field};
 use crate::image::manifest::{ConfigFile, chain_ids};
-use crate::runtime::Error;
 
 /// The fields of a configuration file: those of the OCI image specification, and Docker's additions.
 const FILE: &[Field] = &[

@@ -3,11 +3,9 @@
 use super::content;
 use crate::containerd::Client;
 use crate::containerd::lease::LeaseGuard;
-use crate::go_json;
-use crate::image::manifest::{ConfigFile, Descriptor, Document, ImageConfig, Manifest, chain_ids};
+use crate::image::manifest::{ConfigFile, Descriptor, Document, Fetched, ImageConfig, Manifest, chain_ids};
 use crate::image::platform::Platform;
-use crate::image::registry::Fetched;
-use crate::runtime::Error;
+use crate::{Error, go_json};
 
 /// The properties of an image that are needed to create a container.
 #[derive(Debug)]

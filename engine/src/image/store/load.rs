@@ -4,9 +4,10 @@ use std::collections::HashMap;
 
 use tokio::io::AsyncRead;
 
-use super::{Images, Name, Requester, Shared};
-use crate::image::archive::{self, StoredImage};
-use crate::runtime::Error;
+use super::archive::{self, StoredImage};
+use super::{Images, Requester, Shared};
+use crate::Error;
+use crate::image::name::Name;
 
 /// An image that was in an archive.
 pub(crate) struct Loaded {

@@ -8,12 +8,13 @@ use tokio::sync::watch;
 use super::content::{self, CHUNK_BYTES, Ingest, Labels};
 use super::info::{self, ImageInfo, damaged};
 use super::unpack::unpack;
+use crate::Error;
 use crate::containerd::Client;
-use crate::image::manifest::{self, Descriptor, Document, Manifest};
+use crate::image::manifest::{self, Descriptor, Document, Fetched, Manifest};
 use crate::image::name::Name;
+use crate::image::registry::Session;
 use crate::image::registry::retry::Retry;
-use crate::image::registry::{Fetched, Session};
-use crate::runtime::{Error, PullPhase, PullProgress};
+use crate::image::{PullPhase, PullProgress};
 use crate::timed::timed;
 
 /// The number of parallel downloads, as in Docker.

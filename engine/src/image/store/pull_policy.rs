@@ -8,11 +8,14 @@ use proto::with_causes;
 
 use super::pull::Pull;
 use super::shared_pulls::PullHandle;
-use super::{Name, Requester, Shared, labels, target};
+use super::{Requester, Shared, labels, target};
+use crate::Error;
 use crate::containerd::lease::Lease;
+use crate::image::manifest::Fetched;
+use crate::image::name::Name;
+use crate::image::registry::Session;
 use crate::image::registry::retry::Retry;
-use crate::image::registry::{Fetched, Session};
-use crate::runtime::{Error, PullPhase, RegistryAuth, ResolvedImage};
+use crate::image::{PullPhase, RegistryAuth, ResolvedImage};
 use crate::timed::timed;
 
 impl Shared {

@@ -6,12 +6,15 @@ use futures_util::{StreamExt, TryStreamExt};
 use tokio::sync::watch;
 
 use super::info::{self, Documents};
-use super::{Images, LayerProgress, Name, content, login_for, short_name, target};
+use super::{Images, content, login_for, target};
+use crate::Error;
 use crate::containerd::Client;
-use crate::image::manifest::{Descriptor, Document};
+use crate::image::RegistryAuth;
+use crate::image::manifest::{Descriptor, Document, Fetched};
+use crate::image::name::{Name, short_name};
+use crate::image::registry::Upload;
 use crate::image::registry::distribution::Access;
-use crate::image::registry::{Fetched, Upload};
-use crate::runtime::{Error, RegistryAuth};
+use crate::image::summary::LayerProgress;
 
 /// The number of parallel uploads, as in Docker.
 const MAX_UPLOADS: usize = 5;

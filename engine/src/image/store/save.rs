@@ -10,10 +10,11 @@ use futures_util::stream::BoxStream;
 use serde_json::{Value, json};
 
 use super::info::{self, Documents};
-use super::{CatalogEntry, Images, content, repository_of, short_name};
+use super::{CatalogEntry, Images, content};
+use crate::Error;
 use crate::containerd::lease::LeaseGuard;
 use crate::image::manifest::{Descriptor, OCI_INDEX};
-use crate::runtime::Error;
+use crate::image::name::{repository_of, short_name};
 
 const BLOCK_BYTES: u64 = 512;
 /// A tar file ends with two empty blocks.

@@ -11,7 +11,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::Requester;
-use crate::runtime::{Error, PullProgress, RegistryAuth, ResolvedImage};
+use crate::Error;
+use crate::image::{PullProgress, RegistryAuth, ResolvedImage};
 
 /// Callers share a pull if they want the same image with the same credentials, for the same requester.
 pub(super) type Key = (String, Option<RegistryAuth>, Requester);
@@ -144,7 +145,7 @@ mod tests {
     use tokio::sync::Notify;
 
     use super::*;
-    use crate::runtime::PullPhase;
+    use crate::image::PullPhase;
 
     fn key() -> Key {
         ("image".to_owned(), None, Requester::Swarm)

@@ -9,9 +9,9 @@ use containerd_api::snapshots::{
 };
 use tonic::Code;
 
+use crate::Error;
 use crate::containerd::{Client, failed, new_snapshot, or_absent};
 use crate::image::manifest::{self, chain_ids};
-use crate::runtime::Error;
 
 const ACTION: &str = "unpack the image";
 

@@ -1,21 +1,120 @@
-//! Pauses and resumes a container that runs, and changes its limits.
+//! Controls the processes of a container: signals, pauses and limits. Also reports their exits and their usage.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use containerd_api::process::Status as TaskStatus;
-use containerd_api::tasks::{PauseTaskRequest, ResumeTaskRequest, UpdateTaskRequest};
-use prost_types::Any;
+use backon::{BackoffBuilder, ExponentialBuilder};
+use containerd_api::tasks::{
+    DeleteTaskRequest, KillRequest, ListPidsRequest, PauseTaskRequest, ResumeTaskRequest, UpdateTaskRequest,
+    WaitRequest,
+};
 use tonic::{Response, Status};
 
-use super::{Containerd, ProcessId};
-use crate::containerd::{failed, or_absent};
-use crate::runtime::{Error, Resources, spec};
+use super::inventory::Inventory;
+use crate::Error;
+use crate::containerd::{Client, failed, lost, or_absent};
+use crate::runtime::cgroup::Cgroups;
+use crate::runtime::{ProcessId, Resources, Signal, Usage, spec, usage};
 
+/// The pauses between attempts while containerd does not run.
+pub(super) const RETRY: ExponentialBuilder =
+    backoff::between(Duration::from_millis(100), Duration::from_secs(2));
+/// The exit code of a container that was killed.
+pub(super) const KILLED: u32 = 137;
 const RESOURCES_TYPE: &str = "types.containerd.io/opencontainers/runtime-spec/1/LinuxResources";
 /// The time that the shim gets to report an exit which the OCI runtime has already seen.
 const EXIT_DELAY: Duration = Duration::from_secs(1);
 
-impl Containerd {
+pub struct Control {
+    pub(super) client: Client,
+    pub(super) inventory: Arc<Inventory>,
+    pub(super) cgroups: Cgroups,
+}
+
+impl Control {
+    pub async fn signal(
+        &self,
+        ProcessId { container: id, exec }: ProcessId<'_>,
+        signal: Signal,
+    ) -> Result<(), Error> {
+        let request = KillRequest {
+            container_id: id.to_owned(),
+            exec_id: exec.to_owned(),
+            signal: signal.number().into(),
+            ..KillRequest::default()
+        };
+        match or_absent(self.client.tasks().kill(request).await).map_err(failed("signal the container"))? {
+            Some(_) => Ok(()),
+            None if self.inventory.record(id).await?.is_some() => {
+                Err(Error::NotRunning { id: id.to_owned() })
+            }
+            None => Err(Error::NoSuchContainer { id: id.to_owned() }),
+        }
+    }
+
+    /// Sends a signal. Returns false if the container did not run.
+    pub(super) async fn send_signal(&self, id: &str, signal: Signal) -> Result<bool, Error> {
+        match self.signal(ProcessId { container: id, exec: "" }, signal).await {
+            Ok(()) => Ok(true),
+            Err(Error::NotRunning { .. }) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Removes the task, and kills it if it runs. Returns false if there was none.
+    pub(super) async fn delete_task(&self, id: &str) -> Result<bool, Error> {
+        const ACTION: &str = "remove the container's task";
+        let delete = || async {
+            let request = DeleteTaskRequest { container_id: id.to_owned() };
+            or_absent(self.client.tasks().delete(request).await).map(|deleted| deleted.is_some())
+        };
+        let refused = match delete().await {
+            Err(status) if !lost(&status) => status,
+            outcome => return outcome.map_err(failed(ACTION)),
+        };
+        // The error has no code of its own for a running task.
+        if !self.send_signal(id, Signal::KILL).await? {
+            return Err(failed(ACTION)(refused));
+        }
+        let request = WaitRequest { container_id: id.to_owned(), ..WaitRequest::default() };
+        or_absent(self.client.tasks().wait(request).await).map_err(failed("wait for the container"))?;
+        delete().await.map_err(failed(ACTION))
+    }
+
+    /// Waits for the exit code of a process, also over a restart of containerd. It frees nothing.
+    pub async fn exit_code(&self, process: ProcessId<'_>) -> u32 {
+        let mut pauses = RETRY.build();
+        loop {
+            let request =
+                WaitRequest { container_id: process.container.to_owned(), exec_id: process.exec.to_owned() };
+            match self.client.tasks().wait(request).await {
+                Ok(answer) => return answer.into_inner().exit_status,
+                Err(status) if lost(&status) => backoff::sleep(&mut pauses).await,
+                // The task was removed, which kills all its processes.
+                Err(_) => return KILLED,
+            }
+        }
+    }
+
+    /// The ids of a container's processes, in the node's process namespace.
+    pub async fn pids(&self, id: &str) -> Result<Vec<u32>, Error> {
+        let request = ListPidsRequest { container_id: id.to_owned() };
+        let listed =
+            or_absent(self.client.tasks().list_pids(request).await).map_err(failed("list the processes"))?;
+        let listed = listed.ok_or_else(|| Error::NotRunning { id: id.to_owned() })?;
+        Ok(listed.into_inner().processes.into_iter().map(|process| process.pid).collect())
+    }
+
+    /// `None` if the container does not run.
+    pub async fn usage(&self, id: &str) -> Result<Option<Usage>, Error> {
+        match self.inventory.running_pid(id).await {
+            Ok(pid) => Ok(Some(usage::read(&self.cgroups, id, pid))),
+            Err(Error::NotRunning { .. }) if self.inventory.container(id).await?.is_some() => Ok(None),
+            Err(Error::NotRunning { id }) => Err(Error::NoSuchContainer { id }),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Freezes all processes of the container.
     pub async fn pause(&self, id: &str) -> Result<(), Error> {
         let request = PauseTaskRequest { container_id: id.to_owned() };
@@ -29,15 +128,10 @@ impl Containerd {
         self.outcome(id, "resume the container", answer).await
     }
 
-    pub async fn is_paused(&self, id: &str) -> Result<bool, Error> {
-        let task = self.task(id).await?;
-        Ok(task.is_some_and(|task| matches!(task.status(), TaskStatus::Paused | TaskStatus::Pausing)))
-    }
-
     /// Checks the limits, and applies them if the container runs. The next run has those of [`reset`](Self::reset).
     pub async fn set_resources(&self, id: &str, resources: &Resources) -> Result<(), Error> {
-        let value = spec::changed_resources(resources, &self.cgroups.node())?.to_string().into_bytes();
-        let resources = Some(Any { type_url: RESOURCES_TYPE.to_owned(), value });
+        let resources =
+            Some(spec::encode(RESOURCES_TYPE, &spec::changed_resources(resources, &self.cgroups.node())?));
         let request =
             UpdateTaskRequest { container_id: id.to_owned(), resources, ..UpdateTaskRequest::default() };
         let answer = self.client.tasks().update(request).await;

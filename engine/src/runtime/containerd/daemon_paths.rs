@@ -8,54 +8,53 @@ use std::path::{Path, PathBuf};
 
 use proto::with_causes;
 
-use super::inspection::binds;
-use super::{Config, Containerd};
-use crate::runtime::{ContainerConfig, Error, MountKind, Status, rootfs};
+use super::inventory::Inventory;
+use super::record::SavedSpec;
+use crate::Error;
+use crate::runtime::{Config, ContainerConfig, MountKind, Status, rootfs};
 
 const DOCKER_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
 const DOCKER_DATA_ROOT: &str = "/var/lib/docker";
 
-impl Containerd {
-    /// Replaces the sources of bind mounts that are Docker's and that this node lacks.
-    pub(super) fn with_stand_ins<'a>(&self, config: &'a ContainerConfig) -> Cow<'a, ContainerConfig> {
-        let mut changed = Cow::Borrowed(config);
-        for (index, mount) in config.mounts.iter().enumerate() {
-            if let MountKind::Bind { source, .. } = &mount.kind
-                && let Some(own) = counterpart(&self.config, source, mount.read_only)
-                    .filter(|own| !source.exists() && own.exists())
-                && let MountKind::Bind { source, .. } = &mut changed.to_mut().mounts[index].kind
-            {
-                *source = own;
-            }
+/// Replaces the sources of bind mounts that are Docker's and that this node lacks.
+pub(super) fn with_stand_ins<'a>(daemon: &Config, config: &'a ContainerConfig) -> Cow<'a, ContainerConfig> {
+    let mut changed = Cow::Borrowed(config);
+    for (index, mount) in config.mounts.iter().enumerate() {
+        if let MountKind::Bind { source, .. } = &mount.kind
+            && let Some(own) =
+                counterpart(daemon, source, mount.read_only).filter(|own| !source.exists() && own.exists())
+            && let MountKind::Bind { source, .. } = &mut changed.to_mut().mounts[index].kind
+        {
+            *source = own;
         }
-        changed
     }
+    changed
+}
 
-    /// Gives the running containers the sockets of this process in place of those of the previous one.
-    pub(super) async fn renew_sockets(&self) -> Result<(), Error> {
-        let own = self.config.socket.iter().chain(&self.config.docker_socket);
-        let own = Vec::from_iter(own.filter_map(|path| path.canonicalize().ok()));
-        // Only the name is compared first, since another source may be on a file server that does not answer.
-        let is_own = |source: &Path| {
-            own.iter().any(|socket| socket.file_name() == source.file_name())
-                && source.canonicalize().is_ok_and(|source| own.contains(&source))
-        };
-        let containers =
-            self.list_as(|this, container, task| (binds(&container), this.state(container, task)));
-        for (binds, state) in containers.await? {
-            let Status::Running { pid } = state.status else { continue };
-            for bind in binds.into_iter().filter(|bind| is_own(&bind.source)) {
-                if let Err(error) = rootfs::view::mount_socket_again(pid, state.id.clone(), bind).await {
-                    tracing::warn!(
-                        container = state.id,
-                        error = with_causes(&error),
-                        "a container cannot reach the daemon's new socket: restart the container"
-                    );
-                }
+/// Gives the running containers the sockets of this process in place of those of the previous one.
+pub(super) async fn renew_sockets(config: &Config, inventory: &Inventory) -> Result<(), Error> {
+    let own = config.socket.iter().chain(&config.docker_socket);
+    let own = Vec::from_iter(own.filter_map(|path| path.canonicalize().ok()));
+    // Only the name is compared first, since another source may be on a file server that does not answer.
+    let is_own = |source: &Path| {
+        own.iter().any(|socket| socket.file_name() == source.file_name())
+            && source.canonicalize().is_ok_and(|source| own.contains(&source))
+    };
+    let containers = inventory
+        .list_as(|this, container, task| (SavedSpec::of(&container).binds(), this.state(container, task)));
+    for (binds, state) in containers.await? {
+        let Status::Running { pid } = state.status else { continue };
+        for bind in binds.into_iter().filter(|bind| is_own(&bind.source)) {
+            if let Err(error) = rootfs::view::mount_socket_again(pid, state.id.clone(), bind).await {
+                tracing::warn!(
+                    container = state.id,
+                    error = with_causes(&error),
+                    "a container cannot reach the daemon's new socket: restart the container"
+                );
             }
         }
-        Ok(())
     }
+    Ok(())
 }
 
 /// The path of this daemon that corresponds to one of Docker's.

@@ -6,14 +6,13 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use containerd_api::containers::Container;
-use serde::Deserialize;
+use oci_spec::runtime::{Linux, LinuxNamespaceType, Mount};
 use tokio::process::Command;
 
-use super::record::{Record, saved_spec};
-use super::{Config, Containerd};
-use crate::logs;
-use crate::runtime::{CgroupSupport, ContainerConfig, Error, Mount, MountKind};
+use super::Containerd;
+use super::record::SavedSpec;
+use crate::runtime::{CgroupSupport, Config};
+use crate::{Error, logs};
 
 const VERSION_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -46,47 +45,6 @@ pub struct AppliedSettings {
     pub sources: BTreeMap<PathBuf, PathBuf>,
     /// The file with the latest output, if there is one.
     pub log_file: Option<PathBuf>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Spec {
-    hostname: String,
-    process: ProcessSpec,
-    mounts: Vec<MountSpec>,
-    linux: LinuxSpec,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct ProcessSpec {
-    args: Vec<String>,
-    env: Vec<String>,
-    terminal: bool,
-    apparmor_profile: Option<String>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct MountSpec {
-    destination: PathBuf,
-    source: PathBuf,
-    options: Vec<String>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct LinuxSpec {
-    namespaces: Vec<NamespaceSpec>,
-    masked_paths: Option<Vec<PathBuf>>,
-    readonly_paths: Option<Vec<PathBuf>>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct NamespaceSpec {
-    r#type: String,
-    path: PathBuf,
 }
 
 impl RuntimeInfo {
@@ -122,74 +80,30 @@ impl ProgramVersion {
 impl Containerd {
     pub fn info(&self) -> RuntimeInfo {
         RuntimeInfo {
-            config: self.config.clone(),
+            config: Config::clone(&self.config),
             snapshotter: self.snapshotter.clone(),
-            init: self.init_program().ok(),
-            has_apparmor: self.apparmor.is_usable(),
-            cgroups: self.cgroups.support(),
+            init: self.specs.init_program().ok(),
+            has_apparmor: self.specs.apparmor.is_usable(),
+            cgroups: self.specs.cgroups.support(),
         }
     }
 
     pub async fn applied_settings(&self, id: &str) -> Result<AppliedSettings, Error> {
-        let container =
-            self.container(id).await?.ok_or_else(|| Error::NoSuchContainer { id: id.to_owned() })?;
-        let Spec { process, mounts, linux, .. } = saved_spec(&container);
+        let container = self.inventory.existing(id).await?;
+        let spec = SavedSpec::of(&container);
+        let paths = |of: fn(&Linux) -> &Option<Vec<String>>| {
+            Some(of(spec.linux()?).as_ref()?.iter().map(PathBuf::from).collect())
+        };
+        let source =
+            |mount: &Mount| (mount.destination().clone(), mount.source().clone().unwrap_or_default());
         Ok(AppliedSettings {
-            apparmor_profile: process.apparmor_profile,
-            has_cgroup_namespace: linux.namespaces.iter().any(|namespace| namespace.r#type == "cgroup"),
-            masked_paths: linux.masked_paths,
-            read_only_paths: linux.readonly_paths,
-            sources: mounts.into_iter().map(|mount| (mount.destination, mount.source)).collect(),
+            apparmor_profile: spec.process().and_then(|process| process.apparmor_profile().clone()),
+            has_cgroup_namespace: spec.namespace(LinuxNamespaceType::Cgroup).is_some(),
+            masked_paths: paths(Linux::masked_paths),
+            read_only_paths: paths(Linux::readonly_paths),
+            sources: spec.mounts().iter().map(source).collect(),
             log_file: Some(logs::current_file(&self.config.log_dir(id))).filter(|file| file.exists()),
         })
-    }
-
-    /// The settings of a container as users see them: `args` and `env` include those of the image, and volumes have their names.
-    pub(super) fn shown_config(&self, container: &Container) -> ContainerConfig {
-        let (Spec { hostname, process, mounts, linux }, record) =
-            (saved_spec(container), Record::of(container));
-        let netns = linux.namespaces.into_iter().find(|namespace| namespace.r#type == "network");
-        let mut config = ContainerConfig {
-            id: container.id.clone(),
-            image: container.image.clone(),
-            command: Vec::new(),
-            args: process.args,
-            env: process.env,
-            tty: process.terminal,
-            hostname,
-            host_network: netns.is_none(),
-            netns: netns.map(|namespace| namespace.path).unwrap_or_default(),
-            labels: record.labels,
-            open_stdin: record.open_stdin,
-            log_driver: record.log_driver,
-            log_options: record.log_options,
-            ..record.task.map(|config| *config).unwrap_or_default()
-        };
-        for mount in mounts {
-            self.name_volume(mount, &mut config.mounts);
-        }
-        config
-    }
-
-    /// The volumes that the image declares, and those without a name, are known only by their directories.
-    fn name_volume(&self, mount: MountSpec, mounts: &mut Vec<Mount>) {
-        let name = mount.source.parent().and_then(|volume| volume.file_name()?.to_str());
-        let Some(name) = name.filter(|name| self.volumes.mountpoint(name) == mount.source) else { return };
-        match mounts.iter_mut().find(|known| known.target == mount.destination) {
-            Some(Mount { kind: MountKind::Volume { name: unknown @ None, .. }, .. }) => {
-                *unknown = Some(name.to_owned());
-            }
-            Some(_) => {}
-            None => mounts.push(Mount {
-                kind: MountKind::Volume {
-                    name: Some(name.to_owned()),
-                    copy: false,
-                    options: Default::default(),
-                },
-                read_only: mount.options.iter().any(|option| option == "ro"),
-                target: mount.destination,
-            }),
-        }
     }
 }
 

@@ -1,24 +1,25 @@
 //! Executes a further process in a container that runs.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use containerd_api::process::Status as TaskStatus;
 use containerd_api::tasks::{DeleteProcessRequest, ExecProcessRequest, StartRequest};
 use futures_util::{StreamExt, stream};
 use prost_types::Any;
-use serde_json::Value;
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 use tonic::{Code, Request, Status};
 
-use super::record::{Record, saved_spec};
+use super::inventory::Inventory;
+use super::record::{Record, SavedSpec};
+use super::stdio::Stdio;
 use super::task_error::not_started;
-use super::{Containerd, ProcessId, TerminalSize};
-use crate::containerd::{failed, lost, or_absent};
+use crate::Error;
+use crate::containerd::{Client, failed, lost, or_absent};
 use crate::logs::LogSource;
 use crate::logs::live::{Chunk, Output};
 use crate::runtime::fifo::Fifo;
-use crate::runtime::{Error, rootfs, spec};
+use crate::runtime::{ExecConfig, ProcessId, rootfs, spec};
 
 const PROCESS_TYPE: &str = "types.containerd.io/opencontainers/runtime-spec/1/Process";
 /// The address of an output that nobody reads. With an empty address, the shim opens `/dev/null` read-only, and writes fail.
@@ -27,24 +28,6 @@ const DISCARD: &str = "file:///dev/null";
 const READ_BYTES: usize = 64 << 10;
 /// The time for which the children of a process that has ended may keep its output open, as in Docker.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// For an empty field, the value of the container's first process applies.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ExecConfig {
-    pub command: Vec<String>,
-    /// Changes to the container's variables: `NAME=value`, or `NAME` to remove one.
-    pub env: Vec<String>,
-    pub dir: String,
-    pub user: String,
-    /// Grants all capabilities.
-    pub privileged: bool,
-    pub tty: bool,
-    pub size: Option<TerminalSize>,
-    /// The streams that a client attaches to.
-    pub stdin: bool,
-    pub stdout: bool,
-    pub stderr: bool,
-}
 
 /// A process that was started. It must be [removed](Containerd::remove_exec) after its end.
 pub struct StartedExec {
@@ -55,19 +38,13 @@ pub struct StartedExec {
     _stdin: Option<Fifo>,
 }
 
-impl Containerd {
-    /// The id of a container's first process.
-    ///
-    /// # Errors
-    /// [`Error::NotRunning`]. A paused container runs.
-    pub async fn running_pid(&self, id: &str) -> Result<u32, Error> {
-        let task = self
-            .task(id)
-            .await?
-            .filter(|task| !matches!(task.status(), TaskStatus::Created | TaskStatus::Stopped));
-        task.map(|task| task.pid).ok_or_else(|| Error::NotRunning { id: id.to_owned() })
-    }
+pub struct Execs {
+    pub(super) client: Client,
+    pub(super) inventory: Arc<Inventory>,
+    pub(super) stdio: Arc<Stdio>,
+}
 
+impl Execs {
     /// # Errors
     /// A program that cannot be executed is [`Error::Start`].
     pub async fn start_exec(
@@ -78,9 +55,9 @@ impl Containerd {
         let spec = self.exec_spec(process.container, config).await?;
         // The shim takes both outputs or none. Without any, the process does not depend on swarmd.
         let has_output = config.tty || config.stdin || config.stdout || config.stderr;
-        self.create_io_dir(process.container)?;
+        self.stdio.create_io_dir(process.container)?;
         let create =
-            |stream, is_needed: bool| is_needed.then(|| self.create_pipe(process, stream)).transpose();
+            |stream, is_needed: bool| is_needed.then(|| self.stdio.create_pipe(process, stream)).transpose();
         let stdin = create("stdin", config.stdin)?;
         let (stdout, stderr) = (create("stdout", has_output)?, create("stderr", has_output && !config.tty)?);
         let mut outputs = Vec::new();
@@ -138,19 +115,18 @@ impl Containerd {
     }
 
     pub(super) async fn exec_spec(&self, id: &str, config: &ExecConfig) -> Result<Any, Error> {
-        let container =
-            self.container(id).await?.ok_or_else(|| Error::NoSuchContainer { id: id.to_owned() })?;
+        let container = self.inventory.existing(id).await?;
         let mut user = None;
         if !config.user.is_empty() {
             // The container may have added users to those of its image.
-            let root = format!("/proc/{}/root", self.running_pid(id).await?);
+            let root = format!("/proc/{}/root", self.inventory.running_pid(id).await?);
             let accounts = tokio::task::spawn_blocking(move || rootfs::read_accounts(root.as_ref()));
             let accounts = accounts.await.expect("reading files does not panic")?;
             user = Some(spec::resolve_user(&config.user, &Record::of(&container).groups, &accounts)?);
         }
-        let first = saved_spec::<Value>(&container)["process"].take();
-        let process = spec::exec_process(first, config, user.as_ref())?;
-        Ok(Any { type_url: PROCESS_TYPE.to_owned(), value: process.to_string().into_bytes() })
+        let unreadable = || Error::config("container", "its OCI specification cannot be read");
+        let first = SavedSpec::of(&container).process().ok_or_else(unreadable)?.clone();
+        Ok(spec::encode(PROCESS_TYPE, &spec::exec_process(first, config, user.as_ref())?))
     }
 }
 

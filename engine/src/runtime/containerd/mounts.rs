@@ -7,16 +7,21 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use containerd_api::containers::Container;
 use proto::with_causes;
 
-use super::Containerd;
-use super::inspection::mount_sources;
-use crate::Owner;
-use crate::image::store::ImageConfig;
+use super::inventory::Inventory;
+use super::record::SavedSpec;
+use crate::image::manifest::ImageConfig;
+use crate::runtime::host_mounts::HostMounts;
+use crate::runtime::rootfs::RootFs;
 use crate::runtime::spec::BindMount;
 use crate::runtime::volumes::{self, Volume};
-use crate::runtime::{ContainerConfig, Error, MountKind, Status};
+use crate::runtime::{Config, ContainerConfig, MountKind, Status};
+use crate::volume::Volumes;
+use crate::{Error, Owner};
 
 /// The treatment of a mount whose subpath does not exist in its volume.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -27,7 +32,15 @@ pub(super) enum MissingSubpath {
     Skip,
 }
 
-impl Containerd {
+pub struct Mounts {
+    pub(super) config: Arc<Config>,
+    pub(super) inventory: Arc<Inventory>,
+    pub(super) rootfs: Arc<RootFs>,
+    pub(super) volumes: Volumes,
+    pub(super) host: HostMounts,
+}
+
+impl Mounts {
     /// Creates, mounts and fills the volumes of a container.
     pub(super) async fn provide_volumes(
         &self,
@@ -48,7 +61,7 @@ impl Containerd {
                 true => Ok(None),
                 false => mount.of_part(&held, to, index).map(Some),
             };
-            placed.extend(self.host_mounts.add(&config.id, place).await?);
+            placed.extend(self.host.add(&config.id, place).await?);
         }
         self.fill_volumes(snapshot, placed).await
     }
@@ -77,13 +90,13 @@ impl Containerd {
 
     /// Unmounts the secrets of a container, and the parts of volumes that it sees.
     pub(crate) async fn remove_host_mounts(&self, id: &str) -> Result<(), Error> {
-        self.host_mounts.remove(id).await
+        self.host.remove(id).await
     }
 
     /// Frees the secrets and volumes of a task that has ended.
     pub(super) async fn release_task(&self, id: &str) -> Result<(), Error> {
         if Owner::SwarmTask.has(id) {
-            self.host_mounts.remove(id).await?;
+            self.host.remove(id).await?;
             self.volumes.release(id).await;
         }
         Ok(())
@@ -92,6 +105,7 @@ impl Containerd {
     /// Takes over the mounts of the containers that have not ended, and frees all others.
     pub(super) async fn adopt_mounts(&self) -> Result<(), Error> {
         let containers = self
+            .inventory
             .list_as(|this, container, task| (mount_sources(&container), this.state(container, task)))
             .await?;
         let (mut existing, mut live) = (BTreeSet::new(), BTreeSet::new());
@@ -103,8 +117,8 @@ impl Containerd {
             }
             existing.insert(state.id);
         }
-        for id in self.host_mounts.containers().iter().filter(|id| !live.contains(*id)) {
-            if let Err(error) = self.host_mounts.remove(id).await {
+        for id in self.host.containers().iter().filter(|id| !live.contains(*id)) {
+            if let Err(error) = self.host.remove(id).await {
                 tracing::warn!(
                     container = id,
                     error = with_causes(&error),
@@ -141,4 +155,8 @@ pub(super) fn create_bind_sources(config: &ContainerConfig) -> Result<(), Error>
         }
     }
     Ok(())
+}
+
+fn mount_sources(container: &Container) -> Vec<PathBuf> {
+    SavedSpec::of(container).mounts().iter().filter_map(|mount| mount.source().clone()).collect()
 }

@@ -7,6 +7,7 @@
 use std::convert::Infallible;
 use std::future::pending;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use containerd_api::tasks::{ExecProcessRequest, GetRequest, KillRequest, StartRequest, WaitRequest};
@@ -14,13 +15,16 @@ use prost_types::Any;
 use proto::with_causes;
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
+use tokio::sync::Semaphore;
 use tonic::Code;
 
-use super::exec::not_begun;
-use super::{Containerd, ExecConfig, ProcessId};
-use crate::containerd::{failed, lost, or_absent};
+use super::exec::{Execs, not_begun};
+use super::inventory::Inventory;
+use crate::Error;
+use crate::containerd::{Client, failed, lost, or_absent};
+use crate::health::{HealthCheck, Probed};
 use crate::runtime::fifo::Fifo;
-use crate::runtime::{Error, HealthCheck, Probed, Signal, Status, files, processes};
+use crate::runtime::{Config, ExecConfig, ProcessId, Signal, Status, files, kill};
 
 /// The name of the process in containerd.
 const EXEC: &str = "health";
@@ -33,20 +37,29 @@ const END_TIMEOUT: Duration = Duration::from_secs(15);
 /// The largest part of the output that is kept, as in Docker.
 const OUTPUT_BYTES: usize = 4096;
 
-impl Containerd {
+pub(super) struct Probes {
+    pub(super) client: Client,
+    pub(super) config: Arc<Config>,
+    pub(super) inventory: Arc<Inventory>,
+    pub(super) execs: Arc<Execs>,
+    /// Limits how many health checks are started at the same time.
+    pub(super) starts: Semaphore,
+}
+
+impl Probes {
     pub(super) async fn run_probe(&self, id: &str, check: &HealthCheck) -> Result<Probed, Error> {
         const ACTION: &str = "start a health check";
         let config = ExecConfig { command: check.command.clone(), ..ExecConfig::default() };
-        let process = self.exec_spec(id, &config).await?;
+        let process = self.execs.exec_spec(id, &config).await?;
         let mut output = Output::open(files::directory(&self.config.container_dir(id)).join(EXEC))?;
-        let turn = self.probe_starts.acquire().await;
+        let turn = self.starts.acquire().await;
         let started = tokio::time::timeout(START_TIMEOUT, self.start_probe(id, process, &output)).await;
         drop(turn);
         let late =
             Error::Containerd { action: ACTION, reason: format!("it takes longer than {START_TIMEOUT:?}") };
         match started.unwrap_or(Err(late)) {
             Ok(leader) => self.finish_probe(id, leader, check.timeout, &mut output).await,
-            Err(Error::Start { reason }) => match self.status(id).await? {
+            Err(Error::Start { reason }) => match self.inventory.status(id).await? {
                 Some((Status::Running { .. }, _)) => Ok(Probed { exit_code: None, output: reason }),
                 _ => Err(Error::NotRunning { id: id.to_owned() }),
             },
@@ -128,13 +141,13 @@ impl Containerd {
 
     /// Returns once the output is complete.
     async fn delete_probe(&self, id: &str) -> Result<(), Error> {
-        self.remove_exec(ProcessId { container: id, exec: EXEC }).await
+        self.execs.remove_exec(ProcessId { container: id, exec: EXEC }).await
     }
 
     async fn end_probe(&self, id: &str, leader: u32) -> Result<(), Error> {
         let container = id.to_owned();
         // An error means that `kill_session` has panicked.
-        let _ = tokio::task::spawn_blocking(move || processes::kill_session(leader, &container)).await;
+        let _ = tokio::task::spawn_blocking(move || kill::kill_session(leader, &container)).await;
         let request = KillRequest {
             container_id: id.to_owned(),
             exec_id: EXEC.to_owned(),
@@ -155,9 +168,9 @@ impl Containerd {
         match found.and_then(|found| found.into_inner().process) {
             Some(process) if process.pid > 0 => self.end_probe(id, process.pid).await,
             _ => {
-                if let Some((Status::Running { pid }, _)) = self.status(id).await? {
+                if let Some((Status::Running { pid }, _)) = self.inventory.status(id).await? {
                     let container = id.to_owned();
-                    let kill = move || processes::kill_unknown(pid, EXEC, &container);
+                    let kill = move || kill::kill_unknown(pid, EXEC, &container);
                     let _ = tokio::task::spawn_blocking(kill).await;
                 }
                 self.delete_probe(id).await

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use crate::Error;
 use crate::containerd::{Client, failed};
-use crate::runtime::Error;
 use crate::runtime::supervisor::Supervisor;
 
 const POLL: Duration = Duration::from_millis(20);

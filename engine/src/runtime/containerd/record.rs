@@ -5,16 +5,18 @@
 use std::collections::BTreeMap;
 
 use containerd_api::containers::Container;
+use oci_spec::runtime::{Linux, LinuxNamespace, LinuxNamespaceType, Mount, Process, Spec};
 use prost_types::Any;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::Owner;
+use crate::health::HealthCheck;
 use crate::logs::writer::Limits;
+use crate::runtime::ContainerConfig;
 use crate::runtime::exits::RecordedExit;
 use crate::runtime::folders::Folders;
-use crate::runtime::{ContainerConfig, HealthCheck};
+use crate::runtime::rootfs::view::Bind;
 
 const EXTENSION: &str = "swarm.container";
 
@@ -79,7 +81,57 @@ impl Record {
     }
 }
 
-/// The OCI specification of a container, or the parts of it that `T` has.
-pub(super) fn saved_spec<T: DeserializeOwned + Default>(container: &Container) -> T {
-    container.spec.as_ref().and_then(|spec| serde_json::from_slice(&spec.value).ok()).unwrap_or_default()
+/// The OCI specification of a container, as containerd has saved it. Its parts are empty if it cannot be read.
+pub(super) struct SavedSpec(pub Option<Spec>);
+
+impl SavedSpec {
+    pub(super) fn of(container: &Container) -> Self {
+        Self(container.spec.as_ref().and_then(|spec| serde_json::from_slice(&spec.value).ok()))
+    }
+
+    pub(super) fn hostname(&self) -> &str {
+        self.0.as_ref().and_then(|spec| spec.hostname().as_deref()).unwrap_or_default()
+    }
+
+    pub(super) fn process(&self) -> Option<&Process> {
+        self.0.as_ref()?.process().as_ref()
+    }
+
+    pub(super) fn args(&self) -> &[String] {
+        self.process().and_then(|process| process.args().as_deref()).unwrap_or_default()
+    }
+
+    pub(super) fn env(&self) -> &[String] {
+        self.process().and_then(|process| process.env().as_deref()).unwrap_or_default()
+    }
+
+    pub(super) fn linux(&self) -> Option<&Linux> {
+        self.0.as_ref()?.linux().as_ref()
+    }
+
+    pub(super) fn namespace(&self, kind: LinuxNamespaceType) -> Option<&LinuxNamespace> {
+        self.linux()?.namespaces().iter().flatten().find(|namespace| namespace.typ() == kind)
+    }
+
+    pub(super) fn is_read_only(&self) -> bool {
+        self.0.as_ref().and_then(|spec| spec.root().as_ref()?.readonly()).unwrap_or_default()
+    }
+
+    pub(super) fn mounts(&self) -> &[Mount] {
+        self.0.as_ref().and_then(|spec| spec.mounts().as_deref()).unwrap_or_default()
+    }
+
+    pub(super) fn binds(&self) -> Vec<Bind> {
+        let bind = |mount: &Mount| {
+            let has = |option: &str| mount.options().iter().flatten().any(|other| other == option);
+            let source = mount.source().clone().unwrap_or_default();
+            Bind {
+                read_only: has("ro"),
+                recursive: has("rbind"),
+                source,
+                target: mount.destination().clone(),
+            }
+        };
+        self.mounts().iter().filter(|mount| mount.typ().as_deref() == Some("bind")).map(bind).collect()
+    }
 }

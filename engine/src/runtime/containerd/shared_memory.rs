@@ -6,15 +6,16 @@ use std::path::Path;
 
 use nix::mount::{MsFlags, mount};
 
-use super::Containerd;
+use super::mounts::Mounts;
+use crate::Error;
 use crate::runtime::host_mounts::remove_mount_point;
 use crate::runtime::spec::BindMount;
-use crate::runtime::{ContainerConfig, Error, SharedMemory};
+use crate::runtime::{ContainerConfig, SharedMemory};
 
 const TARGET: &str = "/dev/shm";
 const ENTRY: &str = "shm";
 
-impl Containerd {
+impl Mounts {
     /// `None` if the container has a private one, or none.
     pub(super) async fn provide_shared_memory(
         &self,
@@ -24,15 +25,13 @@ impl Containerd {
             Some(other) => &other.id,
             None if config.shared_memory == SharedMemory::Shareable => {
                 let options = format!("mode=1777,{}", config.shm_size_option());
-                self.host_mounts
-                    .add(&config.id, move |mounts| mount_tmpfs(&mounts.join(ENTRY), &options))
-                    .await?;
+                self.host.add(&config.id, move |mounts| mount_tmpfs(&mounts.join(ENTRY), &options)).await?;
                 &config.id
             }
             None => return Ok(None),
         };
         let is_replaced = config.mounts.iter().any(|mount| mount.target == Path::new(TARGET));
-        let source = self.host_mounts.directory(owner).join(ENTRY);
+        let source = self.host.directory(owner).join(ENTRY);
         Ok((!is_replaced).then(|| BindMount::new(source, TARGET.into(), false)))
     }
 }

@@ -33,10 +33,10 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::Config;
+use crate::Error;
 use crate::containerd::{Client, NAMESPACE, failed, or_absent};
 use crate::runtime::cgroup::Cgroups;
-use crate::runtime::{Error, supervisor};
+use crate::runtime::{Config, supervisor};
 
 const PROGRAM: &str = "containerd-shim-runc-v2";
 

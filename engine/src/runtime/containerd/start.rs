@@ -5,28 +5,26 @@
 //!
 //! Invariant: a process that has run is not started a second time.
 
-mod pins;
-
 use containerd_api::tasks::{CreateTaskRequest, StartRequest};
 use tonic::Code;
 
 use super::Containerd;
 use super::record::Record;
 use super::task_error::not_started;
-use crate::Owner;
-use crate::runtime::{Error, Started, Status};
+use crate::runtime::{Started, Status};
 use crate::timed::timed;
+use crate::{Error, Owner};
 
 impl Containerd {
     pub(super) async fn start_container(&self, id: &str) -> Result<Started, Error> {
-        let record = self.record(id).await?.ok_or_else(|| Error::NoSuchContainer { id: id.to_owned() })?;
+        let record = self.inventory.existing_record(id).await?;
         if record.exit.is_some() {
             return Err(Error::Exists { id: id.to_owned() });
         }
         if Owner::SwarmTask.has(id) {
-            self.volumes.mount_all(id).await?;
+            self.mounts.volumes.mount_all(id).await?;
         }
-        let _mounting = self.mount_locks.lock(id).await;
+        let _mounting = self.file_systems.mount_locks.lock(id).await;
         let _starting = self.shims.starting(id).await;
         let started = self.start_task(id, &record).await.map_err(|error| match error {
             Error::Start { reason } if self.shims.is_interrupted(id) => {
@@ -56,7 +54,7 @@ impl Containerd {
                 // If containerd is away, the process may have run, and only its task can tell.
                 if started.as_ref().is_err_and(|error| !matches!(error, Error::Unavailable { .. })) {
                     // The removal of the container tries again.
-                    let _ = self.delete_task(id).await;
+                    let _ = self.control.delete_task(id).await;
                 }
                 started.map(|()| pid)
             }
@@ -66,25 +64,25 @@ impl Containerd {
     /// The task that an earlier attempt has created. If there is none, this removes what the attempt has left, such as a
     /// shim without a container, for which containerd would refuse a new task.
     async fn earlier_task(&self, id: &str) -> Result<Option<(Status, u32)>, Error> {
-        let task = self.status(id).await?;
+        let task = self.inventory.status(id).await?;
         if task.is_none() {
-            self.delete_task(id).await?;
+            self.control.delete_task(id).await?;
             self.shims.kill_lost(id).await;
         }
         Ok(task)
     }
 
     async fn create_task(&self, id: &str, record: &Record) -> Result<(Status, u32), Error> {
-        self.pin_shim(id).await?;
+        self.pins.pin_shim(id).await?;
         failpoint::reached("container: make file system");
-        let rootfs = timed(id, "snapshot", self.snapshot(id, &record.snapshot)).await?;
+        let rootfs = timed(id, "snapshot", self.file_systems.snapshot(id, &record.snapshot)).await?;
         let mut request = CreateTaskRequest {
             container_id: id.to_owned(),
             rootfs,
             terminal: record.tty,
             ..CreateTaskRequest::default()
         };
-        let _held_pipes = self.prepare_stdio(&mut request, record).await?;
+        let _held_pipes = self.stdio.prepare_stdio(&mut request, record).await?;
         failpoint::reached("container: make task");
         match timed(id, "shim", self.client.tasks().create(request)).await {
             Ok(answer) => Ok((Status::Created, answer.into_inner().pid)),
@@ -100,7 +98,7 @@ impl Containerd {
 
     async fn start_process(&self, id: &str, record: &Record, pid: u32) -> Result<(), Error> {
         record.folders.apply(pid)?;
-        self.connect_waiting(id).await;
+        self.stdio.connect_waiting(id).await;
         failpoint::reached("container: start process");
         let request = StartRequest { container_id: id.to_owned(), ..StartRequest::default() };
         timed(id, "process", self.client.tasks().start(request)).await.map(drop).map_err(not_started)

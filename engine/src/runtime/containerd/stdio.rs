@@ -8,70 +8,47 @@ use std::collections::HashMap;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::sync::Arc;
 
-use backon::BackoffBuilder;
-use containerd_api::tasks::{CloseIoRequest, CreateTaskRequest, ResizePtyRequest, WaitRequest};
+use containerd_api::tasks::{CloseIoRequest, CreateTaskRequest, ResizePtyRequest};
 use futures_util::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use proto::log_driver::{LogConfig, Tag};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 use tokio::process::Command;
 use tokio::sync::oneshot;
 
-use super::record::{Record, saved_spec};
-use super::{Containerd, end, percent_encode};
-use crate::container::standalone::TASK_NAME_LABEL;
-use crate::containerd::{failed, lost, or_absent};
+use super::inventory::Inventory;
+use super::record::{Record, SavedSpec};
+use crate::Error;
+use crate::containerd::{Client, failed, or_absent};
 use crate::logs::live::{self, Chunk, Output};
-use crate::logs::{self, LogQuery, Origin, remote, timestamp};
+use crate::logs::{self, ATTRIBUTES, LogQuery, Logs, Origin, remote, timestamp};
+use crate::owner::TASK_NAME_LABEL;
 use crate::runtime::fifo::{self, Fifo};
-use crate::runtime::{ContainerConfig, Error, Runtime, files};
+use crate::runtime::{Config, ContainerConfig, ProcessId, Runtime, TerminalSize, files};
 
 const STDIN: &str = "stdin";
 /// The files with the names of a user's container, and with the settings of a remote log driver.
 const NAMES: &str = "names.json";
 const REMOTE: &str = "remote.json";
-/// This file is beside the output, which outlives the container.
-pub(super) const ATTRIBUTES: &str = "attributes.json";
-
-/// The part of a specification that log drivers send along.
-#[derive(Default, Deserialize)]
-struct Spec {
-    process: ProcessSpec,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct ProcessSpec {
-    args: Vec<String>,
-    env: Vec<String>,
-}
-
 /// The clients that wait for the start of a container, by its id.
 pub(super) type Waiting = Mutex<HashMap<String, Vec<oneshot::Sender<Output>>>>;
-
-/// The first process of a container, or one that was executed in it.
-#[derive(Debug, Clone, Copy)]
-pub struct ProcessId<'a> {
-    pub container: &'a str,
-    /// Empty for the first process.
-    pub exec: &'a str,
-}
-
-/// The size of a terminal, in characters.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct TerminalSize {
-    pub height: u16,
-    pub width: u16,
-}
 
 /// Keeps the named pipes of a logger open until the shim has opened them.
 pub(super) type HeldPipes = Vec<(Fifo, pipe::Receiver)>;
 
-impl Containerd {
+pub struct Stdio {
+    pub(super) client: Client,
+    pub(super) config: Arc<Config>,
+    pub(super) inventory: Arc<Inventory>,
+    pub(super) logs: Logs,
+    pub(super) waiting: Waiting,
+}
+
+impl Stdio {
     /// Returns the output of a container from now on. For one that does not run, it is that of the next run. The receiver
     /// fails after [`release`](Self::release).
     pub async fn attach(&self, id: &str, is_running: bool) -> oneshot::Receiver<Output> {
@@ -94,7 +71,7 @@ impl Containerd {
     }
 
     pub fn logged_output(&self, id: &str, query: LogQuery) -> Output {
-        self.logs(id, query).map_ok(|line| Chunk { source: line.source, data: line.data }).boxed()
+        self.logs.read(id, query).map_ok(|line| Chunk { source: line.source, data: line.data }).boxed()
     }
 
     /// Lets the clients go that wait for the start of a container.
@@ -130,21 +107,6 @@ impl Containerd {
         let resized = or_absent(self.client.tasks().resize_pty(request).await)
             .map_err(failed("resize the terminal"))?;
         resized.map(drop).ok_or_else(|| Error::NotRunning { id: process.container.to_owned() })
-    }
-
-    /// Waits for the exit code of a process, also over a restart of containerd. It frees nothing.
-    pub async fn exit_code(&self, process: ProcessId<'_>) -> u32 {
-        let mut pauses = end::RETRY.build();
-        loop {
-            let request =
-                WaitRequest { container_id: process.container.to_owned(), exec_id: process.exec.to_owned() };
-            match self.client.tasks().wait(request).await {
-                Ok(answer) => return answer.into_inner().exit_status,
-                Err(status) if lost(&status) => backoff::sleep(&mut pauses).await,
-                // The task was removed, which kills all its processes.
-                Err(_) => return end::KILLED,
-            }
-        }
     }
 
     pub(super) fn io_dir(&self, id: &str) -> PathBuf {
@@ -238,10 +200,9 @@ impl Containerd {
     }
 
     async fn save_attributes(&self, id: &str, record: &Record) -> Result<(), Error> {
-        let container =
-            self.container(id).await?.ok_or_else(|| Error::NoSuchContainer { id: id.to_owned() })?;
-        let env = saved_spec::<Spec>(&container).process.env;
-        let attributes = logs::attributes(&record.log_options, &record.labels, &env);
+        let container = self.inventory.existing(id).await?;
+        let spec = SavedSpec::of(&container);
+        let attributes = logs::attributes(&record.log_options, &record.labels, spec.env());
         if attributes.is_empty() {
             return Ok(());
         }
@@ -252,9 +213,8 @@ impl Containerd {
 
     /// The variables are those of the saved specification, which has no secrets.
     async fn remote_settings(&self, id: &str, record: &Record, tag: &Tag) -> Result<remote::Settings, Error> {
-        let container =
-            self.container(id).await?.ok_or_else(|| Error::NoSuchContainer { id: id.to_owned() })?;
-        let ProcessSpec { args, env } = saved_spec::<Spec>(&container).process;
+        let container = self.inventory.existing(id).await?;
+        let spec = SavedSpec::of(&container);
         let saved = std::fs::read(self.io_dir(id).join(NAMES)).ok();
         let names = saved.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_else(|| Origin {
             name: record.labels.get(TASK_NAME_LABEL).map_or(id, String::as_str).to_owned(),
@@ -265,7 +225,7 @@ impl Containerd {
         let created = container.created_at.and_then(|time| time.try_into().ok()).map(timestamp::format);
         let origin = Origin {
             id: id.to_owned(),
-            command: args.join(" "),
+            command: spec.args().join(" "),
             created: created.unwrap_or_default(),
             ..names
         };
@@ -273,7 +233,7 @@ impl Containerd {
             driver: record.log_driver.clone(),
             options: record.log_options.clone(),
             tag: origin.expand(tag, &record.labels),
-            attributes: logs::attributes(&record.log_options, &record.labels, &env),
+            attributes: logs::attributes(&record.log_options, &record.labels, spec.env()),
             origin,
         })
     }
@@ -330,10 +290,25 @@ async fn start_logger(program: &Path, settings: Vec<(&str, String)>) -> io::Resu
     }
     // An interrupt from the terminal of swarmd does not reach the logger.
     command.env_clear().current_dir("/").process_group(0);
-    let mut logger = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+    let mut logger = command
+        .stdin(std::process::Stdio::null())
+        .stdout(std::process::Stdio::piped())
+        .stderr(std::process::Stdio::piped())
+        .spawn()?;
     if logger.stdout.as_mut().expect("it is piped").read_u8().await.is_ok() {
         return Ok(());
     }
     let output = logger.wait_with_output().await?;
     Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim().to_owned()))
+}
+
+/// Encodes a path for a URL.
+fn percent_encode(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    text.bytes().fold(String::new(), |encoded, byte| match byte {
+        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'/' | b'-' | b'_' | b'.' | b'~' => {
+            encoded + &char::from(byte).to_string()
+        }
+        _ => format!("{encoded}%{byte:02X}"),
+    })
 }

@@ -2,8 +2,8 @@
 
 use tonic::Status;
 
+use crate::Error;
 use crate::containerd::{failed, is_shim_gone, lost};
-use crate::runtime::Error;
 
 /// Texts that containerd, its shim and the OCI runtime put before the reason, the outermost first.
 const PREFIXES: [&str; 10] = [
@@ -76,7 +76,7 @@ fn reason(message: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::Verdict;
+    use crate::Verdict;
 
     #[test]
     fn the_error_is_shortened_to_its_reason() {

@@ -19,7 +19,7 @@ use rustix::fs::CWD;
 use rustix::mount::{MoveMountFlags, OpenTreeFlags, move_mount, open_tree};
 
 use super::{RootFs, mount_all};
-use crate::runtime::Error;
+use crate::Error;
 
 const NONE: Option<&str> = None;
 const KERNEL_MOUNTS: [&str; 3] = ["/proc", "/sys", "/dev"];

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use proto::model::{CAPABILITIES, capability};
 
-use crate::runtime::Error;
+use crate::Error;
 
 const DEFAULT: [&str; 14] = [
     "CHOWN",

@@ -2,18 +2,15 @@
 
 pub(super) mod files;
 
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
 
-use nix::sys::stat::{major, minor};
+use oci_spec::runtime::{self as oci, Hooks, LinuxDeviceType};
 use serde::Deserialize;
-use serde_json::{Value, json};
 
-use super::process;
-use crate::runtime::Error;
-
-const HOOKS: [&str; 6] =
-    ["prestart", "createRuntime", "createContainer", "startContainer", "poststart", "poststop"];
+use super::devices::DeviceId;
+use super::{Parts, mounts, process};
+use crate::Error;
 
 /// The changes to a container that a device needs. A file with changes of another kind cannot be read.
 #[derive(Clone, Default, Deserialize)]
@@ -32,9 +29,9 @@ pub(in crate::runtime) struct Edits {
 struct DeviceNode {
     path: String,
     host_path: Option<PathBuf>,
-    r#type: Option<String>,
-    major: Option<u64>,
-    minor: Option<u64>,
+    r#type: Option<LinuxDeviceType>,
+    major: Option<i64>,
+    minor: Option<i64>,
     file_mode: Option<u32>,
     permissions: Option<String>,
     uid: Option<u32>,
@@ -62,71 +59,86 @@ struct Hook {
 }
 
 impl Edits {
-    pub(super) fn apply(&self, spec: &mut Value) -> Result<(), Error> {
-        process::change_environment(&mut spec["process"], &self.env);
+    pub(super) fn apply(&self, spec: &mut Parts) -> Result<(), Error> {
+        process::change_environment(&mut spec.process, &self.env);
+        let groups = spec.process.user_mut().additional_gids_mut().get_or_insert_default();
         // The group 0 would give more than access to a device.
         for gid in self.additional_gids.iter().filter(|gid| **gid != 0) {
-            replace(&mut spec["process"]["user"]["additionalGids"], json!(gid), |other| other == gid);
+            replace(groups, *gid, PartialEq::eq);
         }
-        for node in &self.device_nodes {
-            node.apply(spec)?;
+        self.device_nodes.iter().try_for_each(|node| node.apply(spec))?;
+        for mount in &self.mounts {
+            replace(&mut spec.mounts, mount.to_oci(), |old, new| old.destination() == new.destination());
         }
-        for Mount { host_path, container_path, r#type, options } in &self.mounts {
-            let kind = r#type.as_deref().unwrap_or("bind");
-            let mut options = options.clone();
-            if kind == "bind" && !options.iter().any(|option| option == "bind" || option == "rbind") {
-                options.push("bind".to_owned());
+        if !self.mounts.is_empty() {
+            mounts::sort_parents_first(&mut spec.mounts);
+        }
+        self.hooks.iter().try_for_each(|hook| hook.apply(spec.hooks.get_or_insert_default()))
+    }
+}
+
+impl Mount {
+    fn to_oci(&self) -> oci::Mount {
+        let kind = self.r#type.as_deref().unwrap_or("bind");
+        let mut options = self.options.clone();
+        if kind == "bind" && !options.iter().any(|option| option == "bind" || option == "rbind") {
+            options.push("bind".to_owned());
+        }
+        mounts::oci_mount(&self.container_path, kind, &self.host_path, &options)
+    }
+}
+
+impl Hook {
+    fn apply(&self, hooks: &mut Hooks) -> Result<(), Error> {
+        let list = match self.hook_name.as_str() {
+            #[allow(deprecated, reason = "CDI files may still name it")]
+            "prestart" => hooks.prestart_mut(),
+            "createRuntime" => hooks.create_runtime_mut(),
+            "createContainer" => hooks.create_container_mut(),
+            "startContainer" => hooks.start_container_mut(),
+            "poststart" => hooks.poststart_mut(),
+            "poststop" => hooks.poststop_mut(),
+            other => {
+                return Err(Error::config("device", format!("its CDI file has the unknown hook {other:?}")));
             }
-            let mount =
-                json!({"destination": container_path, "type": kind, "source": host_path, "options": options});
-            replace(&mut spec["mounts"], mount, |other| other["destination"] == *container_path);
-        }
-        // A directory would hide what was mounted below it before.
-        if let Some(mounts) = spec["mounts"].as_array_mut().filter(|_| !self.mounts.is_empty()) {
-            let depth = |mount: &Value| {
-                mount["destination"].as_str().map(|path| Path::new(path).components().count())
-            };
-            mounts.sort_by_key(depth);
-        }
-        for Hook { hook_name, path, args, env, timeout } in &self.hooks {
-            if !HOOKS.contains(&hook_name.as_str()) {
-                return Err(Error::config(
-                    "device",
-                    format!("its CDI file has the unknown hook {hook_name:?}"),
-                ));
-            }
-            let hook = json!({"path": path, "args": args, "env": env, "timeout": timeout});
-            replace(&mut spec["hooks"][hook_name], hook.clone(), |other| *other == hook);
-        }
+        };
+        let mut hook = oci::Hook::default();
+        hook.set_path(self.path.clone().into()).set_args(self.args.clone()).set_env(self.env.clone());
+        hook.set_timeout(self.timeout.map(i64::from));
+        replace(list.get_or_insert_default(), hook, PartialEq::eq);
         Ok(())
     }
 }
 
 impl DeviceNode {
-    fn apply(&self, spec: &mut Value) -> Result<(), Error> {
-        let (kind, major, minor, mode) = self.identify()?;
-        let user = &spec["process"]["user"];
+    fn apply(&self, spec: &mut Parts) -> Result<(), Error> {
+        let (device, mode) = self.identify()?;
         // The container's user must be able to open it.
-        let owner = |given: Option<u32>, field: &str| given.map_or_else(|| user[field].clone(), Value::from);
-        let node = json!({
-            "path": self.path, "type": kind, "major": major, "minor": minor,
-            "fileMode": self.file_mode.or(mode), "uid": owner(self.uid, "uid"), "gid": owner(self.gid, "gid"),
-        });
-        replace(&mut spec["linux"]["devices"], node, |other| other["path"] == self.path);
+        let user = spec.process.user();
+        let node = device.node(
+            self.path.as_ref(),
+            self.file_mode.or(mode),
+            self.uid.unwrap_or(user.uid()),
+            self.gid.unwrap_or(user.gid()),
+        );
+        replace(spec.linux.devices_mut().get_or_insert_default(), node, |old, new| old.path() == new.path());
         let access = self.permissions.as_deref().filter(|access| !access.is_empty()).unwrap_or("rwm");
-        if kind != "p" && access != "none" {
-            let kind = if kind == "b" { "b" } else { "c" };
-            let rule = json!({"allow": true, "type": kind, "major": major, "minor": minor, "access": access});
-            replace(&mut spec["linux"]["resources"]["devices"], rule.clone(), |other| *other == rule);
+        if device.kind != LinuxDeviceType::P && access != "none" {
+            let kind = if device.kind == LinuxDeviceType::B { device.kind } else { LinuxDeviceType::C };
+            let rules =
+                spec.linux.resources_mut().get_or_insert_default().devices_mut().get_or_insert_default();
+            replace(rules, DeviceId { kind, ..device }.rule(access), PartialEq::eq);
         }
         Ok(())
     }
 
-    /// The type, the numbers and the permissions. The node's file has those that the CDI file leaves out.
-    fn identify(&self) -> Result<(&str, u64, u64, Option<u32>), Error> {
-        match (self.r#type.as_deref(), self.major) {
-            (Some("p"), _) => return Ok(("p", 0, 0, None)),
-            (Some(kind), Some(major @ 1..)) => return Ok((kind, major, self.minor.unwrap_or(0), None)),
+    /// Returns the device and its permissions. The node's file supplies what the CDI file leaves out.
+    fn identify(&self) -> Result<(DeviceId, Option<u32>), Error> {
+        match (self.r#type, self.major) {
+            (Some(kind @ LinuxDeviceType::P), _) => return Ok((DeviceId { kind, major: 0, minor: 0 }, None)),
+            (Some(kind), Some(major @ 1..)) => {
+                return Ok((DeviceId { kind, major, minor: self.minor.unwrap_or(0) }, None));
+            }
             _ => {}
         }
         let host = self.host_path.clone().unwrap_or_else(|| self.path.clone().into());
@@ -134,33 +146,37 @@ impl DeviceNode {
             Error::config("device", format!("{}: {reason}; generate its CDI file again", host.display()))
         };
         let metadata = host.metadata().map_err(|error| invalid(&error.to_string()))?;
-        let kind = match metadata.file_type() {
-            kind if kind.is_char_device() => "c",
-            kind if kind.is_block_device() => "b",
-            _ => return Err(invalid("it is not a device node")),
-        };
-        Ok((kind, major(metadata.rdev()), minor(metadata.rdev()), Some(metadata.mode() & 0o777)))
+        let device = DeviceId::of(&metadata).ok_or_else(|| invalid("it is not a device node"))?;
+        Ok((device, Some(metadata.mode() & 0o777)))
     }
 }
 
-/// Appends `item` to a list that may not exist yet, in place of the items that it supersedes.
-fn replace(list: &mut Value, item: Value, is_superseded: impl Fn(&Value) -> bool) {
-    let mut items = list.as_array_mut().map(std::mem::take).unwrap_or_default();
-    items.retain(|other| !is_superseded(other));
-    items.push(item);
-    *list = items.into();
+/// Appends `item` to a list, in place of the items that it supersedes.
+fn replace<T>(list: &mut Vec<T>, item: T, is_superseded: impl Fn(&T, &T) -> bool) {
+    list.retain(|other| !is_superseded(other, &item));
+    list.push(item);
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::files::{EXAMPLE, parse, select};
     use super::*;
 
+    fn example_parts() -> Parts {
+        let mut process = oci::Process::default();
+        process.set_env(Some(vec!["DRIVER=0".into()])).user_mut().set_uid(7).set_gid(8);
+        let mut linux = oci::Linux::default();
+        linux.set_resources(None);
+        Parts { process, mounts: Vec::new(), linux, hooks: None }
+    }
+
     fn edited(names: &[&str]) -> Result<Value, String> {
         let names = Vec::from_iter(names.iter().map(|name| format!("example.com/gpu={name}")));
-        let mut spec = json!({"process": {"env": ["DRIVER=0"], "user": {"uid": 7, "gid": 8}}});
+        let mut spec = example_parts();
         select(&[parse(EXAMPLE, false)?], &names)?.iter().for_each(|edits| edits.apply(&mut spec).unwrap());
-        Ok(spec)
+        Ok(json!({"process": spec.process, "mounts": spec.mounts, "linux": spec.linux, "hooks": spec.hooks}))
     }
 
     #[test]
@@ -181,9 +197,15 @@ mod tests {
         let file = r#"{"kind": "a/b", "devices": [{"name": "c", "containerEdits":
             {"additionalGIDs": [1], "mounts": [{"hostPath": "/", "containerPath": "/opt"}]}}]}"#;
         let edits = select(&[parse(&format!("\u{feff}{file}"), true).unwrap()], &["a/b=c".into()]).unwrap();
-        let mut spec = json!({"mounts": [{"destination": "/opt/app.conf"}]});
+        let mut spec = Parts {
+            mounts: vec![mounts::oci_mount("/opt/app.conf", "bind", "/a", &["ro"])],
+            ..example_parts()
+        };
         edits[0].apply(&mut spec).unwrap();
-        assert_eq!([0, 1].map(|at| &spec["mounts"][at]["destination"]), ["/opt", "/opt/app.conf"]);
+        assert_eq!(
+            [0, 1].map(|at| spec.mounts[at].destination().to_str().unwrap()),
+            ["/opt", "/opt/app.conf"]
+        );
     }
 
     #[test]

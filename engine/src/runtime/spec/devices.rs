@@ -5,22 +5,61 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::Path;
 
 use nix::sys::stat::{major, minor};
-use serde_json::{Value, json};
+use oci_spec::runtime::{LinuxDevice, LinuxDeviceCgroup, LinuxDeviceType};
 
-use crate::runtime::{ContainerConfig, Device, DeviceRule, Error};
+use crate::Error;
+use crate::runtime::{ContainerConfig, Device, DeviceRule};
 
 /// The character devices that the OCI runtime creates in each container, by major and minor number.
-const STANDARD: [(u32, u32); 8] = [(1, 3), (1, 5), (1, 7), (1, 8), (1, 9), (5, 0), (5, 1), (5, 2)];
+const STANDARD: [(i64, i64); 8] = [(1, 3), (1, 5), (1, 7), (1, 8), (1, 9), (5, 0), (5, 1), (5, 2)];
 /// The major number of pseudoterminals.
-const TERMINALS: u32 = 136;
+const TERMINALS: i64 = 136;
 /// Entries of `/dev` of which each container has its own.
 const PRIVATE: [&str; 5] = ["console", "mqueue", "ptmx", "pts", "shm"];
 
 pub(super) struct Devices {
     /// The files that the OCI runtime creates in addition to the standard ones.
-    pub nodes: Vec<Value>,
-    /// The rules of the control group.
-    pub rules: Vec<Value>,
+    pub nodes: Vec<LinuxDevice>,
+    /// The rules of the cgroup.
+    pub rules: Vec<LinuxDeviceCgroup>,
+}
+
+/// What the kernel knows a device by.
+#[derive(Clone, Copy)]
+pub(super) struct DeviceId {
+    pub kind: LinuxDeviceType,
+    pub major: i64,
+    pub minor: i64,
+}
+
+impl DeviceId {
+    /// `None` if the file is not a device node.
+    pub(super) fn of(metadata: &Metadata) -> Option<Self> {
+        let kind = match metadata.file_type() {
+            kind if kind.is_char_device() => LinuxDeviceType::C,
+            kind if kind.is_block_device() => LinuxDeviceType::B,
+            _ => return None,
+        };
+        Some(Self {
+            kind,
+            major: major(metadata.rdev()).cast_signed(),
+            minor: minor(metadata.rdev()).cast_signed(),
+        })
+    }
+
+    pub(super) fn rule(self, access: &str) -> LinuxDeviceCgroup {
+        allow(Some(self.kind), Some(self.major), Some(self.minor), access)
+    }
+
+    pub(super) fn node(self, path: &Path, mode: Option<u32>, uid: u32, gid: u32) -> LinuxDevice {
+        let mut node = LinuxDevice::default();
+        node.set_path(path.to_string_lossy().into_owned().into())
+            .set_typ(self.kind)
+            .set_major(self.major)
+            .set_minor(self.minor);
+        node.set_file_mode(mode).set_uid(Some(uid)).set_gid(Some(gid));
+        node
+    }
 }
 
 pub(super) fn all(config: &ContainerConfig) -> Result<Devices, Error> {
@@ -41,26 +80,19 @@ pub(super) fn all(config: &ContainerConfig) -> Result<Devices, Error> {
     if config.privileged {
         let all = Path::new("/dev");
         devices.add_directory(all, all, "rwm");
-        devices.rules = vec![json!({"allow": true, "access": "rwm"})];
+        devices.rules = vec![allow(None, None, None, "rwm")];
     }
     Ok(devices)
 }
 
 impl Devices {
     fn add(&mut self, host: &Path, metadata: &Metadata, path: &Path, access: &str) {
-        let kind = match metadata.file_type() {
-            kind if kind.is_dir() => return self.add_directory(host, path, access),
-            kind if kind.is_char_device() => "c",
-            kind if kind.is_block_device() => "b",
-            _ => return,
-        };
-        let (major, minor) = (major(metadata.rdev()), minor(metadata.rdev()));
-        self.rules
-            .push(json!({"allow": true, "type": kind, "major": major, "minor": minor, "access": access}));
-        self.nodes.push(json!({
-            "path": path.to_string_lossy(), "type": kind, "major": major, "minor": minor,
-            "fileMode": metadata.mode() & 0o777, "uid": metadata.uid(), "gid": metadata.gid(),
-        }));
+        if metadata.is_dir() {
+            self.add_directory(host, path, access);
+        } else if let Some(device) = DeviceId::of(metadata) {
+            self.rules.push(device.rule(access));
+            self.nodes.push(device.node(path, Some(metadata.mode() & 0o777), metadata.uid(), metadata.gid()));
+        }
     }
 
     /// Does not follow links. A device may be unplugged meanwhile, so errors are ignored.
@@ -75,23 +107,35 @@ impl Devices {
     }
 }
 
-fn rule(DeviceRule { kind, major, minor, permissions }: &DeviceRule) -> Value {
-    let mut rule = json!({"allow": true, "type": kind, "access": permissions});
-    for (name, number) in [("major", major), ("minor", minor)] {
-        if let Some(number) = number {
-            rule[name] = json!(number);
-        }
-    }
+/// A part that is `None` matches every device.
+fn allow(
+    kind: Option<LinuxDeviceType>,
+    major: Option<i64>,
+    minor: Option<i64>,
+    access: &str,
+) -> LinuxDeviceCgroup {
+    let mut rule = LinuxDeviceCgroup::default();
+    rule.set_allow(true).set_typ(kind).set_major(major).set_minor(minor).set_access(Some(access.to_owned()));
     rule
 }
 
-fn standard_rules() -> Vec<Value> {
-    let mut rules = vec![json!({"allow": false, "access": "rwm"})];
+fn rule(DeviceRule { kind, major, minor, permissions }: &DeviceRule) -> LinuxDeviceCgroup {
+    let kind = match kind {
+        'a' => LinuxDeviceType::A,
+        'b' => LinuxDeviceType::B,
+        _ => LinuxDeviceType::C,
+    };
+    allow(Some(kind), major.map(i64::from), minor.map(i64::from), permissions)
+}
+
+fn standard_rules() -> Vec<LinuxDeviceCgroup> {
+    use LinuxDeviceType::{B, C};
+    let mut deny_all = allow(None, None, None, "rwm");
+    deny_all.set_allow(false);
+    let mut rules = vec![deny_all];
     // A container may create device nodes, but it cannot open them.
-    rules.extend(["c", "b"].map(|kind| json!({"allow": true, "type": kind, "access": "m"})));
-    rules.extend(STANDARD.map(
-        |(major, minor)| json!({"allow": true, "type": "c", "major": major, "minor": minor, "access": "rwm"}),
-    ));
-    rules.push(json!({"allow": true, "type": "c", "major": TERMINALS, "access": "rwm"}));
+    rules.extend([C, B].map(|kind| allow(Some(kind), None, None, "m")));
+    rules.extend(STANDARD.map(|(major, minor)| DeviceId { kind: C, major, minor }.rule("rwm")));
+    rules.push(allow(Some(C), Some(TERMINALS), None, "rwm"));
     rules
 }

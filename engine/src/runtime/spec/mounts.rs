@@ -3,12 +3,13 @@
 use std::collections::HashSet;
 use std::path::{Component, Path, PathBuf};
 
+use oci_spec::runtime as oci;
 use rustix::fs::{StatVfsMountFlags, statvfs};
-use serde_json::{Value, json};
 
 use super::kernel;
 use super::process::INIT_PATH;
-use crate::runtime::{ContainerConfig, Error, Mount, MountKind, Propagation, SharedMemory, TmpfsOptions};
+use crate::Error;
+use crate::runtime::{ContainerConfig, Mount, MountKind, Propagation, SharedMemory, TmpfsOptions};
 
 /// The first kernel that can make a whole tree of mounts read-only.
 const RECURSIVE_READ_ONLY: kernel::Version = (5, 12);
@@ -36,9 +37,28 @@ impl ContainerConfig {
     }
 }
 
+pub(super) fn oci_mount(
+    target: impl Into<PathBuf>,
+    kind: &str,
+    source: impl Into<PathBuf>,
+    options: &[impl ToString],
+) -> oci::Mount {
+    let mut mount = oci::Mount::default();
+    mount
+        .set_destination(target.into())
+        .set_typ(Some(kind.to_owned()))
+        .set_source(Some(source.into()))
+        .set_options(Some(options.iter().map(ToString::to_string).collect()));
+    mount
+}
+
+/// Sorts mounts so that a directory hides nothing that was mounted below it.
+pub(super) fn sort_parents_first(mounts: &mut [oci::Mount]) {
+    mounts.sort_by_key(|mount| mount.destination().components().count());
+}
+
 /// The file systems of the kernel and tmpfs. Parents come before their children.
-fn defaults(config: &ContainerConfig) -> Vec<Value> {
-    let mount = |target: &str, kind: &str, source: &str, options: &[&str]| json!({"destination": target, "type": kind, "source": source, "options": options});
+fn defaults(config: &ContainerConfig) -> Vec<oci::Mount> {
     let access = if config.privileged { "rw" } else { "ro" };
     let cgroup_access = if config.writable_cgroups.unwrap_or(config.privileged) { "rw" } else { "ro" };
     let size = config.shm_size_option();
@@ -46,27 +66,28 @@ fn defaults(config: &ContainerConfig) -> Vec<Value> {
         true => ["/dev/mqueue", "/dev/shm"]
             .into_iter()
             .filter(|path| Path::new(path).exists())
-            .map(|path| BindMount::new(path.into(), path.into(), false).value())
+            .map(|path| BindMount::new(path.into(), path.into(), false).to_oci())
             .collect(),
         false => {
             let is_private = config.shared_memory == SharedMemory::Private && config.ipc_of.is_none();
-            let shm = mount("/dev/shm", "tmpfs", "shm", &["nosuid", "noexec", "nodev", "mode=1777", &size]);
-            let queues = mount("/dev/mqueue", "mqueue", "mqueue", &["nosuid", "noexec", "nodev"]);
+            let shm =
+                oci_mount("/dev/shm", "tmpfs", "shm", &["nosuid", "noexec", "nodev", "mode=1777", &size]);
+            let queues = oci_mount("/dev/mqueue", "mqueue", "mqueue", &["nosuid", "noexec", "nodev"]);
             Vec::from_iter([queues].into_iter().chain(is_private.then_some(shm)))
         }
     };
     let mut mounts = vec![
-        mount("/proc", "proc", "proc", &["nosuid", "noexec", "nodev"]),
-        mount("/dev", "tmpfs", "tmpfs", &["nosuid", "strictatime", "mode=755", "size=65536k"]),
-        mount(
+        oci_mount("/proc", "proc", "proc", &["nosuid", "noexec", "nodev"]),
+        oci_mount("/dev", "tmpfs", "tmpfs", &["nosuid", "strictatime", "mode=755", "size=65536k"]),
+        oci_mount(
             "/dev/pts",
             "devpts",
             "devpts",
             &["nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"],
         ),
-        mount("/sys", "sysfs", "sysfs", &["nosuid", "noexec", "nodev", access]),
+        oci_mount("/sys", "sysfs", "sysfs", &["nosuid", "noexec", "nodev", access]),
         // OCI runtimes use "cgroup" for both versions.
-        mount("/sys/fs/cgroup", "cgroup", "cgroup", &[cgroup_access, "nosuid", "noexec", "nodev"]),
+        oci_mount("/sys/fs/cgroup", "cgroup", "cgroup", &[cgroup_access, "nosuid", "noexec", "nodev"]),
     ];
     mounts.extend(ipc);
     mounts
@@ -78,28 +99,22 @@ pub(super) fn all(
     provided: Vec<BindMount>,
     generated: Vec<BindMount>,
     init: Option<PathBuf>,
-) -> Result<Vec<Value>, Error> {
+) -> Result<Vec<oci::Mount>, Error> {
     let wanted = &config.mounts;
     let targets = checked_targets(config)?;
     let taken = |target: &Path| targets.contains(target);
-    let mut own: Vec<(PathBuf, Value)> = Vec::new();
-    for bound in generated.into_iter().filter(|bound| !taken(&bound.target)).chain(provided) {
-        own.push((bound.target.clone(), bound.value()));
-    }
+    let binds = generated.into_iter().filter(|bind| !taken(&bind.target)).chain(provided);
+    let mut own = Vec::from_iter(binds.map(|bind| bind.to_oci()));
     for mount in wanted {
-        if let Some(value) = mounted(mount)? {
-            own.push((mount.target.clone(), value));
-        }
+        own.extend(mounted(mount)?);
     }
-    if let Some(source) = init {
-        let bound = BindMount { target: INIT_PATH.into(), source, options: vec!["bind", "ro"] };
-        own.push((bound.target.clone(), bound.value()));
-    }
-    own.sort_by_key(|(target, _)| target.components().count());
-    let defaults = defaults(config).into_iter();
-    let defaults =
-        defaults.filter(|mount| !mount["destination"].as_str().is_some_and(|at| taken(Path::new(at))));
-    Ok(defaults.chain(own.into_iter().map(|(_, value)| value)).collect())
+    own.extend(
+        init.map(|source| {
+            BindMount { target: INIT_PATH.into(), source, options: vec!["bind", "ro"] }.to_oci()
+        }),
+    );
+    sort_parents_first(&mut own);
+    Ok(defaults(config).into_iter().filter(|mount| !taken(mount.destination())).chain(own).collect())
 }
 
 impl BindMount {
@@ -110,13 +125,13 @@ impl BindMount {
     }
 
     /// The options repeat the restrictions of the source: OCI runtimes remount it, which clears each flag that is not named.
-    fn value(&self) -> Value {
+    fn to_oci(&self) -> oci::Mount {
         let flags = statvfs(&self.source).map_or(StatVfsMountFlags::empty(), |status| status.f_flag);
         let inherited = RESTRICTIONS
             .iter()
             .filter(|(flag, option)| flags.contains(*flag) && !self.options.contains(option));
         let options = Vec::from_iter(self.options.iter().chain(inherited.map(|(_, option)| option)));
-        json!({"destination": self.target, "type": "bind", "source": self.source, "options": options})
+        oci_mount(&self.target, "bind", &self.source, &options)
     }
 }
 
@@ -149,7 +164,7 @@ fn checked_targets(config: &ContainerConfig) -> Result<HashSet<&Path>, Error> {
 }
 
 /// `None` for a volume, which is among the mounts with a known source.
-fn mounted(mount: &Mount) -> Result<Option<Value>, Error> {
+fn mounted(mount: &Mount) -> Result<Option<oci::Mount>, Error> {
     match &mount.kind {
         MountKind::Volume { .. } => Ok(None),
         MountKind::Tmpfs(options) => Ok(Some(tmpfs(mount, options))),
@@ -171,7 +186,7 @@ fn mounted(mount: &Mount) -> Result<Option<Value>, Error> {
                 options.push("rro");
             }
             let bound = BindMount { target: mount.target.clone(), source: source.clone(), options };
-            Ok(Some(bound.value()))
+            Ok(Some(bound.to_oci()))
         }
     }
 }
@@ -195,7 +210,7 @@ impl TmpfsOptions {
     }
 }
 
-fn tmpfs(mount: &Mount, given: &TmpfsOptions) -> Value {
+fn tmpfs(mount: &Mount, given: &TmpfsOptions) -> oci::Mount {
     let mut options: Vec<String> = ["noexec", "nosuid", "nodev"].map(str::to_owned).into();
     if let Some(bytes) = given.size_bytes {
         options.push(format!("size={bytes}"));
@@ -209,7 +224,7 @@ fn tmpfs(mount: &Mount, given: &TmpfsOptions) -> Value {
     if mount.read_only {
         options.push("ro".to_owned());
     }
-    json!({"destination": mount.target, "type": "tmpfs", "source": "tmpfs", "options": options})
+    oci_mount(&mount.target, "tmpfs", "tmpfs", &options)
 }
 
 #[cfg(test)]
@@ -231,7 +246,7 @@ mod tests {
     fn targets(wanted: &[Mount]) -> Vec<String> {
         let hosts = BindMount { target: "/etc/hosts".into(), source: "/x".into(), options: vec!["bind"] };
         let mounts = all(&with(wanted), Vec::new(), vec![hosts], None).unwrap();
-        mounts.iter().map(|mount| mount["destination"].as_str().unwrap().to_owned()).collect()
+        mounts.iter().map(|mount| mount.destination().display().to_string()).collect()
     }
 
     #[test]
@@ -273,6 +288,6 @@ mod tests {
     #[test]
     fn tmpfs_options_replace_their_opposites() {
         let value = mounted(&tmpfs_at("/a")).unwrap().unwrap();
-        assert_eq!(value["options"], json!(["nosuid", "nodev", "mode=1777", "exec"]));
+        assert_eq!(value.options().as_deref().unwrap(), ["nosuid", "nodev", "mode=1777", "exec"]);
     }
 }

@@ -2,15 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use oci_spec::runtime::{
+    self as oci, Capabilities, LinuxCapabilities, PosixRlimit, PosixRlimitType, Process,
+};
 use proto::model::ULIMITS;
-use serde_json::{Value, json};
+use serde::de::{DeserializeOwned, IntoDeserializer, value};
 
-use super::capabilities;
 use super::user::User;
-use crate::Owner;
-use crate::image::store::ImageConfig;
-use crate::runtime::containerd::ExecConfig;
-use crate::runtime::{ContainerConfig, Error, Ulimit};
+use super::{BUILDS, capabilities};
+use crate::image::manifest::ImageConfig;
+use crate::runtime::{ContainerConfig, ExecConfig, TerminalSize, Ulimit};
+use crate::{Error, Owner};
 
 const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 const TERM: &str = "TERM=xterm";
@@ -25,56 +27,77 @@ pub(super) fn process(
     user: &User,
     capabilities: &BTreeSet<String>,
     open_files: u64,
-) -> Result<Value, Error> {
-    let mut process = json!({
-        "terminal": config.tty,
-        "user": {"uid": user.uid, "gid": user.gid, "additionalGids": user.additional},
-        "args": arguments(config, image)?,
-        "env": environment(config, image),
-        "cwd": directory(config, image)?,
-        "capabilities": capability_sets(&json!(capabilities)),
-        "rlimits": rlimits(&config.ulimits, open_files)?,
-        "oomScoreAdj": config.oom_score_adj.unwrap_or(0),
-        "noNewPrivileges": config.no_new_privileges,
-    });
-    if let Some([height, width]) = config.terminal_size.filter(|_| config.tty) {
-        process["consoleSize"] = json!({"height": height, "width": width});
-    }
+) -> Result<Process, Error> {
+    let size =
+        config.terminal_size.filter(|_| config.tty).map(|[height, width]| TerminalSize { height, width });
+    let mut process = Process::default();
+    process
+        .set_terminal(Some(config.tty))
+        .set_console_size(size.map(console_size))
+        .set_user(oci_user(user))
+        .set_args(Some(arguments(config, image)?))
+        .set_env(Some(environment(config, image)))
+        .set_cwd(directory(config, image)?.into())
+        .set_capabilities(Some(capability_sets(by_names(capabilities)?)))
+        .set_rlimits(Some(rlimits(&config.ulimits, open_files)?))
+        .set_oom_score_adj(Some(config.oom_score_adj.unwrap_or(0)))
+        .set_no_new_privileges(Some(config.no_new_privileges));
     Ok(process)
 }
 
-/// A further process of a container, whose first one is `process`. `user` is the one that `config` names.
-pub(crate) fn exec(mut process: Value, config: &ExecConfig, user: Option<&User>) -> Result<Value, Error> {
+/// Derives an exec from `process`, the first process of its container. `user` is the one that `config` names.
+pub(crate) fn exec(mut process: Process, config: &ExecConfig, user: Option<&User>) -> Result<Process, Error> {
     if !config.dir.is_empty() {
-        process["cwd"] = absolute(&config.dir)?.into();
+        process.set_cwd(absolute(&config.dir)?.into());
     }
     if let Some(user) = user {
-        process["user"] = json!({"uid": user.uid, "gid": user.gid, "additionalGids": user.additional});
+        process.set_user(oci_user(user));
     }
-    let bounding = if config.privileged {
-        json!(capabilities::available())
-    } else {
-        process["capabilities"]["bounding"].take()
+    let bounding = match config.privileged {
+        true => by_names(&capabilities::available())?,
+        false => process.capabilities().as_ref().and_then(|sets| sets.bounding().clone()).unwrap_or_default(),
     };
-    process["capabilities"] = capability_sets(&bounding);
-    let inherited = process["env"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    let env = merge(
-        config.tty.then_some(TERM).into_iter().chain(inherited).chain(config.env.iter().map(String::as_str)),
-    );
-    process["env"] = env.into();
-    process["args"] = json!(config.command);
-    process["terminal"] = config.tty.into();
-    process.as_object_mut().and_then(|process| process.remove("consoleSize"));
-    if let Some(size) = config.size.filter(|_| config.tty) {
-        process["consoleSize"] = json!({"height": size.height, "width": size.width});
-    }
+    let given = process.env().iter().flatten().chain(&config.env).map(String::as_str);
+    let env = merge(config.tty.then_some(TERM).into_iter().chain(given));
+    process
+        .set_capabilities(Some(capability_sets(bounding)))
+        .set_env(Some(env))
+        .set_args(Some(config.command.clone()))
+        .set_terminal(Some(config.tty))
+        .set_console_size(config.size.filter(|_| config.tty).map(console_size));
     Ok(process)
+}
+
+fn oci_user(given: &User) -> oci::User {
+    let mut user = oci::User::default();
+    user.set_uid(given.uid).set_gid(given.gid).set_additional_gids(Some(given.additional.clone()));
+    user
+}
+
+fn console_size(TerminalSize { height, width }: TerminalSize) -> oci::Box {
+    oci::BoxBuilder::default().height(height).width(width).build().expect(BUILDS)
+}
+
+fn by_names(capabilities: &BTreeSet<String>) -> Result<Capabilities, Error> {
+    capabilities.iter().map(|name| by_name("capability", name)).collect()
+}
+
+/// Looks up a constant of the OCI specification, such as `CAP_CHOWN`.
+fn by_name<T: DeserializeOwned>(setting: &'static str, name: &str) -> Result<T, Error> {
+    T::deserialize(name.into_deserializer())
+        .map_err(|error: value::Error| Error::config(setting, error.to_string()))
 }
 
 /// A user other than root loses them when the program is executed, except for those that its file grants. With
 /// `no-new-privileges`, a file can grant only what was permitted before.
-fn capability_sets(capabilities: &Value) -> Value {
-    json!({"bounding": capabilities, "permitted": capabilities, "effective": capabilities})
+fn capability_sets(capabilities: Capabilities) -> LinuxCapabilities {
+    let mut sets = LinuxCapabilities::default();
+    sets.set_bounding(Some(capabilities.clone()))
+        .set_permitted(Some(capabilities.clone()))
+        .set_effective(Some(capabilities))
+        .set_inheritable(None)
+        .set_ambient(None);
+    sets
 }
 
 fn arguments(config: &ContainerConfig, image: &ImageConfig) -> Result<Vec<String>, Error> {
@@ -107,9 +130,9 @@ fn environment(config: &ContainerConfig, image: &ImageConfig) -> Vec<String> {
 }
 
 /// `changes` are `NAME=value`, or `NAME` to remove a variable.
-pub(super) fn change_environment(process: &mut Value, changes: &[String]) {
-    let present = process["env"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    process["env"] = merge(present.chain(changes.iter().map(String::as_str))).into();
+pub(super) fn change_environment(process: &mut Process, changes: &[String]) {
+    let env = merge(process.env().iter().flatten().chain(changes).map(String::as_str));
+    process.set_env(Some(env));
 }
 
 /// A later variable takes the place of an earlier one with the same name. A name without a value removes it.
@@ -136,13 +159,13 @@ fn absolute(directory: &str) -> Result<String, Error> {
     Ok(directory.to_owned())
 }
 
-fn rlimits(ulimits: &[Ulimit], open_files: u64) -> Result<Vec<Value>, Error> {
+fn rlimits(ulimits: &[Ulimit], open_files: u64) -> Result<Vec<PosixRlimit>, Error> {
     let unlimited = |value: i64| u64::try_from(value).unwrap_or(u64::MAX);
     let mut rlimits = Vec::new();
     if !ulimits.iter().any(|ulimit| ulimit.name == "nofile") {
         // The limit cannot be higher than that of this process, which may lack the capability to raise it.
         let most = OPEN_FILES.min(open_files);
-        rlimits.push(json!({"type": "RLIMIT_NOFILE", "soft": most, "hard": most}));
+        rlimits.push(rlimit(PosixRlimitType::RlimitNofile, most, most));
     }
     for Ulimit { name, soft, hard } in ulimits {
         if !ULIMITS.contains(&name.as_str()) {
@@ -155,15 +178,28 @@ fn rlimits(ulimits: &[Ulimit], open_files: u64) -> Result<Vec<Value>, Error> {
         if soft > hard {
             return Err(Error::config("ulimit", format!("the soft limit of {name} is above its hard limit")));
         }
-        let kind = format!("RLIMIT_{}", name.to_ascii_uppercase());
-        rlimits.push(json!({"type": kind, "soft": soft, "hard": hard}));
+        let kind = by_name("ulimit", &format!("RLIMIT_{}", name.to_ascii_uppercase()))?;
+        rlimits.push(rlimit(kind, soft, hard));
     }
     Ok(rlimits)
+}
+
+fn rlimit(kind: PosixRlimitType, soft: u64, hard: u64) -> PosixRlimit {
+    oci::PosixRlimitBuilder::default().typ(kind).soft(soft).hard(hard).build().expect(BUILDS)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_library_knows_each_capability_and_limit_that_managers_accept() {
+        for name in proto::model::CAPABILITIES {
+            by_names(&[format!("CAP_{}", name.trim_start_matches("CAP_"))].into()).unwrap();
+        }
+        let ulimits = ULIMITS.map(|name| Ulimit { name: name.to_owned(), soft: 1, hard: -1 });
+        assert_eq!(rlimits(&ulimits, 1).unwrap().len(), ULIMITS.len());
+    }
 
     fn list(items: &[&str]) -> Vec<String> {
         items.iter().map(|item| (*item).to_owned()).collect()

@@ -1,11 +1,12 @@
 //! Determines the limits of a container for memory, CPU and processes.
 
+use oci_spec::runtime::{LinuxCpu, LinuxMemory, LinuxPids, LinuxResources};
 use proto::model::{MIN_LIMIT_MEMORY_BYTES, MIN_LIMIT_NANO_CPUS};
-use serde_json::{Map, Value, json};
 
 use super::Node;
 use super::block_io::block_io;
-use crate::runtime::{Controller, Error, Resources};
+use crate::Error;
+use crate::runtime::{Controller, Resources};
 
 /// 100 ms, the default of the kernel and of Docker.
 const CPU_PERIOD_US: u64 = 100_000;
@@ -15,51 +16,67 @@ const DEFAULT_SHARES: u64 = 1024;
 const SHARES: std::ops::RangeInclusive<u64> = 2..=262_144;
 const DEFAULT_WEIGHT: u64 = 100;
 const MAX_WEIGHT: u64 = 10_000;
+/// No limit, where the OCI runtime would otherwise keep the present one.
+const UNLIMITED: i64 = -1;
 
-pub(super) fn resources(given: &Resources, node: &Node) -> Result<Value, Error> {
+pub(super) fn resources(given: &Resources, node: &Node) -> Result<LinuxResources, Error> {
     let mut given = given.clone();
     node.missing.iter().for_each(|controller| controller.lift(&mut given));
-    let mut resources = Map::new();
-    resources.insert("memory".into(), memory(&given, node)?);
-    resources.insert("cpu".into(), cpu(&given, node)?);
     // OCI runtimes differ in how they convert shares, and most get less than the default weight from the default shares.
-    if let Some(weight) = reserved_weight(&given, DEFAULT_WEIGHT).filter(|_| node.unified) {
-        resources.insert("unified".into(), json!({"cpu.weight": weight.min(MAX_WEIGHT).to_string()}));
-    }
-    resources.extend(block_io(&given.block_io)?.map(|settings| ("blockIO".into(), settings)));
-    if let Some(limit) = given.pids.filter(|limit| *limit > 0) {
-        resources.insert("pids".into(), json!({"limit": limit}));
-    }
-    Ok(resources.into())
+    let weight = reserved_weight(&given, DEFAULT_WEIGHT).filter(|_| node.unified);
+    let mut resources = LinuxResources::default();
+    resources
+        .set_memory(Some(memory(&given, node)?))
+        .set_cpu(Some(cpu(&given, node)?))
+        .set_unified(
+            weight.map(|weight| [("cpu.weight".to_owned(), weight.min(MAX_WEIGHT).to_string())].into()),
+        )
+        .set_block_io(block_io(&given.block_io)?)
+        .set_pids(positive(given.pids).map(pids));
+    Ok(resources)
 }
 
-/// The limits for a container that runs. The OCI runtime keeps those that are left out, so some are lifted by name.
-pub(crate) fn changed(given: &Resources, node: &Node) -> Result<Value, Error> {
+/// The limits for a running container. The OCI runtime keeps the limits that are left out, so those are lifted explicitly.
+pub(crate) fn changed(given: &Resources, node: &Node) -> Result<LinuxResources, Error> {
     let mut resources = resources(given, node)?;
-    let swap = node.swap_accounting.then_some((Controller::Memory, "swap"));
-    let limits = [(Controller::Pids, "limit"), (Controller::Cpu, "quota"), (Controller::Memory, "limit")];
-    for (controller, name) in limits.into_iter().chain(swap) {
-        if !node.missing.contains(&controller) && resources[controller.name()][name].is_null() {
-            resources[controller.name()][name] = json!(-1);
-        }
+    let has = |controller| !node.missing.contains(&controller);
+    if has(Controller::Pids) {
+        resources.pids_mut().get_or_insert(pids(UNLIMITED));
+    }
+    if let Some(cpu) = resources.cpu_mut().as_mut().filter(|_| has(Controller::Cpu)) {
+        cpu.set_quota(cpu.quota().or(Some(UNLIMITED)));
+    }
+    if let Some(memory) = resources.memory_mut().as_mut().filter(|_| has(Controller::Memory)) {
+        memory.set_limit(memory.limit().or(Some(UNLIMITED)));
+        memory.set_swap(memory.swap().or(node.swap_accounting.then_some(UNLIMITED)));
     }
     Ok(resources)
 }
 
-fn memory(given: &Resources, node: &Node) -> Result<Value, Error> {
-    let mut memory = Map::new();
-    if let Some(limit) = given.memory_bytes.filter(|bytes| *bytes > 0) {
-        if limit < MIN_LIMIT_MEMORY_BYTES {
+/// Zero means that there is no limit.
+fn positive(value: Option<u64>) -> Option<i64> {
+    value.filter(|value| *value > 0).map(|value| value.try_into().unwrap_or(i64::MAX))
+}
+
+fn pids(limit: i64) -> LinuxPids {
+    let mut pids = LinuxPids::default();
+    pids.set_limit(limit);
+    pids
+}
+
+fn memory(given: &Resources, node: &Node) -> Result<LinuxMemory, Error> {
+    let mut memory = LinuxMemory::default();
+    if let Some(limit) = positive(given.memory_bytes) {
+        if limit.unsigned_abs() < MIN_LIMIT_MEMORY_BYTES {
             return Err(Error::config(
                 "memory limit",
                 format!("{limit} bytes is too little; use 6 MiB or more"),
             ));
         }
-        memory.insert("limit".into(), limit.into());
-        let with_swap: Value = match given.memory_swap_bytes {
-            None | Some(0) => limit.saturating_mul(2).into(),
-            Some(..0) => (-1).into(),
-            Some(bytes) if bytes.unsigned_abs() >= limit => bytes.into(),
+        let with_swap = match given.memory_swap_bytes {
+            None | Some(0) => limit.saturating_mul(2),
+            Some(..0) => UNLIMITED,
+            Some(bytes) if bytes >= limit => bytes,
             Some(_) => {
                 return Err(Error::config(
                     "swap limit",
@@ -67,35 +84,29 @@ fn memory(given: &Resources, node: &Node) -> Result<Value, Error> {
                 ));
             }
         };
-        if node.swap_accounting {
-            memory.insert("swap".into(), with_swap);
-        }
+        memory.set_limit(Some(limit)).set_swap(node.swap_accounting.then_some(with_swap));
     }
-    if let Some(bytes) = given.reserved_memory_bytes.filter(|bytes| *bytes > 0) {
-        memory.insert("reservation".into(), bytes.into());
+    if let Some(value @ 101..) = given.swappiness {
+        return Err(Error::config("swappiness", format!("{value} is too much; use 0 to 100")));
     }
-    if given.oom_kill_disabled {
-        memory.insert("disableOOMKiller".into(), true.into());
-    }
-    match given.swappiness {
-        Some(value @ 101..) => {
-            return Err(Error::config("swappiness", format!("{value} is too much; use 0 to 100")));
-        }
-        // Version 2 of control groups has no such setting.
-        Some(value) if !node.unified => drop(memory.insert("swappiness".into(), value.into())),
-        _ => {}
-    }
-    Ok(memory.into())
+    memory
+        .set_reservation(positive(given.reserved_memory_bytes))
+        .set_disable_oom_killer(given.oom_kill_disabled.then_some(true))
+        // cgroup v2 has no such setting.
+        .set_swappiness(given.swappiness.filter(|_| !node.unified).map(u64::from));
+    Ok(memory)
 }
 
-fn cpu(given: &Resources, node: &Node) -> Result<Value, Error> {
-    let mut cpu = Map::new();
-    for (name, microseconds) in [("period", given.cpu_period), ("quota", given.cpu_quota)] {
-        cpu.extend(microseconds.filter(|time| *time > 0).map(|time| (name.into(), time.into())));
-    }
-    for (name, set) in [("cpus", &given.cpuset_cpus), ("mems", &given.cpuset_mems)] {
-        cpu.extend((!set.is_empty()).then(|| (name.into(), set.as_str().into())));
-    }
+fn cpu(given: &Resources, node: &Node) -> Result<LinuxCpu, Error> {
+    let set = |set: &String| (!set.is_empty()).then(|| set.clone());
+    let reserved = reserved_weight(given, DEFAULT_SHARES).filter(|_| !node.unified);
+    let shares = given.cpu_shares.filter(|shares| *shares > 0).or(reserved);
+    let mut cpu = LinuxCpu::default();
+    cpu.set_period(given.cpu_period.filter(|period| *period > 0))
+        .set_quota(positive(given.cpu_quota))
+        .set_cpus(set(&given.cpuset_cpus))
+        .set_mems(set(&given.cpuset_mems))
+        .set_shares(shares.map(|shares| shares.clamp(*SHARES.start(), *SHARES.end())));
     if let Some(nano) = given.nano_cpus.filter(|nano| *nano > 0) {
         if nano < MIN_LIMIT_NANO_CPUS {
             let reason = format!("{:.3} is too little; use 0.01 or more", nano as f64 / 1e9);
@@ -103,14 +114,9 @@ fn cpu(given: &Resources, node: &Node) -> Result<Value, Error> {
         }
         // A container may be allowed more CPUs than there are here: then it gets all of them.
         let quota = nano.min(node.cpus * NANO) * CPU_PERIOD_US / NANO;
-        cpu.insert("period".into(), CPU_PERIOD_US.into());
-        cpu.insert("quota".into(), quota.into());
+        cpu.set_period(Some(CPU_PERIOD_US)).set_quota(positive(Some(quota)));
     }
-    let reserved = reserved_weight(given, DEFAULT_SHARES).filter(|_| !node.unified);
-    if let Some(shares) = given.cpu_shares.filter(|shares| *shares > 0).or(reserved) {
-        cpu.insert("shares".into(), shares.clamp(*SHARES.start(), *SHARES.end()).into());
-    }
-    Ok(cpu.into())
+    Ok(cpu)
 }
 
 /// Each reserved CPU adds the default weight to it, so a container that reserves little still outweighs one that reserves nothing.
@@ -121,7 +127,17 @@ fn reserved_weight(given: &Resources, default: u64) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
+
+    fn resources(given: &Resources, node: &Node) -> Result<Value, Error> {
+        Ok(json!(super::resources(given, node)?))
+    }
+
+    fn changed(given: &Resources, node: &Node) -> Result<Value, Error> {
+        Ok(json!(super::changed(given, node)?))
+    }
 
     const NODE: Node =
         Node { cpus: 2, swap_accounting: true, unified: false, missing: Vec::new(), open_files: 1 };

@@ -9,7 +9,11 @@ mod x32;
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use oci_spec::runtime::LinuxSeccompAction::{self, ScmpActAllow, ScmpActErrno};
+use oci_spec::runtime::LinuxSeccompOperator::{self, ScmpCmpEq, ScmpCmpLt, ScmpCmpMaskedEq};
+use oci_spec::runtime::{Arch, LinuxSeccomp, LinuxSeccompArg, LinuxSeccompArgBuilder, LinuxSyscall};
+
+use super::BUILDS;
 
 const CALLS: &str = include_str!("seccomp.txt");
 
@@ -32,35 +36,47 @@ const HIGHER_FAMILIES: [(u64, u64); 4] = [(AF_ALG + 1, 1), (AF_VSOCK + 1, 1), (4
 const PERSONALITIES: [u64; 5] = [0, 8, 0x2_0000, 0x2_0008, 0xFFFF_FFFF];
 
 /// The profile for a container with `capabilities` (`CAP_…`).
-pub(super) fn profile(capabilities: &BTreeSet<String>) -> Value {
-    let mut rules = vec![json!({"names": allowed(capabilities), "action": "SCMP_ACT_ALLOW"})];
+pub(super) fn profile(capabilities: &BTreeSet<String>) -> LinuxSeccomp {
+    let mut rules = vec![rule(allowed(capabilities), ScmpActAllow)];
     // A call is allowed if one rule allows it, so a rule for each refused family would allow the other one. A rule for all
     // greater values would allow both: the filter compares 64 bits, and the kernel reads only the lower 32.
-    rules.push(allow_if("socket", json!({"index": 0, "value": AF_ALG, "op": "SCMP_CMP_LT"})));
+    rules.push(allow_if("socket", ScmpCmpLt, AF_ALG, 0));
     for (first, count) in HIGHER_FAMILIES {
-        let in_block =
-            json!({"index": 0, "value": !(count - 1), "valueTwo": first, "op": "SCMP_CMP_MASKED_EQ"});
-        rules.push(allow_if("socket", in_block));
+        rules.push(allow_if("socket", ScmpCmpMaskedEq, !(count - 1), first));
     }
-    for personality in PERSONALITIES {
-        rules.push(allow_if("personality", json!({"index": 0, "value": personality, "op": "SCMP_CMP_EQ"})));
-    }
+    rules.extend(PERSONALITIES.map(|personality| allow_if("personality", ScmpCmpEq, personality, 0)));
     if !capabilities.contains("CAP_SYS_ADMIN") {
-        let no_namespaces =
-            json!({"index": 0, "value": NEW_NAMESPACES, "valueTwo": 0, "op": "SCMP_CMP_MASKED_EQ"});
-        rules.push(allow_if("clone", no_namespaces));
-        rules.push(json!({"names": ["clone3"], "action": "SCMP_ACT_ERRNO", "errnoRet": UNKNOWN}));
+        rules.push(allow_if("clone", ScmpCmpMaskedEq, NEW_NAMESPACES, 0));
+        let mut clone3 = rule(["clone3"], ScmpActErrno);
+        clone3.set_errno_ret(Some(UNKNOWN));
+        rules.push(clone3);
     }
-    json!({
-        "defaultAction": "SCMP_ACT_ERRNO",
-        "defaultErrnoRet": REFUSED,
-        "architectures": architectures(),
-        "syscalls": rules,
-    })
+    let mut profile = LinuxSeccomp::default();
+    profile
+        .set_default_action(ScmpActErrno)
+        .set_default_errno_ret(Some(REFUSED))
+        .set_architectures(Some(architectures()))
+        .set_syscalls(Some(rules));
+    profile
 }
 
-fn allow_if(name: &str, argument: Value) -> Value {
-    json!({"names": [name], "action": "SCMP_ACT_ALLOW", "args": [argument]})
+fn rule(names: impl IntoIterator<Item = impl Into<String>>, action: LinuxSeccompAction) -> LinuxSyscall {
+    let mut rule = LinuxSyscall::default();
+    rule.set_names(names.into_iter().map(Into::into).collect()).set_action(action);
+    rule
+}
+
+/// Allows a call if its first argument compares to the values as `operator` says.
+fn allow_if(name: &str, operator: LinuxSeccompOperator, value: u64, value_two: u64) -> LinuxSyscall {
+    let mut rule = rule([name], ScmpActAllow);
+    rule.set_args(Some(vec![argument(0, operator, value, value_two)]));
+    rule
+}
+
+fn argument(index: usize, operator: LinuxSeccompOperator, value: u64, value_two: u64) -> LinuxSeccompArg {
+    let argument =
+        LinuxSeccompArgBuilder::default().index(index).op(operator).value(value).value_two(value_two);
+    argument.build().expect(BUILDS)
 }
 
 fn allowed(capabilities: &BTreeSet<String>) -> BTreeSet<&'static str> {
@@ -76,13 +92,13 @@ fn allowed(capabilities: &BTreeSet<String>) -> BTreeSet<&'static str> {
     names
 }
 
-fn architectures() -> &'static [&'static str] {
+fn architectures() -> Vec<Arch> {
     match std::env::consts::ARCH {
-        "x86_64" if x32::may_be_enabled() => &["SCMP_ARCH_X86_64", "SCMP_ARCH_X86", "SCMP_ARCH_X32"],
+        "x86_64" if x32::may_be_enabled() => vec![Arch::ScmpArchX86_64, Arch::ScmpArchX86, Arch::ScmpArchX32],
         // The filter kills a program that makes a call of an architecture that is not listed.
-        "x86_64" => &["SCMP_ARCH_X86_64", "SCMP_ARCH_X86"],
-        "aarch64" => &["SCMP_ARCH_AARCH64", "SCMP_ARCH_ARM"],
-        _ => &[],
+        "x86_64" => vec![Arch::ScmpArchX86_64, Arch::ScmpArchX86],
+        "aarch64" => vec![Arch::ScmpArchAarch64, Arch::ScmpArchArm],
+        _ => Vec::new(),
     }
 }
 

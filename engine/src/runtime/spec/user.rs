@@ -1,7 +1,7 @@
 //! Determines the user and the groups of a container's process from `user[:group]` and the image's `/etc/passwd` and
 //! `/etc/group`.
 
-use crate::runtime::Error;
+use crate::Error;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct User {

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use super::Paths;
-use crate::runtime::Error;
+use crate::Error;
 
 /// Plugins that are not needed, since they make the start slower and the process larger. The old `runtime.v1.linux` is
 /// not disabled: without it, containerd 1.6 has no tasks service.

@@ -6,7 +6,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::runtime::Error;
+use crate::Error;
 
 /// The file's largest size. There is also one copy of an earlier part.
 const MAX_BYTES: u64 = 4 << 20;

@@ -2,10 +2,9 @@
 //!
 //! A pidfd reports its end and sends signals. So another process that gets the same id later is never mistaken for it.
 
-use std::fs::File;
 use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -13,10 +12,8 @@ use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use tokio::io::unix::AsyncFd;
 
 use super::{Paths, log};
-use crate::runtime::Error;
-
-/// Directories of system programs, for environments without them in the PATH.
-const SYSTEM_PATHS: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+use crate::Error;
+use crate::program::search_path;
 
 #[derive(Debug)]
 pub(super) struct Process {
@@ -115,23 +112,4 @@ fn start_time(pid: u32) -> Option<u64> {
 fn runs_with(pid: u32, config: &Path) -> bool {
     let arguments = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     arguments.split(|byte| *byte == 0).any(|argument| argument == config.as_os_str().as_encoded_bytes())
-}
-
-fn search_path() -> String {
-    match std::env::var("PATH") {
-        Ok(path) if !path.is_empty() => format!("{path}:{SYSTEM_PATHS}"),
-        _ => SYSTEM_PATHS.to_owned(),
-    }
-}
-
-/// Finds a program by its name in the PATH and in the directories of system programs.
-pub(crate) fn find_program(name: &str) -> Option<PathBuf> {
-    use std::os::unix::fs::PermissionsExt;
-    let executable = |path: &PathBuf| {
-        File::open(path)
-            .and_then(|file| file.metadata())
-            .is_ok_and(|metadata| metadata.is_file() && metadata.permissions().mode() & 0o111 != 0)
-    };
-    let path = search_path();
-    std::env::split_paths(&path).map(|directory| directory.join(name)).find(executable)
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use docker_json::read::{Error, Object};
 use engine::container::standalone::Spec;
-use engine::runtime::HealthSettings;
+use engine::health::HealthSettings;
 use serde_json::{Map, Value, json};
 
 /// The kernel's limit.

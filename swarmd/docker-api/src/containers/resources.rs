@@ -33,7 +33,7 @@ pub async fn update(local: &Local, container: &Container, mut request: Request) 
     };
     let warnings = change(&mut Spec::clone(&container.spec))?;
     // Another update may come first.
-    let invalid = |error: Error| engine::runtime::Error::config("update", error.to_string());
+    let invalid = |error: Error| engine::Error::config("update", error.to_string());
     local.containers.update(id, move |spec| change(spec).map(drop).map_err(invalid)).await?;
     Ok(response::json(&json!({ "Warnings": warnings })))
 }

@@ -1,8 +1,8 @@
 //! Pulls an image, with a line of progress for each layer.
 
-use engine::image::{Pulled, repository_of, short_name};
+use engine::image::{PullPhase, PullProgress, Pulled, RegistryAuth, repository_of, short_name};
 use engine::local::Local;
-use engine::runtime::{self, PullPhase, PullProgress, RegistryAuth};
+use engine::runtime;
 use http::StatusCode;
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -71,12 +71,12 @@ fn summary(Pulled { name, digest, is_new }: Pulled) -> Vec<Value> {
 }
 
 /// docker-py and other clients recognize a missing image by Docker's words.
-fn explain(error: runtime::Error) -> Error {
+fn explain(error: engine::Error) -> Error {
     let message = match &error {
-        runtime::Error::NoSuchImage { image } => {
+        engine::Error::NoSuchImage { image } => {
             format!("manifest for {} not found: manifest unknown", short_name(image))
         }
-        runtime::Error::Denied { image, .. } => format!(
+        engine::Error::Denied { image, .. } => format!(
             "pull access denied for {}, repository does not exist or may require 'docker login'",
             short_name(repository_of(image))
         ),

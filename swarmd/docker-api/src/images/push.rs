@@ -1,9 +1,8 @@
 //! Pushes images, with a line of progress for each layer, and checks logins.
 
 use docker_json::read::Object;
-use engine::image::{LayerProgress, Pushed, RegistryError, repository_of};
+use engine::image::{LayerProgress, Pushed, RegistryAuth, RegistryError, repository_of};
 use engine::local::Local;
-use engine::runtime::RegistryAuth;
 use http::StatusCode;
 use serde_json::{Value, json};
 use tokio::sync::watch;

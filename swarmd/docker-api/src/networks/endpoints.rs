@@ -21,7 +21,7 @@ const PORT_SYNTAX: &str = "a port from 1 to 65535, alone or with /tcp, /udp or /
 
 impl From<local::Error> for Error {
     fn from(error: local::Error) -> Self {
-        use networks::Error::*;
+        use local::Error::*;
         let status = match error {
             Invalid(_) | NoSubnetLeft | NoAddressLeft { .. } => StatusCode::BAD_REQUEST,
             Forbidden(_) | ActiveEndpoints { .. } | Overlap { .. } | AddressInUse { .. } => {

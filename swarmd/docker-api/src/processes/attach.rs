@@ -2,7 +2,7 @@
 
 use docker_json::detach_keys::Scanner;
 use engine::exec::{AttachOptions, Processes, Target};
-use engine::runtime::containerd::TerminalSize;
+use engine::runtime::TerminalSize;
 use http::StatusCode;
 
 use super::hijack::Session;

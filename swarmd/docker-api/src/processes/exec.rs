@@ -3,8 +3,7 @@
 use docker_json::detach_keys::Scanner;
 use docker_json::read::Object;
 use engine::exec::{ExecState, Processes, Target};
-use engine::runtime::Signal;
-use engine::runtime::containerd::{ExecConfig, TerminalSize};
+use engine::runtime::{ExecConfig, Signal, TerminalSize};
 use http::StatusCode;
 use serde_json::json;
 

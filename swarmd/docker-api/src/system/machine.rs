@@ -1,7 +1,7 @@
 //! The part of `/info` that tells how containers run on this machine: with which programs, limits, confinement and registries.
 
-use engine::runtime::containerd::{Config, RuntimeInfo};
-use engine::runtime::{CgroupSupport, Controller};
+use engine::runtime::containerd::RuntimeInfo;
+use engine::runtime::{CgroupSupport, Config, Controller};
 use ipnet::IpNet;
 use serde_json::{Value, json};
 

@@ -4,7 +4,6 @@
 use std::time::{Duration, SystemTime};
 
 use backon::BackoffBuilder;
-use engine::runtime;
 use proto::model::{HealthState, TaskState, TaskStatus};
 use proto::with_causes;
 
@@ -24,7 +23,7 @@ impl Runner {
         let check = loop {
             match self.context.containers.health_check(self.id().as_str()).await {
                 Ok(check) => break check,
-                Err(runtime::Error::NoSuchContainer { .. }) => break None,
+                Err(engine::Error::NoSuchContainer { .. }) => break None,
                 Err(error) => {
                     tracing::warn!(task = %self.id(), error = with_causes(&error), "cannot read the health check");
                     backoff::sleep(&mut pauses).await;

@@ -6,11 +6,10 @@ use std::time::{Duration, SystemTime};
 
 use crate::task_network::sandbox_key;
 use backon::{BackoffBuilder, ExponentialBuilder};
-use engine::network;
-use engine::runtime::{
-    self, ContainerConfig, HostEntry, PullPhase, PullProgress, RegistryAuth, Status, Verdict,
-};
+use engine::image::{PullPhase, PullProgress, RegistryAuth};
+use engine::runtime::{ContainerConfig, HostEntry, Status};
 use engine::timed::timed;
+use engine::{Verdict, network};
 use proto::model::{TaskState, TaskStatus};
 use proto::with_causes;
 use tokio::sync::{OwnedSemaphorePermit, watch};
@@ -208,8 +207,8 @@ async fn create(context: &RunnerContext, config: &ContainerConfig) -> Result<boo
     loop {
         let error = match context.containers.create(config).await {
             // An earlier attempt has created the container, and its answer was lost.
-            Ok(()) | Err(runtime::Error::Exists { .. }) => return Ok(true),
-            Err(runtime::Error::NoSuchImage { .. }) => return Ok(false),
+            Ok(()) | Err(engine::Error::Exists { .. }) => return Ok(true),
+            Err(engine::Error::NoSuchImage { .. }) => return Ok(false),
             Err(error) => error,
         };
         match error.verdict() {

@@ -6,9 +6,9 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::authorization::{TokenServer, token_server};
 use super::*;
+use crate::image::RegistryAuth;
 use crate::image::name::Name;
 use crate::image::registry::{Mirrors, Registries};
-use crate::runtime::RegistryAuth;
 
 const MANIFEST: &str = r#"{"schemaVersion":2}"#;
 

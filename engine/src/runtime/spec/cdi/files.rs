@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 
 use super::Edits;
-use crate::go_json;
-use crate::runtime::Error;
+use crate::{Error, go_json};
 
 const MAX_FILE_BYTES: u64 = 8 << 20;
 /// The number of known names that an error shows.

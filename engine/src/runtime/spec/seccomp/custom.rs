@@ -4,12 +4,14 @@
 
 use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use oci_spec::runtime::{
+    Arch, LinuxSeccomp, LinuxSeccompAction, LinuxSeccompArg, LinuxSeccompFilterFlag, LinuxSeccompOperator,
+};
+use serde::Deserialize;
+use serde::de::{IntoDeserializer, value};
 
-use crate::go_json;
-use crate::runtime::Error;
 use crate::runtime::spec::kernel;
+use crate::{Error, go_json};
 
 /// Go writes `null` for an empty list.
 type List<T> = Option<Vec<T>>;
@@ -17,11 +19,11 @@ type List<T> = Option<Vec<T>>;
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Profile {
-    default_action: String,
+    default_action: LinuxSeccompAction,
     default_errno_ret: Option<u32>,
     architectures: List<String>,
     arch_map: List<Architecture>,
-    flags: List<String>,
+    flags: List<LinuxSeccompFilterFlag>,
     listener_path: Option<String>,
     syscalls: List<Rule>,
 }
@@ -38,14 +40,14 @@ struct Architecture {
 struct Rule {
     name: Option<String>,
     names: List<String>,
-    action: String,
+    action: LinuxSeccompAction,
     errno_ret: Option<u32>,
     args: List<Argument>,
     includes: Option<Condition>,
     excludes: Option<Condition>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Argument {
     #[serde(default)]
@@ -54,7 +56,7 @@ struct Argument {
     value: u64,
     #[serde(default)]
     value_two: u64,
-    op: String,
+    op: LinuxSeccompOperator,
 }
 
 #[derive(Default, Deserialize)]
@@ -73,7 +75,10 @@ struct Facts<'a> {
     kernel: kernel::Version,
 }
 
-pub(in crate::runtime::spec) fn profile(text: &str, capabilities: &BTreeSet<String>) -> Result<Value, Error> {
+pub(in crate::runtime::spec) fn profile(
+    text: &str,
+    capabilities: &BTreeSet<String>,
+) -> Result<LinuxSeccomp, Error> {
     let architecture = match std::env::consts::ARCH {
         "x86_64" => ("amd64", "SCMP_ARCH_X86_64"),
         "aarch64" => ("arm64", "SCMP_ARCH_AARCH64"),
@@ -83,7 +88,7 @@ pub(in crate::runtime::spec) fn profile(text: &str, capabilities: &BTreeSet<Stri
     convert(text, &facts).map_err(|reason| Error::config("seccomp profile", reason))
 }
 
-fn convert(text: &str, facts: &Facts<'_>) -> Result<Value, String> {
+fn convert(text: &str, facts: &Facts<'_>) -> Result<LinuxSeccomp, String> {
     let profile: Profile = go_json::from_slice(text.as_bytes()).map_err(|error| error.to_string())?;
     if profile.listener_path.is_some_and(|path| !path.is_empty()) {
         return Err(
@@ -106,19 +111,31 @@ fn convert(text: &str, facts: &Facts<'_>) -> Result<Value, String> {
         let name = rule.name.filter(|name| !name.is_empty());
         let names = Vec::from_iter(name.into_iter().chain(rule.names.unwrap_or_default()));
         if applies && !names.is_empty() {
-            let args = rule.args.unwrap_or_default();
-            rules.push(
-                json!({"names": names, "action": rule.action, "errnoRet": rule.errno_ret, "args": args}),
-            );
+            let mut syscall = super::rule(names, rule.action);
+            syscall
+                .set_errno_ret(rule.errno_ret)
+                .set_args(Some(rule.args.iter().flatten().map(Argument::to_oci).collect()));
+            rules.push(syscall);
         }
     }
-    Ok(json!({
-        "defaultAction": profile.default_action,
-        "defaultErrnoRet": profile.default_errno_ret,
-        "architectures": architectures,
-        "flags": profile.flags,
-        "syscalls": rules,
-    }))
+    // Only the names that apply to this machine must be known.
+    let architectures = architectures.into_iter().map(|name| Arch::deserialize(name.into_deserializer()));
+    let architectures =
+        architectures.collect::<Result<_, value::Error>>().map_err(|error| error.to_string())?;
+    let mut seccomp = LinuxSeccomp::default();
+    seccomp
+        .set_default_action(profile.default_action)
+        .set_default_errno_ret(profile.default_errno_ret)
+        .set_architectures(Some(architectures))
+        .set_flags(profile.flags)
+        .set_syscalls(Some(rules));
+    Ok(seccomp)
+}
+
+impl Argument {
+    fn to_oci(&self) -> LinuxSeccompArg {
+        super::argument(self.index.into(), self.op, self.value, self.value_two)
+    }
 }
 
 impl Condition {
@@ -163,7 +180,7 @@ pub(crate) const SECCOMP_PROFILES: fuzz_target::Target = fuzz_target::Target {
     seeds: || fuzz_target::texts(&[EXAMPLE]),
     check: |input| {
         let once = profile(str::from_utf8(input).ok()?, &BTreeSet::new()).ok()?;
-        assert_eq!(profile(&once.to_string(), &BTreeSet::new()).ok(), Some(once));
+        assert_eq!(profile(&serde_json::to_string(&once).ok()?, &BTreeSet::new()).ok(), Some(once));
         Some(())
     },
 };
@@ -181,7 +198,7 @@ mod tests {
             (s390x, "CAP_KILL", (6, 1), 1, "read ptrace"),
         ] {
             let facts = Facts { architecture, capabilities: &[capability.to_owned()].into(), kernel };
-            let profile = convert(EXAMPLE, &facts).unwrap();
+            let profile = serde_json::json!(convert(EXAMPLE, &facts).unwrap());
             let names =
                 profile["syscalls"].as_array().unwrap().iter().map(|rule| rule["names"][0].as_str().unwrap());
             assert_eq!(Vec::from_iter(names).join(" "), calls);

@@ -1,5 +1,7 @@
 //! Checks what the profile allows, and compares it with the kernel's system calls and with Docker's profile.
 
+use serde_json::{Value, json};
+
 use super::super::capabilities::effective;
 use super::*;
 
@@ -62,7 +64,7 @@ fn holds(argument: &Value, arguments: &[u64]) -> bool {
 #[test]
 fn dangerous_calls_are_refused_and_common_ones_allowed() {
     let capabilities = defaults();
-    let profile = profile(&capabilities);
+    let profile = json!(profile(&capabilities));
     for (name, arguments, expected) in [
         ("execve", [0], true),
         // The kernel makes this call in a program that somebody traces.
@@ -96,7 +98,7 @@ fn capabilities_allow_their_system_calls() {
     let chroot = allowed(&BTreeSet::from(["CAP_SYS_CHROOT".to_owned()]));
     assert_eq!(chroot.difference(&none).collect::<Vec<_>>(), [&"chroot"]);
     let admin = with("SYS_ADMIN");
-    let profile = profile(&admin);
+    let profile = json!(profile(&admin));
     assert!(allows(&profile, &admin, "mount", &[0]) && allows(&profile, &admin, "clone3", &[0]));
     assert!(!allows(&profile, &admin, "reboot", &[0]) && !allows(&profile, &admin, "socket", &[AF_ALG]));
 }
@@ -136,7 +138,7 @@ fn docker_allows_the_same() {
     let sections = CALLS.lines().filter_map(|line| line.strip_prefix("[CAP_")?.strip_suffix(']'));
     let mut differences = Vec::new();
     for capabilities in sections.map(with).chain([defaults()]) {
-        let ours = profile(&capabilities);
+        let ours = json!(profile(&capabilities));
         for name in &names {
             let arguments = match *name {
                 "socket" => (0..AF_MAX).collect(),

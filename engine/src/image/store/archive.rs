@@ -12,15 +12,14 @@ mod tarball;
 use containerd_api::Descriptor;
 use tokio::io::AsyncRead;
 
-use super::manifest::{self, Manifest};
-use super::name::Name;
-use super::registry::Fetched;
-use super::store::content::{CHUNK_BYTES, Ingest, Labels};
-use super::store::info;
-use super::store::pull::keep;
-use super::store::unpack::unpack;
+use super::content::{CHUNK_BYTES, Ingest, Labels};
+use super::info;
+use super::pull::keep;
+use super::unpack::unpack;
+use crate::Error;
 use crate::containerd::Client;
-use crate::runtime::Error;
+use crate::image::manifest::{self, Fetched, Manifest};
+use crate::image::name::Name;
 use tarball::Tarball;
 pub(super) use tarball::{nameless, spool};
 
@@ -80,11 +79,11 @@ async fn store(
     for (path, layer) in layers.iter().zip(&parsed.layers) {
         ingest(client, tarball, path, layer).await?;
     }
-    super::store::content::put(client, &config, Labels::new()).await?;
+    super::content::put(client, &config, Labels::new()).await?;
     let image = names.first().map_or("in the archive", String::as_str);
     let info = info::from_documents(image, parsed.clone(), &config, manifest.document.len() as u64)?;
     let top = index.as_ref().unwrap_or(&manifest);
-    let target = super::store::target(&top.document, &top.digest);
+    let target = super::target(&top.document, &top.digest);
     keep(client, snapshotter, index, manifest, &parsed, &config, &info).await?;
     unpack(client, snapshotter, &info.layers, &info.diff_ids, || ()).await?;
     Ok(StoredImage { names, target })

@@ -12,11 +12,11 @@ use nix::sys::statvfs::statvfs;
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 
-use super::super::manifest::digest_text;
 use super::compression::Compression;
 use super::unusable;
+use crate::Error;
+use crate::image::manifest::digest_text;
 use crate::image::store::content::CHUNK_BYTES;
-use crate::runtime::Error;
 
 const GZIP: [u8; 2] = [0x1f, 0x8b];
 /// The largest document that is read into memory.

@@ -3,12 +3,10 @@
 
 use serde::Deserialize;
 
-use super::super::manifest::{self, DOCKER_MANIFEST, Descriptor, Manifest};
-use super::super::registry::Fetched;
 use super::tarball::Tarball;
 use super::{ArchivedImage, full_names, unusable};
-use crate::go_json;
-use crate::runtime::Error;
+use crate::image::manifest::{self, DOCKER_MANIFEST, Descriptor, Fetched, Manifest};
+use crate::{Error, go_json};
 
 const CONFIG: &str = "application/vnd.docker.container.image.v1+json";
 const LAYER: &str = "application/vnd.docker.image.rootfs.diff.tar";

@@ -7,13 +7,18 @@
 use containerd_api::sandboxes::{Sandbox, SandboxRuntime, StoreCreateRequest, StoreDeleteRequest};
 use tonic::{Code, Status};
 
-use super::Containerd;
-use crate::containerd::failed;
-use crate::runtime::Error;
+use crate::Error;
+use crate::containerd::{Client, failed};
 
-impl Containerd {
+pub(super) struct Pins {
+    pub(super) client: Client,
+    /// False for the containerd that swarmd launches.
+    pub(super) are_needed: bool,
+}
+
+impl Pins {
     pub(super) async fn pin_shim(&self, id: &str) -> Result<(), Error> {
-        if self.config.containerd.is_none() {
+        if !self.are_needed {
             return Ok(());
         }
         let runtime = Some(SandboxRuntime::default());
@@ -22,8 +27,8 @@ impl Containerd {
         done(created, Code::AlreadyExists).map_err(failed("keep the container's shim"))
     }
 
-    pub(in crate::runtime::containerd) async fn unpin_shim(&self, id: &str) -> Result<(), Error> {
-        if self.config.containerd.is_none() {
+    pub(super) async fn unpin_shim(&self, id: &str) -> Result<(), Error> {
+        if !self.are_needed {
             return Ok(());
         }
         let deleted = self.client.sandboxes().delete(StoreDeleteRequest { sandbox_id: id.to_owned() }).await;

@@ -5,10 +5,10 @@ use proto::model::Registry;
 use serde_json::json;
 
 pub use super::archive::fuzzing::ARCHIVES;
-use super::manifest::{self, Descriptor, Document, OCI_MANIFEST};
-use super::name::Name;
-use super::platform::Platform;
-use super::store::info;
+use super::info;
+use crate::image::manifest::{self, Descriptor, Document, OCI_MANIFEST};
+use crate::image::name::Name;
+use crate::image::platform::Platform;
 
 pub const IMAGE_NAMES: Target = Target { name: "image-names", seeds: name_seeds, check: check_name };
 pub const MANIFESTS: Target = Target {

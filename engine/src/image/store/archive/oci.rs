@@ -2,15 +2,14 @@
 
 use serde::Deserialize;
 
-use super::super::manifest::{self, Descriptor, Document};
-use super::super::platform::Platform;
 use super::docker::RepoTags;
 use super::tarball::Tarball;
 use super::{ArchivedImage, full_names, info, unusable};
-use crate::go_json;
-use crate::runtime::Error;
+use crate::image::manifest::{self, Descriptor, Document};
+use crate::image::platform::Platform;
+use crate::{Error, go_json};
 
-use super::super::registry::Fetched;
+use crate::image::manifest::Fetched;
 
 /// The annotations with an image's name. The second one may contain only a tag.
 const NAME_ANNOTATIONS: [&str; 2] = ["io.containerd.image.name", "org.opencontainers.image.ref.name"];

@@ -8,9 +8,9 @@ use serde_json::json;
 use tokio::runtime::{Builder, Runtime};
 
 use super::super::fuzzing::{CONFIG, index_of, manifest_of};
-use super::super::manifest::digest;
 use super::compression::Compression;
 use super::{ArchivedImage, Tarball, info};
+use crate::image::manifest::digest;
 
 pub const ARCHIVES: Target = Target { name: "image-archives", seeds: || archives(b"layer", ""), check };
 

@@ -10,8 +10,8 @@ use std::process::{Command, Stdio};
 use flate2::read::MultiGzDecoder;
 
 use super::unusable;
-use crate::runtime::Error;
-use crate::runtime::supervisor::find_program;
+use crate::Error;
+use crate::program::find_program;
 
 /// An archive may always grow to this size.
 const SMALL_BYTES: u64 = 1 << 30;
