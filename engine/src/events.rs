@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
 use tokio::sync::broadcast;
@@ -84,5 +84,41 @@ impl Feed {
     fn subscribe(&self) -> Subscription {
         let past = self.past.lock();
         (past.iter().cloned().collect(), self.live.subscribe())
+    }
+}
+
+/// Publishes the events of one container, whoever owns it.
+#[derive(Debug, Clone, Default)]
+pub struct ContainerEvents {
+    id: String,
+    attributes: BTreeMap<String, String>,
+}
+
+impl ContainerEvents {
+    pub(crate) fn new(id: &str, name: &str, image: &str, labels: &BTreeMap<String, String>) -> Self {
+        let mut attributes = labels.clone();
+        attributes.extend([("name".to_owned(), name.to_owned()), ("image".to_owned(), image.to_owned())]);
+        Self { id: id.to_owned(), attributes }
+    }
+
+    /// The attributes that each event has.
+    pub(crate) fn attributes(&self) -> &BTreeMap<String, String> {
+        &self.attributes
+    }
+
+    pub(crate) fn publish(&self, events: &Events, action: &str, details: &[(&str, String)]) {
+        let mut attributes = self.attributes.clone();
+        attributes.extend(details.iter().map(|(name, value)| ((*name).to_owned(), value.clone())));
+        events.publish(Kind::Container, action, &self.id, attributes);
+    }
+
+    /// `length` is the duration of the run, if the owner knows it.
+    pub(crate) fn exited(&self, events: &Events, code: u32, oom: bool, length: Option<Duration>) {
+        if oom {
+            self.publish(events, "oom", &[]);
+        }
+        let mut details = vec![("exitCode", code.to_string())];
+        details.extend(length.map(|length| ("execDuration", length.as_secs().to_string())));
+        self.publish(events, "die", &details);
     }
 }

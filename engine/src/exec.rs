@@ -7,10 +7,10 @@ mod extract;
 mod files;
 mod process;
 mod records;
+mod state;
 mod streams;
 mod top;
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
@@ -21,11 +21,11 @@ pub use attach::AttachOptions;
 pub use changes::Change;
 pub use extract::ExtractOptions;
 pub use files::{Download, PathStat};
-pub use process::{Exec, ExecState};
+pub use state::{Exec, ExecState};
 pub use streams::Streams;
 pub use top::ProcessTable;
 
-use super::events::{Events, Kind};
+use super::events::{ContainerEvents, Events};
 use crate::runtime::Usage;
 use crate::runtime::containerd::Containerd;
 use records::ExecRecords;
@@ -40,8 +40,7 @@ pub struct Target {
     pub stdin_once: bool,
     pub is_running: bool,
     pub is_paused: bool,
-    /// The attributes of its events.
-    pub attributes: BTreeMap<String, String>,
+    pub events: ContainerEvents,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -64,7 +63,7 @@ pub enum Error {
     File { action: &'static str, path: String, name: String, source: io::Error },
 }
 
-/// A handle. Dropping the last one ends all attaches; the processes go on.
+/// A handle. Dropping the last one ends all attaches; the processes keep running.
 #[derive(Clone)]
 pub struct Processes {
     runtime: Arc<Containerd>,
@@ -97,12 +96,6 @@ impl Processes {
 }
 
 impl Target {
-    fn publish(&self, events: &Events, action: &str, details: &[(&str, String)]) {
-        let mut attributes = self.attributes.clone();
-        attributes.extend(details.iter().map(|(name, value)| ((*name).to_owned(), value.clone())));
-        events.publish(Kind::Container, action, &self.id, attributes);
-    }
-
     fn check_running(&self) -> Result<(), Error> {
         if self.is_running { Ok(()) } else { Err(crate::Error::NotRunning { id: self.id.clone() }.into()) }
     }

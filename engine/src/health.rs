@@ -1,10 +1,15 @@
-//! Determines the health check of a container from its settings and those of the image.
+//! Health checks of tasks and of users' containers.
 //!
-//! The task's runner decides when the check runs and what its results mean.
+//! This module derives a container's check from its settings and its image. The runtime executes it, and [`Monitor`] decides
+//! when it runs and what its results mean.
+
+mod monitor;
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+
+pub use monitor::{Health, HealthStatus, Monitor, Probe, Recovery};
 
 // Docker's defaults.
 const INTERVAL: Duration = Duration::from_secs(30);

@@ -1,15 +1,19 @@
-//! The images of this machine as Docker's API knows them. See `docs/images.md`.
+//! The images of this machine, which tasks and users' containers share.
 //!
-//! containerd has the images. This module finds them by what users call them, decides what may be removed, and publishes the events.
+//! [`Images`] is the one service for all clients. It finds images by what users call them, decides what may be removed, and
+//! publishes the events. Below it, `store` keeps the images in containerd, and `registry` talks to registries.
+//!
+//! Docker's API sees one image for each digest ([`ImageDetails`]). `swarmctl` lists one row for each name ([`ImageSummary`]).
 
 pub(crate) mod auth;
 mod build;
 mod commit;
-pub mod garbage;
+mod garbage;
 mod import;
 mod lookup;
 pub(crate) mod manifest;
 pub(crate) mod name;
+pub(crate) mod names;
 mod platform;
 pub(crate) mod registry;
 mod removal;
@@ -21,22 +25,23 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use async_trait::async_trait;
 use proto::with_causes;
 use serde_json::Value;
 
 use super::events::{Events, Kind};
 use crate::Error;
-use crate::runtime::containerd::Containerd;
 use crate::services::Services;
 pub use auth::RegistryAuth;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use build::DOCKERFILES;
 pub use build::{Build, BuildError, BuildOptions, Builder, Built};
+pub use garbage::disk_use;
 use name::Name;
 pub use name::{repository_of, short_name};
 pub use platform::Platform;
 pub use removal::{Pruned, Removal, RemoveError};
-use store::{CatalogEntry, Images};
+use store::{CatalogEntry, Store};
 pub use store::{Description, Layer, Pushed, RegistryError, SavedArchive, Step};
 pub use summary::LayerProgress;
 pub use summary::{ImageSummary, PullPhase, PullProgress, RemoteImage, ResolvedImage};
@@ -44,12 +49,25 @@ pub use transfer::Pulled;
 
 /// A handle; all clones share the same images.
 #[derive(Clone)]
-pub struct ImageStore {
-    runtime: Arc<Containerd>,
+pub struct Images {
+    store: Arc<Store>,
+    users: Arc<dyn Users>,
     events: Events,
     services: Services,
-    /// Lets one user at a time tag or remove, since both decide by all names of an image.
-    naming: Arc<tokio::sync::Mutex<()>>,
+}
+
+/// Lists the containers of all owners.
+#[async_trait]
+pub(crate) trait Users: Send + Sync {
+    async fn list(&self) -> Result<Vec<User>, Error>;
+}
+
+/// A container, as far as it concerns its image.
+pub(crate) struct User {
+    pub id: String,
+    /// The full name by which it was created.
+    pub image: String,
+    pub is_running: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -70,15 +88,15 @@ pub struct ImageDetails {
     pub description: Arc<Description>,
 }
 
-impl ImageStore {
-    pub(super) fn new(runtime: Arc<Containerd>, events: Events, services: Services) -> Self {
-        Self { runtime, events, services, naming: Arc::default() }
+impl Images {
+    pub(crate) fn new(store: Arc<Store>, users: Arc<dyn Users>, events: Events, services: Services) -> Self {
+        Self { store, users, events, services }
     }
 
     /// The newest image first.
     pub async fn list(&self) -> Result<Vec<ImageDetails>, Error> {
         let mut images = Vec::new();
-        for entry in self.images().catalog().await? {
+        for entry in self.store.catalog().await? {
             images.push(self.details(&entry).await?);
         }
         images.sort_by_key(|image| std::cmp::Reverse(image.description.created));
@@ -87,23 +105,23 @@ impl ImageStore {
 
     /// Finds an image by a name with a tag or digest, by its id, or by the beginning of that.
     pub async fn inspect(&self, name_or_id: &str) -> Result<ImageDetails, Error> {
-        let catalog = self.images().catalog().await?;
+        let catalog = self.store.catalog().await?;
         self.details(lookup::find(&catalog, name_or_id)?.image).await
     }
 
     /// Users are not saved: the owner of the containers adds them again after a restart.
     pub fn add_user(&self, image_id: &str, container_id: &str) {
-        self.images().add_user(image_id, container_id);
+        self.store.add_user(image_id, container_id);
     }
 
     pub fn remove_user(&self, container_id: &str) {
-        self.images().remove_user(container_id);
+        self.store.remove_user(container_id);
     }
 
     /// The number of containers of all owners, by the id of their image. An image that a prune keeps for the services has one
     /// at least.
     pub async fn count_users(&self) -> Result<HashMap<String, usize>, Error> {
-        let catalog = self.images().catalog().await?;
+        let catalog = self.store.catalog().await?;
         let (containers, usage) = (self.containers(&catalog).await?, self.usage(&catalog).await);
         let count = |image: &CatalogEntry| {
             let containers = containers.get(image.id()).map_or(0, Vec::len);
@@ -115,10 +133,10 @@ impl ImageStore {
     /// Gives an image another name. The image that had this name stays without it.
     pub async fn tag(&self, name_or_id: &str, new_name: &str) -> Result<(), Error> {
         let name = parse_tag(new_name)?;
-        let _naming = self.naming.lock().await;
-        let catalog = self.images().catalog().await?;
+        let _naming = self.store.naming.lock().await;
+        let catalog = self.store.catalog().await?;
         let image = lookup::find(&catalog, name_or_id)?.image;
-        self.images().tag(image, &name).await?;
+        self.store.tag(image, &name).await?;
         self.publish("tag", image.id(), short_name(&name.full()));
         Ok(())
     }
@@ -126,7 +144,7 @@ impl ImageStore {
     async fn details(&self, image: &CatalogEntry) -> Result<ImageDetails, Error> {
         let id = image.id();
         // An image that another tool has stored incompletely is shown too, so that it can be removed.
-        let description = match self.images().describe(id).await {
+        let description = match self.store.describe(id).await {
             Err(error @ (Error::Pull { .. } | Error::Platform { .. })) => {
                 tracing::debug!(error = with_causes(&error), "cannot read an image");
                 Arc::default()
@@ -148,10 +166,6 @@ impl ImageStore {
             last_tagged: image.named,
             description,
         })
-    }
-
-    fn images(&self) -> &Images {
-        &self.runtime.images
     }
 
     fn publish(&self, action: &str, id: &str, name: &str) {

@@ -1,6 +1,26 @@
-//! Runs the containers of one machine, with their images, volumes, logs, networks and name servers. See `docs/engine.md`.
+//! Runs the containers of one machine, with their images, volumes, networks, logs and name servers.
 //!
-//! The engine works without a swarm. Each client gets handles for one [`Owner`], so none can remove what another has made.
+//! The engine works without a swarm, and has two clients: the worker, which runs tasks, and Docker's API, which serves users.
+//! Both come through [`Engine`], which has one field for each kind of object. Images, volumes, logs and events belong to the
+//! machine. Containers and sandboxes belong to an [`Owner`], and each client gets handles for its own, so neither can remove
+//! what the other has created.
+//!
+//! ```no_run
+//! # async fn example(engine: engine::Engine) -> Result<(), Box<dyn std::error::Error>> {
+//! use engine::container::StopOptions;
+//!
+//! // What `docker stop web` and `docker image rm nginx` do.
+//! let web = engine.containers.find("web")?;
+//! engine.containers.stop(&web.id, StopOptions::default()).await?;
+//! engine.images.remove("nginx", true).await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! Below the objects, [`runtime`] runs containers with containerd, and [`network`] derives the state that `netdriver` gives the
+//! kernel. See `docs/internals/engine.md`.
+//!
+//! Invariant: containers and networks outlive the engine. The next process adopts them without interrupting them.
 
 pub mod container;
 mod containerd;
@@ -15,7 +35,6 @@ mod go_json;
 pub mod health;
 pub mod image;
 pub mod kernel;
-pub mod local;
 pub mod logs;
 mod name;
 pub mod network;
@@ -30,72 +49,126 @@ pub mod services;
 pub mod timed;
 pub mod volume;
 
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use tokio_util::sync::CancellationToken;
-
 pub use container::Containers;
 pub use error::{Error, Verdict};
-pub use image::garbage::Images;
 pub use owner::{NotOwned, Owner};
 
-use container::ContainerEvents;
+use container::SwarmTasks;
+use container::standalone::{Parts, UserContainers};
 use events::Events;
-use kernel::Kernel;
+use exec::Processes;
+use image::{Builder, Images};
+use logs::Logs;
 use network::Networks;
+use network::local::LocalNetworks;
 use runtime::Runtime;
+use runtime::containerd::{AppliedSettings, Containerd, RuntimeInfo};
 use services::Services;
+use volume::Volumes;
 
 /// The program `swarm-logger`. Called by the name `swarm-runc`, it passes the secret variables of a container to runc.
 pub fn logger_main() -> ExitCode {
     runtime::runc_wrapper::run().unwrap_or_else(logs::program::main)
 }
 
+/// A handle; all clones share the same objects.
 #[derive(Clone)]
 pub struct Engine {
-    runtime: Arc<dyn Runtime>,
-    networks: Networks,
-    container_events: ContainerEvents,
-    services: Services,
+    /// The containers of users.
+    pub containers: UserContainers,
+    /// The containers of tasks, as users see them.
+    pub tasks: SwarmTasks,
+    pub images: Images,
+    pub builder: Builder,
+    pub volumes: Volumes,
+    pub networks: LocalNetworks,
+    pub exec: Processes,
+    pub logs: Logs,
+    pub events: Events,
+    /// What the worker runs tasks with.
+    pub for_tasks: Handles,
+    runtime: Arc<Containerd>,
+}
+
+/// The containers and sandboxes of one owner, for a client that brings its own supervisor.
+#[derive(Clone)]
+pub struct Handles {
+    pub containers: Containers,
+    pub networks: Networks,
+    pub services: Services,
 }
 
 impl Engine {
-    /// Returns the engine, and a future that does its work until `stop`. Containers and networks outlive both.
+    /// Reads what an earlier process has saved, and adopts the containers of users. The work of `networks` must be running.
+    pub async fn open(
+        runtime: Arc<Containerd>,
+        networks: &Networks,
+        data_root: &Path,
+        buildkit_host: &str,
+    ) -> Result<Self, container::Error> {
+        let events = Events::default();
+        let services = Services::default();
+        // A node has this directory from joining a swarm until leaving it.
+        services.set_swarm_data(data_root.join("worker"));
+        let volumes = runtime.volumes().clone();
+        volumes.publish_to(events.clone());
+        volumes.keep_for(services.clone());
+        let images = runtime.images(events.clone(), services.clone());
+        let exec = Processes::new(runtime.clone(), events.clone());
+        let for_tasks = Handles::new(Owner::SwarmTask, runtime.clone(), networks, events.clone(), services);
+        let tasks = SwarmTasks::new(runtime.clone(), for_tasks.networks.clone());
+        let networks = LocalNetworks::open(networks.of(Owner::User), data_root, events.clone()).await?;
+        let parts = Parts {
+            runtime: Containers::new(Owner::User, runtime.clone(), events.clone()),
+            events: events.clone(),
+            images: images.clone(),
+            networks: networks.clone(),
+            processes: exec.clone(),
+            tasks: tasks.clone(),
+            volumes: volumes.clone(),
+        };
+        Ok(Self {
+            containers: UserContainers::open(parts, data_root).await?,
+            builder: Builder::open(images.clone(), buildkit_host, data_root).await,
+            logs: runtime.logs.clone(),
+            tasks,
+            images,
+            volumes,
+            networks,
+            exec,
+            events,
+            for_tasks,
+            runtime,
+        })
+    }
+
+    pub fn runtime_info(&self) -> RuntimeInfo {
+        self.runtime.info()
+    }
+
+    /// The settings that the runtime has given to a container of any owner.
+    pub async fn applied_settings(&self, id: &str) -> Result<AppliedSettings, Error> {
+        self.runtime.applied_settings(id).await
+    }
+
+    /// The size of the files that a container of any owner has written.
+    pub async fn written_bytes(&self, id: &str) -> Result<u64, Error> {
+        self.runtime.file_systems.written_bytes(id).await
+    }
+}
+
+impl Handles {
     pub fn new(
+        owner: Owner,
         runtime: Arc<dyn Runtime>,
-        kernel: Arc<dyn Kernel>,
-        stop: CancellationToken,
-    ) -> (Self, impl Future<Output = ()> + Send) {
-        let (networks, work) = Networks::new(kernel, Owner::User, stop);
-        (
-            Self {
-                runtime,
-                networks,
-                container_events: ContainerEvents::default(),
-                services: Services::default(),
-            },
-            work,
-        )
-    }
-
-    pub fn containers(&self, owner: Owner) -> Containers {
-        Containers::new(owner, self.runtime.clone()).with_events(self.container_events.clone())
-    }
-
-    pub fn events(&self) -> Events {
-        self.container_events.events.clone()
-    }
-
-    pub fn networks(&self, owner: Owner) -> Networks {
-        self.networks.of(owner)
-    }
-
-    pub fn images(&self) -> Images {
-        Images::new(self.runtime.clone()).with_services(self.services())
-    }
-
-    pub fn services(&self) -> Services {
-        self.services.clone()
+        networks: &Networks,
+        events: Events,
+        services: Services,
+    ) -> Self {
+        Self { containers: Containers::new(owner, runtime, events), networks: networks.of(owner), services }
     }
 }

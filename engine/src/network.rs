@@ -133,7 +133,7 @@ impl Networks {
         (networks, run)
     }
 
-    pub(crate) fn of(&self, owner: Owner) -> Self {
+    pub fn of(&self, owner: Owner) -> Self {
         Self { owner, ..self.clone() }
     }
 

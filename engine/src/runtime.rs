@@ -36,7 +36,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use tokio::io::AsyncRead;
 use tokio::sync::watch;
 
 pub use config::{
@@ -60,7 +59,7 @@ pub use crate::resolv_conf::Dns;
 
 use crate::Error;
 use crate::health::{HealthCheck, Probed};
-use crate::image::{ImageSummary, PullProgress, RegistryAuth, RemoteImage, ResolvedImage};
+use crate::image::{PullProgress, RegistryAuth, ResolvedImage};
 use crate::logs::{LogQuery, LogStream};
 
 /// Is called with the exit of a container's process.
@@ -83,9 +82,6 @@ pub trait Runtime: Send + Sync + 'static {
         auth: Option<&RegistryAuth>,
         progress: &watch::Sender<PullProgress>,
     ) -> Result<ResolvedImage, Error>;
-
-    /// Asks the registry for the digest to which the name of `image` leads now. Downloads nothing.
-    async fn resolve_image(&self, image: &str, auth: Option<&RegistryAuth>) -> Result<RemoteImage, Error>;
 
     /// Creates the container without starting it. The image must be present. The network namespace does not have to
     /// exist before [`start`](Runtime::start).
@@ -133,15 +129,6 @@ pub trait Runtime: Send + Sync + 'static {
 
     /// One container; `None` if there is none with this id.
     async fn inspect(&self, id: &str) -> Result<Option<ContainerState>, Error>;
-
-    /// Imports an OCI or Docker archive (tar, also compressed), and returns the names of its images.
-    async fn load_image(&self, archive: Box<dyn AsyncRead + Send + Unpin>) -> Result<Vec<String>, Error>;
-
-    /// The images of this node, with their names.
-    async fn images(&self) -> Result<Vec<ImageSummary>, Error>;
-
-    /// Removes the name of an image. Its data is removed once no container and no other name needs it.
-    async fn remove_image(&self, image: &str) -> Result<(), Error>;
 
     /// The output of a container. It exists until [`remove_logs`](Runtime::remove_logs), also after the container was
     /// removed. For an unknown id the stream ends at once.

@@ -6,12 +6,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use engine::image::garbage;
-use engine::local::Local;
-use engine::network::published_ports;
+use engine::image::{Images, names};
+use engine::network::{Networks, published_ports};
 use engine::runtime::containerd::{self, Containerd};
 use engine::runtime::{Controller, Runtime};
-use engine::{Engine, Images, Owner};
+use engine::{Engine, Owner};
 use identity::{CertificateDir, listener};
 use netdriver::Netdriver;
 use nix::errno::Errno;
@@ -75,11 +74,10 @@ async fn run_until(terminated: CancellationToken, settings: Settings, purpose: P
     let machine = Arc::new(machine(&settings, containerd.version(), warnings));
     // The engine ends after its clients.
     let stop_engine = CancellationToken::new();
-    let (engine, engine_work) = Engine::new(containerd.clone(), netdriver.clone(), stop_engine.clone());
-    let engine_work = JoinSet::from_iter([engine_work]);
-    let local =
-        Box::pin(Local::open(&engine, containerd.clone(), &settings.data_root, &settings.buildkit_host))
-            .await?;
+    let (networks, network_work) = Networks::new(netdriver.clone(), Owner::User, stop_engine.clone());
+    let engine_work = JoinSet::from_iter([network_work]);
+    let opening = Engine::open(containerd.clone(), &networks, &settings.data_root, &settings.buildkit_host);
+    let engine = Box::pin(opening).await?;
     let (manager_availability, manager) = watch::channel(ManagerAvailability::Starting);
     let context = Context {
         settings: settings.clone(),
@@ -93,30 +91,35 @@ async fn run_until(terminated: CancellationToken, settings: Settings, purpose: P
     let (mut actor, membership) = Actor::new(Arc::new(context));
     // Clients that connect meanwhile wait, so that they see the node as it is once it has started.
     let _ = terminated.run_until_cancelled(Box::pin(actor.resume())).await;
-    engine.networks(Owner::User).claims().finish_start();
+    networks.claims().finish_start();
 
     let mut tasks = JoinSet::new();
     tasks.spawn(actor.run(stop.clone()));
     if let Some(threshold) = settings.image_gc_threshold {
-        tasks.spawn(collect_images(&settings, threshold, engine.images(), stop.clone()));
+        tasks.spawn(collect_images(&settings, threshold, engine.images.clone(), stop.clone()));
     }
     if let Some(listener) = port_status {
         tasks.spawn(serve_port_status(listener, netdriver.clone(), membership.clone(), stop.clone()));
     }
-    let api =
-        LocalApi::new(membership.clone(), engine.images(), netdriver.clone(), machine, snapshots.clone());
+    let api = LocalApi::new(
+        membership.clone(),
+        engine.images.clone(),
+        netdriver.clone(),
+        machine,
+        snapshots.clone(),
+    );
     tasks.spawn(serve(socket, api, manager, stop.clone()));
-    tasks.extend(docker_api.map(|api| api.serve(local.clone(), stop.clone())));
-    tasks.spawn(tunnel_api.serve(local.clone(), stop.clone()));
+    tasks.extend(docker_api.map(|api| api.serve(engine.clone(), stop.clone())));
+    tasks.spawn(tunnel_api.serve(engine.clone(), stop.clone()));
 
     let shuts_down = purpose == Purpose::ShutDown || until_terminated(&settings, &terminated).await;
     if shuts_down {
-        shutdown::stop_containers(&membership, &local).await;
+        shutdown::stop_containers(&membership, &engine).await;
     }
     stop.cancel();
     while tasks.join_next().await.is_some() {}
     snapshots.wait().await;
-    local.containers.shutdown().await;
+    engine.containers.shutdown().await;
     stop_engine.cancel();
     engine_work.join_all().await;
     containerd.shutdown().await;
@@ -228,7 +231,7 @@ fn collect_images(
 ) -> impl Future<Output = ()> + Send + use<> {
     let data_root = settings.data_root.clone();
     async move {
-        let collecting = images.collect_garbage(threshold, move || garbage::disk_use(&data_root));
+        let collecting = images.collect_garbage(threshold, move || engine::image::disk_use(&data_root));
         let _ = stop.run_until_cancelled(collecting).await;
     }
 }

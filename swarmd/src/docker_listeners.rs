@@ -5,7 +5,7 @@ use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use engine::local::Local;
+use engine::Engine;
 use futures_util::future::OptionFuture;
 use tokio::net::{UnixListener, UnixStream};
 use tokio_util::sync::CancellationToken;
@@ -56,10 +56,10 @@ impl DockerApi {
         &self.path
     }
 
-    pub async fn serve(self, local: Local, stop: CancellationToken) {
+    pub async fn serve(self, engine: Engine, stop: CancellationToken) {
         let Self { listener, path, daemon, tcp } = self;
         let (link, tcp) = (link(&daemon), tcp.map(|tcp| tcp.serve(path.clone(), stop.clone())));
-        tokio::join!(docker_api::serve(listener, daemon, local, stop), OptionFuture::from(tcp));
+        tokio::join!(docker_api::serve(listener, daemon, engine, stop), OptionFuture::from(tcp));
         for file in [link, path] {
             let _ = std::fs::remove_file(file);
         }
@@ -81,8 +81,8 @@ impl TunnelApi {
         Ok(Self { listener, path })
     }
 
-    pub async fn serve(self, local: Local, stop: CancellationToken) {
-        docker_api::serve_tunnels(self.listener, local, stop).await;
+    pub async fn serve(self, engine: Engine, stop: CancellationToken) {
+        docker_api::serve_tunnels(self.listener, engine, stop).await;
         let _ = std::fs::remove_file(self.path);
     }
 }

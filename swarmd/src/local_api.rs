@@ -7,8 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use engine::Images;
-use engine::image::{ImageSummary, RegistryAuth};
+use engine::image::{ImageSummary, Images, RegistryAuth};
 use futures_util::TryStreamExt;
 use futures_util::future::try_join;
 use identity::UnlockKey;
@@ -145,7 +144,7 @@ impl Node for LocalApi {
     ) -> Result<Response<LoadImageResponse>, Status> {
         let parts = request.into_inner().map_ok(|part| io::Cursor::new(part.data)).map_err(io::Error::other);
         let archive = StreamReader::new(Box::pin(parts));
-        let names = self.images.load(Box::new(archive)).await.map_err(refused)?;
+        let names = self.images.load_named(Box::new(archive)).await.map_err(refused)?;
         Ok(Response::new(LoadImageResponse { names }))
     }
 
@@ -184,7 +183,7 @@ impl Node for LocalApi {
         &self,
         _: Request<ListImagesRequest>,
     ) -> Result<Response<ListImagesResponse>, Status> {
-        let images = self.images.list().await.map_err(refused)?;
+        let images = self.images.names().await.map_err(refused)?;
         Ok(Response::new(ListImagesResponse { images: images.into_iter().map(to_wire).collect() }))
     }
 
@@ -193,7 +192,7 @@ impl Node for LocalApi {
         request: Request<RemoveImageRequest>,
     ) -> Result<Response<RemoveImageResponse>, Status> {
         let RemoveImageRequest { image, force } = request.into_inner();
-        self.images.remove(&image, force).await.map_err(refused)?;
+        self.images.remove_names(&image, force).await.map_err(refused)?;
         Ok(Response::new(RemoveImageResponse {}))
     }
 
@@ -201,7 +200,7 @@ impl Node for LocalApi {
         &self,
         request: Request<PruneImagesRequest>,
     ) -> Result<Response<PruneImagesResponse>, Status> {
-        let removed = self.images.prune(request.into_inner().all).await;
+        let removed = self.images.prune_names(request.into_inner().all).await;
         let removed = removed.map_err(refused)?.into_iter().map(to_wire).collect();
         Ok(Response::new(PruneImagesResponse { removed }))
     }

@@ -1,7 +1,7 @@
 //! Stops all containers of the machine while its network is still up, and removes what they have used in the kernel.
 
 use anyhow::Result;
-use engine::local::Local;
+use engine::Engine;
 use netdriver::{Desired, LocalNetworks, Netdriver, Scope};
 use proto::with_causes;
 
@@ -15,10 +15,10 @@ pub fn is_complete(settings: &Settings) -> bool {
 }
 
 /// Returns when all tasks and all containers of users have ended. Each has its own stop signal and grace period.
-pub async fn stop_containers(membership: &Membership, local: &Local) {
+pub async fn stop_containers(membership: &Membership, engine: &Engine) {
     tracing::info!("swarmd is stopping all containers");
     systemd::notify_long_stop("Stopping all containers");
-    tokio::join!(membership.evacuate(), local.containers.end_all());
+    tokio::join!(membership.evacuate(), engine.containers.end_all());
 }
 
 /// Nothing else may use `netdriver` any more.

@@ -340,8 +340,8 @@ impl Swarm {
 
 /// Ends the containers of a swarm in which this node takes no part, and removes its networks and its data.
 pub async fn discard(context: &Context) -> Result<(), Error> {
-    let ended = context.engine.containers(Owner::SwarmTask).remove_all().await;
-    let networks = context.engine.networks(Owner::SwarmTask);
+    let ended = context.engine.for_tasks.containers.remove_all().await;
+    let networks = &context.engine.for_tasks.networks;
     if let Err(error) = networks.clear().await {
         tracing::warn!(%error, "cannot remove a part of this node's network");
     }
@@ -385,7 +385,7 @@ fn worker_config(
         managers: record.managers.clone(),
         local_manager,
         tls,
-        engine: context.engine.clone(),
+        engine: context.engine.for_tasks.clone(),
         data_root: context.settings.data_root.clone(),
         data_path_addr: data_path(record, credentials.current().identity().subject().role),
         parallel_starts: worker::PARALLEL_STARTS,

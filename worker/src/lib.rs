@@ -23,8 +23,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::Handles;
 use engine::network::{self, CacheWriter, Membership, Networks, Underlay};
-use engine::{Engine, Owner};
 use proto::Dial;
 use proto::model::{GenericResource, NetworkId, Node, NodeDescription, NodeId, TaskState, TlsInfo};
 use proto::with_causes;
@@ -46,7 +46,6 @@ use task_statuses::TaskStatuses;
 use tunnel_address::TunnelAddressMonitor;
 use tunnels::Tunnels;
 
-const OWNER: Owner = Owner::SwarmTask;
 /// The folder of the local database, below the data root.
 const FOLDER: &str = "worker";
 /// Instructions that may wait for the supervisor of tasks.
@@ -73,7 +72,7 @@ pub struct Config {
     pub managers: Vec<String>,
     /// The manager on this node, while it runs.
     pub local_manager: watch::Receiver<Option<LocalManager>>,
-    pub engine: Engine,
+    pub engine: Handles,
     /// The local database is `<data_root>/worker/tasks.db`.
     pub data_root: PathBuf,
     /// The address at which other nodes reach this node's tunnels. If none is set, it is the address from which its
@@ -87,7 +86,7 @@ pub struct Config {
 
 impl Config {
     fn node_info(&self) -> Arc<NodeInfo> {
-        let missing = self.engine.networks(OWNER).kernel().missing_for_encryption();
+        let missing = self.engine.networks.kernel().missing_for_encryption();
         let description =
             description::describe(&self.hostname, self.labels.clone(), self.data_path_addr, missing);
         let description =
@@ -143,7 +142,7 @@ impl Worker {
         let node = config.node_info();
         let stop = CancellationToken::new();
         let underlay = saved.underlay.as_deref().and_then(Underlay::parse);
-        let networks = config.engine.networks(OWNER);
+        let networks = config.engine.networks.clone();
         let cache = directory_cache(&database, &saved, networks.claims().networks());
         networks.join(Membership { node: config.node_id.clone(), underlay, cache });
         let (local_tasks_sender, local_tasks) = watch::channel(LocalTasks::new());
@@ -185,7 +184,7 @@ impl Worker {
 
     fn runner_context(&self, config: &Config, node: Arc<NodeInfo>) -> RunnerContext {
         RunnerContext {
-            containers: config.engine.containers(OWNER),
+            containers: config.engine.containers.clone(),
             networks: self.networks.clone(),
             draining: self.draining.clone(),
             statuses: self.statuses.clone(),
@@ -206,10 +205,10 @@ impl Worker {
     ) -> SessionContext {
         let logs = LogPublisher {
             node: config.node_id.clone(),
-            containers: config.engine.containers(OWNER),
+            containers: config.engine.containers.clone(),
             local_tasks: self.local_tasks.clone(),
         };
-        let services = config.engine.services();
+        let services = config.engine.services.clone();
         services.expect_manager();
         SessionContext {
             dial,

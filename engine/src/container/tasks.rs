@@ -7,8 +7,8 @@ use ipnet::IpNet;
 use netdriver::{HostPort, SandboxKey};
 use proto::model::Network;
 
-use super::standalone::stop::GRACE;
-use super::standalone::{Container, Error, Spec, State, Status, StopOptions};
+use super::model::GRACE;
+use super::{Container, Error, Spec, State, Status, StopOptions};
 use crate::network::Networks;
 use crate::network::local::{Attached, ContainerState, EndpointConfig, EndpointState, Lease, Sandbox};
 use crate::network_config::{Attachment, PortForward};

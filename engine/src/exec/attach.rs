@@ -35,7 +35,7 @@ impl Processes {
         } else {
             None
         };
-        target.publish(&self.events, "attach", &[]);
+        target.events.publish(&self.events, "attach", &[]);
         let (runtime, target) = (self.runtime.clone(), target.clone());
         self.spawn(async move {
             if options.logs {
@@ -58,14 +58,14 @@ impl Processes {
     /// Records that a client has typed the detach keys.
     pub fn report_detach(&self, target: &Target, exec: Option<&str>) {
         match exec {
-            Some(id) => target.publish(&self.events, "exec_detach", &[("execID", id.to_owned())]),
-            None => target.publish(&self.events, "detach", &[]),
+            Some(id) => target.events.publish(&self.events, "exec_detach", &[("execID", id.to_owned())]),
+            None => target.events.publish(&self.events, "detach", &[]),
         }
     }
 
     pub async fn resize(&self, target: &Target, size: TerminalSize) -> Result<(), Error> {
         self.runtime.stdio.resize(ProcessId { container: &target.id, exec: "" }, size).await?;
-        target.publish(
+        target.events.publish(
             &self.events,
             "resize",
             &[("height", size.height.to_string()), ("width", size.width.to_string())],

@@ -52,7 +52,7 @@ impl Processes {
                 false => writing.await,
             };
             // The client may have left.
-            let _ = report.send(layer.inspect(|_| target.publish(&this.events, "commit", &[])));
+            let _ = report.send(layer.inspect(|_| target.events.publish(&this.events, "commit", &[])));
         });
         layer.await.unwrap_or(Err(interrupted))
     }
@@ -67,10 +67,10 @@ impl Processes {
             Err(crate::Error::NotRunning { .. }) => return work.await,
             paused => paused?,
         }
-        target.publish(&self.events, "pause", &[]);
+        target.events.publish(&self.events, "pause", &[]);
         let outcome = work.await;
         match self.runtime.control.resume(&target.id).await {
-            Ok(()) => target.publish(&self.events, "unpause", &[]),
+            Ok(()) => target.events.publish(&self.events, "unpause", &[]),
             Err(error) => tracing::warn!(
                 container = target.id,
                 error = with_causes(&error),

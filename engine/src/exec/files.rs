@@ -39,14 +39,14 @@ impl Processes {
 
     pub async fn download(&self, target: &Target, path: &str) -> Result<(PathStat, Download), Error> {
         let download = self.pack(target, View::WithMounts, path, None).await?;
-        target.publish(&self.events, "archive-path", &[]);
+        target.events.publish(&self.events, "archive-path", &[]);
         Ok(download)
     }
 
     /// All files of the container, without those of its volumes.
     pub async fn export(&self, target: &Target) -> Result<Download, Error> {
         let (_, download) = self.pack(target, View::RootOnly, "/", Some("")).await?;
-        target.publish(&self.events, "export", &[]);
+        target.events.publish(&self.events, "export", &[]);
         Ok(download)
     }
 
@@ -64,7 +64,7 @@ impl Processes {
             extract::extract(reader, &directory, options, settings.owner)
         });
         extracted.await?.map_err(target.file_error("copy to", path))?;
-        target.publish(&self.events, "extract-to-dir", &[]);
+        target.events.publish(&self.events, "extract-to-dir", &[]);
         Ok(())
     }
 

@@ -8,77 +8,20 @@ use std::sync::Arc;
 use futures_util::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use proto::with_causes;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 
 use super::records::ExecRecords;
 use super::streams::{self, InputReceiver, OutputSender};
-use super::{Error, Processes, Streams, Target};
+use super::{Error, Exec, ExecState, Processes, Streams, Target};
 use crate::events::Events;
 use crate::logs::LogSource;
 use crate::logs::live::Chunk;
-use crate::name::random_id;
 use crate::runtime::containerd::{Containerd, StartedExec};
-use crate::runtime::{self, ExecConfig, ProcessId, TerminalSize};
+use crate::runtime::{self, ExecConfig, TerminalSize};
 
 /// The exit codes of a shell for a program that cannot be executed, and for one that is not found.
 const NOT_EXECUTABLE: u32 = 126;
 const NOT_FOUND: u32 = 127;
-
-#[derive(Debug)]
-pub struct Exec {
-    pub id: String,
-    pub container: Target,
-    pub config: ExecConfig,
-    pub detach_keys: String,
-    state: watch::Sender<ExecState>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ExecState {
-    Created,
-    Starting,
-    Running {
-        pid: u32,
-    },
-    /// `pid` is 0 if the process could not be started.
-    Exited {
-        pid: u32,
-        code: u32,
-    },
-}
-
-impl Exec {
-    pub(super) fn new(container: Target, config: ExecConfig, detach_keys: String) -> Self {
-        Self {
-            id: random_id(),
-            container,
-            config,
-            detach_keys,
-            state: watch::Sender::new(ExecState::Created),
-        }
-    }
-
-    pub fn state(&self) -> ExecState {
-        *self.state.borrow()
-    }
-
-    fn process(&self) -> ProcessId<'_> {
-        ProcessId { container: &self.container.id, exec: &self.id }
-    }
-
-    async fn wait_for(&self, is_reached: fn(&ExecState) -> bool) -> ExecState {
-        *self.state.subscribe().wait_for(is_reached).await.expect("the sender is a part of the exec")
-    }
-
-    async fn exited(&self) {
-        self.wait_for(|state| matches!(state, ExecState::Exited { .. })).await;
-    }
-
-    fn publish(&self, events: &Events, action: &str) {
-        let action = format!("{action}: {}", self.config.command.join(" "));
-        self.container.publish(events, &action, &[("execID", self.id.clone())]);
-    }
-}
 
 impl Processes {
     /// Returns the id of the exec.
@@ -247,7 +190,7 @@ impl Run {
 
     fn finish(&self, pid: u32, code: u32) {
         let details = [("execID", self.exec.id.clone()), ("exitCode", code.to_string())];
-        self.exec.container.publish(&self.events, "exec_die", &details);
+        self.exec.container.events.publish(&self.events, "exec_die", &details);
         self.records.lock().unpin(&self.exec.id);
         self.exec.state.send_replace(ExecState::Exited { pid, code });
     }

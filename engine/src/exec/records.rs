@@ -66,7 +66,7 @@ impl ExecRecords {
 }
 
 fn size(Exec { container, config, .. }: &Exec) -> usize {
-    let labels = container.attributes.iter().flat_map(|(name, value)| [name, value]);
+    let labels = container.events.attributes().iter().flat_map(|(name, value)| [name, value]);
     let texts = config.command.iter().chain(&config.env).chain([&config.dir, &config.user]).chain(labels);
     RECORD_BYTES + texts.map(|text| TEXT_BYTES + text.len()).sum::<usize>()
 }

@@ -26,7 +26,7 @@ impl Processes {
         let table = select(&listing, &pids.into_iter().collect());
         let table =
             table.ok_or_else(|| Error::Ps { reason: "the options must give a column PID".to_owned() })?;
-        target.publish(&self.events, "top", &[]);
+        target.events.publish(&self.events, "top", &[]);
         Ok(table)
     }
 }

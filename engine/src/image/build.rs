@@ -14,7 +14,7 @@ use tokio::process::Command;
 use tokio::sync::mpsc;
 
 use super::name::Name;
-use super::{ImageStore, RegistryAuth, lookup, repository_of, short_name};
+use super::{Images, RegistryAuth, lookup, repository_of, short_name};
 use crate::Error;
 use workspace::Workspace;
 
@@ -62,7 +62,7 @@ pub struct BuildOptions {
 /// A handle; all clones share the same folder.
 #[derive(Clone)]
 pub struct Builder {
-    images: ImageStore,
+    images: Images,
     /// The address of `buildkitd`.
     host: String,
     folder: PathBuf,
@@ -70,7 +70,7 @@ pub struct Builder {
 
 /// A build whose input is complete.
 pub struct Build {
-    images: ImageStore,
+    images: Images,
     command: Command,
     tags: Vec<String>,
     workspace: Arc<Workspace>,
@@ -84,7 +84,7 @@ pub struct Built {
 
 impl Builder {
     /// Removes what the builds of an earlier process have left.
-    pub(crate) async fn open(images: ImageStore, host: &str, data_root: &Path) -> Self {
+    pub(crate) async fn open(images: Images, host: &str, data_root: &Path) -> Self {
         let folder = data_root.join("builds");
         let _ = tokio::fs::remove_dir_all(&folder).await;
         Self { images, host: host.to_owned(), folder }
@@ -107,7 +107,7 @@ impl Builder {
         command.args(["--addr", &self.host, "build", "--frontend=dockerfile.v0", "--progress=plain"]);
         command.arg("--output=type=docker").env("DOCKER_CONFIG", workspace.path("logins"));
         if options.remote.is_empty() {
-            let archive = self.images.images().receive(context).await?;
+            let archive = self.images.store.receive(context).await?;
             let folder = workspace.unpack(archive, "context").await?;
             command
                 .args(["context", "dockerfile"].map(|name| format!("--local={name}={}", folder.display())));
@@ -129,7 +129,7 @@ impl Builder {
         workspace: &Arc<Workspace>,
         command: &mut Command,
     ) -> Result<BTreeMap<String, String>, BuildError> {
-        let catalog = self.images.images().catalog().await?;
+        let catalog = self.images.store.catalog().await?;
         let (mut images, mut options) = (Vec::new(), BTreeMap::new());
         for name in names {
             if let (Ok(found), Some(key)) = (lookup::find(&catalog, name), context_name(name)) {
@@ -139,7 +139,7 @@ impl Builder {
             }
         }
         if !images.is_empty() {
-            let archive = workspace.spool(self.images.images().save(&images).await?).await?;
+            let archive = workspace.spool(self.images.store.save(&images).await?).await?;
             let folder = workspace.unpack(archive, "images").await?;
             command.arg(format!("--oci-layout={LAYOUT}={}", folder.display()));
         }

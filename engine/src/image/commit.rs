@@ -3,14 +3,14 @@
 use serde_json::Value;
 
 use super::store::{LayerWriter, NewLayer};
-use super::{ImageStore, parse_tag};
+use super::{Images, parse_tag};
 use crate::Error;
 
-impl ImageStore {
+impl Images {
     /// Returns the writer for the changes of the container, unless `tag` is invalid.
     pub fn begin_commit(&self, tag: Option<&str>) -> Result<LayerWriter, Error> {
         tag.map(parse_tag).transpose()?;
-        self.images().new_layer()
+        self.store.new_layer()
     }
 
     /// `parent` is the id of the container's image, and `config` the new configuration without `rootfs`. Returns the new id.
@@ -21,7 +21,7 @@ impl ImageStore {
         config: Value,
         tag: Option<&str>,
     ) -> Result<String, Error> {
-        let id = self.images().commit(parent, layer, config).await?;
+        let id = self.store.commit(parent, layer, config).await?;
         if let Some(tag) = tag {
             self.tag(&id, tag).await?;
         }

@@ -8,12 +8,12 @@ use sha2::{Digest, Sha256};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::manifest::digest_text;
-use super::{ImageStore, parse_tag};
+use super::{Images, parse_tag};
 use crate::Error;
 
 const BLOCK_BYTES: u64 = 512;
 
-impl ImageStore {
+impl Images {
     /// `config` is the image's configuration without `rootfs`. Returns the id.
     pub async fn import(
         &self,
@@ -22,7 +22,7 @@ impl ImageStore {
         tag: Option<&str>,
     ) -> Result<String, Error> {
         tag.map(parse_tag).transpose()?;
-        let layer = self.images().receive(archive).await?;
+        let layer = self.store.receive(archive).await?;
         let wrapped = tokio::task::spawn_blocking(move || wrap(layer, config)).await;
         let unusable = |error: io::Error| Error::Archive { reason: error.to_string() };
         let id =

@@ -8,10 +8,9 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use super::lookup::{self, Found};
 use super::name::{Name, repository_of, short_name};
 use super::store::{CatalogEntry, StoredName};
-use super::{ImageDetails, ImageStore};
+use super::{ImageDetails, Images};
 use crate::Owner;
 use crate::events::Kind;
-use crate::runtime::{Runtime, Status};
 use crate::services::{Unanswered, Usage};
 
 #[derive(Debug, PartialEq, Eq)]
@@ -57,11 +56,11 @@ enum Plan<'a> {
     Delete,
 }
 
-impl ImageStore {
+impl Images {
     /// Removes a name, and the image with its last one. An id means all names.
     pub async fn remove(&self, name_or_id: &str, force: bool) -> Result<Vec<Removal>, RemoveError> {
-        let _naming = self.naming.lock().await;
-        let catalog = self.images().catalog().await?;
+        let _naming = self.store.naming.lock().await;
+        let catalog = self.store.catalog().await?;
         let found = lookup::find(&catalog, name_or_id)?;
         let containers = self.containers(&catalog).await?.remove(found.image.id()).unwrap_or_default();
         let plan = plan(&found, &containers, force).map_err(RemoveError::Conflict)?;
@@ -74,8 +73,8 @@ impl ImageStore {
 
     /// Deletes the images that are `chosen`, and that no container and no service needs.
     pub async fn prune(&self, chosen: impl Fn(&ImageDetails) -> bool) -> Result<Pruned, crate::Error> {
-        let _naming = self.naming.lock().await;
-        let catalog = self.images().catalog().await?;
+        let _naming = self.store.naming.lock().await;
+        let catalog = self.store.catalog().await?;
         let containers = self.containers(&catalog).await?;
         let usage = self.usage(&catalog).await;
         let (mut removals, mut freed, mut kept) = (Vec::new(), HashMap::new(), HashSet::new());
@@ -113,15 +112,18 @@ impl ImageStore {
         let names =
             catalog.iter().flat_map(|image| image.names.iter().map(|stored| (&*stored.name, image.id())));
         let ids: HashMap<&str, &str> = names.collect();
-        let (states, mut users) = (self.runtime.list().await?, self.images().users());
+        let (states, mut users) = (self.users.list().await?, self.store.users());
         let mut containers = HashMap::<String, Vec<Container>>::new();
         for state in states {
             let by_digest = state.image.split_once('@').map(|(_, digest)| digest);
             let by_name = by_digest.or_else(|| ids.get(&*state.image).copied()).map(str::to_owned);
             let Some(image) = users.remove(&state.id).or(by_name) else { continue };
-            let is_running = matches!(state.status, Status::Running { .. });
             let image_name = Owner::SwarmTask.has(&state.id).then_some(state.image);
-            containers.entry(image).or_default().push(Container { id: state.id, is_running, image_name });
+            containers.entry(image).or_default().push(Container {
+                id: state.id,
+                is_running: state.is_running,
+                image_name,
+            });
         }
         for (id, image) in users {
             containers.entry(image).or_default().push(Container { id, is_running: false, image_name: None });
@@ -129,17 +131,29 @@ impl ImageStore {
         Ok(containers)
     }
 
+    /// Removes one name, and the image if that was its last one. Returns false if the name has gone meanwhile.
+    pub(super) async fn remove_stored(&self, name: &str) -> Result<bool, crate::Error> {
+        let _naming = self.store.naming.lock().await;
+        for image in self.store.catalog().await? {
+            if let Some(stored) = image.names.iter().find(|stored| stored.name == name) {
+                let plan = if image.names.len() == 1 { Plan::Delete } else { Plan::Untag(vec![stored]) };
+                return self.apply(&image, plan).await.map(|_| true);
+            }
+        }
+        Ok(false)
+    }
+
     async fn apply(&self, image: &CatalogEntry, plan: Plan<'_>) -> Result<Vec<Removal>, crate::Error> {
         let (id, is_deleted) = (image.id(), plan == Plan::Delete);
         let names = match plan {
             Plan::Untag(names) => names,
             Plan::Hide => {
-                self.images().keep_untagged(image).await?;
+                self.store.keep_untagged(image).await?;
                 image.visible_names().collect()
             }
             Plan::Delete => image.names.iter().collect(),
         };
-        self.images().remove_names(&names).await?;
+        self.store.remove_names(&names).await?;
         let mut removals = Vec::new();
         for stored in names.into_iter().filter(|stored| !Name::is_of_id(&stored.name)) {
             let name = short_name(stored.tag.as_ref().unwrap_or(&stored.name));

@@ -28,7 +28,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use containerd_api::Descriptor;
-use containerd_api::images::{DeleteImageRequest, GetImageRequest};
+use containerd_api::images::GetImageRequest;
 use parking_lot::{Mutex, MutexGuard};
 use proto::model::Registry;
 use proto::with_causes;
@@ -64,10 +64,12 @@ pub(crate) enum Requester {
     User,
 }
 
-pub(crate) struct Images {
+pub(crate) struct Store {
     shared: Arc<Shared>,
     pulls: SharedPulls,
     leases: Leases,
+    /// Lets one caller at a time tag or remove, since both decide by all names of an image.
+    pub naming: tokio::sync::Mutex<()>,
 }
 
 struct Shared {
@@ -83,7 +85,7 @@ struct Shared {
     scratch: PathBuf,
 }
 
-impl Images {
+impl Store {
     pub(crate) async fn open(
         client: Client,
         snapshotter: String,
@@ -93,7 +95,12 @@ impl Images {
         lease::release_stale(&client).await?;
         let (infos, descriptions, users) = Default::default();
         let shared = Shared { client, snapshotter, registries, infos, descriptions, users, scratch };
-        Ok(Self { shared: Arc::new(shared), pulls: SharedPulls::default(), leases: Leases::default() })
+        Ok(Self {
+            shared: Arc::new(shared),
+            pulls: SharedPulls::default(),
+            leases: Leases::default(),
+            naming: Default::default(),
+        })
     }
 
     pub(crate) async fn pull(
@@ -157,17 +164,6 @@ impl Images {
             });
         }
         Ok(summaries)
-    }
-
-    pub(crate) async fn remove(&self, image: &str) -> Result<(), Error> {
-        let name = Name::parse(image)?.full();
-        let request = DeleteImageRequest { name: name.clone(), sync: true, ..DeleteImageRequest::default() };
-        let removed = or_absent(self.shared.client.images().delete(request).await);
-        self.shared.lock().clear();
-        match removed.map_err(failed("remove an image"))? {
-            Some(_) => Ok(()),
-            None => Err(Error::NoSuchImage { image: name }),
-        }
     }
 
     /// Cancels all pulls and waits until they have ended.

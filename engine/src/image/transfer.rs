@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use super::name::{Name, repository_of, short_name};
 use super::store::{CatalogEntry, Loaded, Pushed, RegistryError, Requester, SavedArchive};
 use super::summary::LayerProgress;
-use super::{ImageStore, PullProgress, RegistryAuth, lookup};
+use super::{Images, PullProgress, RegistryAuth, lookup};
 use crate::Error;
 
 /// The result of a pull.
@@ -21,7 +21,7 @@ pub struct Pulled {
     pub is_new: bool,
 }
 
-impl ImageStore {
+impl Images {
     /// Asks the registry in any case, and fails if it does not answer.
     pub async fn pull(
         &self,
@@ -30,8 +30,8 @@ impl ImageStore {
         progress: &watch::Sender<PullProgress>,
     ) -> Result<Pulled, Error> {
         let full = Name::parse(name)?.full();
-        let catalog = self.images().catalog().await?;
-        let digest = self.images().pull(name, auth, Requester::User, progress).await?.digest;
+        let catalog = self.store.catalog().await?;
+        let digest = self.store.pull(name, auth, Requester::User, progress).await?.digest;
         let is_new = !lookup::find(&catalog, &full).is_ok_and(|before| before.image.id() == digest);
         let name = short_name(&full).to_owned();
         self.publish("pull", &name, repository_of(&name));
@@ -49,13 +49,13 @@ impl ImageStore {
             let reason = "only a tag can be pushed, not a digest".to_owned();
             return Err(Error::Reference { reference: name.to_owned(), reason }.into());
         }
-        let catalog = self.images().catalog().await?;
+        let catalog = self.store.catalog().await?;
         let (tags, mut pushed) = (meant_tags(&catalog, name), Vec::new());
         if tags.is_empty() {
             return Err(Error::NoSuchImage { image: name.to_owned() }.into());
         }
         for (image, tag) in tags {
-            pushed.push(self.images().push(image.id(), &Name::parse(tag)?, auth, progress).await?);
+            pushed.push(self.store.push(image.id(), &Name::parse(tag)?, auth, progress).await?);
             self.publish("push", short_name(tag), short_name(repository_of(tag)));
         }
         Ok(pushed)
@@ -63,13 +63,13 @@ impl ImageStore {
 
     /// Asks the registry that the login names whether it accepts it. Nothing is saved.
     pub async fn check_login(&self, auth: &RegistryAuth) -> Result<(), RegistryError> {
-        self.images().check_login(auth).await
+        self.store.check_login(auth).await
     }
 
     /// Imports an OCI or Docker archive. Returns the short names of its images, and the ids of those without a name.
     pub async fn load(&self, archive: Box<dyn AsyncRead + Send + Unpin>) -> Result<Vec<String>, Error> {
         let (mut loaded, mut ids) = (Vec::new(), HashSet::new());
-        for Loaded { id, names } in self.images().load_for_user(archive).await? {
+        for Loaded { id, names } in self.store.load_for_user(archive).await? {
             // An OCI layout has an entry for each name of an image.
             if ids.insert(id.clone()) {
                 self.publish("load", &id, &id);
@@ -82,13 +82,13 @@ impl ImageStore {
 
     /// Imports an archive that this machine has made of one image, and returns the id.
     pub(super) async fn load_one(&self, archive: Box<dyn AsyncRead + Send + Unpin>) -> Result<String, Error> {
-        let loaded = self.images().load_for_user(archive).await?.into_iter().next();
+        let loaded = self.store.load_for_user(archive).await?.into_iter().next();
         Ok(loaded.expect("an archive without an image is an error").id)
     }
 
     /// A name without a tag means all tags in its repository. An image that is named by its id or digest has no name in the archive.
     pub async fn save(&self, names: &[&str]) -> Result<SavedArchive, Error> {
-        let catalog = self.images().catalog().await?;
+        let catalog = self.store.catalog().await?;
         let mut images = BTreeMap::<&str, (&CatalogEntry, BTreeSet<&str>)>::new();
         for name in BTreeSet::from_iter(names) {
             let mut meant =
@@ -101,7 +101,7 @@ impl ImageStore {
             }
         }
         let images = Vec::from_iter(images.into_values().map(|(image, tags)| (image, Vec::from_iter(tags))));
-        let archive = self.images().save(&images).await?;
+        let archive = self.store.save(&images).await?;
         images.iter().for_each(|(image, _)| self.publish("save", image.id(), image.id()));
         Ok(archive)
     }

@@ -13,6 +13,7 @@ mod lifecycle;
 mod mac;
 mod network;
 mod node_local;
+mod numbers;
 mod options;
 mod overlay;
 mod overlays;

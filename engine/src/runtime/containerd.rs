@@ -27,7 +27,7 @@ mod start;
 mod stdio;
 mod task_error;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -39,7 +39,6 @@ use containerd_api::introspection::PluginsRequest;
 use containerd_api::namespaces::{CreateNamespaceRequest, Namespace};
 use lock_map::KeyedLocks;
 use parking_lot::Mutex;
-use tokio::io::AsyncRead;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tonic::Code;
@@ -55,10 +54,12 @@ use super::{
 };
 use crate::Error;
 use crate::containerd::{Client, NAMESPACE, failed, garbage};
+use crate::events::Events;
 use crate::health::{HealthCheck, Probed};
-use crate::image::store::{Images, Requester};
-use crate::image::{ImageSummary, PullProgress, RegistryAuth, RemoteImage, ResolvedImage};
+use crate::image::store::{Requester, Store};
+use crate::image::{Images, PullProgress, RegistryAuth, ResolvedImage};
 use crate::logs::{LogQuery, LogStream, Logs};
+use crate::services::Services;
 use crate::volume::Volumes;
 use control::Control;
 use exec::Execs;
@@ -86,7 +87,7 @@ pub struct Containerd {
     pub file_systems: FileSystems,
     pub mounts: Arc<Mounts>,
     pub logs: Logs,
-    pub(crate) images: Arc<Images>,
+    images: Arc<Store>,
     specs: Specs,
     probes: Probes,
     pins: Pins,
@@ -140,7 +141,7 @@ impl Containerd {
         create_private_directories(&config.data_root)?;
         let rootfs = Arc::new(RootFs::new(client.clone(), snapshotter.clone(), &config.scratch())?);
         let images =
-            Images::open(client.clone(), snapshotter.clone(), config.registries()?, config.scratch()).await?;
+            Store::open(client.clone(), snapshotter.clone(), config.registries()?, config.scratch()).await?;
         let cgroups = exits.cgroups.clone();
         let shims = Shims::open(client.clone(), socket, &config, cgroups.clone()).await?;
         let runc = config.runtime_binary.as_ref().expect("it was settled at the start");
@@ -211,6 +212,11 @@ impl Containerd {
         })
     }
 
+    /// The service for the images in this containerd.
+    pub fn images(&self, events: Events, services: Services) -> Images {
+        Images::new(self.images.clone(), self.inventory.clone(), events, services)
+    }
+
     pub fn volumes(&self) -> &Volumes {
         &self.mounts.volumes
     }
@@ -250,10 +256,6 @@ impl Runtime for Containerd {
         progress: &watch::Sender<PullProgress>,
     ) -> Result<ResolvedImage, Error> {
         self.images.pull(image, auth, Requester::Swarm, progress).await
-    }
-
-    async fn resolve_image(&self, image: &str, auth: Option<&RegistryAuth>) -> Result<RemoteImage, Error> {
-        self.images.resolve(image, auth).await
     }
 
     async fn create(&self, config: &ContainerConfig) -> Result<(), Error> {
@@ -299,20 +301,6 @@ impl Runtime for Containerd {
 
     async fn inspect(&self, id: &str) -> Result<Option<ContainerState>, Error> {
         self.inventory.inspect_container(id).await
-    }
-
-    async fn load_image(&self, archive: Box<dyn AsyncRead + Send + Unpin>) -> Result<Vec<String>, Error> {
-        self.images.load(archive).await
-    }
-
-    async fn images(&self) -> Result<Vec<ImageSummary>, Error> {
-        let containers = self.inventory.list_containers().await?;
-        let used: BTreeSet<String> = containers.into_iter().map(|container| container.image).collect();
-        self.images.list(&used).await
-    }
-
-    async fn remove_image(&self, image: &str) -> Result<(), Error> {
-        self.images.remove(image).await
     }
 
     fn log_attributes(&self, id: &str) -> BTreeMap<String, String> {

@@ -6,13 +6,12 @@ use std::time::{Duration, SystemTime};
 use async_trait::async_trait;
 use futures_util::StreamExt;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::io::AsyncRead;
 use tokio::sync::watch;
 
 use super::{ContainerConfig, ContainerState, Controller, Exit, OnExit, Runtime, Signal, Started, Status};
 use crate::Error;
 use crate::health::{HealthCheck, HealthSettings, Probed};
-use crate::image::{ImageSummary, PullPhase, PullProgress, RegistryAuth, RemoteImage, ResolvedImage};
+use crate::image::{PullPhase, PullProgress, RegistryAuth, ResolvedImage};
 use crate::logs::{LogLine, LogQuery, LogStream};
 
 /// A method of [`Runtime`] that can be made to fail or to hang.
@@ -55,7 +54,6 @@ struct Records {
     calls: Vec<(Call, String)>,
     ignore_stop: bool,
     missing_controllers: Vec<Controller>,
-    images: Vec<ImageSummary>,
     /// The results of health checks, by container. Other health checks succeed.
     health: BTreeMap<String, Probed>,
     logs: BTreeMap<String, Vec<LogLine>>,
@@ -110,11 +108,6 @@ impl Fake {
     pub fn put(&self, config: ContainerConfig, status: Status) {
         self.lock().containers.insert(config.id.clone(), Container { config, status });
         self.announce();
-    }
-
-    /// Adds an image to those that [`Runtime::images`] lists.
-    pub fn put_image(&self, image: ImageSummary) {
-        self.lock().images.push(image);
     }
 
     pub fn config(&self, id: &str) -> Option<ContainerConfig> {
@@ -245,10 +238,6 @@ impl Runtime for Fake {
         Ok(resolved)
     }
 
-    async fn resolve_image(&self, image: &str, _auth: Option<&RegistryAuth>) -> Result<RemoteImage, Error> {
-        Ok(RemoteImage { digest: digest(image), platforms: Vec::new() })
-    }
-
     async fn create(&self, config: &ContainerConfig) -> Result<(), Error> {
         self.act(Call::Create, &config.id, |state| {
             if state.containers.contains_key(&config.id) {
@@ -347,19 +336,6 @@ impl Runtime for Fake {
 
     async fn inspect(&self, id: &str) -> Result<Option<ContainerState>, Error> {
         Ok(self.lock().containers.get(id).map(Container::state))
-    }
-
-    async fn load_image(&self, _archive: Box<dyn AsyncRead + Send + Unpin>) -> Result<Vec<String>, Error> {
-        Ok(Vec::new())
-    }
-
-    async fn images(&self) -> Result<Vec<ImageSummary>, Error> {
-        Ok(self.lock().images.clone())
-    }
-
-    async fn remove_image(&self, image: &str) -> Result<(), Error> {
-        self.lock().images.retain(|present| present.reference != image);
-        Ok(())
     }
 
     fn log_attributes(&self, _: &str) -> BTreeMap<String, String> {

@@ -160,7 +160,7 @@ fn another_process_adopts_containerd_and_containers() {
     let (old, pid) = first.block_on(async {
         let archive = crate::image::plain().oci_archive(crate::node::IMAGE);
         node.runtime = Some(Containerd::start(config).await.unwrap().into());
-        node.runtime().load_image(Box::new(std::io::Cursor::new(archive))).await.unwrap();
+        node.images().load_named(Box::new(std::io::Cursor::new(archive))).await.unwrap();
         let pid = node.start_container(&node.script("adopted", COUNTING)).await;
         node.start_container(&node.script("ended", "exit 9")).await;
         within_limit(node.runtime().wait("ended")).await.unwrap();

@@ -193,7 +193,7 @@ async fn settings_override_the_images_check_and_are_saved() {
         "Healthcheck": {"Test": ["CMD-SHELL", "false; true"], "Interval": 2_000_000_000_i64, "Retries": 7},
     }));
     let archive = image.docker_archive("test/checked:v1");
-    node.runtime().load_image(Box::new(Cursor::new(archive))).await.unwrap();
+    node.images().load_named(Box::new(Cursor::new(archive))).await.unwrap();
     let config = |id: &str, health| ContainerConfig {
         image: "test/checked:v1".into(),
         health,

@@ -120,10 +120,10 @@ async fn a_created_container_keeps_its_image() {
     let node = Node::start().await;
     let config = node.script("waiting", "echo here");
     node.runtime().create(&config).await.unwrap();
-    let refused = node.images().remove(&config.image, false).await;
+    let refused = node.images().remove_names(&config.image, false).await;
     assert!(matches!(refused, Err(Error::ImageInUse { .. })), "{refused:?}");
     // This call runs the garbage collector before it returns.
-    node.images().remove(&config.image, true).await.unwrap();
+    node.images().remove_names(&config.image, true).await.unwrap();
     node.runtime().start("waiting").await.unwrap();
     assert_eq!(within_limit(node.runtime().wait("waiting")).await.unwrap().code, 0);
     node.runtime().shutdown().await;

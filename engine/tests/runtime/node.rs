@@ -8,11 +8,11 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::image::ResolvedImage;
+use engine::Error;
+use engine::image::{Images, ResolvedImage};
 use engine::logs::{LogLine, LogQuery, LogSource};
 use engine::runtime::containerd::Containerd;
 use engine::runtime::{Config, ContainerConfig, Exit, Runtime};
-use engine::{Error, Images};
 use futures_util::StreamExt;
 use tokio::sync::watch;
 
@@ -49,7 +49,7 @@ impl Node {
         adjust(&mut node.config);
         node.runtime = Some(Arc::new(Containerd::start(node.config.clone()).await.unwrap()));
         let archive = image::plain().oci_archive(IMAGE);
-        let names = node.runtime().load_image(Box::new(Cursor::new(archive))).await.unwrap();
+        let names = node.images().load_named(Box::new(Cursor::new(archive))).await.unwrap();
         assert_eq!(names, [format!("docker.io/{IMAGE}")]);
         node
     }
@@ -78,7 +78,7 @@ impl Node {
     }
 
     pub fn images(&self) -> Images {
-        Images::new(self.runtime.clone().expect("the node was started"))
+        self.runtime().images(Default::default(), Default::default())
     }
 
     /// A container that runs a shell script.

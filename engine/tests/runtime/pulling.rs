@@ -40,10 +40,10 @@ async fn images_are_pulled_by_tag_and_by_digest() {
     assert_eq!(node.stdout_of(&config).await, "one\n");
 
     // The tag gets another image.
-    assert_eq!(node.runtime().resolve_image(&name, None).await.unwrap().digest, image.digest());
+    assert_eq!(node.images().resolve(&name, None).await.unwrap().digest, image.digest());
     let newer = Image::with_marker(json!({}), "newer\n");
     registry.push("app:v1", &newer).await;
-    assert_eq!(node.runtime().resolve_image(&name, None).await.unwrap().digest, newer.digest());
+    assert_eq!(node.images().resolve(&name, None).await.unwrap().digest, newer.digest());
     assert_eq!(node.pull(&name).await.unwrap().digest, newer.digest());
     let by_digest = format!("{}/app@{}", registry.host, image.digest());
     assert_eq!(node.pull(&by_digest).await.unwrap().reference, by_digest);
@@ -58,11 +58,11 @@ async fn images_are_pulled_by_tag_and_by_digest() {
         "{error}"
     );
 
-    let images = node.runtime().images().await.unwrap();
+    let images = node.images().names().await.unwrap();
     let names: Vec<_> = images.iter().map(|image| (image.reference.as_str(), image.is_pulled)).collect();
     assert_eq!(names, [(&*name, true), (&*by_digest, true), ("docker.io/test/plain:v1", false)]);
-    node.runtime().remove_image(&name).await.unwrap();
-    assert!(matches!(node.runtime().remove_image(&name).await, Err(Error::NoSuchImage { .. })));
+    node.images().remove_names(&name, true).await.unwrap();
+    assert!(matches!(node.images().remove_names(&name, true).await, Err(Error::NoSuchImage { .. })));
     node.runtime().shutdown().await;
 }
 
@@ -76,7 +76,7 @@ async fn the_last_version_that_was_pulled_by_digest_has_the_tag() {
         registry.push("app:v1", version).await;
         node.pull(&format!("{name}@{}", version.digest())).await.unwrap();
     }
-    let images = node.runtime().images().await.unwrap();
+    let images = node.images().names().await.unwrap();
     let name_of =
         |version: &Image| images.iter().find(|image| image.digest == version.digest()).unwrap().name();
     assert_eq!(name_of(&old), format!("{}/app@{}", registry.host, old.digest()));
@@ -145,7 +145,7 @@ async fn insecure_registries_need_a_setting() {
     std::fs::create_dir_all(ca.parent().unwrap()).unwrap();
     std::fs::copy(secure.directory.join("cert.pem"), &ca).unwrap();
     node.pull(&name).await.unwrap();
-    node.runtime().remove_image(&name).await.unwrap();
+    node.images().remove_names(&name, true).await.unwrap();
 
     // It also works if the registry is configured as insecure.
     node.runtime().shutdown().await;
@@ -164,7 +164,7 @@ async fn a_pull_from_a_silent_registry_times_out() {
     let (name, begun) = (format!("{host}/app:v1"), Instant::now());
     // A user who waits for the digest waits less.
     let querying = async {
-        let error = node.runtime().resolve_image(&name, None).await.unwrap_err();
+        let error = node.images().resolve(&name, None).await.unwrap_err();
         (error, begun.elapsed())
     };
     let (pulled, (error, took)) = tokio::join!(node.pull(&name), querying);
@@ -179,7 +179,7 @@ async fn a_pull_from_a_silent_registry_times_out() {
     // If there is a local image, the registry is queried once, with a short timeout.
     let name = format!("{host}/local:v1");
     let archive = image::plain().oci_archive(&name);
-    node.runtime().load_image(Box::new(Cursor::new(archive))).await.unwrap();
+    node.images().load_named(Box::new(Cursor::new(archive))).await.unwrap();
     let begun = Instant::now();
     for _ in 0..3 {
         assert_eq!(node.pull(&name).await.unwrap().digest, image::plain().digest());
@@ -207,9 +207,8 @@ async fn a_registry_that_is_busy_for_a_moment_is_waited_for() {
 #[tokio::test(flavor = "multi_thread")]
 async fn archives_are_imported() {
     let node = Node::start().await;
-    let load = async |archive: Vec<u8>| {
-        within_limit(node.runtime().load_image(Box::new(Cursor::new(archive)))).await
-    };
+    let load =
+        async |archive: Vec<u8>| within_limit(node.images().load_named(Box::new(Cursor::new(archive)))).await;
     let image = Image::with_marker(json!({"Entrypoint": ["/bin/cat", "/etc/marker"]}), "docker\n");
     let mut encoder = GzEncoder::new(Vec::new(), flate2::Compression::fast());
     encoder.write_all(&image.docker_archive("saved")).unwrap();

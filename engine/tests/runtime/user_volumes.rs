@@ -7,10 +7,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use engine::Engine;
-use engine::container::standalone::{NewContainer, Spec, VolumeMount};
+use engine::container::Spec;
+use engine::container::standalone::{NewContainer, VolumeMount};
 use engine::exec::Target;
 use engine::kernel::{Kernel, Outcome};
-use engine::local::Local;
 use engine::network::local::{ContainerNetworking, EndpointConfig, NONE};
 use engine::volume::VolumeSpec;
 use ipnet::IpNet;
@@ -58,9 +58,10 @@ async fn a_part_of_a_plugins_volume_is_mounted_for_each_run_and_for_a_copy() {
     let (plugin, runtime) = (Plugin::start(&node), node.runtime.clone().unwrap());
     std::fs::create_dir_all(plugin.volumes.join("db/part")).unwrap();
     let kernel = Arc::new(IdleKernel(node.netns.path()));
-    let (engine, work) = Engine::new(runtime.clone(), kernel, CancellationToken::new());
+    let (networks, work) =
+        engine::network::Networks::new(kernel, engine::Owner::User, CancellationToken::new());
     let _work = JoinSet::from_iter([work]);
-    let local = Box::pin(Local::open(&engine, runtime, &node.config.data_root, "")).await.unwrap();
+    let engine = Box::pin(Engine::open(runtime, &networks, &node.config.data_root, "")).await.unwrap();
     let volume = VolumeSpec { name: Some("db".into()), driver: plugin::NAME.into(), ..VolumeSpec::default() };
     let endpoints = vec![EndpointConfig { network: NONE.into(), ..EndpointConfig::default() }];
     let new = NewContainer {
@@ -75,21 +76,21 @@ async fn a_part_of_a_plugins_volume_is_mounted_for_each_run_and_for_a_copy() {
             subpath: "part".into(),
         }],
     };
-    let id = Box::pin(local.containers.create(new)).await.unwrap();
+    let id = Box::pin(engine.containers.create(new)).await.unwrap();
     let pair = [format!("Mount db {id}"), format!("Unmount db {id}")];
     assert_eq!(plugin.calls(), pair);
     for run in 1..=2 {
-        local.containers.start(&id).await.unwrap();
-        let mut changes = local.containers.watch(&id).unwrap();
+        engine.containers.start(&id).await.unwrap();
+        let mut changes = engine.containers.watch(&id).unwrap();
         within_limit(changes.wait_for(|container| container.state.exits == run)).await.unwrap();
         assert_eq!((plugin.calls(), node.place.mounts()), (pair.to_vec(), Vec::new()));
     }
-    local.containers.open_volumes(&id).await.unwrap();
+    engine.containers.open_volumes(&id).await.unwrap();
     let target = Target { id: id.clone(), ..Target::default() };
-    assert_eq!(local.processes.stat(&target, "/www/runs").await.unwrap().metadata.len(), 12);
-    assert!(local.volumes.remove("db").await.is_err());
-    local.containers.remove(&id, false, true).await.unwrap();
+    assert_eq!(engine.exec.stat(&target, "/www/runs").await.unwrap().metadata.len(), 12);
+    assert!(engine.volumes.remove("db").await.is_err());
+    engine.containers.remove(&id, false, true).await.unwrap();
     assert_eq!((plugin.calls(), node.place.mounts()), (pair.to_vec(), Vec::new()));
-    local.containers.shutdown().await;
+    engine.containers.shutdown().await;
     node.runtime().shutdown().await;
 }

@@ -9,7 +9,7 @@ use std::io;
 use std::os::fd::AsFd;
 use std::time::Duration;
 
-use engine::local::Local;
+use engine::Engine;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -27,13 +27,13 @@ const MAX_HEAD_BYTES: usize = 64 << 10;
 const HEAD_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A tunnel has no `daemon`.
-pub async fn serve(stream: UnixStream, daemon: Option<Daemon>, local: Local) -> io::Result<()> {
+pub async fn serve(stream: UnixStream, daemon: Option<Daemon>, engine: Engine) -> io::Result<()> {
     let duplicate = UnixStream::from_std(stream.as_fd().try_clone_to_owned()?.into())?;
     let (hijacks, mut hijacked) = mpsc::channel(1);
     let service = service_fn(move |request| {
-        let (daemon, local, hijacks) = (daemon.clone(), local.clone(), hijacks.clone());
+        let (daemon, engine, hijacks) = (daemon.clone(), engine.clone(), hijacks.clone());
         Box::pin(async move {
-            let mut response = router::answer(daemon.as_ref(), &local, request).await;
+            let mut response = router::answer(daemon.as_ref(), &engine, request).await;
             if let Some(hijack) = Hijack::take(&mut response)
                 && hijacks.send(hijack).await.is_ok()
             {

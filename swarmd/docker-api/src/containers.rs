@@ -19,11 +19,10 @@ mod security;
 mod task;
 
 use docker_json::read::{self, Object};
-use engine::Owner;
-use engine::container::standalone::{self, Container, Status};
+use engine::container::{Container, Status};
 use engine::exec::Target;
-use engine::local::Local;
 use engine::network::local::ContainerState;
+use engine::{Engine, Owner};
 use http::StatusCode;
 
 pub use inspect::config as settings;
@@ -41,17 +40,23 @@ const PROCESS_ACTIONS: [&str; 9] =
     ["archive", "attach", "attach/ws", "changes", "exec", "export", "resize", "stats", "top"];
 
 /// `path` is what follows `/containers`.
-pub async fn route(daemon: &Daemon, local: &Local, method: &str, path: &[&str], request: Request) -> Answer {
+pub async fn route(
+    daemon: &Daemon,
+    engine: &Engine,
+    method: &str,
+    path: &[&str],
+    request: Request,
+) -> Answer {
     match (method, path) {
-        ("GET", ["json"]) => list::list(local, request).await,
-        ("POST", ["create"]) => Box::pin(create::create(local, request)).await,
-        ("POST", ["prune"]) => lifecycle::prune(local, request).await,
-        ("DELETE", [name]) => lifecycle::remove(local, find(local, name).await?, request).await,
+        ("GET", ["json"]) => list::list(engine, request).await,
+        ("POST", ["create"]) => Box::pin(create::create(engine, request)).await,
+        ("POST", ["prune"]) => lifecycle::prune(engine, request).await,
+        ("DELETE", [name]) => lifecycle::remove(engine, find(engine, name).await?, request).await,
         (_, [name, "attach", "ws"]) => {
-            act(local, method, find(local, name).await?, "attach/ws", request).await
+            act(engine, method, find(engine, name).await?, "attach/ws", request).await
         }
         (_, [name, action]) => {
-            let response = match find(local, name).await {
+            let response = match find(engine, name).await {
                 Err(missing)
                     if missing.status == StatusCode::NOT_FOUND
                         && tunnel::is_container_action(method, action) =>
@@ -59,7 +64,7 @@ pub async fn route(daemon: &Daemon, local: &Local, method: &str, path: &[&str], 
                     Box::pin(tunnel::remote::container(daemon, method, name, action, request, missing))
                         .await?
                 }
-                found => act(local, method, found?, action, request).await?,
+                found => act(engine, method, found?, action, request).await?,
             };
             if *action == "json" {
                 tunnel::remote::with_task(daemon, name, response).await
@@ -68,68 +73,68 @@ pub async fn route(daemon: &Daemon, local: &Local, method: &str, path: &[&str], 
             }
         }
         // `docker inspect` tries the name of an image here first, which may have slashes.
-        ("GET", [name @ .., "json"]) => Err(standalone::Error::NotFound(name.join("/")).into()),
+        ("GET", [name @ .., "json"]) => Err(engine::container::Error::NotFound(name.join("/")).into()),
         _ => Err(Error::unsupported_endpoint(method, &[&["containers"], path].concat())),
     }
 }
 
 pub async fn act(
-    local: &Local,
+    engine: &Engine,
     method: &str,
     container: Container,
     action: &str,
     request: Request,
 ) -> Answer {
     match (method, action) {
-        ("GET", "json") => inspect::inspect(local, &container, request).await,
-        ("GET", "logs") => logs::logs(local, &container, &request),
-        ("POST", "start") => lifecycle::start(local, &container, request).await,
-        ("POST", "stop") => lifecycle::stop(local, &container, request).await,
-        ("POST", "restart") => lifecycle::restart(local, &container, request).await,
-        ("POST", "kill") => lifecycle::kill(local, &container, request).await,
-        ("POST", "pause") => lifecycle::done(local.containers.pause(of_user(&container)?).await),
-        ("POST", "unpause") => lifecycle::done(local.containers.unpause(of_user(&container)?).await),
+        ("GET", "json") => inspect::inspect(engine, &container, request).await,
+        ("GET", "logs") => logs::logs(engine, &container, &request),
+        ("POST", "start") => lifecycle::start(engine, &container, request).await,
+        ("POST", "stop") => lifecycle::stop(engine, &container, request).await,
+        ("POST", "restart") => lifecycle::restart(engine, &container, request).await,
+        ("POST", "kill") => lifecycle::kill(engine, &container, request).await,
+        ("POST", "pause") => lifecycle::done(engine.containers.pause(of_user(&container)?).await),
+        ("POST", "unpause") => lifecycle::done(engine.containers.unpause(of_user(&container)?).await),
         ("POST", "rename") => {
             let name = request.parameter("name").to_owned();
-            lifecycle::done(local.containers.rename(of_user(&container)?, &name).await)
+            lifecycle::done(engine.containers.rename(of_user(&container)?, &name).await)
         }
-        ("POST", "update") => resources::update(local, &container, request).await,
-        ("POST", "wait") => lifecycle::wait(local, &container, &request),
+        ("POST", "update") => resources::update(engine, &container, request).await,
+        ("POST", "wait") => lifecycle::wait(engine, &container, &request),
         // The client would wait for the next start, and a task has none.
         (_, "attach" | "attach/ws")
             if is_task(&container) && container.state.status == Status::Exited && request.flag("stream") =>
         {
-            Err(standalone::Error::NotRunning(container.name).into())
+            Err(engine::container::Error::NotRunning(container.name).into())
         }
         _ if PROCESS_ACTIONS.contains(&action) => {
             if action == "archive" && !is_task(&container) {
-                local.containers.open_volumes(&container.id).await?;
+                engine.containers.open_volumes(&container.id).await?;
             }
-            Box::pin(processes::route_container(local, target(&container), method, action, request)).await
+            Box::pin(processes::route_container(engine, target(&container), method, action, request)).await
         }
         _ => Err(Error::unsupported_endpoint(method, &["containers", &container.name, action])),
     }
 }
 
-pub async fn find(local: &Local, name: &str) -> Result<Container, Error> {
-    Ok(local.containers.find_of_any_owner(name).await?)
+pub async fn find(engine: &Engine, name: &str) -> Result<Container, Error> {
+    Ok(engine.containers.find_of_any_owner(name).await?)
 }
 
 /// Finds the container that a field of a new one names. With 404 a client would look for a missing image.
 async fn referenced(
-    local: &Local,
+    engine: &Engine,
     json: &Object<'_>,
     field: &str,
     name: &str,
 ) -> Result<Container, read::Error> {
-    find(local, name).await.map_err(|error| json.error(field, error.message))
+    find(engine, name).await.map_err(|error| json.error(field, error.message))
 }
 
-async fn networks_of(local: &Local, container: &Container) -> ContainerState {
+async fn networks_of(engine: &Engine, container: &Container) -> ContainerState {
     if is_task(container) {
-        local.tasks.networks(&container.id).await
+        engine.tasks.networks(&container.id).await
     } else {
-        local.networks.describe(&container.id)
+        engine.networks.describe(&container.id)
     }
 }
 
@@ -156,13 +161,13 @@ pub fn target(container: &Container) -> Target {
         stdin_once: config.stdin_once,
         is_running: container.state.status.has_process(),
         is_paused: container.state.status == Status::Paused,
-        attributes: container.attributes(),
+        events: container.events(),
     }
 }
 
-impl From<standalone::Error> for Error {
-    fn from(error: standalone::Error) -> Self {
-        use standalone::Error::*;
+impl From<engine::container::Error> for Error {
+    fn from(error: engine::container::Error) -> Self {
+        use engine::container::Error::*;
         let status = match error {
             Runtime(error) => return error.into(),
             Network(error) => return error.into(),

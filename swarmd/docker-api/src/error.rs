@@ -1,6 +1,5 @@
 //! Errors, with the status codes that Docker has for them.
 
-use engine::runtime;
 use http::StatusCode;
 use proto::NOT_A_MANAGER;
 use tonic::{Code, Status};

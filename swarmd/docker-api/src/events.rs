@@ -5,8 +5,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use async_stream::stream;
 use bytes::Bytes;
+use engine::Engine;
 use engine::events::{Event, Kind};
-use engine::local::Local;
 use futures_util::future::OptionFuture;
 use serde_json::json;
 use tokio::sync::broadcast::Receiver;
@@ -47,18 +47,18 @@ const OBJECTS: [&str; 11] = [
     "volume",
 ];
 
-pub fn events(local: &Local, request: &Request) -> Answer {
+pub fn events(engine: &Engine, request: &Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &FILTERS)?;
     filters.check_words("type", &[&OBJECTS[..], &["builder"]].concat())?;
     filters.check_words("scope", &["local", "swarm"])?;
     let since = request.time("since")?;
     let until = request.time("until")?;
-    let (mut past, mut live) = local.events.subscribe();
+    let (mut past, mut live) = engine.events.subscribe();
     // Docker has no events of tasks, so its clients get them only by a filter.
     let with_tasks = request.flag("tasks")
         || !filters.values("task").is_empty()
         || filters.values("type").iter().any(|kind| kind.eq_ignore_ascii_case("task"));
-    let (past_of_tasks, mut of_tasks) = with_tasks.then(|| local.events.subscribe_to_tasks()).unzip();
+    let (past_of_tasks, mut of_tasks) = with_tasks.then(|| engine.events.subscribe_to_tasks()).unzip();
     past.extend(past_of_tasks.into_iter().flatten());
     past.sort_by_key(|event| event.time);
     let is_wanted = move |event: &Event| {

@@ -11,8 +11,8 @@ mod pull;
 mod push;
 mod selection;
 
+use engine::Engine;
 use engine::image::{ImageDetails, Platform, Pruned, Removal, RemoveError};
-use engine::local::Local;
 use http::StatusCode;
 use serde_json::{Value, json};
 
@@ -28,19 +28,19 @@ use selection::Selection;
 const LISTS_NAMELESS: Version = Version(1, 43);
 
 /// The name of an image has slashes, so the action is the last segment.
-pub async fn route(local: &Local, method: &str, path: &[&str], request: Request) -> Answer {
+pub async fn route(engine: &Engine, method: &str, path: &[&str], request: Request) -> Answer {
     match (method, path) {
-        ("GET", ["images", "json"]) => list(local, request).await,
+        ("GET", ["images", "json"]) => list(engine, request).await,
         ("POST", ["images", "create"]) if !request.parameter("fromSrc").is_empty() => {
-            import::import(local, request).await
+            import::import(engine, request).await
         }
-        ("POST", ["images", "create"]) => pull::pull(local, request).await,
-        ("POST", ["images", "prune"]) => prune(local, request).await,
-        ("POST", ["images", "load"]) => archive::load(local, request).await,
-        ("POST", ["images", name @ .., "push"]) => push::push(local, &name.join("/"), request).await,
-        ("POST", ["commit"]) => Box::pin(commit::commit(local, request)).await,
-        ("POST", ["auth"]) => push::login(local, request).await,
-        ("POST", ["build"]) => build::build(local, request).await,
+        ("POST", ["images", "create"]) => pull::pull(engine, request).await,
+        ("POST", ["images", "prune"]) => prune(engine, request).await,
+        ("POST", ["images", "load"]) => archive::load(engine, request).await,
+        ("POST", ["images", name @ .., "push"]) => push::push(engine, &name.join("/"), request).await,
+        ("POST", ["commit"]) => Box::pin(commit::commit(engine, request)).await,
+        ("POST", ["auth"]) => push::login(engine, request).await,
+        ("POST", ["build"]) => build::build(engine, request).await,
         // `docker system prune` ends with this. BuildKit's cache has other users too, and stays.
         ("POST", ["build", "prune"]) => {
             Ok(response::json(&json!({ "CachesDeleted": [], "SpaceReclaimed": 0 })))
@@ -48,20 +48,20 @@ pub async fn route(local: &Local, method: &str, path: &[&str], request: Request)
         (_, ["build" | "grpc" | "session", ..]) => Err(build::no_sessions()),
         ("GET", ["images", "get"]) => {
             let names = Vec::from_iter(request.parameters("names"));
-            archive::save(local, &names, &request).await
+            archive::save(engine, &names, &request).await
         }
-        ("GET", ["images", name @ .., "get"]) => archive::save(local, &[&name.join("/")], &request).await,
-        ("DELETE", ["images", name @ ..]) => remove(local, &name.join("/"), request).await,
+        ("GET", ["images", name @ .., "get"]) => archive::save(engine, &[&name.join("/")], &request).await,
+        ("DELETE", ["images", name @ ..]) => remove(engine, &name.join("/"), request).await,
         ("GET", ["images", name @ .., "json"]) => {
             check_platform(&request)?;
-            Ok(response::json(&describe::inspected(&local.images.inspect(&name.join("/")).await?)))
+            Ok(response::json(&describe::inspected(&engine.images.inspect(&name.join("/")).await?)))
         }
         ("GET", ["images", name @ .., "history"]) => {
             check_platform(&request)?;
-            Ok(response::list(describe::history(&local.images.inspect(&name.join("/")).await?)))
+            Ok(response::list(describe::history(&engine.images.inspect(&name.join("/")).await?)))
         }
         ("POST", ["images", name @ .., "tag"]) => {
-            local.images.tag(&name.join("/"), &with_tag(request.parameter("repo"), &request)).await?;
+            engine.images.tag(&name.join("/"), &with_tag(request.parameter("repo"), &request)).await?;
             Ok(response::empty(StatusCode::CREATED))
         }
         _ => Err(Error::unsupported_endpoint(method, path)),
@@ -69,8 +69,8 @@ pub async fn route(local: &Local, method: &str, path: &[&str], request: Request)
 }
 
 /// The images in `GET /system/df`.
-pub async fn disk_usage(local: &Local) -> Result<Vec<Value>, Error> {
-    let (images, containers) = (local.images.list().await?, local.images.count_users().await?);
+pub async fn disk_usage(engine: &Engine) -> Result<Vec<Value>, Error> {
+    let (images, containers) = (engine.images.list().await?, engine.images.count_users().await?);
     let shared = SharedLayers::of(&images);
     let listed = |image: &ImageDetails| {
         let mut json = describe::listed(image, Some(&shared));
@@ -81,13 +81,13 @@ pub async fn disk_usage(local: &Local) -> Result<Vec<Value>, Error> {
 }
 
 /// `LayersSize` in `GET /system/df`: the bytes of all images, with each layer counted once.
-pub async fn layers_size(local: &Local) -> Result<u64, Error> {
-    Ok(SharedLayers::of(&local.images.list().await?).total_bytes())
+pub async fn layers_size(engine: &Engine) -> Result<u64, Error> {
+    Ok(SharedLayers::of(&engine.images.list().await?).total_bytes())
 }
 
-async fn list(local: &Local, request: Request) -> Answer {
-    let selection = Selection::read(local, &request).await?;
-    let images = local.images.list().await?;
+async fn list(engine: &Engine, request: Request) -> Answer {
+    let selection = Selection::read(engine, &request).await?;
+    let images = engine.images.list().await?;
     let shared = request.flag("shared-size").then(|| SharedLayers::of(&images));
     let selected = images.iter().filter_map(|image| selection.apply(image));
     Ok(response::list(selected.map(|mut image| {
@@ -99,18 +99,18 @@ async fn list(local: &Local, request: Request) -> Answer {
     })))
 }
 
-async fn remove(local: &Local, name: &str, request: Request) -> Answer {
+async fn remove(engine: &Engine, name: &str, request: Request) -> Answer {
     if !request.parameter("platforms").is_empty() {
         return Err(Error::unsupported("removing single platforms of an image"));
     }
-    match local.images.remove(name, request.flag("force")).await {
+    match engine.images.remove(name, request.flag("force")).await {
         Ok(removals) => Ok(response::list(removals.iter().map(removed))),
         Err(RemoveError::Runtime(error)) => Err(error.into()),
         Err(conflict) => Err(Error::new(StatusCode::CONFLICT, conflict.to_string())),
     }
 }
 
-async fn prune(local: &Local, request: Request) -> Answer {
+async fn prune(engine: &Engine, request: Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &["dangling", "label", "label!", "until"])?;
     let (only_dangling, until) = (filters.switch("dangling")?.unwrap_or(true), filters.until()?);
     let chosen = |image: &ImageDetails| {
@@ -118,7 +118,7 @@ async fn prune(local: &Local, request: Request) -> Answer {
             && until.is_none_or(|until| image.description.created.is_some_and(|created| created < until))
             && filters.has_prune_labels(&image.description.labels)
     };
-    let Pruned { removals, reclaimed_bytes, unanswered } = local.images.prune(chosen).await?;
+    let Pruned { removals, reclaimed_bytes, unanswered } = engine.images.prune(chosen).await?;
     let removals = Vec::from_iter(removals.iter().map(removed));
     let mut answer = json!({ "ImagesDeleted": removals, "SpaceReclaimed": reclaimed_bytes });
     if let Some(reason) = unanswered {

@@ -30,7 +30,7 @@ mod volumes;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use engine::local::Local;
+use engine::Engine;
 use tokio::net::UnixListener;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -44,16 +44,16 @@ const MAX_CONNECTIONS: usize = 4096;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Answers until `stop`. `daemon` is the socket that `swarmctl` uses.
-pub async fn serve(listener: UnixListener, daemon: PathBuf, local: Local, stop: CancellationToken) {
-    accept(listener, Some(Daemon::new(daemon)), local, stop).await;
+pub async fn serve(listener: UnixListener, daemon: PathBuf, engine: Engine, stop: CancellationToken) {
+    accept(listener, Some(Daemon::new(daemon)), engine, stop).await;
 }
 
 /// Answers the requests that managers may make through a tunnel, until `stop`. See `docs/node-requests.md`.
-pub async fn serve_tunnels(listener: UnixListener, local: Local, stop: CancellationToken) {
-    accept(listener, None, local, stop).await;
+pub async fn serve_tunnels(listener: UnixListener, engine: Engine, stop: CancellationToken) {
+    accept(listener, None, engine, stop).await;
 }
 
-async fn accept(listener: UnixListener, daemon: Option<Daemon>, local: Local, stop: CancellationToken) {
+async fn accept(listener: UnixListener, daemon: Option<Daemon>, engine: Engine, stop: CancellationToken) {
     let mut connections = JoinSet::new();
     loop {
         let accepted = tokio::select! {
@@ -65,6 +65,6 @@ async fn accept(listener: UnixListener, daemon: Option<Daemon>, local: Local, st
             tokio::time::sleep(ACCEPT_PAUSE).await;
             continue;
         };
-        connections.spawn(connection::serve(stream, daemon.clone(), local.clone()));
+        connections.spawn(connection::serve(stream, daemon.clone(), engine.clone()));
     }
 }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use docker_json::read;
-use engine::local::Local;
+use engine::Engine;
 use engine::network::local::{Attached, LocalNetworks, Scope, is_built_in};
 use http::StatusCode;
 use proto::model::{Network, NetworkMode, OVERLAY_DRIVER, is_node_local_driver};
@@ -25,14 +25,20 @@ const PRUNE_FILTERS: [&str; 3] = ["label", "label!", "until"];
 const LOCAL: &str = "local";
 const SWARM: &str = "swarm";
 
-pub async fn route(daemon: &Daemon, local: &Local, method: &str, path: &[&str], request: Request) -> Answer {
-    let networks = &local.networks;
+pub async fn route(
+    daemon: &Daemon,
+    engine: &Engine,
+    method: &str,
+    path: &[&str],
+    request: Request,
+) -> Answer {
+    let networks = &engine.networks;
     match (method, path) {
-        ("GET", ["networks"]) => list(daemon, local, request).await,
+        ("GET", ["networks"]) => list(daemon, engine, request).await,
         ("POST", ["networks", "create"]) => create(daemon, networks, request).await,
         ("POST", ["networks", "prune"]) => prune(daemon, networks, request).await,
-        ("GET", ["networks", name]) => inspect(daemon, local, name, request).await,
-        ("DELETE", ["networks", name]) => remove(daemon, local, name).await,
+        ("GET", ["networks", name]) => inspect(daemon, engine, name, request).await,
+        ("DELETE", ["networks", name]) => remove(daemon, engine, name).await,
         _ => Err(Error::unsupported_endpoint(method, path)),
     }
 }
@@ -47,8 +53,8 @@ struct Summary<'a> {
     is_dangling: bool,
 }
 
-async fn list(daemon: &Daemon, local: &Local, request: Request) -> Answer {
-    let networks = &local.networks;
+async fn list(daemon: &Daemon, engine: &Engine, request: Request) -> Answer {
+    let networks = &engine.networks;
     let filters = Filters::parse(request.parameter("filters"), &FILTERS)?;
     let built_in = filters.choices("type", &[("custom", false), ("builtin", true)])?;
     let (dangling, names) = (filters.switch("dangling")?, filters.names()?);
@@ -69,7 +75,7 @@ async fn list(daemon: &Daemon, local: &Local, request: Request) -> Answer {
     };
     let unused = if dangling.is_none() { BTreeSet::new() } else { swarm::unused(daemon, &of_swarm).await? };
     if of_swarm.is_empty() {
-        of_swarm.extend(joined(local).await?.iter().map(|(network, _)| Network::clone(network)));
+        of_swarm.extend(joined(engine).await?.iter().map(|(network, _)| Network::clone(network)));
     }
     let of_swarm = of_swarm.iter().filter(|network| {
         let (id, name, spec) = (network.id.as_str(), network.name(), &network.spec);
@@ -93,10 +99,10 @@ async fn list(daemon: &Daemon, local: &Local, request: Request) -> Answer {
 }
 
 /// The networks of the swarm on which tasks or users' containers of this machine run, with these. A worker knows no others.
-async fn joined(local: &Local) -> Result<Vec<(Arc<Network>, Vec<Attached>)>, Error> {
+async fn joined(engine: &Engine) -> Result<Vec<(Arc<Network>, Vec<Attached>)>, Error> {
     let mut all = BTreeMap::new();
     for (network, attached) in
-        local.networks.swarm_attachments().into_iter().chain(local.tasks.attachments().await?)
+        engine.networks.swarm_attachments().into_iter().chain(engine.tasks.attachments().await?)
     {
         all.entry(network.id.clone()).or_insert_with(|| (network, Vec::new())).1.push(attached);
     }
@@ -111,10 +117,10 @@ enum Found {
 }
 
 /// A whole name or id counts before the beginning of an id, and then this machine before the swarm. An empty scope means both.
-async fn find(daemon: &Daemon, local: &Local, wanted: &str, scope: &str) -> Result<Found, Error> {
+async fn find(daemon: &Daemon, engine: &Engine, wanted: &str, scope: &str) -> Result<Found, Error> {
     let missing = || Error::not_found("network", wanted);
     // Docker's client looks for the networks of a service in the scope of the swarm, also for `host` and `none`.
-    let of_machine = match local.networks.find(wanted) {
+    let of_machine = match engine.networks.find(wanted) {
         found if ["", LOCAL].contains(&scope) => found.map_err(Error::from),
         Ok(network) if scope == SWARM && NetworkMode::of_network(network.name()).network().is_some() => {
             Ok(network)
@@ -132,7 +138,7 @@ async fn find(daemon: &Daemon, local: &Local, wanted: &str, scope: &str) -> Resu
         _ => {
             let is_wanted =
                 |network: &Network| network.name() == wanted || network.id.as_str().starts_with(wanted);
-            match joined(local).await?.into_iter().find(|(network, _)| is_wanted(network)) {
+            match joined(engine).await?.into_iter().find(|(network, _)| is_wanted(network)) {
                 Some((network, attached)) => Ok(Found::Joined(network, attached)),
                 None => of_machine.map(Found::Local),
             }
@@ -140,9 +146,9 @@ async fn find(daemon: &Daemon, local: &Local, wanted: &str, scope: &str) -> Resu
     }
 }
 
-async fn inspect(daemon: &Daemon, local: &Local, name: &str, request: Request) -> Answer {
-    let json = match find(daemon, local, name, request.parameter("scope")).await? {
-        Found::Local(network) => local::to_json(&network, &local.networks.attached(&network)),
+async fn inspect(daemon: &Daemon, engine: &Engine, name: &str, request: Request) -> Answer {
+    let json = match find(daemon, engine, name, request.parameter("scope")).await? {
+        Found::Local(network) => local::to_json(&network, &engine.networks.attached(&network)),
         Found::Swarm(network) => swarm::inspect(daemon, &network, request.flag("verbose")).await?,
         Found::Joined(network, attached) => swarm::inspect_joined(&network, &attached),
     };
@@ -194,9 +200,9 @@ async fn create(daemon: &Daemon, networks: &LocalNetworks, mut request: Request)
     Ok(response::created(&json!({ "Id": id, "Warning": "" })))
 }
 
-async fn remove(daemon: &Daemon, local: &Local, name: &str) -> Answer {
-    let networks = &local.networks;
-    match find(daemon, local, name, "").await? {
+async fn remove(daemon: &Daemon, engine: &Engine, name: &str) -> Answer {
+    let networks = &engine.networks;
+    match find(daemon, engine, name, "").await? {
         Found::Local(network) => networks.remove(&network.id).await?,
         Found::Swarm(network) => swarm::remove(daemon, networks, &network).await?,
         // The node answers that it is not a manager.

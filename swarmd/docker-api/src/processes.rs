@@ -10,8 +10,8 @@ pub mod websocket;
 
 use std::io::ErrorKind;
 
+use engine::Engine;
 use engine::exec::Target;
-use engine::local::Local;
 use http::StatusCode;
 use serde_json::json;
 
@@ -21,8 +21,8 @@ use crate::error::Error;
 use crate::request::Request;
 use crate::response::{self, Answer};
 
-pub async fn route(local: &Local, method: &str, path: &[&str], request: Request) -> Answer {
-    let processes = &local.processes;
+pub async fn route(engine: &Engine, method: &str, path: &[&str], request: Request) -> Answer {
+    let processes = &engine.exec;
     match (method, path) {
         ("POST", ["exec", id, "start"]) => exec::start(processes, id, request).await,
         ("POST", ["exec", id, "resize"]) => exec::resize(processes, id, request).await,
@@ -34,13 +34,13 @@ pub async fn route(local: &Local, method: &str, path: &[&str], request: Request)
 
 /// Answers `/containers/{id}/{action}`.
 pub async fn route_container(
-    local: &Local,
+    engine: &Engine,
     target: Target,
     method: &str,
     action: &str,
     request: Request,
 ) -> Answer {
-    let processes = &local.processes;
+    let processes = &engine.exec;
     match (method, action) {
         ("POST", "attach") => attach::attach(processes, target, request).await,
         ("GET", "attach/ws") => attach::over_websocket(processes, target, request).await,

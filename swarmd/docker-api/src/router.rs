@@ -1,6 +1,6 @@
 //! Finds the handler of a request.
 
-use engine::local::Local;
+use engine::Engine;
 use http::{HeaderValue, StatusCode};
 use hyper::body::Incoming;
 use percent_encoding::percent_decode_str;
@@ -20,10 +20,10 @@ use crate::{
 const UNSUPPORTED: [&str; 2] = ["plugins", "system"];
 
 /// A request that comes through a tunnel has no `daemon`.
-pub async fn answer(daemon: Option<&Daemon>, local: &Local, request: http::Request<Incoming>) -> Response {
+pub async fn answer(daemon: Option<&Daemon>, engine: &Engine, request: http::Request<Incoming>) -> Response {
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
     let mut response =
-        dispatch(daemon, local, method.as_str(), &path, request).await.unwrap_or_else(response::error);
+        dispatch(daemon, engine, method.as_str(), &path, request).await.unwrap_or_else(response::error);
     tracing::debug!(%method, path, status = response.status().as_u16(), "answered a request of Docker's API");
     let headers = response.headers_mut();
     // Clients negotiate the version by this header, also after an error.
@@ -36,7 +36,7 @@ pub async fn answer(daemon: Option<&Daemon>, local: &Local, request: http::Reque
 
 async fn dispatch(
     daemon: Option<&Daemon>,
-    local: &Local,
+    engine: &Engine,
     method: &str,
     path: &str,
     request: http::Request<Incoming>,
@@ -46,18 +46,24 @@ async fn dispatch(
     let (version, segments) = version::split(&segments)?;
     let request = Request::new(version, request);
     match daemon {
-        Some(daemon) => Box::pin(route(daemon, local, method, segments, request)).await,
-        None => Box::pin(restricted::route(local, method, segments, request)).await,
+        Some(daemon) => Box::pin(route(daemon, engine, method, segments, request)).await,
+        None => Box::pin(restricted::route(engine, method, segments, request)).await,
     }
 }
 
-async fn route(daemon: &Daemon, local: &Local, method: &str, segments: &[&str], request: Request) -> Answer {
+async fn route(
+    daemon: &Daemon,
+    engine: &Engine,
+    method: &str,
+    segments: &[&str],
+    request: Request,
+) -> Answer {
     match (method, segments) {
         ("GET" | "HEAD", ["_ping"]) => Ok(system::ping()),
-        ("GET", ["version"]) => system::version(daemon, local).await,
-        ("GET", ["info"]) => system::info(daemon, local).await,
-        ("GET", ["events"]) => events::events(local, &request),
-        ("GET", ["system", "df"]) => system::disk_usage(local).await,
+        ("GET", ["version"]) => system::version(daemon, engine).await,
+        ("GET", ["info"]) => system::info(daemon, engine).await,
+        ("GET", ["events"]) => events::events(engine, &request),
+        ("GET", ["system", "df"]) => system::disk_usage(engine).await,
         ("GET", ["distribution", image @ .., "json"]) => {
             system::distribution(daemon, &image.join("/"), request).await
         }
@@ -73,28 +79,28 @@ async fn route(daemon: &Daemon, local: &Local, method: &str, segments: &[&str], 
         ("DELETE", ["nodes", name]) => nodes::remove(daemon, name, request).await,
         ("POST", ["nodes", name, "update"]) => nodes::update(daemon, name, request).await,
         ("GET", ["services"]) => services::list(daemon, request).await,
-        ("POST", ["services", "create"]) => services::create(daemon, local, request).await,
-        ("GET", ["services", name]) => services::inspect(daemon, local, name, request).await,
+        ("POST", ["services", "create"]) => services::create(daemon, engine, request).await,
+        ("GET", ["services", name]) => services::inspect(daemon, engine, name, request).await,
         ("DELETE", ["services", name]) => services::remove(daemon, name).await,
-        ("POST", ["services", name, "update"]) => services::update(daemon, local, name, request).await,
+        ("POST", ["services", name, "update"]) => services::update(daemon, engine, name, request).await,
         ("GET", ["services", name, "logs"]) => logs::of_service(daemon, name, request).await,
         ("GET", ["tasks"]) => tasks::list(daemon, request).await,
         ("GET", ["tasks", name]) => tasks::inspect(daemon, name).await,
         ("GET", ["tasks", name, "logs"]) => logs::of_task(daemon, name, request).await,
         (_, ["containers", path @ ..]) => {
-            Box::pin(containers::route(daemon, local, method, path, request)).await
+            Box::pin(containers::route(daemon, engine, method, path, request)).await
         }
-        ("POST", ["networks", name, "connect"]) => containers::connect(local, name, request).await,
-        ("POST", ["networks", name, "disconnect"]) => containers::disconnect(local, name, request).await,
-        (_, ["networks", ..]) => networks::route(daemon, local, method, segments, request).await,
+        ("POST", ["networks", name, "connect"]) => containers::connect(engine, name, request).await,
+        ("POST", ["networks", name, "disconnect"]) => containers::disconnect(engine, name, request).await,
+        (_, ["networks", ..]) => networks::route(daemon, engine, method, segments, request).await,
         (_, ["images" | "auth" | "build" | "commit" | "grpc" | "session", ..]) => {
-            images::route(local, method, segments, request).await
+            images::route(engine, method, segments, request).await
         }
-        (_, ["volumes", ..]) => volumes::route(local, method, segments, request).await,
+        (_, ["volumes", ..]) => volumes::route(engine, method, segments, request).await,
         (_, ["exec", id, action]) if let Some(exec) = remote::Exec::of(method, id, action) => {
             Box::pin(exec.answer(daemon, method, action, request)).await
         }
-        (_, ["exec", ..]) => processes::route(local, method, segments, request).await,
+        (_, ["exec", ..]) => processes::route(engine, method, segments, request).await,
         (_, ["secrets", path @ ..]) => data::route(daemon, DataKind::Secret, method, path, request).await,
         (_, ["configs", path @ ..]) => data::route(daemon, DataKind::Config, method, path, request).await,
         // Portainer lists them before it offers a form for a network, a volume or a service.

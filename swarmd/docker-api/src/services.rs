@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use docker_json::service::task_template;
 use docker_json::{labels, read};
-use engine::local::Local;
+use engine::Engine;
 use http::StatusCode;
 use proto::model::{NetworkMode, Service, ServiceSpec, TaskSpec, default_service_name};
 use proto::wire::container_spec::PullOptions;
@@ -68,12 +68,12 @@ async fn statuses(daemon: &Daemon, services: &[Service]) -> Result<BTreeMap<Stri
     Ok(statuses)
 }
 
-pub async fn inspect(daemon: &Daemon, local: &Local, name: &str, request: Request) -> Answer {
+pub async fn inspect(daemon: &Daemon, engine: &Engine, name: &str, request: Request) -> Answer {
     let service: Service = daemon.find(name).await?;
     let mut json = docker_json::service::inspect(&service);
     // Docker's client compares ids for `--network-rm`.
     if let Some(network) =
-        service.spec.task.network_mode.network().and_then(|name| local.networks.find(name).ok())
+        service.spec.task.network_mode.network().and_then(|name| engine.networks.find(name).ok())
     {
         json["Spec"]["TaskTemplate"]["Networks"][0]["Target"] = network.id.as_str().into();
     }
@@ -101,9 +101,9 @@ fn with_defaults(mut template: Value) -> Value {
     template
 }
 
-pub async fn create(daemon: &Daemon, local: &Local, mut request: Request) -> Answer {
+pub async fn create(daemon: &Daemon, engine: &Engine, mut request: Request) -> Answer {
     let mut spec = read::service_spec(&read::Object::new(&request.json().await?)?, &Default::default())?;
-    name_built_in_networks(local, &mut spec)?;
+    name_built_in_networks(engine, &mut spec)?;
     let image = container(&mut spec).image.clone();
     let name = &mut spec.annotations.get_or_insert_default().name;
     if name.is_empty() {
@@ -115,11 +115,11 @@ pub async fn create(daemon: &Daemon, local: &Local, mut request: Request) -> Ans
     Ok(response::created(&json!({ "ID": service.unwrap_or_default().id, "Warnings": warnings })))
 }
 
-pub async fn update(daemon: &Daemon, local: &Local, name: &str, mut request: Request) -> Answer {
+pub async fn update(daemon: &Daemon, engine: &Engine, name: &str, mut request: Request) -> Answer {
     let (json, service) = (request.json().await?, daemon.find::<Service>(name).await?);
     let (rollback, spec) = match request.parameter("rollback") {
         "previous" => (Rollback::Previous, None),
-        "" | "none" => (Rollback::None, Some(new_spec(local, &json, &service, &request)?)),
+        "" | "none" => (Rollback::None, Some(new_spec(engine, &json, &service, &request)?)),
         other => {
             return Err(Error::invalid(format!("invalid rollback {other:?}: expected previous or none")));
         }
@@ -135,14 +135,14 @@ pub async fn update(daemon: &Daemon, local: &Local, name: &str, mut request: Req
 }
 
 fn new_spec(
-    local: &Local,
+    engine: &Engine,
     json: &Value,
     service: &Service,
     request: &Request,
 ) -> Result<wire::ServiceSpec, Error> {
     let current = wire::ServiceSpec::from(&*service.spec);
     let mut spec = read::service_spec(&read::Object::new(json)?, &current)?;
-    name_built_in_networks(local, &mut spec)?;
+    name_built_in_networks(engine, &mut spec)?;
     // The protocol has several forms for one setting, such as none and an empty one. A change between them would replace the
     // tasks.
     let sent = spec.task.clone().and_then(|task| TaskSpec::try_from(task).ok());
@@ -165,10 +165,10 @@ fn new_spec(
 }
 
 /// Docker's client sends the id that `host` or `none` has on this machine, and the managers know them by name.
-fn name_built_in_networks(local: &Local, spec: &mut wire::ServiceSpec) -> Result<(), Error> {
+fn name_built_in_networks(engine: &Engine, spec: &mut wire::ServiceSpec) -> Result<(), Error> {
     for config in spec.task.iter_mut().flat_map(|task| &mut task.networks) {
         let Some(network) =
-            local.networks.find(&config.target).ok().filter(|network| network.id == config.target)
+            engine.networks.find(&config.target).ok().filter(|network| network.id == config.target)
         else {
             continue;
         };

@@ -5,8 +5,8 @@ mod machine;
 use std::collections::BTreeSet;
 use std::time::SystemTime;
 
-use engine::container::standalone::Status;
-use engine::local::Local;
+use engine::Engine;
+use engine::container::Status;
 use http::{HeaderValue, header};
 use proto::local::info_response::State;
 use proto::local::{InfoRequest, InfoResponse, ListImagesRequest, ResolveImageRequest};
@@ -29,9 +29,9 @@ pub fn ping() -> Response {
     response
 }
 
-pub async fn version(daemon: &Daemon, local: &Local) -> Answer {
+pub async fn version(daemon: &Daemon, engine: &Engine) -> Answer {
     let info = daemon.node().info(InfoRequest {}).await?.into_inner();
-    let runtime = local.containers.runtime_info();
+    let runtime = engine.runtime_info();
     let oci = runtime.oci_runtime_version().await;
     let mut details = json!({
         "ApiVersion": version::NEWEST.to_string(),
@@ -66,19 +66,19 @@ pub fn architecture(name: &str) -> &str {
     }
 }
 
-pub async fn disk_usage(local: &Local) -> Answer {
+pub async fn disk_usage(engine: &Engine) -> Answer {
     let (images, containers, volumes) = tokio::try_join!(
-        images::disk_usage(local),
-        containers::disk_usage(local),
-        volumes::disk_usage(local)
+        images::disk_usage(engine),
+        containers::disk_usage(engine),
+        volumes::disk_usage(engine)
     )?;
-    let bytes = images::layers_size(local).await?;
+    let bytes = images::layers_size(engine).await?;
     let usage = json!({ "LayersSize": bytes, "Images": images, "Containers": containers, "Volumes": volumes, "BuildCache": [] });
     Ok(response::json(&usage))
 }
 
-pub async fn info(daemon: &Daemon, local: &Local) -> Answer {
-    let containers = containers::all(local).await?;
+pub async fn info(daemon: &Daemon, engine: &Engine) -> Answer {
+    let containers = containers::all(engine).await?;
     let count = |status| containers.iter().filter(|container| container.state.status == status).count();
     let (running, paused) = (count(Status::Running), count(Status::Paused));
     let info = daemon.node().info(InfoRequest {}).await?.into_inner();
@@ -118,7 +118,7 @@ pub async fn info(daemon: &Daemon, local: &Local) -> Answer {
         "Warnings": Vec::from_iter(info.warnings.iter().map(|warning| format!("WARNING: {warning}"))),
     });
     shown["Swarm"] = membership(daemon, &info).await?;
-    machine::describe(&local.containers.runtime_info(), &mut shown).await;
+    machine::describe(&engine.runtime_info(), &mut shown).await;
     Ok(response::json(&shown))
 }
 

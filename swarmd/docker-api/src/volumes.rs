@@ -1,7 +1,7 @@
 //! Lists, creates and removes volumes.
 
 use docker_json::read::Object;
-use engine::local::Local;
+use engine::Engine;
 use engine::volume::{self, Pruned, Volume, VolumeSpec};
 use http::StatusCode;
 use serde_json::{Value, json};
@@ -15,24 +15,24 @@ use crate::version::Version;
 /// From this version on, a prune keeps named volumes unless it has the filter `all`.
 const PRUNES_ONLY_ANONYMOUS: Version = Version(1, 42);
 
-pub async fn route(local: &Local, method: &str, path: &[&str], request: Request) -> Answer {
+pub async fn route(engine: &Engine, method: &str, path: &[&str], request: Request) -> Answer {
     match (method, &path[1..]) {
-        ("GET", []) => list(local, request).await,
-        ("POST", ["create"]) => create(local, request).await,
-        ("POST", ["prune"]) => prune(local, request).await,
-        ("GET", [name]) => Ok(response::json(&describe(&local.volumes.inspect(name).await?))),
-        ("DELETE", [name]) => remove(local, name, request).await,
+        ("GET", []) => list(engine, request).await,
+        ("POST", ["create"]) => create(engine, request).await,
+        ("POST", ["prune"]) => prune(engine, request).await,
+        ("GET", [name]) => Ok(response::json(&describe(&engine.volumes.inspect(name).await?))),
+        ("DELETE", [name]) => remove(engine, name, request).await,
         _ => Err(Error::unsupported_endpoint(method, path)),
     }
 }
 
 /// The volumes in `GET /system/df`.
-pub async fn disk_usage(local: &Local) -> Result<Vec<Value>, Error> {
-    let volumes = local.volumes.list().await?.0;
-    let (needed, mut described) = (local.volumes.needed_by_services(&volumes).await, Vec::new());
+pub async fn disk_usage(engine: &Engine) -> Result<Vec<Value>, Error> {
+    let volumes = engine.volumes.list().await?.0;
+    let (needed, mut described) = (engine.volumes.needed_by_services(&volumes).await, Vec::new());
     for volume in volumes {
-        let users = local.volumes.users(&volume.name).len().max(needed.contains(&volume.name).into());
-        let size = local.volumes.size_bytes(&volume).await.map_or(json!(-1), Value::from);
+        let users = engine.volumes.users(&volume.name).len().max(needed.contains(&volume.name).into());
+        let size = engine.volumes.size_bytes(&volume).await.map_or(json!(-1), Value::from);
         let mut json = describe(&volume);
         json["UsageData"] = json!({ "Size": size, "RefCount": users });
         described.push(json);
@@ -40,16 +40,16 @@ pub async fn disk_usage(local: &Local) -> Result<Vec<Value>, Error> {
     Ok(described)
 }
 
-async fn list(local: &Local, request: Request) -> Answer {
+async fn list(engine: &Engine, request: Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &["dangling", "driver", "label", "name"])?;
     let dangling = filters.switch("dangling")?;
     let names = filters.names()?;
-    let (volumes, warnings) = local.volumes.list().await?;
+    let (volumes, warnings) = engine.volumes.list().await?;
     let needed = match dangling {
-        Some(_) => local.volumes.needed_by_services(&volumes).await,
+        Some(_) => engine.volumes.needed_by_services(&volumes).await,
         None => Default::default(),
     };
-    let is_dangling = |name: &String| local.volumes.users(name).is_empty() && !needed.contains(name);
+    let is_dangling = |name: &String| engine.volumes.users(name).is_empty() && !needed.contains(name);
     let listed = volumes.iter().filter(|volume| {
         names.is_match(&volume.name)
             && filters.any("driver", |driver| driver == volume.driver)
@@ -59,7 +59,7 @@ async fn list(local: &Local, request: Request) -> Answer {
     Ok(response::json(&json!({ "Volumes": Vec::from_iter(listed.map(describe)), "Warnings": warnings })))
 }
 
-async fn create(local: &Local, mut request: Request) -> Answer {
+async fn create(engine: &Engine, mut request: Request) -> Answer {
     let body = request.json().await?;
     let json = Object::new(&body)?;
     json.refuse(&["ClusterVolumeSpec"])?;
@@ -69,32 +69,32 @@ async fn create(local: &Local, mut request: Request) -> Answer {
         options: json.get("DriverOpts")?,
         labels: json.get("Labels")?,
     };
-    Ok(response::created(&describe(&local.volumes.create(spec, None).await?)))
+    Ok(response::created(&describe(&engine.volumes.create(spec, None).await?)))
 }
 
-async fn remove(local: &Local, name: &str, request: Request) -> Answer {
+async fn remove(engine: &Engine, name: &str, request: Request) -> Answer {
     // Docker has no such parameter. Its `force` does not remove a volume that is in use, and scripts rely on that.
     let removed = match request.flag("discard") {
-        true => local.volumes.discard(name).await,
-        false => local.volumes.remove(name).await,
+        true => engine.volumes.discard(name).await,
+        false => engine.volumes.remove(name).await,
     };
     match removed {
         Err(volume::Error::NotFound { .. }) if request.flag("force") => {}
         Err(error @ (volume::Error::Driver { .. } | volume::Error::Plugin { .. }))
             if request.flag("force") =>
         {
-            local.volumes.forget(name).await.map_err(|_| error)?;
+            engine.volumes.forget(name).await.map_err(|_| error)?;
         }
         removed => removed?,
     }
     Ok(response::empty(StatusCode::NO_CONTENT))
 }
 
-async fn prune(local: &Local, request: Request) -> Answer {
+async fn prune(engine: &Engine, request: Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &["all", "label", "label!"])?;
     let all = filters.switch("all")?.unwrap_or(request.api_version < PRUNES_ONLY_ANONYMOUS);
     let chosen = |volume: &Volume| (all || volume.is_anonymous) && filters.has_prune_labels(&volume.labels);
-    let Pruned { removed, reclaimed_bytes, unanswered } = local.volumes.prune(chosen).await?;
+    let Pruned { removed, reclaimed_bytes, unanswered } = engine.volumes.prune(chosen).await?;
     let mut answer = json!({ "VolumesDeleted": removed, "SpaceReclaimed": reclaimed_bytes });
     if let Some(reason) = unanswered {
         tracing::warn!(%reason, "a prune keeps all volumes with a name");

@@ -68,11 +68,9 @@ impl Swarm {
         let path = record::path(&context.settings.data_root);
         let record = record.ok_or(Error::NoRecord { path })?;
         if record.is_copy {
-            return Err(refuse_copy(
-                &context.engine.containers(Owner::SwarmTask),
-                identity.subject().node.clone(),
-            )
-            .await);
+            return Err(
+                refuse_copy(&context.engine.for_tasks.containers, identity.subject().node.clone()).await
+            );
         }
         let credentials = Credentials::new(identity, root)?;
         let (manager, problem) = resume_manager(context, &record, &credentials).await?;
@@ -303,7 +301,7 @@ pub(super) fn local_node<'a>(
         advertise: record.advertise,
         credentials: credentials.clone(),
         dialer: Dialer::new(credentials.clone()),
-        events: context.engine.events(),
+        events: context.engine.events.clone(),
     }
 }
 
@@ -336,7 +334,7 @@ mod tests {
         let runtime = Arc::new(Fake::new());
         let task = ContainerConfig { id: "t1".into(), ..ContainerConfig::default() };
         runtime.put(task, Status::Running { pid: 1 });
-        let containers = Containers::new(Owner::SwarmTask, runtime);
+        let containers: Containers = Containers::new(engine::Owner::SwarmTask, runtime, Default::default());
         let refused = refuse_copy(&containers, "n1".into()).await;
         assert!(matches!(refused, Error::Copy(_)), "{refused}");
         assert!(containers.list().await.unwrap().is_empty());

@@ -28,7 +28,7 @@ pub fn start_locked_worker(context: &Context, node: NodeId) -> Result<Worker, Er
         managers: Vec::new(),
         local_manager: watch::channel(None).1,
         tls: watch::channel(TlsInfo::default()).1,
-        engine: context.engine.clone(),
+        engine: context.engine.for_tasks.clone(),
         data_root: context.settings.data_root.clone(),
         data_path_addr: record.and_then(|record| data_path(&record, Role::Manager)),
         parallel_starts: worker::PARALLEL_STARTS,

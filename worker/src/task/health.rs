@@ -1,14 +1,9 @@
-//! Decides when the health check of a task runs next, and what its results mean.
-//!
-//! Pure. The rules are Docker's: a container is healthy from the first success on. Until then, failures within the
-//! start period do not count. A success clears the failures before it.
-//!
-//! Invariant: an unhealthy task stays unhealthy. It is stopped, and another task replaces it.
+//! Turns the health of a task into reports for the managers. The engine's [`Monitor`] has the rules. Pure.
 
 use std::time::Duration;
 
-use engine::health::HealthCheck;
-use proto::model::{Health, HealthState, Probe};
+use engine::health::{HealthCheck, HealthStatus, Monitor, Probe, Recovery};
+use proto::model::{self, Health, HealthState};
 
 /// The number of results that managers get, and the largest size of their output.
 const MAX_PROBES: usize = 3;
@@ -19,47 +14,42 @@ const MAX_LINE_BYTES: usize = 200;
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone)]
-pub struct HealthMonitor {
-    check: HealthCheck,
+pub struct HealthReports {
+    monitor: Monitor,
+    /// What the monitor knows, within the limits of a report.
     health: Health,
     /// The health that was last reported, and the age of the container at that time.
     reported: (Health, Duration),
 }
 
-impl HealthMonitor {
+impl HealthReports {
     /// `was_healthy`: the health check had succeeded before this process started.
     pub fn new(check: HealthCheck, was_healthy: bool) -> Self {
-        let state = if was_healthy { HealthState::Healthy } else { HealthState::Starting };
-        let health = Health { state, succeeded: was_healthy, ..Health::default() };
-        Self { check, reported: (health.clone(), Duration::ZERO), health }
+        let status = if was_healthy { HealthStatus::Healthy } else { HealthStatus::Starting };
+        let monitor =
+            Monitor::new(check, engine::health::Health { status, ..Default::default() }, Recovery::Never);
+        let health = to_model(monitor.health(), was_healthy);
+        Self { monitor, reported: (health.clone(), Duration::ZERO), health }
     }
 
     pub fn check(&self) -> &HealthCheck {
-        &self.check
+        self.monitor.check()
     }
 
     pub fn health(&self) -> &Health {
         &self.health
     }
 
-    /// The time from the end of a run, or from the container's start, to the next run. `age` is that of the container.
+    /// The time until the next run. `age` is the container's age.
     pub fn pause(&self, age: Duration) -> Duration {
-        if self.is_in_start_period(age) { self.check.start_interval } else { self.check.interval }
+        self.monitor.pause(age)
     }
 
     /// Records the result of a run that started at `age`. Returns whether the state has changed.
-    pub fn record(&mut self, mut probe: Probe, age: Duration) -> bool {
-        let before = self.health.state;
-        probe.output.truncate(probe.output.floor_char_boundary(MAX_OUTPUT_BYTES));
-        match probe.exit_code {
-            0 => self.succeed(),
-            _ if self.is_in_start_period(age) => {}
-            _ => self.fail(),
-        }
-        self.health.probes.push(probe);
-        let surplus = self.health.probes.len().saturating_sub(MAX_PROBES);
-        self.health.probes.drain(..surplus);
-        self.health.state != before
+    pub fn record(&mut self, probe: Probe, age: Duration) -> bool {
+        let has_changed = self.monitor.record(probe, age);
+        self.health = to_model(self.monitor.health(), self.health.succeeded);
+        has_changed
     }
 
     /// Returns whether the last result should be reported although the state is the same. The caller must then report
@@ -96,23 +86,26 @@ impl HealthMonitor {
         let is_unhealthy = self.health.state == HealthState::Unhealthy;
         format!("{}: {line}", if is_unhealthy { "unhealthy container" } else { "health check" })
     }
+}
 
-    fn is_in_start_period(&self, age: Duration) -> bool {
-        self.health.state == HealthState::Starting && age < self.check.start_period
-    }
-
-    fn succeed(&mut self) {
-        if self.health.state == HealthState::Starting {
-            (self.health.state, self.health.succeeded) = (HealthState::Healthy, true);
-        }
-        self.health.failing_streak = 0;
-    }
-
-    fn fail(&mut self) {
-        self.health.failing_streak += 1;
-        if self.health.failing_streak >= self.check.retries {
-            self.health.state = HealthState::Unhealthy;
-        }
+fn to_model(health: &engine::health::Health, has_succeeded: bool) -> Health {
+    let state = match health.status {
+        HealthStatus::Starting => HealthState::Starting,
+        HealthStatus::Healthy => HealthState::Healthy,
+        HealthStatus::Unhealthy => HealthState::Unhealthy,
+    };
+    let probe = |probe: &Probe| model::Probe {
+        started: probe.start,
+        ended: probe.end,
+        exit_code: probe.exit_code.map_or(-1, |code| i32::try_from(code).unwrap_or(i32::MAX)),
+        output: probe.output[..probe.output.floor_char_boundary(MAX_OUTPUT_BYTES)].to_owned(),
+    };
+    let latest = &health.probes[health.probes.len().saturating_sub(MAX_PROBES)..];
+    Health {
+        state,
+        failing_streak: health.failing_streak,
+        succeeded: has_succeeded || state == HealthState::Healthy,
+        probes: latest.iter().map(probe).collect(),
     }
 }
 
@@ -132,7 +125,7 @@ mod tests {
         Duration::from_secs(seconds)
     }
 
-    fn monitor(start_period: u64) -> HealthMonitor {
+    fn monitor(start_period: u64) -> HealthReports {
         let check = HealthCheck {
             command: vec!["true".into()],
             interval: seconds(30),
@@ -141,7 +134,7 @@ mod tests {
             start_period: seconds(start_period),
             start_interval: seconds(5),
         };
-        HealthMonitor::new(check, false)
+        HealthReports::new(check, false)
     }
 
     fn probe(exit_code: i32) -> Probe {
@@ -150,75 +143,7 @@ mod tests {
 
     fn output(exit_code: i32, output: &str) -> Probe {
         let now = SystemTime::UNIX_EPOCH;
-        Probe { started: now, ended: now, exit_code, output: output.into() }
-    }
-
-    /// State, streak and pause after each outcome; runs as the pauses say, each taking no time.
-    fn course(mut monitor: HealthMonitor, outcomes: &[i32]) -> Vec<(&'static str, u32, u64)> {
-        let mut age = monitor.pause(Duration::ZERO);
-        let mut course = Vec::new();
-        for outcome in outcomes {
-            monitor.record(probe(*outcome), age);
-            let pause = monitor.pause(age);
-            course.push((monitor.health().state.name(), monitor.health().failing_streak, pause.as_secs()));
-            age += pause;
-        }
-        course
-    }
-
-    #[test]
-    fn consecutive_failures_make_a_task_unhealthy() {
-        assert_eq!(
-            course(monitor(0), &[1, 0, 1, -1, 0, 1, 2, -1]),
-            [
-                ("starting", 1, 30),
-                ("healthy", 0, 30),
-                ("healthy", 1, 30),
-                ("healthy", 2, 30),
-                ("healthy", 0, 30),
-                ("healthy", 1, 30),
-                ("healthy", 2, 30),
-                ("unhealthy", 3, 30),
-            ]
-        );
-        assert_eq!(course(monitor(0), &[1, 1, 1, 0])[2..], [("unhealthy", 3, 30), ("unhealthy", 0, 30)]);
-    }
-
-    #[test]
-    fn failures_within_the_start_period_do_not_count_before_the_first_success() {
-        // At 5, 10, 15 and 20 s, and then every 30 s.
-        assert_eq!(
-            course(monitor(18), &[1, 1, 1, 1, 1, 1]),
-            [
-                ("starting", 0, 5),
-                ("starting", 0, 5),
-                ("starting", 0, 5),
-                ("starting", 1, 30),
-                ("starting", 2, 30),
-                ("unhealthy", 3, 30),
-            ]
-        );
-        assert_eq!(
-            course(monitor(100), &[1, 0, 1, 1, 1])[1..],
-            [("healthy", 0, 30), ("healthy", 1, 30), ("healthy", 2, 30), ("unhealthy", 3, 30)]
-        );
-    }
-
-    #[test]
-    fn an_adopted_healthy_task_stays_healthy_until_its_check_fails() {
-        let before = HealthMonitor::new(monitor(100).check, true);
-        assert!(before.health().succeeded);
-        assert_eq!(
-            course(before, &[1, 1, 1]),
-            [("healthy", 1, 30), ("healthy", 2, 30), ("unhealthy", 3, 30)]
-        );
-    }
-
-    #[test]
-    fn one_failure_suffices_with_one_retry() {
-        let mut check = monitor(0).check;
-        check.retries = 1;
-        assert_eq!(course(HealthMonitor::new(check, true), &[1]), [("unhealthy", 1, 30)]);
+        Probe { start: now, end: now, exit_code: exit_code.try_into().ok(), output: output.into() }
     }
 
     #[test]

@@ -3,18 +3,18 @@
 //! A run without a result, because containerd is away or the container has just ended, does not count. It is repeated
 //! after the usual pause. The future of a run may be dropped; the next run then ends the earlier one.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use engine::Containers;
-use engine::health::{HealthCheck, Probed};
-use proto::model::{Health, Probe};
+use engine::health::HealthCheck;
+use proto::model::Health;
 use proto::with_causes;
 use tokio::time::{Instant, sleep_until};
 
-use super::health::HealthMonitor;
+use super::health::HealthReports;
 
 pub struct HealthChecker {
-    monitor: HealthMonitor,
+    reports: HealthReports,
     /// The time at which the container was started.
     started: Instant,
     next: Instant,
@@ -24,44 +24,39 @@ impl HealthChecker {
     /// `age` is that of the container. The first run comes after the share `delay` (0 to 1) of the usual pause, so that
     /// a node that adopts many tasks at once does not check all of them at once.
     pub fn new(check: HealthCheck, was_healthy: bool, age: Duration, delay: f64) -> Self {
-        let (monitor, now) = (HealthMonitor::new(check, was_healthy), Instant::now());
-        let next = now + monitor.pause(age).mul_f64(delay.clamp(0.0, 1.0));
-        Self { monitor, started: now.checked_sub(age).unwrap_or(now), next }
+        let (reports, now) = (HealthReports::new(check, was_healthy), Instant::now());
+        let next = now + reports.pause(age).mul_f64(delay.clamp(0.0, 1.0));
+        Self { reports, started: now.checked_sub(age).unwrap_or(now), next }
     }
 
     pub fn health(&self) -> &Health {
-        self.monitor.health()
+        self.reports.health()
     }
 
     /// The last failure in one line; empty if there is none.
     pub fn problem(&self) -> String {
-        self.monitor.problem()
+        self.reports.problem()
     }
 
     /// Returns when the state has changed. `report` gets results that should be reported before that.
-    pub async fn run(&mut self, containers: &Containers, id: &str, report: impl Fn(&HealthMonitor)) {
+    pub async fn run(&mut self, containers: &Containers, id: &str, report: impl Fn(&HealthReports)) {
         loop {
             sleep_until(self.next).await;
-            let (age, started) = (self.started.elapsed(), SystemTime::now());
-            let has_changed = match containers.probe(id, self.monitor.check()).await {
-                Ok(probed) => self.monitor.record(to_model(probed, started), age),
+            let age = self.started.elapsed();
+            let has_changed = match containers.probe(id, self.reports.check()).await {
+                Ok(probe) => self.reports.record(probe, age),
                 Err(error) => {
                     tracing::debug!(task = id, error = with_causes(&error), "cannot run the health check");
                     false
                 }
             };
-            self.next = Instant::now() + self.monitor.pause(self.started.elapsed());
+            self.next = Instant::now() + self.reports.pause(self.started.elapsed());
             if has_changed {
-                return self.monitor.mark_reported(age);
+                return self.reports.mark_reported(age);
             }
-            if self.monitor.should_report(age) {
-                report(&self.monitor);
+            if self.reports.should_report(age) {
+                report(&self.reports);
             }
         }
     }
-}
-
-fn to_model(probed: Probed, started: SystemTime) -> Probe {
-    let exit_code = probed.exit_code.map_or(-1, |code| i32::try_from(code).unwrap_or(i32::MAX));
-    Probe { started, ended: SystemTime::now(), exit_code, output: probed.output }
 }

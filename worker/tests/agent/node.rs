@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use engine::Engine;
+use engine::network::Networks;
 use engine::runtime::fake::Fake;
+use engine::{Handles, Owner};
 use proto::Dial;
 use proto::network::Endpoint;
 use proto::wire;
@@ -29,21 +30,25 @@ pub struct Node {
     pub dir: tempfile::TempDir,
     pub runtime: Arc<Fake>,
     pub kernel: Arc<FakeKernel>,
-    pub engine: Engine,
+    networks: Networks,
     _engine_work: JoinSet<()>,
 }
 
 impl Node {
     pub fn new() -> Self {
         let (runtime, kernel) = (Arc::new(Fake::new()), FakeKernel::new());
-        let (engine, work) = Engine::new(runtime.clone(), kernel.clone(), CancellationToken::new());
+        let (networks, work) = Networks::new(kernel.clone(), Owner::User, CancellationToken::new());
         Self {
             dir: tempfile::tempdir().unwrap(),
             runtime,
             kernel,
-            engine,
+            networks,
             _engine_work: JoinSet::from_iter([work]),
         }
+    }
+
+    pub fn engine(&self, owner: Owner) -> Handles {
+        Handles::new(owner, self.runtime.clone(), &self.networks, Default::default(), Default::default())
     }
 
     pub fn start(&self, managers: &[&Manager]) -> Worker {
@@ -53,7 +58,7 @@ impl Node {
             labels: BTreeMap::new(),
             dial: Some(Arc::new(Plain)),
             managers: managers.iter().map(|manager| manager.addr.to_string()).collect(),
-            engine: self.engine.clone(),
+            engine: self.engine(Owner::SwarmTask),
             data_root: self.dir.path().to_owned(),
             data_path_addr: None,
             local_manager: tokio::sync::watch::channel(None).1,

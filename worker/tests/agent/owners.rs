@@ -15,7 +15,7 @@ fn user_id(digit: &str) -> String {
 
 /// Runs a container with a sandbox, as a client of the owner does.
 async fn run(node: &Node, owner: Owner, id: &str) {
-    node.engine.networks(owner).attach(id.into(), NetworkConfig::default()).await.unwrap();
+    node.engine(owner).networks.attach(id.into(), NetworkConfig::default()).await.unwrap();
     node.runtime
         .put(ContainerConfig { id: id.into(), ..ContainerConfig::default() }, Status::Running { pid: 7 });
 }
@@ -29,7 +29,7 @@ async fn the_swarm_removes_its_strays_and_tasks_but_nothing_of_a_user() {
     let (node, manager, own) = (Node::new(), Manager::start("m1").await, user_id("a"));
     for (owner, id) in [(Owner::User, own.as_str()), (Owner::SwarmTask, "stray")] {
         run(&node, owner, id).await;
-        node.engine.networks(owner).release().await;
+        node.engine(owner).networks.release().await;
     }
     manager.assign(vec![task("t1", 3), task(&own, 4)]);
     let worker = node.start(&[&manager]);
@@ -52,7 +52,7 @@ async fn a_user_removes_nothing_of_a_swarm_whose_worker_has_stopped() {
     let of_swarm = node.kernel.state();
 
     run(&node, Owner::User, &user_id("b")).await;
-    let (containers, networks) = (node.engine.containers(Owner::User), node.engine.networks(Owner::User));
+    let (containers, networks) = (node.engine(Owner::User).containers, node.engine(Owner::User).networks);
     assert!(matches!(containers.remove("t1").await, Err(Error::NotOwned(_))));
     let refused = networks.attach("t1".into(), NetworkConfig::default()).await.unwrap_err();
     assert_eq!(refused.to_string(), "container t1 belongs to a task of the swarm");

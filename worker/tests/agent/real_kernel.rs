@@ -5,10 +5,9 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
+use engine::Owner;
 use engine::network::{CacheWriter, Error, Membership, NetworkConfig, Networks, Underlay};
 use engine::network_config::{LocalAttachment, LocalDriver, LocalNetwork, LocalSandbox, PortForward};
-use engine::runtime::fake::Fake;
-use engine::{Engine, Owner};
 use netdriver::{Config, HostPort, Netdriver, Netns, Port, SandboxKey, Subnet, Transport};
 use proto::network::network_update::Kind;
 use proto::network::{Endpoint, NetworkDirectory, NetworkUpdate, WatchResponse};
@@ -61,12 +60,12 @@ struct Actor {
 }
 
 fn actor(driver: Arc<Netdriver>, underlay: Option<Underlay>) -> Actor {
-    let (engine, run) = Engine::new(Arc::new(Fake::new()), driver, CancellationToken::new());
-    let networks = engine.networks(Owner::SwarmTask);
+    let (of_users, run) = Networks::new(driver, Owner::User, CancellationToken::new());
+    let networks = of_users.of(Owner::SwarmTask);
     networks.join(Membership { node: "n1".into(), underlay, cache: CacheWriter::disabled() });
     let mut running = JoinSet::new();
     running.spawn(run);
-    Actor { networks, of_users: engine.networks(Owner::User), running }
+    Actor { networks, of_users, running }
 }
 
 fn directory() -> WatchResponse {

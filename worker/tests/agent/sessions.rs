@@ -173,7 +173,7 @@ async fn attempts_are_at_most_four_seconds_apart() {
         labels: Default::default(),
         dial: Some(dial.clone()),
         managers: vec!["192.0.2.1:2377".into()],
-        engine: node.engine.clone(),
+        engine: node.engine(engine::Owner::SwarmTask),
         data_root: node.dir.path().to_owned(),
         data_path_addr: None,
         local_manager: tokio::sync::watch::channel(None).1,

@@ -2,7 +2,7 @@
 
 use rand::seq::IndexedRandom;
 
-use super::Error;
+use crate::container::Error;
 use crate::name::{is_name, random_id};
 
 /// The longest name that DNS can serve.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::{Mutex, MutexGuard, watch};
 
-use super::{Container, Error, Status};
+use crate::container::{Container, Error, Status};
 
 #[derive(Default)]
 pub(super) struct Registry {
@@ -17,16 +17,16 @@ pub(super) struct Registry {
 pub(super) struct Entry {
     pub id: String,
     container: watch::Sender<Container>,
-    turn: Mutex<Turn>,
+    progress: Mutex<Progress>,
     /// The ids of the containers that run in this one's sandbox, its own included.
     pub sandbox_users: Mutex<BTreeSet<String>>,
     /// The ids of the containers that have this one's address in their `/etc/hosts`.
     pub linked_by: parking_lot::Mutex<BTreeSet<String>>,
 }
 
-/// Held while a container is changed.
+/// What the changes to a container remember. Its lock is held during each change.
 #[derive(Default)]
-pub(super) struct Turn {
+pub(super) struct Progress {
     /// The runtime has the container as it was just created, so a start need not write its specification again.
     pub is_unchanged: bool,
     /// The number of restarts by users that are in progress. `--rm` does not apply to their stops.
@@ -70,12 +70,12 @@ impl Registry {
         self.names.remove(name);
     }
 
-    pub fn insert(&mut self, container: Container, turn: Turn) -> Arc<Entry> {
+    pub fn insert(&mut self, container: Container, progress: Progress) -> Arc<Entry> {
         self.names.insert(container.name.clone(), container.id.clone());
         let entry = Arc::new(Entry {
             id: container.id.clone(),
             container: watch::Sender::new(container),
-            turn: Mutex::new(turn),
+            progress: Mutex::new(progress),
             sandbox_users: Mutex::default(),
             linked_by: parking_lot::Mutex::default(),
         });
@@ -111,17 +111,17 @@ impl Entry {
     }
 
     /// Waits until no other change is in progress. Fails if the container can only be removed by then.
-    pub async fn turn(&self) -> Result<MutexGuard<'_, Turn>, Error> {
-        let turn = self.turn_in_any_status().await;
+    pub async fn lock(&self) -> Result<MutexGuard<'_, Progress>, Error> {
+        let progress = self.lock_in_any_status().await;
         match self.status() {
             Status::Removed => Err(Error::NotFound(self.name())),
             Status::Removing | Status::Dead => Err(Error::Removing(self.name())),
-            _ => Ok(turn),
+            _ => Ok(progress),
         }
     }
 
-    pub async fn turn_in_any_status(&self) -> MutexGuard<'_, Turn> {
-        self.turn.lock().await
+    pub async fn lock_in_any_status(&self) -> MutexGuard<'_, Progress> {
+        self.progress.lock().await
     }
 
     /// Returns when more than `exits` runs have ended.

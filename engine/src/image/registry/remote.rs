@@ -9,7 +9,7 @@ use crate::image::platform::Platform;
 const UNKNOWN: &str = "unknown";
 
 /// `None` if the image does not name them, or its configuration cannot be read.
-pub(crate) async fn platforms(session: &Session, document: &[u8]) -> Option<Vec<Platform>> {
+pub(in crate::image) async fn platforms(session: &Session, document: &[u8]) -> Option<Vec<Platform>> {
     let named: Vec<Platform> = match Document::parse(document).ok()? {
         Document::Index(entries) => entries.into_iter().map(|entry| entry.platform).collect::<Option<_>>()?,
         Document::Manifest(manifest) => vec![configured(session, &manifest.config.digest).await?],

@@ -14,7 +14,7 @@ use containerd_api::images::{
 use tonic::Code;
 
 use super::description::{self, Description};
-use super::{Images, MAX_CACHED_INFOS, Requester, Shared, labels};
+use super::{MAX_CACHED_INFOS, Requester, Shared, Store, labels};
 use crate::Error;
 use crate::containerd::{failed, or_absent};
 use crate::image::name::{Name, repository_of};
@@ -55,7 +55,7 @@ impl CatalogEntry {
     }
 }
 
-impl Images {
+impl Store {
     pub(crate) async fn catalog(&self) -> Result<Vec<CatalogEntry>, Error> {
         let images = self.shared.list(Vec::new()).await?;
         let (mut tags, mut entries) = (labels::tags(&images), BTreeMap::<String, CatalogEntry>::new());

@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 use tokio::io::AsyncReadExt;
 
 use super::content::{self, CHUNK_BYTES, Ingest, Labels};
-use super::{Images, archive, info, pull, target, unpack};
+use super::{Store, archive, info, pull, target, unpack};
 use crate::Error;
 use crate::containerd::Client;
 use crate::image::manifest::{
@@ -44,7 +44,7 @@ struct Hashing<W> {
     hash: Sha256,
 }
 
-impl Images {
+impl Store {
     pub(crate) fn new_layer(&self) -> Result<LayerWriter, Error> {
         let compressed =
             GzEncoder::new(Hashing::new(archive::nameless(&self.shared.scratch)?), Compression::fast());

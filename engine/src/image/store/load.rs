@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use tokio::io::AsyncRead;
 
 use super::archive::{self, StoredImage};
-use super::{Images, Requester, Shared};
+use super::{Requester, Shared, Store};
 use crate::Error;
 use crate::image::name::Name;
 
@@ -16,17 +16,17 @@ pub(crate) struct Loaded {
     pub names: Vec<String>,
 }
 
-impl Images {
-    /// Returns the names of the images. Tasks find images only by name, so those without one are left out.
+impl Store {
+    /// Tasks find images only by name, so those without one are left out.
     pub(crate) async fn load(
         &self,
         archive: Box<dyn AsyncRead + Send + Unpin>,
-    ) -> Result<Vec<String>, Error> {
-        let images = self.load_for(Requester::Swarm, archive).await?;
-        let names = Vec::from_iter(images.into_iter().flat_map(|image| image.names));
-        match names.is_empty() {
+    ) -> Result<Vec<Loaded>, Error> {
+        let mut images = self.load_for(Requester::Swarm, archive).await?;
+        images.retain(|image| !image.names.is_empty());
+        match images.is_empty() {
             true => Err(Error::Archive { reason: "no image in it has a name; save it by name".to_owned() }),
-            false => Ok(names),
+            false => Ok(images),
         }
     }
 

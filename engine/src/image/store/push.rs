@@ -6,7 +6,7 @@ use futures_util::{StreamExt, TryStreamExt};
 use tokio::sync::watch;
 
 use super::info::{self, Documents};
-use super::{Images, content, login_for, target};
+use super::{Store, content, login_for, target};
 use crate::Error;
 use crate::containerd::Client;
 use crate::image::RegistryAuth;
@@ -51,7 +51,7 @@ struct Push<'a> {
     progress: &'a watch::Sender<Vec<LayerProgress>>,
 }
 
-impl Images {
+impl Store {
     /// Uploads the image with this id under `name`. Layers that the repository has are left out.
     pub(crate) async fn push(
         &self,

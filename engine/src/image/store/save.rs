@@ -10,7 +10,7 @@ use futures_util::stream::BoxStream;
 use serde_json::{Value, json};
 
 use super::info::{self, Documents};
-use super::{CatalogEntry, Images, content};
+use super::{CatalogEntry, Store, content};
 use crate::Error;
 use crate::containerd::lease::LeaseGuard;
 use crate::image::manifest::{Descriptor, OCI_INDEX};
@@ -41,7 +41,7 @@ struct Layout {
     table: Vec<Value>,
 }
 
-impl Images {
+impl Store {
     /// Each image comes with the full names that it has in the archive. The images may be removed while the archive is read.
     pub(crate) async fn save(&self, images: &[(&CatalogEntry, Vec<&str>)]) -> Result<SavedArchive, Error> {
         let (lease, mut layout) = (self.leases.take(&self.shared.client).await?, Layout::default());

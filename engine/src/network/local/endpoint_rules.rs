@@ -5,9 +5,9 @@ use std::time::SystemTime;
 use super::Error;
 use super::container::{Container, Endpoint, EndpointConfig};
 use super::network::{BRIDGE, HOST, NONE, is_built_in};
+use super::numbers::is_host_address;
 use super::options::{DEFAULT_INTERFACE_PREFIX, DOCKERS_NAMESPACE, is_device_name};
 use super::state::Entry;
-use super::subnets::is_host_address;
 use crate::network_config::LocalDriver;
 
 const INTERFACE_OPTION: &str = "com.docker.network.endpoint.ifname";

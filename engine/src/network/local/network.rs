@@ -5,13 +5,9 @@ use std::net::IpAddr;
 use std::time::SystemTime;
 
 use ipnet::IpNet;
-use netdriver::Subnet;
 use serde::{Deserialize, Serialize};
 
-use super::Error;
-use super::options::Settings;
-use super::subnets::is_host_address;
-use crate::network_config::LocalNetwork;
+use super::numbers::is_host_address;
 
 /// The names of the built-in networks. The first two are also the names of their drivers.
 pub const BRIDGE: &str = "bridge";
@@ -108,22 +104,6 @@ impl Network {
 
     pub(super) fn pool_of(&self, address: IpAddr) -> Option<&Pool> {
         self.spec.pools.iter().find(|pool| pool.subnet.contains(&address))
-    }
-
-    /// None for `host`, `none` and config-only networks, which have nothing in the kernel.
-    pub(super) fn to_kernel(&self) -> Result<(Option<LocalNetwork>, Settings), Error> {
-        let settings = Settings::read(self)?;
-        let subnet = |pool: &Pool| Some(Subnet { net: pool.subnet, gateway: pool.gateway? });
-        let network = settings.driver.clone().map(|driver| LocalNetwork {
-            id: self.id.clone(),
-            name: self.spec.name.clone(),
-            driver,
-            subnets: self.spec.pools.iter().filter_map(subnet).collect(),
-            mtu: settings.mtu,
-            host_addresses: settings.addresses_of_host.clone(),
-            internal: self.spec.internal || settings.is_isolated,
-        });
-        Ok((network, settings))
     }
 }
 

@@ -18,21 +18,9 @@ use serde::{Deserialize, Serialize};
 
 use super::container::{EndpointConfig, Lease, Leases};
 use super::network::{Network, NetworkSpec, id_from};
-use super::state::{Entry, State};
+use super::state::{Entry, Instance, NodeLocalMember, State};
 use super::{Error, LocalNetworks, Scope, Shared, options, readable, spec_rules};
 use crate::Owner;
-
-pub struct Instance {
-    pub entry: Entry,
-    /// By the ids of their sandboxes.
-    members: BTreeMap<String, Member>,
-}
-
-struct Member {
-    lease: Lease,
-    /// An earlier process has stored the member, and its owner has not adopted it.
-    is_stray: bool,
-}
 
 #[derive(Serialize, Deserialize)]
 struct Record {
@@ -74,7 +62,7 @@ impl Shared {
                 continue;
             };
             if let Some(entry) = readable(Entry::new(network)) {
-                insert(state, &entry, &sandbox, Member { lease, is_stray: true });
+                insert(state, &entry, &sandbox, NodeLocalMember { lease, is_stray: true });
             }
         }
         Ok(())
@@ -127,7 +115,7 @@ impl Shared {
         self.remove_members(|sandbox, member| owner.has(sandbox) && member.is_stray).await;
     }
 
-    async fn remove_members(&self, is_unwanted: impl Fn(&str, &Member) -> bool) {
+    async fn remove_members(&self, is_unwanted: impl Fn(&str, &NodeLocalMember) -> bool) {
         let unwanted = |instance: &Instance| {
             let members = instance.members.iter().filter(|(sandbox, member)| is_unwanted(sandbox, member));
             Vec::from_iter(members.map(|(sandbox, _)| sandbox.clone()))
@@ -164,7 +152,7 @@ impl Shared {
             let is_first = present.is_none();
             let entry = present.map_or_else(|| instance::of(network, &state), Ok)?;
             // From now on, the config-only network cannot be removed.
-            insert(&mut state, &entry, sandbox, Member { lease: lease.clone(), is_stray: false });
+            insert(&mut state, &entry, sandbox, NodeLocalMember { lease: lease.clone(), is_stray: false });
             (entry, is_first)
         };
         if !entry.settings.is_plugin() {
@@ -189,7 +177,12 @@ impl Shared {
     }
 
     async fn store_member(&self, sandbox: &str, entry: &Entry, lease: &Lease) -> Result<(), Error> {
-        insert(&mut self.state.lock(), entry, sandbox, Member { lease: lease.clone(), is_stray: false });
+        insert(
+            &mut self.state.lock(),
+            entry,
+            sandbox,
+            NodeLocalMember { lease: lease.clone(), is_stray: false },
+        );
         let network = Network::clone(&entry.network);
         let record = Record { sandbox: sandbox.to_owned(), network, lease: lease.clone() };
         Ok(self.member_records.save(&record_key(sandbox, &entry.network.id), &record).await?)
@@ -215,14 +208,14 @@ impl Shared {
     }
 }
 
-fn insert(state: &mut State, entry: &Entry, sandbox: &str, member: Member) {
+fn insert(state: &mut State, entry: &Entry, sandbox: &str, member: NodeLocalMember) {
     let new = || Instance { entry: entry.clone(), members: BTreeMap::new() };
     let instance = state.instances.entry(entry.network.id.clone()).or_insert_with(new);
     instance.members.insert(sandbox.to_owned(), member);
 }
 
 /// Returns the instance, the member and whether it was the last one.
-fn take(state: &mut State, sandbox: &str, network: &str) -> Option<(Entry, Member, bool)> {
+fn take(state: &mut State, sandbox: &str, network: &str) -> Option<(Entry, NodeLocalMember, bool)> {
     let instance = state.instances.get_mut(network)?;
     let member = instance.members.remove(sandbox)?;
     let (entry, is_last) = (instance.entry.clone(), instance.members.is_empty());

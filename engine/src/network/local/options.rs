@@ -5,10 +5,13 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use netdriver::Subnet;
+
 use super::Error;
 use super::network::{BRIDGE, HOST, NULL_DRIVER, Network};
 use crate::dns::SHORT_ID;
-use crate::network_config::{IpvlanMode, LocalDriver, MacvlanMode};
+use crate::network::local::Pool;
+use crate::network_config::{IpvlanMode, LocalDriver, LocalNetwork, MacvlanMode};
 
 const MACVLAN: &str = "macvlan";
 const IPVLAN: &str = "ipvlan";
@@ -184,6 +187,24 @@ pub fn is_device_name(name: &str) -> bool {
         && name.bytes().all(is_allowed)
         && !name.starts_with('.')
         && name != "lo"
+}
+
+impl Network {
+    /// None for `host`, `none` and config-only networks, which have nothing in the kernel.
+    pub(super) fn to_kernel(&self) -> Result<(Option<LocalNetwork>, Settings), Error> {
+        let settings = Settings::read(self)?;
+        let subnet = |pool: &Pool| Some(Subnet { net: pool.subnet, gateway: pool.gateway? });
+        let network = settings.driver.clone().map(|driver| LocalNetwork {
+            id: self.id.clone(),
+            name: self.spec.name.clone(),
+            driver,
+            subnets: self.spec.pools.iter().filter_map(subnet).collect(),
+            mtu: settings.mtu,
+            host_addresses: settings.addresses_of_host.clone(),
+            internal: self.spec.internal || settings.is_isolated,
+        });
+        Ok((network, settings))
+    }
 }
 
 #[cfg(test)]

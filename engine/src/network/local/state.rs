@@ -13,10 +13,21 @@ use super::Error;
 use super::addresses::Addresses;
 use super::container::{Container, EndpointConfig, Lease, Leases};
 use super::network::{BRIDGE, Network};
-use super::node_local::Instance;
 use super::options::Settings;
 use super::ports::HostPorts;
 use crate::network_config::LocalNetwork;
+
+pub struct Instance {
+    pub entry: Entry,
+    /// By the ids of their sandboxes.
+    pub members: BTreeMap<String, NodeLocalMember>,
+}
+
+pub struct NodeLocalMember {
+    pub lease: Lease,
+    /// An earlier process has stored the member, and its owner has not adopted it.
+    pub is_stray: bool,
+}
 
 #[derive(Default)]
 pub struct State {

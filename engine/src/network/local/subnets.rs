@@ -1,13 +1,13 @@
 //! Checks the subnets that a user has chosen, and chooses the others. Pure.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use netdriver::SubnetPool;
 
 use super::Error;
-use super::addresses::{from_number, host_numbers, number};
 use super::network::Pool;
+use super::numbers::{from_number, host_numbers, is_host_address};
 
 /// The addresses of Docker's default pools, each with the prefix length of its subnets. Only the first networks get a /16 as in
 /// Docker, which has room for 31 in all. A /22 is about as large as a bridge can be, since that takes 1,023 devices.
@@ -82,10 +82,6 @@ fn check_pool(pool: &Pool) -> Result<(), String> {
         Some((role, address)) => Err(format!("the {role} {address} is not one of its host addresses")),
         None => Ok(()),
     }
-}
-
-pub fn is_host_address(subnet: IpNet, address: IpAddr) -> bool {
-    subnet.contains(&address) && host_numbers(subnet, None).contains(&number(address))
 }
 
 /// Gives a pool without a gateway its first address that is not reserved, within its range as in Docker.

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::time::UNIX_EPOCH;
 
+use async_trait::async_trait;
 use containerd_api::containers::{
     Container, GetContainerRequest, ListContainersRequest, UpdateContainerRequest,
 };
@@ -12,13 +13,13 @@ use oci_spec::runtime::{self as oci, LinuxNamespaceType};
 use prost_types::FieldMask;
 
 use super::record::{Record, SavedSpec};
-use crate::Error;
 use crate::containerd::{Client, failed, or_absent};
 use crate::runtime::exits::Exits;
 use crate::runtime::{
     ContainerConfig, ContainerDetails, ContainerState, Exit, Mount, MountKind, Signal, Status,
 };
 use crate::volume::Volumes;
+use crate::{Error, image};
 
 const ACTION: &str = "list the containers";
 
@@ -228,5 +229,17 @@ impl Inventory {
             }
             _ => Status::Running { pid: task.pid },
         }
+    }
+}
+
+#[async_trait]
+impl image::Users for Inventory {
+    async fn list(&self) -> Result<Vec<image::User>, Error> {
+        let user = |ContainerState { id, image, status, .. }| image::User {
+            id,
+            image,
+            is_running: matches!(status, Status::Running { .. }),
+        };
+        Ok(self.list_containers().await?.into_iter().map(user).collect())
     }
 }

@@ -28,7 +28,7 @@ use crate::logs::live::{self, Chunk, Output};
 use crate::logs::{self, ATTRIBUTES, LogQuery, Logs, Origin, remote, timestamp};
 use crate::owner::TASK_NAME_LABEL;
 use crate::runtime::fifo::{self, Fifo};
-use crate::runtime::{Config, ContainerConfig, ProcessId, Runtime, TerminalSize, files};
+use crate::runtime::{Config, ContainerConfig, ProcessId, TerminalSize, files};
 
 const STDIN: &str = "stdin";
 /// The files with the names of a user's container, and with the settings of a remote log driver.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use docker_json::read::{Error, Object};
-use engine::container::standalone::Spec;
+use engine::container::Spec;
 use engine::health::HealthSettings;
 use serde_json::{Map, Value, json};
 

@@ -1,8 +1,9 @@
 //! Turns the request to create a container into its spec.
 
 use docker_json::read::{self, Object};
-use engine::container::standalone::{NewContainer, Spec};
-use engine::local::Local;
+use engine::Engine;
+use engine::container::Spec;
+use engine::container::standalone::NewContainer;
 use engine::network::local::ContainerNetworking;
 use engine::runtime::SharedMemory;
 use serde_json::{Value, json};
@@ -12,7 +13,7 @@ use crate::error::Error;
 use crate::request::Request;
 use crate::response::{self, Answer};
 
-pub async fn create(local: &Local, mut request: Request) -> Answer {
+pub async fn create(engine: &Engine, mut request: Request) -> Answer {
     check_platform(request.parameter("platform"))?;
     let body = request.json().await?;
     let json = Object::new(&body)?;
@@ -20,16 +21,16 @@ pub async fn create(local: &Local, mut request: Request) -> Answer {
     if image_name.is_empty() {
         return Err(json.error("Image", "it is missing").into());
     }
-    let image = local.images.inspect(&image_name).await?;
+    let image = engine.images.inspect(&image_name).await?;
     let mut spec = Spec { image: image_name, image_id: image.id, ..Spec::default() };
     spec.config.image = image.reference;
     read_settings(&json, &image.config, &mut spec)?;
-    let mut warnings = machine::fit(&host, &mut spec.config, &local.containers.runtime_info())?;
-    namespaces::resolve(local, &host, &mut spec).await?;
+    let mut warnings = machine::fit(&host, &mut spec.config, &engine.runtime_info())?;
+    namespaces::resolve(engine, &host, &mut spec).await?;
     let declared = spec.description["Config"]["Volumes"].as_object();
     let declared = declared.map(|volumes| Vec::from_iter(volumes.keys().cloned())).unwrap_or_default();
-    let mounts = mounts::read(local, &host, &declared).await?;
-    let networking = networking::read(local, &json, &mut spec).await?;
+    let mounts = mounts::read(engine, &host, &declared).await?;
+    let networking = networking::read(engine, &json, &mut spec).await?;
     warnings.extend(without_effect(&spec, &networking));
 
     mounts.create_sources()?;
@@ -40,7 +41,7 @@ pub async fn create(local: &Local, mut request: Request) -> Answer {
         networking,
         volumes: mounts.volumes,
     };
-    let id = local.containers.create(new).await?;
+    let id = engine.containers.create(new).await?;
     Ok(response::created(&json!({ "Id": id, "Warnings": warnings })))
 }
 

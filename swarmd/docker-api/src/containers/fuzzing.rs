@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use docker_json::read::Object;
-use engine::container::standalone::{Container, Spec, State};
+use engine::container::{Container, Spec, State};
 use fuzz_target::{Target, texts};
 use serde_json::Value;
 

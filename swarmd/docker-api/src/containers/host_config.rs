@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use docker_json::read::{Error, Object};
-use engine::container::standalone::Spec;
+use engine::container::Spec;
 use engine::runtime::{ContainerConfig, HostEntry, Ulimit};
 use proto::log_driver::canonical_name;
 use serde_json::{Value, json};

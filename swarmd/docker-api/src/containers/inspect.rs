@@ -4,9 +4,10 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use docker_json::timestamp;
-use engine::container::standalone::{Container, Health, Spec, State, Status};
+use engine::Engine;
+use engine::container::{Container, Spec, State, Status};
+use engine::health::Health;
 use engine::image::ImageDetails;
-use engine::local::Local;
 use engine::network::local::Link;
 use serde_json::{Map, Value, json};
 
@@ -19,9 +20,9 @@ use crate::response::{self, Answer};
 /// Docker's time for what has not happened.
 const NEVER: &str = "0001-01-01T00:00:00Z";
 
-pub async fn inspect(local: &Local, container: &Container, request: Request) -> Answer {
+pub async fn inspect(engine: &Engine, container: &Container, request: Request) -> Answer {
     let (spec, program) = (&container.spec, program(container));
-    let network = super::networks_of(local, container).await;
+    let network = super::networks_of(engine, container).await;
     let mut shown = json!({
         "Id": container.id,
         "Name": format!("/{}", container.name),
@@ -34,42 +35,42 @@ pub async fn inspect(local: &Local, container: &Container, request: Request) -> 
         "Platform": "linux",
         "MountLabel": "",
         "ProcessLabel": "",
-        "ExecIDs": Some(local.processes.exec_ids(&container.id)).filter(|ids| !ids.is_empty()),
+        "ExecIDs": Some(engine.exec.exec_ids(&container.id)).filter(|ids| !ids.is_empty()),
         "Config": config(container),
         "HostConfig": host_config(spec),
-        "Mounts": mounts::describe(local, container),
+        "Mounts": mounts::describe(engine, container),
         "NetworkSettings": network_settings(&network, &spec.exposed_ports),
     });
     if super::is_task(container) {
-        task::describe(&spec.config, image(local, container).await, &mut shown);
+        task::describe(&spec.config, image(engine, container).await, &mut shown);
     }
     if !spec.links.is_empty() {
-        shown["HostConfig"]["Links"] = links(local, container).into();
+        shown["HostConfig"]["Links"] = links(engine, container).into();
     }
-    add_applied(local, &container.id, &mut shown).await;
+    add_applied(engine, &container.id, &mut shown).await;
     if request.flag("size") {
-        add_sizes(local, container, &mut shown).await?;
+        add_sizes(engine, container, &mut shown).await?;
     }
     Ok(response::json(&shown))
 }
 
 /// The links on the default bridge as `/other:/container/alias`, with the current names, as Docker shows them.
-fn links(local: &Local, container: &Container) -> Vec<String> {
+fn links(engine: &Engine, container: &Container) -> Vec<String> {
     let shown = |link: &Link| {
-        let other = local.containers.find(&link.container).ok()?;
+        let other = engine.containers.find(&link.container).ok()?;
         Some(format!("/{}:/{}/{}", other.name, container.name, link.alias))
     };
     container.spec.links.iter().filter_map(shown).collect()
 }
 
 /// Adds what depends on the machine, and not on the request alone.
-async fn add_applied(local: &Local, id: &str, shown: &mut Value) {
-    let runtime = local.containers.runtime_info();
+async fn add_applied(engine: &Engine, id: &str, shown: &mut Value) {
+    let runtime = engine.runtime_info();
     shown["Driver"] = runtime.snapshotter.as_str().into();
     shown["GraphDriver"] = json!({ "Name": runtime.snapshotter, "Data": null });
     shown["HostConfig"]["Runtime"] = runtime.oci_runtime_name().into();
     // A container can be inspected while containerd is down, and while it is being removed.
-    let Ok(applied) = local.containers.applied_settings(id).await else { return };
+    let Ok(applied) = engine.applied_settings(id).await else { return };
     let without_profile = if runtime.has_apparmor { "unconfined" } else { "" };
     shown["AppArmorProfile"] = applied.apparmor_profile.as_deref().unwrap_or(without_profile).into();
     shown["HostConfig"]["CgroupnsMode"] =
@@ -85,17 +86,17 @@ async fn add_applied(local: &Local, id: &str, shown: &mut Value) {
     }
 }
 
-pub async fn add_sizes(local: &Local, container: &Container, shown: &mut Value) -> Result<(), Error> {
-    let written = local.containers.written_bytes(&container.id).await?;
-    let image = image(local, container).await.map_or(0, |image| image.size_bytes);
+pub async fn add_sizes(engine: &Engine, container: &Container, shown: &mut Value) -> Result<(), Error> {
+    let written = engine.written_bytes(&container.id).await?;
+    let image = image(engine, container).await.map_or(0, |image| image.size_bytes);
     (shown["SizeRw"], shown["SizeRootFs"]) = (written.into(), (written + image).into());
     Ok(())
 }
 
 /// A task knows its image by the reference that was pulled.
-async fn image(local: &Local, container: &Container) -> Option<ImageDetails> {
+async fn image(engine: &Engine, container: &Container) -> Option<ImageDetails> {
     let spec = &container.spec;
-    local
+    engine
         .images
         .inspect(if super::is_task(container) { &spec.config.image } else { &spec.image_id })
         .await

@@ -1,7 +1,7 @@
 //! Starts, stops and removes containers, and waits for them.
 
-use engine::container::standalone::{self, Container, Status, StopOptions};
-use engine::local::Local;
+use engine::Engine;
+use engine::container::{Container, Status, StopOptions};
 use engine::runtime::Signal;
 use futures_util::stream;
 use http::StatusCode;
@@ -13,55 +13,55 @@ use crate::filters::Filters;
 use crate::request::Request;
 use crate::response::{self, Answer, Response};
 
-pub fn done(outcome: Result<(), standalone::Error>) -> Answer {
+pub fn done(outcome: Result<(), engine::container::Error>) -> Answer {
     changed(outcome.map(|()| true))
 }
 
-fn changed(outcome: Result<bool, standalone::Error>) -> Answer {
+fn changed(outcome: Result<bool, engine::container::Error>) -> Answer {
     Ok(response::empty(if outcome? { StatusCode::NO_CONTENT } else { StatusCode::NOT_MODIFIED }))
 }
 
-pub async fn start(local: &Local, container: &Container, request: Request) -> Answer {
+pub async fn start(engine: &Engine, container: &Container, request: Request) -> Answer {
     if !request.parameter("checkpoint").is_empty() {
         return Err(Error::unsupported("a start from a checkpoint"));
     }
-    changed(local.containers.start(of_user(container)?).await)
+    changed(engine.containers.start(of_user(container)?).await)
 }
 
-pub async fn stop(local: &Local, container: &Container, request: Request) -> Answer {
+pub async fn stop(engine: &Engine, container: &Container, request: Request) -> Answer {
     let options = stop_options(&request)?;
     match is_task(container) {
-        true => done(local.tasks.stop(&container.id, options).await),
-        false => changed(local.containers.stop(&container.id, options).await),
+        true => done(engine.tasks.stop(&container.id, options).await),
+        false => changed(engine.containers.stop(&container.id, options).await),
     }
 }
 
-pub async fn restart(local: &Local, container: &Container, request: Request) -> Answer {
+pub async fn restart(engine: &Engine, container: &Container, request: Request) -> Answer {
     let options = stop_options(&request)?;
-    done(local.containers.restart(of_user(container)?, options).await)
+    done(engine.containers.restart(of_user(container)?, options).await)
 }
 
-pub async fn kill(local: &Local, container: &Container, request: Request) -> Answer {
+pub async fn kill(engine: &Engine, container: &Container, request: Request) -> Answer {
     let signal = request.signal()?.unwrap_or(Signal::KILL);
     done(match is_task(container) {
-        true => local.tasks.kill(&container.id, signal).await,
-        false => local.containers.kill(&container.id, signal).await,
+        true => engine.tasks.kill(&container.id, signal).await,
+        false => engine.containers.kill(&container.id, signal).await,
     })
 }
 
-pub async fn remove(local: &Local, container: Container, request: Request) -> Answer {
+pub async fn remove(engine: &Engine, container: Container, request: Request) -> Answer {
     if request.flag("link") {
         return Err(Error::unsupported("the removal of a link"));
     }
     let (force, with_volumes) = (request.flag("force"), request.flag("v"));
     // The swarm removes the container of a task that has ended.
     done(match is_task(&container) && force {
-        true => local.tasks.stop(&container.id, StopOptions::KILL).await,
-        false => local.containers.remove(of_user(&container)?, force, with_volumes).await,
+        true => engine.tasks.stop(&container.id, StopOptions::KILL).await,
+        false => engine.containers.remove(of_user(&container)?, force, with_volumes).await,
     })
 }
 
-pub async fn prune(local: &Local, request: Request) -> Answer {
+pub async fn prune(engine: &Engine, request: Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &["label", "label!", "until"])?;
     let until = filters.until()?;
     let is_meant = |container: &Container| {
@@ -70,18 +70,18 @@ pub async fn prune(local: &Local, request: Request) -> Answer {
             && filters.has_prune_labels(&container.spec.config.labels)
     };
     let (mut removed, mut bytes) = (Vec::new(), 0);
-    for container in local.containers.list().into_iter().filter(is_meant) {
-        let size = local.containers.written_bytes(&container.id).await.unwrap_or_default();
-        match local.containers.remove(&container.id, false, false).await {
+    for container in engine.containers.list().into_iter().filter(is_meant) {
+        let size = engine.written_bytes(&container.id).await.unwrap_or_default();
+        match engine.containers.remove(&container.id, false, false).await {
             Ok(()) => {
                 removed.push(container.id);
                 bytes += size;
             }
             // Another client has started or removed it meanwhile.
             Err(
-                standalone::Error::Running(_)
-                | standalone::Error::PausedAtRemoval(_)
-                | standalone::Error::NotFound(_),
+                engine::container::Error::Running(_)
+                | engine::container::Error::PausedAtRemoval(_)
+                | engine::container::Error::NotFound(_),
             ) => {}
             Err(error) => return Err(error.into()),
         }
@@ -90,7 +90,7 @@ pub async fn prune(local: &Local, request: Request) -> Answer {
 }
 
 /// The head of the answer is sent at once. Clients take it as the sign that they cannot miss the end any more.
-pub fn wait(local: &Local, container: &Container, request: &Request) -> Answer {
+pub fn wait(engine: &Engine, container: &Container, request: &Request) -> Answer {
     let condition = request.parameter("condition");
     let is_met: fn(&Container, u64) -> bool = match condition.to_ascii_lowercase().as_str() {
         // A container with a restart policy stays active when a run ends.
@@ -104,10 +104,10 @@ pub fn wait(local: &Local, container: &Container, request: &Request) -> Answer {
         }
     };
     if is_task(container) {
-        let (tasks, task) = (local.tasks.clone(), container.clone());
+        let (tasks, task) = (engine.tasks.clone(), container.clone());
         return Ok(later(async move { exited(tasks.wait(&task).await) }));
     }
-    let mut changes = local.containers.watch(&container.id)?;
+    let mut changes = engine.containers.watch(&container.id)?;
     let exits = changes.borrow().state.exits;
     Ok(later(async move {
         // The sender ends only after the status has become `Removed`, or with swarmd.

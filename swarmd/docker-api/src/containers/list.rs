@@ -3,8 +3,9 @@
 use std::cmp::Reverse;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use engine::container::standalone::{Container, HealthStatus, State, Status};
-use engine::local::Local;
+use engine::Engine;
+use engine::container::{Container, State, Status};
+use engine::health::HealthStatus;
 use engine::runtime::{Mount, MountKind};
 use regex::RegexSet;
 use serde_json::{Value, json};
@@ -34,15 +35,15 @@ struct Selection {
 }
 
 /// The containers of users and the swarm's tasks.
-pub async fn all(local: &Local) -> Result<Vec<Container>, Error> {
-    let mut containers = local.tasks.list().await?;
-    containers.extend(local.containers.list());
+pub async fn all(engine: &Engine) -> Result<Vec<Container>, Error> {
+    let mut containers = engine.tasks.list().await?;
+    containers.extend(engine.containers.list());
     containers.sort_by_key(|container| Reverse(container.created));
     Ok(containers)
 }
 
-pub async fn list(local: &Local, request: Request) -> Answer {
-    let selection = Selection::read(local, Filters::parse(request.parameter("filters"), &FILTERS)?).await?;
+pub async fn list(engine: &Engine, request: Request) -> Answer {
+    let selection = Selection::read(engine, Filters::parse(request.parameter("filters"), &FILTERS)?).await?;
     let limit = request.parameter("limit");
     let invalid = |_| Error::invalid(format!("invalid limit {limit:?}: expected a number"));
     let limit: i64 = if limit.is_empty() { 0 } else { limit.parse().map_err(invalid)? };
@@ -52,17 +53,17 @@ pub async fn list(local: &Local, request: Request) -> Answer {
         request.flag("all") || limit.is_some() || !selection.filters.values("status").is_empty(),
     );
     let mut listed = Vec::new();
-    for container in all(local).await? {
+    for container in all(engine).await? {
         if limit == Some(listed.len())
             || !(with_ended || container.state.status.is_active())
             || !selection.has(&container)
         {
             continue;
         }
-        let mut shown = summary(local, &container).await;
+        let mut shown = summary(engine, &container).await;
         if selection.has_network_of(&shown) {
             if with_sizes {
-                inspect::add_sizes(local, &container, &mut shown).await?;
+                inspect::add_sizes(engine, &container, &mut shown).await?;
             }
             listed.push(shown);
         }
@@ -70,18 +71,18 @@ pub async fn list(local: &Local, request: Request) -> Answer {
     Ok(response::list(listed))
 }
 
-pub async fn disk_usage(local: &Local) -> Result<Vec<Value>, Error> {
+pub async fn disk_usage(engine: &Engine) -> Result<Vec<Value>, Error> {
     let mut listed = Vec::new();
-    for container in all(local).await? {
-        let mut shown = summary(local, &container).await;
-        inspect::add_sizes(local, &container, &mut shown).await?;
+    for container in all(engine).await? {
+        let mut shown = summary(engine, &container).await;
+        inspect::add_sizes(engine, &container, &mut shown).await?;
         listed.push(shown);
     }
     Ok(listed)
 }
 
 impl Selection {
-    async fn read(local: &Local, filters: Filters) -> Result<Self, Error> {
+    async fn read(engine: &Engine, filters: Filters) -> Result<Self, Error> {
         filters.choices("status", &STATUSES.map(|word| (word, ())))?;
         filters.choices("health", &["starting", "healthy", "unhealthy", "none"].map(|word| (word, ())))?;
         if let Some(code) = filters.values("exited").iter().find(|code| code.parse::<u32>().is_err()) {
@@ -90,11 +91,11 @@ impl Selection {
         let names = filters.names()?;
         let (mut images, mut times) = (Vec::new(), [None; 2]);
         for image in filters.values("ancestor") {
-            images.extend(local.images.inspect(image).await.ok().map(|image| image.id));
+            images.extend(engine.images.inspect(image).await.ok().map(|image| image.id));
         }
         for (time, filter) in times.iter_mut().zip(["before", "since"]) {
             if let Some(name) = filters.values(filter).last() {
-                *time = Some(find(local, name).await?.created);
+                *time = Some(find(engine, name).await?.created);
             }
         }
         let is_task = filters.switch("is-task")?;
@@ -162,8 +163,8 @@ fn is_port(number: &Value, protocol: &Value, wanted: &str) -> bool {
     }
 }
 
-async fn summary(local: &Local, container: &Container) -> Value {
-    let (spec, network) = (&container.spec, super::networks_of(local, container).await);
+async fn summary(engine: &Engine, container: &Container) -> Value {
+    let (spec, network) = (&container.spec, super::networks_of(engine, container).await);
     let quoted = |word: &str| if word.contains(' ') { format!("'{word}'") } else { word.to_owned() };
     let exposed = if container.state.status.has_process() { &spec.exposed_ports[..] } else { &[] };
     let mode = spec.description["HostConfig"]["NetworkMode"].as_str().unwrap_or("default");
@@ -184,7 +185,7 @@ async fn summary(local: &Local, container: &Container) -> Value {
         "HostConfig": host_config,
         "Ports": listed_ports(&network, exposed),
         "NetworkSettings": listed_networks(&network),
-        "Mounts": mounts::describe(local, container),
+        "Mounts": mounts::describe(engine, container),
     })
 }
 

@@ -1,7 +1,7 @@
 //! Streams the output of a container.
 
-use engine::container::standalone::Container;
-use engine::local::Local;
+use engine::Engine;
+use engine::container::Container;
 use engine::logs::{LogQuery, LogSource, Origin};
 use futures_util::StreamExt;
 use http::StatusCode;
@@ -16,7 +16,7 @@ use crate::response::{self, Answer};
 /// The most lines in one chunk of the answer.
 const BATCH: usize = 1024;
 
-pub fn logs(local: &Local, container: &Container, request: &Request) -> Answer {
+pub fn logs(engine: &Engine, container: &Container, request: &Request) -> Answer {
     let Selection { stdout, stderr, tail, since } = Selection::read(request)?;
     let until = request.time("until")?;
     let config = &container.spec.config;
@@ -37,7 +37,7 @@ pub fn logs(local: &Local, container: &Container, request: &Request) -> Answer {
     let format = Format::read(request, config.tty);
     // The time and the details stand only before the first part of a long line.
     let (mut stdout_is_within_line, mut stderr_is_within_line) = (false, false);
-    let parts = local.containers.logs(&container.id, query).ready_chunks(BATCH).map(move |lines| {
+    let parts = engine.logs.read(&container.id, query).ready_chunks(BATCH).map(move |lines| {
         let mut frames = Vec::new();
         for line in lines {
             frames.append(&mut match line {

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use docker_json::read::{self, Object};
-use engine::container::standalone::{Container, VolumeMount};
-use engine::local::Local;
+use engine::Engine;
+use engine::container::Container;
+use engine::container::standalone::VolumeMount;
 use engine::runtime::{BindOptions, Mount, MountKind, Propagation, TmpfsOptions};
 use engine::volume::VolumeSpec;
 use serde_json::{Value, json};
@@ -40,7 +41,7 @@ pub struct Mounts {
 }
 
 /// `declared` has the targets that get a volume without a name, unless another mount has them.
-pub async fn read(local: &Local, json: &Object<'_>, declared: &[String]) -> Result<Mounts, Error> {
+pub async fn read(engine: &Engine, json: &Object<'_>, declared: &[String]) -> Result<Mounts, Error> {
     let mut mounts = Mounts { driver: json.get("VolumeDriver")?, ..Mounts::default() };
     for bind in json.get::<Vec<String>>("Binds")? {
         mounts.add_bind(&bind).map_err(|reason| json.error("Binds", format!("{bind:?}: {reason}")))?;
@@ -58,7 +59,7 @@ pub async fn read(local: &Local, json: &Object<'_>, declared: &[String]) -> Resu
         if !["ro", "rw"].contains(&access) {
             return Err(json.error("VolumesFrom", format!("{source:?}: expected container[:ro|rw]")).into());
         }
-        let other = referenced(local, json, "VolumesFrom", name).await?;
+        let other = referenced(engine, json, "VolumesFrom", name).await?;
         mounts.add_those_of(&other, access == "ro");
     }
     let taken = mounts.targets();
@@ -235,7 +236,7 @@ fn clean(path: &str) -> PathBuf {
 }
 
 /// The `Mounts` of a container, as `inspect` and the list show them.
-pub fn describe(local: &Local, container: &Container) -> Value {
+pub fn describe(engine: &Engine, container: &Container) -> Value {
     let describe = |mount: &Mount| {
         let mut shown = match &mount.kind {
             MountKind::Bind { source, propagation, .. } => {
@@ -245,7 +246,7 @@ pub fn describe(local: &Local, container: &Container) -> Value {
                 json!({ "Type": "volume", "Name": name, "Source": "", "Driver": options.driver, "Propagation": "" })
             }
             MountKind::Volume { name, .. } => {
-                let source = name.as_ref().map(|name| local.volumes.mountpoint(name)).unwrap_or_default();
+                let source = name.as_ref().map(|name| engine.volumes.mountpoint(name)).unwrap_or_default();
                 json!({ "Type": "volume", "Name": name, "Source": source, "Driver": "local", "Propagation": "" })
             }
             MountKind::Tmpfs(_) => json!({ "Type": "tmpfs", "Source": "", "Propagation": "" }),

@@ -1,8 +1,8 @@
 //! Reads which namespaces a container shares with the machine or with another container. That of the network is left to `networking`.
 
 use docker_json::read::{self, Object};
-use engine::container::standalone::Spec;
-use engine::local::Local;
+use engine::Engine;
+use engine::container::Spec;
 use engine::runtime::SharedMemory;
 
 use super::host_config::word;
@@ -42,12 +42,12 @@ fn other_container(json: &Object<'_>, field: &str) -> Result<Option<String>, rea
 }
 
 /// Replaces the names of other containers by their ids.
-pub async fn resolve(local: &Local, json: &Object<'_>, spec: &mut Spec) -> Result<(), read::Error> {
+pub async fn resolve(engine: &Engine, json: &Object<'_>, spec: &mut Spec) -> Result<(), read::Error> {
     if let Some(name) = &mut spec.pid_of {
-        *name = referenced(local, json, "PidMode", name).await?.id;
+        *name = referenced(engine, json, "PidMode", name).await?.id;
     }
     let Some(name) = spec.ipc_of.take() else { return Ok(()) };
-    let other = referenced(local, json, "IpcMode", &name).await?;
+    let other = referenced(engine, json, "IpcMode", &name).await?;
     if other.spec.config.host_ipc {
         spec.config.host_ipc = true;
     } else if other.spec.config.shared_memory == SharedMemory::Shareable {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use docker_json::read::Object;
-use engine::container::standalone::Spec;
-use engine::local::Local;
+use engine::Engine;
+use engine::container::Spec;
 use engine::network::local::{ContainerNetworking, EndpointConfig, Link, PortBinding};
 use http::StatusCode;
 use serde_json::{Map, Value};
@@ -20,23 +20,23 @@ use crate::response::{self, Answer};
 
 const DEFAULT_BRIDGE: &str = "bridge";
 
-pub async fn connect(local: &Local, network: &str, mut request: Request) -> Answer {
+pub async fn connect(engine: &Engine, network: &str, mut request: Request) -> Answer {
     let body = request.json().await?;
     let json = Object::new(&body)?;
-    let container = find(local, &json.get::<String>("Container")?).await?;
-    let endpoint = endpoint(local, network, &json.object("EndpointConfig")?)?;
-    local.containers.connect(of_user(&container)?, endpoint).await?;
+    let container = find(engine, &json.get::<String>("Container")?).await?;
+    let endpoint = endpoint(engine, network, &json.object("EndpointConfig")?)?;
+    engine.containers.connect(of_user(&container)?, endpoint).await?;
     Ok(response::empty(StatusCode::OK))
 }
 
-pub async fn disconnect(local: &Local, network: &str, mut request: Request) -> Answer {
+pub async fn disconnect(engine: &Engine, network: &str, mut request: Request) -> Answer {
     let name: String = Object::new(&request.json().await?)?.get("Container")?;
-    local.containers.disconnect(of_user(&find(local, &name).await?)?, network.to_owned()).await?;
+    engine.containers.disconnect(of_user(&find(engine, &name).await?)?, network.to_owned()).await?;
     Ok(response::empty(StatusCode::OK))
 }
 
 /// Also sets the parts of `spec` that concern networks.
-pub async fn read(local: &Local, json: &Object<'_>, spec: &mut Spec) -> Result<ContainerNetworking, Error> {
+pub async fn read(engine: &Engine, json: &Object<'_>, spec: &mut Spec) -> Result<ContainerNetworking, Error> {
     let host = json.object("HostConfig")?;
     let mut networking = ContainerNetworking {
         ports: read_port_bindings(&host)?,
@@ -53,20 +53,20 @@ pub async fn read(local: &Local, json: &Object<'_>, spec: &mut Spec) -> Result<C
 
     let mode: String =
         if json.get("NetworkDisabled")? { "none".to_owned() } else { host.get("NetworkMode")? };
-    let mut links = links(local, &host)?;
+    let mut links = links(engine, &host)?;
     if let Some(other) = mode.strip_prefix("container:") {
         let has_own = !networking.ports.is_empty() || !networking.nameservers.is_empty() || !links.is_empty();
         if has_own
             || !spec.config.hostname.is_empty()
-            || endpoints(local, json, &mode)?.iter().any(has_settings)
+            || endpoints(engine, json, &mode)?.iter().any(has_settings)
         {
             let reason = "a container on another's network has no addresses, ports, name servers, links or host name of its own";
             return Err(host.error("NetworkMode", reason).into());
         }
-        spec.network_of = Some(referenced(local, &host, "NetworkMode", other).await?.id);
+        spec.network_of = Some(referenced(engine, &host, "NetworkMode", other).await?.id);
         return Ok(networking);
     }
-    networking.endpoints = endpoints(local, json, &mode)?;
+    networking.endpoints = endpoints(engine, json, &mode)?;
     let first = &mut networking.endpoints[0];
     links.append(&mut first.links);
     links.sort_by(|one, other| one.alias.cmp(&other.alias));
@@ -75,7 +75,7 @@ pub async fn read(local: &Local, json: &Object<'_>, spec: &mut Spec) -> Result<C
         DEFAULT_BRIDGE => {
             links
                 .iter()
-                .try_for_each(|link| check_link(local, link))
+                .try_for_each(|link| check_link(engine, link))
                 .map_err(|reason| host.error("Links", reason))?;
             spec.links = links;
         }
@@ -91,8 +91,8 @@ pub async fn read(local: &Local, json: &Object<'_>, spec: &mut Spec) -> Result<C
 }
 
 /// A link on the default bridge needs a container that exists and has an address of its own.
-fn check_link(local: &Local, link: &Link) -> Result<(), String> {
-    let other = local.containers.find(&link.container).map_err(|error| error.to_string())?;
+fn check_link(engine: &Engine, link: &Link) -> Result<(), String> {
+    let other = engine.containers.find(&link.container).map_err(|error| error.to_string())?;
     if other.spec.config.host_network {
         return Err(format!("container {} is on the host's network: use the host's address", other.name));
     }
@@ -116,15 +116,15 @@ fn has_settings(endpoint: &EndpointConfig) -> bool {
 }
 
 /// The network of `NetworkMode` comes first. There is at least one.
-fn endpoints(local: &Local, json: &Object<'_>, mode: &str) -> Result<Vec<EndpointConfig>, Error> {
+fn endpoints(engine: &Engine, json: &Object<'_>, mode: &str) -> Result<Vec<EndpointConfig>, Error> {
     let name_of =
         |network: &str| if ["", "default"].contains(&network) { DEFAULT_BRIDGE } else { network }.to_owned();
     let given: Map<String, Value> = json.object("NetworkingConfig")?.get("EndpointsConfig")?;
     let read =
-        |(network, settings): (&String, &Value)| endpoint(local, &name_of(network), &Object::new(settings)?);
+        |(network, settings): (&String, &Value)| endpoint(engine, &name_of(network), &Object::new(settings)?);
     let mut endpoints = given.iter().map(read).collect::<Result<Vec<_>, _>>()?;
     let main = name_of(mode);
-    let is_main = |endpoint: &EndpointConfig| local.networks.is_same(&endpoint.network, &main);
+    let is_main = |endpoint: &EndpointConfig| engine.networks.is_same(&endpoint.network, &main);
     match endpoints.iter().position(is_main) {
         Some(place) => endpoints[..=place].rotate_right(1),
         // A client that names only endpoints wants only those.
@@ -136,19 +136,19 @@ fn endpoints(local: &Local, json: &Object<'_>, mode: &str) -> Result<Vec<Endpoin
     Ok(endpoints)
 }
 
-fn endpoint(local: &Local, network: &str, json: &Object<'_>) -> Result<EndpointConfig, Error> {
-    Ok(EndpointConfig { links: links(local, json)?, ..read_endpoint(network, json)? })
+fn endpoint(engine: &Engine, network: &str, json: &Object<'_>) -> Result<EndpointConfig, Error> {
+    Ok(EndpointConfig { links: links(engine, json)?, ..read_endpoint(network, json)? })
 }
 
 /// Reads `name`, `name:alias`, or `/name:/container/alias` as `inspect` shows it in Docker.
-fn links(local: &Local, json: &Object<'_>) -> Result<Vec<Link>, Error> {
+fn links(engine: &Engine, json: &Object<'_>) -> Result<Vec<Link>, Error> {
     let link = |text: &String| {
         let invalid = |reason: String| json.error("Links", format!("{text:?}: {reason}"));
         let (name, alias) = text.split_once(':').unwrap_or((text, text));
         let alias = alias.rsplit('/').next().filter(|alias| is_one_word(alias) && !alias.contains('='));
         let alias = alias.ok_or_else(|| invalid("expected container[:alias]".to_owned()))?;
         // In DNS, a link may lead to a container that is created later.
-        let container = local
+        let container = engine
             .containers
             .find(name)
             .map_or_else(|_| name.trim_start_matches('/').to_owned(), |other| other.id);

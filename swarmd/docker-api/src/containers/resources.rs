@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use docker_json::read::{Error, Object};
-use engine::container::standalone::{Container, RestartPolicy, Spec};
-use engine::local::Local;
+use engine::Engine;
+use engine::container::{Container, RestartPolicy, Spec};
 use engine::runtime::{DeviceLimit, Resources};
 use serde_json::{Value, json};
 
@@ -19,13 +19,13 @@ const FIXED: &str = "BlkioDeviceReadBps BlkioDeviceReadIOps BlkioDeviceWriteBps 
 /// Older clients send a `PidsLimit` of 0 if they want no change.
 const OPTIONAL_PIDS_LIMIT: Version = Version(1, 40);
 
-pub async fn update(local: &Local, container: &Container, mut request: Request) -> Answer {
+pub async fn update(engine: &Engine, container: &Container, mut request: Request) -> Answer {
     let (id, mut body) = (of_user(container)?, request.json().await?);
     if request.api_version < OPTIONAL_PIDS_LIMIT && body["PidsLimit"] == 0 {
         body["PidsLimit"].take();
     }
     refuse_fixed(&Object::new(&body)?, &container.spec)?;
-    let cgroups = local.containers.runtime_info().cgroups;
+    let cgroups = engine.runtime_info().cgroups;
     let change = move |spec: &mut Spec| {
         let json = Object::new(&body)?;
         read(&json, spec)?;
@@ -34,7 +34,7 @@ pub async fn update(local: &Local, container: &Container, mut request: Request) 
     let warnings = change(&mut Spec::clone(&container.spec))?;
     // Another update may come first.
     let invalid = |error: Error| engine::Error::config("update", error.to_string());
-    local.containers.update(id, move |spec| change(spec).map(drop).map_err(invalid)).await?;
+    engine.containers.update(id, move |spec| change(spec).map(drop).map_err(invalid)).await?;
     Ok(response::json(&json!({ "Warnings": warnings })))
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_stream::stream;
 use bytes::Bytes;
-use engine::local::Local;
+use engine::Engine;
 use futures_util::StreamExt;
 use http::StatusCode;
 use http::header::CONTENT_LENGTH;
@@ -25,9 +25,9 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The engine limits the size by the free space of the disk.
-pub async fn load(local: &Local, mut request: Request) -> Answer {
+pub async fn load(engine: &Engine, mut request: Request) -> Answer {
     check_platform(&request)?;
-    let loading = receive(&mut request, |archive| async { Ok(local.images.load(Box::new(archive)).await?) });
+    let loading = receive(&mut request, |archive| async { Ok(engine.images.load(Box::new(archive)).await?) });
     let message = |name: String| {
         let kind = if name.starts_with("sha256:") { "image ID" } else { "image" };
         json!({ "stream": format!("Loaded {kind}: {name}\n") })
@@ -70,12 +70,12 @@ async fn forward(body: &mut Incoming, mut writer: DuplexStream) -> Result<(), Er
     Ok(())
 }
 
-pub async fn save(local: &Local, names: &[&str], request: &Request) -> Answer {
+pub async fn save(engine: &Engine, names: &[&str], request: &Request) -> Answer {
     check_platform(request)?;
     if names.is_empty() {
         return Err(Error::invalid("invalid names: name at least one image"));
     }
-    let archive = local.images.save(names).await?;
+    let archive = engine.images.save(names).await?;
     let mut chunks = archive.chunks;
     let parts = stream! {
         while let Some(chunk) = chunks.next().await {

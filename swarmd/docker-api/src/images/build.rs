@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use async_stream::stream;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use engine::Engine;
 use engine::image::{BuildError, BuildOptions, Built, RegistryAuth};
-use engine::local::Local;
 use http::StatusCode;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -31,10 +31,10 @@ const REFUSED: [&str; 9] = [
 ];
 const QUEUED_LINES: usize = 64;
 
-pub async fn build(local: &Local, mut request: Request) -> Answer {
+pub async fn build(engine: &Engine, mut request: Request) -> Answer {
     let options = options(&request);
     let build = archive::receive(&mut request, |context| async {
-        Ok(local.builder.prepare(options?, Box::new(context)).await?)
+        Ok(engine.builder.prepare(options?, Box::new(context)).await?)
     });
     let (build, is_quiet) = (Box::pin(build).await?, request.flag("q"));
     let (output, mut lines) = mpsc::channel(QUEUED_LINES);

@@ -3,8 +3,8 @@
 use std::time::SystemTime;
 
 use docker_json::read::Object;
+use engine::Engine;
 use engine::image::ImageDetails;
-use engine::local::Local;
 use http::StatusCode;
 use serde_json::{Map, Value, json};
 
@@ -14,12 +14,12 @@ use crate::error::Error;
 use crate::request::Request;
 use crate::response::{self, Answer};
 
-pub async fn commit(local: &Local, mut request: Request) -> Answer {
+pub async fn commit(engine: &Engine, mut request: Request) -> Answer {
     let body = request.json().await?;
-    let container = containers::find(local, request.parameter("container")).await?;
+    let container = containers::find(engine, request.parameter("container")).await?;
     let is_task = containers::is_task(&container);
     let image = if is_task { &container.spec.config.image } else { &container.spec.image_id };
-    let parent = local.images.inspect(image).await.map_err(|error| match Error::from(error) {
+    let parent = engine.images.inspect(image).await.map_err(|error| match Error::from(error) {
         missing if missing.status == StatusCode::NOT_FOUND => {
             let reason = format!(
                 "the image {image} of container {} was removed: use \"docker export\"",
@@ -43,11 +43,11 @@ pub async fn commit(local: &Local, mut request: Request) -> Answer {
     let name = Some(name.as_str()).filter(|_| !request.parameter("repo").is_empty());
     // A frozen task would fail its health check and its clients.
     let pause = !is_task && (request.parameter("pause").is_empty() || request.flag("pause"));
-    let writer = local.images.begin_commit(name)?;
-    let layer = local.processes.write_layer(containers::target(&container), writer, pause).await?;
+    let writer = engine.images.begin_commit(name)?;
+    let layer = engine.exec.write_layer(containers::target(&container), writer, pause).await?;
     let command = container.spec.config.args.join(" ");
     let config = configuration(&parent, settings, &command, &request);
-    let id = local.images.commit(&parent.id, layer, config, name).await?;
+    let id = engine.images.commit(&parent.id, layer, config, name).await?;
     Ok(response::created(&json!({ "Id": id })))
 }
 

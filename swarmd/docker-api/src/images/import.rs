@@ -2,8 +2,8 @@
 
 use std::time::SystemTime;
 
+use engine::Engine;
 use engine::image::Platform;
-use engine::local::Local;
 use serde_json::{Value, json};
 
 use super::{archive, changes, check_platform, progress, with_tag};
@@ -11,11 +11,11 @@ use crate::error::Error;
 use crate::request::Request;
 use crate::response::Answer;
 
-pub async fn import(local: &Local, mut request: Request) -> Answer {
+pub async fn import(engine: &Engine, mut request: Request) -> Answer {
     let (config, name) = (config(&request), with_tag(request.parameter("repo"), &request));
     let name = Some(name.as_str()).filter(|_| !request.parameter("repo").is_empty());
     let importing = archive::receive(&mut request, |archive| async {
-        Ok(local.images.import(Box::new(archive), config?, name).await?)
+        Ok(engine.images.import(Box::new(archive), config?, name).await?)
     });
     let id = Box::pin(importing).await?;
     Ok(progress::lines(futures_util::stream::iter([json!({ "status": id })])))

@@ -1,8 +1,7 @@
 //! Pulls an image, with a line of progress for each layer.
 
+use engine::Engine;
 use engine::image::{PullPhase, PullProgress, Pulled, RegistryAuth, repository_of, short_name};
-use engine::local::Local;
-use engine::runtime;
 use http::StatusCode;
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -13,7 +12,7 @@ use crate::error::Error;
 use crate::request::Request;
 use crate::response::Answer;
 
-pub async fn pull(local: &Local, request: Request) -> Answer {
+pub async fn pull(engine: &Engine, request: Request) -> Answer {
     check_platform(&request)?;
     let name = match request.parameter("fromImage") {
         "" => return Err(Error::invalid("invalid fromImage: it is missing")),
@@ -25,7 +24,7 @@ pub async fn pull(local: &Local, request: Request) -> Answer {
     };
     let heading = json!({ "status": format!("Pulling from {}", short_name(repository)), "id": tag });
     let mut report = Report { heading: Some(heading), waits_for: None, layers: LayerLines::default() };
-    let (images, auth) = (local.images.clone(), RegistryAuth::parse(request.registry_auth())?);
+    let (images, auth) = (engine.images.clone(), RegistryAuth::parse(request.registry_auth())?);
     let (sender, receiver) = watch::channel(PullProgress::default());
     let work = async move { images.pull(&name, auth.as_ref(), &sender).await.map(summary).map_err(explain) };
     progress::answer(receiver, move |progress| report.messages(progress), work).await

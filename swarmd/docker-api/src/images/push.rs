@@ -1,8 +1,8 @@
 //! Pushes images, with a line of progress for each layer, and checks logins.
 
 use docker_json::read::Object;
+use engine::Engine;
 use engine::image::{LayerProgress, Pushed, RegistryAuth, RegistryError, repository_of};
-use engine::local::Local;
 use http::StatusCode;
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::request::Request;
 use crate::response::{self, Answer};
 
-pub async fn push(local: &Local, name: &str, request: Request) -> Answer {
+pub async fn push(engine: &Engine, name: &str, request: Request) -> Answer {
     check_platform(&request)?;
     let name = with_tag(name, &request);
     let mut heading =
@@ -31,7 +31,7 @@ pub async fn push(local: &Local, name: &str, request: Request) -> Answer {
         });
         heading.take().into_iter().chain(layers).collect()
     };
-    let (images, auth) = (local.images.clone(), RegistryAuth::parse(request.registry_auth())?);
+    let (images, auth) = (engine.images.clone(), RegistryAuth::parse(request.registry_auth())?);
     let (sender, receiver) = watch::channel(Vec::new());
     let work = async move {
         Ok(images.push(&name, auth.as_ref(), &sender).await?.iter().flat_map(summary).collect())
@@ -48,12 +48,12 @@ fn summary(Pushed { name, digest, size_bytes }: &Pushed) -> [Value; 2] {
     ]
 }
 
-pub async fn login(local: &Local, mut request: Request) -> Answer {
+pub async fn login(engine: &Engine, mut request: Request) -> Answer {
     let body = request.json().await?;
     Object::new(&body)?;
     let auth = if body.is_null() { None } else { RegistryAuth::parse(&body.to_string())? };
     let auth = auth.ok_or_else(|| Error::invalid("invalid login: it has neither a username nor a token"))?;
-    local.images.check_login(&auth).await?;
+    engine.images.check_login(&auth).await?;
     Ok(response::json(&json!({ "Status": "Login Succeeded", "IdentityToken": "" })))
 }
 

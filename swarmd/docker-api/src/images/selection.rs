@@ -2,8 +2,8 @@
 
 use std::time::SystemTime;
 
+use engine::Engine;
 use engine::image::{ImageDetails, repository_of};
-use engine::local::Local;
 
 use crate::error::Error;
 use crate::filters::Filters;
@@ -22,12 +22,12 @@ pub struct Selection {
 }
 
 impl Selection {
-    pub async fn read(local: &Local, request: &Request) -> Result<Self, Error> {
+    pub async fn read(engine: &Engine, request: &Request) -> Result<Self, Error> {
         let filters = Filters::parse(request.parameter("filters"), &KNOWN)?;
         let (mut before, mut since) = (Vec::from_iter(filters.until()?), Vec::new());
         for (filter, times) in [("before", &mut before), ("since", &mut since)] {
             for name in filters.values(filter) {
-                times.push(created(&local.images.inspect(name).await?));
+                times.push(created(&engine.images.inspect(name).await?));
             }
         }
         let mut patterns = filters.values("reference").to_vec();

@@ -76,8 +76,8 @@ pub fn inspect_joined(network: &Network, attached: &[Attached]) -> Value {
 pub fn read_spec(networks: &LocalNetworks, json: &read::Object<'_>) -> Result<NetworkSpec, Error> {
     let mut spec = read::network_spec(json)?;
     let from: String = json.object("ConfigFrom")?.get("Network")?;
-    if let Some(local) = networks.find(&from).ok().filter(|source| source.spec.config_only) {
-        let source = super::local::to_json(&local, &[]);
+    if let Some(engine) = networks.find(&from).ok().filter(|source| source.spec.config_only) {
+        let source = super::local::to_json(&engine, &[]);
         let source = read::network_spec(&read::Object::new(&source)?)?;
         let (driver, annotations) =
             (spec.driver_config.get_or_insert_default(), spec.annotations.get_or_insert_default());
@@ -91,7 +91,7 @@ pub fn read_spec(networks: &LocalNetworks, json: &read::Object<'_>) -> Result<Ne
         }
         // Each node takes the options of a node-local driver from its own network of this name.
         spec.config_from =
-            is_node_local_driver(&driver.name).then(|| ConfigFrom::Network(local.name().to_owned()));
+            is_node_local_driver(&driver.name).then(|| ConfigFrom::Network(engine.name().to_owned()));
         if spec.config_from.is_none() {
             driver.options = source.driver_config.unwrap_or_default().options;
         }

@@ -2,9 +2,8 @@
 //!
 //! Invariant: a request that is not listed here is refused, and none reaches a container of this machine's users.
 
-use engine::Owner;
-use engine::container::standalone::{self as local_containers, Container};
-use engine::local::Local;
+use engine::container::Container;
+use engine::{Engine, Owner};
 use http::StatusCode;
 
 use super::{is_container_action, is_exec_action};
@@ -22,30 +21,30 @@ enum Subject<'a> {
     Images,
 }
 
-pub async fn route(local: &Local, method: &str, path: &[&str], request: Request) -> Answer {
+pub async fn route(engine: &Engine, method: &str, path: &[&str], request: Request) -> Answer {
     let refused = || forbidden(&format!("{method} /{}", path.join("/")));
     match subject(method, path).ok_or_else(refused)? {
         Subject::Ping => Ok(response::text("OK")),
         Subject::Container { name, action: "exec" } => {
-            let target = containers::target(&find_task(local, name).await?);
+            let target = containers::target(&find_task(engine, name).await?);
             let exec = processes::NewExec::read(request).await?;
             if exec.config.privileged {
                 return Err(forbidden("a privileged exec"));
             }
-            exec.create(&local.processes, target)
+            exec.create(&engine.exec, target)
         }
         Subject::Container { name, action } => {
-            containers::act(local, method, find_task(local, name).await?, action, request).await
+            containers::act(engine, method, find_task(engine, name).await?, action, request).await
         }
         Subject::Exec { id } => {
-            let exec = local.processes.exec(id)?;
+            let exec = engine.exec.exec(id)?;
             if exec.config.privileged || !Owner::SwarmTask.has(&exec.container.id) {
                 return Err(forbidden(&format!("exec {id}, which is privileged or not in a task,")));
             }
-            processes::route(local, method, path, request).await
+            processes::route(engine, method, path, request).await
         }
-        Subject::Volumes => volumes::route(local, method, path, request).await,
-        Subject::Images => images::route(local, method, path, request).await,
+        Subject::Volumes => volumes::route(engine, method, path, request).await,
+        Subject::Images => images::route(engine, method, path, request).await,
     }
 }
 
@@ -64,9 +63,9 @@ fn subject<'a>(method: &str, path: &[&'a str]) -> Option<Subject<'a>> {
     }
 }
 
-async fn find_task(local: &Local, name: &str) -> Result<Container, Error> {
-    match local.tasks.find(name).await {
-        Err(local_containers::Error::NotFound(_)) if local.containers.find(name).is_ok() => {
+async fn find_task(engine: &Engine, name: &str) -> Result<Container, Error> {
+    match engine.tasks.find(name).await {
+        Err(engine::container::Error::NotFound(_)) if engine.containers.find(name).is_ok() => {
             Err(forbidden(&format!("container {name}, which is not a task,")))
         }
         found => Ok(found?),

@@ -8,7 +8,7 @@ use proto::model::{HealthState, TaskState, TaskStatus};
 use proto::with_causes;
 
 use super::{RETRY, Runner};
-use crate::task::health::HealthMonitor;
+use crate::task::health::HealthReports;
 use crate::task::health_check::HealthChecker;
 use crate::task::step::{ContainerHealth, Failure};
 
@@ -43,14 +43,14 @@ impl Runner {
     /// Returns when the health has changed; never for a task without a health check.
     pub(super) async fn check_health(&self, checker: Option<&mut HealthChecker>) {
         let Some(checker) = checker else { return std::future::pending().await };
-        let report = |monitor: &HealthMonitor| {
+        let report = |reports: &HealthReports| {
             let mut status = self.status(self.progress.state);
             status.timestamp = self.since;
             if self.progress.state < TaskState::Running {
-                status.err = monitor.problem();
+                status.err = reports.problem();
             }
             if let Some(container) = &mut status.container {
-                container.health = Some(monitor.health().clone());
+                container.health = Some(reports.health().clone());
             }
             self.context.statuses.report(self.id(), status);
         };

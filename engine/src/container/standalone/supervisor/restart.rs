@@ -2,30 +2,16 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
-use super::{State, Status};
+use crate::container::{RestartPolicy, State, Status};
 
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 /// After a run of this length, the pauses begin anew.
 pub(super) const LONG_RUN: Duration = Duration::from_secs(10);
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RestartPolicy {
-    #[default]
-    No,
-    Always,
-    UnlessStopped,
-    /// 0 restarts without a limit.
-    OnFailure {
-        max_restarts: u32,
-    },
-}
-
 impl RestartPolicy {
     /// Returns whether a container that has just ended in `state` starts again.
-    pub(super) fn restarts(self, state: &State) -> bool {
+    pub(crate) fn restarts(self, state: &State) -> bool {
         !state.is_stopped
             && match self {
                 Self::No => false,

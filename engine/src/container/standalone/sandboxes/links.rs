@@ -3,14 +3,15 @@
 
 use std::net::IpAddr;
 
-use super::registry::Entry;
-use super::{Container, Error, UserContainers};
+use super::Sandboxes;
+use crate::container::standalone::registry::Entry;
+use crate::container::{Container, Error};
 use crate::runtime::{ContainerConfig, HostEntry};
 
-impl UserContainers {
-    pub(super) fn check_links(&self, container: &Container) -> Result<(), Error> {
+impl Sandboxes {
+    pub(in crate::container::standalone) fn check_links(&self, container: &Container) -> Result<(), Error> {
         for link in &container.spec.links {
-            let other = self.entry(&link.container).ok();
+            let other = self.store.entry(&link.container).ok();
             if !other.as_ref().is_some_and(|other| other.status().has_process()) {
                 let other = other.map_or_else(|| link.alias.clone(), |other| other.name());
                 return Err(Error::Dependency { name: container.name.clone(), other, purpose: "a link" });
@@ -20,20 +21,20 @@ impl UserContainers {
         Ok(())
     }
 
-    pub(super) fn remember_links(&self, container: &Container) {
-        for other in container.spec.links.iter().filter_map(|link| self.entry(&link.container).ok()) {
+    pub(in crate::container::standalone) fn remember_links(&self, container: &Container) {
+        for other in container.spec.links.iter().filter_map(|link| self.store.entry(&link.container).ok()) {
             other.linked_by.lock().insert(container.id.clone());
         }
     }
 
-    pub(super) fn forget_links(&self, container: &Container) {
-        for other in container.spec.links.iter().filter_map(|link| self.entry(&link.container).ok()) {
+    pub(in crate::container::standalone) fn forget_links(&self, container: &Container) {
+        for other in container.spec.links.iter().filter_map(|link| self.store.entry(&link.container).ok()) {
             other.linked_by.lock().remove(&container.id);
         }
     }
 
     /// Call this when the address of a container may have changed.
-    pub(super) fn update_links_to(&self, entry: &Entry) {
+    pub(in crate::container::standalone) fn update_links_to(&self, entry: &Entry) {
         let linked_by = entry.linked_by.lock().clone();
         for id in linked_by {
             self.rewrite_files(&id);
@@ -42,8 +43,8 @@ impl UserContainers {
 
     pub(super) fn add_links(&self, container: &Container, config: &mut ContainerConfig) {
         for link in &container.spec.links {
-            let Ok(other) = self.entry(&link.container).map(|entry| entry.get()) else { continue };
-            let sandbox = self.parts.networks.sandbox(other.sandbox_owner());
+            let Ok(other) = self.store.entry(&link.container).map(|entry| entry.get()) else { continue };
+            let sandbox = self.networks.sandbox(other.sandbox_owner());
             let Some(address) = sandbox.and_then(|sandbox| sandbox.default_bridge_address) else { continue };
             let mut names = vec![link.alias.clone(), other.spec.config.hostname.clone()];
             names.extend((other.name != link.alias).then(|| other.name.clone()));

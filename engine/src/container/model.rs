@@ -1,15 +1,15 @@
-//! The settings and the state of a user's container, as its record has them.
+//! A container as users see it. For a user's container, this is also the format of its record.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Health, RestartPolicy};
+use crate::events::ContainerEvents;
+use crate::health::Health;
 use crate::network::local::Link;
-use crate::runtime::{ContainerConfig, MountKind, SharedMemory};
+use crate::runtime::{ContainerConfig, MountKind, SharedMemory, Signal};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Container {
@@ -84,6 +84,32 @@ pub enum Status {
     Removed,
 }
 
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RestartPolicy {
+    #[default]
+    No,
+    Always,
+    UnlessStopped,
+    /// 0 restarts without a limit.
+    OnFailure {
+        max_restarts: u32,
+    },
+}
+
+/// Docker's default time between the stop signal and SIGKILL.
+pub(super) const GRACE: Duration = Duration::from_secs(10);
+
+/// For an absent field the container's setting applies.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct StopOptions {
+    pub signal: Option<Signal>,
+    pub grace: Option<Duration>,
+}
+
+impl StopOptions {
+    pub const KILL: Self = Self { signal: Some(Signal::KILL), grace: None };
+}
+
 impl Status {
     pub fn has_process(self) -> bool {
         matches!(self, Self::Running | Self::Paused)
@@ -96,12 +122,8 @@ impl Status {
 }
 
 impl Container {
-    /// The attributes of the container's events.
-    pub fn attributes(&self) -> BTreeMap<String, String> {
-        let mut attributes = self.spec.config.labels.clone();
-        attributes.insert("name".to_owned(), self.name.clone());
-        attributes.insert("image".to_owned(), self.spec.image.clone());
-        attributes
+    pub fn events(&self) -> ContainerEvents {
+        ContainerEvents::new(&self.id, &self.name, &self.spec.image, &self.spec.config.labels)
     }
 
     /// The id of the container to which this one's sandbox belongs.

@@ -1,11 +1,12 @@
 //! Finds the containers whose namespaces another one joins. Each may be a user's or a task's, and must run at the start.
 
-use super::{Container, Error, UserContainers};
+use super::Sandboxes;
+use crate::container::{Container, Error};
 use crate::runtime::{ContainerConfig, RunningContainer};
 
-impl UserContainers {
+impl Sandboxes {
     /// Adds the PID and IPC namespaces that the other containers have now.
-    pub(super) async fn join_namespaces(
+    pub(in crate::container::standalone) async fn join_namespaces(
         &self,
         container: &Container,
         config: &mut ContainerConfig,
@@ -27,7 +28,7 @@ impl UserContainers {
         id: &str,
         purpose: &'static str,
     ) -> Result<Container, Error> {
-        let other = match self.find_of_any_owner(id).await {
+        let other = match self.store.find_of_any_owner(id).await {
             Ok(other) if other.state.status.has_process() => return Ok(other),
             Ok(other) => other.name,
             Err(Error::NotFound(id)) => id,

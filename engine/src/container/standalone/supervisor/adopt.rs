@@ -7,57 +7,54 @@ use std::time::SystemTime;
 
 use proto::with_causes;
 
-use super::registry::{Entry, Turn};
-use super::start::{begin_run, unknown_exit};
-use super::{Container, Error, Parts, Status, UserContainers, warn_if_failed};
+use super::{Supervisor, begin_run, unknown_exit};
 use crate::Owner;
-use crate::records::Records;
-use crate::runtime::{self, Runtime, Started};
+use crate::container::standalone::registry::{Entry, Progress};
+use crate::container::standalone::warn_if_failed;
+use crate::container::{Container, Error, Status};
+use crate::runtime::{self, Started};
 
-impl UserContainers {
-    pub(crate) async fn open(parts: Parts, data_root: &Path) -> Result<Self, Error> {
-        let records = Records::open(data_root.join("local/containers"))?;
-        let (registry, tasks, shutdown, stop) = Default::default();
-        let this = Self { parts: Arc::new(parts), records, registry, tasks, shutdown, stop };
-        let (known, entries) = this.load()?;
-        let states = this.parts.runtime.list().await?.into_iter().filter(|state| Owner::User.has(&state.id));
+impl Supervisor {
+    pub(in crate::container::standalone) async fn adopt(&self, data_root: &Path) -> Result<(), Error> {
+        let (known, entries) = self.load()?;
+        let states = self.runtime.list().await?.into_iter();
         let statuses: HashMap<_, _> = states.map(|state| (state.id, state.status)).collect();
         let mut present = ids_with_files(data_root);
         present.extend(statuses.keys().cloned());
         for stray in present.difference(&known) {
-            warn_if_failed(stray, "remove a container without a record", this.remove_stray(stray).await);
+            warn_if_failed(stray, "remove a container without a record", self.remove_stray(stray).await);
         }
-        this.parts.volumes.adopt_holders(Owner::User, &known).await?;
+        self.mounts.volumes.adopt_holders(Owner::User, &known).await?;
         let runs = |id: &String| matches!(statuses.get(id), Some(runtime::Status::Running { .. }));
         // The sandbox of a container whose record is damaged stays too.
         let mut sandboxes =
-            BTreeSet::from_iter(known.iter().filter(|id| runs(id) && this.entry(id).is_err()).cloned());
+            BTreeSet::from_iter(known.iter().filter(|id| runs(id) && self.store.entry(id).is_err()).cloned());
         for entry in entries.iter().filter(|entry| runs(&entry.id)) {
-            if let Ok(owner) = this.entry(entry.get().sandbox_owner()) {
+            if let Ok(owner) = self.store.entry(entry.get().sandbox_owner()) {
                 owner.sandbox_users.lock().await.insert(entry.id.clone());
                 sandboxes.insert(owner.id.clone());
             }
         }
-        this.parts.networks.adopt(&known, &sandboxes).await;
+        self.sandboxes.networks.adopt(&known, &sandboxes).await;
         for entry in entries {
-            let mut turn = entry.turn_in_any_status().await;
+            let mut progress = entry.lock_in_any_status().await;
             match statuses.get(&entry.id) {
-                Some(&runtime::Status::Running { pid }) => this.adopt_running(&entry, pid).await,
-                status => this.adopt_ended(&entry, &mut turn, status).await,
+                Some(&runtime::Status::Running { pid }) => self.adopt_running(&entry, pid).await,
+                status => self.adopt_ended(&entry, &mut progress, status).await,
             }
         }
-        Ok(this)
+        Ok(())
     }
 
     /// Returns the ids of all records, and the containers of those that can be read.
     fn load(&self) -> Result<(BTreeSet<String>, Vec<Arc<Entry>>), Error> {
         let (mut known, mut entries) = (BTreeSet::new(), Vec::new());
-        for (id, record) in self.records.load::<Container>()? {
+        for (id, record) in self.store.records.load::<Container>()? {
             match record {
                 Ok(container) => {
-                    self.parts.images.add_user(&container.spec.image_id, &id);
-                    container.spec.volumes().for_each(|name| self.parts.volumes.add_user(name, &id));
-                    entries.push(self.registry.write().insert(container, Turn::default()));
+                    self.images.add_user(&container.spec.image_id, &id);
+                    container.spec.volumes().for_each(|name| self.mounts.volumes.add_user(name, &id));
+                    entries.push(self.store.registry.write().insert(container, Progress::default()));
                 }
                 Err(error) => tracing::error!(
                     error = with_causes(&error),
@@ -70,40 +67,47 @@ impl UserContainers {
     }
 
     async fn remove_stray(&self, id: &str) -> Result<(), crate::Error> {
-        self.parts.runtime.remove(id).await?;
-        self.parts.runtime.remove_logs(id).await
+        self.runtime.remove(id).await?;
+        self.runtime.remove_logs(id).await
     }
 
     /// The record may be behind the runtime by the one change during which the earlier process was killed.
     async fn adopt_running(&self, entry: &Arc<Entry>, pid: u32) {
-        let (container, runtime) = (entry.get(), &self.parts.runtime);
+        let (container, runtime) = (entry.get(), &self.runtime);
         if !container.state.status.has_process() {
             let is_checked = runtime.health_check(&entry.id).await.is_ok_and(|check| check.is_some());
             let started = Started { pid, is_checked };
-            self.note(entry, |state| begin_run(state, started, SystemTime::now(), state.restarts)).await;
+            self.store
+                .note(entry, |state| begin_run(state, started, SystemTime::now(), state.restarts))
+                .await;
         }
-        let status = if runtime.inventory.is_paused(&entry.id).await.unwrap_or(false) {
+        let status = if runtime.is_paused(&entry.id).await.unwrap_or(false) {
             Status::Paused
         } else {
             Status::Running
         };
         entry.modify(|container| container.state.status = status);
-        warn_if_failed(&entry.id, "adopt a container's volumes", self.mount_volumes(&container).await);
-        self.remember_links(&container);
+        warn_if_failed(&entry.id, "adopt a container's volumes", self.mounts.mount_volumes(&container).await);
+        self.sandboxes.remember_links(&container);
         self.supervise(entry.clone());
     }
 
-    async fn adopt_ended(&self, entry: &Arc<Entry>, turn: &mut Turn, status: Option<&runtime::Status>) {
+    async fn adopt_ended(
+        &self,
+        entry: &Arc<Entry>,
+        progress: &mut Progress,
+        status: Option<&runtime::Status>,
+    ) {
         let exit = match (entry.status(), status) {
             // The runtime frees the processes of a container only when it is waited for.
             (Status::Running | Status::Paused | Status::Created, Some(runtime::Status::Exited(exit))) => {
-                Some(self.parts.runtime.wait(&entry.id).await.unwrap_or_else(|_| exit.clone()))
+                Some(self.runtime.watch(&entry.id, &|_| {}).await.unwrap_or_else(|_| exit.clone()))
             }
             (Status::Running | Status::Paused, _) => Some(unknown_exit()),
             _ => None,
         };
         match exit {
-            Some(exit) => self.finish_run(entry, turn, &exit).await,
+            Some(exit) => self.finish_run(entry, progress, &exit).await,
             None => self.release_parts(entry).await,
         }
         let container = entry.get();
@@ -112,10 +116,10 @@ impl UserContainers {
             entry.modify(|container| {
                 (container.state.status, container.state.is_stopped) = (Status::Restarting, false);
             });
-            self.restart_later(entry.clone(), turn);
+            self.restart_later(entry.clone(), progress);
         } else {
             // This includes a container that has never run: its client has lost the connection, and will not start it.
-            self.remove_if_wanted(entry, turn).await;
+            self.remove_if_wanted(entry, progress).await;
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Publishes the life of the containers that a client drives through [`Containers`](super::Containers).
+//! Derives the events of tasks from the calls that the worker makes to [`Containers`](super::Containers).
 //!
 //! A client may see the end of a container several times and by several calls, and it is published once.
 
@@ -7,37 +7,39 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::events::{Events, Kind};
+use crate::events::{ContainerEvents, Events};
 use crate::owner::TASK_NAME_LABEL;
 use crate::runtime::{ContainerConfig, ContainerState, Exit, Status};
 
 /// The exit code of a container that was killed by its removal.
 const KILLED: u32 = 137;
 
-#[derive(Clone, Default)]
-pub(crate) struct ContainerEvents {
-    pub events: Events,
+#[derive(Clone)]
+pub(crate) struct TaskEvents {
+    events: Events,
     tracked: Arc<Mutex<HashMap<String, Tracked>>>,
 }
 
 struct Tracked {
-    attributes: BTreeMap<String, String>,
+    events: ContainerEvents,
     is_running: bool,
 }
 
 impl Tracked {
     fn new(id: &str, image: &str, labels: &BTreeMap<String, String>) -> Self {
         let name = labels.get(TASK_NAME_LABEL).map_or(id, String::as_str);
-        let mut attributes = labels.clone();
-        attributes.extend([("name".to_owned(), name.to_owned()), ("image".to_owned(), image.to_owned())]);
-        Self { attributes, is_running: false }
+        Self { events: ContainerEvents::new(id, name, image, labels), is_running: false }
     }
 }
 
-impl ContainerEvents {
+impl TaskEvents {
+    pub fn new(events: Events) -> Self {
+        Self { events, tracked: Arc::default() }
+    }
+
     pub fn created(&self, config: &ContainerConfig) {
         let tracked = Tracked::new(&config.id, &config.image, &config.labels);
-        self.publish("create", &config.id, tracked.attributes.clone());
+        tracked.events.publish(&self.events, "create", &[]);
         self.tracked.lock().insert(config.id.clone(), tracked);
     }
 
@@ -54,14 +56,14 @@ impl ContainerEvents {
     }
 
     pub fn started(&self, id: &str) {
-        if let Some(attributes) = self.set_running(id, true) {
-            self.publish("start", id, attributes);
+        if let Some(container) = self.set_running(id, true) {
+            container.publish(&self.events, "start", &[]);
         }
     }
 
     pub fn stopped(&self, id: &str) {
         if let Some(tracked) = self.tracked.lock().get(id).filter(|tracked| tracked.is_running) {
-            self.publish("stop", id, tracked.attributes.clone());
+            tracked.events.publish(&self.events, "stop", &[]);
         }
     }
 
@@ -72,28 +74,21 @@ impl ContainerEvents {
     pub fn removed(&self, id: &str) {
         self.died(id, KILLED, false);
         if let Some(tracked) = self.tracked.lock().remove(id) {
-            self.publish("destroy", id, tracked.attributes);
+            tracked.events.publish(&self.events, "destroy", &[]);
         }
     }
 
     fn died(&self, id: &str, code: u32, oom: bool) {
-        let Some(mut attributes) = self.set_running(id, false) else { return };
-        if oom {
-            self.publish("oom", id, attributes.clone());
+        if let Some(container) = self.set_running(id, false) {
+            container.exited(&self.events, code, oom, None);
         }
-        attributes.insert("exitCode".to_owned(), code.to_string());
-        self.publish("die", id, attributes);
     }
 
-    /// Returns the attributes of the container if this is a change.
-    fn set_running(&self, id: &str, is_running: bool) -> Option<BTreeMap<String, String>> {
+    /// Returns the container's publisher if this is a change.
+    fn set_running(&self, id: &str, is_running: bool) -> Option<ContainerEvents> {
         let mut tracked = self.tracked.lock();
         let tracked = tracked.get_mut(id).filter(|tracked| tracked.is_running != is_running)?;
         tracked.is_running = is_running;
-        Some(tracked.attributes.clone())
-    }
-
-    fn publish(&self, action: &str, id: &str, attributes: BTreeMap<String, String>) {
-        self.events.publish(Kind::Container, action, id, attributes);
+        Some(tracked.events.clone())
     }
 }

@@ -1,16 +1,32 @@
 //! Starts a container, waits for its end, and restarts or removes it as its settings say.
 
+mod adopt;
+pub(crate) mod health;
+mod remove;
+pub(crate) mod restart;
+pub(super) mod stop;
+
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use backon::{BackoffBuilder, ExponentialBuilder};
 use futures_util::future::OptionFuture;
 use proto::with_causes;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
-use super::registry::{Entry, Turn};
-use super::{Error, Health, State, Status, UserContainers, restart, warn_if_failed};
+use super::registry::{Entry, Progress};
+use super::sandboxes::Sandboxes;
+use super::store::Store;
+use super::volumes::VolumeMounts;
+use super::warn_if_failed;
 use crate::Verdict;
-use crate::runtime::{Exit, Runtime, Started};
+use crate::container::{Containers, Error, State, Status};
+use crate::exec::Processes;
+use crate::health::Health;
+use crate::image::Images;
+use crate::runtime::containerd::Containerd;
+use crate::runtime::{Exit, Started};
 
 /// Docker's exit code for a container whose end nobody has seen, as after a reboot.
 const UNKNOWN_EXIT: u32 = 255;
@@ -19,36 +35,60 @@ const RETRY: ExponentialBuilder = backoff::between(Duration::from_millis(250), D
 /// The attempts that a start makes while containerd does not run. It is back within seconds.
 const START_ATTEMPTS: usize = 10;
 
-impl UserContainers {
-    /// Returns false if the container runs already.
-    pub async fn start(&self, id: &str) -> Result<bool, Error> {
-        self.operate(id, |this, entry| async move { this.start_entry(&entry).await }).await
+/// A handle; all clones share the same jobs.
+#[derive(Clone)]
+pub(super) struct Supervisor {
+    pub store: Arc<Store>,
+    pub sandboxes: Arc<Sandboxes>,
+    pub mounts: Arc<VolumeMounts>,
+    pub runtime: Containers<Containerd>,
+    pub images: Images,
+    pub processes: Processes,
+    pub jobs: TaskTracker,
+    /// Cancelled when the machine shuts down: no container starts any more.
+    pub shutdown: CancellationToken,
+    /// Cancelled when the daemon stops: the containers keep running without supervision.
+    pub stop: CancellationToken,
+}
+
+impl Supervisor {
+    /// Runs `work` to its end, also if the caller is dropped.
+    pub(super) async fn complete<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = Result<T, Error>> + Send + 'static,
+    ) -> Result<T, Error> {
+        let task = self.jobs.spawn(self.stop.clone().run_until_cancelled_owned(Box::pin(work)));
+        task.await.ok().flatten().unwrap_or(Err(Error::Interrupted))
+    }
+
+    fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        self.jobs.spawn(self.stop.clone().run_until_cancelled_owned(Box::pin(work)));
     }
 
     pub(super) async fn start_entry(&self, entry: &Arc<Entry>) -> Result<bool, Error> {
-        let mut turn = entry.turn().await?;
+        let mut progress = entry.lock().await?;
         match entry.status() {
             _ if self.shutdown.is_cancelled() => return Err(Error::Interrupted),
             Status::Paused => return Err(Error::Paused(entry.name())),
             Status::Running | Status::Restarting => return Ok(false),
-            _ => turn.short_runs = 0,
+            _ => progress.short_runs = 0,
         }
-        let launched = self.launch(entry, &mut turn, 0).await;
+        let launched = self.launch(entry, &mut progress, 0).await;
         if launched.is_err() {
-            self.parts.processes.release(&entry.id);
-            self.remove_if_wanted(entry, &turn).await;
+            self.processes.release(&entry.id);
+            self.remove_if_wanted(entry, &progress).await;
         }
         launched.map(|()| true)
     }
 
-    async fn launch(&self, entry: &Arc<Entry>, turn: &mut Turn, restarts: u32) -> Result<(), Error> {
+    async fn launch(&self, entry: &Arc<Entry>, progress: &mut Progress, restarts: u32) -> Result<(), Error> {
         let time = SystemTime::now();
-        match Box::pin(self.start_parts(entry, std::mem::take(&mut turn.is_unchanged))).await {
+        match Box::pin(self.start_parts(entry, std::mem::take(&mut progress.is_unchanged))).await {
             Ok(started) => {
-                self.note(entry, |state| begin_run(state, started, time, restarts)).await;
-                self.publish(entry, "start", &[]);
+                self.store.note(entry, |state| begin_run(state, started, time, restarts)).await;
+                self.store.publish(entry, "start", &[]);
                 self.supervise(entry.clone());
-                self.update_links_to(entry);
+                self.sandboxes.update_links_to(entry);
                 Ok(())
             }
             Err(error) => {
@@ -58,25 +98,20 @@ impl UserContainers {
                     (state.exit_code, state.error, state.restarts) =
                         (exit_code(&error), reason.clone(), restarts);
                 };
-                self.note(entry, fail).await;
+                self.store.note(entry, fail).await;
                 Err(error)
             }
         }
     }
 
     async fn start_parts(&self, entry: &Entry, is_unchanged: bool) -> Result<Started, Error> {
-        let (container, runtime) = (entry.get(), &self.parts.runtime);
-        self.check_links(&container)?;
-        self.mount_volumes(&container).await?;
-        let sandbox = self.enter_sandbox(&container).await?;
-        let mut config = self.config_in(&container, &sandbox);
-        self.join_namespaces(&container, &mut config).await?;
-        runtime.stdio.save_names(
-            &config,
-            &container.name,
-            &container.spec.image,
-            &container.spec.image_id,
-        )?;
+        let (container, runtime) = (entry.get(), &self.runtime);
+        self.sandboxes.check_links(&container)?;
+        self.mounts.mount_volumes(&container).await?;
+        let sandbox = self.sandboxes.enter_sandbox(&container).await?;
+        let mut config = self.sandboxes.config_in(&container, &sandbox);
+        self.sandboxes.join_namespaces(&container, &mut config).await?;
+        runtime.save_names(&config, &container.name, &container.spec.image, &container.spec.image_id)?;
         if is_unchanged && !container.spec.changes_with_each_start() {
             runtime.write_files(&config)?;
         } else {
@@ -87,13 +122,13 @@ impl UserContainers {
 
     /// If containerd is killed during the start, the process may run or have ended. A second start finds that out.
     async fn start_process(&self, id: &str) -> Result<Started, crate::Error> {
-        let mut started = self.parts.runtime.start(id).await;
+        let mut started = self.runtime.start(id).await;
         for pause in RETRY.build().take(START_ATTEMPTS) {
             if !matches!(started, Err(crate::Error::Unavailable { .. })) {
                 break;
             }
             tokio::time::sleep(pause).await;
-            started = match self.parts.runtime.start(id).await {
+            started = match self.runtime.start(id).await {
                 Err(crate::Error::Exists { .. }) => Ok(Started { pid: 0, is_checked: false }),
                 started => started,
             };
@@ -104,8 +139,8 @@ impl UserContainers {
     /// Frees what only a running container needs.
     pub(super) async fn release_parts(&self, entry: &Entry) {
         let container = entry.get();
-        self.leave_sandbox(&container).await;
-        self.unmount_volumes(&container).await;
+        self.sandboxes.leave_sandbox(&container).await;
+        self.mounts.unmount_volumes(&container).await;
     }
 
     /// Checks the health of a running container until it ends.
@@ -116,12 +151,12 @@ impl UserContainers {
                 exit = this.wait_for_exit(&entry.id) => exit,
                 never = this.check_health(&entry) => match never {},
             };
-            let mut turn = entry.turn_in_any_status().await;
-            this.finish_run(&entry, &mut turn, &exit).await;
+            let mut progress = entry.lock_in_any_status().await;
+            this.finish_run(&entry, &mut progress, &exit).await;
             if entry.status() == Status::Restarting {
-                this.restart_later(entry.clone(), &turn);
+                this.restart_later(entry.clone(), &progress);
             } else {
-                this.remove_if_wanted(&entry, &turn).await;
+                this.remove_if_wanted(&entry, &progress).await;
             }
         });
     }
@@ -130,7 +165,7 @@ impl UserContainers {
         // The exit is known even if it cannot be saved, as on a full disk.
         let (seen, mut pauses) = (OnceLock::new(), RETRY.build());
         loop {
-            match self.parts.runtime.watch(id, &|exit| _ = seen.set(exit.clone())).await {
+            match self.runtime.watch(id, &|exit| _ = seen.set(exit.clone())).await {
                 Ok(exit) => return exit,
                 Err(error) if error.verdict() == Verdict::Retry => backoff::sleep(&mut pauses).await,
                 Err(error) => {
@@ -145,43 +180,40 @@ impl UserContainers {
         }
     }
 
-    pub(super) async fn finish_run(&self, entry: &Entry, turn: &mut Turn, exit: &Exit) {
+    pub(super) async fn finish_run(&self, entry: &Entry, progress: &mut Progress, exit: &Exit) {
         let container = entry.get();
         // Both mostly wait, so `--rm` begins here. It repeats this step, and reports an error then.
-        let removal = is_removed_at_end(entry, turn).then(|| self.parts.runtime.remove(&entry.id));
+        let removal = is_removed_at_end(entry, progress).then(|| self.runtime.remove(&entry.id));
         tokio::join!(self.release_parts(entry), OptionFuture::from(removal));
         let length = container.state.started.and_then(|started| exit.at.duration_since(started).ok());
         let length = length.unwrap_or_default();
-        turn.short_runs = if length < restart::LONG_RUN { turn.short_runs.saturating_add(1) } else { 0 };
+        progress.short_runs =
+            if length < restart::LONG_RUN { progress.short_runs.saturating_add(1) } else { 0 };
         let end = |state: &mut State| {
             (state.exit_code, state.oom_killed, state.finished) = (exit.code, exit.oom, Some(exit.at));
             (state.pid, state.exits) = (0, state.exits + 1);
             state.status =
                 if container.spec.restart.restarts(state) { Status::Restarting } else { Status::Exited };
         };
-        self.note(entry, end).await;
-        if exit.oom {
-            self.publish(entry, "oom", &[]);
-        }
-        let details = [("exitCode", exit.code.to_string()), ("execDuration", length.as_secs().to_string())];
-        self.publish(entry, "die", &details);
+        self.store.note(entry, end).await;
+        entry.get().events().exited(&self.store.events, exit.code, exit.oom, Some(length));
     }
 
     /// Starts a container whose status is `Restarting` after a pause. A start that fails is repeated like a run that fails,
     /// since a port or a network file system may be available soon.
-    pub(super) fn restart_later(&self, entry: Arc<Entry>, turn: &Turn) {
-        let (this, exits, mut short_runs) = (self.clone(), entry.get().state.exits, turn.short_runs);
+    pub(super) fn restart_later(&self, entry: Arc<Entry>, progress: &Progress) {
+        let (this, exits, mut short_runs) = (self.clone(), entry.get().state.exits, progress.short_runs);
         let is_due = move |state: &State| state.status == Status::Restarting && state.exits == exits;
         self.spawn(async move {
             loop {
                 let mut changes = entry.subscribe();
                 let cancelled = async { drop(changes.wait_for(|container| !is_due(&container.state)).await) };
                 let _ = tokio::time::timeout(restart::pause(short_runs), cancelled).await;
-                let mut turn = entry.turn_in_any_status().await;
+                let mut progress = entry.lock_in_any_status().await;
                 let state = entry.get().state;
                 if !is_due(&state)
                     || this.shutdown.is_cancelled()
-                    || this.launch(&entry, &mut turn, state.restarts.saturating_add(1)).await.is_ok()
+                    || this.launch(&entry, &mut progress, state.restarts.saturating_add(1)).await.is_ok()
                 {
                     return;
                 }
@@ -192,7 +224,7 @@ impl UserContainers {
                     "cannot restart a container"
                 );
                 if !container.spec.restart.restarts(&container.state) {
-                    return this.note(&entry, |state| state.status = Status::Exited).await;
+                    return this.store.note(&entry, |state| state.status = Status::Exited).await;
                 }
                 short_runs = short_runs.saturating_add(1);
             }
@@ -200,8 +232,8 @@ impl UserContainers {
     }
 
     /// Obeys `--rm`.
-    pub(super) async fn remove_if_wanted(&self, entry: &Entry, turn: &Turn) {
-        if is_removed_at_end(entry, turn) {
+    pub(super) async fn remove_if_wanted(&self, entry: &Entry, progress: &Progress) {
+        if is_removed_at_end(entry, progress) {
             warn_if_failed(
                 &entry.id,
                 "remove a container that has ended",
@@ -211,8 +243,8 @@ impl UserContainers {
     }
 }
 
-fn is_removed_at_end(entry: &Entry, turn: &Turn) -> bool {
-    entry.get().spec.auto_remove && turn.restarts_in_progress == 0
+fn is_removed_at_end(entry: &Entry, progress: &Progress) -> bool {
+    entry.get().spec.auto_remove && progress.restarts_in_progress == 0
 }
 
 pub(super) fn begin_run(state: &mut State, started: Started, time: SystemTime, restarts: u32) {
