@@ -178,7 +178,7 @@ impl Kernel for Netdriver {
     }
 
     fn existing_netns(&self) -> Result<Vec<Netns>, String> {
-        Self::existing_netns(self).map_err(|error| with_causes(&error))
+        self.namespaces.existing_netns().map_err(|error| with_causes(&error))
     }
 
     async fn host_changes(&self) -> BoxStream<'static, HostChange> {
@@ -201,60 +201,60 @@ impl Kernel for Netdriver {
     }
 
     async fn restore_sandboxes(&self) -> Outcome {
-        repairs(Self::restore_sandboxes(self).await)
+        repairs(self.sandboxes.restore_sandboxes().await)
     }
 
     async fn is_in_mesh(&self) -> bool {
-        Self::is_in_mesh(self).await
+        self.ports.is_in_mesh().await
     }
 
     async fn follow_programs(&self, report: &(dyn Fn(Vec<TakenPort>) + Sync)) {
-        Self::follow_programs(self, report).await;
+        self.ports.follow_programs(report).await;
     }
 
     async fn find_taken_port(&self, ports: &[HostPort]) -> Option<TakenPort> {
         // `ensure` reports the same error.
-        Self::find_taken_port(self, ports).await.ok().flatten()
+        self.ports.find_taken_port(ports).await.ok().flatten()
     }
 
     async fn bind_port(&self, port: PortForward) -> Result<PortSocket, netdriver::Error> {
-        Self::bind_port(self, port).await
+        self.namespaces.bind_port(port).await
     }
 
     fn is_published_for_tasks(&self, port: PortForward) -> bool {
-        Self::is_published_for_tasks(self, port)
+        self.ports.is_published_for_tasks(port)
     }
 
     async fn relay(&self, key: &SandboxKey) -> io::Result<()> {
-        Self::relay(self, key).await
+        self.namespaces.relay(key).await
     }
 
     fn sandbox_path(&self, key: &SandboxKey) -> PathBuf {
-        Self::sandbox_path(self, key)
+        self.namespaces.sandbox_path(key)
     }
 
     async fn gateway_address(&self) -> Option<IpAddr> {
-        Self::gateway_address(self).await.map(IpAddr::V4)
+        self.gateway.gateway_address().await.map(IpAddr::V4)
     }
 
     async fn outbound_address(&self, key: &SandboxKey) -> Option<IpAddr> {
-        Self::outbound_address(self, key).await.map(IpAddr::V4)
+        self.gateway.outbound_address(key).await.map(IpAddr::V4)
     }
 
     fn address_pools(&self) -> Vec<SubnetPool> {
-        Self::address_pools(self).to_vec()
+        self.gateway.address_pools().to_vec()
     }
 
     async fn resolver_sockets(&self, key: &SandboxKey) -> io::Result<ResolverSockets> {
-        Self::resolver_sockets(self, key).await
+        self.namespaces.resolver_sockets(key).await
     }
 
     async fn udp_towards(&self, key: &SandboxKey, remote: SocketAddr) -> io::Result<UdpSocket> {
-        Self::udp_towards(self, key, remote).await
+        self.namespaces.udp_towards(key, remote).await
     }
 
     async fn tcp_towards(&self, key: &SandboxKey, remote: SocketAddr) -> io::Result<TcpSocket> {
-        Self::tcp_towards(self, key, remote).await
+        self.namespaces.tcp_towards(key, remote).await
     }
 
     async fn routes(&self) -> BTreeSet<IpNet> {
@@ -271,11 +271,11 @@ impl Kernel for Netdriver {
 
     async fn bridge_subnets(&self) -> BTreeSet<IpNet> {
         // `routes` fails for the same reasons, and logs them.
-        Self::bridge_subnets(self).await.unwrap_or_default()
+        self.host.bridge_subnets().await.unwrap_or_default()
     }
 
     async fn route_changes(&self) -> BoxStream<'static, ()> {
-        Self::route_changes(self).await.unwrap_or_else(|error| {
+        self.host.route_changes().await.unwrap_or_else(|error| {
             tracing::warn!(error = with_causes(&error), "this node notices new routes only after a while");
             stream::pending().boxed()
         })
@@ -283,20 +283,20 @@ impl Kernel for Netdriver {
 
     async fn must_move_gateway(&self) -> bool {
         // `routes` reports the same error.
-        Self::must_move_gateway(self).await.unwrap_or(false)
+        self.gateway.must_move_gateway().await.unwrap_or(false)
     }
 
     async fn refresh_mtus(&self) -> bool {
         // `routes` reports the same error.
-        Self::refresh_mtus(self).await.unwrap_or(false)
+        self.host.refresh_mtus().await.unwrap_or(false)
     }
 
     async fn underlay(&self, local: IpAddr) -> Option<(String, u32)> {
-        Self::underlay(self, local).await.ok()
+        self.host.underlay(local).await.ok()
     }
 
     async fn checksum_errors(&self) -> ChecksumErrors {
-        Self::checksum_errors(self).await.unwrap_or_else(|error| {
+        self.diagnosis.checksum_errors().await.unwrap_or_else(|error| {
             tracing::warn!(error = with_causes(&error), "cannot count packets with wrong checksums");
             ChecksumErrors::new()
         })
@@ -307,18 +307,18 @@ impl Kernel for Netdriver {
     }
 
     async fn read_path(&self, query: &PathQuery) -> Result<PathState, String> {
-        Self::read_path(self, query).await.map_err(|error| with_causes(&error))
+        self.diagnosis.read_path(query).await.map_err(|error| with_causes(&error))
     }
 
     async fn tcp_listeners(&self, sandbox: &SandboxKey) -> Result<Vec<SocketAddr>, String> {
-        Self::tcp_listeners(self, sandbox).await.map_err(|error| with_causes(&error))
+        self.diagnosis.tcp_listeners(sandbox).await.map_err(|error| with_causes(&error))
     }
 
     async fn capture(&self, filter: &CaptureFilter) -> Result<Capture, String> {
-        Self::capture(self, filter).await.map_err(|error| with_causes(&error))
+        self.diagnosis.capture(filter).await.map_err(|error| with_causes(&error))
     }
 
     async fn probe(&self, probe: &Probe) -> Result<ProbeResult, String> {
-        Ok(Self::probe(self, probe).await)
+        Ok(self.diagnosis.probe(probe).await)
     }
 }

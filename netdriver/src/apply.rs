@@ -15,9 +15,10 @@ use crate::driver::gateway;
 use crate::error::Error;
 use crate::kernel::ethtool::Ethtool;
 use crate::kernel::netlink::{Mode, NetlinkError, batch, ignore};
+use crate::kernel::state::{DUMMY, Link, LinkKind, StaticRoute};
 use crate::kernel::{address, link, neigh, netns, nft, route, routing_rule, sysctl};
-use crate::kernel_state::{DUMMY, Link, LinkKind, Netns, StaticRoute};
-use crate::netns_handle::{NetnsHandle, NetnsHandles};
+use crate::key::Netns;
+use crate::namespaces::handle::{NetnsHandle, NetnsHandles};
 use crate::plan::{Action, Change, LinkChange};
 use crate::report::Outcome;
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use crate::driver::gateway_subnet::{DEFAULT_POOLS, SubnetPool};
-use crate::kernel_state::Netns;
+use crate::key::Netns;
 use crate::name;
 
 #[derive(Debug, Clone)]

@@ -3,8 +3,10 @@
 //! A [`Desired`] is complete: what this driver owns and a `Desired` does not name is removed as soon as a scope covers
 //! it. Keys become file names and, hashed, device names, so they must not change.
 
+mod local;
+mod ports;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -12,53 +14,14 @@ use ethernet::Mac;
 use imbl::{OrdMap, OrdSet};
 use ipnet::IpNet;
 
+use crate::key::{Netns, NetworkKey, PeerKey, SandboxKey};
+pub use local::{
+    IpvlanMode, LocalAttachment, LocalDriver, LocalInterfaces, LocalNetwork, LocalNetworks, MacvlanMode,
+    PortForward,
+};
+pub use ports::{Frontend, HostPort, Mesh, MeshMember, MeshPorts, Port, Restriction, TakenPort, Transport};
+
 use crate::esp::Encryption;
-use crate::kernel_state::Netns;
-use crate::local::{LocalAttachment, LocalInterfaces, LocalNetworks};
-use crate::ports::{HostPort, Mesh};
-
-macro_rules! key {
-    ($(#[$doc:meta])* $name:ident) => {
-        $(#[$doc])*
-        #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub struct $name(Arc<str>);
-
-        impl $name {
-            pub fn new(key: impl AsRef<str>) -> Self {
-                Self(key.as_ref().into())
-            }
-
-            pub fn as_str(&self) -> &str {
-                &self.0
-            }
-        }
-
-        impl fmt::Display for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(&self.0)
-            }
-        }
-
-        impl<S: AsRef<str>> From<S> for $name {
-            fn from(key: S) -> Self {
-                Self::new(key)
-            }
-        }
-    };
-}
-
-key! {
-    /// Identifies a network on this node: 1 to 64 characters of `a-z A-Z 0-9 . _ -`, the first no dot.
-    NetworkKey
-}
-key! {
-    /// Identifies the sandbox of one task; the same characters as [`NetworkKey`].
-    SandboxKey
-}
-key! {
-    /// Identifies a remote endpoint within one network; any string.
-    PeerKey
-}
 
 /// Everything that is to exist on the node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -3,3 +3,12 @@
 pub(crate) mod checksum_errors;
 pub(crate) mod packet_path;
 pub(crate) mod probe;
+
+use std::sync::Arc;
+
+use crate::namespaces::Namespaces;
+
+#[derive(Debug)]
+pub struct Diagnosis {
+    pub(crate) namespaces: Arc<Namespaces>,
+}

@@ -8,11 +8,11 @@ use std::path::PathBuf;
 
 use ipnet::Ipv4Net;
 
-use crate::desired::{NetworkKey, PeerKey, SandboxKey};
+use crate::desired::PortForward;
 use crate::kernel::netlink::NetlinkError;
 use crate::kernel::nft;
 use crate::kernel::xfrm::AssociationId;
-use crate::local::PortForward;
+use crate::key::{NetworkKey, PeerKey, SandboxKey};
 use crate::plan::Action;
 
 #[derive(Debug, thiserror::Error)]

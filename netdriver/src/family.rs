@@ -3,6 +3,9 @@
 use std::net::IpAddr;
 use std::path::Path;
 
+/// The kernel switches IPv6 off on a device with a smaller MTU (RFC 8200 section 5).
+pub const MIN_IPV6_MTU: u32 = 1280;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Family {
     V4,

@@ -1,49 +1,49 @@
 //! Reads the host's own networking: its routes, and the device below the VXLAN tunnels.
 
 pub(crate) mod addresses;
-pub(crate) mod check;
 pub(crate) mod encryption_support;
-mod filters;
+pub(super) mod filters;
 pub(crate) mod monitor;
 pub(crate) mod mtu;
 mod route_changes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use ipnet::IpNet;
 
-use crate::driver::gateway_subnet::{self, OtherNetwork};
+use crate::config::Config;
+use crate::driver::gateway_subnet::OtherNetwork;
 use crate::error::Error;
 use crate::kernel::route::{self, Route};
 use crate::kernel::{address, link, netns, sysctl};
-use crate::kernel_state::Netns;
-use crate::netdriver::Netdriver;
-use crate::netns_handle::NetnsHandles;
+use crate::key::Netns;
+use crate::namespaces::Namespaces;
+use crate::namespaces::handle::NetnsHandles;
+use mtu::HostMtus;
 
-impl Netdriver {
-    /// The subnets that networks should not be given: the destinations of the host's own routes, without default
-    /// routes and [`bridge_subnets`](Self::bridge_subnets), and the subnet of the NAT bridge, whether that exists or not.
-    pub async fn routes(&self) -> Result<BTreeSet<IpNet>, Error> {
-        let current = self.gateway.lock().await.subnet;
-        let routes = self.routes_beside_gateway().await?;
-        let next = || gateway_subnet::choose(&self.config.gateway_pools, None, &other_networks(&routes));
-        let gateway = current.or_else(next).map(IpNet::V4);
-        let (_, others) = self.split_off_bridges(routes).await?;
-        Ok(others.into_iter().chain(gateway).collect())
-    }
+/// Reads the host's own addresses, routes and MTUs.
+#[derive(Debug)]
+pub struct Host {
+    pub(crate) config: Arc<Config>,
+    pub(crate) namespaces: Arc<Namespaces>,
+    pub(crate) mtus: parking_lot::Mutex<HostMtus>,
+}
 
+impl Host {
     /// The subnets of the bridges of local networks.
     pub async fn bridge_subnets(&self) -> Result<BTreeSet<IpNet>, Error> {
         Ok(self.split_off_bridges(self.routes_beside_gateway().await?).await?.0)
     }
 
     /// Returns the destinations on the driver's own devices, and the others. One whose device has gone meanwhile is in neither.
-    async fn split_off_bridges(
+    pub(crate) async fn split_off_bridges(
         &self,
         routes: Vec<Route>,
     ) -> Result<(BTreeSet<IpNet>, BTreeSet<IpNet>), Error> {
-        let (mut bridges, mut others, mut handles) = (BTreeSet::new(), BTreeSet::new(), self.handles().await);
+        let (mut bridges, mut others, mut handles) =
+            (BTreeSet::new(), BTreeSet::new(), self.namespaces.handles().await);
         let Some(host) = handles.open(&Netns::Host).await? else { return Ok((bridges, others)) };
         let mut by_device = BTreeMap::<_, Vec<IpNet>>::new();
         for route in routes {
@@ -63,22 +63,13 @@ impl Netdriver {
         Ok((bridges, others))
     }
 
-    /// Returns whether the host uses addresses of the NAT bridge's subnet for another network. Then the next
-    /// [`ensure`](Self::ensure) of the whole node moves the bridge to another subnet.
-    pub async fn must_move_gateway(&self) -> Result<bool, Error> {
-        let Some(current) = self.gateway.lock().await.subnet else { return Ok(false) };
-        let others = self.other_networks().await?;
-        let chosen = gateway_subnet::choose(&self.config.gateway_pools, Some(current), &others);
-        Ok(chosen.is_some_and(|chosen| chosen != current))
-    }
-
     /// The networks that the host reaches without the NAT bridge.
     pub(crate) async fn other_networks(&self) -> Result<Vec<OtherNetwork>, Error> {
         Ok(other_networks(&self.routes_beside_gateway().await?))
     }
 
-    async fn routes_beside_gateway(&self) -> Result<Vec<Route>, Error> {
-        let mut handles = self.handles().await;
+    pub(crate) async fn routes_beside_gateway(&self) -> Result<Vec<Route>, Error> {
+        let mut handles = self.namespaces.handles().await;
         let Some(host) = handles.open(&Netns::Host).await? else { return Ok(Vec::new()) };
         let failed = |cause| Error::Read { what: "the host's routes".to_owned(), cause };
         let bridge = host.link(&self.config.gateway_bridge).await.map_err(failed)?;
@@ -91,7 +82,7 @@ impl Netdriver {
     /// Makes room in the machine's neighbour tables for the connections of many tasks. Returns the commands for limits
     /// that this process may not raise.
     pub async fn raise_neighbour_limits(&self) -> Result<Vec<String>, Error> {
-        let mut handles = self.handles().await;
+        let mut handles = self.namespaces.handles().await;
         let Some(host) = handles.open(&Netns::Host).await? else { return Ok(Vec::new()) };
         let raised = netns::run_in(host.file.as_ref(), sysctl::raise_neighbour_limits).await;
         raised.map_err(|cause| Error::file("open namespace", handles.path(&Netns::Host), cause))
@@ -99,7 +90,7 @@ impl Netdriver {
 
     /// The host's device that has the address `local`, and its MTU, or the configured one if that is less.
     pub async fn underlay(&self, local: IpAddr) -> Result<(String, u32), Error> {
-        self.underlay_in(&mut self.handles().await, local).await
+        self.underlay_in(&mut self.namespaces.handles().await, local).await
     }
 
     pub(crate) async fn underlay_in(
@@ -112,7 +103,7 @@ impl Netdriver {
     }
 }
 
-fn other_networks(routes: &[Route]) -> Vec<OtherNetwork> {
+pub(crate) fn other_networks(routes: &[Route]) -> Vec<OtherNetwork> {
     let other = |route: &Route| match route.destination {
         IpNet::V4(net) => Some(OtherNetwork { net, is_direct: route.via.is_none() && route.index.is_some() }),
         IpNet::V6(_) => None,

@@ -15,6 +15,7 @@ pub(crate) mod nft;
 pub(crate) mod route;
 pub(crate) mod routing_rule;
 pub(crate) mod sockets;
+pub(crate) mod state;
 pub(crate) mod sysctl;
 pub(crate) mod tc;
 pub(crate) mod xfrm;

@@ -7,7 +7,6 @@
 //! swarms.
 
 mod apply;
-mod cache;
 mod config;
 mod desired;
 mod diagnosis;
@@ -20,22 +19,28 @@ mod family;
 pub mod fuzzing;
 mod host;
 mod kernel;
-mod kernel_state;
+mod key;
 mod load_balancer;
 mod local;
 mod name;
+mod namespaces;
 mod netdriver;
-mod netns_handle;
 mod observe;
 mod plan;
 mod ports;
 mod report;
-mod sandbox_sockets;
 
+pub use crate::key::Netns;
+pub use crate::key::{NetworkKey, PeerKey, SandboxKey};
 pub use config::Config;
 pub use desired::{
-    Attachment, Desired, Network, NetworkKey, Overlay, Peer, PeerKey, Peers, RESOLVER_PORT, Sandbox,
-    SandboxKey, Scope, Service, Services, Subnet,
+    Attachment, Desired, Network, Overlay, Peer, Peers, RESOLVER_PORT, Sandbox, Scope, Service, Services,
+    Subnet,
+};
+pub use desired::{Frontend, HostPort, Mesh, MeshMember, MeshPorts, Port, Restriction, TakenPort, Transport};
+pub use desired::{
+    IpvlanMode, LocalAttachment, LocalDriver, LocalInterfaces, LocalNetwork, LocalNetworks, MacvlanMode,
+    PortForward,
 };
 pub use diagnosis::checksum_errors::ChecksumErrors;
 pub use diagnosis::packet_path::{
@@ -50,25 +55,20 @@ pub use error::Error;
 pub use esp::{Encryption, EncryptionPeer, Handover, Incarnation, Secret};
 pub use family::has_ipv6;
 pub use host::addresses::{HostAddress, Reach};
-pub use host::check::MissingFeature;
 pub use host::monitor::HostChange;
 pub use kernel::netlink::NetlinkError;
-pub use kernel::xfrm::{Association, AssociationId, Policy};
-pub use kernel_state::{
-    BridgePort, DefaultRoute, KernelState, Link, LinkKind, LinkRef, Netns, NetnsState, Stacked, StackedKind,
+pub use kernel::state::{
+    BridgePort, DefaultRoute, KernelState, Link, LinkKind, LinkRef, NetnsState, Stacked, StackedKind,
     StaticRoute, Vxlan,
 };
+pub use kernel::xfrm::{Association, AssociationId, Policy};
 pub use load_balancer::ServiceEntry;
 pub use local::port_socket::PortSocket;
-pub use local::{
-    IpvlanMode, LocalAttachment, LocalDriver, LocalInterfaces, LocalNetwork, LocalNetworks, MacvlanMode,
-    PortForward,
-};
+pub use namespaces::sockets::ResolverSockets;
 pub use netdriver::Netdriver;
+pub use netdriver::check::MissingFeature;
 pub use plan::{Action, Change, LinkChange};
-pub use ports::{Frontend, HostPort, Mesh, MeshMember, MeshPorts, Port, Restriction, TakenPort, Transport};
 pub use report::{Report, Subject};
-pub use sandbox_sockets::ResolverSockets;
 
 #[cfg(test)]
 mod tests {

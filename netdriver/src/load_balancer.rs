@@ -14,9 +14,6 @@
 //! The backend is chosen at random and not in turn: each client has its own table, and many clients that open one
 //! connection each would all start with the first backend.
 //!
-//! A table is read at most once. The kernel counts the nftables transactions of a namespace, and as long as the count
-//! is that of this driver's last one, the table is as the driver left it.
-//!
 //! Invariants: each transaction leads from one complete state to another, so that a crash leaves one of them. A table
 //! that differs in any part from what this release creates is replaced.
 
@@ -32,11 +29,9 @@ mod table;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use nix::errno::Errno;
-
 use crate::error::Error;
 use crate::kernel::netlink::NetlinkError;
-use crate::kernel::nf_tables::read_generation;
+use crate::kernel::nf_tables::{self, Generation, Plan, reconcile};
 use crate::kernel::nfnetlink::BlockingSocket;
 use merged_services::MergedServices;
 use operation::Operation;
@@ -45,11 +40,6 @@ use table::{Found, Table};
 pub use names::TABLE;
 pub use rules::is_refuse_chain;
 pub use table::WantedTable;
-
-/// The generation of a namespace in which there was no nftables transaction yet.
-const FIRST_GENERATION: u32 = 1;
-/// Transactions fail while the task changes nftables rules of its own in the same namespace.
-const RETRIES: u32 = 5;
 
 /// The entry of one virtual address in the table of a sandbox.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -79,8 +69,7 @@ pub fn inspect(virtual_ip: IpAddr) -> Result<ServiceEntry, NetlinkError> {
 /// The table as this driver left it in a namespace.
 #[derive(Debug)]
 pub struct AppliedTable {
-    /// The number of the namespace's last nftables transaction.
-    generation: u32,
+    generation: Generation,
     table: Option<Table>,
     /// Tracked connections to any backends but these were deleted.
     services: MergedServices,
@@ -118,46 +107,43 @@ pub fn validate(wanted: &WantedTable, applied: Option<&AppliedTable>) -> Result<
 pub fn apply(wanted: &WantedTable, applied: &mut Option<AppliedTable>) -> Result<Changed, NetlinkError> {
     let before = applied.take();
     let mut socket = BlockingSocket::open_netfilter()?;
-    let mut retries = 0..RETRIES;
-    loop {
-        let generation = read_generation(&mut socket)?;
-        let found = match &before {
-            Some(applied) if applied.generation == generation => applied.found(),
-            _ if generation == FIRST_GENERATION => Found::Nothing,
-            _ => read::table(&mut socket)?,
-        };
-        let (operations, table) = plan::plan(&found, wanted);
-        match commit(&mut socket, generation, &operations) {
-            Err(error) if error.errno() == Some(Errno::ERESTART) && retries.next().is_some() => {}
-            Err(error) => return Err(error),
-            Ok(generation) => {
-                failpoint::reached("delete tracked connections");
-                let services = before.as_ref().map(|applied| &applied.services);
-                let connections = match (services, &found) {
-                    (None, Found::Nothing) => 0,
-                    _ => stale_connections::prune(&mut socket, services, &wanted.services)?,
-                };
-                *applied = Some(AppliedTable { generation, table, services: wanted.services.clone() });
-                return Ok(Changed { operations: operations.len(), connections });
-            }
-        }
-    }
+    let known = before.as_ref().map(|applied| (applied.generation, applied.found()));
+    let (generation, Planned { table, operations, existed }) = reconcile(&mut socket, wanted, known)?;
+    failpoint::reached("delete tracked connections");
+    let connections = match before {
+        None if !existed => 0,
+        _ => stale_connections::prune(
+            &mut socket,
+            before.as_ref().map(|applied| &applied.services),
+            &wanted.services,
+        )?,
+    };
+    *applied = Some(AppliedTable { generation, table, services: wanted.services.clone() });
+    Ok(Changed { operations, connections })
 }
 
-/// Commits the operations and returns the new generation. Fails with ERESTART if there was another transaction
-/// meanwhile.
-fn commit(
-    socket: &mut BlockingSocket,
-    generation: u32,
-    operations: &[Operation],
-) -> Result<u32, NetlinkError> {
-    if operations.is_empty() {
-        return Ok(generation);
+pub struct Planned {
+    table: Option<Table>,
+    operations: usize,
+    /// The namespace had a table before.
+    existed: bool,
+}
+
+impl nf_tables::Table for WantedTable {
+    type Found = Found;
+    type Planned = Planned;
+    type Error = NetlinkError;
+
+    fn read(&self, socket: &mut BlockingSocket) -> Result<Found, NetlinkError> {
+        read::table(socket)
     }
-    let messages: Vec<_> = operations.iter().flat_map(Operation::messages).collect();
-    socket.commit(Some(generation), &messages)?;
-    // The kernel never uses generation 0.
-    Ok(generation.checked_add(1).unwrap_or(1))
+
+    fn plan(&self, found: Found) -> Result<Plan<Planned>, NetlinkError> {
+        let (operations, table) = plan::plan(&found, self);
+        let messages = operations.iter().flat_map(Operation::messages).collect();
+        let planned = Planned { table, operations: operations.len(), existed: found != Found::Nothing };
+        Ok(Plan { scripts: 0, messages, planned })
+    }
 }
 
 impl AppliedTable {

@@ -15,8 +15,7 @@
 
 use ethernet::Mac;
 
-use crate::desired::{NetworkKey, SandboxKey};
-use crate::kernel_state::Netns;
+use crate::key::{Netns, NetworkKey, SandboxKey};
 
 pub const BRIDGE: &str = "br0";
 pub const VXLAN: &str = "vx0";

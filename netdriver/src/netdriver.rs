@@ -1,60 +1,53 @@
-//! The driver's settings, locks and caches. `ensure` and the modules for diagnosis implement its other methods.
+//! Puts the parts of the driver together, and has the operations that need several of them.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+pub(crate) mod check;
+mod obstacles;
+mod order;
+mod restore;
+
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
-use lock_map::LockMap;
-use tokio::sync::{Mutex, Semaphore, watch};
+use futures_util::stream::BoxStream;
+use ipnet::IpNet;
+use tokio::sync::Semaphore;
 
-use crate::cache::{
-    EncryptionFilterCache, Forwarding, GatewayCache, HostFilterCache, HostLinks, LocalCache,
-    LocalSandboxCache, NetworkCache, PortsCache, SandboxCache,
-};
 use crate::config::Config;
-use crate::desired::{NetworkKey, SandboxKey};
-use crate::driver::gateway;
-use crate::ensure::sandbox_tables::WatchedSandboxes;
+use crate::diagnosis::Diagnosis;
+use crate::driver::{gateway, gateway_subnet};
+use crate::ensure::encryption_filter::EncryptionFilter;
+use crate::ensure::gateway::NatGateway;
+use crate::ensure::ip_forwarding::IpForwarding;
+use crate::ensure::local_networks::LocalDevices;
+use crate::ensure::network::Overlays;
+use crate::ensure::ports::Ports;
+use crate::ensure::sandbox::Sandboxes;
 use crate::error::Error;
-use crate::host::encryption_support;
-use crate::host::mtu::HostMtus;
+use crate::host::filters::Firewall;
+use crate::host::monitor::{self, HostChange};
+use crate::host::{self, Host, encryption_support};
 use crate::kernel::netns;
-use crate::kernel::xfrm::AssociationId;
-use crate::kernel_state::{KernelState, Netns};
-use crate::name;
-use crate::netns_handle::{MAX_CONCURRENT, NetnsHandles};
+use crate::kernel::state::KernelState;
+use crate::key::Netns;
+use crate::namespaces::Namespaces;
+use crate::namespaces::handle::MAX_CONCURRENT;
 use crate::observe::{Extent, observe};
-use crate::ports::served::ServedPorts;
 
 /// The kernel networking of one node. All methods may be called at the same time, so it can be shared behind an `Arc`.
 #[derive(Debug)]
 pub struct Netdriver {
-    pub(crate) config: Config,
-    pub(crate) networks: LockMap<NetworkKey, NetworkCache>,
-    pub(crate) sandboxes: LockMap<SandboxKey, SandboxCache>,
-    pub(crate) watched_sandboxes: WatchedSandboxes,
-    pub(crate) forwarding: Mutex<Forwarding>,
-    pub(crate) gateway: Mutex<GatewayCache>,
-    /// True if the kernel has reported a change after which the gateway's rules may be missing.
-    pub(crate) has_gateway_changed: Arc<AtomicBool>,
-    pub(crate) ports: Mutex<PortsCache>,
-    /// The ports that the host's tables were last written for. They change only under the lock of `ports`.
-    pub(crate) served_ports: watch::Sender<ServedPorts>,
-    pub(crate) host_links: parking_lot::Mutex<HostLinks>,
-    pub(crate) host_mtus: parking_lot::Mutex<HostMtus>,
-    pub(crate) local: Mutex<LocalCache>,
-    pub(crate) local_sandboxes: parking_lot::Mutex<BTreeMap<SandboxKey, LocalSandboxCache>>,
-    pub(crate) encryption_filter: Mutex<EncryptionFilterCache>,
-    pub(crate) host_filters: parking_lot::Mutex<HostFilterCache>,
-    /// The outgoing IPsec associations that this process has created. Their keys must not be used again.
-    pub(crate) used_associations: parking_lot::Mutex<BTreeSet<AssociationId>>,
-    /// The features for encrypted networks that the kernel lacks; empty if it has all of them.
-    pub(crate) missing_for_encryption: String,
-    /// The kernel can mark the frames of encrypted networks in their own namespaces.
-    pub(crate) marks_frames: bool,
-    /// Limits how many units of work have namespaces open.
-    pub(crate) handle_permits: Semaphore,
+    pub namespaces: Arc<Namespaces>,
+    pub host: Arc<Host>,
+    pub gateway: Arc<NatGateway>,
+    pub ports: Arc<Ports>,
+    pub sandboxes: Sandboxes,
+    pub diagnosis: Diagnosis,
+    config: Arc<Config>,
+    firewall: Arc<Firewall>,
+    forwarding: Arc<IpForwarding>,
+    encryption: Arc<EncryptionFilter>,
+    overlays: Arc<Overlays>,
+    local: LocalDevices,
 }
 
 impl Netdriver {
@@ -64,55 +57,133 @@ impl Netdriver {
         gateway::validate(&config.gateway_bridge)?;
         let prepared = netns::prepare_dir(&config.netns_dir);
         prepared.map_err(|cause| Error::file("prepare", &config.netns_dir, cause))?;
-        let driver = Self {
-            config,
-            networks: LockMap::default(),
-            sandboxes: LockMap::default(),
-            watched_sandboxes: WatchedSandboxes::default(),
-            forwarding: Mutex::default(),
-            gateway: Mutex::default(),
-            has_gateway_changed: Arc::default(),
-            ports: Mutex::default(),
-            served_ports: watch::Sender::default(),
-            host_links: parking_lot::Mutex::default(),
-            host_mtus: parking_lot::Mutex::default(),
-            local: Mutex::default(),
-            local_sandboxes: parking_lot::Mutex::default(),
-            encryption_filter: Mutex::default(),
-            host_filters: parking_lot::Mutex::default(),
-            used_associations: parking_lot::Mutex::default(),
-            missing_for_encryption: encryption_support::missing().await.join(", "),
-            marks_frames: encryption_support::can_mark_frames().await,
-            handle_permits: Semaphore::new(MAX_CONCURRENT),
-        };
-        driver.refresh_mtus().await?;
-        driver.read_gateway().await?;
-        driver.read_inbound_links().await?;
-        if driver.missing_for_encryption.is_empty()
-            && let Err(error) = driver.restore_encryption_filter().await
+        let driver = Self::assemble(Arc::new(config)).await;
+        driver.host.refresh_mtus().await?;
+        driver.gateway.read_gateway().await?;
+        driver.ports.read_inbound_links().await?;
+        if driver.encryption.missing.is_empty()
+            && let Err(error) = driver.encryption.restore_encryption_filter().await
         {
             tracing::warn!(%error, "cannot check the filters that drop cleartext packets of encrypted networks");
         }
         Ok(driver)
     }
 
-    /// Removes the directory of namespaces, unless one is left in it.
-    pub fn remove_netns_dir(&self) -> Result<(), Error> {
-        let dir = &self.config.netns_dir;
-        netns::remove_dir(dir).map_err(|cause| Error::file("remove", dir, cause))
+    /// Each part is built from those before it, so none of them can depend on a later one.
+    async fn assemble(config: Arc<Config>) -> Self {
+        let sandbox_caches = Arc::default();
+        let namespaces =
+            Arc::new(Namespaces { config: config.clone(), handle_permits: Semaphore::new(MAX_CONCURRENT) });
+        let host = Arc::new(Host {
+            config: config.clone(),
+            namespaces: namespaces.clone(),
+            mtus: Default::default(),
+        });
+        let firewall = Arc::new(Firewall { config: config.clone(), cache: Default::default() });
+        let forwarding = Arc::new(IpForwarding {
+            config: config.clone(),
+            namespaces: namespaces.clone(),
+            level: Default::default(),
+        });
+        let gateway = Arc::new(NatGateway {
+            config: config.clone(),
+            namespaces: namespaces.clone(),
+            host: host.clone(),
+            firewall: firewall.clone(),
+            forwarding: forwarding.clone(),
+            cache: Default::default(),
+            has_changed: Default::default(),
+            sandboxes: Arc::clone(&sandbox_caches),
+        });
+        let encryption = Arc::new(EncryptionFilter {
+            config: config.clone(),
+            namespaces: namespaces.clone(),
+            cache: Default::default(),
+            missing: encryption_support::missing().await.join(", "),
+        });
+        let overlays = Arc::new(Overlays {
+            config: config.clone(),
+            namespaces: namespaces.clone(),
+            host: host.clone(),
+            encryption: encryption.clone(),
+            caches: Default::default(),
+            used_associations: Default::default(),
+            marks_frames: encryption_support::can_mark_frames().await,
+        });
+        let ports = Arc::new(Ports {
+            namespaces: namespaces.clone(),
+            firewall: firewall.clone(),
+            forwarding: forwarding.clone(),
+            gateway: gateway.clone(),
+            overlays: overlays.clone(),
+            cache: Default::default(),
+            served: Default::default(),
+            host_links: Default::default(),
+        });
+        let local = LocalDevices {
+            config: config.clone(),
+            namespaces: namespaces.clone(),
+            host: host.clone(),
+            firewall: firewall.clone(),
+            forwarding: forwarding.clone(),
+            cache: Default::default(),
+        };
+        let sandboxes = Sandboxes {
+            namespaces: namespaces.clone(),
+            host: host.clone(),
+            gateway: gateway.clone(),
+            overlays: overlays.clone(),
+            ports: ports.clone(),
+            caches: sandbox_caches,
+            local: Default::default(),
+            watched: Default::default(),
+        };
+        let diagnosis = Diagnosis { namespaces: namespaces.clone() };
+        Self {
+            namespaces,
+            host,
+            gateway,
+            ports,
+            sandboxes,
+            diagnosis,
+            config,
+            firewall,
+            forwarding,
+            encryption,
+            overlays,
+            local,
+        }
     }
 
-    /// The network namespace of a sandbox, for the OCI spec. It exists once [`ensure`](Self::ensure) has created the
-    /// sandbox, unless that is on the host's network.
-    pub fn sandbox_path(&self, key: &SandboxKey) -> PathBuf {
-        self.config.netns_dir.join(name::sandbox_file(key))
+    /// The subnets that networks should not be given: the destinations of the host's own routes, without default
+    /// routes and the subnets of bridges, and the subnet of the NAT bridge, whether that exists or not.
+    pub async fn routes(&self) -> Result<BTreeSet<IpNet>, Error> {
+        let current = self.gateway.cache.lock().await.subnet;
+        let routes = self.host.routes_beside_gateway().await?;
+        let next =
+            || gateway_subnet::choose(&self.config.gateway_pools, None, &host::other_networks(&routes));
+        let gateway = current.or_else(next).map(IpNet::V4);
+        let (_, others) = self.host.split_off_bridges(routes).await?;
+        Ok(others.into_iter().chain(gateway).collect())
+    }
+
+    /// The changes from now on. Several changes at the same moment can be one item.
+    pub async fn host_changes(&self) -> Result<BoxStream<'static, HostChange>, Error> {
+        let can_encrypt = self.encryption.missing.is_empty();
+        monitor::host_changes(
+            &self.namespaces,
+            &self.gateway.has_changed,
+            can_encrypt,
+            self.sandboxes.watched.changes(),
+        )
+        .await
     }
 
     /// Reads everything that the driver manages on this node, for audits. The other ends of veth pairs are left out.
     pub async fn observe(&self) -> Result<KernelState, Error> {
-        let mut handles = self.handles().await;
+        let mut handles = self.namespaces.handles().await;
         let mut state = KernelState::new();
-        for netns in self.existing_netns()?.into_iter().chain([Netns::Host]) {
+        for netns in self.namespaces.existing_netns()?.into_iter().chain([Netns::Host]) {
             let Some(observed) = observe(&mut handles, &netns, Extent::All).await? else { continue };
             handles.close(&netns);
             state.insert(netns, observed.state);
@@ -122,16 +193,6 @@ impl Netdriver {
 
     /// The features for encrypted networks that this kernel lacks; empty if it has all of them.
     pub fn missing_for_encryption(&self) -> &str {
-        &self.missing_for_encryption
-    }
-
-    /// The namespaces of networks and sandboxes that have a file, which may be a leftover.
-    pub fn existing_netns(&self) -> Result<Vec<Netns>, Error> {
-        let dir = &self.config.netns_dir;
-        netns::list(dir).map_err(|cause| Error::file("read", dir, cause))
-    }
-
-    pub(crate) async fn handles(&self) -> NetnsHandles<'_> {
-        NetnsHandles::new(&self.config, &self.handle_permits).await
+        &self.encryption.missing
     }
 }

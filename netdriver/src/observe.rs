@@ -11,12 +11,11 @@ use crate::error::Error;
 use crate::kernel::ethtool::Ethtool;
 use crate::kernel::link::{self, ParsedLink};
 use crate::kernel::netlink::NetlinkError;
+use crate::kernel::state::{DefaultRoute, GatewayRoute, KernelState, Link, LinkKind, LinkRef, NetnsState};
 use crate::kernel::{address, neigh, netns, route, routing_rule};
-use crate::kernel_state::{
-    DefaultRoute, GatewayRoute, KernelState, Link, LinkKind, LinkRef, Netns, NetnsState,
-};
+use crate::key::Netns;
 use crate::name;
-use crate::netns_handle::{NetnsHandle, NetnsHandles};
+use crate::namespaces::handle::{NetnsHandle, NetnsHandles};
 
 /// The part of a namespace that is read.
 #[derive(Debug, Clone, Copy)]

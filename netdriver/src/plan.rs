@@ -15,7 +15,8 @@ mod tests;
 pub use action::{Action, Change, LinkChange};
 pub(crate) use ipsec::{Ipsec, plan_ipsec};
 
-use crate::kernel_state::{KernelState, Link, LinkKind, LinkRef, Netns, NetnsState};
+use crate::kernel::state::{KernelState, Link, LinkKind, LinkRef, NetnsState};
+use crate::key::Netns;
 use link::{addresses_in_the_way, plan_link};
 
 /// Removals come first, then namespaces, then devices (bridges before their ports, veth pairs before the changes to

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use crate::desired::{NetworkKey, SandboxKey};
 use crate::error::Error;
+use crate::key::{NetworkKey, SandboxKey};
 use crate::plan::Action;
 
 /// The part of the node that an error concerns.

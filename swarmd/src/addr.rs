@@ -204,7 +204,7 @@ fn only(locals: &[HostAddress]) -> Result<IpAddr, Error> {
 /// The addresses of this machine that a node may have: no loopback, no link-local ones, and none of swarmd's own
 /// bridges.
 pub async fn locals(netdriver: &Netdriver) -> Result<Vec<HostAddress>, Error> {
-    let mut locals = netdriver.host_addresses().await.map_err(Error::List)?;
+    let mut locals = netdriver.host.host_addresses().await.map_err(Error::List)?;
     locals.retain(|HostAddress { device, address, .. }| {
         !address.is_loopback() && !is_link_local(*address) && !device.starts_with("swarm_")
     });

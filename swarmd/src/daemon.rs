@@ -6,9 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use engine::image::{Images, names};
+use engine::image::Images;
 use engine::network::{Networks, published_ports};
-use engine::runtime::containerd::{self, Containerd};
+use engine::runtime::containerd::Containerd;
 use engine::runtime::{Controller, Runtime};
 use engine::{Engine, Owner};
 use identity::{CertificateDir, listener};
@@ -176,7 +176,8 @@ async fn serve_port_status(
     membership: Membership,
     stop: CancellationToken,
 ) {
-    let serves = move |port| netdriver.serves(published_ports::port(port)) && !membership.status().is_drained;
+    let serves =
+        move |port| netdriver.ports.serves(published_ports::port(port)) && !membership.status().is_drained;
     port_status::serve(listener, serves, stop).await;
 }
 
@@ -210,7 +211,7 @@ async fn start_containerd(settings: &Settings, docker_api: Option<&DockerApi>) -
         registry_mirrors: settings.registry_mirrors.clone(),
         socket: Some(settings.socket.clone()),
         docker_socket: docker_api.map(|api| api.path().into()),
-        ..containerd::Config::new(&settings.data_root, &settings.exec_root, logger)
+        ..engine::runtime::Config::new(&settings.data_root, &settings.exec_root, logger)
     };
     if let Some(socket) = &settings.containerd {
         tracing::info!(socket = %socket.display(), "swarmd waits for containerd to answer");
@@ -262,7 +263,7 @@ async fn examine(netdriver: &Netdriver, containerd: &Containerd) -> Result<Vec<S
                 .to_owned(),
         );
     }
-    let limits = netdriver.raise_neighbour_limits().await?;
+    let limits = netdriver.host.raise_neighbour_limits().await?;
     if !limits.is_empty() {
         warnings.push(format!(
             "the neighbour tables of this machine are small: with many tasks, some do not reach others; run {}",

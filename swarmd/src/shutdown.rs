@@ -27,7 +27,7 @@ pub async fn remove_networks(netdriver: &Netdriver) -> Result<()> {
     for (_, error) in netdriver.ensure(&Desired { local, ..Desired::default() }, Scope::All).await.errors {
         tracing::warn!(error = with_causes(&error), "cannot remove a part of this node's network");
     }
-    netdriver.remove_netns_dir()?;
+    netdriver.namespaces.remove_netns_dir()?;
     tracing::info!("all containers have stopped");
     Ok(())
 }

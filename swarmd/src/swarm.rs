@@ -20,7 +20,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::{Engine, Owner};
+use engine::Engine;
 use futures_util::FutureExt as _;
 use identity::credentials::CurrentCredentials;
 use identity::renewal::Renewal;

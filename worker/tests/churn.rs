@@ -269,7 +269,7 @@ async fn ten_networks_with_fifty_tasks_are_created_and_removed_at_once() {
     }
     for network in 1..=10 {
         let from = Member { network, host: 2 };
-        let path = on(&from).driver.sandbox_path(&from.id().as_str().into());
+        let path = on(&from).driver.namespaces.sandbox_path(&from.id().as_str().into());
         // There is one of these tasks on each of the three hosts.
         for host in 49..52 {
             assert!(ping(&path, &Member { network, host }.address()), "network {network}, task {host}");

@@ -9,22 +9,21 @@ use std::io;
 use procfs::FromRead;
 use procfs::net::Snmp;
 
-use crate::desired::SandboxKey;
+use crate::diagnosis::Diagnosis;
 use crate::error::Error;
 use crate::kernel::netns;
-use crate::kernel_state::Netns;
-use crate::netdriver::Netdriver;
+use crate::key::{Netns, SandboxKey};
 
 /// The number of errors since each sandbox was created. Sandboxes without any are left out.
 pub type ChecksumErrors = BTreeMap<SandboxKey, u64>;
 
-impl Netdriver {
+impl Diagnosis {
     /// The packets with a wrong checksum that each sandbox has received, over TCP and UDP.
     pub async fn checksum_errors(&self) -> Result<ChecksumErrors, Error> {
         let mut errors = ChecksumErrors::new();
-        for netns in self.existing_netns()? {
+        for netns in self.namespaces.existing_netns()? {
             let Netns::Sandbox(key) = netns else { continue };
-            let path = self.sandbox_path(&key);
+            let path = self.namespaces.sandbox_path(&key);
             let failed = |cause| Error::file("read checksum errors in", &path, cause);
             let Some(namespace) = netns::open(&path).map_err(failed)? else { continue };
             let read = || Snmp::from_file("/proc/thread-self/net/snmp").map_err(io::Error::other);

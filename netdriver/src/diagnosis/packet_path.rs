@@ -9,7 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 use ethernet::Mac;
 use ring::digest;
 
-use crate::desired::{NetworkKey, SandboxKey};
+use crate::diagnosis::Diagnosis;
 use crate::driver::overlay;
 use crate::error::Error;
 use crate::esp::KeyMaterial;
@@ -17,12 +17,12 @@ use crate::kernel::netlink::NetlinkError;
 use crate::kernel::netns;
 use crate::kernel::route::{self, ResolvedRoute};
 use crate::kernel::sockets::tcp_listeners;
+use crate::kernel::state::{Link, NetnsState};
 use crate::kernel::xfrm::Xfrm;
-use crate::kernel_state::{Link, Netns, NetnsState};
+use crate::key::{Netns, NetworkKey, SandboxKey};
 use crate::load_balancer::{self, ServiceEntry};
 use crate::name;
-use crate::netdriver::Netdriver;
-use crate::netns_handle::{NetnsHandle, NetnsHandles};
+use crate::namespaces::handle::{NetnsHandle, NetnsHandles};
 use crate::observe::{Extent, observe};
 use crate::ports::relay::RELAY_PORT;
 
@@ -114,10 +114,10 @@ pub struct AssociationFingerprint {
     pub fingerprint: [u8; FINGERPRINT_BYTES],
 }
 
-impl Netdriver {
+impl Diagnosis {
     /// Reads everything on this node that a packet of the task would meet.
     pub async fn read_path(&self, query: &PathQuery) -> Result<PathState, Error> {
-        let mut handles = self.handles().await;
+        let mut handles = self.namespaces.handles().await;
         let interface = name::interface(query.interface);
         let port = name::network_port(&query.sandbox);
         let sandbox = links(&mut handles, &Netns::Sandbox(query.sandbox.clone()), &[&interface]).await?;
@@ -161,7 +161,7 @@ impl Netdriver {
         sandbox: &SandboxKey,
         virtual_ip: Option<IpAddr>,
     ) -> Result<(Option<ServiceEntry>, Vec<SocketAddr>), Error> {
-        let path = self.sandbox_path(sandbox);
+        let path = self.namespaces.sandbox_path(sandbox);
         let failed = |cause| Error::file("open namespace", &path, cause);
         let Some(namespace) = netns::open(&path).map_err(failed)? else { return Ok((None, vec![])) };
         let read = move || {

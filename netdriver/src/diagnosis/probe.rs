@@ -14,8 +14,8 @@ use socket2::{Domain, Protocol, Socket, Type};
 use tokio::io::unix::AsyncFd;
 use tokio::time::{Instant, timeout};
 
-use crate::desired::SandboxKey;
-use crate::netdriver::Netdriver;
+use crate::diagnosis::Diagnosis;
+use crate::key::SandboxKey;
 
 pub use capture::{Capture, CaptureFilter, CapturedPackets, SeenPackets, TunnelFilter};
 
@@ -76,7 +76,7 @@ pub enum ConnectResult {
     Failed(String),
 }
 
-impl Netdriver {
+impl Diagnosis {
     pub async fn probe(&self, probe: &Probe) -> ProbeResult {
         let connect = async |address: Option<IpAddr>| {
             Some(self.connect(&probe.sandbox, (address?, probe.port?).into()).await)
@@ -121,7 +121,7 @@ impl Netdriver {
     }
 
     async fn connect(&self, sandbox: &SandboxKey, to: SocketAddr) -> ConnectResult {
-        let connecting = async { self.tcp_towards(sandbox, to).await?.connect(to).await };
+        let connecting = async { self.namespaces.tcp_towards(sandbox, to).await?.connect(to).await };
         match timeout(CONNECT_TIMEOUT, connecting).await {
             Ok(Ok(_)) => ConnectResult::Connected,
             Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => ConnectResult::Refused,
@@ -143,7 +143,7 @@ impl Netdriver {
             socket.set_nonblocking(true)?;
             register(socket)
         };
-        Ok(Pinger { socket: self.run_in_sandbox(sandbox, open).await?, to, token, sequence: 0 })
+        Ok(Pinger { socket: self.namespaces.run_in_sandbox(sandbox, open).await?, to, token, sequence: 0 })
     }
 }
 

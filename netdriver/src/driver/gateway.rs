@@ -15,10 +15,10 @@ use std::net::Ipv4Addr;
 use ethernet::{Mac, mac_for};
 use ipnet::{IpNet, Ipv4Net};
 
-use crate::desired::SandboxKey;
 use crate::error::Error;
 use crate::kernel::nft::OwnedTable;
-use crate::kernel_state::{BridgePort, Link, LinkKind, LinkRef, Netns, NetnsState};
+use crate::kernel::state::{BridgePort, Link, LinkKind, LinkRef, NetnsState};
+use crate::key::{Netns, SandboxKey};
 use crate::name;
 
 pub const TABLE: OwnedTable = OwnedTable { family: "ip", name: "swarmd_gateway" };

@@ -14,12 +14,12 @@ use std::net::IpAddr;
 use ethernet::{Mac, mac_for};
 use ipnet::IpNet;
 
-use super::{Devices, Driver, Port, PortRequest, VethPair, eth};
-use crate::desired::{Overlay, Peer, PeerKey, Subnet};
+use super::eth;
+use crate::desired::{Attachment, Overlay, Peer, Subnet};
 use crate::error::Error;
-use crate::esp;
-use crate::kernel_state::{BridgePort, Link, LinkKind, LinkRef, Netns, NetnsState, Vxlan};
-use crate::name;
+use crate::kernel::state::{BridgePort, KernelState, Link, LinkKind, LinkRef, NetnsState, Vxlan};
+use crate::key::{Netns, PeerKey, SandboxKey};
+use crate::{esp, name};
 
 /// Bytes of the headers around an inner IP packet (RFC 7348 section 5), without the outer Ethernet header.
 const ETHERNET: u32 = 14;
@@ -31,26 +31,23 @@ const IPV6: u32 = 40;
 /// The smallest MTU of IPv4 (RFC 791). The kernel switches IPv6 off on a device below 1280 (RFC 8200).
 const MTU_MIN: u16 = 68;
 
-impl Driver for Overlay {
-    fn validate(&self) -> Result<(), Error> {
-        validate(self)
-    }
-
-    fn wanted(&self, Devices { mtu, checksum_offload }: Devices) -> Option<NetnsState> {
-        Some(wanted(self, mtu, checksum_offload))
-    }
-
-    fn port(&self, &PortRequest { sandbox, attachment, interface, mtu }: &PortRequest<'_>) -> Port {
-        let Some(mtu) = mtu else { return Port::None };
-        let port =
-            LinkRef { netns: Netns::Network(attachment.network.clone()), name: name::network_port(sandbox) };
-        let addresses = attachment.addresses.iter().copied().collect();
-        let routes = attachment.subnets.iter().map(IpNet::trunc).collect();
-        let inside = Link { routes, ..eth(port.clone(), attachment.mac, Some(mtu), addresses) };
-        let peer = LinkRef { netns: Netns::Sandbox(sandbox.clone()), name: interface.to_owned() };
-        let outside = Link { alias: Some(sandbox.to_string()), ..bridge_port(peer, attachment.mac, mtu) };
-        Port::Own(Box::new(VethPair { inside, outside: (port, outside) }))
-    }
+/// Adds the veth pair between a sandbox and an overlay: the sandbox's `interface`, and its port on the network's bridge.
+pub fn attach(
+    state: &mut KernelState,
+    sandbox: &SandboxKey,
+    attachment: &Attachment,
+    interface: String,
+    mtu: u32,
+) {
+    let port =
+        LinkRef { netns: Netns::Network(attachment.network.clone()), name: name::network_port(sandbox) };
+    let addresses = attachment.addresses.iter().copied().collect();
+    let routes = attachment.subnets.iter().map(IpNet::trunc).collect();
+    let inside = Link { routes, ..eth(port.clone(), attachment.mac, Some(mtu), addresses) };
+    let peer = LinkRef { netns: Netns::Sandbox(sandbox.clone()), name: interface.clone() };
+    let outside = Link { alias: Some(sandbox.to_string()), ..bridge_port(peer, attachment.mac, mtu) };
+    state.entry(Netns::Sandbox(sandbox.clone())).or_default().links.insert(interface, inside);
+    state.entry(port.netns).or_default().links.insert(port.name, outside);
 }
 
 /// The namespace without the ports of sandboxes.
@@ -126,7 +123,7 @@ pub fn inner_mtu(underlay: u32, local: IpAddr, encrypted: bool) -> u32 {
     payload.saturating_sub(UDP + VXLAN + ETHERNET)
 }
 
-fn validate(overlay: &Overlay) -> Result<(), Error> {
+pub fn validate(overlay: &Overlay) -> Result<(), Error> {
     let refuse = |field, value: String, allowed| Err(Error::Invalid { field, value, allowed });
     if !(1..1 << 24).contains(&overlay.vni) {
         return refuse("vni", overlay.vni.to_string(), "1 to 16777215 is allowed");

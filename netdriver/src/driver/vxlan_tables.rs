@@ -14,7 +14,8 @@ use ethernet::Mac;
 use imbl::ordmap::DiffItem;
 
 use super::overlay::{is_of_other_family, is_remote};
-use crate::desired::{Overlay, Peer, PeerKey, Peers};
+use crate::desired::{Overlay, Peer, Peers};
+use crate::key::PeerKey;
 use crate::plan::LinkChange;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -144,7 +145,8 @@ mod tests {
 
     use super::*;
     use crate::driver::overlay;
-    use crate::kernel_state::{Link, Netns, NetnsState};
+    use crate::kernel::state::{Link, NetnsState};
+    use crate::key::Netns;
     use crate::name;
     use crate::plan::{Change, plan};
     use ethernet::mac_for;

@@ -9,8 +9,8 @@ use crate::driver::encryption_filter::EncryptedNetworks;
 use crate::kernel::link::{self, ParsedLink};
 use crate::kernel::netlink::{Mode, Netlink, NetlinkError, ignore};
 use crate::kernel::tc;
-use crate::kernel_state::Netns;
-use crate::netns_handle::{NetnsHandle, NetnsHandles};
+use crate::key::Netns;
+use crate::namespaces::handle::{NetnsHandle, NetnsHandles};
 
 /// Sets the filter on all devices by which packets leave the host. Removes it from all devices if there is no encrypted
 /// network.

@@ -7,38 +7,63 @@
 //! node.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use tokio::sync::Mutex;
 
 use super::{device_filter, ipsec};
-use crate::cache::EncryptionFilterCache;
+use crate::config::Config;
 use crate::desired::{Desired, Overlay};
 use crate::driver::encryption_filter::{self, EncryptedNetworks, TABLE};
 use crate::error::Error;
 use crate::kernel::nft;
-use crate::kernel_state::Netns;
-use crate::netdriver::Netdriver;
-use crate::netns_handle::NetnsHandles;
+use crate::key::Netns;
+use crate::namespaces::Namespaces;
+use crate::namespaces::handle::NetnsHandles;
 use crate::plan::{Action, Change};
 use crate::report::{Outcome, Report, Subject};
 
-impl Netdriver {
-    pub(super) fn require_encryption(&self) -> Result<(), Error> {
-        match self.missing_for_encryption.is_empty() {
+/// The table that drops cleartext packets of encrypted networks.
+#[derive(Debug, Default)]
+pub struct EncryptionFilterCache {
+    /// `None`: not read from the kernel yet.
+    pub networks: Option<EncryptedNetworks>,
+    /// The table as `nft` printed it after it was set, without counters.
+    pub listing: Option<String>,
+    /// True if it was logged that a device cannot have the filter.
+    pub is_device_reported: bool,
+    /// True if the filter was removed that an earlier process may have left on devices.
+    pub are_leftovers_removed: bool,
+}
+
+#[derive(Debug)]
+pub struct EncryptionFilter {
+    pub(crate) config: Arc<Config>,
+    pub(crate) namespaces: Arc<Namespaces>,
+    pub(crate) cache: Mutex<EncryptionFilterCache>,
+    /// The features for encrypted networks that the kernel lacks; empty if it has all of them.
+    pub(crate) missing: String,
+}
+
+impl EncryptionFilter {
+    pub(crate) fn require_encryption(&self) -> Result<(), Error> {
+        match self.missing.is_empty() {
             true => Ok(()),
-            false => Err(Error::EncryptionUnsupported { missing: self.missing_for_encryption.clone() }),
+            false => Err(Error::EncryptionUnsupported { missing: self.missing.clone() }),
         }
     }
 
     /// Adds all encrypted networks that exist to the table, before anything else is done for one of them. Some are
     /// missing if others removed the table while no process watched it.
-    pub(super) async fn complete_encryption_filter(&self, desired: &Desired) -> Report {
-        if !self.missing_for_encryption.is_empty() {
+    pub(crate) async fn complete_encryption_filter(&self, desired: &Desired) -> Report {
+        if !self.missing.is_empty() {
             return Report::default();
         }
         Report::new(&Subject::Host, self.try_complete_encryption_filter(desired).await)
     }
 
     async fn try_complete_encryption_filter(&self, desired: &Desired) -> Result<Outcome, Error> {
-        let mut cache = self.encryption_filter.lock().await;
+        let mut cache = self.cache.lock().await;
         let mut networks = self.encrypted_networks(&mut cache).await?;
         let encrypted = desired
             .networks
@@ -59,8 +84,8 @@ impl Netdriver {
     }
 
     /// Drops the network's cleartext packets from now on. Returns the change, if there was one.
-    pub(super) async fn add_to_encryption_filter(&self, overlay: &Overlay) -> Result<Option<Action>, Error> {
-        let mut cache = self.encryption_filter.lock().await;
+    pub(crate) async fn add_to_encryption_filter(&self, overlay: &Overlay) -> Result<Option<Action>, Error> {
+        let mut cache = self.cache.lock().await;
         let mut networks = self.encrypted_networks(&mut cache).await?;
         if networks.insert(overlay.vni, overlay.port) == Some(overlay.port) {
             return Ok(None);
@@ -69,34 +94,34 @@ impl Netdriver {
     }
 
     /// Removes the associations, policies and rules of a network that is gone, if it was encrypted.
-    pub(super) async fn remove_encryption(&self, vni: u32) -> Result<Outcome, Error> {
-        let mut cache = self.encryption_filter.lock().await;
+    pub(crate) async fn remove_encryption(&self, vni: u32) -> Result<Outcome, Error> {
+        let mut cache = self.cache.lock().await;
         let mut networks = self.encrypted_networks(&mut cache).await?;
         if networks.remove(&vni).is_none() {
             return Ok(Outcome::default());
         }
-        let mut outcome = ipsec::remove(&mut self.handles().await, |owner| owner == vni).await?;
+        let mut outcome = ipsec::remove(&mut self.namespaces.handles().await, |owner| owner == vni).await?;
         outcome.changes.push(self.set_encryption_filter(&mut cache, networks).await?);
         Ok(outcome)
     }
 
     /// Compares the table with the kernel, and removes what belongs to no network. With `keep_all`, all networks stay in
     /// the table, since `desired` may lack some that exist.
-    pub(super) async fn audit_encryption_filter(&self, desired: &Desired, keep_all: bool) -> Report {
+    pub(crate) async fn audit_encryption_filter(&self, desired: &Desired, keep_all: bool) -> Report {
         Report::new(&Subject::Host, self.try_audit_encryption_filter(desired, keep_all).await)
     }
 
     async fn try_audit_encryption_filter(&self, desired: &Desired, keep_all: bool) -> Result<Outcome, Error> {
         // A kernel that cannot encrypt has no encrypted network.
-        let can_encrypt = self.missing_for_encryption.is_empty();
+        let can_encrypt = self.missing.is_empty();
         let encrypted = desired.overlays().filter(|net| can_encrypt && net.encryption.is_some());
         let mut wanted: EncryptedNetworks = encrypted.map(|overlay| (overlay.vni, overlay.port)).collect();
-        let mut cache = self.encryption_filter.lock().await;
+        let mut cache = self.cache.lock().await;
         let current = self.encrypted_networks(&mut cache).await?;
         if current.is_empty() && wanted.is_empty() {
             // A filter that an earlier process left on a device would hold back a later network with the same VNI.
             if can_encrypt && !std::mem::replace(&mut cache.are_leftovers_removed, true) {
-                let mut handles = self.handles().await;
+                let mut handles = self.namespaces.handles().await;
                 device_filter::apply(&mut handles, &wanted, &mut cache.is_device_reported).await;
             }
             return Ok(Outcome::default());
@@ -105,7 +130,8 @@ impl Netdriver {
             wanted.extend(current);
         }
         let owners: BTreeSet<u32> = wanted.keys().copied().collect();
-        let mut outcome = ipsec::remove(&mut self.handles().await, |owner| !owners.contains(&owner)).await?;
+        let mut outcome =
+            ipsec::remove(&mut self.namespaces.handles().await, |owner| !owners.contains(&owner)).await?;
         outcome.append(self.ensure_encryption_filter(&mut cache, wanted).await?);
         Ok(outcome)
     }
@@ -113,7 +139,7 @@ impl Netdriver {
     /// Restores what other programs removed, or loaded again from a ruleset that they had saved. Also replaces the table
     /// of an earlier release.
     pub(crate) async fn restore_encryption_filter(&self) -> Result<Outcome, Error> {
-        let mut cache = self.encryption_filter.lock().await;
+        let mut cache = self.cache.lock().await;
         let networks = self.encrypted_networks(&mut cache).await?;
         let result = self.ensure_encryption_filter(&mut cache, networks.clone()).await;
         // After an error, the next change that the kernel reports leads here again.
@@ -127,7 +153,7 @@ impl Netdriver {
         cache: &mut EncryptionFilterCache,
         wanted: EncryptedNetworks,
     ) -> Result<Outcome, Error> {
-        let mut handles = self.handles().await;
+        let mut handles = self.namespaces.handles().await;
         let listing = list(&mut handles).await?;
         let is_current = match &listing {
             Some(listing) => {
@@ -158,7 +184,7 @@ impl Netdriver {
         if let Some(networks) = &cache.networks {
             return Ok(networks.clone());
         }
-        let listing = list(&mut self.handles().await).await?;
+        let listing = list(&mut self.namespaces.handles().await).await?;
         let networks = listing.as_deref().map(encryption_filter::parse_networks).unwrap_or_default();
         cache.networks = Some(networks.clone());
         Ok(networks)
@@ -169,7 +195,7 @@ impl Netdriver {
         cache: &mut EncryptionFilterCache,
         networks: EncryptedNetworks,
     ) -> Result<Action, Error> {
-        let mut handles = self.handles().await;
+        let mut handles = self.namespaces.handles().await;
         let chains = encryption_filter::chains(&networks);
         let script = if networks.is_empty() { TABLE.removal() } else { TABLE.script(&chains) };
         failpoint::reached(format_args!("host: filter {} encrypted networks", networks.len()));

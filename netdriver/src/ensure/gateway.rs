@@ -8,30 +8,76 @@
 //! each call that covers the whole node. One lock guards them. It is held during I/O only for the first and the last
 //! sandbox, for which all others must wait anyway, and for those calls.
 
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use ipnet::{IpNet, Ipv4Net};
+use lock_map::LockMap;
+use tokio::sync::Mutex;
 
+use super::ip_forwarding::Forwarding;
 use super::plan_and_apply;
-use crate::cache::{Forwarding, GatewayCache};
-use crate::desired::{Desired, SandboxKey};
+use crate::config::Config;
+use crate::desired::Desired;
 use crate::driver::gateway::{self, Gateway, addresses_in_use};
 use crate::driver::gateway_subnet::{self, DEFAULT_POOLS, OtherNetwork, SubnetPool};
+use crate::ensure::ip_forwarding::IpForwarding;
 use crate::error::Error;
+use crate::host::Host;
+use crate::host::filters::Firewall;
 use crate::kernel::nft;
-use crate::kernel_state::{KernelState, Netns, NetnsState};
+use crate::kernel::state::{KernelState, NetnsState};
+use crate::key::{Netns, SandboxKey};
+use crate::load_balancer::AppliedTable;
 use crate::name;
-use crate::netdriver::Netdriver;
-use crate::netns_handle::NetnsHandles;
+use crate::namespaces::Namespaces;
+use crate::namespaces::handle::NetnsHandles;
 use crate::observe::{Extent, observe_host};
 use crate::plan::Change;
 use crate::report::{Outcome, Report, Subject};
 
-impl Netdriver {
+#[derive(Debug, Default)]
+pub struct GatewayCache {
+    /// The subnet of the bridge; `None` if there is no gateway.
+    pub subnet: Option<Ipv4Net>,
+    /// The addresses in use, by the name of the sandbox's bridge port.
+    pub addresses: BTreeMap<String, Ipv4Addr>,
+    /// True if the bridge and the nftables table are known to be in order.
+    pub is_ready: bool,
+    /// The table as `nft` printed it after it was set.
+    pub listing: Option<String>,
+}
+
+#[derive(Debug)]
+pub struct NatGateway {
+    pub(crate) config: Arc<Config>,
+    pub(crate) namespaces: Arc<Namespaces>,
+    pub(crate) host: Arc<Host>,
+    pub(crate) firewall: Arc<Firewall>,
+    pub(crate) forwarding: Arc<IpForwarding>,
+    pub(crate) cache: Mutex<GatewayCache>,
+    /// True if the kernel has reported a change after which the gateway's rules may be missing.
+    pub(crate) has_changed: Arc<AtomicBool>,
+    /// Tells which sandboxes are being worked on.
+    pub(crate) sandboxes: Arc<LockMap<SandboxKey, tokio::sync::Mutex<Option<AppliedTable>>>>,
+}
+
+impl NatGateway {
+    /// Returns whether the host uses addresses of the NAT bridge's subnet for another network. Then the next
+    /// [`ensure`](crate::Netdriver::ensure) of the whole node moves the bridge to another subnet.
+    pub async fn must_move_gateway(&self) -> Result<bool, Error> {
+        let Some(current) = self.cache.lock().await.subnet else { return Ok(false) };
+        let others = self.host.other_networks().await?;
+        let chosen = gateway_subnet::choose(&self.config.gateway_pools, Some(current), &others);
+        Ok(chosen.is_some_and(|chosen| chosen != current))
+    }
+
     /// Reads from the kernel which subnet the gateway has, and which addresses are in use.
     pub(crate) async fn read_gateway(&self) -> Result<(), Error> {
-        let mut cache = self.gateway.lock().await;
-        let mut handles = self.handles().await;
+        let mut cache = self.cache.lock().await;
+        let mut handles = self.namespaces.handles().await;
         cache.addresses = addresses_in_use(&observe_host(&mut handles, Extent::All).await?.state);
         let name = self.config.gateway_bridge.as_str();
         let bridge = observe_host(&mut handles, Extent::Links(&[name])).await?.state;
@@ -43,8 +89,8 @@ impl Netdriver {
 
     /// Moves the gateway to another subnet if another network needs the addresses of its own. The sandboxes follow when
     /// they are ensured next.
-    pub(super) async fn move_gateway(&self, desired: &Desired) -> Report {
-        let mut cache = self.gateway.lock().await;
+    pub(crate) async fn move_gateway(&self, desired: &Desired) -> Report {
+        let mut cache = self.cache.lock().await;
         let Some(current) = cache.subnet.filter(|_| !cache.addresses.is_empty()) else {
             return Report::default();
         };
@@ -70,7 +116,7 @@ impl Netdriver {
         current: Option<Ipv4Net>,
         desired: &Desired,
     ) -> Result<Ipv4Net, Error> {
-        let mut others = self.other_networks().await?;
+        let mut others = self.host.other_networks().await?;
         let overlays = desired.overlays().flat_map(|overlay| &overlay.subnets);
         let tasks = desired
             .sandboxes
@@ -90,13 +136,13 @@ impl Netdriver {
 
     /// Returns the gateway, and the address of a sandbox on its bridge: the one that it has, or a free one. Creates the
     /// gateway if it is missing.
-    pub(super) async fn reserve_gateway_address(
+    pub(crate) async fn reserve_gateway_address(
         &self,
         key: &SandboxKey,
         desired: &Desired,
         report: &mut Report,
     ) -> Result<(Gateway<'_>, Ipv4Addr), Error> {
-        let mut cache = self.gateway.lock().await;
+        let mut cache = self.cache.lock().await;
         let subnet = match cache.subnet {
             Some(subnet) if !cache.addresses.is_empty() => subnet,
             current => self.choose_gateway_subnet(current, desired).await?,
@@ -126,13 +172,13 @@ impl Netdriver {
     /// The address at which sandboxes with outbound access reach the host; none as long as there is no such sandbox. It
     /// changes if the gateway moves to another subnet.
     pub async fn gateway_address(&self) -> Option<Ipv4Addr> {
-        let subnet = self.gateway.lock().await.subnet?;
+        let subnet = self.cache.lock().await.subnet?;
         Some(self.gateway_in(subnet).address())
     }
 
     /// The address of a sandbox on the gateway bridge; none without outbound access.
     pub async fn outbound_address(&self, key: &SandboxKey) -> Option<Ipv4Addr> {
-        self.gateway.lock().await.addresses.get(&name::gateway_port(key)).copied()
+        self.cache.lock().await.addresses.get(&name::gateway_port(key)).copied()
     }
 
     /// The pools that the operator has set in place of the gateway's default ones; empty without any.
@@ -145,8 +191,8 @@ impl Netdriver {
     }
 
     /// Restores the nftables table and the exceptions in those of other programs.
-    pub(super) async fn restore_gateway(&self) -> Result<Outcome, Error> {
-        let mut cache = self.gateway.lock().await;
+    pub(crate) async fn restore_gateway(&self) -> Result<Outcome, Error> {
+        let mut cache = self.cache.lock().await;
         // This includes a gateway that is not known to be in order: after a restart, other calls may come much later.
         match cache.subnet.filter(|_| !cache.addresses.is_empty()) {
             Some(subnet) => self.create_gateway(&self.gateway_in(subnet), &mut cache).await,
@@ -156,8 +202,8 @@ impl Netdriver {
 
     /// Frees the address of a sandbox that has no port on the gateway bridge any more, and removes the gateway with the
     /// last one.
-    pub(super) async fn release_gateway_address(&self, key: &SandboxKey) -> Report {
-        let mut cache = self.gateway.lock().await;
+    pub(crate) async fn release_gateway_address(&self, key: &SandboxKey) -> Report {
+        let mut cache = self.cache.lock().await;
         if cache.addresses.remove(&name::gateway_port(key)).is_none() || !cache.addresses.is_empty() {
             return Report::default();
         }
@@ -165,8 +211,8 @@ impl Netdriver {
     }
 
     /// Checks the bridge, the nftables table and all ports, and removes the ports that lead to no sandbox.
-    pub(super) async fn audit_gateway(&self, desired: &Desired) -> Report {
-        let mut cache = self.gateway.lock().await;
+    pub(crate) async fn audit_gateway(&self, desired: &Desired) -> Report {
+        let mut cache = self.cache.lock().await;
         let mut report = match self.remove_leftover_ports(&mut cache, desired).await {
             Ok(removed) => Report::new(&Subject::Gateway, Ok(removed)),
             Err(error) => return Report::new(&Subject::Gateway, Err(error)),
@@ -184,11 +230,11 @@ impl Netdriver {
         cache: &mut GatewayCache,
         desired: &Desired,
     ) -> Result<Outcome, Error> {
-        let mut handles = self.handles().await;
+        let mut handles = self.namespaces.handles().await;
         let mut found = observe_host(&mut handles, Extent::All).await?.state;
         // The directory is read after the ports were, so that the port of a sandbox that is just being created is kept.
         let mut owned: Vec<String> = desired.sandboxes.keys().map(name::gateway_port).collect();
-        for netns in self.existing_netns()? {
+        for netns in self.namespaces.existing_netns()? {
             if let Netns::Sandbox(key) = netns {
                 owned.push(name::gateway_port(&key));
             }
@@ -209,7 +255,7 @@ impl Netdriver {
         cache: &mut GatewayCache,
     ) -> Result<Outcome, Error> {
         let wanted = gateway.wanted();
-        let mut handles = self.handles().await;
+        let mut handles = self.namespaces.handles().await;
         let (found, foreign_links) = self.observe_gateway(&mut handles, Some(gateway), cache).await?;
         if let Some(name) = foreign_links.into_iter().next() {
             return Err(Error::NameInUse { name });
@@ -217,9 +263,9 @@ impl Netdriver {
         let mut outcome = plan_and_apply(&mut handles, &host(wanted), &host(found)).await;
         cache.is_ready = false;
         let file = handles.get(&Netns::Host).and_then(|host| host.file.as_ref());
-        outcome.changes.extend(self.set_exceptions(file, true).await);
+        outcome.changes.extend(self.firewall.set_exceptions(file, true).await);
         if outcome.errors.is_empty() {
-            outcome.changes.extend(self.require_forwarding(file, Forwarding::Outbound).await?);
+            outcome.changes.extend(self.forwarding.require_forwarding(file, Forwarding::Outbound).await?);
         }
         cache.is_ready = outcome.errors.is_empty();
         let is_table_new = outcome.changes.iter().any(|action| matches!(action.change, Change::SetRules(_)));
@@ -234,12 +280,12 @@ impl Netdriver {
 
     async fn remove_gateway(&self, cache: &mut GatewayCache) -> Result<Outcome, Error> {
         (cache.subnet, cache.is_ready, cache.listing) = (None, false, None);
-        let mut handles = self.handles().await;
+        let mut handles = self.namespaces.handles().await;
         let (found, _) = self.observe_gateway(&mut handles, None, cache).await?;
         let mut outcome = plan_and_apply(&mut handles, &host(NetnsState::default()), &host(found)).await;
         let file = handles.get(&Netns::Host).and_then(|host| host.file.as_ref());
-        outcome.changes.extend(self.set_exceptions(file, false).await);
-        outcome.changes.extend(self.release_forwarding(&mut handles).await?);
+        outcome.changes.extend(self.firewall.set_exceptions(file, false).await);
+        outcome.changes.extend(self.forwarding.release_forwarding(&mut handles).await?);
         Ok(outcome)
     }
 

@@ -10,31 +10,65 @@ mod switch;
 
 use std::fs::File;
 use std::io;
+use std::sync::Arc;
 
-use crate::cache::Forwarding;
+use tokio::sync::Mutex;
+
+use crate::config::Config;
 use crate::driver::forwarding_guard::{self, SwitchedOn};
 use crate::driver::return_path;
 use crate::error::Error;
 use crate::family::Family;
 use crate::kernel::link::{self, ParsedLink};
 use crate::kernel::nft::{self, OwnedTable};
+use crate::kernel::state::LinkKind;
 use crate::kernel::{netns, nf_tables};
-use crate::kernel_state::{LinkKind, Netns};
+use crate::key::Netns;
 use crate::name;
-use crate::netdriver::Netdriver;
-use crate::netns_handle::NetnsHandles;
+use crate::namespaces::Namespaces;
+use crate::namespaces::handle::NetnsHandles;
 use crate::plan::{Action, Change};
 use crate::report::Outcome;
 use switch::Switch;
 
-impl Netdriver {
+/// The packets that the host forwards for the driver. Each level includes those before it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Forwarding {
+    #[default]
+    Nothing,
+    /// Connections from sandboxes to the outside, over IPv4.
+    Outbound,
+    /// Connections to published ports, over IPv4.
+    PortsOfIpv4,
+    /// All of these over IPv6 too.
+    Ports,
+}
+
+impl Forwarding {
+    pub fn families(self) -> &'static [Family] {
+        match self {
+            Self::Nothing => &[],
+            Self::Outbound | Self::PortsOfIpv4 => &[Family::V4],
+            Self::Ports => &Family::ALL,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub struct IpForwarding {
+    pub(crate) config: Arc<Config>,
+    pub(crate) namespaces: Arc<Namespaces>,
+    pub(crate) level: Mutex<Forwarding>,
+}
+
+impl IpForwarding {
     /// Costs nothing if as much is forwarded already.
-    pub(super) async fn require_forwarding(
+    pub(crate) async fn require_forwarding(
         &self,
         host: Option<&File>,
         needed: Forwarding,
     ) -> Result<Vec<Action>, Error> {
-        let mut current = self.forwarding.lock().await;
+        let mut current = self.level.lock().await;
         if *current >= needed {
             return Ok(Vec::new());
         }
@@ -44,29 +78,29 @@ impl Netdriver {
     }
 
     /// Restores the tables and the switch, if another program has changed them.
-    pub(super) async fn restore_forwarding(&self) -> Result<Outcome, Error> {
-        let mut handles = self.handles().await;
+    pub(crate) async fn restore_forwarding(&self) -> Result<Outcome, Error> {
+        let mut handles = self.namespaces.handles().await;
         let host = handles.open(&Netns::Host).await?.and_then(|host| host.file.as_ref());
-        let current = self.forwarding.lock().await;
+        let current = self.level.lock().await;
         let changes =
             if *current == Forwarding::Nothing { Vec::new() } else { self.forward(host, *current).await? };
         Ok(Outcome { changes, errors: Vec::new() })
     }
 
-    pub(super) async fn audit_forwarding(&self) -> Result<Outcome, Error> {
-        let changes = self.release_forwarding(&mut self.handles().await).await?;
+    pub(crate) async fn audit_forwarding(&self) -> Result<Outcome, Error> {
+        let changes = self.release_forwarding(&mut self.namespaces.handles().await).await?;
         let mut outcome = Outcome { changes, errors: Vec::new() };
         outcome.append(self.restore_forwarding().await?);
         Ok(outcome)
     }
 
     /// Ends the forwarding that no device of the driver needs any more.
-    pub(super) async fn release_forwarding(
+    pub(crate) async fn release_forwarding(
         &self,
         handles: &mut NetnsHandles<'_>,
     ) -> Result<Vec<Action>, Error> {
         let Some(handle) = handles.open(&Netns::Host).await? else { return Ok(Vec::new()) };
-        let (host, mut current) = (handle.file.as_ref(), self.forwarding.lock().await);
+        let (host, mut current) = (handle.file.as_ref(), self.level.lock().await);
         let links = handle.netlink.dump(link::dump()).await.map_err(Error::read("the host's devices"))?;
         let links = Vec::from_iter(links.iter().filter_map(link::parse));
         let needed = links.iter().map(|link| self.most_forwarding_for(link)).max().unwrap_or_default();

@@ -11,8 +11,8 @@ use crate::error::Error;
 use crate::esp::Encryption;
 use crate::kernel::netlink::ignore;
 use crate::kernel::xfrm::{Association, AssociationId, Policy, Xfrm};
-use crate::kernel_state::Netns;
-use crate::netns_handle::NetnsHandles;
+use crate::key::Netns;
+use crate::namespaces::handle::NetnsHandles;
 use crate::plan::{Action, Change, Ipsec, plan_ipsec};
 use crate::report::Outcome;
 

@@ -6,17 +6,25 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
+use std::sync::Arc;
 
+use tokio::sync::Mutex;
+
+use super::ip_forwarding::Forwarding;
 use super::{Covered, name_missing_kind, plan_and_apply};
-use crate::cache::{Forwarding, LocalCache};
-use crate::desired::{Desired, NetworkKey};
+use crate::config::Config;
+use crate::desired::{Desired, LocalNetwork};
+use crate::ensure::ip_forwarding::IpForwarding;
 use crate::error::Error;
+use crate::host::Host;
+use crate::host::filters::Firewall;
 use crate::kernel::link;
-use crate::kernel_state::{KernelState, Link, Netns, NetnsState};
+use crate::kernel::state::{KernelState, Link, NetnsState};
+use crate::key::{Netns, NetworkKey};
 use crate::local::transaction::{self, WantedTable};
-use crate::local::{LocalNetwork, devices, host_access, table};
-use crate::netdriver::Netdriver;
-use crate::netns_handle::NetnsHandles;
+use crate::local::{devices, host_access, table};
+use crate::namespaces::Namespaces;
+use crate::namespaces::handle::NetnsHandles;
 use crate::observe::{Extent, Observed, observe_host};
 use crate::plan::Action;
 use crate::report::{Outcome, Report, Subject};
@@ -24,9 +32,34 @@ use crate::report::{Outcome, Report, Subject};
 /// The local networks that could not be set up, with the reasons.
 pub(super) type Failures = BTreeMap<NetworkKey, String>;
 
-impl Netdriver {
+/// The host's part of local networks.
+#[derive(Debug, Default)]
+pub struct LocalCache {
+    /// The devices that the driver has created, or has begun to.
+    pub devices: BTreeSet<String>,
+    /// True if `devices` includes those of earlier processes.
+    pub knows_all_devices: bool,
+    /// The bridges and the table that the last call has wanted.
+    pub bridges: BTreeSet<String>,
+    pub wanted: transaction::WantedTable,
+    pub table: Option<transaction::AppliedTable>,
+    /// The bridges whose exceptions in other packet filters were in order when `table` was.
+    pub with_exceptions: BTreeSet<String>,
+}
+
+#[derive(Debug)]
+pub struct LocalDevices {
+    pub(crate) config: Arc<Config>,
+    pub(crate) namespaces: Arc<Namespaces>,
+    pub(crate) host: Arc<Host>,
+    pub(crate) firewall: Arc<Firewall>,
+    pub(crate) forwarding: Arc<IpForwarding>,
+    pub(crate) cache: Mutex<LocalCache>,
+}
+
+impl LocalDevices {
     /// Covers the named networks, those of the covered sandboxes, and all that are no longer wanted.
-    pub(super) async fn ensure_local_networks(
+    pub(crate) async fn ensure_local_networks(
         &self,
         desired: &Desired,
         covered: &Covered,
@@ -35,7 +68,7 @@ impl Netdriver {
         if local.networks.is_empty() && !local.is_complete {
             return (report, Failures::new());
         }
-        let mut cache = self.local.lock().await;
+        let mut cache = self.cache.lock().await;
         let thorough = covered.all || (local.is_complete && !cache.knows_all_devices);
         let attached = covered.sandboxes.iter().filter_map(|key| desired.sandboxes.get(key)?.local.as_ref());
         let attached: BTreeSet<NetworkKey> =
@@ -101,22 +134,22 @@ impl Netdriver {
         if unwanted.is_empty() {
             return Ok(Outcome::default());
         }
-        let mut handles = self.handles().await;
+        let mut handles = self.namespaces.handles().await;
         let found = observe_host(&mut handles, Extent::LinksWithoutTables(&unwanted)).await?.state;
         // Exceptions go first, since the next process finds them by their device.
-        let changes = self.set_bridge_exceptions(host_file(&handles), &unwanted, false).await;
+        let changes = self.firewall.set_bridge_exceptions(host_file(&handles), &unwanted, false).await;
         let mut outcome = Outcome { changes, errors: Vec::new() };
         outcome.append(plan_and_apply(&mut handles, &on_host(None), &on_host(found.links)).await);
         if outcome.errors.is_empty() {
             cache.devices.retain(|device| wanted.contains(device));
         }
         cache.with_exceptions.retain(|device| wanted.contains(device));
-        outcome.changes.extend(self.release_forwarding(&mut handles).await?);
+        outcome.changes.extend(self.forwarding.release_forwarding(&mut handles).await?);
         Ok(outcome)
     }
 
     async fn existing_local_devices(&self) -> Result<Vec<String>, Error> {
-        let mut handles = self.handles().await;
+        let mut handles = self.namespaces.handles().await;
         let Some(host) = handles.open(&Netns::Host).await? else { return Ok(Vec::new()) };
         let found = host.netlink.dump(link::dump()).await.map_err(Error::read("the host's devices"))?;
         let found = found.iter().filter_map(link::parse);
@@ -140,12 +173,12 @@ impl Netdriver {
         if valid.is_empty() {
             return Ok(());
         }
-        let mut handles = self.handles().await;
+        let mut handles = self.namespaces.handles().await;
         let names: Vec<&str> = valid.iter().map(|(_, device)| device.as_str()).collect();
         let mut found = observe_host(&mut handles, Extent::LinksWithoutTables(&names)).await?;
         for (network, device) in &valid {
             let created =
-                create_device(&mut handles, network, device, self.host_mtu(), &mut found, cache).await;
+                create_device(&mut handles, network, device, self.host.host_mtu(), &mut found, cache).await;
             report.append(Report::new(&Subject::Network(network.key()), created));
         }
         let is_routed = |network: &&LocalNetwork| {
@@ -155,7 +188,7 @@ impl Netdriver {
             valid.iter().map(|(network, _)| *network).filter(is_routed).map(LocalNetwork::has_ipv6).max();
         if let Some(has_ipv6) = has_ipv6 {
             let needed = if has_ipv6 { Forwarding::Ports } else { Forwarding::PortsOfIpv4 };
-            report.changes.extend(self.require_forwarding(host_file(&handles), needed).await?);
+            report.changes.extend(self.forwarding.require_forwarding(host_file(&handles), needed).await?);
         }
         Ok(())
     }
@@ -166,14 +199,14 @@ impl Netdriver {
         wanted: Link,
         desired: &Desired,
     ) -> Result<Outcome, Error> {
-        let mut handles = self.handles().await;
+        let mut handles = self.namespaces.handles().await;
         let host = observe_host(&mut handles, Extent::LinksWithoutTables(&[&name])).await?;
         if !host.foreign_links.is_empty() {
             return Err(Error::NameInUse { name });
         }
         let is_unknown =
             |netns: &Netns| matches!(netns, Netns::Sandbox(key) if !desired.sandboxes.contains_key(key));
-        let keeps_routes = self.existing_netns()?.iter().any(is_unknown);
+        let keeps_routes = self.namespaces.existing_netns()?.iter().any(is_unknown);
         let mut found = host.state.links;
         for link in found.values_mut() {
             link.kind = wanted.kind.clone();
@@ -215,8 +248,8 @@ impl Netdriver {
     }
 
     /// Restores the table and the exceptions, if another program has changed the host's packet filter.
-    pub(super) async fn restore_bridge_rules(&self) -> Result<Outcome, Error> {
-        let mut cache = self.local.lock().await;
+    pub(crate) async fn restore_bridge_rules(&self) -> Result<Outcome, Error> {
+        let mut cache = self.cache.lock().await;
         if cache.bridges.is_empty() {
             return Ok(Outcome::default());
         }
@@ -224,7 +257,7 @@ impl Netdriver {
     }
 
     async fn apply_bridge_rules(&self, cache: &mut LocalCache) -> Result<Outcome, Error> {
-        let mut handles = self.handles().await;
+        let mut handles = self.namespaces.handles().await;
         handles.open(&Netns::Host).await?;
         let host = host_file(&handles);
         let update = transaction::apply(host, &cache.wanted, cache.table.take()).await?;
@@ -237,7 +270,7 @@ impl Netdriver {
         let unchecked: Vec<&str> =
             cache.bridges.difference(&cache.with_exceptions).map(String::as_str).collect();
         if !unchecked.is_empty() {
-            changes.extend(self.set_bridge_exceptions(host, &unchecked, true).await);
+            changes.extend(self.firewall.set_bridge_exceptions(host, &unchecked, true).await);
         }
         cache.with_exceptions.clone_from(&cache.bridges);
         Ok(Outcome { changes, errors: Vec::new() })

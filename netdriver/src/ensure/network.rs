@@ -1,30 +1,68 @@
 //! Creates, updates and removes one network: its namespace with the bridge and the VXLAN device, and the entries for
 //! remote endpoints.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
+use lock_map::{LockMap, LockMapValue};
 use nix::errno::Errno;
+use tokio::sync::{Mutex, RwLock};
 
 use super::{ipsec, plan_and_apply, validate_key};
-use crate::desired::{Network, NetworkKey, Overlay, PeerKey};
+use crate::config::Config;
+use crate::desired::{Network, Overlay};
 use crate::driver::encryption_filter::{MARKS, marks};
+use crate::driver::overlay;
 use crate::driver::vxlan_tables::VxlanTables;
-use crate::driver::{Devices, Driver, overlay};
+use crate::ensure::encryption_filter::EncryptionFilter;
 use crate::error::Error;
+use crate::host::Host;
 use crate::kernel::nft::{self, OwnedTable};
 use crate::kernel::sockets::program_on_udp_port;
-use crate::kernel_state::{KernelState, Link, Netns, NetnsState};
-use crate::netdriver::Netdriver;
-use crate::netns_handle::NetnsHandles;
+use crate::kernel::state::{KernelState, Link, NetnsState};
+use crate::kernel::xfrm::AssociationId;
+use crate::key::{Netns, NetworkKey, PeerKey};
+use crate::namespaces::Namespaces;
+use crate::namespaces::handle::NetnsHandles;
 use crate::observe::{Extent, observe};
 use crate::plan::{Action, Change, LinkChange, plan};
 use crate::ports::{self, links};
 use crate::report::{Outcome, Report, Subject};
 use crate::{apply, name};
 
-impl Netdriver {
+/// The state of one network.
+#[derive(Debug, Default)]
+pub struct NetworkCache {
+    /// The network's MTU, once its bridge and VXLAN device are known to be in order.
+    ///
+    /// The lock is held for writing while they may change, and for reading while sandboxes are being attached.
+    pub mtu: RwLock<Option<u32>>,
+    /// The entries that the VXLAN device was given, if all of them were accepted.
+    pub tables: Mutex<Option<VxlanTables>>,
+}
+
+impl LockMapValue for NetworkCache {
+    fn is_empty(&self) -> bool {
+        self.mtu.try_read().is_ok_and(|mtu| mtu.is_none())
+    }
+}
+
+#[derive(Debug)]
+pub struct Overlays {
+    pub(crate) config: Arc<Config>,
+    pub(crate) namespaces: Arc<Namespaces>,
+    pub(crate) host: Arc<Host>,
+    pub(crate) encryption: Arc<EncryptionFilter>,
+    pub(crate) caches: LockMap<NetworkKey, NetworkCache>,
+    /// The outgoing IPsec associations that this process has created. Their keys must not be used again.
+    pub(crate) used_associations: parking_lot::Mutex<BTreeSet<AssociationId>>,
+    /// The kernel can mark the frames of encrypted networks in their own namespaces.
+    pub(crate) marks_frames: bool,
+}
+
+impl Overlays {
     /// With `thorough`, the network's ports are checked as well, and those that lead to no sandbox are removed.
-    pub(super) async fn ensure_network(&self, key: &NetworkKey, network: &Network, thorough: bool) -> Report {
+    pub(crate) async fn ensure_network(&self, key: &NetworkKey, network: &Network, thorough: bool) -> Report {
         match network {
             Network::Overlay(overlay) => self.ensure_overlay(key, overlay, thorough).await,
             Network::Host | Network::None => Report::default(),
@@ -33,7 +71,7 @@ impl Netdriver {
 
     async fn ensure_overlay(&self, key: &NetworkKey, overlay: &Overlay, thorough: bool) -> Report {
         let subject = Subject::Network(key.clone());
-        let valid = validate_key("network", key.as_str()).and_then(|()| overlay.validate());
+        let valid = validate_key("network", key.as_str()).and_then(|()| overlay::validate(overlay));
         if let Err(error) = valid {
             return Report::new(&subject, Err(error));
         }
@@ -58,12 +96,12 @@ impl Netdriver {
     /// Updates the entries for remote endpoints, while sandboxes may be attached to the network. `None` if the bridge
     /// or the VXLAN device must change.
     async fn update_peers(&self, key: &NetworkKey, overlay: &Overlay) -> Result<Option<Outcome>, Error> {
-        let cache = self.networks.get(key);
+        let cache = self.caches.get(key);
         let cached_mtu = cache.mtu.read().await;
         let Some(mtu) = *cached_mtu else { return Ok(None) };
         let mtu = overlay.mtu.map_or(mtu, u32::from);
         let mut cached_tables = cache.tables.lock().await;
-        let mut handles = self.handles().await;
+        let mut handles = self.namespaces.handles().await;
         let netns = Netns::Network(key.clone());
         let offload = self.config.vxlan_checksum_offload;
         // From here on, any error leaves the cache empty.
@@ -94,23 +132,22 @@ impl Netdriver {
 
     /// Creates or repairs all of a network, while no sandbox is being attached to it.
     async fn create_network(&self, key: &NetworkKey, overlay: &Overlay) -> Result<Outcome, Error> {
-        let cache = self.networks.get(key);
+        let cache = self.caches.get(key);
         let mut cached_mtu = cache.mtu.write().await;
         *cached_mtu = None;
         let mut cached_tables = cache.tables.lock().await;
         *cached_tables = None;
         let mut outcome = Outcome::default();
         if overlay.encryption.is_some() {
-            self.require_encryption()?;
-            outcome.changes.extend(self.add_to_encryption_filter(overlay).await?);
+            self.encryption.require_encryption()?;
+            outcome.changes.extend(self.encryption.add_to_encryption_filter(overlay).await?);
         }
-        let mut handles = self.handles().await;
-        let (_, underlay_mtu) = self.underlay_in(&mut handles, overlay.local).await?;
+        let mut handles = self.namespaces.handles().await;
+        let (_, underlay_mtu) = self.host.underlay_in(&mut handles, overlay.local).await?;
         let inner_mtu = || overlay::inner_mtu(underlay_mtu, overlay.local, overlay.encryption.is_some());
         let mtu = overlay.mtu.map_or_else(inner_mtu, u32::from);
         let netns = Netns::Network(key.clone());
-        let devices = Devices { mtu, checksum_offload: self.config.vxlan_checksum_offload };
-        let mut wanted = overlay.wanted(devices).unwrap_or_default();
+        let mut wanted = overlay::wanted(overlay, mtu, self.config.vxlan_checksum_offload);
         let table = self.bridge_table(overlay);
         wanted.rules = table.as_ref().map(|(table, chains)| table.script(chains));
         let found = match observe(&mut handles, &netns, Extent::All).await? {
@@ -158,7 +195,7 @@ impl Netdriver {
     ///
     /// The directory is read after the ports were, so that the port of a sandbox that is just being created is kept.
     fn keep_sandbox_ports(&self, found: &NetnsState, wanted: &mut NetnsState) -> Result<(), Error> {
-        let sandboxes = self.existing_netns()?.into_iter().filter_map(|netns| match netns {
+        let sandboxes = self.namespaces.existing_netns()?.into_iter().filter_map(|netns| match netns {
             Netns::Sandbox(key) => Some(name::network_port(&key)),
             Netns::Host | Netns::Network(_) => None,
         });
@@ -171,13 +208,13 @@ impl Netdriver {
     }
 
     /// Creates a network that a sandbox needs, unless it is known to be in order.
-    pub(super) async fn require_network(
+    pub(crate) async fn require_network(
         &self,
         key: &NetworkKey,
         overlay: &Overlay,
         report: &mut Report,
     ) -> Result<(), Error> {
-        if self.networks.get(key).mtu.read().await.is_some() {
+        if self.caches.get(key).mtu.read().await.is_some() {
             return Ok(());
         }
         let created = self.ensure_overlay(key, overlay, false).await;
@@ -187,17 +224,17 @@ impl Netdriver {
         cause.map_or(Ok(()), |cause| Err(Error::Network { network: key.clone(), cause }))
     }
 
-    pub(super) async fn remove_network(&self, key: &NetworkKey) -> Report {
+    pub(crate) async fn remove_network(&self, key: &NetworkKey) -> Report {
         Report::new(&Subject::Network(key.clone()), self.try_remove_network(key).await)
     }
 
     async fn try_remove_network(&self, key: &NetworkKey) -> Result<Outcome, Error> {
         validate_key("network", key.as_str())?;
-        let cache = self.networks.get(key);
+        let cache = self.caches.get(key);
         let mut cached_mtu = cache.mtu.write().await;
         *cached_mtu = None;
         *cache.tables.lock().await = None;
-        let mut handles = self.handles().await;
+        let mut handles = self.namespaces.handles().await;
         let netns = Netns::Network(key.clone());
         let found = match observe(&mut handles, &netns, Extent::All).await? {
             Some(found) => one(&netns, found.state),
@@ -210,7 +247,7 @@ impl Netdriver {
         let mut outcome = plan_and_apply(&mut handles, &KernelState::new(), &found).await;
         drop((cached_mtu, handles));
         if let Some(vni) = vni.filter(|_| outcome.errors.is_empty()) {
-            outcome.append(self.remove_encryption(vni).await?);
+            outcome.append(self.encryption.remove_encryption(vni).await?);
         }
         Ok(outcome)
     }
@@ -225,7 +262,7 @@ impl Netdriver {
                 Error::VniInUse { vni, port }
             }
             (LinkChange::Create { .. } | LinkChange::SetUp, Some(Errno::EADDRINUSE)) => {
-                let mut handles = self.handles().await;
+                let mut handles = self.namespaces.handles().await;
                 let host = handles.open(&Netns::Host).await.ok().flatten();
                 let program = program_on_udp_port(host.and_then(|host| host.file.as_ref()), port).await;
                 Error::PortInUse { port, program }

@@ -4,36 +4,86 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 
+use super::ip_forwarding::Forwarding;
 use super::{Covered, plan_and_apply};
-use crate::cache::{Forwarding, PortsCache};
-use crate::desired::{Desired, SandboxKey};
+use crate::desired::{Desired, HostPort, Mesh, MeshMember, Port, PortForward, TakenPort};
+use crate::ensure::gateway::NatGateway;
+use crate::ensure::ip_forwarding::IpForwarding;
+use crate::ensure::network::Overlays;
 use crate::error::Error;
+use crate::host::filters::Firewall;
+use crate::kernel::state::{KernelState, NetnsState};
 use crate::kernel::{conntrack, link, netns, nf_tables};
-use crate::kernel_state::{KernelState, Netns, NetnsState};
+use crate::key::{Netns, NetworkKey, SandboxKey};
 use crate::name;
-use crate::netdriver::Netdriver;
-use crate::netns_handle::NetnsHandles;
+use crate::namespaces::Namespaces;
+use crate::namespaces::handle::NetnsHandles;
 use crate::observe::{self, Extent, observe, observe_host};
 use crate::plan::{Action, Change};
+use crate::ports::addresses;
 use crate::ports::links::{self, HOST_LINK_NUMBERS};
+use crate::ports::programs::{self, KnownPrograms};
 use crate::ports::served::ServedPorts;
 use crate::ports::stale_connections::StaleConnections;
-use crate::ports::{HostPort, Mesh, MeshMember, Port, TakenPort, addresses, programs, transaction};
+use crate::ports::transaction::{self, AppliedTables};
 use crate::report::{Outcome, Report, Subject};
 
 /// The time between two searches for programs on published ports. The kernel does not report new listeners. It gives
 /// them the clients of other machines at once, so only clients on the host itself and the report are late.
 const PROGRAM_SEARCH_PERIOD: Duration = Duration::from_secs(5);
 
-impl Netdriver {
+/// The host's part of published ports.
+#[derive(Debug, Default)]
+pub struct PortsCache {
+    /// True if the host may have a link to an ingress network, in whatever state.
+    pub has_mesh_link: bool,
+    /// The network, the host's address and the MTU of that link, once it is known to be in order.
+    pub mesh_link: Option<(NetworkKey, Ipv4Addr, u32)>,
+    pub tables: Option<AppliedTables>,
+    pub programs: KnownPrograms,
+}
+
+/// The numbers of the links to sandboxes with ports in host mode.
+#[derive(Debug, Default)]
+pub struct HostLinks {
+    pub numbers: BTreeMap<SandboxKey, u16>,
+    /// The number that was taken last.
+    pub last: u16,
+}
+
+#[derive(Debug)]
+pub struct Ports {
+    pub(crate) namespaces: Arc<Namespaces>,
+    pub(crate) firewall: Arc<Firewall>,
+    pub(crate) forwarding: Arc<IpForwarding>,
+    pub(crate) gateway: Arc<NatGateway>,
+    pub(crate) overlays: Arc<Overlays>,
+    pub(crate) cache: Mutex<PortsCache>,
+    /// The ports that the host's tables were last written for. They change only under the lock of `cache`.
+    pub(crate) served: watch::Sender<ServedPorts>,
+    pub(crate) host_links: parking_lot::Mutex<HostLinks>,
+}
+
+impl Ports {
+    /// Returns whether the host has the port, on the same addresses, for the mesh or for a task in host mode.
+    pub fn is_published_for_tasks(&self, port: PortForward) -> bool {
+        let (served, address) = (self.served.borrow(), port.host_address);
+        let mut frontends = served.frontends(Port { number: port.host_port, transport: port.protocol });
+        frontends.any(|frontend| {
+            frontend.restriction.host_ip.is_none_or(|net| address.is_unspecified() || net.contains(&address))
+        })
+    }
+
     /// Reads from the kernel which links the host has.
     pub(crate) async fn read_inbound_links(&self) -> Result<(), Error> {
-        let mut cache = self.ports.lock().await;
-        let mut handles = self.handles().await;
+        let mut cache = self.cache.lock().await;
+        let mut handles = self.namespaces.handles().await;
         let Some(host) = handles.open(&Netns::Host).await? else { return Ok(()) };
         let found = host.netlink.dump(link::dump()).await.map_err(Error::read("the host's devices"))?;
         for found in found.iter().filter_map(link::parse).filter(|found| found.is_ours) {
@@ -49,12 +99,12 @@ impl Netdriver {
 
     /// Returns whether the host is attached to an ingress network, also by an earlier process.
     pub async fn is_in_mesh(&self) -> bool {
-        self.ports.lock().await.has_mesh_link
+        self.cache.lock().await.has_mesh_link
     }
 
     /// The number of the sandbox's link to the host. Numbers are taken in turn, so that tracked connections to an
     /// earlier sandbox do not reach this one.
-    pub(super) fn reserve_host_link(&self, key: &SandboxKey) -> Result<u16, Error> {
+    pub(crate) fn reserve_host_link(&self, key: &SandboxKey) -> Result<u16, Error> {
         let mut links = self.host_links.lock();
         if let Some(number) = links.numbers.get(key) {
             return Ok(*number);
@@ -70,14 +120,14 @@ impl Netdriver {
     }
 
     /// Errors concern the ingress network, and the sandboxes with ports in host mode that the call has covered.
-    pub(super) async fn ensure_ports(&self, desired: &Desired, covered: &Covered) -> Report {
+    pub(crate) async fn ensure_ports(&self, desired: &Desired, covered: &Covered) -> Report {
         let member = match &desired.mesh {
             Mesh::Unknown => return Report::default(),
             Mesh::Absent => None,
             Mesh::Member(member) => Some(member),
         };
         let subject = member.map_or(Subject::Gateway, |member| Subject::Network(member.network.clone()));
-        let mut cache = self.ports.lock().await;
+        let mut cache = self.cache.lock().await;
         let mut report = Report::default();
         let linked = self.ensure_mesh_link(member, desired, covered.all, &mut cache, &mut report).await;
         report.append(Report::new(&subject, linked));
@@ -125,8 +175,8 @@ impl Netdriver {
             return Ok(Outcome::default());
         }
         let overlay = desired.overlay(key).ok_or_else(|| Error::UnknownNetwork(key.clone()))?;
-        self.require_network(key, overlay, report).await?;
-        let network = self.networks.get(key);
+        self.overlays.require_network(key, overlay, report).await?;
+        let network = self.overlays.caches.get(key);
         let locked = network.mtu.read().await;
         let mtu = locked.ok_or_else(|| Error::UnknownNetwork(key.clone()))?;
         cache.has_mesh_link = true;
@@ -138,7 +188,7 @@ impl Netdriver {
     }
 
     async fn apply_mesh_link(&self, wanted: &KernelState) -> Result<Outcome, Error> {
-        let mut handles = self.handles().await;
+        let mut handles = self.namespaces.handles().await;
         let host = observe_host(&mut handles, Extent::Links(&[name::MESH_LINK])).await?;
         if let Some(name) = host.foreign_links.first().filter(|_| wanted.len() > 1) {
             return Err(Error::NameInUse { name: name.clone() });
@@ -168,8 +218,8 @@ impl Netdriver {
             desired.sandboxes.get(key).into_iter().for_each(|sandbox| wanted.add_sandbox(sandbox, *number));
         }
         if !wanted.is_empty() {
-            wanted.gateway = self.gateway.lock().await.subnet;
-            wanted.taken.clone_from(&self.served_ports.borrow().taken);
+            wanted.gateway = self.gateway.cache.lock().await.subnet;
+            wanted.taken.clone_from(&self.served.borrow().taken);
         }
         wanted
     }
@@ -181,7 +231,7 @@ impl Netdriver {
         thorough: bool,
         cache: &mut PortsCache,
     ) -> Result<Outcome, Error> {
-        let before = self.served_ports.borrow().clone();
+        let before = self.served.borrow().clone();
         let changed = wanted.changes_since(&before);
         let is_same = changed.is_empty()
             && (&wanted.ingress, wanted.gateway) == (&before.ingress, before.gateway)
@@ -189,13 +239,13 @@ impl Netdriver {
         if is_same && !thorough && cache.tables.is_some() {
             return Ok(Outcome::default());
         }
-        let mut handles = self.handles().await;
+        let mut handles = self.namespaces.handles().await;
         let host = host_file(&mut handles).await?;
         if changed.iter().any(|port| wanted.published(*port).count() != before.published(*port).count()) {
             wanted.taken = find_programs(host, &wanted, cache).await?;
         }
         let needed = if wanted.is_empty() { Forwarding::Nothing } else { Forwarding::Ports };
-        let (forwarding, mut changes) = (self.require_forwarding(host, needed).await?, Vec::new());
+        let (forwarding, mut changes) = (self.forwarding.require_forwarding(host, needed).await?, Vec::new());
         let applied = cache.tables.take();
         let stale = StaleConnections::after_change(applied.as_ref().map(|_| &before), &wanted);
         let known = applied.filter(|_| !thorough).map(|applied| (&before, applied));
@@ -211,29 +261,29 @@ impl Netdriver {
         let changes = changes.into_iter().map(|change| Action::new(&Netns::Host, change));
         let mut changes = Vec::from_iter(forwarding.into_iter().chain(changes));
         if wanted.is_empty() != before.is_empty() || (thorough && (count > 0 || !wanted.is_empty())) {
-            changes.extend(self.set_port_exceptions(host, !wanted.is_empty()).await);
+            changes.extend(self.firewall.set_port_exceptions(host, !wanted.is_empty()).await);
         }
         if wanted.is_empty() && !before.is_empty() {
-            changes.extend(self.release_forwarding(&mut handles).await?);
+            changes.extend(self.forwarding.release_forwarding(&mut handles).await?);
         }
         cache.tables = Some(tables);
-        self.served_ports.send_replace(wanted);
+        self.served.send_replace(wanted);
         Ok(Outcome { changes, errors: Vec::new() })
     }
 
     /// Restores the tables and the exceptions in those of other programs.
-    pub(super) async fn rewrite_ports(&self) -> Result<Outcome, Error> {
-        let mut cache = self.ports.lock().await;
-        let wanted = self.served_ports.borrow().clone();
+    pub(crate) async fn rewrite_ports(&self) -> Result<Outcome, Error> {
+        let mut cache = self.cache.lock().await;
+        let wanted = self.served.borrow().clone();
         if wanted.is_empty() {
             return Ok(Outcome::default());
         }
-        let mut handles = self.handles().await;
+        let mut handles = self.namespaces.handles().await;
         let host = host_file(&mut handles).await?;
         let known = cache.tables.take().map(|applied| (&wanted, applied));
         let (tables, count) = transaction::apply(host, &wanted, known).await?;
         cache.tables = Some(tables);
-        let mut changes = self.set_port_exceptions(host, true).await;
+        let mut changes = self.firewall.set_port_exceptions(host, true).await;
         changes.extend((count > 0).then(|| Action::new(&Netns::Host, Change::UpdatePorts(count))));
         Ok(Outcome { changes, errors: Vec::new() })
     }
@@ -241,7 +291,7 @@ impl Netdriver {
     /// Leaves published ports to the programs that listen on them, and calls `report` with these whenever they change.
     /// The report also has the ports for which the host has no address. Never returns.
     pub async fn follow_programs(&self, report: impl Fn(Vec<TakenPort>)) {
-        let (mut served, mut reported) = (self.served_ports.subscribe(), Vec::new());
+        let (mut served, mut reported) = (self.served.subscribe(), Vec::new());
         let mut period = tokio::time::interval(PROGRAM_SEARCH_PERIOD);
         period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
@@ -264,20 +314,22 @@ impl Netdriver {
     }
 
     async fn ports_without_address(&self) -> Result<Vec<TakenPort>, Error> {
-        let restricted = addresses::restricted(&self.served_ports.borrow());
+        let restricted = addresses::restricted(&self.served.borrow());
         if restricted.is_empty() {
             return Ok(Vec::new());
         }
-        let mut handles = self.handles().await;
+        let mut handles = self.namespaces.handles().await;
         let found =
             netns::run_in(host_file(&mut handles).await?, move || addresses::lacking(restricted)).await;
         found.flatten().map_err(|cause| Error::file("read", "the host's addresses", cause))
     }
 
     async fn search_programs(&self) -> Result<(), Error> {
-        let mut cache = self.ports.lock().await;
-        let mut wanted = self.served_ports.borrow().clone();
-        let taken = find_programs(host_file(&mut self.handles().await).await?, &wanted, &mut cache).await?;
+        let mut cache = self.cache.lock().await;
+        let mut wanted = self.served.borrow().clone();
+        let taken =
+            find_programs(host_file(&mut self.namespaces.handles().await).await?, &wanted, &mut cache)
+                .await?;
         if taken != wanted.taken {
             wanted.taken = taken;
             drop(self.serve(wanted, false, &mut cache).await?);
@@ -300,13 +352,13 @@ impl Netdriver {
             listeners.truncate(1);
             programs::name(&listeners, &mut BTreeMap::new()).into_values().flatten().next()
         };
-        let mut handles = self.handles().await;
+        let mut handles = self.namespaces.handles().await;
         netns::run_in(host_file(&mut handles).await?, find).await.map_err(unreadable_sockets)
     }
 
     /// Returns whether the host sends connections to this port to a task.
     pub fn serves(&self, port: Port) -> bool {
-        self.served_ports.borrow().has_backend(port)
+        self.served.borrow().has_backend(port)
     }
 }
 

@@ -1,32 +1,68 @@
 //! Creates, repairs and removes one sandbox: its namespace, its ports on the bridges of its networks, and its port on
 //! the gateway bridge, and its part of published ports.
 
+mod load_balancer;
+mod local;
+pub(crate) mod tables;
+pub mod wanted;
+
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::Deref;
+use std::sync::Arc;
 
-use tokio::sync::RwLockReadGuard;
+use lock_map::LockMap;
+use tokio::sync::{Mutex, RwLockReadGuard};
 
 use super::local_networks::Failures;
-use super::local_sandbox::ensure_routes;
+use super::network::NetworkCache;
 use super::{name_missing_kind, plan_and_apply, validate_key};
-use crate::cache::{LocalSandboxCache, NetworkCache};
-use crate::desired::{Desired, NetworkKey, Sandbox, SandboxKey};
-use crate::driver::{gateway, sandbox};
+use crate::apply::apply;
+use crate::desired::{Desired, LocalInterfaces, Sandbox};
+use crate::driver::gateway;
+use crate::ensure::gateway::NatGateway;
+use crate::ensure::network::Overlays;
+use crate::ensure::ports::Ports;
 use crate::error::Error;
-use crate::kernel_state::{KernelState, LinkKind, LinkRef, Netns, NetnsState};
-use crate::load_balancer::WantedTable;
+use crate::host::Host;
+use crate::kernel::state::{KernelState, LinkKind, LinkRef, NetnsState};
+use crate::key::{Netns, NetworkKey, SandboxKey};
+use crate::load_balancer::{AppliedTable, WantedTable};
 use crate::local::interfaces;
 use crate::name;
-use crate::netdriver::Netdriver;
-use crate::netns_handle::NetnsHandles;
+use crate::namespaces::Namespaces;
+use crate::namespaces::handle::NetnsHandles;
 use crate::observe::{self, Extent, Observed, observe};
+use crate::plan::plan;
 use crate::ports::links::InboundInterface;
 use crate::ports::task_tables::Inbound;
 use crate::report::{Outcome, Report, Subject};
+use tables::WatchedSandboxes;
 
-impl Netdriver {
-    pub(super) async fn ensure_sandbox(
+/// The nftables table that a sandbox was given.
+pub type SandboxCache = Mutex<Option<AppliedTable>>;
+
+/// The interfaces on local networks that a sandbox was last given.
+#[derive(Debug, Default)]
+pub struct LocalSandboxCache {
+    pub interfaces: LocalInterfaces,
+    pub is_complete: bool,
+}
+
+#[derive(Debug)]
+pub struct Sandboxes {
+    pub(crate) namespaces: Arc<Namespaces>,
+    pub(crate) host: Arc<Host>,
+    pub(crate) gateway: Arc<NatGateway>,
+    pub(crate) overlays: Arc<Overlays>,
+    pub(crate) ports: Arc<Ports>,
+    pub(crate) caches: Arc<LockMap<SandboxKey, SandboxCache>>,
+    pub(crate) local: parking_lot::Mutex<BTreeMap<SandboxKey, LocalSandboxCache>>,
+    pub(crate) watched: WatchedSandboxes,
+}
+
+impl Sandboxes {
+    pub(crate) async fn ensure_sandbox(
         &self,
         key: &SandboxKey,
         sandbox: &Sandbox,
@@ -35,14 +71,14 @@ impl Netdriver {
     ) -> Report {
         let subject = Subject::Sandbox(key.clone());
         let valid =
-            validate_key("sandbox", key.as_str()).and_then(|()| sandbox::validate(key, sandbox, desired));
+            validate_key("sandbox", key.as_str()).and_then(|()| wanted::validate(key, sandbox, desired));
         if let Err(error) = valid {
             return Report::new(&subject, Err(error));
         }
-        if sandbox::is_on_host(key, sandbox, desired) {
+        if wanted::is_on_host(sandbox, desired) {
             return self.remove_sandbox(key).await;
         }
-        let cache = self.sandboxes.get(key);
+        let cache = self.caches.get(key);
         let mut applied_table = cache.lock().await;
         let mut report = Report::default();
         let mut result = self.create_sandbox(key, sandbox, desired, failures, &mut report).await;
@@ -62,9 +98,9 @@ impl Netdriver {
 
     /// Clears the caches of the sandbox's networks and of the gateway. Returns whether there was anything in them.
     async fn clear_caches(&self, sandbox: &Sandbox) -> bool {
-        let mut cleared = sandbox.outbound && std::mem::take(&mut self.gateway.lock().await.is_ready);
+        let mut cleared = sandbox.outbound && std::mem::take(&mut self.gateway.cache.lock().await.is_ready);
         for attachment in sandbox.all_attachments() {
-            cleared |= self.networks.get(&attachment.network).mtu.write().await.take().is_some();
+            cleared |= self.overlays.caches.get(&attachment.network).mtu.write().await.take().is_some();
         }
         cleared
     }
@@ -83,7 +119,7 @@ impl Netdriver {
             let known =
                 desired.networks.get(network).ok_or_else(|| Error::UnknownNetwork(network.clone()))?;
             let Some(overlay) = known.as_overlay() else { continue };
-            self.require_network(network, overlay, report).await?;
+            self.overlays.require_network(network, overlay, report).await?;
         }
         for network in sandbox.local_attachments().iter().map(|attachment| &attachment.network) {
             if let Some(cause) = failures.get(&network.key()) {
@@ -91,14 +127,11 @@ impl Netdriver {
             }
         }
         sandbox.local.iter().try_for_each(|local| interfaces::validate(key, sandbox, local))?;
-        match sandbox.local.as_ref().filter(|local| !local.is_of_task) {
-            Some(local) => self.create_local_sandbox(key, sandbox, local, desired).await,
-            None => self.create_task_sandbox(key, sandbox, desired, report).await,
-        }
+        self.build_sandbox(key, sandbox, desired, report).await
     }
 
-    /// The caches of the sandbox's overlay networks, in the order of their keys: see `lock_map`.
-    pub(super) fn overlay_caches<'a>(
+    /// The caches of the sandbox's overlay networks, in the order of their keys.
+    fn overlay_caches<'a>(
         &'a self,
         sandbox: &'a Sandbox,
         desired: &Desired,
@@ -106,11 +139,12 @@ impl Netdriver {
         let networks = sandbox.all_attachments().map(|attachment| &attachment.network);
         networks
             .filter(|key| desired.overlay(key).is_some())
-            .map(|key| (key, self.networks.get(key)))
+            .map(|key| (key, self.overlays.caches.get(key)))
             .collect()
     }
 
-    async fn create_task_sandbox(
+    /// The same for tasks and for the containers of users, which have neither the gateway nor the ports of the swarm.
+    async fn build_sandbox(
         &self,
         key: &SandboxKey,
         sandbox: &Sandbox,
@@ -124,69 +158,93 @@ impl Netdriver {
             .filter_map(|of| Some(InboundInterface::mesh(of, desired.overlay(&of.network)?)));
         inbound.interfaces.extend(mesh);
         let outbound = match sandbox.outbound {
-            true => Some(self.reserve_gateway_address(key, desired, report).await?),
+            true => Some(self.gateway.reserve_gateway_address(key, desired, report).await?),
             false => None,
         };
         let host_link = match sandbox.host_ports.is_empty() {
             true => None,
-            false => Some(self.reserve_host_link(key)?),
+            false => Some(self.ports.reserve_host_link(key)?),
         };
         inbound.interfaces.extend(host_link.map(InboundInterface::host_link));
-        let local = sandbox.local_attachments();
-        inbound.outbound.extend(interfaces::default_sources(local));
+        inbound.outbound.extend(interfaces::default_sources(sandbox.local_attachments()));
         inbound.outbound.extend(outbound.map(|(_, address)| IpAddr::V4(address)));
         let caches = self.overlay_caches(sandbox, desired);
         let (mtus, locks) = lock_mtus(&caches).await?;
-        let context = sandbox::Context {
-            networks: &desired.networks,
+        let context = wanted::Context {
             mtus: &mtus,
-            host_mtu: self.host_mtu(),
+            host_mtu: self.host.host_mtu(),
             outbound,
             host_link,
             inbound: &inbound,
         };
-        let wanted = sandbox::wanted(key, sandbox, &context);
-        let mut handles = self.handles().await;
-        let mut found = observe_sandbox(&mut handles, key, sandbox, &wanted).await?;
-        separate_moved_port(key, &wanted, &mut found);
-        if let Some(interfaces) = sandbox.local.clone() {
-            self.local_sandboxes
-                .lock()
-                .insert(key.clone(), LocalSandboxCache { interfaces, is_complete: false });
-            interfaces::recognise(key, &wanted, &[], &mut found);
-        }
-        let mut outcome = name_missing_kind(plan_and_apply(&mut handles, &wanted, &found).await);
-        if outcome.errors.is_empty() && !local.is_empty() {
-            outcome.append(ensure_routes(&mut handles, key, local, &[]).await?);
-        }
+        let wanted = wanted::wanted(key, sandbox, &context);
+        let mut handles = self.namespaces.handles().await;
+        let mut outcome = self.apply_sandbox(&mut handles, key, sandbox, &wanted).await?;
         if outcome.errors.is_empty() && !inbound.interfaces.is_empty() {
             outcome.changes.extend(self.ensure_inbound_tables(&mut handles, key, inbound).await?);
         }
         drop((locks, handles));
         if !sandbox.outbound {
-            report.append(self.release_gateway_address(key).await);
+            report.append(self.gateway.release_gateway_address(key).await);
         }
         Ok(outcome)
     }
 
-    pub(super) async fn remove_sandbox(&self, key: &SandboxKey) -> Report {
-        let cache = self.sandboxes.get(key);
+    /// Gives the sandbox its devices and routes.
+    async fn apply_sandbox(
+        &self,
+        handles: &mut NetnsHandles<'_>,
+        key: &SandboxKey,
+        sandbox: &Sandbox,
+        wanted: &KernelState,
+    ) -> Result<Outcome, Error> {
+        let attachments = sandbox.local_attachments();
+        let mut outcome = self.return_devices(handles, key, attachments).await;
+        if !outcome.errors.is_empty() {
+            return Ok(outcome);
+        }
+        let mut found = observe_sandbox(handles, key, sandbox, wanted).await?;
+        separate_moved_port(key, wanted, &mut found);
+        let started =
+            sandbox.local.clone().map(|interfaces| LocalSandboxCache { interfaces, is_complete: false });
+        let before =
+            started.and_then(|started| self.local.lock().insert(key.clone(), started)).unwrap_or_default();
+        let earlier = &before.interfaces.attachments;
+        interfaces::recognise(key, wanted, earlier, &mut found);
+        let mut actions = plan(wanted, &found);
+        let is_unchanged =
+            sandbox.local.as_ref().is_some_and(|local| !local.is_of_task && *local == before.interfaces);
+        let is_settled = before.is_complete && is_unchanged && !local::unsettles(&actions);
+        actions.retain(|action| !is_settled || !matches!(action.netns, Netns::Sandbox(_)));
+        outcome.append(name_missing_kind(apply(handles, actions).await));
+        let has_routes = !attachments.is_empty() || !earlier.is_empty();
+        if outcome.errors.is_empty() && has_routes && !is_settled {
+            outcome.append(local::ensure_routes(handles, key, attachments, earlier).await?);
+        }
+        if let Some(cache) = self.local.lock().get_mut(key) {
+            cache.is_complete = outcome.errors.is_empty();
+        }
+        Ok(outcome)
+    }
+
+    pub(crate) async fn remove_sandbox(&self, key: &SandboxKey) -> Report {
+        let cache = self.caches.get(key);
         let mut applied_table = cache.lock().await;
         *applied_table = None;
-        self.watched_sandboxes.forget(key).await;
+        self.watched.forget(key).await;
         let result = self.try_remove_sandbox(key).await;
         let mut report = Report::new(&Subject::Sandbox(key.clone()), result);
         if report.errors.is_empty() {
-            self.host_links.lock().numbers.remove(key);
-            self.local_sandboxes.lock().remove(key);
-            report.append(self.release_gateway_address(key).await);
+            self.ports.host_links.lock().numbers.remove(key);
+            self.local.lock().remove(key);
+            report.append(self.gateway.release_gateway_address(key).await);
         }
         report
     }
 
     async fn try_remove_sandbox(&self, key: &SandboxKey) -> Result<Outcome, Error> {
         validate_key("sandbox", key.as_str())?;
-        let mut handles = self.handles().await;
+        let mut handles = self.namespaces.handles().await;
         let mut outcome = self.return_devices(&mut handles, key, &[]).await;
         let netns = Netns::Sandbox(key.clone());
         let wanted = KernelState::from([(Netns::Host, NetnsState::default())]);
@@ -201,7 +259,7 @@ impl Netdriver {
 }
 
 /// Returns the MTU of each network, and locks that keep the devices of the networks as they are.
-pub(super) async fn lock_mtus<'a>(
+async fn lock_mtus<'a>(
     caches: &'a BTreeMap<&NetworkKey, impl Deref<Target = NetworkCache>>,
 ) -> Result<(BTreeMap<NetworkKey, u32>, Vec<RwLockReadGuard<'a, Option<u32>>>), Error> {
     let (mut mtus, mut locks) = (BTreeMap::new(), Vec::new());
@@ -233,8 +291,13 @@ async fn observe_sandbox(
         (Netns::Host, Extent::BridgePort { name: &gateway_port, fdb_entry: None }),
     ];
     let on_host = wanted.get(&Netns::Host).into_iter().flat_map(|host| host.links.keys());
-    let host_link: Vec<&str> =
-        on_host.map(String::as_str).filter(|link| name::is_inbound_link(link)).collect();
+    let (host_link, local_ports): (Vec<&str>, Vec<&str>) = on_host
+        .map(String::as_str)
+        .filter(|link| *link != gateway_port)
+        .partition(|link| name::is_inbound_link(link));
+    extents.extend(
+        local_ports.into_iter().map(|name| (Netns::Host, Extent::BridgePort { name, fdb_entry: None })),
+    );
     extents.extend((!host_link.is_empty()).then_some((Netns::Host, Extent::Links(&host_link))));
     let moved = interfaces::moved(sandbox.local_attachments());
     extents.extend((!moved.is_empty()).then(|| (Netns::Sandbox(key.clone()), Extent::Links(&moved))));
@@ -245,7 +308,9 @@ async fn observe_sandbox(
     let mut found: BTreeMap<Netns, Observed> = BTreeMap::new();
     for (netns, extent) in extents {
         let Some(observed) = observe(handles, &netns, extent).await? else { continue };
-        if let Some(name) = observed.foreign_links.first().filter(|_| sandbox.outbound) {
+        let is_wanted =
+            |name: &&String| wanted.get(&netns).is_some_and(|state| state.links.contains_key(*name));
+        if let Some(name) = observed.foreign_links.iter().find(is_wanted) {
             return Err(Error::NameInUse { name: name.clone() });
         }
         match found.get_mut(&netns) {

@@ -7,10 +7,11 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use crate::error::Error;
+use crate::host::Host;
 use crate::kernel::link::{self, ParsedLink};
+use crate::kernel::state::LinkKind;
 use crate::kernel::{address, route};
-use crate::kernel_state::{LinkKind, Netns};
-use crate::netdriver::Netdriver;
+use crate::key::Netns;
 
 /// An address of the host.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,10 +33,10 @@ pub enum Reach {
     Inside,
 }
 
-impl Netdriver {
+impl Host {
     /// The addresses of all devices of the host.
     pub async fn host_addresses(&self) -> Result<Vec<HostAddress>, Error> {
-        let mut handles = self.handles().await;
+        let mut handles = self.namespaces.handles().await;
         let Some(host) = handles.open(&Netns::Host).await? else { return Ok(Vec::new()) };
         let failed = |cause| Error::Read { what: "the host's addresses".to_owned(), cause };
         let links = host.netlink.dump(link::dump()).await.map_err(failed)?;
@@ -83,7 +84,7 @@ fn leads_inside(port: &ParsedLink) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kernel_state::Link;
+    use crate::kernel::state::Link;
 
     fn device(index: u32, kind: LinkKind, master_index: Option<u32>) -> ParsedLink {
         let link = Link { up: true, ..Link::new(kind) };

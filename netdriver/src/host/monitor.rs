@@ -26,8 +26,8 @@ use crate::kernel::netlink::blocking::{self, RECEIVE_BYTES, Reply};
 use crate::kernel::netlink::{Netlink, attributes};
 use crate::kernel::nf_tables::{chain, message, rule, table};
 use crate::kernel::{link, netns, tc};
-use crate::kernel_state::Netns;
-use crate::netdriver::Netdriver;
+use crate::key::Netns;
+use crate::namespaces::Namespaces;
 use crate::{local, ports};
 use host_devices::Suspects;
 pub(crate) use sandbox_tables::watch as watch_sandbox;
@@ -73,28 +73,30 @@ impl HostChange {
     pub const ALL: [Self; 5] = [Self::Associations, Self::Devices, Self::Rules, Self::Ports, Self::Sandboxes];
 }
 
-impl Netdriver {
-    /// The changes from now on. Several changes at the same moment can be one item.
-    pub async fn host_changes(&self) -> Result<BoxStream<'static, HostChange>, Error> {
-        let mut sources =
-            vec![Source::Nftables(Arc::clone(&self.has_gateway_changed)), Source::Ports, Source::Forwarding];
-        if self.missing_for_encryption.is_empty() {
-            sources.extend([Source::Ipsec, Source::Devices(BTreeSet::new())]);
-        }
-        let mut handles = self.handles().await;
-        let path = handles.path(&Netns::Host);
-        let failed = |cause| Error::file("watch", &path, cause);
-        let host = handles.open(&Netns::Host).await?.and_then(|host| host.file.as_ref());
-        let subscribe = || {
-            let subscriptions = sources.into_iter().map(Subscription::new).collect::<io::Result<Vec<_>>>()?;
-            io::Result::Ok((subscriptions, Subscription::new(Source::DamagedDevices(Suspects::default()))?))
-        };
-        let (subscriptions, devices) =
-            netns::run_in(host, subscribe).await.map_err(failed)?.map_err(failed)?;
-        let devices = host_devices::changes(devices, Netlink::open(host).await.map_err(failed)?);
-        let changes = subscriptions.into_iter().map(Subscription::changes);
-        Ok(stream::select_all(changes.chain([devices, self.watched_sandboxes.changes()])).boxed())
+/// Subscribes to the changes in the host's namespace. `sandboxes` reports those in sandboxes.
+pub async fn host_changes(
+    namespaces: &Namespaces,
+    has_gateway_changed: &Arc<AtomicBool>,
+    can_encrypt: bool,
+    sandboxes: BoxStream<'static, HostChange>,
+) -> Result<BoxStream<'static, HostChange>, Error> {
+    let mut sources =
+        vec![Source::Nftables(Arc::clone(has_gateway_changed)), Source::Ports, Source::Forwarding];
+    if can_encrypt {
+        sources.extend([Source::Ipsec, Source::Devices(BTreeSet::new())]);
     }
+    let mut handles = namespaces.handles().await;
+    let path = handles.path(&Netns::Host);
+    let failed = |cause| Error::file("watch", &path, cause);
+    let host = handles.open(&Netns::Host).await?.and_then(|host| host.file.as_ref());
+    let subscribe = || {
+        let subscriptions = sources.into_iter().map(Subscription::new).collect::<io::Result<Vec<_>>>()?;
+        io::Result::Ok((subscriptions, Subscription::new(Source::DamagedDevices(Suspects::default()))?))
+    };
+    let (subscriptions, devices) = netns::run_in(host, subscribe).await.map_err(failed)?.map_err(failed)?;
+    let devices = host_devices::changes(devices, Netlink::open(host).await.map_err(failed)?);
+    let changes = subscriptions.into_iter().map(Subscription::changes);
+    Ok(stream::select_all(changes.chain([devices, sandboxes])).boxed())
 }
 
 /// A part of the kernel that reports changes.

@@ -6,15 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::error::Error;
+use crate::host::Host;
 use crate::kernel::route::{self, Route};
-use crate::kernel_state::Netns;
-use crate::netdriver::Netdriver;
+use crate::key::Netns;
 
 /// Larger packets rarely get beyond the local network, so only the operator's setting exceeds this.
 const ETHERNET_MTU: u32 = 1500;
-/// The kernel switches IPv6 off on a device with a smaller MTU (RFC 8200 section 5).
-pub const MIN_IPV6_MTU: u32 = 1280;
-
 /// The MTUs of the host's own devices that have a route.
 #[derive(Debug, Default)]
 pub struct HostMtus {
@@ -38,11 +35,11 @@ impl HostMtus {
     }
 }
 
-impl Netdriver {
+impl Host {
     /// Reads the MTUs of the host's devices again. Returns whether one has changed, so that the next
-    /// [`ensure`](Self::ensure) of the whole node changes the interfaces of networks and sandboxes.
+    /// [`ensure`](crate::Netdriver::ensure) of the whole node changes the interfaces of networks and sandboxes.
     pub async fn refresh_mtus(&self) -> Result<bool, Error> {
-        let mut handles = self.handles().await;
+        let mut handles = self.namespaces.handles().await;
         let Some(host) = handles.open(&Netns::Host).await? else { return Ok(false) };
         let routes = host.netlink.dump(route::dump()).await.map_err(Error::read("the host's routes"))?;
         let routes: Vec<Route> = routes.iter().filter_map(route::parse).collect();
@@ -56,7 +53,7 @@ impl Netdriver {
             let mtu = device.filter(|device| !device.is_ours).and_then(|device| device.link.mtu);
             mtus.by_index.extend(mtu.map(|mtu| (index, mtu)));
         }
-        let mut known = self.host_mtus.lock();
+        let mut known = self.mtus.lock();
         let has_changed = mtus.differs_from(&known);
         *known = mtus;
         Ok(has_changed)
@@ -64,7 +61,7 @@ impl Netdriver {
 
     /// The MTU of egress interfaces, of links for published ports, and of bridges without one of their own.
     pub(crate) fn host_mtu(&self) -> u32 {
-        self.config.mtu.unwrap_or_else(|| self.host_mtus.lock().egress())
+        self.config.mtu.unwrap_or_else(|| self.mtus.lock().egress())
     }
 }
 

@@ -11,18 +11,18 @@ use rtnetlink::MulticastGroup;
 use tokio::task::JoinSet;
 
 use crate::error::Error;
+use crate::host::Host;
 use crate::kernel::{link, netns};
-use crate::kernel_state::Netns;
-use crate::netdriver::Netdriver;
+use crate::key::Netns;
 
 const GROUPS: [MulticastGroup; 3] =
     [MulticastGroup::Ipv4Route, MulticastGroup::Ipv6Route, MulticastGroup::Link];
 
-impl Netdriver {
+impl Host {
     /// An item for each change of the host's routes, including those to its own addresses, and of the MTUs of its own
     /// devices. The kernel does not report IPv4 routes that end because their device goes down.
     pub async fn route_changes(&self) -> Result<BoxStream<'static, ()>, Error> {
-        let mut handles = self.handles().await;
+        let mut handles = self.namespaces.handles().await;
         let Some(host) = handles.open(&Netns::Host).await? else { return Ok(stream::pending().boxed()) };
         let open = || rtnetlink::new_multicast_connection(&GROUPS);
         let opened = netns::run_in(host.file.as_ref(), open).await.and_then(|opened| opened);

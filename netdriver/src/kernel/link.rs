@@ -14,8 +14,8 @@ use rtnetlink::{
     LinkVlan, LinkVxlan,
 };
 
-use crate::kernel_state::{BridgePort, Link, LinkKind, StackedKind, Vxlan};
-use crate::local::{IpvlanMode, MacvlanMode};
+use super::state::{BridgePort, Link, LinkKind, StackedKind, Vxlan};
+use crate::desired::{IpvlanMode, MacvlanMode};
 
 /// The device group (`IFLA_GROUP`) by which this driver recognises the devices that it created: "swrm" in ASCII.
 pub const GROUP: u32 = 0x7377_726d;

@@ -20,7 +20,7 @@ use nix::sys::statfs::fstatfs;
 use tokio::runtime::Runtime;
 
 use super::sysctl::Sysctl;
-use crate::kernel_state::Netns;
+use crate::key::Netns;
 use crate::name;
 
 /// `NSFS_MAGIC` of linux/magic.h.

@@ -5,9 +5,11 @@
 
 pub mod builder;
 mod messages;
+mod reconcile;
 
 pub use builder::{Rule, comment_for};
 pub use messages::{Chain, ChainSummary, Hook, TableName, Value, has_foreign_chain, read_generation};
+pub use reconcile::{Elements, Generation, Plan, Table, reconcile};
 
 use std::fs::File;
 

@@ -1,16 +1,18 @@
 //! Runs the program `nft`, for nftables tables that change with the node.
 //!
-//! A script is one transaction. A run costs 4 ms of processor time, and one that removes something also waits for a
+//! A script is one transaction. A run costs 4 ms of CPU time, and one that removes something also waits for a
 //! grace period of the kernel, 5 to 30 ms. What changes with every task is therefore sent over netlink (`nfnetlink`).
 
 mod owned_table;
 
 pub use owned_table::OwnedTable;
 
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Write};
 use std::process::{Command, Output, Stdio};
 
+use super::netlink::NetlinkError;
 use super::{netns, nf_tables};
 
 #[derive(Debug, thiserror::Error)]
@@ -28,7 +30,12 @@ pub enum Error {
 
 /// Runs a script in the namespace. All of it takes effect, or nothing.
 pub async fn run(namespace: Option<&File>, script: String) -> Result<(), Error> {
-    let output = nft(namespace, &["-f", "-"], script).await?;
+    netns::run_in(namespace, move || run_here(&script)).await.map_err(Error::Io)?
+}
+
+/// Like [`run`], in the namespace of the calling thread, which it blocks.
+pub fn run_here(script: &str) -> Result<(), Error> {
+    let output = nft(&["-f", "-"], script)?;
     if output.status.success() { Ok(()) } else { Err(Error::Failed(first_error(&output))) }
 }
 
@@ -57,7 +64,8 @@ pub async fn list_with_handles(
 }
 
 async fn print(namespace: Option<&File>, arguments: &[&str]) -> Result<Option<String>, Error> {
-    let output = nft(namespace, arguments, String::new()).await?;
+    let arguments = Vec::from_iter(arguments.iter().map(ToString::to_string));
+    let output = netns::run_in(namespace, move || nft(&arguments, "")).await.map_err(Error::Io)??;
     let error = first_error(&output);
     match output.status.success() {
         true => Ok(Some(String::from_utf8_lossy(&output.stdout).into_owned())),
@@ -66,26 +74,23 @@ async fn print(namespace: Option<&File>, arguments: &[&str]) -> Result<Option<St
     }
 }
 
-async fn nft(namespace: Option<&File>, arguments: &[&str], input: String) -> Result<Output, Error> {
-    let arguments: Vec<String> = arguments.iter().map(|argument| (*argument).to_owned()).collect();
-    let work = move || -> io::Result<Output> {
-        let mut command = Command::new("nft");
-        // `list` looks for an English error message.
-        command
-            .args(arguments)
-            .env("LC_ALL", "C")
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
-        // The child inherits the thread's namespace.
-        let mut child = command.spawn()?;
+fn nft(arguments: &[impl AsRef<OsStr>], input: &str) -> Result<Output, Error> {
+    let mut command = Command::new("nft");
+    // `list` looks for an English error message.
+    command
+        .args(arguments)
+        .env("LC_ALL", "C")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    // The child inherits the thread's namespace.
+    let output = command.spawn().and_then(|mut child| {
         if let Some(mut stdin) = child.stdin.take() {
             stdin.write_all(input.as_bytes())?;
         }
         child.wait_with_output()
-    };
-    let result = netns::run_in(namespace, work).await.and_then(|output| output);
-    result.map_err(|error| match error.kind() {
+    });
+    output.map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => Error::NotInstalled,
         _ => Error::Io(error),
     })
@@ -95,4 +100,19 @@ async fn nft(namespace: Option<&File>, arguments: &[&str], input: String) -> Res
 fn first_error(output: &Output) -> String {
     let text = String::from_utf8_lossy(&output.stderr);
     text.lines().next().unwrap_or("failed without an error message").to_owned()
+}
+
+/// The error of a table whose chains are written by `nft`, and whose elements go over netlink.
+#[derive(Debug, thiserror::Error)]
+pub enum TableError {
+    #[error(transparent)]
+    Script(#[from] Error),
+    #[error("{0}")]
+    Netlink(NetlinkError),
+}
+
+impl From<NetlinkError> for TableError {
+    fn from(error: NetlinkError) -> Self {
+        Self::Netlink(error)
+    }
 }

@@ -14,7 +14,7 @@ use netlink_packet_route::route::{
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 use rtnetlink::RouteMessageBuilder;
 
-use crate::kernel_state::StaticRoute;
+use super::state::StaticRoute;
 
 pub const MAIN_TABLE: u32 = 254;
 const LOCAL_TABLE: u8 = 255;

@@ -3,8 +3,8 @@
 use netlink_packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 
+use super::state::{RoutingRule, Selector};
 use crate::family::Family;
-use crate::kernel_state::{RoutingRule, Selector};
 
 /// Reads the rules of both families.
 pub fn dump() -> RouteNetlinkMessage {

@@ -10,7 +10,7 @@ use procfs::process::{FDTarget, Process, Stat, all_processes};
 
 use super::address::from_octets;
 use super::netns;
-use crate::ports::Transport;
+use crate::desired::Transport;
 
 /// Limits the list of a task that listens on very many ports.
 const MAX_LISTENERS: usize = 64;

@@ -45,8 +45,9 @@ pub struct Table {
 pub type NumberedBackends = OrdMap<IpAddr, Arc<Vec<IpAddr>>>;
 
 /// The table of a namespace, as it was read.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Found {
+    #[default]
     Nothing,
     /// A table that this release did not create, or that was changed since.
     Foreign,

@@ -5,11 +5,11 @@ use std::net::Ipv6Addr;
 
 use ipnet::{IpNet, Ipv6Net};
 
-use super::{LocalDriver, LocalNetwork};
+use crate::desired::{LocalDriver, LocalNetwork};
 use crate::error::Error;
-use crate::host::mtu::MIN_IPV6_MTU;
+use crate::family::MIN_IPV6_MTU;
+use crate::kernel::state::{DUMMY, Link, LinkKind, Stacked, StackedKind, VLAN};
 use crate::kernel::sysctl::DeviceSysctl;
-use crate::kernel_state::{DUMMY, Link, LinkKind, Stacked, StackedKind, VLAN};
 use crate::name;
 
 /// The host solicits neighbours for forwarded packets only from a link-local address.

@@ -8,10 +8,9 @@ use std::net::IpAddr;
 use ethernet::mac_for;
 use ipnet::IpNet;
 
-use super::{LocalNetwork, MacvlanMode};
-use crate::desired::Desired;
+use crate::desired::{Desired, LocalNetwork, MacvlanMode};
+use crate::kernel::state::{Link, LinkKind, Stacked, StackedKind};
 use crate::kernel::sysctl::DeviceSysctl;
-use crate::kernel_state::{Link, LinkKind, Stacked, StackedKind};
 use crate::name;
 
 const SYSCTLS: &[DeviceSysctl] = &[

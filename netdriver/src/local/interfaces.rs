@@ -6,13 +6,13 @@ use std::net::{IpAddr, Ipv6Addr};
 use ethernet::Mac;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
-use super::{IpvlanMode, LocalAttachment, LocalDriver, LocalInterfaces};
-use crate::desired::{Sandbox, SandboxKey};
+use crate::desired::{IpvlanMode, LocalAttachment, LocalDriver, LocalInterfaces, Sandbox};
 use crate::error::Error;
-use crate::kernel::sysctl::DeviceSysctl;
-use crate::kernel_state::{
-    BridgePort, KernelState, Link, LinkKind, LinkRef, Netns, NetnsState, Stacked, StackedKind, StaticRoute,
+use crate::kernel::state::{
+    BridgePort, KernelState, Link, LinkKind, LinkRef, NetnsState, Stacked, StackedKind, StaticRoute,
 };
+use crate::kernel::sysctl::DeviceSysctl;
+use crate::key::{Netns, SandboxKey};
 use crate::name;
 use crate::plan::Change;
 

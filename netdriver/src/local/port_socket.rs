@@ -11,12 +11,12 @@ use nix::errno::Errno;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 
-use super::PortForward;
+use crate::desired::{PortForward, Transport};
 use crate::error::Error;
 use crate::kernel::{netns, sockets};
-use crate::netdriver::Netdriver;
+use crate::namespaces::Namespaces;
+use crate::ports::programs;
 use crate::ports::proxy::{self, tcp_socket, udp_socket};
-use crate::ports::{Port, Transport, programs};
 
 const BACKLOG: i32 = 1024;
 
@@ -35,7 +35,7 @@ enum Bound {
     Sctp(#[allow(dead_code, reason = "only holds the port")] Option<Socket>),
 }
 
-impl Netdriver {
+impl Namespaces {
     /// Fails with [`Error::PortTaken`] if a program has the port.
     pub async fn bind_port(&self, port: PortForward) -> Result<PortSocket, Error> {
         let failed = |cause: io::Error| Error::Ports { cause: format!("{port}: {cause}") };
@@ -49,15 +49,6 @@ impl Netdriver {
         let bound =
             bound.map_err(|program| Error::PortTaken { port, holder: program.unwrap_or_else(unknown) })?;
         Ok(PortSocket { bound, host })
-    }
-
-    /// Returns whether the host has the port, on the same addresses, for the mesh or for a task in host mode.
-    pub fn is_published_for_tasks(&self, port: PortForward) -> bool {
-        let (served, address) = (self.served_ports.borrow(), port.host_address);
-        let mut frontends = served.frontends(Port { number: port.host_port, transport: port.protocol });
-        frontends.any(|frontend| {
-            frontend.restriction.host_ip.is_none_or(|net| address.is_unspecified() || net.contains(&address))
-        })
     }
 }
 

@@ -6,14 +6,13 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use super::{LocalAttachment, LocalDriver, LocalNetwork};
+use crate::desired::{LocalAttachment, LocalDriver, LocalNetwork, Port, Transport};
 use crate::family::Family;
 use crate::kernel::address::octets;
 use crate::kernel::conntrack::Connection;
-use crate::kernel::nf_tables::Value;
+use crate::kernel::nf_tables::{Elements, Value};
 use crate::kernel::nft::OwnedTable;
-use crate::ports::host_table::{Elements, backend_value, port_key};
-use crate::ports::{Port, Transport};
+use crate::ports::host_table::{backend_value, port_key};
 
 pub const TABLE: OwnedTable = OwnedTable { family: "inet", name: "swarmd_bridges" };
 

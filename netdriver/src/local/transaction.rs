@@ -1,17 +1,17 @@
 //! Brings the table of the bridges to its wanted elements.
 //!
-//! `nft` runs only to create the table. It is read only if the namespace has had a transaction of somebody else.
+//! `nft` runs only to create the table.
 
 use std::fs::File;
 
 use super::table::{CHAINS, SETS, StaleFlows, TABLE};
 use crate::error::Error;
+use crate::kernel::conntrack;
 use crate::kernel::netlink::NetlinkError;
-use crate::kernel::nf_tables::{self, read_generation};
-use crate::kernel::nfnetlink::{BlockingSocket, Message};
-use crate::kernel::{conntrack, nft};
+use crate::kernel::nf_tables::{self, Elements, Generation, Plan, reconcile};
+use crate::kernel::nfnetlink::BlockingSocket;
+use crate::kernel::nft::{self, TableError};
 use crate::plan::Change;
-use crate::ports::host_table::Elements;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WantedTable {
@@ -24,8 +24,7 @@ pub struct WantedTable {
 /// The table as this driver left it.
 #[derive(Debug)]
 pub struct AppliedTable {
-    /// The number of the namespace's last transaction, unless there was another one meanwhile.
-    generation: u32,
+    generation: Generation,
     elements: Elements,
 }
 
@@ -36,11 +35,18 @@ pub struct Update {
     pub was_read: bool,
 }
 
-enum Found {
-    Nothing,
-    /// A table of another release, or one whose rules were changed.
-    Foreign,
-    Table(Elements),
+#[derive(Default)]
+pub struct Found {
+    /// `None` if there is no table. It has no elements if it is of another release, or if its rules were changed.
+    elements: Option<Elements>,
+    is_cached: bool,
+}
+
+pub struct Planned {
+    elements: Elements,
+    changes: Vec<Change>,
+    stale: Option<StaleFlows>,
+    was_read: bool,
 }
 
 pub async fn apply(
@@ -48,87 +54,77 @@ pub async fn apply(
     wanted: &WantedTable,
     known: Option<AppliedTable>,
 ) -> Result<Update, Error> {
-    let mut generation = netfilter(host, read_generation).await?;
-    let known = known.filter(|known| known.generation == generation);
-    let was_read = known.is_none();
-    let found = match known {
-        Some(known) if known.elements.is_empty() => Found::Nothing,
-        Some(known) => Found::Table(known.elements),
-        None => netfilter(host, read).await?,
-    };
-    let (exists, mut changes) = (!matches!(found, Found::Nothing), Vec::new());
-    let before = match found {
-        Found::Table(elements) => elements,
-        _ if wanted.elements.is_empty() => Elements::new(),
-        _ => {
-            let script = TABLE.script(CHAINS);
-            nft::run(host, script.clone()).await?;
-            changes.push(Change::SetRules(script));
-            generation = generation.wrapping_add(1);
-            Elements::new()
-        }
-    };
-    let mut elements = if wanted.is_complete { Elements::new() } else { before.clone() };
-    elements.extend(wanted.elements.clone());
-    let messages = match elements.is_empty() {
-        true => Vec::from_iter(exists.then(|| TABLE.for_netlink().delete())),
-        false => element_changes(&before, &elements),
-    };
-    if !messages.is_empty() {
-        changes.push(if elements.is_empty() {
-            Change::RemoveRules
-        } else {
-            Change::UpdateBridges(messages.len())
-        });
-        changes.extend(commit(host, messages, StaleFlows::after_change(&before, &elements)).await?);
-        generation = generation.wrapping_add(1);
+    let known = known.map(|AppliedTable { generation, elements }| {
+        (generation, Found { elements: (!elements.is_empty()).then_some(elements), is_cached: true })
+    });
+    let wanted = wanted.clone();
+    let update = nf_tables::with_socket(host, move |socket| Ok(update(socket, &wanted, known))).await;
+    update.unwrap_or_else(|cause| Err(cause.into())).map_err(|error| match error {
+        TableError::Script(error) => error.into(),
+        TableError::Netlink(cause) => Error::BridgeTable { cause },
+    })
+}
+
+fn update(
+    socket: &mut BlockingSocket,
+    wanted: &WantedTable,
+    known: Option<(Generation, Found)>,
+) -> Result<Update, TableError> {
+    let (generation, Planned { elements, mut changes, stale, was_read }) = reconcile(socket, wanted, known)?;
+    if let Some(stale) = stale {
+        let deleted = conntrack::delete_all(socket, |found| stale.contains(found))?;
+        changes.extend((deleted > 0).then_some(Change::DeleteConnections(deleted)));
     }
     Ok(Update { applied: AppliedTable { generation, elements }, changes, was_read })
 }
 
-fn element_changes(found: &Elements, wanted: &Elements) -> Vec<Message> {
-    let table = TABLE.for_netlink();
-    let removed = found.iter().filter(|(key, value)| wanted.get(key) != Some(value));
-    let added = wanted.iter().filter(|(key, value)| found.get(key) != Some(value));
-    let removed = removed.map(|((set, key), _)| table.delete_element(set, key));
-    removed.chain(added.map(|((set, key), value)| table.add_element(set, key, value))).collect()
-}
+impl nf_tables::Table for WantedTable {
+    type Found = Found;
+    type Planned = Planned;
+    type Error = TableError;
 
-async fn commit(
-    host: Option<&File>,
-    messages: Vec<Message>,
-    stale: Option<StaleFlows>,
-) -> Result<Option<Change>, Error> {
-    let work = move |socket: &mut BlockingSocket| {
-        failpoint::reached("write the table of the bridges");
-        socket.commit(None, &messages)?;
-        stale.map_or(Ok(0), |stale| conntrack::delete_all(socket, |found| stale.contains(found)))
-    };
-    let deleted = netfilter(host, work).await?;
-    Ok((deleted > 0).then_some(Change::DeleteConnections(deleted)))
-}
+    fn read(&self, socket: &mut BlockingSocket) -> Result<Found, NetlinkError> {
+        let table = TABLE.for_netlink();
+        if !table.exists(socket)? {
+            return Ok(Found::default());
+        }
+        let comments = Vec::from_iter(table.chains(socket)?.into_values().flat_map(|chain| chain.comments));
+        let elements = if TABLE.has_rules(CHAINS, &comments) {
+            table.read_elements(socket, SETS)?
+        } else {
+            Elements::new()
+        };
+        Ok(Found { elements: Some(elements), is_cached: false })
+    }
 
-fn read(socket: &mut BlockingSocket) -> Result<Found, NetlinkError> {
-    let table = TABLE.for_netlink();
-    if !table.exists(socket)? {
-        return Ok(Found::Nothing);
+    fn plan(&self, found: Found) -> Result<Plan<Planned>, TableError> {
+        let exists = found.elements.is_some();
+        let before = found.elements.unwrap_or_default();
+        let mut changes = Vec::new();
+        // An empty table is written again too: a process was killed before it had filled it.
+        let needs_chains = before.is_empty() && !self.elements.is_empty();
+        if needs_chains {
+            let script = TABLE.script(CHAINS);
+            nft::run_here(&script)?;
+            changes.push(Change::SetRules(script));
+        }
+        let mut elements = if self.is_complete { Elements::new() } else { before.clone() };
+        elements.extend(self.elements.clone());
+        let messages = match elements.is_empty() {
+            true => Vec::from_iter(exists.then(|| TABLE.for_netlink().delete())),
+            false => TABLE.for_netlink().change_elements(&before, &elements),
+        };
+        let mut stale = None;
+        if !messages.is_empty() {
+            failpoint::reached("write the table of the bridges");
+            changes.push(if elements.is_empty() {
+                Change::RemoveRules
+            } else {
+                Change::UpdateBridges(messages.len())
+            });
+            stale = StaleFlows::after_change(&before, &elements);
+        }
+        let planned = Planned { elements, changes, stale, was_read: !found.is_cached };
+        Ok(Plan { scripts: needs_chains.into(), messages, planned })
     }
-    let comments: Vec<Vec<u8>> =
-        table.chains(socket)?.into_values().flat_map(|chain| chain.comments).collect();
-    if !TABLE.has_rules(CHAINS, &comments) {
-        return Ok(Found::Foreign);
-    }
-    let mut elements = Elements::new();
-    for set in SETS {
-        elements.extend(table.elements(socket, set)?.into_iter().map(|(key, value)| ((set, key), value)));
-    }
-    // A process was killed before it had filled the table.
-    Ok(if elements.is_empty() { Found::Foreign } else { Found::Table(elements) })
-}
-
-async fn netfilter<T: Send + 'static>(
-    host: Option<&File>,
-    work: impl FnOnce(&mut BlockingSocket) -> Result<T, NetlinkError> + Send + 'static,
-) -> Result<T, Error> {
-    nf_tables::with_socket(host, work).await.map_err(|cause| Error::BridgeTable { cause })
 }

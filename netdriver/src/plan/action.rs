@@ -7,9 +7,10 @@ use std::net::IpAddr;
 use ethernet::Mac;
 use ipnet::IpNet;
 
+use crate::kernel::state::{BridgePort, DefaultRoute, GatewayRoute, Link, RoutingRule, StaticRoute};
 use crate::kernel::sysctl::DeviceSysctl;
 use crate::kernel::xfrm::{Association, AssociationId, Policy};
-use crate::kernel_state::{BridgePort, DefaultRoute, GatewayRoute, Link, Netns, RoutingRule, StaticRoute};
+use crate::key::Netns;
 
 /// One change to the kernel.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,7 +5,8 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use super::action::{Action, LinkChange};
-use crate::kernel_state::{Link, Netns};
+use crate::kernel::state::Link;
+use crate::key::Netns;
 
 /// Configures the device completely before it is set up.
 pub(super) fn plan_link(netns: &Netns, name: &str, wanted: &Link, current: &Link) -> Vec<Action> {

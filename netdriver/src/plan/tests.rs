@@ -8,10 +8,12 @@ use ethernet::{Mac, mac_for};
 use proptest::prelude::*;
 
 use super::{Action, Change, LinkChange, plan};
-use crate::desired::{Attachment, Overlay, Peer, PeerKey, Sandbox, SandboxKey, Subnet};
+use crate::desired::{Attachment, Overlay, Peer, Sandbox, Subnet};
 use crate::driver::gateway::Gateway;
-use crate::driver::{overlay, sandbox};
-use crate::kernel_state::{BridgePort, KernelState, Link, LinkKind, LinkRef, Netns, NetnsState};
+use crate::driver::overlay;
+use crate::ensure::sandbox::wanted;
+use crate::kernel::state::{BridgePort, KernelState, Link, LinkKind, LinkRef, NetnsState};
+use crate::key::{Netns, PeerKey, SandboxKey};
 
 /// Applies an action to the model; panics where the kernel would refuse it.
 fn apply(kernel: &mut KernelState, action: &Action) {
@@ -179,18 +181,15 @@ fn node(vnis: &[u32], peers: &[(u8, u8)], sandboxes: &[(u8, bool, bool)], mtu: u
             local: None,
         };
         let mtus = names.iter().map(|(name, _)| ((**name).into(), mtu)).collect();
-        let networks =
-            names.iter().map(|(name, vni)| ((**name).into(), network(**vni, peers).into())).collect();
         let outbound = outbound.then_some((gateway, [172, 18, 0, *number].into()));
-        let context = sandbox::Context {
-            networks: &networks,
+        let context = wanted::Context {
             mtus: &mtus,
             host_mtu: 1500,
             outbound,
             host_link: None,
             inbound: &Default::default(),
         };
-        for (netns, part) in sandbox::wanted(&key, &sandbox, &context) {
+        for (netns, part) in wanted::wanted(&key, &sandbox, &context) {
             let state = kernel.entry(netns).or_default();
             state.links.extend(part.links);
             state.default_route = state.default_route.take().or(part.default_route);

@@ -8,7 +8,7 @@ use nix::ifaddrs::getifaddrs;
 use nix::sys::socket::SockaddrStorage;
 
 use super::served::ServedPorts;
-use super::{Port, TakenPort};
+use crate::desired::{Port, TakenPort};
 
 /// The ports that are restricted to a subnet. A port of the mesh on a single address is meant for one host, and left out.
 pub fn restricted(served: &ServedPorts) -> Vec<(Port, IpNet)> {

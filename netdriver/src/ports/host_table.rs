@@ -14,12 +14,13 @@ use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
 
-use super::Transport::{self, Sctp, Tcp, Udp};
+use super::links;
 use super::served::ServedPorts;
-use super::{Frontend, Port, links};
+use crate::desired::Transport::{self, Sctp, Tcp, Udp};
+use crate::desired::{Frontend, Port};
 use crate::family::Family;
 use crate::kernel::address::octets;
-use crate::kernel::nf_tables::Value;
+use crate::kernel::nf_tables::{Elements, Value};
 use crate::name;
 
 /// The set of all ports.
@@ -40,9 +41,6 @@ pub struct Chain {
     pub hook: Option<&'static str>,
     pub rules: Vec<String>,
 }
-
-/// Values by the name of their set and their key.
-pub type Elements = BTreeMap<(&'static str, Vec<u8>), Value>;
 
 /// The chains of a table, and the elements for some of its ports.
 #[derive(Debug, Default)]
@@ -274,7 +272,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::ports::{Restriction, TakenPort};
+    use crate::desired::{Restriction, TakenPort};
 
     fn tcp(number: u16) -> Port {
         Port { number, transport: Tcp }

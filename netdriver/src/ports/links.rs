@@ -9,17 +9,15 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use ethernet::mac_for;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
-use super::MeshMember;
-use crate::desired::{Attachment, Overlay, SandboxKey};
+use crate::desired::{Attachment, MeshMember, Overlay};
 use crate::driver::overlay;
-use crate::family::Family;
-use crate::host::mtu::MIN_IPV6_MTU;
+use crate::family::{Family, MIN_IPV6_MTU};
 use crate::kernel::route;
-use crate::kernel::sysctl::DeviceSysctl;
-use crate::kernel_state::{
-    DefaultRoute, GatewayRoute, KernelState, Link, LinkKind, LinkRef, Netns, NetnsState, RoutingRule,
-    Selector,
+use crate::kernel::state::{
+    DefaultRoute, GatewayRoute, KernelState, Link, LinkKind, LinkRef, NetnsState, RoutingRule, Selector,
 };
+use crate::kernel::sysctl::DeviceSysctl;
+use crate::key::{Netns, SandboxKey};
 use crate::name;
 
 /// The addresses of tasks on links in host mode: link-local for IPv4, and unique local for IPv6, since programs mistake

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use super::{Port, Restriction, TakenPort, Transport};
+use crate::desired::{Port, Restriction, TakenPort, Transport};
 use crate::kernel::sockets::{self, Listener};
 
 /// The programs that were found, by the inode of their socket. Finding one means reading all of `/proc`.

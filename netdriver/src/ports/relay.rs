@@ -13,14 +13,14 @@ use nix::ifaddrs::getifaddrs;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::time::sleep;
 
-use super::Transport;
 use super::proxy::{self, tcp_socket, udp_socket};
-use crate::desired::SandboxKey;
+use crate::desired::Transport;
 use crate::kernel::conntrack::{self, Tuple};
 use crate::kernel::nfnetlink::BlockingSocket;
 use crate::kernel::{netns, sockets};
+use crate::key::SandboxKey;
 use crate::name;
-use crate::netdriver::Netdriver;
+use crate::namespaces::Namespaces;
 
 /// The port is outside of the range from which Linux gives ports to clients, like that of the resolver.
 pub const RELAY_PORT: u16 = 61054;
@@ -34,7 +34,7 @@ struct Relay<'a> {
     destination: IpAddr,
 }
 
-impl Netdriver {
+impl Namespaces {
     /// Relays for a sandbox with published ports until the future is dropped, which must happen before the sandbox is
     /// removed. Returns at once if the sandbox has only one address family.
     pub async fn relay(&self, key: &SandboxKey) -> io::Result<()> {

@@ -6,8 +6,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use imbl::ordmap::DiffItem;
 use ipnet::Ipv4Net;
 
-use super::{Frontend, MeshPorts, Port, TakenPort, links};
-use crate::desired::{Sandbox, Subnet};
+use super::links;
+use crate::desired::{Frontend, MeshPorts, Port, Sandbox, Subnet, TakenPort};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ServedPorts {

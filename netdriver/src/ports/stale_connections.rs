@@ -10,8 +10,9 @@ use imbl::OrdSet;
 use imbl::ordset::DiffItem;
 use ipnet::IpNet;
 
+use super::links;
 use super::served::ServedPorts;
-use super::{Transport, links};
+use crate::desired::Transport;
 use crate::kernel::conntrack::Connection;
 
 #[derive(Debug)]
@@ -73,9 +74,8 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::desired::Subnet;
+    use crate::desired::{Frontend, Port, Subnet};
     use crate::kernel::conntrack::Tuple;
-    use crate::ports::{Frontend, Port};
 
     /// Port 53/udp, with the tasks that get new connections and those that keep theirs.
     fn served(ready: &[u8], leaving: &[u8]) -> ServedPorts {

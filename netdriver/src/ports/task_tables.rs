@@ -9,9 +9,10 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
+use super::TABLE;
 use super::links::{HOST_LINK_MARK, InboundInterface};
 use super::relay::RELAY_PORT;
-use super::{TABLE, Transport};
+use crate::desired::Transport;
 use crate::family::Family;
 use crate::kernel::netlink::NetlinkError;
 use crate::kernel::nf_tables::builder::{FIRST_REGISTER, LINK_HEADER, META_MARK};

@@ -2,21 +2,22 @@
 //!
 //! Chains are written by `nft`, so that the output of `nft list ruleset` can be loaded again; new ones are rarely needed.
 //! Elements change with every task and are written over netlink, all in one transaction, so that a port moves without a
-//! gap. The tables are read only if the namespace has had a transaction of somebody else.
+//! gap.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::fs::File;
 
-use super::host_table::{self, Chain, Contents, Elements, SETS};
+use super::TABLE;
+use super::host_table::{self, Chain, Contents, SETS};
 use super::served::ServedPorts;
-use super::{Port, TABLE};
+use crate::desired::Port;
 use crate::error::Error;
 use crate::family::Family;
 use crate::kernel::netlink::NetlinkError;
-use crate::kernel::nf_tables::{self, TableName, comment_for, read_generation};
+use crate::kernel::nf_tables::{self, Elements, Generation, TableName, comment_for, reconcile};
 use crate::kernel::nfnetlink::{BlockingSocket, Message};
-use crate::kernel::nft;
+use crate::kernel::nft::{self, TableError};
 use crate::name;
 
 /// The comments of the rules of each chain.
@@ -25,8 +26,7 @@ type ChainComments = BTreeMap<String, Vec<Vec<u8>>>;
 /// The tables as this driver left them.
 #[derive(Debug)]
 pub struct AppliedTables {
-    /// The number of the driver's last transaction; none if there was another one meanwhile.
-    generation: Option<u32>,
+    generation: Generation,
     chains: BTreeMap<Family, ChainComments>,
 }
 
@@ -53,43 +53,62 @@ pub async fn apply(
     wanted: &ServedPorts,
     before: Option<(&ServedPorts, AppliedTables)>,
 ) -> Result<(AppliedTables, usize), Error> {
-    let generation = netfilter(host, read_generation).await?;
-    let plan = match before.filter(|(_, applied)| applied.generation == Some(generation)) {
-        Some((before, applied)) => {
-            let changed = wanted.changes_since(before);
-            let found = applied.chains.into_iter().map(|(family, chains)| {
-                (family, Found { chains, elements: host_table::contents(family, before, &changed).elements })
-            });
-            plan(wanted, found.collect(), Some(&changed))
-        }
-        None => plan(wanted, netfilter(host, read).await?, None),
-    };
-    let Plan { script, messages, changes, chains } = match plan.script.is_empty() {
-        true => plan,
-        false => write_chains(host, wanted, plan).await?,
-    };
-    let expected = generation.wrapping_add(u32::from(!script.is_empty()) + u32::from(!messages.is_empty()));
-    let commit = move |socket: &mut BlockingSocket| {
-        if !messages.is_empty() {
-            socket.commit(None, &messages)?;
-        }
-        read_generation(socket)
-    };
-    let generation = Some(netfilter(host, commit).await?).filter(|now| *now == expected);
-    Ok((AppliedTables { generation, chains }, changes))
+    let known = before.map(|(before, applied)| {
+        let changed = wanted.changes_since(before);
+        let found = applied.chains.into_iter().map(|(family, chains)| {
+            (family, Found { chains, elements: host_table::contents(family, before, &changed).elements })
+        });
+        (applied.generation, FoundTables { tables: found.collect(), only: Some(changed) })
+    });
+    let tables = Tables(wanted.clone());
+    let reconciled = nf_tables::with_socket(host, move |socket| Ok(reconcile(socket, &tables, known))).await;
+    match reconciled.unwrap_or_else(|cause| Err(cause.into())) {
+        Ok((generation, (chains, changes))) => Ok((AppliedTables { generation, chains }, changes)),
+        Err(TableError::Script(error)) => Err(error.into()),
+        Err(TableError::Netlink(cause)) => Err(Error::Ports { cause: cause.to_string() }),
+    }
+}
+
+/// The tables of both families.
+struct Tables(ServedPorts);
+
+#[derive(Default)]
+struct FoundTables {
+    tables: BTreeMap<Family, Found>,
+    /// The ports whose elements `tables` contains; `None`: all of them.
+    only: Option<BTreeSet<Port>>,
+}
+
+impl nf_tables::Table for Tables {
+    type Found = FoundTables;
+    /// The chains afterwards, and the number of changes.
+    type Planned = (BTreeMap<Family, ChainComments>, usize);
+    type Error = TableError;
+
+    fn read(&self, socket: &mut BlockingSocket) -> Result<FoundTables, NetlinkError> {
+        Ok(FoundTables { tables: read(socket)?, only: None })
+    }
+
+    fn plan(&self, found: FoundTables) -> Result<nf_tables::Plan<Self::Planned>, TableError> {
+        let planned = plan(&self.0, found.tables, found.only.as_ref());
+        let scripts = u32::from(!planned.script.is_empty());
+        let Plan { messages, changes, chains, .. } =
+            if scripts == 0 { planned } else { write_chains(&self.0, planned)? };
+        Ok(nf_tables::Plan { scripts, messages, planned: (chains, changes) })
+    }
 }
 
 /// Runs the script of the plan, and returns the plan that it belongs to. Tables that the script does not fit, such as
 /// those of another release, are replaced.
-async fn write_chains(host: Option<&File>, wanted: &ServedPorts, planned: Plan) -> Result<Plan, Error> {
-    let Err(error) = nft::run(host, planned.script.clone()).await else { return Ok(planned) };
+fn write_chains(wanted: &ServedPorts, planned: Plan) -> Result<Plan, nft::Error> {
+    let Err(error) = nft::run_here(&planned.script) else { return Ok(planned) };
     tracing::warn!(%error, "replacing the tables of published ports, which refuse new connections meanwhile");
     let anew = plan(wanted, BTreeMap::new(), None);
     let removals = anew
         .chains
         .keys()
         .map(|family| format!("table {0} {TABLE}\ndelete table {0} {TABLE}\n", family.name()));
-    nft::run(host, removals.collect::<String>() + &anew.script).await?;
+    nft::run_here(&(removals.collect::<String>() + &anew.script))?;
     Ok(anew)
 }
 
@@ -97,13 +116,6 @@ async fn write_chains(host: Option<&File>, wanted: &ServedPorts, planned: Plan) 
 pub fn empty_tables() -> String {
     plan(&ServedPorts { ingress: Some((Vec::new(), 0)), ..ServedPorts::default() }, BTreeMap::new(), None)
         .script
-}
-
-async fn netfilter<T: Send + 'static>(
-    host: Option<&File>,
-    work: impl FnOnce(&mut BlockingSocket) -> Result<T, NetlinkError> + Send + 'static,
-) -> Result<T, Error> {
-    nf_tables::with_socket(host, work).await.map_err(|cause| Error::Ports { cause: cause.to_string() })
 }
 
 fn table(family: Family) -> TableName {
@@ -117,10 +129,8 @@ fn read(socket: &mut BlockingSocket) -> Result<BTreeMap<Family, Found>, NetlinkE
             continue;
         }
         let chains = table.chains(socket)?.into_iter().map(|(name, chain)| (name, chain.comments)).collect();
-        let (sets, mut elements) = (table.sets(socket)?, Elements::new());
-        for set in SETS.into_iter().filter(|set| sets.contains(*set)) {
-            elements.extend(table.elements(socket, set)?.into_iter().map(|(key, value)| ((set, key), value)));
-        }
+        let sets = table.sets(socket)?;
+        let elements = table.read_elements(socket, SETS.into_iter().filter(|set| sets.contains(*set)))?;
         tables.insert(family, Found { chains, elements });
     }
     Ok(tables)
@@ -138,7 +148,9 @@ fn plan(wanted: &ServedPorts, mut found: BTreeMap<Family, Found>, only: Option<&
         let Contents { chains, elements } = host_table::contents(family, wanted, &ports);
         let mut found = found.remove(&family).unwrap_or_default();
         plan.set_chains(family, &chains, &mut found.chains);
-        plan.set_elements(family, &elements, &found.elements);
+        let changes = table(family).change_elements(&found.elements, &elements);
+        plan.changes += changes.len();
+        plan.messages.extend(changes);
         if only.is_none() {
             let unused = found.chains.extract_if(.., |name, _| !chains.contains_key(name));
             plan.messages.extend(unused.map(|(name, _)| table(family).delete_chain(&name)));
@@ -172,14 +184,5 @@ impl Plan {
             let sets = host_table::set_declarations(family);
             let _ = write!(self.script, "table {place} {{\n{sets}{declarations}}}\n{rules}");
         }
-    }
-
-    fn set_elements(&mut self, family: Family, wanted: &Elements, found: &Elements) {
-        let (table, before) = (table(family), self.messages.len());
-        let removed = found.iter().filter(|(key, value)| wanted.get(key) != Some(value));
-        self.messages.extend(removed.map(|((set, key), _)| table.delete_element(set, key)));
-        let added = wanted.iter().filter(|(key, value)| found.get(key) != Some(value));
-        self.messages.extend(added.map(|((set, key), value)| table.add_element(set, key, value)));
-        self.changes += self.messages.len() - before;
     }
 }

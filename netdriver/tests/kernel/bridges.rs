@@ -64,7 +64,7 @@ async fn a_sandbox_changes_its_networks_and_survives_a_restart() {
 
     hosts[0].restart().await;
     let host = &hosts[0];
-    let spared = host.driver.existing_netns().unwrap().into_iter().collect();
+    let spared = host.driver.namespaces.existing_netns().unwrap().into_iter().collect();
     assert_eq!(
         ensure(host, &Desired::default(), Scope::AllExcept(spared)).await,
         [""; 0],
@@ -89,7 +89,7 @@ async fn bridges_pass_a_filter_that_drops_by_default_also_after_a_flush() {
     ensure_all(host, &local(&[("a", &[on(&network, 0, 2)]), ("b", &[on(&network, 0, 3)])])).await;
     let subnets = [net("10.1.0.0/16"), net("fd00:1::/64")].into();
     assert!(host.driver.routes().await.unwrap().is_disjoint(&subnets));
-    assert!(host.driver.bridge_subnets().await.unwrap().is_superset(&subnets));
+    assert!(host.driver.host.bridge_subnets().await.unwrap().is_superset(&subnets));
     let mut reports = host.driver.host_changes().await.unwrap();
     succeeded(&host.inside(
         "nft flush ruleset; add table ip filter; add chain ip filter DOCKER-USER; \

@@ -44,7 +44,7 @@ async fn read_path(hosts: &[Host], i: usize) -> PathState {
             vtep: hosts[1 - i].vtep,
         }),
     };
-    hosts[i].driver.read_path(&query).await.unwrap()
+    hosts[i].driver.diagnosis.read_path(&query).await.unwrap()
 }
 
 fn filter(i: usize, ipv6: bool) -> CaptureFilter {
@@ -61,8 +61,8 @@ fn filter(i: usize, ipv6: bool) -> CaptureFilter {
 
 /// Probes from host 0 to host 1, and returns the packets that both captured.
 async fn probe(hosts: &[Host], ipv6: bool, port: u16) -> (ProbeResult, CapturedPackets, CapturedPackets) {
-    let near = hosts[0].driver.capture(&filter(0, ipv6)).await.unwrap();
-    let far = hosts[1].driver.capture(&filter(1, ipv6)).await.unwrap();
+    let near = hosts[0].driver.diagnosis.capture(&filter(0, ipv6)).await.unwrap();
+    let far = hosts[1].driver.diagnosis.capture(&filter(1, ipv6)).await.unwrap();
     let probe = Probe {
         sandbox: "t0".into(),
         address: address(11, ipv6),
@@ -71,7 +71,7 @@ async fn probe(hosts: &[Host], ipv6: bool, port: u16) -> (ProbeResult, CapturedP
         port: Some(port),
         virtual_ip: None,
     };
-    let probed = hosts[0].driver.probe(&probe).await;
+    let probed = hosts[0].driver.diagnosis.probe(&probe).await;
     (probed, near.finish(), far.finish())
 }
 
@@ -118,7 +118,12 @@ async fn captures_show_where_a_probe_is_lost() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn present_and_missing_entries_are_reported() {
     let (hosts, _switch, _) = connected_hosts().await;
-    let socket = hosts[1].driver.tcp_towards(&"t1".into(), "10.9.0.11:8080".parse().unwrap()).await.unwrap();
+    let socket = hosts[1]
+        .driver
+        .namespaces
+        .tcp_towards(&"t1".into(), "10.9.0.11:8080".parse().unwrap())
+        .await
+        .unwrap();
     socket.bind("10.9.0.11:8080".parse().unwrap()).unwrap();
     let _server = socket.listen(1).unwrap();
     let (near, far) = (read_path(&hosts, 0).await, read_path(&hosts, 1).await);

@@ -15,7 +15,7 @@ async fn none_gives_no_interface_and_host_no_sandbox() {
         ..Desired::default()
     };
     ensure_all(host, &desired).await;
-    assert_eq!(host.driver.existing_netns().unwrap(), [Netns::Sandbox("alone".into())]);
+    assert_eq!(host.driver.namespaces.existing_netns().unwrap(), [Netns::Sandbox("alone".into())]);
     assert_eq!(succeeded(&host.in_sandbox("alone", "ip -o link")).lines().count(), 1);
     assert!(ensure_all(host, &desired).await.is_empty());
 
@@ -31,7 +31,7 @@ async fn spared_networks_and_sandboxes_stay_as_they_are() {
     let mut desired = joined(&hosts, "red", 9).remove(0);
     desired.sandboxes.values_mut().for_each(|sandbox| sandbox.outbound = true);
     ensure_all(host, &desired).await;
-    let spared = host.driver.existing_netns().unwrap().into_iter().collect();
+    let spared = host.driver.namespaces.existing_netns().unwrap().into_iter().collect();
     desired.sandboxes.insert("stray".into(), Sandbox { outbound: true, ..Sandbox::default() });
     ensure_all(host, &desired).await;
 

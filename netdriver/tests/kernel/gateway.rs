@@ -107,16 +107,16 @@ async fn the_gateway_moves_when_the_host_needs_its_subnet() {
     desired.sandboxes.extend(outbound(3).sandboxes.split_off(&"t1".into()));
     desired.sandboxes.values_mut().for_each(|sandbox| sandbox.outbound = true);
     ensure_all(host, &desired).await;
-    assert!(!host.driver.must_move_gateway().await.unwrap());
+    assert!(!host.driver.gateway.must_move_gateway().await.unwrap());
 
     add_lan(host, "172.18.7.9/24");
-    assert!(host.driver.must_move_gateway().await.unwrap());
+    assert!(host.driver.gateway.must_move_gateway().await.unwrap());
     ensure_all(host, &desired).await;
     assert!(["t1", "t2"].iter().all(|sandbox| address(host, sandbox).starts_with("172.24.0.")));
     for sandbox in ["t0", "t1", "t2"] {
         assert!(host.ping(sandbox, "192.168.77.254") && host.ping(sandbox, "172.18.7.9"), "{sandbox}");
     }
-    assert!(!host.driver.must_move_gateway().await.unwrap());
+    assert!(!host.driver.gateway.must_move_gateway().await.unwrap());
     assert_eq!(ensure_all(host, &desired).await, [""; 0], "it stays there");
 }
 

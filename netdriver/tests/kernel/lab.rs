@@ -155,7 +155,7 @@ impl Host {
     }
 
     pub fn in_sandbox(&self, key: &str, line: &str) -> Output {
-        nsenter(&self.driver.sandbox_path(&key.into()).to_string_lossy(), line)
+        nsenter(&self.driver.namespaces.sandbox_path(&key.into()).to_string_lossy(), line)
     }
 
     /// Runs `work` in the namespace of a sandbox.
@@ -173,7 +173,7 @@ impl Host {
         key: &str,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> JoinHandle<T> {
-        spawn_in_netns(&self.driver.sandbox_path(&key.into()), work)
+        spawn_in_netns(&self.driver.namespaces.sandbox_path(&key.into()), work)
     }
 
     pub fn in_network(&self, key: &str, line: &str) -> Output {
@@ -185,7 +185,7 @@ impl Host {
     }
 
     pub fn start_pings(&self, key: &str, target: &str) -> Pings {
-        Pings::start(&self.driver.sandbox_path(&key.into()), target)
+        Pings::start(&self.driver.namespaces.sandbox_path(&key.into()), target)
     }
 
     /// The state of the host in which a driver may leave something.

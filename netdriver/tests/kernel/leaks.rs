@@ -54,7 +54,7 @@ async fn copies_of_mounts_keep_no_namespace_alive() {
     let host = &hosts[0];
     ensure_all(host, &joined(&hosts, "red", 9).remove(0)).await;
     let mut copy = Command::new("unshare").args(["-m", "sleep", "60"]).spawn().unwrap();
-    let path = host.driver.sandbox_path(&"t0".into()).to_string_lossy().into_owned();
+    let path = host.driver.namespaces.sandbox_path(&"t0".into()).to_string_lossy().into_owned();
     let mounts = || std::fs::read_to_string(format!("/proc/{}/mountinfo", copy.id())).unwrap();
     let private = || std::fs::read_link(format!("/proc/{}/ns/mnt", copy.id())).unwrap();
     let own = std::fs::read_link("/proc/self/ns/mnt").unwrap();
@@ -74,6 +74,6 @@ async fn the_directory_of_namespaces_can_be_removed() {
     for _ in 0..2 {
         drop(Netdriver::open(config.clone()).await.unwrap());
     }
-    Netdriver::open(config.clone()).await.unwrap().remove_netns_dir().unwrap();
+    Netdriver::open(config.clone()).await.unwrap().namespaces.remove_netns_dir().unwrap();
     assert!(!config.netns_dir.exists());
 }

@@ -134,12 +134,12 @@ async fn the_socket_of_a_port_keeps_programs_off_it_and_relays_between_families(
     serve(host, "web");
 
     let program = host.run_inside(|| TcpListener::bind("[::1]:8080").unwrap());
-    let error = host.driver.bind_port(ports[0]).await.unwrap_err().to_string();
+    let error = host.driver.namespaces.bind_port(ports[0]).await.unwrap_err().to_string();
     assert!(error.starts_with("port [::]:8080/tcp is in use by ") && error.contains("PID"), "{error}");
     drop(program);
     let mut relays = JoinSet::new();
     for port in ports {
-        relays.spawn(host.driver.bind_port(port).await.unwrap().relay(web.target(&port).unwrap()));
+        relays.spawn(host.driver.namespaces.bind_port(port).await.unwrap().relay(web.target(&port).unwrap()));
     }
     assert!(host.run_inside(|| TcpListener::bind("[::1]:8080").is_err()));
     assert_eq!(host.run_inside(client("[::1]:8080", TIMEOUT)), "10.1.0.1");

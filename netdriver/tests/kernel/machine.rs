@@ -22,7 +22,7 @@ async fn this_machine_has_the_required_features() {
     assert!(others.is_empty(), "{others:?}");
     assert_eq!(messages.is_empty(), hosts[0].driver.missing_for_encryption().is_empty());
     assert_eq!(hosts[0].traces(), before);
-    let underlay = hosts[0].driver.underlay(hosts[0].vtep).await.unwrap();
+    let underlay = hosts[0].driver.host.underlay(hosts[0].vtep).await.unwrap();
     assert_eq!(underlay, ("up0".to_owned(), 1500));
 }
 
@@ -43,7 +43,7 @@ async fn others_reach_a_host_by_the_addresses_of_its_network_only() {
     // Nobody reaches a device without a carrier, whatever kind it is of.
     let docker = || succeeded(&hosts[0].inside("ip -br link show docker0"));
     wait_until("a carrier", || docker().contains("LOWER_UP")).await;
-    let addresses = hosts[0].driver.host_addresses().await.unwrap();
+    let addresses = hosts[0].driver.host.host_addresses().await.unwrap();
     let reach = |address: &str| {
         let found = addresses.iter().find(|found| found.address.to_string() == address).unwrap();
         (found.device.as_str(), found.reach)
@@ -100,7 +100,7 @@ async fn corrupted_packets_are_counted_by_the_receiver() {
         ensure_all(host, desired).await;
     }
     let listener = hosts[1].run_in_sandbox("t1", || UdpSocket::bind(("0.0.0.0", 7000)).unwrap());
-    assert!(hosts[1].driver.checksum_errors().await.unwrap().is_empty());
+    assert!(hosts[1].driver.diagnosis.checksum_errors().await.unwrap().is_empty());
     for _ in 0..3 {
         send_corrupted(&hosts[0], "t0", SocketAddrV4::new(Ipv4Addr::new(10, 9, 0, 11), 7000));
     }
@@ -109,7 +109,7 @@ async fn corrupted_packets_are_counted_by_the_receiver() {
         table.lines().any(|line| line.split_whitespace().nth(1) == Some("3"))
     })
     .await;
-    assert_eq!(hosts[1].driver.checksum_errors().await.unwrap(), [("t1".into(), 3)].into());
-    assert!(hosts[0].driver.checksum_errors().await.unwrap().is_empty());
+    assert_eq!(hosts[1].driver.diagnosis.checksum_errors().await.unwrap(), [("t1".into(), 3)].into());
+    assert!(hosts[0].driver.diagnosis.checksum_errors().await.unwrap().is_empty());
     drop(listener);
 }

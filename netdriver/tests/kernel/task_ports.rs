@@ -85,7 +85,7 @@ async fn a_program_that_listens_on_one_address_of_its_task_is_reached() {
     ensure_all(&hosts[0], &published()).await;
     let driver = hosts[0].driver.clone();
     let mut relay = tokio::task::JoinSet::new();
-    relay.spawn(async move { driver.relay(&"task".into()).await });
+    relay.spawn(async move { driver.namespaces.relay(&"task".into()).await });
     let is_relaying = || succeeded(&hosts[0].in_sandbox("task", "ss -Hltn6")).contains(":61054");
     wait_until("the relay", is_relaying).await;
     for address in ["10.9.0.10:80", "172.18.0.2:80"] {
@@ -152,7 +152,7 @@ async fn rules_that_a_task_removes_are_reported_and_restored() {
         // Replacing a table is reported too, and then nothing is missing.
         loop {
             wait_reported(&mut reports, HostChange::Sandboxes).await;
-            if !host.driver.restore_sandboxes().await.changes.is_empty() {
+            if !host.driver.sandboxes.restore_sandboxes().await.changes.is_empty() {
                 break;
             }
         }

@@ -48,19 +48,19 @@ impl Kernel for Counted {
     }
 
     fn sandbox_path(&self, key: &SandboxKey) -> PathBuf {
-        self.driver.sandbox_path(key)
+        self.driver.namespaces.sandbox_path(key)
     }
 
     async fn resolver_sockets(&self, key: &SandboxKey) -> io::Result<ResolverSockets> {
-        self.driver.resolver_sockets(key).await
+        self.driver.namespaces.resolver_sockets(key).await
     }
 
     async fn udp_towards(&self, key: &SandboxKey, remote: SocketAddr) -> io::Result<UdpSocket> {
-        self.driver.udp_towards(key, remote).await
+        self.driver.namespaces.udp_towards(key, remote).await
     }
 
     async fn tcp_towards(&self, key: &SandboxKey, remote: SocketAddr) -> io::Result<TcpSocket> {
-        self.driver.tcp_towards(key, remote).await
+        self.driver.namespaces.tcp_towards(key, remote).await
     }
 
     async fn routes(&self) -> BTreeSet<ipnet::IpNet> {

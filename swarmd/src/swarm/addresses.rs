@@ -42,7 +42,7 @@ pub struct MachineAddresses {
 impl MachineAddresses {
     /// Reads the addresses, and returns them with the work that keeps them current.
     pub async fn watch(netdriver: Arc<Netdriver>, worker_follows: bool) -> (Self, impl Future<Output = ()>) {
-        let changes = netdriver.route_changes().await;
+        let changes = netdriver.host.route_changes().await;
         let (sender, locals) = watch::channel(addr::locals(&netdriver).await.ok());
         let work = async move {
             let mut changes = match changes {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use engine::{Containers, Owner};
+use engine::Containers;
 use identity::bootstrap::Join;
 use identity::{Credentials, Dialer, JoinToken, RootCa, Subject, UnlockKey, issuance};
 use manager::cluster::{FirstNode, Init, NetworkDefaults};

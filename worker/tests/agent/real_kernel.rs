@@ -83,18 +83,18 @@ fn task_network(id: &str, host: u8) -> NetworkConfig {
 
 /// Sends a query to port 53 from a sandbox.
 async fn ask_within(driver: &Netdriver, sandbox: &str) -> Found {
-    let client = driver.udp_towards(&sandbox.into(), RESOLVER.parse().unwrap()).await.unwrap();
+    let client = driver.namespaces.udp_towards(&sandbox.into(), RESOLVER.parse().unwrap()).await.unwrap();
     ask_on(&client, "t9.").await
 }
 
 async fn dial_within(driver: &Netdriver, sandbox: &str) -> TcpStream {
-    let socket = driver.tcp_towards(&sandbox.into(), RESOLVER.parse().unwrap()).await.unwrap();
+    let socket = driver.namespaces.tcp_towards(&sandbox.into(), RESOLVER.parse().unwrap()).await.unwrap();
     socket.connect(RESOLVER.parse().unwrap()).await.unwrap()
 }
 
 /// Listens on port 53 in a sandbox, like an application that is a name server itself.
 async fn taken_port(driver: &Netdriver, sandbox: &str) -> TcpListener {
-    let socket = driver.tcp_towards(&sandbox.into(), RESOLVER.parse().unwrap()).await.unwrap();
+    let socket = driver.namespaces.tcp_towards(&sandbox.into(), RESOLVER.parse().unwrap()).await.unwrap();
     socket.bind("0.0.0.0:53".parse().unwrap()).unwrap();
     socket.listen(1).unwrap()
 }
@@ -147,7 +147,7 @@ async fn tasks_keep_their_network_over_a_restart_and_the_last_one_removes_it() {
     assert!(left.is_empty(), "{left:?}");
     after.running.shutdown().await;
     drop(after);
-    Arc::into_inner(driver).unwrap().remove_netns_dir().unwrap();
+    Arc::into_inner(driver).unwrap().namespaces.remove_netns_dir().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -166,7 +166,7 @@ async fn the_gateway_moves_as_soon_as_the_host_needs_its_subnet() {
     node.networks.clear().await.unwrap();
     node.running.shutdown().await;
     drop(node);
-    Arc::into_inner(driver).unwrap().remove_netns_dir().unwrap();
+    Arc::into_inner(driver).unwrap().namespaces.remove_netns_dir().unwrap();
 }
 
 fn bridge(number: u8, device: &str) -> Arc<LocalNetwork> {
@@ -222,7 +222,7 @@ async fn a_task_without_a_network_reaches_only_itself() {
     node.networks.clear().await.unwrap();
     node.running.shutdown().await;
     drop(node);
-    Arc::into_inner(driver).unwrap().remove_netns_dir().unwrap();
+    Arc::into_inner(driver).unwrap().namespaces.remove_netns_dir().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -272,5 +272,5 @@ async fn users_keep_their_bridges_and_ports_beside_a_swarm_that_reaches_no_manag
     assert!(!has_device("br-1"));
     after.running.shutdown().await;
     drop(after);
-    Arc::into_inner(driver).unwrap().remove_netns_dir().unwrap();
+    Arc::into_inner(driver).unwrap().namespaces.remove_netns_dir().unwrap();
 }

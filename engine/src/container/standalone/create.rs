@@ -7,7 +7,7 @@ use super::registry::Progress;
 use super::{UserContainers, VolumeMount, names, warn_if_failed};
 use crate::container::{Container, Error, RestartPolicy, Spec, State};
 use crate::network::local::ContainerNetworking;
-use crate::runtime::{MountKind, Runtime};
+use crate::runtime::MountKind;
 
 pub struct NewContainer {
     /// If it is empty, a name is generated.

@@ -9,13 +9,12 @@ use std::io::{self, Read};
 use socket2::{Domain, Protocol, Socket, Type};
 
 use super::packet::{OuterPacket, PacketFilter, SNAP_BYTES};
-use crate::desired::{NetworkKey, SandboxKey};
+use crate::diagnosis::Diagnosis;
 use crate::error::Error;
 use crate::kernel::netns;
-use crate::kernel_state::Netns;
+use crate::key::{Netns, NetworkKey, SandboxKey};
 use crate::name;
-use crate::netdriver::Netdriver;
-use crate::netns_handle::NetnsHandles;
+use crate::namespaces::handle::NetnsHandles;
 
 /// `ETH_P_ALL` of linux/if_ether.h. Only with this protocol a socket also gets outgoing packets.
 const ALL_PROTOCOLS: u16 = 3;
@@ -87,10 +86,10 @@ enum Point {
     Underlay,
 }
 
-impl Netdriver {
+impl Diagnosis {
     /// Starts to capture the packets of a probe.
     pub async fn capture(&self, filter: &CaptureFilter) -> Result<Capture, Error> {
-        let mut handles = self.handles().await;
+        let mut handles = self.namespaces.handles().await;
         let echo = PacketFilter::echo(filter.token, filter.ipv6);
         let sandbox = Netns::Sandbox(filter.sandbox.clone());
         let mut sockets = vec![open(&mut handles, &sandbox, Point::Task, echo.clone(), true).await?];

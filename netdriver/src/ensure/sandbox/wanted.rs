@@ -1,4 +1,4 @@
-//! The namespace of a task: loopback, an interface for each attachment, the one for outbound access, and those
+//! The namespace of a container: loopback, an interface for each attachment, the one for outbound access, and those
 //! for published ports.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,12 +7,13 @@ use std::net::{IpAddr, Ipv4Addr};
 use ethernet::mac_for;
 use ipnet::{IpNet, Ipv4Net};
 
-use super::gateway::Gateway;
-use super::{Port, PortRequest, VethPair, eth};
-use crate::desired::{Attachment, Desired, Network, NetworkKey, Sandbox, SandboxKey};
+use crate::desired::{Attachment, Desired, Network, Sandbox};
+use crate::driver::gateway::Gateway;
+use crate::driver::{eth, overlay};
 use crate::error::Error;
 use crate::kernel::route::MAIN_TABLE;
-use crate::kernel_state::{DefaultRoute, KernelState, Link, LinkRef, Netns};
+use crate::kernel::state::{DefaultRoute, KernelState, Link, LinkRef};
+use crate::key::{Netns, NetworkKey, SandboxKey};
 use crate::local::interfaces;
 use crate::name;
 use crate::ports::links;
@@ -23,7 +24,6 @@ const FIRST_INBOUND_TABLE: u32 = 100;
 
 /// The parts of the node that a sandbox is connected to.
 pub struct Context<'a> {
-    pub networks: &'a BTreeMap<NetworkKey, Network>,
     /// The MTUs of the networks that have devices.
     pub mtus: &'a BTreeMap<NetworkKey, u32>,
     /// The MTU of the interfaces that lead through the host.
@@ -40,10 +40,12 @@ pub fn wanted(key: &SandboxKey, sandbox: &Sandbox, context: &Context<'_>) -> Ker
     let own = Netns::Sandbox(key.clone());
     let local = sandbox.local_attachments();
     let mut state = interfaces::wanted(key, local, context.host_mtu);
-    let is_free = |name: &String| local.iter().all(|of| of.interface != *name);
-    let numbered = (0..).map(name::interface).filter(is_free).zip(&sandbox.attachments);
-    let ingress = sandbox.ingress.iter().map(|attachment| (name::MESH_INTERFACE.to_owned(), attachment));
-    add_interfaces(&mut state, key, numbered.chain(ingress), context.networks, context.mtus);
+    for (interface, attachment) in interface_names(sandbox) {
+        // The networks `host` and `none` have no devices, and so no MTU.
+        if let Some(mtu) = context.mtus.get(&attachment.network) {
+            overlay::attach(&mut state, key, attachment, interface, *mtu);
+        }
+    }
     let mut inside = state.remove(&own).unwrap_or_default();
     if let Some((gateway, address)) = context.outbound {
         let interface = name::interface(sandbox.attachments.len() + local.len());
@@ -75,33 +77,27 @@ pub fn wanted(key: &SandboxKey, sandbox: &Sandbox, context: &Context<'_>) -> Ker
     state
 }
 
-/// Adds the interface of each attachment under its name, and its bridge port in the network.
-pub fn add_interfaces<'a>(
-    state: &mut KernelState,
-    key: &SandboxKey,
-    attachments: impl Iterator<Item = (String, &'a Attachment)>,
-    networks: &BTreeMap<NetworkKey, Network>,
-    mtus: &BTreeMap<NetworkKey, u32>,
-) {
-    for (interface, attachment) in attachments {
-        let Some(network) = networks.get(&attachment.network) else { continue };
-        let mtu = mtus.get(&attachment.network).copied();
-        let request = PortRequest { sandbox: key, attachment, interface: &interface, mtu };
-        if let Port::Own(pair) = network.driver().port(&request) {
-            let VethPair { inside, outside: (place, port) } = *pair;
-            state.entry(Netns::Sandbox(key.clone())).or_default().links.insert(interface, inside);
-            state.entry(place.netns).or_default().links.insert(place.name, port);
-        }
+/// The caller has named the interfaces of a user's sandbox. A task's interfaces get the numbers that are free.
+fn interface_names(sandbox: &Sandbox) -> Vec<(String, &Attachment)> {
+    if let Some(local) = sandbox.local.as_ref().filter(|local| !local.is_of_task) {
+        return sandbox
+            .attachments
+            .iter()
+            .filter_map(|of| Some((local.overlays.get(&of.network)?.clone(), of)))
+            .collect();
     }
+    let is_free = |name: &String| sandbox.local_attachments().iter().all(|of| of.interface != *name);
+    let numbered = (0..).map(name::interface).filter(is_free).zip(&sandbox.attachments);
+    let ingress = sandbox.ingress.iter().map(|attachment| (name::MESH_INTERFACE.to_owned(), attachment));
+    numbered.chain(ingress).collect()
 }
 
 /// Returns whether the container uses the host's namespace instead of a sandbox.
-pub fn is_on_host(key: &SandboxKey, sandbox: &Sandbox, desired: &Desired) -> bool {
-    sandbox.attachments.iter().any(|attachment| {
-        let request = PortRequest { sandbox: key, attachment, interface: "", mtu: None };
-        let network = desired.networks.get(&attachment.network);
-        network.is_some_and(|network| matches!(network.driver().port(&request), Port::Host))
-    })
+pub fn is_on_host(sandbox: &Sandbox, desired: &Desired) -> bool {
+    sandbox
+        .attachments
+        .iter()
+        .any(|attachment| matches!(desired.networks.get(&attachment.network), Some(Network::Host)))
 }
 
 pub fn validate(key: &SandboxKey, sandbox: &Sandbox, desired: &Desired) -> Result<(), Error> {
@@ -109,7 +105,7 @@ pub fn validate(key: &SandboxKey, sandbox: &Sandbox, desired: &Desired) -> Resul
         || sandbox.outbound
         || sandbox.resolver
         || !sandbox.host_ports.is_empty();
-    if needs_namespace && is_on_host(key, sandbox, desired) {
+    if needs_namespace && is_on_host(sandbox, desired) {
         let allowed =
             "on the host's network it can have no other network, no name server and no published port";
         return Err(Error::Invalid { field: "sandbox", value: key.to_string(), allowed });

@@ -17,7 +17,7 @@ use crate::error::Error;
 use crate::kernel::link::{self, ParsedLink};
 use crate::kernel::netlink::{Netlink, NetlinkError};
 use crate::kernel::netns;
-use crate::kernel_state::Netns;
+use crate::key::Netns;
 
 /// The number of units of work that may have namespaces open at the same time. Each takes up to about ten file
 /// descriptors.

@@ -2,29 +2,29 @@
 
 use std::sync::atomic::Ordering;
 
-use crate::netdriver::Netdriver;
+use super::Netdriver;
 use crate::report::{Report, Subject};
 
 impl Netdriver {
     /// Restores what [`host_changes`](Self::host_changes) has reported: the nftables tables, the filters on devices,
     /// forwarding, and the exceptions in the packet filters of other programs. It may run at the same time as other calls.
     pub async fn restore_rules(&self) -> Report {
-        let mut report = Report::new(&Subject::Host, self.restore_encryption_filter().await);
+        let mut report = Report::new(&Subject::Host, self.encryption.restore_encryption_filter().await);
         // The packet filters of others can be long, and most reports are not about them.
-        if self.has_gateway_changed.swap(false, Ordering::Relaxed) {
-            let restored = Report::new(&Subject::Gateway, self.restore_gateway().await);
-            self.has_gateway_changed.fetch_or(!restored.errors.is_empty(), Ordering::Relaxed);
+        if self.gateway.has_changed.swap(false, Ordering::Relaxed) {
+            let restored = Report::new(&Subject::Gateway, self.gateway.restore_gateway().await);
+            self.gateway.has_changed.fetch_or(!restored.errors.is_empty(), Ordering::Relaxed);
             report.append(restored);
         }
-        report.append(Report::new(&Subject::Host, self.restore_forwarding().await));
+        report.append(Report::new(&Subject::Host, self.forwarding.restore_forwarding().await));
         report
     }
 
     /// Restores the tables of published ports and of bridges, and their exceptions. It may run at the same time as other
     /// calls.
     pub async fn restore_ports(&self) -> Report {
-        let mut report = Report::new(&Subject::Host, self.rewrite_ports().await);
-        report.append(Report::new(&Subject::Host, self.restore_bridge_rules().await));
+        let mut report = Report::new(&Subject::Host, self.ports.rewrite_ports().await);
+        report.append(Report::new(&Subject::Host, self.local.restore_bridge_rules().await));
         report
     }
 }

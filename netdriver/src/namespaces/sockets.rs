@@ -8,9 +8,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use tokio::net::{TcpListener, TcpSocket, UdpSocket};
 
-use crate::desired::{RESOLVER_PORT, SandboxKey};
+use crate::desired::RESOLVER_PORT;
 use crate::kernel::netns;
-use crate::netdriver::Netdriver;
+use crate::key::SandboxKey;
+use crate::namespaces::Namespaces;
 
 /// The name server's address in each sandbox, the same as Docker's. All of 127.0.0.0/8 exists as soon as loopback is
 /// up.
@@ -23,7 +24,7 @@ pub struct ResolverSockets {
     pub tcp: TcpListener,
 }
 
-impl Netdriver {
+impl Namespaces {
     /// Listens on [`RESOLVER_PORT`] in the sandbox. Fails while other sockets do.
     pub async fn resolver_sockets(&self, key: &SandboxKey) -> io::Result<ResolverSockets> {
         let address = (RESOLVER, RESOLVER_PORT);

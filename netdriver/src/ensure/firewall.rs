@@ -5,26 +5,25 @@
 //! They are added again when the kernel reports that (see `monitor`), and by each call for the whole node. An error does
 //! not keep tasks from running.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::process::Command;
 use std::time::Duration;
 
 use crate::driver::filter_table::{BlockingFilter, FilterTable, Hook};
-use crate::driver::forwarding::{is_firewalld, legacy_obstacle};
-use crate::error::Error;
+use crate::driver::forwarding::is_firewalld;
+use crate::host::filters::Firewall;
 use crate::kernel::{netns, nft};
-use crate::kernel_state::Netns;
+use crate::key::Netns;
 use crate::name;
-use crate::netdriver::Netdriver;
 use crate::plan::{Action, Change};
 
 /// The time limit for `firewall-cmd`. It is above the 25 s of D-Bus, so that on a slow machine no second call begins while
 /// the first one still runs.
 const FIREWALLD_TIMEOUT: Duration = Duration::from_secs(30);
 
-impl Netdriver {
+impl Firewall {
     /// Adds the exceptions that are missing, or removes them if they are not `wanted`.
-    pub(super) async fn set_exceptions(&self, host: Option<&File>, wanted: bool) -> Vec<Action> {
+    pub(crate) async fn set_exceptions(&self, host: Option<&File>, wanted: bool) -> Vec<Action> {
         let tables = self.host_filters(host, Hook::Forward).await;
         change_exceptions(
             host,
@@ -36,7 +35,7 @@ impl Netdriver {
     }
 
     /// The same for published ports. firewalld needs none, since it accepts translated connections.
-    pub(super) async fn set_port_exceptions(&self, host: Option<&File>, wanted: bool) -> Vec<Action> {
+    pub(crate) async fn set_port_exceptions(&self, host: Option<&File>, wanted: bool) -> Vec<Action> {
         let tables = self.host_filters(host, Hook::Forward).await;
         change_exceptions(
             host,
@@ -48,7 +47,7 @@ impl Netdriver {
     }
 
     /// The same for the bridges of local networks, with one transaction for each table.
-    pub(super) async fn set_bridge_exceptions(
+    pub(crate) async fn set_bridge_exceptions(
         &self,
         host: Option<&File>,
         bridges: &[&str],
@@ -79,36 +78,10 @@ impl Netdriver {
         }
         changes
     }
-
-    /// Returns one line for each packet filter that blocks the outbound traffic of tasks, with the commands that allow
-    /// the traffic.
-    pub async fn forwarding_obstacles(&self) -> Result<Vec<String>, Error> {
-        let bridge = &self.config.gateway_bridge;
-        // The bridge has a zone only while it exists, and may be about to get it while the lock is held.
-        let needs_zone = self.gateway.try_lock().is_ok_and(|gateway| !gateway.addresses.is_empty());
-        let mut handles = self.handles().await;
-        let Some(host) = handles.open(&Netns::Host).await? else { return Ok(Vec::new()) };
-        let host = host.file.as_ref();
-        let tables = self.host_filters(host, Hook::Forward).await;
-        let legacy = netns::run_in(host, legacy_rules).await.unwrap_or_default();
-        let obstacles =
-            tables.iter().filter(|table| sees_ipv4(table)).filter_map(|table| table.obstacle(bridge));
-        let zones = tables.iter().filter(|_| needs_zone).filter_map(|table| table.zone_obstacle(bridge));
-        let obstacles = obstacles.chain(zones).chain(legacy_obstacle(&legacy, bridge));
-        let has_ports = !self.served_ports.borrow().is_empty();
-        let ports = tables
-            .iter()
-            .filter(|_| has_ports)
-            .filter_map(|table| table.port_obstacle(&name::inbound_links()));
-        Ok(obstacles
-            .map(|obstacle| describe(&obstacle))
-            .chain(ports.map(|obstacle| describe_for_ports(&obstacle)))
-            .collect())
-    }
 }
 
 /// Tasks reach the outside by IPv4 only.
-fn sees_ipv4(table: &FilterTable) -> bool {
+pub fn sees_ipv4(table: &FilterTable) -> bool {
     table.family != "ip6"
 }
 
@@ -150,29 +123,4 @@ async fn change_trusted_zone(host: Option<&File>, wanted: bool, bridge: &str) ->
     let output = output.and_then(|output| output).map_err(|error| format!("firewall-cmd: {error}"))?;
     let text = String::from_utf8_lossy(&output.stderr);
     if output.status.success() { Ok(()) } else { Err(text.lines().next().unwrap_or_default().to_owned()) }
-}
-
-/// The rules of the legacy iptables in the namespace of the calling thread; empty if there are none.
-fn legacy_rules() -> String {
-    let tables = fs::read_to_string("/proc/thread-self/net/ip_tables_names").unwrap_or_default();
-    // Without this check, the program would create the tables.
-    if !tables.lines().any(|table| table == "filter") {
-        return String::new();
-    }
-    let output = Command::new("iptables-legacy").args(["-w", "-S"]).output();
-    output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default()
-}
-
-fn describe(BlockingFilter { filter, remedy }: &BlockingFilter) -> String {
-    format!(
-        "tasks of this node do not reach the outside, since this machine's packet filter drops their packets \
-         ({filter}); let them pass with: {remedy}"
-    )
-}
-
-fn describe_for_ports(BlockingFilter { filter, remedy }: &BlockingFilter) -> String {
-    format!(
-        "connections to published ports hang, since this machine's packet filter does not forward their packets \
-         ({filter}); let them pass with: {remedy}"
-    )
 }

@@ -1,19 +1,19 @@
 //! Brings the nftables table with service addresses and the resolver's port up to date in one sandbox.
 
-use crate::desired::{Desired, NetworkKey, Sandbox, SandboxKey};
+use crate::desired::{Desired, Sandbox};
+use crate::ensure::sandbox::Sandboxes;
 use crate::error::Error;
 use crate::kernel::netlink::NetlinkError;
 use crate::kernel::netns;
-use crate::kernel_state::Netns;
+use crate::key::{Netns, NetworkKey, SandboxKey};
 use crate::load_balancer::{self, AppliedTable, Changed, WantedTable};
-use crate::netdriver::Netdriver;
 use crate::plan::{Action, Change};
 use crate::report::{Outcome, Report, Subject};
 
-impl Netdriver {
+impl Sandboxes {
     /// Updates the services of `network` in a sandbox that is attached to it. Errors concern the network, since the
     /// caller has not named the sandbox.
-    pub(super) async fn ensure_services(
+    pub(crate) async fn ensure_services(
         &self,
         key: &SandboxKey,
         sandbox: &Sandbox,
@@ -21,7 +21,7 @@ impl Netdriver {
         desired: &Desired,
     ) -> Report {
         let wanted = WantedTable::new(sandbox, desired);
-        let cache = self.sandboxes.get(key);
+        let cache = self.caches.get(key);
         let mut applied = cache.lock().await;
         if applied.as_ref().is_some_and(|applied| applied.is_for(&wanted)) {
             return Report::default();
@@ -55,8 +55,10 @@ impl Netdriver {
         wanted: WantedTable,
         applied: &mut Option<AppliedTable>,
     ) -> Result<Changed, NetlinkError> {
-        let _permit = self.handle_permits.acquire().await.expect("the semaphore is never closed");
-        let Some(namespace) = netns::open(&self.sandbox_path(key))? else { return Ok(Changed::default()) };
+        let _permit = self.namespaces.handle_permits.acquire().await.expect("the semaphore is never closed");
+        let Some(namespace) = netns::open(&self.namespaces.sandbox_path(key))? else {
+            return Ok(Changed::default());
+        };
         // Not in `load_balancer::apply`, since the check of the machine calls that as well.
         failpoint::reached(format_args!("sandbox {key}: write load balancer"));
         let mut table = applied.take();

@@ -10,33 +10,14 @@ use std::net::{IpAddr, Ipv4Addr};
 use ethernet::Mac;
 use ipnet::IpNet;
 
-use crate::desired::{NetworkKey, SandboxKey};
+use super::sysctl::DeviceSysctl;
+use crate::desired::{IpvlanMode, MacvlanMode};
 use crate::family::Family;
-use crate::kernel::sysctl::DeviceSysctl;
-use crate::local::{IpvlanMode, MacvlanMode};
+use crate::key::Netns;
 
 /// The kernel's names for kinds of devices.
 pub const DUMMY: &str = "dummy";
 pub const VLAN: &str = "vlan";
-
-/// A network namespace. The order is the order in which they are built: a veth pair is created from the end that
-/// comes first.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Netns {
-    Host,
-    Network(NetworkKey),
-    Sandbox(SandboxKey),
-}
-
-impl fmt::Display for Netns {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Host => f.write_str("host"),
-            Self::Network(key) => write!(f, "network {key}"),
-            Self::Sandbox(key) => write!(f, "sandbox {key}"),
-        }
-    }
-}
 
 /// Several namespaces, each whole or in part.
 pub type KernelState = BTreeMap<Netns, NetnsState>;

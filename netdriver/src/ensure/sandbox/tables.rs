@@ -11,14 +11,13 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::desired::SandboxKey;
+use crate::ensure::sandbox::Sandboxes;
 use crate::error::Error;
 use crate::host::monitor::{self, HostChange};
 use crate::kernel::{netns, nf_tables};
-use crate::kernel_state::Netns;
+use crate::key::{Netns, SandboxKey};
 use crate::load_balancer::WantedTable;
-use crate::netdriver::Netdriver;
-use crate::netns_handle::NetnsHandles;
+use crate::namespaces::handle::NetnsHandles;
 use crate::plan::{Action, Change};
 use crate::ports::task_tables::{self, Inbound};
 use crate::report::{Outcome, Report, Subject};
@@ -63,16 +62,16 @@ impl WatchedSandboxes {
     }
 }
 
-impl Netdriver {
-    /// Restores the tables of the sandboxes that [`host_changes`](Self::host_changes) has reported, and of those for which the last
+impl Sandboxes {
+    /// Restores the tables of the sandboxes that [`host_changes`](crate::Netdriver::host_changes) has reported, and of those for which the last
     /// call has failed. It may run at the same time as other calls.
     pub async fn restore_sandboxes(&self) -> Report {
         let (mut report, mut damaged) = (Report::default(), BTreeSet::new());
-        self.watched_sandboxes.change_damaged(|reported| damaged.append(reported));
+        self.watched.change_damaged(|reported| damaged.append(reported));
         for key in damaged {
             let restored = self.restore_sandbox(&key).await;
             if restored.is_err() {
-                self.watched_sandboxes.change_damaged(|left| _ = left.insert(key.clone()));
+                self.watched.change_damaged(|left| _ = left.insert(key.clone()));
             }
             report.append(Report::new(&Subject::Sandbox(key), restored));
         }
@@ -80,28 +79,27 @@ impl Netdriver {
     }
 
     async fn restore_sandbox(&self, key: &SandboxKey) -> Result<Outcome, Error> {
-        let cache = self.sandboxes.get(key);
+        let cache = self.caches.get(key);
         let mut applied = cache.lock().await;
-        let tables =
-            self.watched_sandboxes.all.lock().get(key).map(|of| (of.services.clone(), of.inbound.clone()));
+        let tables = self.watched.all.lock().get(key).map(|of| (of.services.clone(), of.inbound.clone()));
         let Some((services, inbound)) = tables else { return Ok(Outcome::default()) };
         let mut outcome = self.ensure_table(key, services, &mut applied).await?;
         if let Some(inbound) = inbound {
-            outcome
-                .changes
-                .extend(self.ensure_inbound_tables(&mut self.handles().await, key, inbound).await?);
+            outcome.changes.extend(
+                self.ensure_inbound_tables(&mut self.namespaces.handles().await, key, inbound).await?,
+            );
         }
         Ok(outcome)
     }
 
     /// Takes note of the table that the sandbox has got, and begins to watch the sandbox, if it exists.
     pub(super) async fn watch_sandbox(&self, key: &SandboxKey, services: WantedTable) -> Result<(), Error> {
-        let WatchedSandboxes { all, damaged } = &self.watched_sandboxes;
+        let WatchedSandboxes { all, damaged } = &self.watched;
         if let Some(watched) = all.lock().get_mut(key).filter(|watched| !watched.reader.is_empty()) {
             watched.services = services;
             return Ok(());
         }
-        let path = self.sandbox_path(key);
+        let path = self.namespaces.sandbox_path(key);
         let failed = |cause| Error::file("watch", &path, cause);
         let namespace = netns::open(&path).map_err(failed)?.filter(|_| !services.is_empty());
         let Some(namespace) = namespace else { return Ok(()) };
@@ -127,7 +125,7 @@ impl Netdriver {
     ) -> Result<Option<Action>, Error> {
         let netns = Netns::Sandbox(key.clone());
         let Some(handle) = handles.open(&netns).await? else { return Ok(None) };
-        self.watched_sandboxes.all.lock().entry(key.clone()).or_default().inbound = Some(inbound.clone());
+        self.watched.all.lock().entry(key.clone()).or_default().inbound = Some(inbound.clone());
         failpoint::reached(format_args!("sandbox {key}: write tables for published ports"));
         let applied =
             nf_tables::with_socket(handle.file.as_ref(), move |socket| task_tables::apply(socket, &inbound));

@@ -12,16 +12,16 @@ use std::sync::Arc;
 use ipnet::Ipv4Net;
 use netlink_packet_route::RouteNetlinkMessage;
 
+use super::Netdriver;
 use crate::desired::{Service, Services};
 use crate::driver::gateway::Gateway;
 use crate::family::Family;
 use crate::kernel::link::{self, VethPeer};
 use crate::kernel::netlink::{Mode, Netlink, NetlinkError};
+use crate::kernel::state::{Link, LinkKind, Vxlan};
 use crate::kernel::{netns, nf_tables, nft};
-use crate::kernel_state::{Link, LinkKind, Vxlan};
 use crate::load_balancer::{self, WantedTable};
 use crate::name;
-use crate::netdriver::Netdriver;
 use crate::ports::{self, task_tables};
 
 const NO_TASK: &str = "no task can have a network";
