@@ -16,26 +16,18 @@ use crate::response::{self, Answer};
 /// `names` are whole names, by which Docker's client finds the ids for a service.
 const FILTERS: [&str; 4] = ["id", "label", "name", "names"];
 
-/// `path` is what follows `/secrets` or `/configs`.
-pub async fn route(daemon: &Daemon, kind: DataKind, method: &str, path: &[&str], request: Request) -> Answer {
-    let objects = Objects { daemon, kind };
-    match (method, path) {
-        ("GET", []) => objects.list(&request).await,
-        ("POST", ["create"]) => objects.create(request).await,
-        ("GET", [name]) => Ok(response::json(&data_object(&objects.find(name).await?))),
-        ("POST", [name, "update"]) => objects.update(name, request).await,
-        ("DELETE", [name]) => objects.remove(name).await,
-        _ => Err(Error::new(StatusCode::NOT_FOUND, "page not found")),
-    }
+pub const fn of(daemon: &Daemon, kind: DataKind) -> Objects<'_> {
+    Objects { daemon, kind }
 }
 
-struct Objects<'a> {
+/// The secrets or the configs of the swarm.
+pub struct Objects<'a> {
     daemon: &'a Daemon,
     kind: DataKind,
 }
 
 impl Objects<'_> {
-    async fn list(&self, request: &Request) -> Answer {
+    pub async fn list(&self, request: &Request) -> Answer {
         let filters = Filters::parse(request.parameter("filters"), &FILTERS)?;
         let wanted = list_configs_request::Filters {
             names: filters.values("names").to_vec(),
@@ -50,7 +42,11 @@ impl Objects<'_> {
         Ok(response::long_list(objects, data_object))
     }
 
-    async fn create(&self, mut request: Request) -> Answer {
+    pub async fn inspect(&self, name: &str) -> Answer {
+        Ok(response::json(&data_object(&self.find(name).await?)))
+    }
+
+    pub async fn create(&self, mut request: Request) -> Answer {
         let json = request.json().await?;
         let (json, mut control) = (read::Object::new(&json)?, self.daemon.control());
         let id = match self.kind {
@@ -66,7 +62,7 @@ impl Objects<'_> {
         Ok(response::created(&json!({ "ID": id })))
     }
 
-    async fn update(&self, name: &str, mut request: Request) -> Answer {
+    pub async fn update(&self, name: &str, mut request: Request) -> Answer {
         let (json, id) = (request.json().await?, self.find(name).await?.id.into());
         let (json, version) = (read::Object::new(&json)?, Some(request.object_version()?));
         let mut control = self.daemon.control();
@@ -87,7 +83,7 @@ impl Objects<'_> {
         Ok(response::empty(StatusCode::OK))
     }
 
-    async fn remove(&self, name: &str) -> Answer {
+    pub async fn remove(&self, name: &str) -> Answer {
         let (id, mut control) = (self.find(name).await?.id.into(), self.daemon.control());
         match self.kind {
             DataKind::Secret => {

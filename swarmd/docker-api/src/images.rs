@@ -1,14 +1,14 @@
-//! Lists, tags and removes images, and finds the handlers of their transfers.
+//! The endpoints for images.
 
-mod archive;
-mod build;
+pub mod archive;
+pub mod build;
 pub mod changes;
-mod commit;
+pub mod commit;
 mod describe;
 mod import;
 mod progress;
 mod pull;
-mod push;
+pub mod push;
 mod selection;
 
 use engine::Engine;
@@ -27,45 +27,27 @@ use selection::Selection;
 /// Clients before this version show an image without a name only if it has placeholders.
 const LISTS_NAMELESS: Version = Version(1, 43);
 
-/// The name of an image has slashes, so the action is the last segment.
-pub async fn route(engine: &Engine, method: &str, path: &[&str], request: Request) -> Answer {
-    match (method, path) {
-        ("GET", ["images", "json"]) => list(engine, request).await,
-        ("POST", ["images", "create"]) if !request.parameter("fromSrc").is_empty() => {
-            import::import(engine, request).await
-        }
-        ("POST", ["images", "create"]) => pull::pull(engine, request).await,
-        ("POST", ["images", "prune"]) => prune(engine, request).await,
-        ("POST", ["images", "load"]) => archive::load(engine, request).await,
-        ("POST", ["images", name @ .., "push"]) => push::push(engine, &name.join("/"), request).await,
-        ("POST", ["commit"]) => Box::pin(commit::commit(engine, request)).await,
-        ("POST", ["auth"]) => push::login(engine, request).await,
-        ("POST", ["build"]) => build::build(engine, request).await,
-        // `docker system prune` ends with this. BuildKit's cache has other users too, and stays.
-        ("POST", ["build", "prune"]) => {
-            Ok(response::json(&json!({ "CachesDeleted": [], "SpaceReclaimed": 0 })))
-        }
-        (_, ["build" | "grpc" | "session", ..]) => Err(build::no_sessions()),
-        ("GET", ["images", "get"]) => {
-            let names = Vec::from_iter(request.parameters("names"));
-            archive::save(engine, &names, &request).await
-        }
-        ("GET", ["images", name @ .., "get"]) => archive::save(engine, &[&name.join("/")], &request).await,
-        ("DELETE", ["images", name @ ..]) => remove(engine, &name.join("/"), request).await,
-        ("GET", ["images", name @ .., "json"]) => {
-            check_platform(&request)?;
-            Ok(response::json(&describe::inspected(&engine.images.inspect(&name.join("/")).await?)))
-        }
-        ("GET", ["images", name @ .., "history"]) => {
-            check_platform(&request)?;
-            Ok(response::list(describe::history(&engine.images.inspect(&name.join("/")).await?)))
-        }
-        ("POST", ["images", name @ .., "tag"]) => {
-            engine.images.tag(&name.join("/"), &with_tag(request.parameter("repo"), &request)).await?;
-            Ok(response::empty(StatusCode::CREATED))
-        }
-        _ => Err(Error::unsupported_endpoint(method, path)),
+/// Pulls an image, or imports a file system as one.
+pub async fn create(engine: &Engine, request: Request) -> Answer {
+    match request.parameter("fromSrc") {
+        "" => pull::pull(engine, request).await,
+        _ => import::import(engine, request).await,
     }
+}
+
+pub async fn inspect(engine: &Engine, name: &str, request: &Request) -> Answer {
+    check_platform(request)?;
+    Ok(response::json(&describe::inspected(&engine.images.inspect(name).await?)))
+}
+
+pub async fn history(engine: &Engine, name: &str, request: &Request) -> Answer {
+    check_platform(request)?;
+    Ok(response::list(describe::history(&engine.images.inspect(name).await?)))
+}
+
+pub async fn tag(engine: &Engine, name: &str, request: &Request) -> Answer {
+    engine.images.tag(name, &with_tag(request.parameter("repo"), request)).await?;
+    Ok(response::empty(StatusCode::CREATED))
 }
 
 /// The images in `GET /system/df`.
@@ -85,7 +67,7 @@ pub async fn layers_size(engine: &Engine) -> Result<u64, Error> {
     Ok(SharedLayers::of(&engine.images.list().await?).total_bytes())
 }
 
-async fn list(engine: &Engine, request: Request) -> Answer {
+pub async fn list(engine: &Engine, request: Request) -> Answer {
     let selection = Selection::read(engine, &request).await?;
     let images = engine.images.list().await?;
     let shared = request.flag("shared-size").then(|| SharedLayers::of(&images));
@@ -99,7 +81,7 @@ async fn list(engine: &Engine, request: Request) -> Answer {
     })))
 }
 
-async fn remove(engine: &Engine, name: &str, request: Request) -> Answer {
+pub async fn remove(engine: &Engine, name: &str, request: Request) -> Answer {
     if !request.parameter("platforms").is_empty() {
         return Err(Error::unsupported("removing single platforms of an image"));
     }
@@ -110,7 +92,7 @@ async fn remove(engine: &Engine, name: &str, request: Request) -> Answer {
     }
 }
 
-async fn prune(engine: &Engine, request: Request) -> Answer {
+pub async fn prune(engine: &Engine, request: Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &["dangling", "label", "label!", "until"])?;
     let (only_dangling, until) = (filters.switch("dangling")?.unwrap_or(true), filters.until()?);
     let chosen = |image: &ImageDetails| {

@@ -3,6 +3,7 @@
 //! A request about the swarm becomes calls on the daemon's own socket, so the rules are those of `swarmctl`. All others go to the
 //! engine, or through a tunnel to the node of a task. Nothing is kept here.
 
+mod architecture;
 mod connection;
 mod containers;
 mod daemon;
@@ -10,6 +11,8 @@ mod data;
 mod error;
 mod events;
 mod filters;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
 mod images;
 mod logs;
 mod networks;
@@ -18,6 +21,7 @@ mod processes;
 mod request;
 mod response;
 mod router;
+mod routes;
 mod services;
 mod swarm;
 mod system;
@@ -35,8 +39,6 @@ use tokio::net::UnixListener;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-#[cfg(any(test, feature = "fuzzing"))]
-pub use containers::fuzzing;
 use daemon::Daemon;
 
 const MAX_CONNECTIONS: usize = 4096;

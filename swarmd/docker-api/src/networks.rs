@@ -25,24 +25,6 @@ const PRUNE_FILTERS: [&str; 3] = ["label", "label!", "until"];
 const LOCAL: &str = "local";
 const SWARM: &str = "swarm";
 
-pub async fn route(
-    daemon: &Daemon,
-    engine: &Engine,
-    method: &str,
-    path: &[&str],
-    request: Request,
-) -> Answer {
-    let networks = &engine.networks;
-    match (method, path) {
-        ("GET", ["networks"]) => list(daemon, engine, request).await,
-        ("POST", ["networks", "create"]) => create(daemon, networks, request).await,
-        ("POST", ["networks", "prune"]) => prune(daemon, networks, request).await,
-        ("GET", ["networks", name]) => inspect(daemon, engine, name, request).await,
-        ("DELETE", ["networks", name]) => remove(daemon, engine, name).await,
-        _ => Err(Error::unsupported_endpoint(method, path)),
-    }
-}
-
 /// The properties by which networks of both scopes are filtered.
 struct Summary<'a> {
     id: &'a str,
@@ -53,7 +35,7 @@ struct Summary<'a> {
     is_dangling: bool,
 }
 
-async fn list(daemon: &Daemon, engine: &Engine, request: Request) -> Answer {
+pub async fn list(daemon: &Daemon, engine: &Engine, request: Request) -> Answer {
     let networks = &engine.networks;
     let filters = Filters::parse(request.parameter("filters"), &FILTERS)?;
     let built_in = filters.choices("type", &[("custom", false), ("builtin", true)])?;
@@ -146,7 +128,7 @@ async fn find(daemon: &Daemon, engine: &Engine, wanted: &str, scope: &str) -> Re
     }
 }
 
-async fn inspect(daemon: &Daemon, engine: &Engine, name: &str, request: Request) -> Answer {
+pub async fn inspect(daemon: &Daemon, engine: &Engine, name: &str, request: Request) -> Answer {
     let json = match find(daemon, engine, name, request.parameter("scope")).await? {
         Found::Local(network) => local::to_json(&network, &engine.networks.attached(&network)),
         Found::Swarm(network) => swarm::inspect(daemon, &network, request.flag("verbose")).await?,
@@ -155,7 +137,7 @@ async fn inspect(daemon: &Daemon, engine: &Engine, name: &str, request: Request)
     Ok(response::json(&json))
 }
 
-async fn create(daemon: &Daemon, networks: &LocalNetworks, mut request: Request) -> Answer {
+pub async fn create(daemon: &Daemon, networks: &LocalNetworks, mut request: Request) -> Answer {
     let json = request.json().await?;
     let json = read::Object::new(&json)?;
     let (name, driver, scope): (String, String, String) =
@@ -200,7 +182,7 @@ async fn create(daemon: &Daemon, networks: &LocalNetworks, mut request: Request)
     Ok(response::created(&json!({ "Id": id, "Warning": "" })))
 }
 
-async fn remove(daemon: &Daemon, engine: &Engine, name: &str) -> Answer {
+pub async fn remove(daemon: &Daemon, engine: &Engine, name: &str) -> Answer {
     let networks = &engine.networks;
     match find(daemon, engine, name, "").await? {
         Found::Local(network) => networks.remove(&network.id).await?,
@@ -212,7 +194,7 @@ async fn remove(daemon: &Daemon, engine: &Engine, name: &str) -> Answer {
 }
 
 /// A network that cannot be removed is passed over, since somebody has begun to use it. Config-only networks stay, as in Docker.
-async fn prune(daemon: &Daemon, networks: &LocalNetworks, request: Request) -> Answer {
+pub async fn prune(daemon: &Daemon, networks: &LocalNetworks, request: Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &PRUNE_FILTERS)?;
     let until = filters.until()?;
     let is_chosen = |labels: &BTreeMap<String, String>, created| {

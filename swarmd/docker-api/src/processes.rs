@@ -1,62 +1,41 @@
 //! Reaches into containers: attach, exec, their processes and their files. See `docs/exec.md`.
 
-mod attach;
-mod exec;
-mod files;
+pub mod attach;
+pub mod exec;
+pub mod files;
 pub mod hijack;
 pub mod relay;
-mod stats;
+pub mod stats;
 pub mod websocket;
 
 use std::io::ErrorKind;
 
 use engine::Engine;
+use engine::container::Container;
 use engine::exec::Target;
 use http::StatusCode;
 use serde_json::json;
-
-pub use exec::NewExec;
 
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{self, Answer};
 
-pub async fn route(engine: &Engine, method: &str, path: &[&str], request: Request) -> Answer {
-    let processes = &engine.exec;
-    match (method, path) {
-        ("POST", ["exec", id, "start"]) => exec::start(processes, id, request).await,
-        ("POST", ["exec", id, "resize"]) => exec::resize(processes, id, request).await,
-        ("POST", ["exec", id, "kill"]) => exec::kill(processes, id, &request).await,
-        ("GET", ["exec", id, "json"]) => exec::inspect(processes, id),
-        _ => Err(Error::unsupported_endpoint(method, path)),
-    }
+pub async fn top(engine: &Engine, container: &Container, request: &Request) -> Answer {
+    let table = engine.exec.top(&target(container), request.parameter("ps_args")).await?;
+    Ok(response::json(&json!({"Titles": table.titles, "Processes": table.rows})))
 }
 
-/// Answers `/containers/{id}/{action}`.
-pub async fn route_container(
-    engine: &Engine,
-    target: Target,
-    method: &str,
-    action: &str,
-    request: Request,
-) -> Answer {
-    let processes = &engine.exec;
-    match (method, action) {
-        ("POST", "attach") => attach::attach(processes, target, request).await,
-        ("GET", "attach/ws") => attach::over_websocket(processes, target, request).await,
-        ("POST", "resize") => attach::resize(processes, &target, request).await,
-        ("POST", "exec") => NewExec::read(request).await?.create(processes, target),
-        ("GET", "top") => {
-            let table = processes.top(&target, request.parameter("ps_args")).await?;
-            Ok(response::json(&json!({"Titles": table.titles, "Processes": table.rows})))
-        }
-        ("GET", "stats") => stats::stats(processes, target, request).await,
-        ("HEAD", "archive") => files::stat(processes, &target, request).await,
-        ("GET", "archive") => files::download(processes, &target, request).await,
-        ("PUT", "archive") => files::upload(processes, &target, request).await,
-        ("GET", "changes") => files::changes(processes, &target).await,
-        ("GET", "export") => files::export(processes, &target).await,
-        _ => Err(Error::unsupported_endpoint(method, &["containers", &target.name, action])),
+fn target(container: &Container) -> Target {
+    let config = &container.spec.config;
+    Target {
+        id: container.id.clone(),
+        name: container.name.clone(),
+        tty: config.tty,
+        open_stdin: config.open_stdin,
+        stdin_once: config.stdin_once,
+        is_running: container.state.status.has_process(),
+        is_paused: container.state.status == Status::Paused,
+        events: container.events(),
     }
 }
 

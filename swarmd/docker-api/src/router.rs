@@ -1,23 +1,17 @@
-//! Finds the handler of a request.
+//! Passes a request to the handler of its route, or on to the node that runs its task.
 
 use engine::Engine;
 use http::{HeaderValue, StatusCode};
 use hyper::body::Incoming;
 use percent_encoding::percent_decode_str;
-use proto::model::DataKind;
 
 use crate::daemon::Daemon;
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{self, Answer, Response};
+use crate::routes::{self, Handler, Route};
 use crate::tunnel::{remote, restricted};
-use crate::{
-    containers, data, events, images, logs, networks, nodes, processes, services, swarm, system, tasks,
-    version, volumes,
-};
-
-/// The first segments of Docker's paths of which some or all are not served.
-const UNSUPPORTED: [&str; 2] = ["plugins", "system"];
+use crate::{containers, images, version};
 
 /// A request that comes through a tunnel has no `daemon`.
 pub async fn answer(daemon: Option<&Daemon>, engine: &Engine, request: http::Request<Incoming>) -> Response {
@@ -45,67 +39,41 @@ async fn dispatch(
     let segments = Vec::from_iter(path.split('/').filter(|segment| !segment.is_empty()));
     let (version, segments) = version::split(&segments)?;
     let request = Request::new(version, request);
-    match daemon {
-        Some(daemon) => Box::pin(route(daemon, engine, method, segments, request)).await,
-        None => Box::pin(restricted::route(engine, method, segments, request)).await,
+    let Some(daemon) = daemon else { return restricted::answer(engine, method, segments, request).await };
+    let (route, name) = routes::find(method, segments).ok_or_else(|| no_route(method, segments))?;
+    Box::pin(handle(daemon, engine, route, &name, request)).await
+}
+
+async fn handle(daemon: &Daemon, engine: &Engine, route: &Route, name: &str, request: Request) -> Answer {
+    match route.handler {
+        Handler::Swarm(handler) => handler((daemon, engine, name, request)).await,
+        Handler::Machine(handler) => handler((engine, name, request)).await,
+        Handler::Container(handler) => {
+            let response = match containers::find(engine, name).await {
+                Err(missing) if missing.status == StatusCode::NOT_FOUND && route.is_tunneled => {
+                    remote::container(daemon, route, name, request, missing).await?
+                }
+                found => handler((engine, &found?, request)).await?,
+            };
+            if route.action() == "json" {
+                remote::with_task(daemon, name, response).await
+            } else {
+                Ok(response)
+            }
+        }
+        Handler::Exec(handler) => match remote::Exec::of(name) {
+            Some(exec) if route.is_tunneled => exec.answer(daemon, route, request).await,
+            _ => handler((&engine.exec, name, request)).await,
+        },
     }
 }
 
-async fn route(
-    daemon: &Daemon,
-    engine: &Engine,
-    method: &str,
-    segments: &[&str],
-    request: Request,
-) -> Answer {
-    match (method, segments) {
-        ("GET" | "HEAD", ["_ping"]) => Ok(system::ping()),
-        ("GET", ["version"]) => system::version(daemon, engine).await,
-        ("GET", ["info"]) => system::info(daemon, engine).await,
-        ("GET", ["events"]) => events::events(engine, &request),
-        ("GET", ["system", "df"]) => system::disk_usage(engine).await,
-        ("GET", ["distribution", image @ .., "json"]) => {
-            system::distribution(daemon, &image.join("/"), request).await
-        }
-        ("GET", ["swarm"]) => swarm::inspect(daemon).await,
-        ("POST", ["swarm", "init"]) => swarm::init(daemon, request).await,
-        ("POST", ["swarm", "join"]) => swarm::join(daemon, request).await,
-        ("POST", ["swarm", "leave"]) => swarm::leave(daemon, request).await,
-        ("POST", ["swarm", "update"]) => swarm::update(daemon, request).await,
-        ("GET", ["swarm", "unlockkey"]) => swarm::unlock_key(daemon).await,
-        ("POST", ["swarm", "unlock"]) => swarm::unlock(daemon, request).await,
-        ("GET", ["nodes"]) => nodes::list(daemon, request).await,
-        ("GET", ["nodes", name]) => nodes::inspect(daemon, name).await,
-        ("DELETE", ["nodes", name]) => nodes::remove(daemon, name, request).await,
-        ("POST", ["nodes", name, "update"]) => nodes::update(daemon, name, request).await,
-        ("GET", ["services"]) => services::list(daemon, request).await,
-        ("POST", ["services", "create"]) => services::create(daemon, engine, request).await,
-        ("GET", ["services", name]) => services::inspect(daemon, engine, name, request).await,
-        ("DELETE", ["services", name]) => services::remove(daemon, name).await,
-        ("POST", ["services", name, "update"]) => services::update(daemon, engine, name, request).await,
-        ("GET", ["services", name, "logs"]) => logs::of_service(daemon, name, request).await,
-        ("GET", ["tasks"]) => tasks::list(daemon, request).await,
-        ("GET", ["tasks", name]) => tasks::inspect(daemon, name).await,
-        ("GET", ["tasks", name, "logs"]) => logs::of_task(daemon, name, request).await,
-        (_, ["containers", path @ ..]) => {
-            Box::pin(containers::route(daemon, engine, method, path, request)).await
-        }
-        ("POST", ["networks", name, "connect"]) => containers::connect(engine, name, request).await,
-        ("POST", ["networks", name, "disconnect"]) => containers::disconnect(engine, name, request).await,
-        (_, ["networks", ..]) => networks::route(daemon, engine, method, segments, request).await,
-        (_, ["images" | "auth" | "build" | "commit" | "grpc" | "session", ..]) => {
-            images::route(engine, method, segments, request).await
-        }
-        (_, ["volumes", ..]) => volumes::route(engine, method, segments, request).await,
-        (_, ["exec", id, action]) if let Some(exec) = remote::Exec::of(method, id, action) => {
-            Box::pin(exec.answer(daemon, method, action, request)).await
-        }
-        (_, ["exec", ..]) => processes::route(engine, method, segments, request).await,
-        (_, ["secrets", path @ ..]) => data::route(daemon, DataKind::Secret, method, path, request).await,
-        (_, ["configs", path @ ..]) => data::route(daemon, DataKind::Config, method, path, request).await,
-        // Portainer lists them before it offers a form for a network, a volume or a service.
-        ("GET", ["plugins"]) => Ok(response::list([])),
-        (_, [first, ..]) if UNSUPPORTED.contains(first) => Err(Error::unsupported_endpoint(method, segments)),
-        _ => Err(Error::new(StatusCode::NOT_FOUND, "page not found")),
+/// Tells the endpoints that only Docker has from paths that Docker does not know either.
+fn no_route(method: &str, path: &[&str]) -> Error {
+    match path.first().copied().unwrap_or_default() {
+        "build" | "grpc" | "session" => images::build::no_sessions(),
+        "auth" | "commit" | "containers" | "exec" | "images" | "networks" | "plugins" | "system"
+        | "volumes" => Error::unsupported_endpoint(method, path),
+        _ => Error::new(StatusCode::NOT_FOUND, "page not found"),
     }
 }

@@ -17,7 +17,7 @@ use crate::daemon::{Daemon, Object};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{self, Answer, Response};
-use crate::{containers, images, swarm, version, volumes};
+use crate::{architecture, containers, images, swarm, version, volumes};
 
 /// A proxy must not answer for a daemon that is down.
 pub fn ping() -> Response {
@@ -37,7 +37,7 @@ pub async fn version(daemon: &Daemon, engine: &Engine) -> Answer {
         "ApiVersion": version::NEWEST.to_string(),
         "MinAPIVersion": version::OLDEST.to_string(),
         "Os": info.os,
-        "Arch": architecture(&info.architecture),
+        "Arch": architecture::go_name(&info.architecture),
         "KernelVersion": info.kernel_version,
         "GitCommit": "",
         "GoVersion": "",
@@ -55,15 +55,6 @@ pub async fn version(daemon: &Daemon, engine: &Engine) -> Answer {
     details["Platform"] = json!({ "Name": "swarmd" });
     details["Version"] = info.version.into();
     Ok(response::json(&details))
-}
-
-/// Docker has the names of the Go language for these.
-pub fn architecture(name: &str) -> &str {
-    match name {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    }
 }
 
 pub async fn disk_usage(engine: &Engine) -> Answer {

@@ -15,15 +15,8 @@ use crate::version::Version;
 /// From this version on, a prune keeps named volumes unless it has the filter `all`.
 const PRUNES_ONLY_ANONYMOUS: Version = Version(1, 42);
 
-pub async fn route(engine: &Engine, method: &str, path: &[&str], request: Request) -> Answer {
-    match (method, &path[1..]) {
-        ("GET", []) => list(engine, request).await,
-        ("POST", ["create"]) => create(engine, request).await,
-        ("POST", ["prune"]) => prune(engine, request).await,
-        ("GET", [name]) => Ok(response::json(&describe(&engine.volumes.inspect(name).await?))),
-        ("DELETE", [name]) => remove(engine, name, request).await,
-        _ => Err(Error::unsupported_endpoint(method, path)),
-    }
+pub async fn inspect(engine: &Engine, name: &str) -> Answer {
+    Ok(response::json(&describe(&engine.volumes.inspect(name).await?)))
 }
 
 /// The volumes in `GET /system/df`.
@@ -40,7 +33,7 @@ pub async fn disk_usage(engine: &Engine) -> Result<Vec<Value>, Error> {
     Ok(described)
 }
 
-async fn list(engine: &Engine, request: Request) -> Answer {
+pub async fn list(engine: &Engine, request: Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &["dangling", "driver", "label", "name"])?;
     let dangling = filters.switch("dangling")?;
     let names = filters.names()?;
@@ -59,7 +52,7 @@ async fn list(engine: &Engine, request: Request) -> Answer {
     Ok(response::json(&json!({ "Volumes": Vec::from_iter(listed.map(describe)), "Warnings": warnings })))
 }
 
-async fn create(engine: &Engine, mut request: Request) -> Answer {
+pub async fn create(engine: &Engine, mut request: Request) -> Answer {
     let body = request.json().await?;
     let json = Object::new(&body)?;
     json.refuse(&["ClusterVolumeSpec"])?;
@@ -72,7 +65,7 @@ async fn create(engine: &Engine, mut request: Request) -> Answer {
     Ok(response::created(&describe(&engine.volumes.create(spec, None).await?)))
 }
 
-async fn remove(engine: &Engine, name: &str, request: Request) -> Answer {
+pub async fn remove(engine: &Engine, name: &str, request: Request) -> Answer {
     // Docker has no such parameter. Its `force` does not remove a volume that is in use, and scripts rely on that.
     let removed = match request.flag("discard") {
         true => engine.volumes.discard(name).await,
@@ -90,7 +83,7 @@ async fn remove(engine: &Engine, name: &str, request: Request) -> Answer {
     Ok(response::empty(StatusCode::NO_CONTENT))
 }
 
-async fn prune(engine: &Engine, request: Request) -> Answer {
+pub async fn prune(engine: &Engine, request: Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &["all", "label", "label!"])?;
     let all = filters.switch("all")?.unwrap_or(request.api_version < PRUNES_ONLY_ANONYMOUS);
     let chosen = |volume: &Volume| (all || volume.is_anonymous) && filters.has_prune_labels(&volume.labels);

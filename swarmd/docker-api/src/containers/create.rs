@@ -9,6 +9,7 @@ use engine::runtime::SharedMemory;
 use serde_json::{Value, json};
 
 use super::{config, host_config, machine, mounts, namespaces, networking, resources};
+use crate::architecture;
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{self, Answer};
@@ -80,11 +81,10 @@ pub fn read_settings(json: &Object<'_>, image: &Value, spec: &mut Spec) -> Resul
 
 /// swarmd keeps only the variant of an image that runs on this machine.
 fn check_platform(platform: &str) -> Result<(), Error> {
-    let (own, platform) =
-        (crate::system::architecture(std::env::consts::ARCH), platform.to_ascii_lowercase());
+    let (own, platform) = (architecture::go_name(std::env::consts::ARCH), platform.to_ascii_lowercase());
     match Vec::from_iter(platform.split('/'))[..] {
         ["" | "linux"] => Ok(()),
-        ["linux", given, ..] | [given] if crate::system::architecture(given) == own => Ok(()),
+        ["linux", given, ..] | [given] if architecture::go_name(given) == own => Ok(()),
         _ => Err(Error::unsupported(&format!("the platform {platform} on linux/{own}"))),
     }
 }

@@ -1,4 +1,4 @@
-//! Lists the crate's fuzz targets, and has the properties of the readers of containers. See `docs/fuzzing.md`.
+//! The properties of the readers of container settings.
 
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
@@ -11,13 +11,9 @@ use serde_json::Value;
 use super::mounts::Mounts;
 use super::{create, inspect};
 
-pub const TARGETS: &[Target] = &[
-    Target { name: "container-json", seeds: || texts(&[CONTAINER]), check: round_trip },
-    Target { name: "binds", seeds: || texts(&["/a", "db:/b:ro,nocopy", "/a//b/:/c:rslave,Z"]), check: bind },
-    crate::images::changes::CHANGES,
-    crate::processes::websocket::FRAMES,
-    crate::tunnel::TASK_NAMES,
-];
+pub const JSON: Target = Target { name: "container-json", seeds: || texts(&[CONTAINER]), check: round_trip };
+pub const BINDS: Target =
+    Target { name: "binds", seeds: || texts(&["/a", "db:/b:ro,nocopy", "/a//b/:/c:rslave,Z"]), check: bind };
 
 const CONTAINER: &str = r#"{
 "Hostname":"h","Domainname":"d","User":"u","Tty":true,"OpenStdin":true,"Env":["A=1","B"],"Cmd":"c","Entrypoint":["e"],
@@ -55,14 +51,4 @@ fn bind(input: &[u8]) -> Option<()> {
     assert_eq!(mounts.volumes.len() + mounts.others.len(), 1);
     assert!(mounts.targets().iter().all(|target| target.is_absolute()));
     Some(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn properties_hold_for_edited_seeds() {
-        TARGETS.iter().for_each(Target::test);
-    }
 }

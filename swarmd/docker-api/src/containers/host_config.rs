@@ -9,7 +9,7 @@ use engine::runtime::{ContainerConfig, HostEntry, Ulimit};
 use proto::log_driver::canonical_name;
 use serde_json::{Value, json};
 
-use super::{devices, namespaces, security};
+use super::{devices, keyword, namespaces, security};
 
 pub const DEFAULT_SHM_BYTES: u64 = 64 << 20;
 
@@ -50,7 +50,7 @@ pub fn is_set(value: &Value) -> bool {
 
 pub fn read(json: &Object<'_>, spec: &mut Spec) -> Result<(), Error> {
     refuse_unsupported(json)?;
-    word(json, "Isolation", &["default"])?;
+    keyword::read(json, "Isolation", &["default"])?;
     namespaces::read(json, spec)?;
     spec.auto_remove = json.get("AutoRemove")?;
     extra_hosts(json, spec)?;
@@ -121,15 +121,6 @@ pub fn describe(json: &Object<'_>) -> Result<Value, Error> {
     let (driver, options): (String, BTreeMap<String, String>) = (log.get("Type")?, log.get("Config")?);
     shown["LogConfig"] = json!({ "Type": canonical_name(&driver), "Config": options });
     Ok(shown)
-}
-
-/// Reads a field that is empty or has one of these values, in lower case.
-pub fn word(json: &Object<'_>, name: &str, allowed: &[&str]) -> Result<String, Error> {
-    let given = json.get::<String>(name)?.to_ascii_lowercase();
-    if given.is_empty() || allowed.contains(&given.as_str()) {
-        return Ok(given);
-    }
-    Err(json.error(name, format!("swarmd does not support {given:?} here, only {}", allowed.join(", "))))
 }
 
 /// These become parts of `/etc/resolv.conf`.

@@ -13,7 +13,7 @@ use crate::filters::Filters;
 use crate::request::Request;
 use crate::response::{self, Answer, Response};
 
-pub fn done(outcome: Result<(), engine::container::Error>) -> Answer {
+fn done(outcome: Result<(), engine::container::Error>) -> Answer {
     changed(outcome.map(|()| true))
 }
 
@@ -49,15 +49,27 @@ pub async fn kill(engine: &Engine, container: &Container, request: Request) -> A
     })
 }
 
-pub async fn remove(engine: &Engine, container: Container, request: Request) -> Answer {
+pub async fn pause(engine: &Engine, container: &Container) -> Answer {
+    done(engine.containers.pause(of_user(container)?).await)
+}
+
+pub async fn unpause(engine: &Engine, container: &Container) -> Answer {
+    done(engine.containers.unpause(of_user(container)?).await)
+}
+
+pub async fn rename(engine: &Engine, container: &Container, request: &Request) -> Answer {
+    done(engine.containers.rename(of_user(container)?, request.parameter("name")).await)
+}
+
+pub async fn remove(engine: &Engine, container: &Container, request: Request) -> Answer {
     if request.flag("link") {
         return Err(Error::unsupported("the removal of a link"));
     }
     let (force, with_volumes) = (request.flag("force"), request.flag("v"));
     // The swarm removes the container of a task that has ended.
-    done(match is_task(&container) && force {
+    done(match is_task(container) && force {
         true => engine.tasks.stop(&container.id, StopOptions::KILL).await,
-        false => engine.containers.remove(of_user(&container)?, force, with_volumes).await,
+        false => engine.containers.remove(of_user(container)?, force, with_volumes).await,
     })
 }
 

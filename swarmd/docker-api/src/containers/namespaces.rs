@@ -5,27 +5,29 @@ use engine::Engine;
 use engine::container::Spec;
 use engine::runtime::SharedMemory;
 
-use super::host_config::word;
+use super::keyword;
 use super::referenced;
 
 /// Other containers keep the names that the request has for them, until [`resolve`].
 pub fn read(json: &Object<'_>, spec: &mut Spec) -> Result<(), read::Error> {
     let config = &mut spec.config;
     // swarmd maps no users, so every container is in the machine's namespace.
-    word(json, "UsernsMode", &["host"])?;
-    config.host_uts = word(json, "UTSMode", &["host"])? == "host";
+    keyword::read(json, "UsernsMode", &["host"])?;
+    config.host_uts = keyword::read(json, "UTSMode", &["host"])? == "host";
     if config.host_uts && !config.hostname.is_empty() {
         return Err(json.error("UTSMode", "a container with the machine's host name has none of its own"));
     }
-    let cgroup = word(json, "CgroupnsMode", &["host", "private"])?;
+    let cgroup = keyword::read(json, "CgroupnsMode", &["host", "private"])?;
     config.cgroup_namespace = (!cgroup.is_empty()).then(|| cgroup == "private");
     spec.pid_of = other_container(json, "PidMode")?;
     if spec.pid_of.is_none() {
-        config.host_pid = word(json, "PidMode", &["host", "container:<name>"])? == "host";
+        config.host_pid = keyword::read(json, "PidMode", &["host", "container:<name>"])? == "host";
     }
     spec.ipc_of = other_container(json, "IpcMode")?;
     if spec.ipc_of.is_none() {
-        match word(json, "IpcMode", &["host", "private", "shareable", "none", "container:<name>"])?.as_str() {
+        match keyword::read(json, "IpcMode", &["host", "private", "shareable", "none", "container:<name>"])?
+            .as_str()
+        {
             "host" => config.host_ipc = true,
             "shareable" => config.shared_memory = SharedMemory::Shareable,
             "none" => config.shared_memory = SharedMemory::Absent,

@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use super::{archive, check_platform, progress};
 use crate::error::Error;
 use crate::request::Request;
-use crate::response::Answer;
+use crate::response::{self, Answer, Response};
 
 /// The parameters that BuildKit has no counterpart of, in some or all of its versions.
 const REFUSED: [&str; 9] = [
@@ -67,6 +67,11 @@ pub async fn build(engine: &Engine, mut request: Request) -> Answer {
         }
     };
     progress::begin(messages).await
+}
+
+/// Removes nothing, because BuildKit's cache has other users too. `docker system prune` ends with this request.
+pub fn prune() -> Response {
+    response::json(&json!({ "CachesDeleted": [], "SpaceReclaimed": 0 }))
 }
 
 /// The answer to the endpoints by which clients talk to a BuildKit inside of the daemon.

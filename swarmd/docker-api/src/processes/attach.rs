@@ -1,32 +1,46 @@
 //! Attaches to the first process of a container, and sets the size of its terminal.
 
 use docker_json::detach_keys::Scanner;
+use engine::Engine;
+use engine::container::{Container, Status};
 use engine::exec::{AttachOptions, Processes, Target};
 use engine::runtime::TerminalSize;
 use http::StatusCode;
 
 use super::hijack::Session;
-use super::websocket;
+use super::{target, websocket};
+use crate::containers::is_task;
 use crate::error::Error;
 use crate::logs::Format;
 use crate::request::Request;
 use crate::response::{self, Answer};
 
-pub async fn attach(processes: &Processes, target: Target, mut request: Request) -> Answer {
+pub async fn attach(engine: &Engine, container: &Container, mut request: Request) -> Answer {
+    let target = attachable(container, &request)?;
     request.discard_body().await?;
     let (options, format) = (options(&request), Format::read(&request, target.tty));
-    let session = session(processes, target, request.parameter("detachKeys"), options, format).await?;
+    let session = session(&engine.exec, target, request.parameter("detachKeys"), options, format).await?;
     Ok(session.into_response(&request))
 }
 
-pub async fn over_websocket(processes: &Processes, target: Target, request: Request) -> Answer {
+pub async fn over_websocket(engine: &Engine, container: &Container, request: Request) -> Answer {
+    let target = attachable(container, &request)?;
     let (accept, mut options) = (websocket::accept(&request.headers)?, options(&request));
     // Before version 1.42 a WebSocket had all streams, and its clients name none.
     if !(options.stdin || options.stdout || options.stderr) {
         (options.stdin, options.stdout, options.stderr) = (true, true, true);
     }
-    let session = session(processes, target, request.parameter("detachKeys"), options, Format::RAW).await?;
+    let session =
+        session(&engine.exec, target, request.parameter("detachKeys"), options, Format::RAW).await?;
     Ok(session.into_websocket(accept))
+}
+
+fn attachable(container: &Container, request: &Request) -> Result<Target, Error> {
+    // The client would wait for the next start, and a task never starts again.
+    if is_task(container) && container.state.status == Status::Exited && request.flag("stream") {
+        return Err(engine::container::Error::NotRunning(container.name.clone()).into());
+    }
+    Ok(target(container))
 }
 
 fn options(request: &Request) -> AttachOptions {
@@ -52,8 +66,8 @@ async fn session(
     })
 }
 
-pub async fn resize(processes: &Processes, target: &Target, request: Request) -> Answer {
-    processes.resize(target, terminal_size(&request)?).await?;
+pub async fn resize(engine: &Engine, container: &Container, request: Request) -> Answer {
+    engine.exec.resize(&target(container), terminal_size(&request)?).await?;
     Ok(response::empty(StatusCode::OK))
 }
 

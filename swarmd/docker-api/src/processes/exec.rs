@@ -2,13 +2,16 @@
 
 use docker_json::detach_keys::Scanner;
 use docker_json::read::Object;
-use engine::exec::{ExecState, Processes, Target};
+use engine::Engine;
+use engine::container::Container;
+use engine::exec::{ExecState, Processes};
 use engine::runtime::{ExecConfig, Signal, TerminalSize};
 use http::StatusCode;
 use serde_json::json;
 
 use super::attach::terminal_size;
 use super::hijack::Session;
+use super::target;
 use crate::error::Error;
 use crate::logs::Format;
 use crate::request::Request;
@@ -47,8 +50,9 @@ impl NewExec {
         Ok(Self { config, detach_keys })
     }
 
-    pub fn create(self, processes: &Processes, target: Target) -> Answer {
-        Ok(response::created(&json!({"Id": processes.create_exec(target, self.config, self.detach_keys)?})))
+    pub fn create(self, engine: &Engine, container: &Container) -> Answer {
+        let id = engine.exec.create_exec(target(container), self.config, self.detach_keys)?;
+        Ok(response::created(&json!({ "Id": id })))
     }
 }
 

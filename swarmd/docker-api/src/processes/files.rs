@@ -4,10 +4,12 @@ use std::fs::Metadata;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::time::UNIX_EPOCH;
 
-use base64::Engine;
+use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use engine::exec::{Change, Download, ExtractOptions, PathStat, Processes, Target};
+use engine::Engine;
+use engine::container::Container;
+use engine::exec::{Change, Download, ExtractOptions, PathStat, Target};
 use engine::logs::live::STALL_TIMEOUT;
 use futures_util::{TryStreamExt, stream};
 use http::{HeaderValue, StatusCode};
@@ -16,27 +18,31 @@ use hyper::body::Incoming;
 use serde_json::json;
 use tokio::sync::mpsc;
 
+use super::target;
+use crate::containers::is_task;
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{self, Answer, Response};
 
 const QUEUED_PARTS: usize = 4;
 
-pub async fn stat(processes: &Processes, target: &Target, request: Request) -> Answer {
-    let stat = processes.stat(target, path(&request)?).await?;
+pub async fn stat(engine: &Engine, container: &Container, request: Request) -> Answer {
+    let stat = engine.exec.stat(&with_volumes(engine, container).await?, path(&request)?).await?;
     Ok(with_stat(response::empty(StatusCode::OK), &stat))
 }
 
-pub async fn download(processes: &Processes, target: &Target, request: Request) -> Answer {
-    let (stat, download) = processes.download(target, path(&request)?).await?;
+pub async fn download(engine: &Engine, container: &Container, request: Request) -> Answer {
+    let (stat, download) =
+        engine.exec.download(&with_volumes(engine, container).await?, path(&request)?).await?;
     Ok(with_stat(archive(download), &stat))
 }
 
-pub async fn export(processes: &Processes, target: &Target) -> Answer {
-    Ok(archive(processes.export(target).await?))
+pub async fn export(engine: &Engine, container: &Container) -> Answer {
+    Ok(archive(engine.exec.export(&target(container)).await?))
 }
 
-pub async fn upload(processes: &Processes, target: &Target, mut request: Request) -> Answer {
+pub async fn upload(engine: &Engine, container: &Container, mut request: Request) -> Answer {
+    let target = with_volumes(engine, container).await?;
     let options = ExtractOptions {
         keep_kinds: request.flag("noOverwriteDirNonDir"),
         to_container_user: request.flag("copyUIDGID"),
@@ -45,14 +51,14 @@ pub async fn upload(processes: &Processes, target: &Target, mut request: Request
     let path = path(&request)?;
     // The body is read to its end also after an error, since a client that is still sending would not see the answer.
     let (received, extracted) =
-        tokio::join!(receive(body, sender), processes.upload(target, path, options, parts));
+        tokio::join!(receive(body, sender), engine.exec.upload(&target, path, options, parts));
     received?;
     extracted?;
     Ok(response::empty(StatusCode::OK))
 }
 
-pub async fn changes(processes: &Processes, target: &Target) -> Answer {
-    let changes = processes.changes(target).await?;
+pub async fn changes(engine: &Engine, container: &Container) -> Answer {
+    let changes = engine.exec.changes(&target(container)).await?;
     Ok(response::list(changes.into_iter().map(|(path, change)| {
         let kind = match change {
             Change::Modified => 0,
@@ -61,6 +67,14 @@ pub async fn changes(processes: &Processes, target: &Target) -> Answer {
         };
         json!({"Path": path.to_string_lossy(), "Kind": kind})
     })))
+}
+
+/// Mounts the volumes of a container that has stopped, so that a copy reaches them.
+async fn with_volumes(engine: &Engine, container: &Container) -> Result<Target, Error> {
+    if !is_task(container) {
+        engine.containers.open_volumes(&container.id).await?;
+    }
+    Ok(target(container))
 }
 
 /// Spaces at its ends are a part of the path.

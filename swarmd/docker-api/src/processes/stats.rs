@@ -4,10 +4,13 @@
 use std::time::Duration;
 
 use async_stream::stream;
-use engine::exec::{Processes, Target};
+use engine::Engine;
+use engine::container::Container;
+use engine::exec::Target;
 use engine::runtime::{CpuUsage, DiskUsage, Traffic, Usage};
 use serde_json::{Map, Value, json};
 
+use super::target;
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{self, Answer};
@@ -16,7 +19,8 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// The zero time of Go, for a sample that does not exist.
 const NEVER: &str = "0001-01-01T00:00:00Z";
 
-pub async fn stats(processes: &Processes, target: Target, request: Request) -> Answer {
+pub async fn stats(engine: &Engine, container: &Container, request: Request) -> Answer {
+    let (processes, target) = (&engine.exec, target(container));
     let is_stream = request.parameter("stream").is_empty() || request.flag("stream");
     if is_stream && request.flag("one-shot") {
         return Err(Error::invalid("cannot have stream=true and one-shot=true"));

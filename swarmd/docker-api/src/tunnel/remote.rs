@@ -12,13 +12,13 @@ use proto::tunnel::Tunnel;
 use serde_json::Value;
 
 use super::client::{self, Reply};
-use super::is_exec_action;
 use super::task_name::{TaskName, is_id};
 use crate::daemon::{Daemon, Object as _};
 use crate::error::Error;
 use crate::processes::relay::Relay;
 use crate::request::Request;
 use crate::response::{self, Answer, Response};
+use crate::routes::Route;
 
 /// The manager answers from its own replica. It takes longer only while it starts.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -35,12 +35,12 @@ pub struct Exec<'a> {
 /// Answers `/containers/{name}/{action}` for a container that this machine does not have. `missing` is the error that says so.
 pub async fn container(
     daemon: &Daemon,
-    method: &str,
+    route: &Route,
     name: &str,
-    action: &str,
     request: Request,
     missing: Error,
 ) -> Answer {
+    let (method, action) = (route.method, route.action());
     let (task, node) = locate(daemon, name, &missing).await?;
     let tunnel = daemon.tunnel(&node).await.map_err(|error| match action {
         // `docker inspect` tries a container first, and goes on to the task itself only after this status.
@@ -52,14 +52,15 @@ pub async fn container(
 }
 
 impl<'a> Exec<'a> {
-    /// Returns none for an exec of this machine, and for a request that tunnels do not carry.
-    pub fn of(method: &str, id: &'a str, action: &str) -> Option<Self> {
+    /// Returns `None` for an exec of this machine.
+    pub fn of(id: &'a str) -> Option<Self> {
         let (id, node) = id.split_once('-')?;
         let is_exec_id = id.len() == EXEC_ID_DIGITS && id.bytes().all(|digit| digit.is_ascii_hexdigit());
-        (is_exec_id && is_id(node) && is_exec_action(method, action)).then_some(Self { id, node })
+        (is_exec_id && is_id(node)).then_some(Self { id, node })
     }
 
-    pub async fn answer(self, daemon: &Daemon, method: &str, action: &str, request: Request) -> Answer {
+    pub async fn answer(self, daemon: &Daemon, route: &Route, request: Request) -> Answer {
+        let (method, action) = (route.method, route.action());
         let node = NodeId::from(self.node);
         let response = pass(daemon.tunnel(&node).await?, method, ["exec", self.id, action], request).await?;
         if action == "json" { with_node(response, "ID", &node).await } else { Ok(response) }
@@ -168,11 +169,10 @@ mod tests {
     fn only_an_id_with_a_node_is_passed_on() {
         let (id, node) = ("a".repeat(64), "n".repeat(25));
         let both = format!("{id}-{node}");
-        let exec = Exec::of("POST", &both, "start").unwrap();
+        let exec = Exec::of(&both).unwrap();
         assert_eq!((exec.id, exec.node), (id.as_str(), node.as_str()));
-        assert!(Exec::of("DELETE", &both, "start").is_none());
         for other in [id.clone(), "no-such-exec".into(), format!("{id}-"), format!("{}?-{node}", &id[1..])] {
-            assert!(Exec::of("GET", &other, "json").is_none(), "{other}");
+            assert!(Exec::of(&other).is_none(), "{other}");
         }
     }
 }
