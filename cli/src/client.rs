@@ -13,6 +13,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use proto::field::FieldError;
 use anyhow::{Context as _, Result, anyhow};
 use hyper_util::rt::TokioIo;
 use nix::unistd::{Gid, Group};
@@ -169,7 +170,7 @@ pub fn explain(status: Status) -> anyhow::Error {
             anyhow!("the daemon does not support this request; does it have the same version as swarmctl?")
         }
         (code, "") => anyhow!("the daemon refused the request: {code}"),
-        (Code::InvalidArgument | Code::FailedPrecondition, message) => Refusal(message.to_owned()).into(),
+        (_, message) if let Some(cause) = FieldError::of(&status) => Refusal { message: message.into(), cause }.into(),
         (_, message) => anyhow!("{message}"),
     }
 }

@@ -5,6 +5,7 @@
 
 use std::fmt::Display;
 
+use proto::field::{self, FieldError};
 use proto::printable::abridged;
 use raft_store::{UpdateError, Violation};
 use tonic::{Code, Status};
@@ -32,6 +33,9 @@ pub enum Error {
     /// The request is valid, but does not fit the state of the swarm.
     #[error("{0}")]
     Precondition(String),
+    /// Like `Precondition`, where one field is the cause.
+    #[error("{field}: {reason}")]
+    Conflict { field: String, reason: String },
     #[error("{0}")]
     Denied(String),
     /// Another attempt may succeed.
@@ -55,6 +59,18 @@ impl Error {
         Self::NotFound { kind, name: name.to_string() }
     }
 
+    /// The field of the request that the error is about.
+    pub fn field(&self) -> Option<FieldError> {
+        let (field, value, reason) = match self.clone() {
+            Self::Malformed(error) => return Some((&error).into()),
+            Self::Unsupported { field, what } => return Some((&field::Error::unsupported(field, what)).into()),
+            Self::Invalid { field, value, remedy } => (field, Some(value), remedy),
+            Self::Refused { field, reason } | Self::Conflict { field, reason } => (field, None, reason),
+            _ => return None,
+        };
+        Some(FieldError { field, value, reason })
+    }
+
     pub const fn code(&self) -> Code {
         match self {
             // `Unimplemented` would mean that the call is unknown, but only the value is.
@@ -64,7 +80,7 @@ impl Error {
             Self::NotFound { .. } => Code::NotFound,
             Self::Exists { .. } => Code::AlreadyExists,
             Self::OutOfSequence { .. } => Code::Aborted,
-            Self::Precondition(_) => Code::FailedPrecondition,
+            Self::Precondition(_) | Self::Conflict { .. } => Code::FailedPrecondition,
             Self::Denied(_) => Code::PermissionDenied,
             Self::Unavailable(_) => Code::Unavailable,
             Self::Internal(_) => Code::Internal,
@@ -74,7 +90,11 @@ impl Error {
 
 impl From<Error> for Status {
     fn from(error: Error) -> Self {
-        Self::new(error.code(), abridged(&error.to_string()))
+        let status = Self::new(error.code(), abridged(&error.to_string()));
+        match error.field() {
+ Some(field) => field.attach_to(status),
+ None => status,
+}
     }
 }
 
@@ -90,7 +110,7 @@ pub fn enumerate(names: &[String]) -> String {
 /// Converts the error of an update.
 pub fn status(error: UpdateError<Error>) -> Status {
     let code = match &error {
-        UpdateError::Aborted(error) => error.code(),
+        UpdateError::Aborted(error) => return error.clone().into(),
         UpdateError::Violated(violation) => violation_code(violation),
         UpdateError::Conflict => Code::Aborted,
         UpdateError::LostLeadership | UpdateError::NoQuorum(_) => Code::Unavailable,

@@ -10,7 +10,6 @@ mod cluster;
 mod container;
 mod data;
 mod enums;
-mod error;
 mod generic;
 mod health;
 mod job;
@@ -25,5 +24,6 @@ mod task;
 mod volume;
 
 pub use container::refused_settings;
-pub use error::{Error, Within};
 pub use scalar::duration;
+
+pub use crate::field::{Error, Within};

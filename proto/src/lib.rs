@@ -32,6 +32,7 @@ mod clock;
 pub mod consistency;
 pub mod convert;
 mod dial;
+pub mod field;
 pub mod log_driver;
 pub mod log_order;
 pub mod long_lines;

@@ -33,10 +33,14 @@ pub fn json(text: &str) -> Cow<'_, str> {
 /// Leaves out the middle of a long message, which repeats a long input. The beginning says what is wrong, and the end
 /// what to do.
 pub fn abridged(message: &str) -> Cow<'_, str> {
-    if message.len() <= MAX_MESSAGE_BYTES {
+    abridged_to(message, MAX_MESSAGE_BYTES)
+}
+
+pub(crate) fn abridged_to(message: &str, max_bytes: usize) -> Cow<'_, str> {
+    if message.len() <= max_bytes {
         return message.into();
     }
-    let kept = MAX_MESSAGE_BYTES / 3;
+    let kept = max_bytes / 3;
     let (start, end) = (message.floor_char_boundary(kept), message.floor_char_boundary(message.len() - kept));
     format!("{}… ({} bytes left out) …{}", &message[..start], end - start, &message[end..]).into()
 }

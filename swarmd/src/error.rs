@@ -1,5 +1,6 @@
 //! The errors of the node's own API, and their gRPC codes.
 
+use proto::field::FieldError;
 use proto::with_causes;
 use tonic::{Code, Status};
 
@@ -117,6 +118,15 @@ impl Error {
         }
     }
 
+    /// The field of the request that the error is about.
+    fn field(&self) -> Option<FieldError> {
+        match self {
+            Self::Invalid { field, reason } => Some(FieldError { field: (*field).into(), value: None, reason: reason.clone() }),
+            Self::Settings(error) => error.field(),
+            _ => None,
+        }
+    }
+
     /// Returns whether another attempt would not help.
     pub const fn is_refusal(&self) -> bool {
         matches!(self, Self::Join { refused: true, .. })
@@ -161,7 +171,11 @@ impl From<Error> for Status {
             | Error::Stopped(_) => Code::Unavailable,
             _ => Code::Internal,
         };
-        Self::new(code, with_causes(&error))
+        let status = Self::new(code, with_causes(&error));
+        match error.field() {
+            Some(field) => field.attach_to(status),
+            None => status,
+        }
     }
 }
 

@@ -1,10 +1,10 @@
 //! Words the daemon's refusal of a value in terms of the command line.
 //!
-//! The API names the field of the request: `<path> has the value "<value>": <remedy>` or `<path>: <reason>`. The user
-//! has typed a flag, which takes the place of the path. A message with any other beginning stays as it is.
+//! The daemon's status names the field of the request. The user typed a flag, so the flag takes the field's place.
 
 use std::fmt;
 
+use proto::field::FieldError;
 use clap::Command;
 
 /// The paths of fields without their indexes, in two parts, and the flags that set them. A second word is a key within
@@ -146,26 +146,29 @@ const FLAGS: &[(&str, &[(&str, &str)])] = &[
     ),
 ];
 
-/// The message with which the daemon refuses an invalid request.
+/// The daemon's refusal of one field of a request.
 #[derive(Debug)]
-pub struct Refusal(pub String);
+pub struct Refusal {
+    pub message: String,
+    pub cause: FieldError,
+}
 
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(&self.message)
     }
 }
 
 impl std::error::Error for Refusal {}
 
 impl Refusal {
-    /// Returns the message with a flag of `command` instead of the field. None if no flag sets the field.
+    /// Returns a message that names a flag of `command` instead of the field, or `None` if no flag sets the field.
     pub fn in_terms_of(&self, command: &Command) -> Option<String> {
-        let (path, rest) = self.0.split_at(self.0.find([' ', ':'])?);
-        let words = flag_and_keys(&without_indexes(path))?;
+        let FieldError { field, value, reason } = &self.cause;
+        let words = flag_and_keys(&without_indexes(field))?;
         let (flag, keys) = words.split_at(words.find(' ').unwrap_or(words.len()));
-        let rest = rest.strip_prefix(" has the value").unwrap_or(rest);
-        Some(format!("{}{keys}{rest}", spelling(command, flag)))
+        let value = value.as_ref().map(|value| format!(" {value:?}")).unwrap_or_default();
+        Some(format!("{}{keys}{value}: {reason}", spelling(command, flag)))
     }
 }
 
@@ -206,23 +209,21 @@ mod tests {
     fn the_flag_takes_the_place_of_the_field() {
         let root = Cli::command();
         let service = root.find_subcommand("service").unwrap();
-        for (verb, message, shown) in [
-            ("create", r#"dir has the value "a: b": no"#, Some(r#"--workdir "a: b": no"#)),
-            ("create", r#"mounts[12].source has the value "a": no"#, Some(r#"--mount source "a": no"#)),
-            ("create", "env[F]: no", Some("--env F: no")),
-            ("update", "env[F]: no", Some("--env-add F: no")),
-            ("create", r#"image has the value "A": no"#, Some(r#"image "A": no"#)),
-            ("update", r#"image has the value "A": no"#, Some(r#"--image "A": no"#)),
-            ("create", "secrets[0]: no", Some("--secret: no")),
-            ("update", r#"configs[1].file.uid has the value "a": no"#, Some(r#"--config-add uid "a": no"#)),
-            (
-                "create",
-                "mounts[0].volume_options.driver_config.options[o]: no",
-                Some("--mount volume-opt o: no"),
-            ),
-            ("create", "environment: no", None),
+        for (verb, field, value, shown) in [
+            ("create", "dir", Some("a: b"), Some(r#"--workdir "a: b": no"#)),
+            ("create", "mounts[12].source", Some("a"), Some(r#"--mount source "a": no"#)),
+            ("create", "env[F]", None, Some("--env F: no")),
+            ("update", "env[F]", None, Some("--env-add F: no")),
+            ("create", "image", Some("A"), Some(r#"image "A": no"#)),
+            ("update", "image", Some("A"), Some(r#"--image "A": no"#)),
+            ("create", "secrets[0]", None, Some("--secret: no")),
+            ("update", "configs[1].file.uid", Some("a"), Some(r#"--config-add uid "a": no"#)),
+            ("create", "mounts[0].volume_options.driver_config.options[o]", None, Some("--mount volume-opt o: no")),
+            ("create", "environment", None, None),
         ] {
-            let refusal = Refusal(format!("spec.task.container.{message}"));
+            let field = format!("spec.task.container.{field}");
+            let cause = FieldError { field, value: value.map(Into::into), reason: "no".into() };
+            let refusal = Refusal { message: String::new(), cause };
             assert_eq!(refusal.in_terms_of(service.find_subcommand(verb).unwrap()).as_deref(), shown);
         }
     }

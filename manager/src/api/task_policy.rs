@@ -38,10 +38,10 @@ pub(super) fn check_service(tx: &mut Transaction, task: &TaskSpec) -> Result<(),
         PERMISSIONS.iter().filter(|needed| (needed.is_needed)(task))
     {
         let Some(cluster) = tx.cluster().filter(|cluster| is_given(cluster.spec.task_policy)).cloned() else {
-            return Err(Error::Precondition(format!(
-                "spec.task.container.{name}: the swarm does not allow {what}: allow them with \"swarmctl swarm update \
-                 --allow-{name}\""
-            )));
+            return Err(Error::Conflict {
+                field: format!("spec.task.container.{name}"),
+                reason: format!("the swarm does not allow {what}: allow them with \"swarmctl swarm update --allow-{name}\""),
+            });
         };
         tx.expect_unchanged(&cluster.id);
     }
@@ -58,10 +58,10 @@ pub(super) fn check_change(tables: &Tables, old: TaskPolicy, new: TaskPolicy) ->
         if !users.is_empty() {
             users.sort_unstable();
             let (name, what, users) = (permission.name, permission.what, enumerate(&users));
-            return Err(Error::Precondition(format!(
-                "spec.task_policy.allow_{name} cannot be turned off, since service {users} has {what}: update or remove \
-                 the service first"
-            )));
+            return Err(Error::Conflict {
+                field: format!("spec.task_policy.allow_{name}"),
+                reason: format!("it cannot be turned off, since service {users} has {what}: update or remove the service first"),
+            });
         }
     }
     Ok(())

@@ -6,7 +6,7 @@ use croner::Cron;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
-use crate::convert::Error;
+use crate::field::Error;
 
 const MAX_CRON_BYTES: usize = 256;
 

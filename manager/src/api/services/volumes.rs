@@ -29,10 +29,13 @@ pub(super) fn check(
             continue;
         }
         if let Some(reason) = conflict(tables, id, spec, &mount.source, wanted) {
-            return Err(Error::Precondition(format!(
-                "spec.task.container.mounts[{i}]: {reason}, and the options of a volume cannot change: use another \
-                 name, or delete the volume with its data by \"swarmctl volume rm --discard\""
-            )));
+            return Err(Error::Conflict {
+                field: format!("spec.task.container.mounts[{i}]"),
+                reason: format!(
+                    "{reason}, and the options of a volume cannot change: use another name, or delete the volume with its \
+                     data by \"swarmctl volume rm --discard\""
+                ),
+            });
         }
     }
     Ok(())
