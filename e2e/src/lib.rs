@@ -7,6 +7,7 @@
 //!
 //! Functions panic when a step fails, because then the story has failed.
 
+mod software;
 mod audit;
 pub mod baseline;
 pub mod bench;

@@ -5,6 +5,9 @@
 //!
 //! Invariant: nothing runs after `stop` has returned, and each call is checked against the access table.
 
+pub mod volume_affinity;
+pub mod reconcile;
+mod addresses;
 pub mod access;
 pub mod api;
 mod ca;

@@ -8,7 +8,6 @@ pub mod keymanager;
 pub mod leader;
 pub mod orchestrator;
 mod pending_task;
-pub mod reconcile;
 pub mod rolemanager;
 pub mod scheduler;
 mod secret_reaper;

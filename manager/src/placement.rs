@@ -15,7 +15,6 @@ pub mod node_set;
 pub mod platform;
 pub mod rank;
 mod spread;
-pub mod volumes;
 
 use proto::model::{Availability, Membership, Node, NodeState, TaskSpec};
 

@@ -1,5 +1,6 @@
 //! Converts objects to the JSON of Docker's API, and [reads](read) requests in it.
 
+mod object;
 pub mod cluster;
 mod container;
 mod data;

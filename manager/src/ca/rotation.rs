@@ -18,14 +18,11 @@ use std::time::SystemTime;
 
 use identity::RootCertificate;
 use identity::certificate::Issuer;
-use proto::model::{
-    CaConfig, Cluster, ClusterSpec, IssuanceState, JoinTokens, Node, NodeId, RootCa as RootCaState,
-    RootRotation,
-};
+use proto::model::{CaConfig, Cluster, ClusterSpec, IssuanceState, JoinTokens, Node, NodeId, RootCa as RootCaState, RootRotation};
 use raft_store::{Change, Object, Tables, Transaction};
 
 use super::{join_token, settings};
-use crate::loops::reconcile::{Plan, Reconciler, WorkItems};
+use crate::reconcile::{Plan, Reconciler, WorkItems};
 
 /// The number of nodes whose renewal one entry of the log requests, so that they do not all renew at once.
 const NODES_PER_ENTRY: usize = 200;

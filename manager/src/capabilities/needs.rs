@@ -1,14 +1,12 @@
 //! Lists the capabilities that it takes to store a service, to run a task, and to manage a swarm.
 
 use proto::capabilities::{Capabilities, Capability};
-use proto::model::{
-    DataTarget, Network, NetworkMode, PortConfig, ServiceSpec, Task, TaskPolicy, TaskSpec, data_references,
-};
+use proto::model::{DataTarget, Network, NetworkMode, PortConfig, ServiceSpec, Task, TaskPolicy, TaskSpec, data_references};
 use proto::wire::mount::Type;
 use proto::wire::privileges::seccomp_opts::SeccompMode;
 use raft_store::{Kind, Tables};
 
-use crate::placement::volumes;
+use crate::volume_affinity;
 
 /// The capabilities that a manager or a client needs to read the spec and to write it again unchanged.
 pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
@@ -16,7 +14,7 @@ pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
         (spec.mode.is_job(), Capability::Jobs),
         (spec.rebalance_on_join, Capability::Rebalancing),
         (!spec.ports.is_empty(), Capability::PublishedPorts),
-        (volumes::are_placed(&spec.task), Capability::VolumePlacements),
+        (volume_affinity::are_placed(&spec.task), Capability::VolumePlacements),
         (!spec.task.generic_resources.is_empty(), Capability::GenericResources),
         (data_references(&spec.task.container).any(|data| data.is_pinned), Capability::PinnedData),
     ]);

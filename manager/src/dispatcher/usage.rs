@@ -8,15 +8,12 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use proto::model::template::Context;
-use proto::model::{
-    Annotations, Meta, Mode, Node, NodeId, Registry, Service, ServiceSpec, Slot, Task, TaskState, TaskStatus,
-    VolumeName, VolumePlacement,
-};
+use proto::model::{Annotations, Meta, Mode, Node, NodeId, Registry, Service, ServiceSpec, Slot, Task, TaskState, TaskStatus, VolumeName, VolumePlacement};
 use proto::wire::mount::Type;
 use proto::wire::{GetUsageRequest, GetUsageResponse};
 use raft_store::{Tables, Transaction};
 
-use crate::placement::volumes::{self, has_placeholder};
+use crate::volume_affinity::{self, has_placeholder};
 
 /// Stands for all slots in the name of a volume. No service has so many replicas.
 const ANY_SLOT: Slot = Slot(u64::MAX);
@@ -152,7 +149,7 @@ pub fn record_created_volumes(tx: &mut Transaction, task: &Task, state: TaskStat
     if !(TaskState::Ready..=TaskState::Complete).contains(&state) || task.status.state.is_terminal() {
         return;
     }
-    for (name, _) in volumes::of(task) {
+    for (name, _) in volume_affinity::of(task) {
         let is_new =
             |placed: &&Arc<VolumePlacement>| Some(&placed.node) == task.node.as_ref() && !placed.is_created;
         if let Some(placed) = tx.volume_placement(&name).filter(is_new) {

@@ -9,7 +9,6 @@
 //! order of their creation. So a task waits until its service has its virtual addresses: a service that says why it
 //! does not start is better than one that runs and cannot be reached by its name.
 
-mod addresses;
 mod mesh;
 mod networks;
 mod plan;
@@ -19,16 +18,13 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use ipnet::IpNet;
-use proto::model::{
-    Attachment, Endpoint, Network, NetworkId, NetworkState, Node, NodeId, Service, ServiceId, Task, TaskId,
-    TaskState,
-};
+use proto::model::{Attachment, Endpoint, Network, NetworkId, NetworkState, Node, NodeId, Service, ServiceId, Task, TaskId, TaskState};
 use raft_store::{Change, Object, Tables, Transaction};
 
-pub(crate) use addresses::AddressAllocator;
+pub(crate) use crate::addresses::AddressAllocator;
 
 use super::pending_task;
-use super::reconcile::{Plan, Reconciler, WorkItems, versions};
+use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
 
 /// The state in which the allocator takes tasks on.
 const INPUT_STATE: TaskState = TaskState::New;

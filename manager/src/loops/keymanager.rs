@@ -14,13 +14,11 @@ mod plan;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use proto::model::{
-    Attachment, Keyring, KeyringId, NetworkId, NetworkKey, NodeId, SECRET_BYTES, Sensitive, Task,
-};
+use proto::model::{Attachment, Keyring, KeyringId, NetworkId, NetworkKey, NodeId, SECRET_BYTES, Sensitive, Task};
 use raft_store::{Change, Object, Tables, Transaction};
 
 use self::plan::Action;
-use super::reconcile::{Plan, Reconciler, WorkItems, versions};
+use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
 use crate::directory;
 
 /// The age at which a key is replaced, as in Docker.

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::allocator::Allocator;
 use super::keymanager::KeyManager;
 use super::orchestrator::{Orchestrator, Reaper};
-use super::reconcile::{self, LeaderContext};
+use crate::reconcile::{self, LeaderContext};
 use super::scheduler::Scheduler;
 use super::secret_reaper::DataReaper;
 use crate::ca::rotation::Rotation;

@@ -36,7 +36,7 @@ pub use self::reaper::Reaper;
 pub use self::slot::SlotId;
 pub use self::update::is_updating;
 pub use self::wait_reason::wait_reasons;
-use super::reconcile::{Plan, Reconciler, WorkItems, versions};
+use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
 use crate::placement::filter::waits_for_path;
 
 pub struct Orchestrator;

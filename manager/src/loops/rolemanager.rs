@@ -16,7 +16,7 @@ use std::time::Duration;
 use proto::model::{ManagerStatus, Node, NodeId, Reachability, Role};
 use raft_store::{Member, Membership, RaftId, Tables, UpdateError};
 
-use super::reconcile::LeaderContext;
+use crate::reconcile::LeaderContext;
 
 /// The time between two looks at the members of the group, whose changes are no commits, and before a refused step is
 /// tried again.

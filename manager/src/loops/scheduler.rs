@@ -17,7 +17,7 @@ use raft_store::{Change, Object, Tables, Transaction};
 
 pub use self::plan::Action;
 use super::pending_task;
-use super::reconcile::{Plan, Reconciler, WorkItems, versions};
+use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
 use crate::placement;
 use crate::placement::missing_paths::has_bind_mounts;
 

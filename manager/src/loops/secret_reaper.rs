@@ -8,7 +8,7 @@ use std::time::SystemTime;
 use proto::model::{DataId, TaskSpec, data_references};
 use raft_store::{Change, Object, Tables, Transaction};
 
-use super::reconcile::{Plan, Reconciler, WorkItems, versions};
+use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
 
 pub struct DataReaper;
 

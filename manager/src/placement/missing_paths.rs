@@ -11,7 +11,7 @@ use proto::wire::Mount;
 use proto::wire::mount::Type;
 use raft_store::Tables;
 
-use super::volumes::has_placeholder;
+use crate::volume_affinity::has_placeholder;
 
 /// The beginning of a node's error, and of the reason why a task waits. The path follows.
 pub const ERROR: &str = "bind source path does not exist: ";

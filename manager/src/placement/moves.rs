@@ -14,7 +14,8 @@ use super::missing_paths::MissingPaths;
 use super::node_set::NodeSet;
 use super::rank::TOO_MANY_FAILURES;
 use super::spread::{Share, Spread};
-use super::{accepts_tasks, is_eligible, volumes};
+use super::{accepts_tasks, is_eligible};
+use crate::volume_affinity;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Move<'a> {
@@ -32,7 +33,7 @@ pub fn plan<'a>(
     limit: usize,
 ) -> Vec<Move<'a>> {
     let spec = &service.spec.task;
-    if volumes::are_placed(spec) {
+    if volume_affinity::are_placed(spec) {
         return Vec::new();
     }
     // This first look reads only the service's own tasks, and mostly finds it even.

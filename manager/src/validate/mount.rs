@@ -7,7 +7,7 @@ use proto::wire::{Driver, Mount};
 
 use super::limits;
 use crate::error::Error;
-use crate::placement::volumes::AFFINITY_LABEL;
+use crate::volume_affinity::AFFINITY_LABEL;
 
 pub const LOCAL_VOLUME_DRIVER: &str = "local";
 /// The name of a volume is that of a directory.

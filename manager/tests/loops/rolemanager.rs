@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use manager::loops::reconcile::LeaderContext;
+use manager::reconcile::LeaderContext;
 use manager::loops::rolemanager::{self, Action, RaftGroup, manager_status, plan};
 use parking_lot::Mutex;
 use proto::model::*;

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use manager::loops::allocator::Allocator;
 use manager::loops::orchestrator::{Orchestrator, Reaper};
-use manager::loops::reconcile::{Reconciler, WorkItems};
+use manager::reconcile::{Reconciler, WorkItems};
 use manager::loops::scheduler::Scheduler;
 use proto::model::*;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use manager::loops::reconcile::{Reconciler, WorkItems};
+use manager::reconcile::{Reconciler, WorkItems};
 use proto::Clock;
 use proto::model::*;
 use raft_store::{Object, Store, Transaction};

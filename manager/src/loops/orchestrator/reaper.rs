@@ -16,7 +16,7 @@ use raft_store::{Change, Object, Tables, Transaction};
 
 use super::job::has_completed;
 use super::restart::history_needed;
-use crate::loops::reconcile::{Plan, Reconciler, WorkItems};
+use crate::reconcile::{Plan, Reconciler, WorkItems};
 use crate::placement::missing_paths;
 
 /// The time after which the tasks of a node that is down are given up: long enough for a repair.

@@ -13,7 +13,7 @@ use proto::model::{NodeId, Service, Slot, TaskState};
 use raft_store::Tables;
 
 use super::slot::{Goal, SlotId, SlotTasks, room_for_slots};
-use crate::placement::volumes;
+use crate::volume_affinity;
 
 pub(super) fn goals(
     view: &Tables,
@@ -23,7 +23,7 @@ pub(super) fn goals(
 ) -> BTreeMap<SlotId, Goal> {
     let replicas = usize::try_from(replicas).unwrap_or(usize::MAX);
     let mut existing = in_order_to_keep(view, slots);
-    if volumes::are_placed(&service.spec.task) {
+    if volume_affinity::are_placed(&service.spec.task) {
         existing.sort();
     }
     let surplus = existing.split_off(replicas.min(existing.len()));

@@ -8,11 +8,11 @@ use raft_store::Tables;
 
 use super::is_waiting;
 use super::volumes::{PlacedVolume, Placements};
-use crate::loops::reconcile::Plan;
+use crate::reconcile::Plan;
 use crate::placement::filter::{self, Requirements};
 use crate::placement::node_set::{NodeInfo, NodeSet};
 use crate::placement::rank::Ranking;
-use crate::placement::volumes::Affinity;
+use crate::volume_affinity::Affinity;
 use crate::placement::{accepts_tasks, missing_paths};
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use proto::model::{Meta, Node, NodeId, Task, TaskState, VolumeName, VolumePlacem
 use raft_store::{Tables, Transaction};
 
 use crate::placement::filter::no_suitable_node;
-use crate::placement::volumes::{self, Affinity};
+use crate::volume_affinity::{self, Affinity};
 use crate::placement::{accepts_tasks, condition};
 
 /// The placements as they will be when the plan so far is committed.
@@ -30,7 +30,7 @@ impl<'a> Placements<'a> {
 
     /// The task's volumes that have a node, the required ones first.
     pub fn of(&self, task: &Task) -> Vec<PlacedVolume<'a>> {
-        let placed = volumes::of(task).filter_map(|(name, affinity)| {
+        let placed = volume_affinity::of(task).filter_map(|(name, affinity)| {
             let stored = || self.view.volume_placement(&name).map(|placement| &placement.node);
             let known = || stored().or_else(|| self.node_before_affinity(task, &name));
             let node = self.planned.get(&name).copied().unwrap_or_else(known)?;
@@ -46,13 +46,13 @@ impl<'a> Placements<'a> {
         let earlier = self.view.tasks_by_slot(&task.service, task.slot).filter(|other| other.node.is_some());
         let last = earlier.max_by_key(|other| other.meta.created_at)?;
         let had_it = last.spec.container.mounts.iter().any(|mount| mount.source == name.as_str())
-            && volumes::of(last).all(|(placed, _)| placed != *name);
+            && volume_affinity::of(last).all(|(placed, _)| placed != *name);
         let is_there = |id: &&NodeId| self.view.node(id).is_some_and(|node| accepts_tasks(node));
         last.node.as_ref().filter(|_| had_it).filter(is_there)
     }
 
     pub fn place(&mut self, task: &Task, node: &'a NodeId) {
-        self.planned.extend(volumes::of(task).map(|(name, _)| (name, Some(node))));
+        self.planned.extend(volume_affinity::of(task).map(|(name, _)| (name, Some(node))));
     }
 
     /// Drops and returns the task's placements that an earlier task has made and never used, since its node could not
@@ -62,7 +62,7 @@ impl<'a> Placements<'a> {
             let placement = self.view.volume_placement(name).filter(|_| !self.planned.contains_key(name));
             placement.is_some_and(|placement| is_unused(self.view, placement, task))
         };
-        let unused: Vec<VolumeName> = volumes::of(task).map(|(name, _)| name).filter(is_unused).collect();
+        let unused: Vec<VolumeName> = volume_affinity::of(task).map(|(name, _)| name).filter(is_unused).collect();
         self.planned.extend(unused.iter().map(|name| (name.clone(), None)));
         unused
     }
@@ -92,7 +92,7 @@ fn is_unused(view: &Tables, placement: &VolumePlacement, waiting: &Task) -> bool
         task.status.state == TaskState::Rejected
             && (task.status.is_missing_path() || task.status.is_node_fault())
     };
-    let has_volume = |task: &Task| volumes::of(task).any(|(name, _)| name == placement.id);
+    let has_volume = |task: &Task| volume_affinity::of(task).any(|(name, _)| name == placement.id);
     let has_placed_it = |task: &Task| {
         was_refused(task)
             && task.node.as_ref() == Some(&placement.node)
@@ -110,10 +110,10 @@ pub fn record(tx: &mut Transaction, task: &Task, node: &Node) -> bool {
         affinity == Affinity::Required
             && tx.volume_placement(&name).is_some_and(|placed| placed.node != node.id)
     };
-    if volumes::of(task).any(is_required_elsewhere) {
+    if volume_affinity::of(task).any(is_required_elsewhere) {
         return false;
     }
-    for (id, _) in volumes::of(task) {
+    for (id, _) in volume_affinity::of(task) {
         let before = tx.volume_placement(&id).map(|placed| (placed.node == node.id, placed.meta));
         let placement = VolumePlacement {
             id,

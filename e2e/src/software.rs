@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::{COPY_LIBRARIES, VERSIONS, image, layer_with};
+use crate::image::{COPY_LIBRARIES, VERSIONS, image, layer_with};
 use crate::command::run;
 use crate::lab::Lab;
 use crate::registry;
