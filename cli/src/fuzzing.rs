@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use fuzz_target::{Target, texts};
+use fuzz_target::{Target, encodings, texts};
 use serde_json::json;
 
 use crate::command::Transfer;
@@ -220,13 +220,6 @@ fn words(input: &[u8]) -> Option<()> {
     let quoted: Vec<_> = words.iter().map(|word| format!("'{}'", word.replace('\'', r"'\''"))).collect();
     assert_eq!(settings::words(&quoted.join(" ")), Ok(words));
     Some(())
-}
-
-/// Returns a text in UTF-8 and in both forms of UTF-16, each with a byte order mark.
-pub(crate) fn encodings(text: &str) -> Vec<Vec<u8>> {
-    let marked = format!("\u{feff}{text}");
-    let utf16 = |bytes: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(bytes).collect();
-    vec![marked.as_bytes().into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)]
 }
 
 /// Each variable has a name. Encodings, line ends and comments make no difference.

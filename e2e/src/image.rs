@@ -34,7 +34,7 @@ echo \"hostname=$(hostname) version=$VERSION client=$client\"
 ";
 
 /// A shell function that copies the libraries of programs to their paths below the working directory.
-const COPY_LIBRARIES: &str =
+pub(super) const COPY_LIBRARIES: &str =
     "copy_libraries() { ldd \"$@\" | grep -o '/[^ ]* ' | sort -u | xargs cp -L --parents -t .; }";
 
 pub(crate) struct Blob {
@@ -135,7 +135,7 @@ pub(crate) fn layer_with_program(scratch: &Path, program: &Path) -> Layer {
     })
 }
 
-fn layer_with(scratch: &Path, add: impl FnOnce(&Path)) -> Layer {
+pub(super) fn layer_with(scratch: &Path, add: impl FnOnce(&Path)) -> Layer {
     let root = scratch.join("rootfs");
     write_rootfs(&root).unwrap_or_else(|error| panic!("cannot make an image in {}: {error}", root.display()));
     add(&root);
@@ -198,7 +198,7 @@ fn web_config(version: &str) -> Value {
     })
 }
 
-fn image(layer: &Layer, config: Value) -> Image {
+pub(super) fn image(layer: &Layer, config: Value) -> Image {
     let config = Blob::json(&json!({
         "architecture": architecture(),
         "os": "linux",

@@ -7,11 +7,10 @@
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 
+use proto::model::{ContainerAttachment, Node, Family, Hosts, NetworkId, NetworkState, NodeState, Subnet, TaskId};
 use ipnet::IpNet;
-use proto::model::{Family, Hosts, NetworkId, NetworkState, NodeState, Subnet, TaskId};
 use raft_store::{AddressOwner, Tables};
 
-use crate::directory::describe_attached;
 
 pub(crate) struct AddressAllocator<'a> {
     view: &'a Tables,
@@ -187,4 +186,10 @@ fn describe_task(view: &Tables, id: &TaskId) -> Option<String> {
     let down = node.filter(|node| node.status.state == NodeState::Down);
     let down = down.map(|node| format!(" on node {}, which is down", node.hostname())).unwrap_or_default();
     Some(format!("task {}{down}", task.annotations.name))
+}
+
+/// Describes the container for users. A node that is down is marked, since the operator can repair or remove it.
+pub fn describe_attached(node: &Node, container: &ContainerAttachment) -> String {
+    let down = if node.status.state == NodeState::Down { ", which is down" } else { "" };
+    format!("container {} on node {}{down}", container.name, node.hostname())
 }

@@ -49,7 +49,6 @@ use crate::fanout::{BatchWindow, Fanout, Subscription};
 use crate::managers::Connections;
 pub use confirmation_relay::{ConfirmationReceiver, ConfirmationSender};
 use confirmations::{Confirmations, Confirmed};
-pub use containers::describe_attached;
 pub use entry::{is_ready, mac};
 pub use handover::is_over;
 pub use members::members;

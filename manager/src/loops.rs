@@ -1,4 +1,4 @@
-//! The leader's control loops. Each plans actions from a view of the store, and [`reconcile`] commits them.
+//! The leader's control loops. Each plans actions from a view of the store, and [`reconcile`](crate::reconcile) commits them.
 //!
 //! A task passes three loops in this order: the [`orchestrator`] creates it, the [`allocator`] gives it addresses, and the
 //! [`scheduler`] chooses its node. The loops never import each other: they meet in the store.

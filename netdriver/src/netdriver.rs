@@ -70,6 +70,7 @@ impl Netdriver {
     }
 
     /// Each part is built from those before it, so none of them can depend on a later one.
+    #[expect(clippy::too_many_lines, reason = "a flat list of the parts and what each uses")]
     async fn assemble(config: Arc<Config>) -> Self {
         let sandbox_caches = Arc::default();
         let namespaces =

@@ -44,7 +44,7 @@ pub use kernel::{CAPABILITIES, MIN_LIMIT_MEMORY_BYTES, MIN_LIMIT_NANO_CPUS, ULIM
 pub use keyring::{INCARNATION_BYTES, Keyring, KeyringMember, NetworkKey, SECRET_BYTES};
 pub use meta::{Annotations, Driver, Meta};
 pub use network::{
-    CONFIG_ONLY_DRIVER, DEFAULT_VXLAN_PORT, DriverState, ENCRYPTED, HOST_GATEWAY, IPV6_SUBNET_SIZE,
+    Attachment, CONFIG_ONLY_DRIVER, DEFAULT_VXLAN_PORT, DriverState, ENCRYPTED, HOST_GATEWAY, IPV6_SUBNET_SIZE,
     IpamConfig, MAX_IPV4_MASK, MAX_VNI, Network, NetworkSpec, NetworkState, OVERLAY_DRIVER, Subnet,
     VXLAN_ID_LIST, is_node_local_driver,
 };
@@ -67,6 +67,6 @@ pub use service::{
 pub use service_name::default_service_name;
 pub use signal::{Signal, UnknownSignal};
 pub use state::TaskState;
-pub use task::{Attachment, ContainerStatus, Slot, Task, TaskStatus};
+pub use task::{ContainerStatus, Slot, Task, TaskStatus};
 pub use text::Text;
 pub use volume::VolumePlacement;

@@ -221,7 +221,7 @@ impl Store {
 
     /// Says what to do if the disk is full. The store continues to answer reads.
     pub fn space_problem(&self) -> Option<String> {
-        let Some(replicated) = self.replicated() else { return None };
+        let replicated = self.replicated()?;
         replicated.log.is_disk_full().then(|| {
             let dir = replicated.dir.display();
             format!("No space left on the disk of this manager: free some space in {dir}")

@@ -93,21 +93,15 @@ async fn run_until(terminated: CancellationToken, settings: Settings, purpose: P
     let _ = terminated.run_until_cancelled(Box::pin(actor.resume())).await;
     networks.claims().finish_start();
 
-    let mut tasks = JoinSet::new();
+    let (mut tasks, images) = (JoinSet::new(), engine.images.clone());
     tasks.spawn(actor.run(stop.clone()));
     if let Some(threshold) = settings.image_gc_threshold {
-        tasks.spawn(collect_images(&settings, threshold, engine.images.clone(), stop.clone()));
+        tasks.spawn(collect_images(&settings, threshold, images.clone(), stop.clone()));
     }
     if let Some(listener) = port_status {
         tasks.spawn(serve_port_status(listener, netdriver.clone(), membership.clone(), stop.clone()));
     }
-    let api = LocalApi::new(
-        membership.clone(),
-        engine.images.clone(),
-        netdriver.clone(),
-        machine,
-        snapshots.clone(),
-    );
+    let api = LocalApi::new(membership.clone(), images, netdriver.clone(), machine, snapshots.clone());
     tasks.spawn(serve(socket, api, manager, stop.clone()));
     tasks.extend(docker_api.map(|api| api.serve(engine.clone(), stop.clone())));
     tasks.spawn(tunnel_api.serve(engine.clone(), stop.clone()));

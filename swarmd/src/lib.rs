@@ -1,5 +1,6 @@
 //! The daemon of a node, which runs the worker and, on managers, the manager.
 
+mod catch_up;
 mod addr;
 mod config;
 mod daemon;

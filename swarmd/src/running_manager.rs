@@ -17,8 +17,7 @@ use proto::model::NodeId;
 use proto::wire::raft_membership_client::RaftMembershipClient;
 use proto::wire::{JoinRequest, LeaveRequest};
 use proto::{Clock, with_causes};
-use raft_store::membership;
-use raft_store::{Leadership, ReadError, Store};
+use raft_store::{membership, Leadership, ReadError, Store};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -26,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Code;
 use tonic::transport::Server;
 
+use crate::catch_up::wait_until_caught_up;
 use crate::error::{Error, Removal};
 use crate::manager_availability::ManagerAvailability;
 use crate::sealing::{self, Sealing};
@@ -184,12 +184,6 @@ impl RunningManager {
         while self.followers.join_next().await.is_some() {}
         self.store.shutdown().await;
     }
-}
-
-/// Waits until the replica has caught up with the other managers.
-pub async fn wait_until_caught_up(store: &Store) {
-    // Without a majority each attempt ends with an error after a while.
-    while matches!(store.linearize().await, Err(ReadError::NoQuorum(_) | ReadError::Behind(_))) {}
 }
 
 /// Asks the managers, one after the other, to add the one at the address `own`.

@@ -10,7 +10,7 @@ use proto::model::DataKind;
 use raft_store::{Change, Object, Store, Tables};
 use tokio_util::sync::CancellationToken;
 
-use crate::running_manager::wait_until_caught_up;
+use crate::catch_up::wait_until_caught_up;
 
 /// Runs until `stop`.
 pub async fn run(store: Store, events: Events, stop: CancellationToken) {

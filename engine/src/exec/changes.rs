@@ -48,7 +48,7 @@ impl Processes {
                 out.finish()
             });
             let layer = match pause && target.is_running && !target.is_paused {
-                true => this.while_paused(&target, writing).await,
+                true => Box::pin(this.while_paused(&target, writing)).await,
                 false => writing.await,
             };
             // The client may have left.

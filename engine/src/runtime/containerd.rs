@@ -133,6 +133,7 @@ impl Containerd {
         }
     }
 
+    #[expect(clippy::too_many_lines, reason = "a flat list of the parts and what each uses")]
     async fn open(config: Config, socket: PathBuf, version: String, exits: Exits) -> Result<Self, Error> {
         let config = Arc::new(config);
         let client = Client::lazy(&socket);

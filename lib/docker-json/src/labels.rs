@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use proto::model::{DataKind, Missed, Overlap, ServiceSpec, TaskPolicy, data_references};
 use proto::wire;
 
-use crate::read::{Error, Object};
+use crate::object::{Error, Object};
 
 type Labels = BTreeMap<String, String>;
 

@@ -27,3 +27,10 @@ impl Target {
 pub fn texts(texts: &[impl AsRef<str>]) -> Vec<Vec<u8>> {
     texts.iter().map(|text| text.as_ref().into()).collect()
 }
+
+/// Makes seeds from a text in UTF-8 and in both forms of UTF-16, each with a byte order mark.
+pub fn encodings(text: &str) -> Vec<Vec<u8>> {
+    let marked = format!("\u{feff}{text}");
+    let utf16 = |bytes: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(bytes).collect();
+    vec![marked.as_bytes().into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)]
+}

@@ -2,11 +2,12 @@
 
 use std::cmp::Ordering;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, bail};
 use serde_json::Value;
 
 use super::escapes;
-use super::printf::{MAX_SPACES, printf};
+use super::printf::printf;
+use super::text_limits::{MAX_SPACES, check_length};
 use super::text;
 
 /// The names of all functions. `and` and `or` are part of the evaluation, since they do not evaluate all arguments.
@@ -14,9 +15,6 @@ pub const NAMES: [&str; 26] = [
     "and", "eq", "ge", "gt", "html", "index", "join", "js", "json", "le", "len", "lower", "lt", "ne", "not",
     "or", "pad", "print", "printf", "println", "slice", "split", "title", "truncate", "upper", "urlquery",
 ];
-
-/// Texts double quickly in a loop.
-const MAX_TEXT_BYTES: usize = 4 << 20;
 
 static NULL: Value = Value::Null;
 
@@ -68,11 +66,6 @@ pub fn call(name: &str, arguments: &[&Value]) -> Result<Value> {
     };
     check_length(name, result.as_str().map_or(0, str::len))?;
     Ok(result)
-}
-
-pub fn check_length(name: &str, bytes: usize) -> Result<()> {
-    ensure!(bytes <= MAX_TEXT_BYTES, "{name}: the text gets too long, more than {MAX_TEXT_BYTES} bytes");
-    Ok(())
 }
 
 /// A value that is empty, 0 or false counts as false.

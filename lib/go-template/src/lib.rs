@@ -12,6 +12,7 @@ mod functions;
 mod node;
 mod parser;
 mod printf;
+mod text_limits;
 
 use anyhow::{Context as _, Result};
 use serde_json::Value;

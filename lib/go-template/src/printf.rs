@@ -3,11 +3,8 @@
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
 
-use super::functions::check_length;
+use super::text_limits::{MAX_SPACES, check_length};
 use super::text;
-
-/// The most spaces that `pad` and `printf` add.
-pub const MAX_SPACES: u64 = 10_000;
 
 pub fn printf(format: &str, values: &[&Value]) -> Result<String> {
     let mut printed = String::new();

@@ -19,7 +19,7 @@ use super::filter::common;
 use super::request_id::RequestId;
 use super::{Control, write};
 use crate::capabilities;
-use crate::directory::describe_attached;
+use crate::addresses::describe_attached;
 use crate::error::{Error, enumerate, status};
 use crate::orphaned_task::orphan;
 use crate::published_ports::ingress;

@@ -9,7 +9,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::model::{ContainerAttachment, Network, Node, NodeId, NodeState};
+use proto::model::{Network, NodeId};
 use proto::network::{ClaimOutcome, ContainerClaim};
 use raft_store::{Store, Tables, UpdateError};
 use tonic::Status;
@@ -22,12 +22,6 @@ use crate::validate::limits;
 const ALLOCATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The allocator and other managers choose addresses at the same time. The store refuses all but the first choice of one.
 const MAX_ATTEMPTS: usize = 32;
-
-/// Describes the container for users. A node that is down is marked, since the operator can repair or remove it.
-pub fn describe_attached(node: &Node, container: &ContainerAttachment) -> String {
-    let down = if node.status.state == NodeState::Down { ", which is down" } else { "" };
-    format!("container {} on node {}{down}", container.name, node.hostname())
-}
 
 /// Finds a network by its id, its name or the beginning of its id.
 pub async fn find_attachable(store: &Store, wanted: &str) -> Result<Arc<Network>, Status> {

@@ -21,7 +21,6 @@ use ipnet::IpNet;
 use proto::model::{Attachment, Endpoint, Network, NetworkId, NetworkState, Node, NodeId, Service, ServiceId, Task, TaskId, TaskState};
 use raft_store::{Change, Object, Tables, Transaction};
 
-pub(crate) use crate::addresses::AddressAllocator;
 
 use super::pending_task;
 use crate::reconcile::{Plan, Reconciler, WorkItems, versions};

@@ -20,8 +20,11 @@ mod rebalance;
 mod replicated;
 mod restart;
 mod rollback;
+mod service_plan;
 mod slot;
+mod status;
 mod update;
+mod wait_phrase;
 mod wait_reason;
 
 use std::collections::BTreeSet;

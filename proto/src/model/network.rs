@@ -141,3 +141,13 @@ pub struct Subnet {
     pub gateway: IpAddr,
     pub reserved: BTreeMap<String, IpAddr>,
 }
+
+/// The attachment of a task or a node to a network.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Attachment {
+    pub network: NetworkId,
+    /// One address for each subnet, with its prefix length.
+    pub addresses: Vec<IpNet>,
+    pub aliases: Vec<String>,
+    pub options: BTreeMap<String, String>,
+}

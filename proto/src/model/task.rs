@@ -1,13 +1,11 @@
 //! Tasks: one run of one container, on one node.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use ipnet::IpNet;
 
 use super::{
-    Annotations, Driver, Endpoint, GenericResource, Health, Meta, NetworkId, NodeId, PortConfig, Service,
+    Annotations, Attachment, Driver, Endpoint, GenericResource, Health, Meta, NetworkId, NodeId, PortConfig, Service,
     ServiceId, TaskId, TaskSpec, TaskState,
 };
 
@@ -185,12 +183,3 @@ pub struct ContainerStatus {
     pub health: Option<Health>,
 }
 
-/// The attachment of a task or a node to a network.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Attachment {
-    pub network: NetworkId,
-    /// One a subnet, with its mask length.
-    pub addresses: Vec<IpNet>,
-    pub aliases: Vec<String>,
-    pub options: BTreeMap<String, String>,
-}

@@ -11,7 +11,7 @@ pub mod websocket;
 use std::io::ErrorKind;
 
 use engine::Engine;
-use engine::container::Container;
+use engine::container::{Container, Status};
 use engine::exec::Target;
 use http::StatusCode;
 use serde_json::json;
@@ -25,7 +25,7 @@ pub async fn top(engine: &Engine, container: &Container, request: &Request) -> A
     Ok(response::json(&json!({"Titles": table.titles, "Processes": table.rows})))
 }
 
-fn target(container: &Container) -> Target {
+pub fn target(container: &Container) -> Target {
     let config = &container.spec.config;
     Target {
         id: container.id.clone(),

@@ -7,7 +7,7 @@ use clap::{Args, ValueEnum};
 use proto::model::{Mode, default_service_name};
 use proto::wire;
 
-use super::options::{self, Options, container};
+use super::options::{self, Options};
 use super::restart;
 use crate::client::{Client, idempotent};
 use crate::input::environment::Environment;
@@ -122,7 +122,7 @@ impl Create {
         let (wait_options, image_options) = (self.wait_options, self.options.image);
         let mut spec = self.spec()?;
         let task = spec.task.get_or_insert_default();
-        let resolved = image_options.resolve(client, container(task), "").await;
+        let resolved = image_options.resolve(client, task.container_mut(), "").await;
         resolved.apply(task);
         let request = wire::CreateServiceRequest { spec: Some(spec) };
         let created =
@@ -161,7 +161,7 @@ impl Create {
             search: self.dns_search,
             options: self.dns_option,
         };
-        *container(task) = wire::ContainerSpec {
+        *task.container_mut() = wire::ContainerSpec {
             image,
             args: args.collect(),
             env,
@@ -176,7 +176,7 @@ impl Create {
             sysctls: units::map(&self.sysctl),
             ..Default::default()
         };
-        change_ulimits(&mut container(task).ulimits, &self.ulimit, &[]);
+        change_ulimits(&mut task.container_mut().ulimits, &self.ulimit, &[]);
         options.apply(options.scaling.initial(self.mode.into()), &mut spec)?;
         Ok(spec)
     }

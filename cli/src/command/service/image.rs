@@ -9,7 +9,6 @@ use proto::local::ResolveImageRequest;
 use proto::model::Registry;
 use proto::wire::{ContainerSpec, Platform, TaskSpec};
 
-use super::options::container;
 use crate::client::{Answer as _, Client};
 use crate::image_name;
 use crate::input::registry_auth;
@@ -100,7 +99,7 @@ fn without_answer(image: &mut String, current: &str) -> String {
 impl Resolved {
     /// Sets the image, and limits the tasks to the nodes that can run it.
     pub fn apply(&self, task: &mut TaskSpec) {
-        container(task).image.clone_from(&self.image);
+        task.container_mut().image.clone_from(&self.image);
         if let Some(platforms) = &self.platforms {
             task.placement.get_or_insert_default().platforms.clone_from(platforms);
         }

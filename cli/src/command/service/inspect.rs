@@ -2,6 +2,7 @@
 
 mod container;
 mod page;
+mod value;
 
 use anyhow::Result;
 use clap::Args;

@@ -143,7 +143,7 @@ impl Options {
         self.resources.apply(task)?;
         self.apply_restart(task);
         self.apply_logging(task);
-        let container = container(task);
+        let container = task.container_mut();
         self.apply_container(container);
         self.privileges.apply(container);
         self.health.apply(container)?;
@@ -194,13 +194,6 @@ impl Options {
             driver.options.extend(self.log_opt.iter().cloned());
         }
     }
-}
-
-/// The container spec of a task, which is created if there is none.
-pub fn container(task: &mut wire::TaskSpec) -> &mut wire::ContainerSpec {
-    let runtime = task.runtime.get_or_insert_with(|| wire::task_spec::Runtime::Container(Default::default()));
-    let wire::task_spec::Runtime::Container(container) = runtime;
-    container
 }
 
 /// Returns a value from a list as the user writes it.

@@ -12,7 +12,7 @@ use proto::wire;
 use proto::wire::update_service_request::Rollback;
 
 use super::name_resolution::NameResolution;
-use super::options::{self, Options, container};
+use super::options::{self, Options};
 use super::{image, restart};
 use crate::client::save::save;
 use crate::client::{Client, resolve};
@@ -166,7 +166,7 @@ impl Update {
             task.force_update += 1;
         }
         self.placement.change(task)?;
-        self.change_container(container(task))?;
+        self.change_container(task.container_mut())?;
         self.options.apply(service.spec.mode, spec)
     }
 
@@ -191,7 +191,7 @@ impl Update {
         let answer = match resolved.take() {
             Some(answer) => answer,
             None => {
-                self.options.image.resolve(client, container(task), &service.spec.task.container.image).await
+                self.options.image.resolve(client, task.container_mut(), &service.spec.task.container.image).await
             }
         };
         resolved.insert(answer).apply(task);

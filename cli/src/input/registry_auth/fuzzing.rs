@@ -2,12 +2,11 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use fuzz_target::{Target, texts};
+use fuzz_target::{Target, encodings, texts};
 use proto::model::Registry;
 use serde_json::{Value, json};
 
 use super::{DOCKER_HUB, encode, login, parse, registry_of};
-use crate::fuzzing::encodings;
 
 pub const CONFIG_JSON: Target = Target { name: "config-json", seeds, check };
 

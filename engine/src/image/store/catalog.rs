@@ -149,7 +149,7 @@ impl Shared {
         labels: HashMap<String, String>,
     ) -> Result<(), Error> {
         let image = Image { name, labels, target: Some(target), ..Image::default() };
-        let request = CreateImageRequest { image: Some(image.clone()), ..CreateImageRequest::default() };
+        let request = CreateImageRequest { image: Some(image.clone()) };
         let created = self.client.images().create(request).await.map(drop);
         let outcome = match created {
             Err(status) if status.code() == Code::AlreadyExists => {
@@ -191,7 +191,7 @@ impl Shared {
 
     /// `sync`: it returns when containerd has collected its garbage.
     async fn remove_name(&self, name: String, sync: bool) -> Result<(), Error> {
-        let request = DeleteImageRequest { name, sync, ..DeleteImageRequest::default() };
+        let request = DeleteImageRequest { name, sync };
         or_absent(self.client.images().delete(request).await).map(drop).map_err(failed("remove an image"))
     }
 }

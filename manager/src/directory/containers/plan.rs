@@ -14,7 +14,7 @@ use raft_store::{Tables, Transaction};
 
 use crate::capabilities;
 use crate::error::Error;
-use crate::loops::allocator::AddressAllocator;
+use crate::addresses::AddressAllocator;
 
 /// With the limit for names, this keeps a node well within one entry of the log.
 pub(super) const MAX_PER_NODE: usize = 1000;

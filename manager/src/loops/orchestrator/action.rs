@@ -10,7 +10,8 @@ use proto::model::{
 use raft_store::{Tables, Transaction};
 
 use super::slot::SlotId;
-use super::{job, rebalance, rollback};
+use super::rollback;
+use super::status::{job_status, rebalance_started_at};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
@@ -93,7 +94,7 @@ pub(super) fn apply(action: &Action, now: SystemTime, tx: &mut Transaction) -> O
             tx.create(Task { job_iteration: *iteration, ..task });
         }
         Action::MoveTask { service, spec_version, task, node } => {
-            let service = find(tx, service, *spec_version).filter(|s| rebalance::started_at(s).is_some())?;
+            let service = find(tx, service, *spec_version).filter(|s| rebalance_started_at(s).is_some())?;
             let task = second_task(tx, &service, task, now).filter(|_| tx.node(node).is_some())?;
             tx.create(Task { node: Some(node.clone()), ..task });
         }
@@ -121,7 +122,7 @@ pub(super) fn apply(action: &Action, now: SystemTime, tx: &mut Transaction) -> O
         }
         Action::SetJobStatus { service, spec_version, before, status } => {
             let service =
-                find(tx, service, *spec_version).filter(|service| job::status(service) == *before)?;
+                find(tx, service, *spec_version).filter(|service| job_status(service) == *before)?;
             tx.update(Service { job_status: Some(status.clone()), ..Arc::unwrap_or_clone(service) });
         }
         Action::SetRebalanceStatus { service, before, status } => {

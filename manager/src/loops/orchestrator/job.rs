@@ -8,17 +8,18 @@ mod schedule;
 
 use std::time::SystemTime;
 
-use proto::model::{JobState, JobStatus, Service, Task, TaskId, TaskState};
+use proto::model::{JobState, Service, Task, TaskId, TaskState};
 use raft_store::Tables;
 use ring::digest::{SHA256, digest};
 
 use self::run::Run;
+use super::status::job_status;
 use super::Action;
-use super::plan::ServicePlan;
+use super::service_plan::ServicePlan;
 use super::slot::SlotId;
 
 pub(super) fn plan(view: &Tables, service: &Service, now: SystemTime) -> ServicePlan {
-    let before = status(service);
+    let before = job_status(service);
     let (mut plan, mut status) = Run::of(view, service, &before).plan(now);
     if let Some(schedule) = &service.spec.schedule {
         let until = before.scheduled_until.unwrap_or(service.meta.updated_at);
@@ -38,13 +39,9 @@ pub(super) fn plan(view: &Tables, service: &Service, now: SystemTime) -> Service
     plan
 }
 
-pub(super) fn status(service: &Service) -> JobStatus {
-    service.job_status.clone().unwrap_or_default()
-}
-
 /// Returns the number of tasks that should run now.
 pub(super) fn desired_tasks(view: &Tables, service: &Service) -> usize {
-    Run::of(view, service, &status(service)).desired_tasks()
+    Run::of(view, service, &job_status(service)).desired_tasks()
 }
 
 /// Returns what the tasks of the present run wait for.
@@ -53,7 +50,7 @@ pub(super) fn wait_reasons<'a>(
     service: &'a Service,
     now: SystemTime,
 ) -> Vec<(&'a Task, String)> {
-    Run::of(view, service, &status(service)).wait_reasons(now)
+    Run::of(view, service, &job_status(service)).wait_reasons(now)
 }
 
 /// Returns whether the task of a job has ended with exit code 0. The desired state keeps that even if a node which has

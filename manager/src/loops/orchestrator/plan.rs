@@ -3,19 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::SystemTime;
 
-use proto::model::{Mode, RestartPolicy, Service, ServiceId, Task, TaskId, TaskState, UpdateOrder};
+use proto::model::{Mode, Service, ServiceId, Task, TaskId, TaskState, UpdateOrder};
 use raft_store::Tables;
 
+use super::service_plan::ServicePlan;
 use super::slot::{Goal, SlotId, SlotTasks, is_up_to_date, is_viable, may_still_run, slots};
 use super::update::{self, Candidate, UpdateProgress};
 use super::{Action, eviction, global, job, rebalance, replicated, restart};
-
-#[derive(Debug, Default)]
-pub(super) struct ServicePlan {
-    pub(super) actions: Vec<Action>,
-    /// The time at which the service is planned again even if nothing has changed.
-    pub(super) wake_up: Option<SystemTime>,
-}
 
 pub(super) fn service(view: &Tables, id: &ServiceId, now: SystemTime) -> ServicePlan {
     let mut plan = ServicePlan::default();
@@ -37,26 +31,6 @@ pub(super) fn service(view: &Tables, id: &ServiceId, now: SystemTime) -> Service
     let staying = eviction::plan(view, service, &slots, &goals, now, &mut plan);
     let progress = UpdateProgress::default();
     Planner { view, service, now, plan, progress, stopping: Vec::new(), moving, staying }.plan(&slots, &goals)
-}
-
-impl ServicePlan {
-    pub(super) fn raise_desired_state(&mut self, task: &Task, desired: TaskState) {
-        if task.desired < desired {
-            self.actions.push(Action::RaiseDesiredState { task: task.id.clone(), desired });
-        }
-    }
-
-    /// Users see the error of the last task, which otherwise would not tell that no other one follows.
-    pub(super) fn say_if_given_up(&mut self, slot: &SlotTasks<'_>, policy: &RestartPolicy) {
-        let given_up = restart::given_up(slot, policy);
-        if let Some((task, note)) = given_up.filter(|(task, note)| !task.status.err.starts_with(note)) {
-            self.actions.push(Action::AddToError { task: task.id.clone(), note });
-        }
-    }
-
-    pub(super) fn wake_up_at(&mut self, at: SystemTime) {
-        self.wake_up = Some(self.wake_up.map_or(at, |earlier| earlier.min(at)));
-    }
 }
 
 const EMPTY_SLOT: &SlotTasks<'static> = &SlotTasks { tasks: Vec::new() };

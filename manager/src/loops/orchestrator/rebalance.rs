@@ -10,8 +10,9 @@ use std::time::SystemTime;
 use proto::model::{RebalanceStatus, Service, Task, TaskId, TaskState};
 use raft_store::Tables;
 
+use super::status::rebalance_started_at;
 use super::Action;
-use super::plan::ServicePlan;
+use super::service_plan::ServicePlan;
 use super::slot::{SlotId, SlotTasks, cause, is_viable};
 use super::update::is_updating;
 use crate::loops::pending_task;
@@ -26,7 +27,7 @@ pub(super) fn follow_moves<'a>(
     now: SystemTime,
     plan: &mut ServicePlan,
 ) -> HashSet<&'a TaskId> {
-    let Some(started_at) = started_at(service) else { return HashSet::new() };
+    let Some(started_at) = rebalance_started_at(service) else { return HashSet::new() };
     let moves: Vec<(&Task, &Task)> =
         slots.values().filter_map(|slot| moving(view, slot, started_at)).collect();
     let error = is_updating(view, service).then(|| "an update of the service has begun".to_owned());
@@ -58,7 +59,7 @@ pub(super) fn follow_moves<'a>(
 
 /// Begins the next moves or completes the rebalance. No task of the service moves or stops.
 pub(super) fn begin_moves(view: &Tables, service: &Service, now: SystemTime, plan: &mut ServicePlan) {
-    let under_way = started_at(service);
+    let under_way = rebalance_started_at(service);
     let Some(since) = under_way.or_else(|| last_join(view, service)).filter(|_| !is_updating(view, service))
     else {
         return;
@@ -85,11 +86,6 @@ pub(super) fn begin_moves(view: &Tables, service: &Service, now: SystemTime, pla
         task: planned.task.id.clone(),
         node: planned.to.clone(),
     }));
-}
-
-/// The beginning of the rebalance that is under way.
-pub(super) fn started_at(service: &Service) -> Option<SystemTime> {
-    service.rebalance_status.as_ref().filter(|status| status.completed_at.is_none()).map(|s| s.started_at)
 }
 
 /// The last change of an available node, if the service rebalances on such changes and has not done so since. Nodes do

@@ -4,9 +4,10 @@
 
 use std::time::SystemTime;
 
-use proto::model::{Node, NodeState, Service, Task, TaskId, TaskState, TaskStatus};
+use proto::model::{Node, Service, Task, TaskId, TaskState, TaskStatus};
 use raft_store::Tables;
 
+use super::wait_phrase::{for_node, for_restart, for_stop};
 use super::slot::{SlotTasks, may_still_run, slots};
 use super::{eviction, job, restart};
 
@@ -43,26 +44,9 @@ fn of_slot<'a>(
     Some((task, reason?))
 }
 
-pub(super) fn for_restart(at: SystemTime, now: SystemTime) -> Option<String> {
-    let seconds = at.duration_since(now).ok()?.as_millis().div_ceil(1000);
-    Some(format!("for its restart in {seconds} s"))
-}
-
 fn for_predecessor(view: &Tables, slot: &SlotTasks<'_>) -> Option<String> {
     let stopping =
         slot.tasks.iter().find(|task| task.desired > TaskState::Running && may_still_run(view, task))?;
     for_stop(view, stopping)
 }
 
-pub(super) fn for_stop(view: &Tables, stopping: &Task) -> Option<String> {
-    let node = view.node(stopping.node.as_ref()?)?.hostname();
-    for_node(view, stopping).or_else(|| Some(format!("for the previous task to stop on {node}")))
-}
-
-pub(super) fn for_node(view: &Tables, task: &Task) -> Option<String> {
-    let node = view.node(task.node.as_ref()?).filter(|node| node.status.state == NodeState::Disconnected)?;
-    let may_be_locked =
-        node.manager.is_some() && view.cluster().is_some_and(|cluster| cluster.spec.auto_lock_managers);
-    let remedy = if may_be_locked { "start or unlock it" } else { "start it" };
-    Some(format!("for swarmd on {}, which does not answer: {remedy}", node.hostname()))
-}

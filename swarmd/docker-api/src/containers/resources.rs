@@ -8,7 +8,6 @@ use engine::container::{Container, RestartPolicy, Spec};
 use engine::runtime::{DeviceLimit, Resources};
 use serde_json::{Value, json};
 
-use super::{host_config, inspect, machine, of_user};
 use crate::request::Request;
 use crate::response::{self, Answer};
 use crate::version::Version;

@@ -8,8 +8,8 @@ use engine::image::ImageDetails;
 use http::StatusCode;
 use serde_json::{Map, Value, json};
 
+use crate::{processes, containers};
 use super::{changes, with_tag};
-use crate::containers;
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{self, Answer};
@@ -44,7 +44,7 @@ pub async fn commit(engine: &Engine, mut request: Request) -> Answer {
     // A frozen task would fail its health check and its clients.
     let pause = !is_task && (request.parameter("pause").is_empty() || request.flag("pause"));
     let writer = engine.images.begin_commit(name)?;
-    let layer = engine.exec.write_layer(containers::target(&container), writer, pause).await?;
+    let layer = engine.exec.write_layer(processes::target(&container), writer, pause).await?;
     let command = container.spec.config.args.join(" ");
     let config = configuration(&parent, settings, &command, &request);
     let id = engine.images.commit(&parent.id, layer, config, name).await?;

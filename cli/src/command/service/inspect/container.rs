@@ -5,7 +5,7 @@ use std::time::Duration;
 use proto::model::{DataKind, DataReference, DataTarget, ENV_TARGET, data_references};
 use proto::wire::{ContainerSpec, HealthConfig, Mount};
 
-use super::page::{unless_zero, word};
+use super::value::{unless_zero, word};
 use crate::output::pretty::{Page, binary_size};
 use crate::units;
 

@@ -1,14 +1,11 @@
 //! The page of `service inspect --pretty`, with Docker's names where Docker has the setting.
 
-use std::fmt::Debug;
 use std::time::SystemTime;
 
 use docker_json::service::update_state;
-use proto::model::{
-    EndpointMode, Mode, Network, PortConfig, Preference, Resources, Schedule, Service, TaskSpec,
-    UpdateConfig, address_or_subnet,
-};
+use proto::model::{EndpointMode, Mode, Network, PortConfig, Preference, Resources, Schedule, Service, TaskSpec, UpdateConfig, address_or_subnet};
 
+use super::value::{unless_zero, word};
 use super::container;
 use crate::output::pretty::{Page, binary_size};
 use crate::units;
@@ -156,22 +153,6 @@ fn port(page: &mut Page, config: &PortConfig) {
     {
         page.line(&format!("  {name} = {}", address_or_subnet(net)));
     }
-}
-
-pub fn unless_zero<T: Default + PartialEq>(value: T) -> Option<T> {
-    (value != T::default()).then_some(value)
-}
-
-/// Writes a variant such as `StopFirst` as the value of its flag, `stop-first`.
-pub fn word(variant: impl Debug) -> String {
-    let mut word = String::new();
-    for letter in format!("{variant:?}").chars() {
-        if letter.is_ascii_uppercase() && !word.is_empty() {
-            word.push('-');
-        }
-        word.push(letter.to_ascii_lowercase());
-    }
-    word
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use anyhow::{Result, bail};
 use clap::{Args, value_parser};
 use proto::wire;
 
-use super::{container, set};
+use super::{set};
 use crate::units;
 
 #[derive(Debug, Args)]
@@ -45,7 +45,7 @@ fn amount(value: u64) -> i64 {
 
 impl Resources {
     pub fn apply(&self, task: &mut wire::TaskSpec) -> Result<()> {
-        set(&mut container(task).pids_limit, self.limit_pids.as_ref());
+        set(&mut task.container_mut().pids_limit, self.limit_pids.as_ref());
         let resources = task.resources.get_or_insert_default();
         let reservations = resources.reservations.get_or_insert_default();
         set(&mut reservations.nano_cpus, self.reserve_cpu.map(amount).as_ref());

@@ -17,11 +17,11 @@ use proto::model::{
 use raft_store::Tables;
 
 use super::{has_completed, task_id};
-use crate::loops::orchestrator::plan::ServicePlan;
+use crate::loops::orchestrator::service_plan::ServicePlan;
 use crate::loops::orchestrator::slot::{
     SlotId, SlotTasks, cause, group, is_viable, may_still_run, room_for_slots,
 };
-use crate::loops::orchestrator::{Action, global, restart, wait_reason};
+use crate::loops::orchestrator::{Action, global, restart, wait_phrase};
 use crate::placement::accepts_tasks;
 
 pub(super) struct Run<'a> {
@@ -98,16 +98,16 @@ impl<'a> Run<'a> {
     pub(super) fn wait_reasons(&self, now: SystemTime) -> Vec<(&'a Task, String)> {
         let stopping = self.stopping_task();
         let reason = |slot: &BegunSlot<'a>| match slot.progress {
-            Progress::Held => wait_reason::for_stop(self.view, stopping?),
+            Progress::Held => wait_phrase::for_stop(self.view, stopping?),
             Progress::Released => match self.node_of(slot.last)? {
                 node if node.status.state == NodeState::Down => Some(format!(
                     "for node {0}, which is down and may still run it: start the node, or give it up with \
                      \"swarmctl node rm {0}\"",
                     node.hostname()
                 )),
-                _ => wait_reason::for_node(self.view, slot.last),
+                _ => wait_phrase::for_node(self.view, slot.last),
             },
-            Progress::Retry => wait_reason::for_restart(restart::end_of_delay(&slot.tasks)?, now),
+            Progress::Retry => wait_phrase::for_restart(restart::end_of_delay(&slot.tasks)?, now),
             Progress::Complete | Progress::GivenUp | Progress::Dropped => None,
         };
         self.begun.values().filter_map(|slot| Some((slot.last, reason(slot)?))).collect()
