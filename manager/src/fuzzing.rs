@@ -36,7 +36,7 @@ fn placeholders(input: &[u8]) -> Option<()> {
     };
     assert_eq!(expand(&text.replace("{{", r#"{{"{{"}}"#)).as_deref(), Some(text));
     let filled = expand(text)?;
-    assert_eq!(expand(&format!("{text} {text}")), Some(format!("{filled} {filled}")));
+    assert_eq!(expand(&format!("{text},{text}")), Some(format!("{filled},{filled}")));
     Some(())
 }
 

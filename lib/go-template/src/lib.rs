@@ -1,5 +1,5 @@
-//! Go's template language, as far as it is used with Docker: a [`Template`] for `--format`, and [`render_document`] for
-//! secrets and configs.
+//! Go's template language, as far as it is used with Docker: a [`Template`] for `--format`, [`render_document`] for
+//! secrets and configs, and [`placeholders`] for the settings of containers.
 //!
 //! `parser` turns the text into nodes, `evaluation` applies them to an object, and `functions` are what they can call.
 //! The nesting, the steps and the output are limited, so that a mistake in a template cannot use up the machine.
@@ -11,6 +11,7 @@ mod evaluation;
 mod functions;
 mod node;
 mod parser;
+mod placeholders;
 mod printf;
 mod text_limits;
 
@@ -18,6 +19,7 @@ use anyhow::{Context as _, Result};
 use serde_json::Value;
 
 pub use document::{DocumentError, render_document};
+pub use placeholders::{Piece, PlaceholderError, placeholders};
 
 use evaluation::{Limits, Settings};
 use node::{Node, Operand, Pipeline};

@@ -14,7 +14,16 @@ const MAX_DEPTH: usize = 100;
 
 /// `added` are the names of the functions that the caller adds.
 pub fn parse(text: &str, added: &[&str]) -> Result<Vec<Node>, Located> {
-    let mut parser = Parser { added, length: text.len(), rest: text, action: 0, depth: 0, loops: 0 };
+    parse_with(text, added, ".|(){}\"`$,=:")
+}
+
+/// Like `parse`, but the name of a field may contain any punctuation except dots, braces and quotes, as the key of a label can.
+pub fn parse_placeholders(text: &str) -> Result<Vec<Node>, Located> {
+    parse_with(text, &[], ".{}\"`")
+}
+
+fn parse_with(text: &str, added: &[&str], field_ends: &'static str) -> Result<Vec<Node>, Located> {
+    let mut parser = Parser { added, field_ends, length: text.len(), rest: text, action: 0, depth: 0, loops: 0 };
     let error = match parser.nodes() {
         Ok((nodes, End::OfText)) => return Ok(nodes),
         Ok((_, End::OfBlock)) => anyhow!("{{{{end}}}} belongs to no block"),
@@ -35,6 +44,8 @@ enum End {
 
 struct Parser<'t> {
     added: &'t [&'t str],
+    /// The characters that end the name of a field, besides white space.
+    field_ends: &'static str,
     /// The length of the whole text.
     length: usize,
     /// The text that is not parsed yet.
@@ -230,7 +241,7 @@ impl<'t> Parser<'t> {
     fn fields(&mut self) -> Vec<String> {
         let mut names = Vec::new();
         while let Some(name) = self.rest.strip_prefix('.') {
-            let is_end = |c: char| c.is_whitespace() || ".|(){}\"`$,=:".contains(c);
+            let is_end = |c: char| c.is_whitespace() || self.field_ends.contains(c);
             let length = name.find(is_end).unwrap_or(name.len());
             if length == 0 {
                 break;

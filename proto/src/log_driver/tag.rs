@@ -3,6 +3,8 @@
 //! Docker takes Go's whole template language here. Anything but a placeholder is refused, so that no line is sent with
 //! a tag that the user has not meant.
 
+use go_template::Piece;
+
 pub(super) const EXPECTED: &str = "a text with the placeholders {{.ID}}, {{.FullID}}, {{.Name}}, {{.ImageID}}, \
     {{.ImageFullID}}, {{.ImageName}}, {{.Command}}, {{.Hostname}}, {{.DaemonName}} or \
     {{index .ContainerLabels \"name\"}}";
@@ -37,16 +39,12 @@ impl Default for Tag {
 }
 
 impl Tag {
-    pub(super) fn parse(mut text: &str) -> Option<Self> {
-        let mut parts = Vec::new();
-        while let Some((before, after)) = text.split_once("{{") {
-            let (placeholder, after) = after.split_once("}}")?;
-            parts.push(Part::Text(before.to_owned()));
-            parts.push(Part::Placeholder(Placeholder::parse(placeholder.trim())?));
-            text = after;
-        }
-        parts.push(Part::Text(text.to_owned()));
-        Some(Self(parts))
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let part = |piece| match piece {
+            Piece::Text(text) => Some(Part::Text(text)),
+            Piece::Field(path) => Placeholder::at(&path).map(Part::Placeholder),
+        };
+        go_template::placeholders(text).ok()?.into_iter().map(part).collect::<Option<_>>().map(Self)
     }
 
     pub fn expand<'a>(&self, value: impl Fn(&Placeholder) -> &'a str) -> String {
@@ -62,8 +60,8 @@ impl Tag {
 }
 
 impl Placeholder {
-    fn parse(text: &str) -> Option<Self> {
-        Some(match text {
+    fn at(path: &str) -> Option<Self> {
+        Some(match path {
             ".ID" => Self::Id,
             ".FullID" | ".ContainerID" => Self::FullId,
             ".Name" => Self::Name,
@@ -73,17 +71,7 @@ impl Placeholder {
             ".Command" => Self::Command,
             ".Hostname" => Self::Hostname,
             ".DaemonName" => Self::DaemonName,
-            _ => Self::Label(label(text)?.to_owned()),
+            _ => Self::Label(path.strip_prefix(".ContainerLabels.")?.to_owned()),
         })
     }
-}
-
-/// The name in `.ContainerLabels.name` or `index .ContainerLabels "name"`.
-fn label(text: &str) -> Option<&str> {
-    if let Some(name) = text.strip_prefix(".ContainerLabels.") {
-        return Some(name).filter(|name| name.chars().all(|c| c.is_alphanumeric() || c == '_'));
-    }
-    let quoted = text.strip_prefix("index")?.trim_start().strip_prefix(".ContainerLabels")?.trim_start();
-    let quote = quoted.chars().next().filter(|c| matches!(c, '"' | '`'))?;
-    quoted[1..].strip_suffix(quote).filter(|name| !name.contains([quote, '\\']))
 }

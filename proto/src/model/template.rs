@@ -1,11 +1,12 @@
 //! Placeholders in a service's settings, such as `{{.Task.Slot}}`, filled in per task.
 //!
-//! Docker supports Go's whole template language here. Only its fields and strings are supported by this module;
-//! anything else in double braces is refused, so that no container starts with an unexpanded template. A string stands
-//! for its text: `{{"{{"}}` writes two braces.
+//! Docker allows Go's whole template language here. swarmd allows only [fields and strings](go_template::placeholders), so that
+//! the managers can check a template before it has values, and no container starts with an unexpanded one.
 //!
 //! Nodes expand all settings of a container ([`Context::expand_container`]). Managers check a service with the values
 //! that are known before it has tasks ([`Example`]), and expand the host names of tasks.
+
+use go_template::{Piece, PlaceholderError};
 
 use super::{Annotations, NodeDescription, NodeId, Task};
 use crate::wire;
@@ -185,70 +186,29 @@ fn fill(
     room: &mut usize,
     value: impl Fn(&str) -> Option<String>,
 ) -> Result<String, Error> {
+    let unknown = |placeholder| Error::Unknown { field: field.into(), placeholder };
+    let pieces = go_template::placeholders(text).map_err(|error| match error {
+        PlaceholderError::Unclosed => Error::Open { field: field.into() },
+        PlaceholderError::Unsupported(action) => unknown(action),
+    })?;
     let mut filled = String::with_capacity(text.len());
-    let mut rest = text;
-    while let Some((before, after)) = rest.split_once("{{") {
-        let (placeholder, after) = split_at_end(after).ok_or_else(|| Error::Open { field: field.into() })?;
-        let unknown = || Error::Unknown { field: field.into(), placeholder: placeholder.into() };
-        let trimmed = placeholder.trim();
-        let replacement = quoted_text(trimmed).or_else(|| value(trimmed)).ok_or_else(unknown)?;
-        let growth = replacement.len().saturating_sub(placeholder.len());
-        *room = room.checked_sub(growth).ok_or_else(|| Error::TooLong { field: field.into() })?;
-        filled.extend([before, &replacement]);
-        rest = after;
-    }
-    filled.push_str(rest);
-    Ok(filled)
-}
-
-/// Splits `text`, which begins within a placeholder, at the braces that end it. Braces within quotes do not.
-fn split_at_end(text: &str) -> Option<(&str, &str)> {
-    let mut quote = None;
-    let mut chars = text.char_indices();
-    while let Some((at, c)) = chars.next() {
-        match quote {
-            None if text[at..].starts_with("}}") => return Some((&text[..at], &text[at + 2..])),
-            None => quote = Some(c).filter(|c| matches!(c, '"' | '`')),
-            // The next character is escaped.
-            Some('"') if c == '\\' => {
-                chars.next();
+    for piece in pieces {
+        filled += &match piece {
+            Piece::Text(text) => text,
+            Piece::Field(path) => {
+                let Some(value) = value(&path) else { return Err(unknown(path)) };
+                let growth = value.len().saturating_sub(path.len());
+                *room = room.checked_sub(growth).ok_or_else(|| Error::TooLong { field: field.into() })?;
+                value
             }
-            Some(open) if c == open => quote = None,
-            Some(_) => {}
-        }
+        };
     }
-    None
-}
-
-/// The text of a string in quotes or backquotes. Within quotes only `\"` and `\\` are escapes.
-fn quoted_text(placeholder: &str) -> Option<String> {
-    if let Some(raw) = placeholder.strip_prefix('`') {
-        return raw.strip_suffix('`').filter(|raw| !raw.contains('`')).map(str::to_owned);
-    }
-    let quoted = placeholder.strip_prefix('"')?.strip_suffix('"')?;
-    let (mut text, mut chars) = (String::new(), quoted.chars());
-    while let Some(c) = chars.next() {
-        text.push(match c {
-            '"' => return None,
-            '\\' => chars.next().filter(|c| matches!(c, '"' | '\\'))?,
-            c => c,
-        });
-    }
-    Some(text)
+    Ok(filled)
 }
 
 /// A label that the service lacks is empty.
 fn label_value(service: &Annotations, placeholder: &str) -> Option<String> {
-    Some(service.labels.get(service_label(placeholder)?).cloned().unwrap_or_default())
-}
-
-/// The label's name in `.Service.Labels.name` or `index .Service.Labels "name"`.
-fn service_label(placeholder: &str) -> Option<&str> {
-    if let Some(name) = placeholder.strip_prefix(".Service.Labels.") {
-        return Some(name);
-    }
-    let quoted = placeholder.strip_prefix("index")?.trim_start().strip_prefix(".Service.Labels")?;
-    quoted.trim().strip_prefix('"')?.strip_suffix('"')
+    Some(service.labels.get(placeholder.strip_prefix(".Service.Labels.")?).cloned().unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -325,7 +285,7 @@ mod tests {
         }
         assert_eq!(context.fields().count(), FIELDS.len());
         for text in
-            ["{{.Task.Slot", "{{if .Task}}x{{end}}", "{{.Nope}}", r#"{{"}}"#, r#"{{"a"b"}}"#, r#"{{"\n"}}"#]
+            ["{{.Task.Slot", "{{if .Task}}x{{end}}", "{{.Nope}}", r#"{{"}}"#, r#"{{"a"b"}}"#]
         {
             let error = context.expand("hostname", text).unwrap_err();
             assert!(error.to_string().starts_with("hostname: "), "{text}: {error}");
