@@ -15,7 +15,6 @@ use std::path::{Path, PathBuf};
 
 use proto::field::FieldError;
 use anyhow::{Context as _, Result, anyhow};
-use hyper_util::rt::TokioIo;
 use nix::unistd::{Gid, Group};
 use proto::local::InfoRequest;
 use proto::local::node_client::NodeClient;
@@ -25,17 +24,14 @@ use proto::network::keys_client::KeysClient;
 use proto::wire::ca_client::CaClient;
 use proto::wire::control_client::ControlClient;
 use proto::wire::logs_client::LogsClient;
-use tokio::net::UnixStream;
-use tonic::transport::{Channel, Endpoint};
+use swarm_client::{MAX_ANSWER_BYTES, socket};
+use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
-use tower::service_fn;
 
 use consistency::{ControlChannel, ReadOptions};
 use engine_api::EngineApi;
 use refusal::Refusal;
 
-/// Largest answer that is accepted. A list of some ten thousand tasks fits.
-pub const MAX_ANSWER_BYTES: usize = 256 << 20;
 pub const BROKEN_CONNECTION: &str = "the connection to the daemon broke: check that swarmd runs, and whether the \
                                      command took effect before you repeat it";
 
@@ -50,14 +46,7 @@ impl Client {
     /// Connects to `unix://<path>`.
     pub async fn connect(host: &str) -> Result<Self> {
         let path = socket_path(host)?;
-        let socket = path.clone();
-        let connector = service_fn(move |_| {
-            let socket = socket.clone();
-            async move { UnixStream::connect(socket).await.map(TokioIo::new) }
-        });
-        // tonic needs a URI, but the connector ignores it and uses the socket's path.
-        let endpoint = Endpoint::from_static("http://swarmd.local");
-        let channel = endpoint.connect_with_connector(connector).await;
+        let channel = socket::connect(path.clone()).await;
         let channel = channel.map_err(|error| connection_error(&path, proto::root_cause(&error)))?;
         Ok(Self { control: ControlChannel::new(channel.clone()), channel, engine: EngineApi::new(host)? })
     }

@@ -1,16 +1,12 @@
-//! The option `--filter`. The Engine API evaluates it for the objects of a machine, and [`Conditions`] for those of the
-//! swarm.
-//!
-//! An object must match one value of each key, and all labels. A second `=`, as in `name==web`, asks for the whole name.
+//! The option `--filter`. The Engine API evaluates it for the objects of a machine, and [`Conditions`] for the swarm's objects.
 
 use std::collections::BTreeMap;
-use std::time::SystemTime;
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::Result;
 use clap::Args;
 use serde_json::json;
-
-use crate::input::time;
+pub use swarm_client::Filters as Conditions;
+use swarm_client::filters::Error;
 
 #[derive(Debug, Args)]
 pub struct Filters {
@@ -29,8 +25,8 @@ impl Filters {
     }
 
     /// Refuses keys other than `known`.
-    pub fn conditions(&self, known: &[&str]) -> Result<Conditions<'_>> {
-        Conditions::new(&self.filter, known)
+    pub fn conditions(&self, known: &[&str]) -> Result<Conditions> {
+        Ok(Conditions::new(self.filter.clone(), known)?)
     }
 }
 
@@ -48,74 +44,15 @@ pub fn parameter(conditions: &[(String, String)]) -> Option<String> {
     (!filters.is_empty()).then(|| json!(filters).to_string())
 }
 
-/// Conditions whose keys are known. Each test passes if its key is not given.
-#[derive(Clone, Copy, Debug)]
-pub struct Conditions<'a>(&'a [(String, String)]);
-
-impl<'a> Conditions<'a> {
-    pub fn new(given: &'a [(String, String)], known: &[&str]) -> Result<Self> {
-        match given.iter().find(|(key, _)| !known.contains(&key.as_str())) {
-            Some((key, value)) => bail!("--filter {key}={value}: the known keys are {}", known.join(", ")),
-            None => Ok(Self(given)),
-        }
+/// Words an error in terms of the flag.
+pub fn describe(error: &Error) -> String {
+    match error {
+        Error::Key { key, value, known } => format!("--filter {key}={value}: the known keys are {known}"),
+        Error::Word { key, value, words } => format!("--filter {key}={value}: expected one of {words}"),
+        Error::Until(error) => format!("--filter until={error}"),
+        Error::Values { key, reason } => format!("--filter {key}: {reason}"),
+        Error::Malformed => error.to_string(),
     }
-
-    pub fn values(self, key: &str) -> impl Iterator<Item = &'a str> {
-        self.0.iter().filter(move |(given, _)| given == key).map(|(_, value)| value.as_str())
-    }
-
-    pub fn any(self, key: &str, fits: impl FnMut(&str) -> bool) -> bool {
-        let mut values = self.values(key).peekable();
-        values.peek().is_none() || values.any(fits)
-    }
-
-    /// Tests a name or an id: it begins with a value, or is all that follows `==`.
-    pub fn has_text(self, key: &str, text: &str) -> bool {
-        self.any(key, |value| {
-            value.strip_prefix('=').map_or_else(|| text.starts_with(value), |whole| text == whole)
-        })
-    }
-
-    pub fn has_word(self, key: &str, word: &str) -> bool {
-        self.any(key, |value| without_second_sign(value).eq_ignore_ascii_case(word))
-    }
-
-    /// Refuses values of `key` other than `words`.
-    pub fn check_words(self, key: &str, words: &[&str]) -> Result<()> {
-        let is_known =
-            |value: &str| words.iter().any(|word| without_second_sign(value).eq_ignore_ascii_case(word));
-        match self.values(key).find(|value| !is_known(value)) {
-            Some(value) => bail!("--filter {key}={value}: expected one of {}", words.join(", ")),
-            None => Ok(()),
-        }
-    }
-
-    /// Tests for all values, which are `<label>` or `<label>=<value>`.
-    pub fn has_labels(self, key: &str, labels: &BTreeMap<String, String>) -> bool {
-        self.values(key).all(|wanted| match wanted.split_once('=') {
-            Some((label, value)) => labels.get(label).is_some_and(|found| found == value),
-            None => labels.contains_key(wanted),
-        })
-    }
-
-    /// Tests `label` and `label!` for a prune. As in Docker, an object stays only if it has all of `label!`.
-    pub fn has_prune_labels(self, labels: &BTreeMap<String, String>) -> bool {
-        let is_kept = self.values("label!").next().is_some() && self.has_labels("label!", labels);
-        self.has_labels("label", labels) && !is_kept
-    }
-
-    pub fn until(self) -> Result<Option<SystemTime>> {
-        match Vec::from_iter(self.values("until"))[..] {
-            [] => Ok(None),
-            [text] => time::parse(text).map(Some).map_err(|reason| anyhow!("--filter until={reason}")),
-            _ => bail!("--filter until is given more than once: give one time"),
-        }
-    }
-}
-
-/// For keys whose values always count as a whole, `==` is the same as `=`.
-pub fn without_second_sign(value: &str) -> &str {
-    value.strip_prefix('=').unwrap_or(value)
 }
 
 #[cfg(test)]
@@ -124,6 +61,10 @@ mod tests {
 
     fn given(line: &str) -> Vec<(String, String)> {
         line.split_whitespace().map(|text| condition(text).unwrap()).collect()
+    }
+
+    fn conditions(line: &str) -> Conditions {
+        Conditions::new(given(line), &["label", "label!", "name", "role", "until"]).unwrap()
     }
 
     #[test]
@@ -136,9 +77,8 @@ mod tests {
             ("name=eb", ""),
             ("name==", ""),
         ] {
-            let given = given(line);
             let found =
-                ["db", "web", "web2"].into_iter().filter(|name| Conditions(&given).has_text("name", name));
+                ["db", "web", "web2"].into_iter().filter(|name| conditions(line).has_text("name", name));
             assert_eq!(Vec::from_iter(found).join(" "), expected, "{line}");
         }
         assert_eq!(parameter(&given("name==web")).unwrap(), r#"{"name":{"=web":true}}"#);
@@ -154,17 +94,17 @@ mod tests {
             ("label!=a", false),
             ("label!=a label!=c", true),
         ] {
-            assert_eq!(Conditions(&given(line)).has_prune_labels(&labels), expected, "{line}");
+            assert_eq!(conditions(line).has_prune_labels(&labels), expected, "{line}");
         }
     }
 
     #[test]
     fn errors_name_what_is_allowed() {
-        let (colour, role) = (given("colour=red"), given("role=boss"));
-        let unknown = Conditions::new(&colour, &["id", "name"]).unwrap_err();
-        assert_eq!(unknown.to_string(), "--filter colour=red: the known keys are id, name");
-        let wrong = Conditions(&role).check_words("role", &["manager", "worker"]).unwrap_err();
-        assert_eq!(wrong.to_string(), "--filter role=boss: expected one of manager, worker");
-        assert!(Conditions(&given("until=soon")).until().is_err());
+        let unknown = Conditions::new(given("colour=red"), &["id", "name"]).unwrap_err();
+        assert_eq!(describe(&unknown), "--filter colour=red: the known keys are id, name");
+        let wrong = conditions("role=boss").check_words("role", &["manager", "worker"]).unwrap_err();
+        assert_eq!(describe(&wrong), "--filter role=boss: expected one of manager, worker");
+        assert!(conditions("until=soon").until().is_err());
+        assert!(conditions("role==Worker").has_word("role", "worker"));
     }
 }

@@ -1,12 +1,13 @@
-//! The properties of the parsers for options and files. See `docs/fuzzing.md`.
+//! The properties of the parsers for options and files. See `docs/internals/testing.md`.
 
 use std::time::{Duration, SystemTime};
 
+use swarm_client::time;
 use fuzz_target::{Target, encodings, texts};
 use serde_json::json;
 
 use crate::command::Transfer;
-use crate::input::{csv, publish, registry_auth, settings, text_file, time};
+use crate::input::{csv, publish, registry_auth, settings, text_file};
 use crate::units;
 use go_template::Template;
 

@@ -10,5 +10,4 @@ pub(crate) mod publish;
 pub(crate) mod registry_auth;
 pub(crate) mod settings;
 pub(crate) mod text_file;
-pub(crate) mod time;
 pub(crate) mod unsupported;

@@ -1,8 +1,19 @@
 //! The command line client `swarmctl`. Its binary is in the package `swarmd`.
 //!
-//! Each command has a file under `command`. Commands send requests to the daemon on this machine over its
-//! unix socket and print the answers as tables, as JSON in Docker's format, or through a template. The commands
-//! for the containers of this machine use the daemon's Engine API, as Docker's client does.
+//! Each verb has a file, `command/<object>/<verb>.rs`, with its flags and a method `run`. A command reads flags and files through
+//! `input`, calls the daemon on this machine through `client`, and prints through `output`: as a table, as JSON in Docker's format,
+//! or through a template. `progress` follows a service until it has converged.
+//!
+//! ```text
+//! swarmctl service scale web=3
+//!   command/service/scale.rs   parses `web=3`
+//!   client/resolve.rs          finds the service by its name, its id, or the beginning of its id
+//!   client/idempotent.rs       sends the update, and repeats it safely if the leader changes
+//!   progress/                  waits until three tasks run
+//! ```
+//!
+//! Commands for the swarm use gRPC. Commands for this machine's containers use Docker's API, as Docker's client does. The daemon
+//! validates both, so a command checks only the syntax of its flags.
 
 #![deny(
     clippy::print_stdout,
@@ -102,7 +113,7 @@ fn describe(error: &anyhow::Error) -> String {
     let (_, command) = input::unsupported::find_command(&root, arguments.iter());
     let causes = error.chain().map(|cause| {
         let with_flag = cause.downcast_ref::<Refusal>().and_then(|refusal| refusal.in_terms_of(command));
-        let text = with_flag.unwrap_or_else(|| cause.to_string());
+        let text = with_flag.or_else(|| cause.downcast_ref().map(filter::describe)).unwrap_or_else(|| cause.to_string());
         if cause.is::<Lines>() { text } else { printable::line(&text).into_owned() }
     });
     causes.collect::<Vec<_>>().join(": ")

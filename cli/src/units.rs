@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
+use swarm_client::time;
+
 pub use proto::units::duration as exact;
 
 pub use docker_json::timestamp;
@@ -31,7 +33,7 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     if text == "0" {
         return Ok(Duration::ZERO);
     }
-    let sum = sum_of_terms(text).ok_or_else(|| {
+    let sum = time::duration(text).ok_or_else(|| {
         format!("{text:?} is not a duration: expected a number with a unit, such as 10s or 1h30m")
     })?;
     // The protocol has an i64 for the seconds.
@@ -41,34 +43,11 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     Ok(sum)
 }
 
-/// Adds up the numbers with their units. The library gets one at a time, since it panics if their sum overflows.
-fn sum_of_terms(text: &str) -> Option<Duration> {
-    let (mut sum, mut rest) = (Duration::ZERO, text.trim());
-    loop {
-        let behind = rest[rest.find(char::is_alphabetic)?..].trim_start_matches(char::is_alphabetic);
-        let term = &rest[..rest.len() - behind.len()];
-        // Docker also takes `.5s`.
-        let zero = if term.starts_with('.') { "0" } else { "" };
-        sum = sum.saturating_add(humantime::parse_duration(&format!("{zero}{term}")).ok()?);
-        rest = behind.trim_start();
-        if rest.is_empty() {
-            return Some(sum);
-        }
-    }
-}
-
-/// Parses seconds since 1970, a time in RFC 3339 or a duration before now. Returns the seconds since 1970 with their
-/// fraction, as the Engine API takes them.
-pub fn unix_time(text: &str) -> Result<String, String> {
-    if text.splitn(2, '.').all(|part| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit())) {
-        return Ok(text.into());
-    }
-    let time = text.parse::<prost_types::Timestamp>().ok().and_then(|time| SystemTime::try_from(time).ok());
-    let time = time.or_else(|| SystemTime::now().checked_sub(duration(text).ok()?)).ok_or_else(|| {
-        format!("{text:?}: expected a time in RFC 3339, seconds since 1970 or a duration such as 10m")
-    })?;
-    let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    Ok(format!("{}.{:09}", since.as_secs(), since.subsec_nanos()))
+/// Parses a [point in time](time::parse). Returns the seconds since 1970 with their fraction, as the Engine API takes them.
+pub fn unix_time(text: &str) -> Result<String, time::Error> {
+    let since = time::parse(text)?.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    // The API takes 0 for no time at all.
+    Ok(if text == "0" { text.into() } else { format!("{}.{:09}", since.as_secs(), since.subsec_nanos()) })
 }
 
 /// Parses `key=value`. A key alone has an empty value.

@@ -6,6 +6,13 @@
 //! kernel for the rest. This library uses the programs only through their flags and output, never their code.
 //!
 //! Functions panic when a step fails, because then the story has failed.
+//!
+//! ```no_run
+//! let lab = e2e::Lab::swarm("two replicas", 1, 1);
+//! lab.shell(1, "swarmctl service create --name web --replicas 2 $IMG").ok();
+//! let tasks = lab.host(1).wait_running("web", 2);
+//! assert_ne!(tasks[0].node, tasks[1].node);
+//! ```
 
 mod software;
 mod audit;

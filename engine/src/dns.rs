@@ -1,4 +1,4 @@
-//! The name server that each task finds at 127.0.0.11. See `docs/dns.md`.
+//! The name server that each task finds at 127.0.0.11. See `docs/reference/dns.md`.
 //!
 //! Starts and stops the name servers of tasks. They answer from the endpoints in [`Zones`], which `network` publishes, or
 //! for users' containers from [`LocalNames`].

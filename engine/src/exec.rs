@@ -1,4 +1,4 @@
-//! Reaches into containers of any owner: their input and output, further processes, and their files. See `docs/exec.md`.
+//! Reaches into containers of any owner: their input and output, further processes, and their files. See `docs/guides/containers.md`.
 
 mod archive;
 mod attach;

@@ -1,4 +1,4 @@
-//! Lists the engine's fuzz targets, and has the properties of the parsers for its files. See `docs/fuzzing.md`.
+//! Lists the engine's fuzz targets, and has the properties of the parsers for its files. See `docs/internals/testing.md`.
 
 use std::time::UNIX_EPOCH;
 

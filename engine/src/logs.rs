@@ -1,4 +1,4 @@
-//! The output of containers, as files on disk and at the destinations of log drivers. See `docs/logs.md`.
+//! The output of containers, as files on disk and at the destinations of log drivers. See `docs/reference/log-drivers.md`.
 //!
 //! For each container, a process `swarm-logger` writes the files (see [`writer`]), in the format of Docker's
 //! `json-file` driver. It ends with the container, and holds a lock on another file as long as it runs. So readers know

@@ -1,4 +1,4 @@
-//! The volumes of this machine, for the containers of all owners. See `docs/volumes.md`.
+//! The volumes of this machine, for the containers of all owners. See `docs/guides/volumes.md`.
 //!
 //! The disk has the volumes; only their users are kept in memory. The runtime fills a volume and binds it into containers.
 //!

@@ -1,5 +1,5 @@
 //! Finds out why packets do not arrive: traces the path from a task to a task or service, and names the first step that
-//! is wrong. See `docs/diagnosis.md`.
+//! is wrong. See `docs/operate/network-diagnosis.md`.
 //!
 //! A node answers questions about its own tasks only. If it has its session with another manager, that manager relays
 //! the questions.

@@ -1,4 +1,4 @@
-//! The properties of the parsers for the settings of services. See `docs/fuzzing.md`.
+//! The properties of the parsers for the settings of services. See `docs/internals/testing.md`.
 
 use fuzz_target::{Target, texts};
 use prost::Message;

@@ -1,7 +1,25 @@
-//! Runs a manager: the services for nodes and operators and, while it leads, the control loops.
+//! Runs a manager: the services for operators and nodes and, while it leads, the control loops.
 //!
-//! This file starts and stops them. The caller provides the open store, and the listeners with TLS. Services and loops
-//! share nothing but the store.
+//! The parts share nothing but the store. A service reaches a node like this:
+//!
+//! 1. [`access`] checks the caller's role, and [`api`] [validates](validate) the spec and writes it.
+//! 2. The leader's [`loops`] create tasks, give them addresses, and choose their nodes.
+//! 3. The `dispatcher` sends each node its tasks, and the `directory` sends it the networks of these tasks.
+//!
+//! A control loop is a pure function from a view of the store to actions, which [`reconcile`] commits. So you can ask a loop what it
+//! would do:
+//!
+//! ```no_run
+//! # fn example(store: raft_store::Store) {
+//! use manager::loops::orchestrator::Orchestrator;
+//! use manager::reconcile::{Reconciler as _, WorkItems};
+//!
+//! let plan = Orchestrator.plan(&store.view(), &WorkItems::All, store.clock().now());
+//! assert!(plan.actions.is_empty(), "every service has the tasks that it needs");
+//! # }
+//! ```
+//!
+//! The caller of [`Manager::start`] provides the open store and the listeners. See `docs/internals/task-model.md`.
 //!
 //! Invariant: nothing runs after `stop` has returned, and each call is checked against the access table.
 

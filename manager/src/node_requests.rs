@@ -1,4 +1,4 @@
-//! Sends requests to nodes: subscriptions to logs, questions of a diagnosis, and tunnels. See `docs/node-requests.md`.
+//! Sends requests to nodes: subscriptions to logs, questions of a diagnosis, and tunnels. See `docs/internals/node-requests.md`.
 //!
 //! A request travels on the node's stream in the [`Registry`]. The node replies with a call of its own, which finds the
 //! waiting caller in a [`Pending`]. The content of requests and replies is left to `logbroker`, `diagnosis` and `tunnels`.

@@ -1,4 +1,4 @@
-//! The properties of the parsers for netlink replies. See `docs/fuzzing.md`. No socket is opened.
+//! The properties of the parsers for netlink replies. See `docs/internals/testing.md`. No socket is opened.
 //!
 //! The kernel describes an object by the same message that creates it, so the driver's requests serve as seeds.
 

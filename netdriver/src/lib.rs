@@ -5,6 +5,21 @@
 //! them and reports all errors. Calling it twice changes nothing. The driver recognises what it owns by name, so
 //! whatever a killed process leaves behind is repaired or removed by the next call. This crate does not know about
 //! swarms.
+//!
+//! ```no_run
+//! # async fn example() -> Result<(), netdriver::Error> {
+//! use netdriver::{Config, Desired, Netdriver, Scope};
+//!
+//! let driver = Netdriver::open(Config::new("/run/swarmd/netns")).await?;
+//! // Nothing is desired, so this removes the networks and sandboxes that an earlier process has left.
+//! let report = driver.ensure(&Desired::default(), Scope::All).await;
+//! println!("{report:?}");
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! Each step has a module: `observe` reads, `plan` decides and is pure, `apply` acts, and `ensure` runs the three for one part, such
+//! as a network or the published ports. `kernel` speaks netlink. See `docs/internals/networking.md`.
 
 mod apply;
 mod config;

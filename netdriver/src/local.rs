@@ -1,4 +1,4 @@
-//! The networks of one machine, whose devices are in the host's namespace. See `docs/bridges.md`.
+//! The networks of one machine, whose devices are in the host's namespace. See `docs/internals/networking.md`.
 
 pub mod devices;
 pub mod host_access;

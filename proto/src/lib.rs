@@ -1,8 +1,21 @@
-//! The wire protocol, the typed model of the objects, and their conversion.
+//! The wire protocol, the typed model of the objects, and the conversion between them.
 //!
-//! `wire`, `health`, `network`, `requests`, `raft` and `local` are generated from `proto/*.proto`, and are sent between processes.
-//! `store` is the format of the files of managers. All other code uses `model`. `convert` connects the two: it checks
-//! incoming messages once, and refuses them with an error that names the field.
+//! [`wire`], [`health`], [`network`], [`requests`], [`raft`] and [`local`] are generated from `proto/*.proto`, and travel between
+//! processes. [`store`] is the format of the managers' files. In these messages, any field may be missing or wrong. So decisions are
+//! made on [`model`], in which required fields are not optional. [`convert`] checks a message once, where it enters a process:
+//!
+//! ```
+//! use proto::model::ServiceSpec;
+//! use proto::wire;
+//!
+//! // A spec without a task is a valid message, but not a service.
+//! let annotations = Some(wire::Annotations { name: "web".into(), ..Default::default() });
+//! let message = wire::ServiceSpec { annotations, ..Default::default() };
+//! let error = ServiceSpec::try_from(message).unwrap_err();
+//! println!("{} is wrong: {error}", error.field());
+//! ```
+//!
+//! The container part of a task is an exception: the model embeds its message, [`wire::ContainerSpec`].
 //!
 //! Invariant: no secret appears in the `Debug` output of any of these types.
 

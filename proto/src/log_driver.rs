@@ -1,7 +1,7 @@
 //! Reads the log driver of a container and its options, for managers, workers, the Engine API and the logger.
 //!
 //! Pure: it decides what holds on every node. The engine checks regular expressions and the files of certificates. See
-//! `docs/logs.md`.
+//! `docs/reference/log-drivers.md`.
 
 mod address;
 mod options;

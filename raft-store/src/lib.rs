@@ -5,6 +5,28 @@
 //! hold. A watch is a snapshot and every commit after it. This is the only crate that knows openraft; the meaning of
 //! the objects is left to the manager.
 //!
+//! ```no_run
+//! # async fn example(store: raft_store::Store, id: proto::model::NodeId) -> Result<(), raft_store::UpdateError<&'static str>> {
+//! use proto::model::{Availability, Node};
+//!
+//! let mut watch = store.watch();
+//! // The closure runs again if another update changes the node first.
+//! store
+//!     .update(|tx| {
+//!         let mut node = Node::clone(tx.node(&id).ok_or("no such node")?);
+//!         node.spec.availability = Availability::Drain;
+//!         tx.update(node);
+//!         Ok(())
+//!     })
+//!     .await?;
+//! let commit = watch.next().await;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! `state` holds the objects and their invariants, `raft` replicates them, and `storage` keeps the log and the snapshots. See
+//! `docs/internals/store.md`.
+//!
 //! Invariant: a change whose update returned survives the death of any minority of the managers at any instant.
 
 pub mod backup;

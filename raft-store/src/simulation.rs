@@ -1,6 +1,6 @@
 //! Simulates whole groups of managers in one thread, with all randomness taken from a seed. The code of the store and
 //! of openraft is the real one; machines, disks and the network are simulated, and fail in all ways that real ones do.
-//! docs/simulation.md has the details.
+//! docs/internals/testing.md has the details.
 //!
 //! The time is tokio's paused clock, which jumps to the next timer when no task can run. All events are added to a
 //! digest, so that two runs of a seed can be compared.

@@ -1,4 +1,19 @@
-//! The daemon of a node, which runs the worker and, on managers, the manager.
+//! The daemon, which puts the parts of a node together. This package also builds `swarmctl` and `swarm-logger`.
+//!
+//! `daemon` opens the sockets and starts the engine, which runs as long as the process. `membership` then starts and stops the other
+//! parts as the node's place in a swarm changes. It handles one request at a time, so a `leave` never overlaps a `join`.
+//!
+//! ```text
+//!                     engine    worker    manager
+//! swarmd starts       runs
+//! swarm join          runs      runs
+//! node promote        runs      runs      runs
+//! node demote         runs      runs
+//! swarm leave         runs
+//! ```
+//!
+//! `local_api` serves `swarm init`, `join` and `leave`, and `local_router` passes all other calls to the manager, if one runs. The
+//! `record` on disk lets the next start resume the same role. See `docs/internals/architecture.md`.
 
 mod catch_up;
 mod addr;

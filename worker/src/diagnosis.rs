@@ -1,4 +1,4 @@
-//! Answers the questions that managers ask for `swarmctl network trace`. See `docs/diagnosis.md`.
+//! Answers the questions that managers ask for `swarmctl network trace`. See `docs/operate/network-diagnosis.md`.
 //!
 //! A question is about a task of this node and one of its networks. The answer says what the managers have sent, what
 //! the kernel has, or how far a probe came; the manager decides what that means. Nothing is changed, and without a

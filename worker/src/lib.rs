@@ -1,7 +1,22 @@
-//! The worker of a node: its session with a manager, and its tasks, whose containers and networks the engine runs.
+//! The worker of a node: its session with a manager, and its tasks.
 //!
-//! Managers decide which tasks run here. The worker saves its assignments, so the tasks go on without any manager and
-//! over a restart of this process; the next manager gets their statuses.
+//! The `agent` keeps a session with one manager, receives assignments and reports statuses. For each assignment, `task` starts a
+//! runner, which has the engine pull the image, set up the networks and run the container. The worker decides nothing: managers
+//! choose which tasks run here, and replace those that end.
+//!
+//! ```no_run
+//! # async fn example(config: worker::Config) -> Result<(), worker::Error> {
+//! // Adopts the containers that already run, and looks for a manager in the background.
+//! let worker = worker::Worker::start(config)?;
+//! println!("{} tasks run", worker.stats().tasks_running);
+//! // The containers keep running, and the next start adopts them.
+//! worker.stop().await;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! Invariant: assignments are saved in the `database`, so tasks keep running without any manager and across a restart of this process.
+//! The next manager gets their statuses.
 
 mod agent;
 mod database;

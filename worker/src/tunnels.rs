@@ -1,4 +1,4 @@
-//! The node's end of the tunnels that operators open through the managers. See `docs/node-requests.md`.
+//! The node's end of the tunnels that operators open through the managers. See `docs/internals/node-requests.md`.
 //!
 //! The bytes of a tunnel are copied to and from a unix socket, whose server decides what a tunnel may do. A tunnel
 //! outlives the session that has asked for it.

@@ -5,25 +5,23 @@
 pub mod frames;
 mod route;
 
-use std::convert::Infallible;
+use std::io::Cursor;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use futures_util::StreamExt as _;
 use http::header::{CONNECTION, CONTENT_TYPE, HOST, UPGRADE};
 use http::{Method, StatusCode};
-use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Full, StreamBody};
-use hyper::body::{Bytes, Frame, Incoming};
-use hyper::upgrade::Upgraded;
-use hyper_util::rt::TokioIo;
+use hyper::body::{Bytes, Frame};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use proto::model::NodeId;
 use serde_json::Value;
-use tokio::task::JoinSet;
+use swarm_client::MAX_ANSWER_BYTES;
+use swarm_client::http_once::{self, Body, Reply};
+use tokio::io::AsyncReadExt as _;
 use tonic::transport::Channel;
 
-use self::route::Route;
-use super::MAX_ANSWER_BYTES;
+use self::route::{Connection, Route};
 use crate::client;
 
 /// The characters that RFC 3986 does not call unreserved.
@@ -31,7 +29,7 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 const SHORT_ID_DIGITS: usize = 12;
 
 /// A connection that carries the input and output of a process.
-pub type Stream = TokioIo<Upgraded>;
+pub type Stream = Box<dyn Connection>;
 
 #[derive(Clone, Debug)]
 pub struct EngineApi {
@@ -107,7 +105,7 @@ impl EngineApi {
             // `inspect` shows the names of containers with a slash in front.
             path: path.iter().map(|segment| escape(segment.trim_start_matches('/'))).collect(),
             query: Vec::new(),
-            body: Full::default().boxed_unsync(),
+            body: Body::default(),
         }
     }
 }
@@ -118,7 +116,7 @@ pub struct Request<'a> {
     head: http::request::Builder,
     path: Vec<String>,
     query: Vec<String>,
-    body: UnsyncBoxBody<Bytes, Infallible>,
+    body: Body,
 }
 
 impl Request<'_> {
@@ -139,7 +137,7 @@ impl Request<'_> {
 
     pub fn body(mut self, json: &Value) -> Self {
         self.head = self.head.header(CONTENT_TYPE, "application/json");
-        self.body = Full::from(json.to_string()).boxed_unsync();
+        self.body = Full::from(json.to_string()).map_err(|never| match never {}).boxed_unsync();
         self
     }
 
@@ -163,8 +161,9 @@ impl Request<'_> {
     pub async fn upgrade(mut self) -> Result<Stream> {
         self.head = self.head.header(CONNECTION, "Upgrade").header(UPGRADE, "tcp");
         let api = self.api;
-        let mut response = self.send().await?;
-        Ok(TokioIo::new(hyper::upgrade::on(&mut response.http).await.map_err(|_| api.broken())?))
+        let Reply::Upgraded { connection, unread, .. } = self.exchange().await? else { return Err(api.broken()) };
+        let (output, input) = tokio::io::split(connection);
+        Ok(Box::new(tokio::io::join(Cursor::new(unread).chain(output), input)))
     }
 
     /// Returns as soon as the head of the answer has come.
@@ -173,20 +172,21 @@ impl Request<'_> {
     ///
     /// [`Refused`] if the daemon answers with an error.
     pub async fn send(self) -> Result<Response> {
+        let api = self.api;
+        let Reply::Plain(http) = self.exchange().await? else { return Err(api.broken()) };
+        Ok(Response { http, broken_message: api.route.broken_message() })
+    }
+
+    async fn exchange(self) -> Result<Reply<Stream>> {
         ensure!(!self.path.iter().any(String::is_empty), "a name is empty");
         let uri = format!("/{}?{}", self.path.join("/"), self.query.join("&"));
         let request = self.head.uri(uri.trim_end_matches('?')).body(self.body)?;
-        let stream = TokioIo::new(Box::pin(self.api.route.connect()).await?);
-        let broken = |_: hyper::Error| self.api.broken();
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await.map_err(broken)?;
-        let mut tasks = JoinSet::new();
-        tasks.spawn(connection.with_upgrades());
-        let http = sender.send_request(request).await.map_err(broken)?;
-        let status = http.status();
-        let response = Response { http, broken_message: self.api.route.broken_message(), _connection: tasks };
-        if !status.is_client_error() && !status.is_server_error() {
-            return Ok(response);
-        }
+        let connection = Box::pin(self.api.route.connect()).await?;
+        let http = match Box::pin(http_once::send(connection, request)).await.map_err(|_| self.api.broken())? {
+            Reply::Plain(http) if http.status().is_client_error() || http.status().is_server_error() => http,
+            reply => return Ok(reply),
+        };
+        let (status, response) = (http.status(), Response { http, broken_message: self.api.route.broken_message() });
         let message = match response.json().await.unwrap_or_default()["message"].as_str() {
             Some(message) => message.trim_end().to_owned(),
             None => format!("the daemon refused the request: {status}"),
@@ -196,10 +196,8 @@ impl Request<'_> {
 }
 
 pub struct Response {
-    http: http::Response<Incoming>,
+    http: http_once::Response,
     broken_message: &'static str,
-    /// An error of the connection is also one of the body.
-    _connection: JoinSet<hyper::Result<()>>,
 }
 
 impl Response {

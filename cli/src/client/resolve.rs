@@ -2,16 +2,13 @@
 
 use std::sync::Once;
 
-use anyhow::{Context as _, Result, bail};
-use futures_util::future::try_join;
+use anyhow::{Context as _, Result, bail, ensure};
 use futures_util::{StreamExt as _, stream};
 use proto::model::{Cluster, Network, Node, Service, Task};
-use proto::wire::{
-    ListClustersRequest, ListNetworksRequest, ListNodesRequest, ListServicesRequest, ListTasksRequest,
-    list_networks_request, list_nodes_request, list_services_request, list_tasks_request,
-};
+use proto::wire::{ListClustersRequest, list_tasks_request};
+use swarm_client::{Object, search};
 
-use super::{Answer as _, Client};
+use super::{Answer as _, Client, explain};
 use crate::output::warning::{Lines, warn};
 
 const UNREADABLE: &str = "this swarmctl cannot read the daemon's answer, and may need an upgrade";
@@ -20,17 +17,30 @@ const UNREADABLE: &str = "this swarmctl cannot read the daemon's answer, and may
 const MAX_NAMED: usize = 3;
 
 /// An object that users can refer to by name or id.
-pub trait Named: Sized {
-    const KIND: &'static str;
-
-    fn id(&self) -> &str;
-
+pub trait Named: Object {
     /// The id, and what else tells the object from others with the same name.
-    fn distinction(&self) -> String;
+    fn distinction(&self) -> String {
+        self.id().into()
+    }
 
     /// Lists the objects whose name is in `names` or whose id begins with one of `prefixes`; all if both are
     /// empty.
-    async fn list(client: &Client, names: Vec<String>, prefixes: Vec<String>) -> Result<Vec<Self>>;
+    async fn list(client: &Client, names: Vec<String>, prefixes: Vec<String>) -> Result<Vec<Self>> {
+        let wants_all = names.is_empty() && prefixes.is_empty();
+        let objects = Self::request_list(client.control(), Self::filters(names, prefixes)).await.map_err(explain)?;
+        if wants_all { Ok(readable(Self::KIND, objects)) } else { model(objects) }
+    }
+}
+
+impl Named for Service {}
+impl Named for Network {}
+impl Named for Task {}
+
+impl Named for Node {
+    /// A machine that has joined again leaves a node with the same name behind, which is down.
+    fn distinction(&self) -> String {
+        format!("{} ({:?}, at {})", self.id, self.status.state, self.status.addr)
+    }
 }
 
 /// Finds the object with the name, id or unique id prefix `wanted`; it is an error if there is none.
@@ -40,7 +50,7 @@ pub async fn find<T: Named>(client: &Client, wanted: &str) -> Result<T> {
 
 /// Like `find`, but returns `None` if there is no such object.
 pub async fn find_optional<T: Named>(client: &Client, wanted: &str) -> Result<Option<T>> {
-    let found = search(T::KIND, wanted, T::id, |names, prefixes| T::list(client, names, prefixes)).await?;
+    let found = search(wanted, T::id, |names, prefixes| T::list(client, names, prefixes)).await?;
     only_one(T::KIND, wanted, found, T::distinction)
 }
 
@@ -51,24 +61,7 @@ pub async fn find_with<T, F: Future<Output = Result<Vec<T>>>>(
     id: fn(&T) -> &str,
     list: impl Fn(Vec<String>, Vec<String>) -> F,
 ) -> Result<Option<T>> {
-    only_one(kind, wanted, search(kind, wanted, id, list).await?, |object| id(object).to_owned())
-}
-
-/// Returns the object with this id, else those with this name, else those whose id begins like this.
-async fn search<T, F: Future<Output = Result<Vec<T>>>>(
-    kind: &str,
-    wanted: &str,
-    id: fn(&T) -> &str,
-    list: impl Fn(Vec<String>, Vec<String>) -> F,
-) -> Result<Vec<T>> {
-    let (by_id, by_name) = (list(vec![], vec![wanted.into()]), list(vec![wanted.into()], vec![]));
-    let (by_id, by_name) = Box::pin(try_join(by_id, by_name)).await?;
-    if wanted.is_empty() {
-        bail!("the name of a {kind} is empty");
-    }
-    let (exact, by_prefix): (Vec<T>, Vec<T>) = by_id.into_iter().partition(|object| id(object) == wanted);
-    let candidates = [exact, by_name, by_prefix].into_iter().find(|found| !found.is_empty());
-    Ok(candidates.unwrap_or_default())
+    only_one(kind, wanted, search(wanted, id, list).await?, |object| id(object).to_owned())
 }
 
 fn only_one<T>(
@@ -77,6 +70,7 @@ fn only_one<T>(
     mut found: Vec<T>,
     describe: impl Fn(&T) -> String,
 ) -> Result<Option<T>> {
+    ensure!(!wanted.is_empty(), "the name of a {kind} is empty");
     if found.len() <= 1 {
         return Ok(found.pop());
     }
@@ -169,44 +163,9 @@ where
     objects.into_iter().filter_map(|object| M::try_from(object).inspect_err(skip).ok()).collect()
 }
 
-macro_rules! named {
-    ($model:ty, $kind:literal, $list:ident, $request:ident, $filters:ident, $objects:ident $(, $detail:path)?) => {
-        impl Named for $model {
-            const KIND: &'static str = $kind;
-
-            fn id(&self) -> &str {
-                self.id.as_str()
-            }
-
-            fn distinction(&self) -> String {
-                [self.id.to_string() $(, $detail(self))?].join(" ")
-            }
-
-            async fn list(client: &Client, names: Vec<String>, prefixes: Vec<String>) -> Result<Vec<Self>> {
-                let wants_all = names.is_empty() && prefixes.is_empty();
-                let filters = $filters::Filters { names, id_prefixes: prefixes, ..Default::default() };
-                let request = $request { filters: Some(filters) };
-                let objects = client.control().$list(request).await.answer()?.$objects;
-                if wants_all { Ok(readable($kind, objects)) } else { model(objects) }
-            }
-        }
-    };
-}
-
-named!(Node, "node", list_nodes, ListNodesRequest, list_nodes_request, nodes, node_state);
-named!(Service, "service", list_services, ListServicesRequest, list_services_request, services);
-named!(Network, "network", list_networks, ListNetworksRequest, list_networks_request, networks);
-named!(Task, "task", list_tasks, ListTasksRequest, list_tasks_request, tasks);
-
-/// A machine that has joined again leaves a node with the same name behind, which is down.
-fn node_state(node: &Node) -> String {
-    format!("({:?}, at {})", node.status.state, node.status.addr)
-}
-
 /// Lists the tasks that match `filters`.
 pub async fn tasks(client: &Client, filters: list_tasks_request::Filters) -> Result<Vec<Task>> {
-    let answer = client.control().list_tasks(ListTasksRequest { filters: Some(filters) }).await.answer()?;
-    Ok(readable(Task::KIND, answer.tasks))
+    Ok(readable(Task::KIND, Task::request_list(client.control(), filters).await.map_err(explain)?))
 }
 
 #[cfg(test)]
@@ -236,7 +195,7 @@ mod tests {
     fn a_list_keeps_the_objects_that_this_version_can_read() {
         let nodes = vec![node("later", 7), node("known", 0)];
         let listed: Vec<Node> = readable("node", nodes.clone());
-        assert_eq!(Vec::from_iter(listed.iter().map(Named::id)), ["known"]);
+        assert_eq!(Vec::from_iter(listed.iter().map(Object::id)), ["known"]);
         assert!(model::<_, Node>(nodes).unwrap_err().to_string().contains("upgrade"));
     }
 }

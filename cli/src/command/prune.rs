@@ -40,8 +40,8 @@ impl Prune {
         self.filter.push((key.into(), value.into()));
     }
 
-    pub fn conditions(&self, known: &[&str]) -> Result<Conditions<'_>> {
-        Conditions::new(&self.filter, known)
+    pub fn conditions(&self, known: &[&str]) -> Result<Conditions> {
+        Ok(Conditions::new(self.filter.clone(), known)?)
     }
 
     /// Fails unless the user agrees to remove `description`. `objects` is the word for them.

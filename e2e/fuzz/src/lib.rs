@@ -1,4 +1,4 @@
-//! Collects the fuzz targets of all crates for one program. See `docs/fuzzing.md`.
+//! Collects the fuzz targets of all crates for one program. See `docs/internals/testing.md`.
 //!
 //! The variable `SWARMD_FUZZ_TARGET` chooses the target. Without it the program lists their names.
 

@@ -1,4 +1,4 @@
-//! The Debian package on a whole server with systemd, used as `docs/install.md` and `docs/operations.md` describe. The guest is
+//! The Debian package on a whole server with systemd, used as `docs/start/install.md` and `docs/operate/` describe. The guest is
 //! the manager, and a host of the lab is the worker. `make machine` runs it.
 
 #![allow(clippy::unwrap_used, reason = "a story that cannot go on has failed")]

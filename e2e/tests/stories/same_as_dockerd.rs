@@ -1,7 +1,7 @@
 //! Sends the same requests to the real dockerd and to swarmd, and compares the status codes and the shapes of the answers.
 //!
 //! An answer of swarmd may have more fields, since it follows a newer version of the API. Each other difference must be listed
-//! in `docs/dockerd-differences.md`, and each that is listed must occur.
+//! in `docs/reference/docker-api-differences.md`, and each that is listed must occur.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -14,7 +14,7 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 
 const REQUESTS: &str = "tests/stories/same_as_dockerd/requests.txt";
-const DIFFERENCES: &str = "../docs/dockerd-differences.md";
+const DIFFERENCES: &str = "../docs/reference/docker-api-differences.md";
 /// That of Docker 20.10.
 const API_VERSION: &str = "v1.41";
 

@@ -1,4 +1,4 @@
-//! Builds images with BuildKit, through its client `buildctl`. See `docs/builds.md`.
+//! Builds images with BuildKit, through its client `buildctl`. See `docs/guides/builds.md`.
 
 mod dockerfile;
 mod workspace;

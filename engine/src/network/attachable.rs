@@ -1,4 +1,4 @@
-//! The claims of users' containers to addresses on attachable overlay networks. See `docs/attachable-networks.md`.
+//! The claims of users' containers to addresses on attachable overlay networks. See `docs/guides/attachable-networks.md`.
 //!
 //! The owner of the containers makes and releases claims. The session of the swarm's worker [serves](Claims::serve) them: it sends all
 //! to a manager whenever they change, or the managers have others. Neither side knows the other.

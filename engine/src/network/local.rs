@@ -1,4 +1,4 @@
-//! The networks of this machine, and the addresses and ports that its users' containers have on them. See `docs/local-networks.md`.
+//! The networks of this machine, and the addresses and ports that its users' containers have on them. See `docs/guides/local-networks.md`.
 //!
 //! This module chooses all subnets, addresses, ports and names, and stores them. [`Networks`] brings the kernel to that state.
 

@@ -1,4 +1,4 @@
-//! The way from the sandboxes of tasks to the node-local drivers, which `local` has. See `docs/node-local-drivers.md`.
+//! The way from the sandboxes of tasks to the node-local drivers, which `local` has. See `docs/guides/local-networks.md`.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Chooses the AppArmor profile of a container, and loads the default one. See `docs/privileges.md`.
+//! Chooses the AppArmor profile of a container, and loads the default one. See `docs/guides/privileges.md`.
 
 use std::io;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Keeps the secrets and configs of a container in a tmpfs. See `docs/engine.md`.
+//! Keeps the secrets and configs of a container in a tmpfs. See `docs/internals/engine.md`.
 //!
 //! Its files are bound into the container one by one. The variables are read from it by [`runc_wrapper`](super::runc_wrapper).
 //!

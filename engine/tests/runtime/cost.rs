@@ -1,5 +1,5 @@
 //! Measures the time and the CPU time of a container, with all processes that belong to it. Run it with
-//! `cargo test -p worker --test runtime cost -- --ignored --nocapture`.
+//! `cargo test -p engine --test runtime cost -- --ignored --nocapture`.
 
 use std::fs;
 use std::path::{Path, PathBuf};

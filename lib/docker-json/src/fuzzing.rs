@@ -1,4 +1,4 @@
-//! The property of the reader of services. See `docs/fuzzing.md`.
+//! The property of the reader of services. See `docs/internals/testing.md`.
 
 use fuzz_target::{Target, texts};
 use proto::model::ServiceSpec;

@@ -1,4 +1,4 @@
-//! Writes the settings that Docker's client lacks as labels, and reads them back. See `docs/engine-api.md`.
+//! Writes the settings that Docker's client lacks as labels, and reads them back. See `docs/guides/stacks.md`.
 //!
 //! The labels exist only in the JSON: the managers keep the settings.
 

@@ -1,5 +1,5 @@
 //! Describes what must hold for every input of a parser. The tests and the fuzzer check the same description, the
-//! tests with a few hundred inputs. See `docs/fuzzing.md`.
+//! tests with a few hundred inputs. See `docs/internals/testing.md`.
 
 #[cfg(feature = "proptest")]
 mod mutation;

@@ -1,4 +1,4 @@
-//! The properties of the parsers for tokens, keys and certificates. See `docs/fuzzing.md`.
+//! The properties of the parsers for tokens, keys and certificates. See `docs/internals/testing.md`.
 //!
 //! Certificates and requests are given in DER, since the fuzzer could not see their fields through base64. Their keys
 //! come from the system's randomness, so those bytes of the seeds differ between runs.

@@ -1,4 +1,4 @@
-//! Attaches the containers that users run on a node to attachable networks. See `docs/attachable-networks.md`.
+//! Attaches the containers that users run on a node to attachable networks. See `docs/guides/attachable-networks.md`.
 //!
 //! The node names all its attachments in each call, so a call that was lost or repeated leaves nothing behind.
 

@@ -45,7 +45,7 @@ fn check_mount(field: &str, mount: &Mount) -> Result<(), Error> {
         Ok(Type::Bind | Type::Volume) => Ok(()),
         Ok(Type::Cluster) => Err(Error::Refused {
             field: format!("{field}.type"),
-            reason: "cluster volumes are not supported (see docs/volumes.md): use type=volume, with a plugin or NFS".into(),
+            reason: "cluster volumes are not supported (see docs/reference/differences.md): use type=volume, with a plugin or NFS".into(),
         }),
         Ok(Type::Npipe) => Err(Error::unsupported(format!("{field}.type"), "named pipes")),
         Err(_) => Err(Error::invalid(format!("{field}.type"), mount.r#type, "bind, volume or tmpfs is needed")),

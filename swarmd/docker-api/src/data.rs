@@ -1,5 +1,6 @@
 //! Lists, creates, changes and removes secrets and configs.
 
+use swarm_client::{search, Filters};
 use docker_json::{data_object, read};
 use http::StatusCode;
 use proto::model::{DataKind, DataObject};
@@ -9,7 +10,6 @@ use tonic::{Code, Status};
 
 use crate::daemon::{Daemon, only_one};
 use crate::error::Error;
-use crate::filters::Filters;
 use crate::request::Request;
 use crate::response::{self, Answer};
 
@@ -37,7 +37,7 @@ impl Objects<'_> {
         };
         let mut objects = self.matching(wanted).await?;
         objects.retain(|object| {
-            filters.has_name(object.name()) && filters.has_labels("label", &object.spec.annotations.labels)
+            filters.has_text("name", object.name()) && filters.has_labels("label", &object.spec.annotations.labels)
         });
         Ok(response::long_list(objects, data_object))
     }
@@ -101,12 +101,8 @@ impl Objects<'_> {
         if let Some(object) = self.get(wanted).await? {
             return Ok(object);
         }
-        let by =
-            |names, id_prefixes| list_configs_request::Filters { names, id_prefixes, ..Default::default() };
-        let mut found = self.matching(by(vec![wanted.into()], Vec::new())).await?;
-        if found.is_empty() {
-            found = self.matching(by(Vec::new(), vec![wanted.into()])).await?;
-        }
+        let list = |names, id_prefixes| self.matching(list_configs_request::Filters { names, id_prefixes, ..Default::default() });
+        let found = search(wanted, |object: &DataObject| object.id.as_str(), list).await?;
         only_one(self.kind.name(), wanted, found)
     }
 

@@ -105,6 +105,12 @@ impl From<docker_json::read::Error> for Error {
     }
 }
 
+impl From<swarm_client::filters::Error> for Error {
+    fn from(error: swarm_client::filters::Error) -> Self {
+        Self::invalid(error.to_string())
+    }
+}
+
 impl From<docker_json::detach_keys::Error> for Error {
     fn from(error: docker_json::detach_keys::Error) -> Self {
         Self::invalid(error.to_string())

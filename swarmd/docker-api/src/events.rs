@@ -3,6 +3,7 @@
 use std::future::pending;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use swarm_client::Filters;
 use async_stream::stream;
 use bytes::Bytes;
 use engine::Engine;
@@ -11,7 +12,6 @@ use futures_util::future::OptionFuture;
 use serde_json::json;
 use tokio::sync::broadcast::Receiver;
 
-use crate::filters::Filters;
 use crate::request::Request;
 use crate::response::{self, Answer};
 

@@ -11,13 +11,13 @@ mod pull;
 pub mod push;
 mod selection;
 
+use swarm_client::Filters;
 use engine::Engine;
 use engine::image::{ImageDetails, Platform, Pruned, Removal, RemoveError};
 use http::StatusCode;
 use serde_json::{Value, json};
 
 use crate::error::Error;
-use crate::filters::Filters;
 use crate::request::Request;
 use crate::response::{self, Answer};
 use crate::version::Version;

@@ -1,7 +1,17 @@
-//! Docker's Engine API. See `docs/engine-api.md`.
+//! Serves Docker's Engine API. See `docs/reference/docker-api.md`.
 //!
-//! A request about the swarm becomes calls on the daemon's own socket, so the rules are those of `swarmctl`. All others go to the
-//! engine, or through a tunnel to the node of a task. Nothing is kept here.
+//! `routes` is the table of all endpoints, and the place to start reading. Each row names a handler in the module of its object:
+//!
+//! ```text
+//! POST "/services/create"              → services::create   calls the daemon's own socket, as swarmctl does
+//! POST "/containers/{name}/start"      → lifecycle::start   calls the engine
+//! GET  "/containers/{name}/top" tunnel → processes::top     calls the engine, or the task's node through a tunnel
+//! ```
+//!
+//! Because requests about the swarm become the calls of `swarmctl`, both clients meet the same rules. `docker-json` converts between
+//! the swarm's objects and JSON.
+//!
+//! Invariant: this crate keeps no state between requests.
 
 mod architecture;
 mod connection;
@@ -10,7 +20,6 @@ mod daemon;
 mod data;
 mod error;
 mod events;
-mod filters;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod images;
@@ -26,7 +35,6 @@ mod services;
 mod swarm;
 mod system;
 mod tasks;
-mod time;
 mod tunnel;
 mod version;
 mod volumes;
@@ -50,7 +58,7 @@ pub async fn serve(listener: UnixListener, daemon: PathBuf, engine: Engine, stop
     accept(listener, Some(Daemon::new(daemon)), engine, stop).await;
 }
 
-/// Answers the requests that managers may make through a tunnel, until `stop`. See `docs/node-requests.md`.
+/// Answers the requests that managers may make through a tunnel, until `stop`. See `docs/internals/node-requests.md`.
 pub async fn serve_tunnels(listener: UnixListener, engine: Engine, stop: CancellationToken) {
     accept(listener, None, engine, stop).await;
 }

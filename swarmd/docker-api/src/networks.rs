@@ -7,6 +7,7 @@ mod swarm;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use swarm_client::Filters;
 use docker_json::read;
 use engine::Engine;
 use engine::network::local::{Attached, LocalNetworks, Scope, is_built_in};
@@ -16,7 +17,6 @@ use serde_json::json;
 
 use crate::daemon::Daemon;
 use crate::error::Error;
-use crate::filters::Filters;
 use crate::request::Request;
 use crate::response::{self, Answer};
 

@@ -1,5 +1,6 @@
 //! Lists, changes and removes the nodes of the swarm.
 
+use swarm_client::Filters;
 use docker_json::read;
 use http::StatusCode;
 use proto::model::Node;
@@ -7,8 +8,7 @@ use proto::wire::node_spec::Membership;
 use proto::wire::{RemoveNodeRequest, UpdateNodeRequest, list_nodes_request};
 use serde_json::Value;
 
-use crate::daemon::{Daemon, Object};
-use crate::filters::Filters;
+use crate::daemon::Daemon;
 use crate::request::Request;
 use crate::response::{self, Answer};
 use crate::swarm;
@@ -28,11 +28,11 @@ pub async fn list(daemon: &Daemon, request: Request) -> Answer {
     };
     let matches = |node: &&Node| {
         let of_engine = node.description.as_ref().map(|description| &description.engine.labels);
-        filters.has_name(node.hostname())
+        filters.has_text("name", node.hostname())
             && filters.has_labels("label", of_engine.unwrap_or(&Default::default()))
             && filters.has_labels("node.label", &node.spec.annotations.labels)
     };
-    Ok(response::list(Node::list(daemon, wanted).await?.iter().filter(matches).map(describe)))
+    Ok(response::list(daemon.list::<Node>(wanted).await?.iter().filter(matches).map(describe)))
 }
 
 pub async fn inspect(daemon: &Daemon, name: &str) -> Answer {

@@ -1,4 +1,4 @@
-//! Reaches into containers: attach, exec, their processes and their files. See `docs/exec.md`.
+//! Reaches into containers: attach, exec, their processes and their files. See `docs/guides/containers.md`.
 
 pub mod attach;
 pub mod exec;

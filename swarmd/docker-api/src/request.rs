@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use swarm_client::time;
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
@@ -11,7 +12,6 @@ use proto::wire;
 use serde_json::Value;
 
 use crate::error::Error;
-use crate::time;
 use crate::version::Version;
 
 /// The managers take specs of 1 MiB, and JSON is longer than their encoding.
@@ -52,7 +52,7 @@ impl Request {
     /// As in Docker, 0 is no time.
     pub fn time(&self, name: &str) -> Result<Option<SystemTime>, Error> {
         let text = Some(self.parameter(name)).filter(|text| !["", "0"].contains(text));
-        text.map(|text| time::parse(name, text)).transpose()
+        text.map(|text| time::parse(text).map_err(|error| Error::invalid(format!("invalid {name} {error}")))).transpose()
     }
 
     pub fn signal(&self) -> Result<Option<Signal>, Error> {

@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 
 use crate::error::Error;
 
-pub type Body = UnsyncBoxBody<Bytes, io::Error>;
-pub type Response = http::Response<Body>;
+pub use swarm_client::http_once::{Body, Response};
+
 pub type Answer = Result<Response, Error>;
 
 const JSON: &str = "application/json";

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use swarm_client::Filters;
 use docker_json::service::task_template;
 use docker_json::{labels, read};
 use engine::Engine;
@@ -12,9 +13,8 @@ use proto::wire::update_service_request::Rollback;
 use proto::wire::{self, list_services_request};
 use serde_json::{Value, json};
 
-use crate::daemon::{Daemon, Object};
+use crate::daemon::Daemon;
 use crate::error::Error;
-use crate::filters::Filters;
 use crate::request::Request;
 use crate::response::{self, Answer};
 
@@ -34,9 +34,9 @@ pub async fn list(daemon: &Daemon, request: Request) -> Answer {
         runtimes: filters.values("runtime").to_vec(),
         ..Default::default()
     };
-    let mut services = Service::list(daemon, wanted).await?;
+    let mut services = daemon.list::<Service>(wanted).await?;
     services.retain(|service| {
-        filters.has_name(service.name())
+        filters.has_text("name", service.name())
             && filters.has_labels("label", &service.spec.annotations.labels)
             && filters.any("mode", |wanted| wanted.eq_ignore_ascii_case(service.spec.mode.name()))
     });

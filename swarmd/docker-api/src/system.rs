@@ -13,7 +13,7 @@ use proto::local::{InfoRequest, InfoResponse, ListImagesRequest, ResolveImageReq
 use proto::model::Node;
 use serde_json::{Value, json};
 
-use crate::daemon::{Daemon, Object};
+use crate::daemon::Daemon;
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{self, Answer, Response};
@@ -137,7 +137,7 @@ async fn membership(daemon: &Daemon, info: &InfoResponse) -> Result<Value, Error
     });
     let mut nodes = Vec::new();
     if info.control_available {
-        nodes = Node::list(daemon, Default::default()).await?;
+        nodes = daemon.list::<Node>(Default::default()).await?;
         json["Cluster"] = swarm::describe(&daemon.cluster().await?);
         json["Cluster"].as_object_mut().map(|cluster| cluster.remove("JoinTokens"));
         (json["Nodes"], json["Managers"]) = (info.nodes.into(), info.managers.into());

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use swarm_client::Filters;
 use proto::model::{Network, NetworkId, Node, Service, Task};
 use proto::wire::{TaskState, list_tasks_request};
 use serde_json::Value;
 
-use crate::daemon::{Daemon, Object};
+use crate::daemon::Daemon;
 use crate::error::Error;
-use crate::filters::Filters;
 use crate::request::Request;
 use crate::response::{self, Answer};
 
@@ -43,7 +43,7 @@ pub async fn list(daemon: &Daemon, request: Request) -> Answer {
     for name in filters.values("node") {
         wanted.node_ids.push(daemon.find::<Node>(name).await?.id.into());
     }
-    let mut tasks = Task::list(daemon, wanted).await?;
+    let mut tasks = daemon.list::<Task>(wanted).await?;
     // `docker stack ps` finds the tasks by a label of their services.
     tasks.retain(|task| {
         [&task.annotations, &task.service_annotations]
@@ -53,7 +53,7 @@ pub async fn list(daemon: &Daemon, request: Request) -> Answer {
     // A task such as `web.1.<id>` also has the whole names `web` and `web.1`.
     tasks.retain(|task| {
         let name = &task.annotations.name;
-        filters.has_name(name) || name.match_indices('.').any(|(end, _)| filters.has_name(&name[..end]))
+        filters.has_text("name", name) || name.match_indices('.').any(|(end, _)| filters.has_text("name", &name[..end]))
     });
     let networks = networks(daemon).await?;
     // Docker's client waits with this filter, and counts the slots of a job from 0.
@@ -72,7 +72,7 @@ pub async fn inspect(daemon: &Daemon, name: &str) -> Answer {
 }
 
 async fn networks(daemon: &Daemon) -> Result<BTreeMap<NetworkId, Value>, Error> {
-    let networks = Network::list(daemon, Default::default()).await?;
+    let networks = daemon.list::<Network>(Default::default()).await?;
     Ok(networks.iter().map(|network| (network.id.clone(), docker_json::network::of_task(network))).collect())
 }
 

@@ -1,9 +1,8 @@
-//! Both ends of the tunnels through which managers reach a node. See `docs/node-requests.md`.
+//! Both ends of the tunnels through which managers reach a node. See `docs/internals/node-requests.md`.
 //!
 //! `routes` marks the requests that a tunnel may carry. `restricted` answers them on the node, and `remote` forwards them for
 //! Docker's clients on a manager.
 
-mod client;
 pub mod remote;
 pub mod restricted;
 mod task_name;

@@ -1,5 +1,6 @@
 //! Lists, creates and removes volumes.
 
+use swarm_client::Filters;
 use docker_json::read::Object;
 use engine::Engine;
 use engine::volume::{self, Pruned, Volume, VolumeSpec};
@@ -7,7 +8,6 @@ use http::StatusCode;
 use serde_json::{Value, json};
 
 use crate::error::Error;
-use crate::filters::Filters;
 use crate::request::Request;
 use crate::response::{self, Answer};
 use crate::version::Version;

@@ -11,7 +11,7 @@ use super::control;
 use crate::client::Client;
 use crate::client::consistency::ReadOptions;
 use crate::client::engine_api::pairs;
-use crate::filter::{Filters, without_second_sign};
+use crate::filter::Filters;
 use crate::output::format::{Column, ListFormat};
 use crate::units;
 
@@ -41,7 +41,7 @@ impl Ls {
         objects.retain(|object| {
             conditions.has_text("id", object.id.as_str())
                 && conditions.has_text("name", object.name())
-                && conditions.any("names", |name| without_second_sign(name) == object.name())
+                && conditions.any("names", |name| name == object.name())
                 && conditions.has_labels("label", &object.spec.annotations.labels)
         });
         objects.sort_by(|a, b| a.name().cmp(b.name()));

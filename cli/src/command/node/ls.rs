@@ -33,7 +33,7 @@ impl Ls {
         conditions.check_words("role", &["manager", "worker"])?;
         conditions.check_words("membership", &["accepted", "pending"])?;
         let mut nodes = Node::list(client, vec![], vec![]).await?;
-        nodes.retain(|node| matches(node, conditions));
+        nodes.retain(|node| matches(node, &conditions));
         nodes.sort_by(|a, b| (a.hostname(), &a.id).cmp(&(b.hostname(), &b.id)));
         let own = client.node().info(InfoRequest {}).await.answer()?.node_id;
         let root_ca = resolve::cluster(client).await?.root_ca;
@@ -59,7 +59,7 @@ impl Ls {
 }
 
 /// As in Docker, `label` means the labels of the engine, and `node.label` those of `node update`.
-fn matches(node: &Node, conditions: Conditions<'_>) -> bool {
+fn matches(node: &Node, conditions: &Conditions) -> bool {
     let of_engine = node.description.as_ref().map(|description| &description.engine.labels);
     let membership = if node.spec.membership == Membership::Accepted { "accepted" } else { "pending" };
     conditions.has_text("id", node.id.as_str())

@@ -8,6 +8,7 @@ mod printer;
 
 use std::time::{Duration, SystemTime};
 
+use swarm_client::time;
 use anyhow::{Result, bail};
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use clap::Args;
@@ -18,7 +19,6 @@ use tokio::time::Instant;
 use tonic::{Code, Status, Streaming};
 
 use crate::client::{Client, explain, resolve};
-use crate::input::time;
 use crate::units;
 use position::Position;
 use printer::{LineFormat, Printer};
@@ -74,7 +74,7 @@ struct Output {
 }
 
 /// Docker reads 0 as the year 1970. Here it has always been a duration, so it means now.
-fn since(text: &str) -> Result<SystemTime, String> {
+fn since(text: &str) -> Result<SystemTime, time::Error> {
     time::parse(if text == "0" { "0s" } else { text })
 }
 

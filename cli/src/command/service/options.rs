@@ -126,7 +126,7 @@ impl Options {
         let keys = spec.annotations.iter().flat_map(|annotations| annotations.labels.keys());
         for key in keys.filter(|key| key.starts_with("swarmd.")) {
             warn(format_args!(
-                "the label {key} is a setting only with Docker's client: use the flag, see docs/engine-api.md"
+                "the label {key} is a setting only with Docker's client: use the flag, see docs/guides/stacks.md"
             ));
         }
         self.scaling.apply(mode, spec)?;

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::client::Client;
 use crate::client::consistency::ReadOptions;
 use crate::client::resolve::{self, Named as _};
-use crate::filter::{self, Conditions, without_second_sign};
+use crate::filter::{self, Conditions};
 use crate::image_name::without_digest;
 use crate::output::format::{Column, ListFormat};
 use crate::units;
@@ -121,14 +121,14 @@ impl TaskTable {
 async fn matching_tasks(
     client: &Client,
     mut filters: Filters,
-    conditions: Conditions<'_>,
+    conditions: Conditions,
 ) -> Result<Vec<Task>> {
     conditions.check_words("desired-state", &DESIRED_STATES)?;
     let (mut nodes, mut services) = (Vec::new(), Vec::new());
-    for name in conditions.values("node").map(without_second_sign) {
+    for name in conditions.values("node") {
         nodes.push(resolve::node(client, name).await?.id);
     }
-    for name in conditions.values("service").map(without_second_sign) {
+    for name in conditions.values("service") {
         services.push(resolve::find::<Service>(client, name).await?.id);
     }
     // The managers have an index for each of these.

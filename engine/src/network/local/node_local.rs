@@ -1,4 +1,4 @@
-//! Puts tasks and users' containers on the swarm's networks whose driver is macvlan, ipvlan or a plugin. See `docs/node-local-drivers.md`.
+//! Puts tasks and users' containers on the swarm's networks whose driver is macvlan, ipvlan or a plugin. See `docs/guides/local-networks.md`.
 //!
 //! The managers give the addresses. The node has an *instance* of such a network, which is a local network without a name of its own,
 //! exactly while it has a member.

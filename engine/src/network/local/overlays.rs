@@ -1,4 +1,4 @@
-//! Puts containers on the attachable overlay networks of the swarm, and takes them off. See `docs/attachable-networks.md`.
+//! Puts containers on the attachable overlay networks of the swarm, and takes them off. See `docs/guides/attachable-networks.md`.
 //!
 //! The managers give the addresses. An overlay leads nowhere else, so a bridge of this machine is the way out and the way in.
 

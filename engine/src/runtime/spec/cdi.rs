@@ -1,4 +1,4 @@
-//! Adds the devices of the Container Device Interface (CDI) to a specification. See `docs/privileges.md`.
+//! Adds the devices of the Container Device Interface (CDI) to a specification. See `docs/guides/privileges.md`.
 
 pub(super) mod files;
 

@@ -13,7 +13,7 @@ use super::{devices, keyword, namespaces, security};
 
 pub const DEFAULT_SHM_BYTES: u64 = 64 << 20;
 
-/// The fields that swarmd does not obey, with the reasons. `docs/containers.md` lists them too.
+/// The fields that swarmd does not obey, with the reasons. `docs/guides/containers.md` lists them too.
 const REFUSED: [(&str, &str); 5] = [
     ("Cgroup CgroupParent", "all containers are in the cgroup of \"swarmd --cgroup-parent\""),
     ("CpuCount CpuPercent IOMaximumBandwidth IOMaximumIOps", "it is only for Windows"),

@@ -1,5 +1,6 @@
 //! Starts, stops and removes containers, and waits for them.
 
+use swarm_client::Filters;
 use engine::Engine;
 use engine::container::{Container, Status, StopOptions};
 use engine::runtime::Signal;
@@ -9,7 +10,6 @@ use serde_json::{Value, json};
 
 use super::{config, is_task, of_user};
 use crate::error::Error;
-use crate::filters::Filters;
 use crate::request::Request;
 use crate::response::{self, Answer, Response};
 

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use swarm_client::Filters;
 use engine::Engine;
 use engine::container::{Container, State, Status};
 use engine::health::HealthStatus;
@@ -13,7 +14,6 @@ use serde_json::{Value, json};
 use super::config::with_protocol;
 use super::{find, inspect, is_task, mounts};
 use crate::error::Error;
-use crate::filters::Filters;
 use crate::networks::endpoints::{listed_networks, listed_ports};
 use crate::request::Request;
 use crate::response::{self, Answer};

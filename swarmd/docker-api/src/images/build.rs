@@ -1,4 +1,4 @@
-//! Reads the parameters of a build, and reports its output. See `docs/builds.md`.
+//! Reads the parameters of a build, and reports its output. See `docs/guides/builds.md`.
 
 use std::collections::BTreeMap;
 

@@ -2,11 +2,11 @@
 
 use std::time::SystemTime;
 
+use swarm_client::Filters;
 use engine::Engine;
 use engine::image::{ImageDetails, repository_of};
 
 use crate::error::Error;
-use crate::filters::Filters;
 use crate::request::Request;
 
 const KNOWN: [&str; 6] = ["before", "dangling", "label", "reference", "since", "until"];

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use swarm_client::Object as _;
 use docker_json::network::Swarm;
 use docker_json::read;
 use engine::network::local::{Attached, LocalNetworks};
@@ -14,7 +15,7 @@ use proto::wire::{CreateNetworkRequest, NetworkSpec, RemoveNetworkRequest};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use crate::daemon::{Daemon, Object};
+use crate::daemon::Daemon;
 use crate::error::Error;
 
 const ALLOCATION_TIMEOUT: Duration = Duration::from_secs(5);
@@ -25,7 +26,7 @@ pub async fn list(
     names: Vec<String>,
     id_prefixes: Vec<String>,
 ) -> Result<Vec<Network>, Error> {
-    match Network::list(daemon, Network::filters(names, id_prefixes)).await {
+    match daemon.list::<Network>(Network::filters(names, id_prefixes)).await {
         Err(_) if !is_manager(daemon).await? => Ok(Vec::new()),
         listed => listed,
     }
@@ -47,9 +48,9 @@ async fn is_manager(daemon: &Daemon) -> Result<bool, Error> {
 /// All objects that may use a network.
 async fn users(daemon: &Daemon) -> Result<(Vec<Task>, Vec<Service>, Vec<Node>), Error> {
     tokio::try_join!(
-        Task::list(daemon, Default::default()),
-        Service::list(daemon, Default::default()),
-        Node::list(daemon, Default::default()),
+        daemon.list::<Task>(Default::default()),
+        daemon.list::<Service>(Default::default()),
+        daemon.list::<Node>(Default::default()),
     )
 }
 

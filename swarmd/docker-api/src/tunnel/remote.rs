@@ -5,15 +5,15 @@
 use std::io;
 use std::time::Duration;
 
+use swarm_client::http_once::{self, Reply};
 use http::{HeaderValue, StatusCode, header};
 use http_body_util::{BodyExt, Limited};
 use proto::model::{NodeId, Task, TaskId};
 use proto::tunnel::Tunnel;
 use serde_json::Value;
 
-use super::client::{self, Reply};
 use super::task_name::{TaskName, is_id};
-use crate::daemon::{Daemon, Object as _};
+use crate::daemon::Daemon;
 use crate::error::Error;
 use crate::processes::relay::Relay;
 use crate::request::Request;
@@ -100,7 +100,7 @@ async fn pass(tunnel: Tunnel, method: &str, [kind, id, action]: [&str; 3], mut r
     let passed = head
         .body(body.unwrap_or_default())
         .map_err(|error| Error::invalid(format!("invalid request: {error}")))?;
-    match client::send(tunnel, passed).await.map_err(|error| broken(&error))? {
+    match http_once::send(tunnel, passed).await.map_err(|error| broken(&error))? {
         Reply::Plain(response) => Ok(response),
         Reply::Upgraded { mut headers, connection, unread } => {
             let media_type = headers
@@ -131,7 +131,7 @@ pub async fn with_task(daemon: &Daemon, name: &str, response: Response) -> Answe
     if !is_id(name) || !response.status().is_success() {
         return Ok(response);
     }
-    let Ok(Ok(Some(task))) = tokio::time::timeout(LOOKUP_TIMEOUT, Task::get(daemon, name)).await else {
+    let Ok(Ok(Some(task))) = tokio::time::timeout(LOOKUP_TIMEOUT, daemon.get::<Task>(name)).await else {
         return Ok(response);
     };
     let mut container = json_of(response).await?;

@@ -1,10 +1,11 @@
 //! Finds the task of the swarm that the name of a container stands for.
 
+use swarm_client::Object as _;
 use proto::model::id::ID_DIGITS;
 use proto::model::{Task, TaskState};
 use proto::wire::list_tasks_request::Filters;
 
-use crate::daemon::{Daemon, Object};
+use crate::daemon::Daemon;
 use crate::error::Error;
 
 /// Among the ids of a whole swarm, a shorter prefix would often match by chance, for example the name `db`.
@@ -41,12 +42,12 @@ impl<'a> TaskName<'a> {
     /// Returns several tasks only for an ambiguous prefix. A slot stands for its running task, or else its newest one.
     pub async fn find(&self, daemon: &Daemon) -> Result<Vec<Task>, Error> {
         Ok(match *self {
-            Self::Id(id) => Vec::from_iter(Task::get(daemon, id).await?),
+            Self::Id(id) => Vec::from_iter(daemon.get::<Task>(id).await?),
             Self::IdPrefix(prefix) => {
-                Task::list(daemon, Task::filters(Vec::new(), vec![prefix.into()])).await?
+                daemon.list::<Task>(Task::filters(Vec::new(), vec![prefix.into()])).await?
             }
             Self::Full { name, id } => {
-                Vec::from_iter(Task::get(daemon, id).await?.filter(|task| task.annotations.name == name))
+                Vec::from_iter(daemon.get::<Task>(id).await?.filter(|task| task.annotations.name == name))
             }
             Self::Slot(slot) => {
                 let filters = Filters { name_prefixes: vec![format!("{slot}.")], ..Filters::default() };
@@ -57,7 +58,7 @@ impl<'a> TaskName<'a> {
                         task.meta.created_at,
                     )
                 };
-                Vec::from_iter(Task::list(daemon, filters).await?.into_iter().max_by_key(rank))
+                Vec::from_iter(daemon.list::<Task>(filters).await?.into_iter().max_by_key(rank))
             }
         })
     }

@@ -1,4 +1,4 @@
-//! Receives the requests of a session's manager, and hands them to their handlers. See `docs/node-requests.md`.
+//! Receives the requests of a session's manager, and hands them to their handlers. See `docs/internals/node-requests.md`.
 //!
 //! Invariant: a handler that is busy delays no request for another one.
 

@@ -7,13 +7,15 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::maybe_done;
 use http::{HeaderMap, StatusCode, header};
+use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Body as _;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use crate::response::{Body, Response};
+pub type Body = UnsyncBoxBody<Bytes, io::Error>;
+pub type Response = http::Response<Body>;
 
 pub enum Reply<C> {
     Plain(Response),

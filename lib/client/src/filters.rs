@@ -1,4 +1,7 @@
-//! Reads the parameter `filters` of lists. An object is listed if it matches one value of each filter, and all labels.
+//! Evaluates the filters of lists and prunes.
+//!
+//! An object must match one value of each key, and all labels. A test passes if its key is not given. A second `=`, as in
+//! `name==web`, asks for the whole name.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -6,34 +9,55 @@ use std::time::SystemTime;
 use regex::RegexSet;
 use serde_json::Value;
 
-use crate::error::Error;
 use crate::time;
+
+/// For these keys, a value that begins with `=` has a meaning. For all others, `==` is the same as `=`.
+const TEXT_KEYS: [&str; 4] = ["id", "label", "label!", "name"];
+
+/// The messages are those of Docker's API.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    #[error(r#"invalid filter: expected JSON such as {{"name":["web"]}}"#)]
+    Malformed,
+    #[error("invalid filter '{key}': there are {known}")]
+    Key { key: String, value: String, known: String },
+    #[error("invalid filter '{key}={value}': expected one of {words}")]
+    Word { key: String, value: String, words: String },
+    #[error("invalid filter until {0}")]
+    Until(time::Error),
+    #[error("invalid filter '{key}': {reason}")]
+    Values { key: String, reason: &'static str },
+}
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Filters(BTreeMap<String, Vec<String>>);
 
 impl Filters {
-    /// Clients write `{"name":["web"]}` or `{"name":{"web":true}}`.
-    pub fn parse(text: &str, known: &[&str]) -> Result<Self, Error> {
-        let malformed = || Error::invalid(r#"invalid filter: expected JSON such as {"name":["web"]}"#);
-        let given: Option<BTreeMap<String, Value>> =
-            if text.is_empty() { None } else { serde_json::from_str(text).map_err(|_| malformed())? };
+    /// Takes keys with their values, and refuses keys other than `known`.
+    pub fn new(given: impl IntoIterator<Item = (String, String)>, known: &[&str]) -> Result<Self, Error> {
         let mut filters = Self::default();
-        for (name, values) in given.into_iter().flatten() {
-            let name = name.to_ascii_lowercase();
-            if !known.contains(&name.as_str()) {
-                return Err(Error::invalid(format!(
-                    "invalid filter '{name}': there are {}",
-                    known.join(", ")
-                )));
-            }
-            let values: Vec<String> = match values {
-                Value::Object(values) => values.into_iter().map(|(value, _)| value).collect(),
-                list => serde_json::from_value(list).map_err(|_| malformed())?,
-            };
-            filters.0.entry(name).or_default().extend(values);
+        for (key, value) in given {
+            let key = known_key(&key, &value, known)?;
+            let whole = exact(&value).filter(|_| !TEXT_KEYS.contains(&key.as_str()));
+            filters.0.entry(key).or_default().push(whole.unwrap_or(&value).into());
         }
         Ok(filters)
+    }
+
+    /// Parses the parameter `filters`. Clients write `{"name":["web"]}` or `{"name":{"web":true}}`.
+    pub fn parse(json: &str, known: &[&str]) -> Result<Self, Error> {
+        let given: Option<BTreeMap<String, Value>> =
+            if json.is_empty() { None } else { serde_json::from_str(json).map_err(|_| Error::Malformed)? };
+        let mut pairs = Vec::new();
+        for (key, values) in given.into_iter().flatten() {
+            let key = known_key(&key, "", known)?;
+            let values: Vec<String> = match values {
+                Value::Object(values) => values.into_iter().map(|(value, _)| value).collect(),
+                list => serde_json::from_value(list).map_err(|_| Error::Malformed)?,
+            };
+            pairs.extend(values.into_iter().map(|value| (key.clone(), value)));
+        }
+        Self::new(pairs, known)
     }
 
     pub fn values(&self, name: &str) -> &[String] {
@@ -59,16 +83,18 @@ impl Filters {
             && (self.values("label!").is_empty() || !self.has_labels("label!", labels))
     }
 
-    /// The values of the filter `name` for the managers, who know only beginnings. `has_name` has the last word.
+    /// The values of the filter `name` for the managers, who know only beginnings. `has_text` decides afterwards.
     pub fn name_prefixes(&self) -> Vec<String> {
         self.values("name").iter().map(|wanted| exact(wanted).unwrap_or(wanted).to_owned()).collect()
     }
 
-    /// Returns whether the filter `name`, whose values are beginnings or whole names, admits this name.
-    pub fn has_name(&self, name: &str) -> bool {
-        self.any("name", |wanted| {
-            exact(wanted).map_or_else(|| name.starts_with(wanted), |whole| name == whole)
-        })
+    /// Returns whether `text`, such as a name or an id, begins with a value of the filter or equals one that follows `==`.
+    pub fn has_text(&self, name: &str, text: &str) -> bool {
+        self.any(name, |wanted| exact(wanted).map_or_else(|| text.starts_with(wanted), |whole| text == whole))
+    }
+
+    pub fn has_word(&self, name: &str, word: &str) -> bool {
+        self.any(name, |wanted| wanted.eq_ignore_ascii_case(word))
     }
 
     /// The filter `name`, whose values are regular expressions or whole names. Without it, all names match.
@@ -79,14 +105,14 @@ impl Filters {
             exact(wanted).map_or(wanted.clone(), |whole| format!("^/?{}$", regex::escape(whole)))
         };
         RegexSet::new(patterns.iter().map(pattern))
-            .map_err(|_| Error::invalid("invalid filter 'name': expected a regular expression"))
+            .map_err(|_| Error::Values { key: "name".into(), reason: "expected a regular expression" })
     }
 
     pub fn until(&self) -> Result<Option<SystemTime>, Error> {
         match self.values("until") {
             [] => Ok(None),
-            [text] => time::parse("filter until", text).map(Some),
-            _ => Err(Error::invalid("invalid filter 'until': it is there more than once")),
+            [text] => time::parse(text).map(Some).map_err(Error::Until),
+            _ => Err(Error::Values { key: "until".into(), reason: "it is given more than once" }),
         }
     }
 
@@ -94,7 +120,7 @@ impl Filters {
     pub fn switch(&self, name: &str) -> Result<Option<bool>, Error> {
         let values = self.choices(name, &[("true", true), ("1", true), ("false", false), ("0", false)])?;
         match values.contains(&true) && values.contains(&false) {
-            true => Err(Error::invalid(format!("invalid filter '{name}': it is both true and false"))),
+            true => Err(Error::Values { key: name.into(), reason: "it is both true and false" }),
             false => Ok(values.first().copied()),
         }
     }
@@ -110,11 +136,19 @@ impl Filters {
             let found = choices.iter().find(|(word, _)| word.eq_ignore_ascii_case(given));
             found.map(|(_, value)| *value).ok_or_else(|| {
                 let words = Vec::from_iter(choices.iter().map(|(word, _)| *word)).join(", ");
-                Error::invalid(format!("invalid filter '{name}={given}': expected one of {words}"))
+                Error::Word { key: name.into(), value: given.clone(), words }
             })
         };
         self.values(name).iter().map(choose).collect()
     }
+}
+
+fn known_key(key: &str, value: &str, known: &[&str]) -> Result<String, Error> {
+    let key = key.to_ascii_lowercase();
+    if !known.contains(&key.as_str()) {
+        return Err(Error::Key { key, value: value.into(), known: known.join(", ") });
+    }
+    Ok(key)
 }
 
 /// Clients split `name==web` at the first sign.
@@ -127,7 +161,7 @@ mod tests {
     use super::*;
 
     fn parse(text: &str) -> Result<Filters, String> {
-        Filters::parse(text, &["label"]).map_err(|error| error.message)
+        Filters::parse(text, &["label"]).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -144,7 +178,7 @@ mod tests {
         let filters = Filters::parse(r#"{"name":["=web.1","db"]}"#, &["name"]).unwrap();
         let names = filters.names().unwrap();
         for (name, is_listed) in [("web.1", true), ("web.12", false), ("webs1", false), ("db2", true)] {
-            assert_eq!((filters.has_name(name), names.is_match(name)), (is_listed, is_listed), "{name}");
+            assert_eq!((filters.has_text("name", name), names.is_match(name)), (is_listed, is_listed), "{name}");
         }
     }
 

@@ -1,0 +1,36 @@
+//! The client of the daemon that `swarmctl` and Docker's API share.
+//!
+//! Both find objects by name, evaluate filters, read points in time, and send HTTP requests through tunnels. They do it here,
+//! so that the same input selects the same objects in both. Each words the errors for its own users.
+//!
+//! ```no_run
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! use proto::model::Service;
+//! use proto::wire::control_client::ControlClient;
+//! use swarm_client::{Filters, Object as _, socket};
+//!
+//! // What `service ls --filter name==web` does.
+//! let filters = Filters::new([("name".into(), "=web".into())], &["name"])?;
+//! let channel = socket::connect("/run/swarmd/swarmd.sock".into()).await?;
+//! let control = ControlClient::new(proto::capabilities::reporting(channel));
+//! for service in Service::request_list(control, Default::default()).await? {
+//!     let service = Service::try_from(service)?;
+//!     if filters.has_text("name", service.name()) {
+//!         println!("{}", service.id);
+//!     }
+//! }
+//! # Ok(())
+//! # }
+//! ```
+
+pub mod filters;
+pub mod http_once;
+mod lookup;
+pub mod socket;
+pub mod time;
+
+pub use filters::Filters;
+pub use lookup::{Object, Transport, search};
+
+/// The largest response that a client accepts. A list of some ten thousand tasks fits.
+pub const MAX_ANSWER_BYTES: usize = 256 << 20;
