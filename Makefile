@@ -43,6 +43,17 @@ build: ## Build programs and tests for development
 test: build ## Run all tests (root: they make namespaces, devices and containers)
 	@scripts/setup run demo test
 	$(RUN_TESTS)
+	cargo test --locked --workspace --doc
+
+.PHONY: story
+story: build ## Run the stories whose name contains NAME, each in a lab of its own, and show their output
+	@scripts/setup run demo test
+	cargo test --locked --workspace --test stories -- --include-ignored --nocapture $(or $(NAME),$(error give NAME=<part of a story's name>))
+
+.PHONY: golden
+golden: build ## Rewrite the golden files and the generated reference from what the binaries print
+	@scripts/setup run demo
+	UPDATE_EXPECT=1 cargo test --locked --workspace --test stories -- golden::
 
 SEEDS ?= 10000..15000
 
@@ -82,7 +93,7 @@ machine: build ## Use the Debian package on an emulated Debian 13 server: system
 	scripts/machine/run $(lastword $(FROM))
 
 # The engine's tests with a real containerd, and the stories about containers, mounts, exec and restarts.
-RUNTIME_TESTS := binary(runtime) | package(e2e) & test(/^(endurance|health|local_containers|local_processes|restart)::|^shared::(on_one_host|with_secrets)/)
+RUNTIME_TESTS := binary(runtime) | package(e2e) & test(/^(endurance|health|local_containers|local_processes|restart)::|^side_by_side::(on_one_host|with_secrets)/)
 
 .PHONY: runtimes
 runtimes: build ## Test containers with containerd 1.7 and 2, the newest runc, and crun (needs nextest and micromamba)
@@ -114,7 +125,7 @@ deny:
 	cargo machete
 
 .PHONY: fix
-fix: ## Format, and apply what clippy can mend by itself
+fix: ## Format, and apply clippy's automatic fixes
 	cargo fmt --all
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all

@@ -55,7 +55,7 @@ pub(crate) fn repairs(hosts: &[Host]) -> Vec<String> {
 
 fn repair_log(host: &Host) -> String {
     let log = host.read_log();
-    log.lines().filter(|line| line.contains("mended the node's network")).collect::<Vec<_>>().join("\n")
+    log.lines().filter(|line| line.contains("the node's network, which")).collect::<Vec<_>>().join("\n")
 }
 
 /// The swarm's objects as `swarmctl` shows them.

@@ -4,7 +4,6 @@
 //! client's address. The two versions share one layer; stories update a service from one to the other. The
 //! image's index lists another platform first, and nodes must not choose that one.
 
-
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};

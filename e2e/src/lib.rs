@@ -14,7 +14,6 @@
 //! assert_ne!(tasks[0].node, tasks[1].node);
 //! ```
 
-mod software;
 mod audit;
 pub mod baseline;
 pub mod bench;
@@ -44,6 +43,7 @@ pub mod registry;
 pub mod round_trips;
 mod rows;
 mod shell;
+mod software;
 mod swarm;
 mod task;
 mod underlay;
@@ -58,6 +58,7 @@ pub use host::Host;
 pub use lab::Lab;
 pub use load::{Load, Tally};
 pub use orchestrator::{Orchestrator, Swarmd};
+pub use paths::program;
 pub use ping::{Ping, PingReport};
 pub use process::{cpu_ticks, find_processes, open_files, peak_kib, reset_peak, resident_kib};
 pub use rows::{NetworkRow, NodeRow, ServiceRow, TaskRow};

@@ -35,7 +35,7 @@ pub(crate) fn build_folder() -> PathBuf {
 }
 
 /// Returns the path of one of the project's programs, which is built into the same folder as this one.
-pub(crate) fn program(name: &str) -> String {
+pub fn program(name: &str) -> String {
     let path = build_folder().join(name);
     assert!(path.exists(), "{} is not built: run `make build`", path.display());
     path.display().to_string()

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::image::{COPY_LIBRARIES, VERSIONS, image, layer_with};
 use crate::command::run;
+use crate::image::{COPY_LIBRARIES, VERSIONS, image, layer_with};
 use crate::lab::Lab;
 use crate::registry;
 

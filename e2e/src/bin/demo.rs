@@ -144,7 +144,7 @@ fn leave_running(lab: Lab) -> Result<(), Box<dyn Error>> {
     }
     fs::write(kept_file()?, lab.name())?;
 
-    title("It goes on running");
+    title("It keeps running");
     println!("Each host has a script that runs a command on it:\n");
     println!("    {}/on-h1 swarmctl service scale {SERVICE}=3", lab.folder().display());
     println!("    {}/on-h1 swarmctl task ls", lab.folder().display());

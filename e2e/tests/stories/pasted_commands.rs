@@ -7,7 +7,7 @@ use e2e::engine_api::clients;
 use e2e::{Host, Lab, TIMEOUT, run, wait};
 use serde_json::{Value, json};
 
-const LINES: &str = include_str!("readme_commands/lines.tsv");
+const LINES: &str = include_str!("pasted_commands/lines.tsv");
 /// The commands whose services exist at the same time. Traefik and the visualizer, which both publish port 8080, are in
 /// different rounds.
 const ROUND: usize = 8;

@@ -1,5 +1,7 @@
 //! Runs stories that do not disturb each other side by side on one swarm. Each has names and subnets of its own, and leaves the
 //! nodes as they are.
+//!
+//! Each story is also a test of its own, which the suite skips: `make story NAME=<its name>` runs it alone.
 
 use std::thread;
 
@@ -7,13 +9,31 @@ use e2e::Lab;
 
 use crate::published_ports::{self, host_mode, mesh};
 use crate::services::{everyday, jobs, reach, secrets, stacks, text, volumes};
-use crate::{addresses, bad_input, commands, engine_api, main_job, names, placement, registry, tasks};
+use crate::{addresses, bad_input, commands, engine_api, names, overlay_basics, placement, registry, tasks};
 
 type Story = (&'static str, fn(&Lab));
 
-macro_rules! stories {
-    ($($module:ident::$story:ident,)+) => {
-        [$((stringify!($story), $module::$story as fn(&Lab))),+]
+/// Defines a module with the test `together`, and an ignored test for each story.
+macro_rules! group {
+    ($group:ident in $lab:expr; $($module:ident::$story:ident,)+) => {
+        mod $group {
+            use super::*;
+
+            const LAB: fn(&str) -> Lab = $lab;
+
+            #[test]
+            fn together() {
+                run(&LAB(stringify!($group)), &[$((stringify!($story), $module::$story)),+]);
+            }
+
+            $(
+                #[test]
+                #[ignore = "runs in `together`"]
+                fn $story() {
+                    $module::$story(&LAB(stringify!($story)));
+                }
+            )+
+        }
     };
 }
 
@@ -30,94 +50,82 @@ fn run(lab: &Lab, stories: &[Story]) {
     assert!(failed.is_empty(), "these have failed: {failed:?}");
 }
 
-#[test]
-fn on_one_host() {
-    let stories = stories![
-        bad_input::a_missing_image_is_named_in_the_tasks_error_and_retried_with_pauses,
-        bad_input::tasks_wait_until_their_network_has_a_free_address,
-        commands::completions_exist_for_bash_zsh_and_fish,
-        commands::objects_are_found_by_name_id_or_unique_prefix,
-        commands::tables_have_dockers_columns,
-        engine_api::wrong_requests_get_dockers_codes_and_name_the_cause,
-        names::long_dns_answers_are_sent_over_tcp,
-        placement::a_task_that_exits_is_replaced_in_its_slot_after_the_restart_delay,
-        placement::force_replaces_tasks_one_by_one,
-        registry::all_tasks_run_the_version_that_the_tag_had_when_the_image_was_set,
-        registry::plain_http_is_used_only_for_insecure_registries,
-        tasks::a_task_has_dockers_defaults,
-        tasks::a_task_has_the_options_of_its_service,
-        tasks::a_task_over_its_memory_limit_is_killed_and_reports_it,
-        tasks::images_can_be_pulled_by_digest_and_loaded_from_an_archive,
-        tasks::stopping_uses_the_signal_and_the_grace_period,
-        tasks::waiting_ends_with_a_task_that_runs_once,
-    ];
-    run(&Lab::swarm("stories on one host", 1, 0), &stories);
+group! {
+    on_one_host in |name| Lab::swarm(name, 1, 0);
+    bad_input::a_missing_image_is_named_in_the_tasks_error_and_retried_with_pauses,
+    bad_input::tasks_wait_until_their_network_has_a_free_address,
+    commands::completions_exist_for_bash_zsh_and_fish,
+    commands::objects_are_found_by_name_id_or_unique_prefix,
+    commands::tables_have_dockers_columns,
+    engine_api::wrong_requests_get_dockers_codes_and_name_the_cause,
+    names::long_dns_answers_are_sent_over_tcp,
+    placement::a_task_that_exits_is_replaced_in_its_slot_after_the_restart_delay,
+    placement::force_replaces_tasks_one_by_one,
+    registry::all_tasks_run_the_version_that_the_tag_had_when_the_image_was_set,
+    registry::plain_http_is_used_only_for_insecure_registries,
+    tasks::a_task_has_dockers_defaults,
+    tasks::a_task_has_the_options_of_its_service,
+    tasks::a_task_over_its_memory_limit_is_killed_and_reports_it,
+    tasks::images_can_be_pulled_by_digest_and_loaded_from_an_archive,
+    tasks::stopping_uses_the_signal_and_the_grace_period,
+    tasks::waiting_ends_with_a_task_that_runs_once,
 }
 
-#[test]
-fn with_published_ports() {
-    let stories = stories![
-        mesh::every_address_of_every_node_leads_to_the_task_which_sees_the_client,
-        mesh::a_task_is_the_client_of_its_own_port,
-        mesh::one_source_port_is_used_towards_all_nodes_and_again,
-        mesh::a_program_of_one_address_family_is_reached_in_the_other,
-        mesh::ports_are_added_moved_and_removed_without_a_new_task,
-        mesh::a_port_is_restricted_to_addresses_and_clients,
-        mesh::a_program_of_the_host_keeps_its_port,
-        mesh::tasks_do_not_reach_each_other_over_the_mesh,
-        mesh::a_trace_follows_a_published_port,
-        mesh::a_program_listens_on_the_address_of_its_host_name,
-        mesh::a_task_without_ipv6_refuses_its_clients_at_once,
-        host_mode::a_port_leads_to_the_task_of_the_node,
-        host_mode::services_share_a_port_on_different_nodes_or_addresses,
-        host_mode::a_task_is_rejected_if_a_program_has_its_port,
-    ];
-    run(&published_ports::lab("stories with published ports", 1, 2, &[]), &stories);
+group! {
+    with_published_ports in |name| published_ports::lab(name, 1, 2, &[]);
+    mesh::every_address_of_every_node_leads_to_the_task_which_sees_the_client,
+    mesh::a_task_is_the_client_of_its_own_port,
+    mesh::one_source_port_is_used_towards_all_nodes_and_again,
+    mesh::a_program_of_one_address_family_is_reached_in_the_other,
+    mesh::ports_are_added_moved_and_removed_without_a_new_task,
+    mesh::a_port_is_restricted_to_addresses_and_clients,
+    mesh::a_program_of_the_host_keeps_its_port,
+    mesh::tasks_do_not_reach_each_other_over_the_mesh,
+    mesh::a_trace_follows_a_published_port,
+    mesh::a_program_listens_on_the_address_of_its_host_name,
+    mesh::a_task_without_ipv6_refuses_its_clients_at_once,
+    host_mode::a_port_leads_to_the_task_of_the_node,
+    host_mode::services_share_a_port_on_different_nodes_or_addresses,
+    host_mode::a_task_is_rejected_if_a_program_has_its_port,
 }
 
-#[test]
-fn on_two_hosts() {
-    let stories = stories![
-        addresses::a_network_uses_the_settings_of_its_config_only_network,
-        addresses::a_service_of_one_replica_gets_the_addresses_that_it_requests,
-        addresses::tasks_on_two_hosts_reach_each_other_by_ipv4_and_ipv6,
-        main_job::addresses_of_removed_tasks_are_reused,
-        main_job::large_packets_pass_between_hosts,
-        main_job::network_inspect_has_dockers_format,
-        main_job::tasks_reach_the_outside_except_on_an_internal_network,
-        tasks::a_task_waits_if_no_node_has_the_reserved_memory,
-    ];
-    run(&Lab::swarm("stories on two hosts", 1, 1), &stories);
+group! {
+    on_two_hosts in |name| Lab::swarm(name, 1, 1);
+    addresses::a_network_uses_the_settings_of_its_config_only_network,
+    addresses::a_service_of_one_replica_gets_the_addresses_that_it_requests,
+    addresses::tasks_on_two_hosts_reach_each_other_by_ipv4_and_ipv6,
+    overlay_basics::addresses_of_removed_tasks_are_reused,
+    overlay_basics::large_packets_pass_between_hosts,
+    overlay_basics::network_inspect_has_dockers_format,
+    overlay_basics::tasks_reach_the_outside_except_on_an_internal_network,
+    tasks::a_task_waits_if_no_node_has_the_reserved_memory,
 }
 
-#[test]
-fn with_secrets_volumes_and_jobs() {
-    let stories = stories![
-        everyday::lists_are_filtered_by_beginnings_or_whole_names,
-        everyday::tasks_and_nodes_are_filtered,
-        everyday::an_update_exchanges_the_networks_of_a_service,
-        everyday::a_task_has_the_network_of_its_node_or_none,
-        everyday::devices_need_the_consent_of_the_swarm,
-        jobs::a_job_runs_as_often_as_asked,
-        jobs::a_failed_job_ends_the_command_with_its_exit_code,
-        jobs::a_job_runs_on_its_schedule,
-        jobs::a_failed_update_goes_back_or_pauses_and_the_command_fails,
-        jobs::tasks_are_spread_again_on_request,
-        reach::commands_reach_a_task_through_any_manager,
-        reach::logs_have_details_and_reach_a_syslog_server,
-        secrets::a_secret_is_a_file_or_a_variable_and_on_no_disk,
-        secrets::a_line_break_at_the_end_of_a_secret_gets_a_hint,
-        secrets::services_follow_a_new_version_and_roll_back_with_it,
-        secrets::a_version_that_breaks_a_service_fails_the_command,
-        secrets::secrets_that_change_together_go_back_together,
-        secrets::a_stack_gets_the_new_content_of_its_files,
-        secrets::wrong_secrets_are_refused,
-        stacks::a_short_name_means_the_own_stack,
-        text::a_label_forges_no_lines,
-        text::a_long_line_has_one_prefix,
-        volumes::each_replica_finds_its_volume_again,
-        volumes::other_options_for_a_volume_are_refused,
-        volumes::a_task_goes_to_the_node_that_has_its_path,
-    ];
-    run(&Lab::swarm("stories of services", 2, 1), &stories);
+group! {
+    with_secrets_volumes_and_jobs in |name| Lab::swarm(name, 2, 1);
+    everyday::lists_are_filtered_by_beginnings_or_whole_names,
+    everyday::tasks_and_nodes_are_filtered,
+    everyday::an_update_exchanges_the_networks_of_a_service,
+    everyday::a_task_has_the_network_of_its_node_or_none,
+    everyday::devices_need_the_consent_of_the_swarm,
+    jobs::a_job_runs_as_often_as_asked,
+    jobs::a_failed_job_ends_the_command_with_its_exit_code,
+    jobs::a_job_runs_on_its_schedule,
+    jobs::a_failed_update_goes_back_or_pauses_and_the_command_fails,
+    jobs::tasks_are_spread_again_on_request,
+    reach::commands_reach_a_task_through_any_manager,
+    reach::logs_have_details_and_reach_a_syslog_server,
+    secrets::a_secret_is_a_file_or_a_variable_and_on_no_disk,
+    secrets::a_line_break_at_the_end_of_a_secret_gets_a_hint,
+    secrets::services_follow_a_new_version_and_roll_back_with_it,
+    secrets::a_version_that_breaks_a_service_fails_the_command,
+    secrets::secrets_that_change_together_go_back_together,
+    secrets::a_stack_gets_the_new_content_of_its_files,
+    secrets::wrong_secrets_are_refused,
+    stacks::a_short_name_means_the_own_stack,
+    text::a_label_forges_no_lines,
+    text::a_long_line_has_one_prefix,
+    volumes::each_replica_finds_its_volume_again,
+    volumes::other_options_for_a_volume_are_refused,
+    volumes::a_task_goes_to_the_node_that_has_its_path,
 }
