@@ -13,9 +13,9 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use proto::field::FieldError;
 use anyhow::{Context as _, Result, anyhow};
 use nix::unistd::{Gid, Group};
+use proto::field::FieldError;
 use proto::local::InfoRequest;
 use proto::local::node_client::NodeClient;
 use proto::model::NodeId;
@@ -159,7 +159,9 @@ pub fn explain(status: Status) -> anyhow::Error {
             anyhow!("the daemon does not support this request; does it have the same version as swarmctl?")
         }
         (code, "") => anyhow!("the daemon refused the request: {code}"),
-        (_, message) if let Some(cause) = FieldError::of(&status) => Refusal { message: message.into(), cause }.into(),
+        (_, message) if let Some(cause) = FieldError::of(&status) => {
+            Refusal { message: message.into(), cause }.into()
+        }
         (_, message) => anyhow!("{message}"),
     }
 }

@@ -40,7 +40,7 @@ pub enum Command {
     /// Manage services
     #[command(subcommand)]
     Service(service::Command),
-    /// List and inspect tasks, and reach into them on any node
+    /// List and inspect tasks, and run commands in them on any node
     #[command(subcommand)]
     Task(task::Command),
     /// Manage secrets
@@ -64,9 +64,9 @@ pub enum Command {
     Ps(container::Ps),
     /// Show containers, images, networks or volumes in detail
     Inspect(inspect::Inspect),
-    /// Fetch an image from its registry
+    /// Pull an image from its registry
     Pull(image::pull::Pull),
-    /// Show what happens on this machine and in the swarm, as it happens
+    /// Stream the events of this machine and the swarm
     Events(events::Events),
     /// Show the state of this node
     Info(info::Info),

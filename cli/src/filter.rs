@@ -10,7 +10,7 @@ use swarm_client::filters::Error;
 
 #[derive(Debug, Args)]
 pub struct Filters {
-    /// Only show what meets a condition, such as label=stage=test, name=web, or name==web for exactly this name
+    /// Filter the list by a condition, such as label=stage=test, name=web, or name==web for exactly this name
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = condition)]
     filter: Vec<(String, String)>,
 }

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, SystemTime};
 
-use swarm_client::time;
 use fuzz_target::{Target, encodings, texts};
 use serde_json::json;
+use swarm_client::time;
 
 use crate::command::Transfer;
 use crate::input::{csv, publish, registry_auth, settings, text_file};

@@ -113,7 +113,9 @@ fn describe(error: &anyhow::Error) -> String {
     let (_, command) = input::unsupported::find_command(&root, arguments.iter());
     let causes = error.chain().map(|cause| {
         let with_flag = cause.downcast_ref::<Refusal>().and_then(|refusal| refusal.in_terms_of(command));
-        let text = with_flag.or_else(|| cause.downcast_ref().map(filter::describe)).unwrap_or_else(|| cause.to_string());
+        let text = with_flag
+            .or_else(|| cause.downcast_ref().map(filter::describe))
+            .unwrap_or_else(|| cause.to_string());
         if cause.is::<Lines>() { text } else { printable::line(&text).into_owned() }
     });
     causes.collect::<Vec<_>>().join(": ")

@@ -19,7 +19,7 @@ pub const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 #[derive(Debug, Args)]
 pub struct NodeChoice {
-    /// On a manager: work on this node instead of this machine; may be repeated
+    /// On a manager: work on this node instead of this machine; repeatable
     #[arg(long, value_name = "NODE")]
     node: Vec<String>,
     /// On a manager: work on all nodes

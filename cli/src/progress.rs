@@ -50,7 +50,7 @@ pub struct Detach {
 pub struct WaitOptions {
     #[command(flatten)]
     detach: Detach,
-    /// Show no progress
+    /// Do not show progress
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", hide_default_value = true, value_name = "BOOL", value_parser = BoolishValueParser::new(), action = clap::ArgAction::Set)]
     quiet: bool,
 }
@@ -108,7 +108,7 @@ impl WaitOptions {
         }
         let name = service.name();
         let goes_on = format!(
-            "The managers go on with service {name}; \"swarmctl service ps {name}\" shows how far they are."
+            "The managers continue with service {name}; \"swarmctl service ps {name}\" shows how far they are."
         );
         let mut display = Display::new(self.quiet);
         let outcome =

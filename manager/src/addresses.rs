@@ -7,10 +7,11 @@
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 
-use proto::model::{ContainerAttachment, Node, Family, Hosts, NetworkId, NetworkState, NodeState, Subnet, TaskId};
 use ipnet::IpNet;
+use proto::model::{
+    ContainerAttachment, Family, Hosts, NetworkId, NetworkState, Node, NodeState, Subnet, TaskId,
+};
 use raft_store::{AddressOwner, Tables};
-
 
 pub(crate) struct AddressAllocator<'a> {
     view: &'a Tables,

@@ -63,7 +63,9 @@ impl Error {
     pub fn field(&self) -> Option<FieldError> {
         let (field, value, reason) = match self.clone() {
             Self::Malformed(error) => return Some((&error).into()),
-            Self::Unsupported { field, what } => return Some((&field::Error::unsupported(field, what)).into()),
+            Self::Unsupported { field, what } => {
+                return Some((&field::Error::unsupported(field, what)).into());
+            }
             Self::Invalid { field, value, remedy } => (field, Some(value), remedy),
             Self::Refused { field, reason } | Self::Conflict { field, reason } => (field, None, reason),
             _ => return None,
@@ -92,9 +94,9 @@ impl From<Error> for Status {
     fn from(error: Error) -> Self {
         let status = Self::new(error.code(), abridged(&error.to_string()));
         match error.field() {
- Some(field) => field.attach_to(status),
- None => status,
-}
+            Some(field) => field.attach_to(status),
+            None => status,
+        }
     }
 }
 

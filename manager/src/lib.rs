@@ -23,10 +23,8 @@
 //!
 //! Invariant: nothing runs after `stop` has returned, and each call is checked against the access table.
 
-pub mod volume_affinity;
-pub mod reconcile;
-mod addresses;
 pub mod access;
+mod addresses;
 pub mod api;
 mod ca;
 mod capabilities;
@@ -51,8 +49,10 @@ mod node_streams;
 mod orphaned_task;
 mod placement;
 mod published_ports;
+pub mod reconcile;
 mod store_wait;
 pub mod validate;
+pub mod volume_affinity;
 
 use std::sync::Arc;
 

@@ -108,14 +108,16 @@ mod tests {
     fn a_status_carries_the_field_within_the_limit_on_trailers() {
         for repetitions in [1, 380, 780, 100_000] {
             let error = Error::invalid("spec.name", "€".repeat(repetitions), "a name");
-            let status = FieldError::from(&error).attach_to(Status::invalid_argument(abridged(&error.to_string())));
+            let status =
+                FieldError::from(&error).attach_to(Status::invalid_argument(abridged(&error.to_string())));
             let read = FieldError::of(&status).unwrap();
             assert_eq!((read.field.as_str(), read.reason.as_str()), ("spec.name", "expected a name"));
             assert!(read.value().starts_with('€'));
 
             let mut trailers = http::HeaderMap::new();
             status.add_header(&mut trailers).unwrap();
-            let bytes: usize = trailers.iter().map(|(name, value)| name.as_str().len() + value.len() + 32).sum();
+            let bytes: usize =
+                trailers.iter().map(|(name, value)| name.as_str().len() + value.len() + 32).sum();
             assert!(bytes < 8000, "{bytes} bytes for {repetitions} characters");
         }
     }

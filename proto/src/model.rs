@@ -44,9 +44,9 @@ pub use kernel::{CAPABILITIES, MIN_LIMIT_MEMORY_BYTES, MIN_LIMIT_NANO_CPUS, ULIM
 pub use keyring::{INCARNATION_BYTES, Keyring, KeyringMember, NetworkKey, SECRET_BYTES};
 pub use meta::{Annotations, Driver, Meta};
 pub use network::{
-    Attachment, CONFIG_ONLY_DRIVER, DEFAULT_VXLAN_PORT, DriverState, ENCRYPTED, HOST_GATEWAY, IPV6_SUBNET_SIZE,
-    IpamConfig, MAX_IPV4_MASK, MAX_VNI, Network, NetworkSpec, NetworkState, OVERLAY_DRIVER, Subnet,
-    VXLAN_ID_LIST, is_node_local_driver,
+    Attachment, CONFIG_ONLY_DRIVER, DEFAULT_VXLAN_PORT, DriverState, ENCRYPTED, HOST_GATEWAY,
+    IPV6_SUBNET_SIZE, IpamConfig, MAX_IPV4_MASK, MAX_VNI, Network, NetworkSpec, NetworkState, OVERLAY_DRIVER,
+    Subnet, VXLAN_ID_LIST, is_node_local_driver,
 };
 pub use node::{
     Availability, Certificate, ContainerAttachment, ENCRYPTION_LABEL, EngineDescription, IPV6_LABEL,

@@ -63,11 +63,11 @@ pub struct Options {
     #[serde(skip)]
     pub config: Option<PathBuf>,
 
-    /// Directory of what must survive a restart [default: /var/lib/swarmd]
+    /// Directory for persistent state [default: /var/lib/swarmd]
     #[arg(long, value_name = "DIR")]
     data_root: Option<PathBuf>,
 
-    /// Directory of what lives while the machine runs: namespaces, sockets [default: /run/swarmd]
+    /// Directory for runtime state, such as namespaces and sockets [default: /run/swarmd]
     #[arg(long, value_name = "DIR")]
     exec_root: Option<PathBuf>,
 
@@ -91,7 +91,7 @@ pub struct Options {
     #[arg(long, value_name = "FILE")]
     tlscacert: Option<PathBuf>,
 
-    /// Certificate that the daemon shows on --docker-tcp-addr
+    /// Certificate that the daemon presents on --docker-tcp-addr
     #[arg(long, value_name = "FILE")]
     tlscert: Option<PathBuf>,
 
@@ -107,21 +107,21 @@ pub struct Options {
     #[arg(long, value_name = "ADDRESS", env = "BUILDKIT_HOST")]
     buildkit_host: Option<String>,
 
-    /// OCI runtime program [default: runc]
+    /// OCI runtime binary [default: runc]
     #[arg(long, value_name = "PROGRAM")]
     oci_runtime: Option<PathBuf>,
 
-    /// Registry (host[:port] or CIDR block) that needs no verified TLS; may be given several times
+    /// Registry (host[:port] or CIDR block) that needs no verified TLS; repeatable
     #[arg(long, value_name = "REGISTRY")]
     #[serde(default)]
     insecure_registry: Vec<String>,
 
-    /// Mirror (URL) that is asked for images of the Docker Hub first; may be given several times
+    /// Mirror (URL) to try before Docker Hub; repeatable
     #[arg(long, value_name = "URL")]
     #[serde(default)]
     registry_mirror: Vec<String>,
 
-    /// Use of the disk, in percent, above which pulled images that no container uses are removed [default: they stay]
+    /// Disk usage, in percent, above which pulled images that no container uses are removed [default: they stay]
     #[arg(long, value_name = "PERCENT")]
     image_gc_threshold: Option<u8>,
 
@@ -129,12 +129,12 @@ pub struct Options {
     #[arg(long, value_name = "NAME")]
     hostname: Option<String>,
 
-    /// Label that constraints can name as engine.labels.<key>; may be given several times
+    /// Label that constraints can name as engine.labels.<key>; repeatable
     #[arg(long, value_name = "KEY=VALUE")]
     #[serde(default, alias = "labels")]
     label: Vec<String>,
 
-    /// Resource that tasks can reserve, such as ssd=2 or gpu=UUID1; may be given several times
+    /// Resource that tasks can reserve, such as ssd=2 or gpu=UUID1; repeatable
     #[arg(long, value_name = "KIND=VALUE")]
     #[serde(default, alias = "node-generic-resources")]
     node_generic_resource: Vec<String>,
@@ -143,8 +143,7 @@ pub struct Options {
     #[arg(long, value_name = "CGROUP")]
     cgroup_parent: Option<String>,
 
-    /// Addresses for the NAT bridge of tasks and for local networks: base=<subnet>,size=<prefix length>; may be given
-    /// several times [default: private subnets that the machine does not use, such as 172.18.0.0/16]
+    /// Addresses for the NAT bridge of tasks and for local networks: base=<subnet>,size=<prefix length>; repeatable [default: private subnets that the machine does not use, such as 172.18.0.0/16]
     #[arg(long, value_name = "POOL")]
     #[serde(default)]
     default_address_pool: Vec<String>,
@@ -153,7 +152,7 @@ pub struct Options {
     #[arg(long, value_name = "on|off", ignore_case = true)]
     vxlan_checksum_offload: Option<Switch>,
 
-    /// Bytes of the largest packet that reaches other machines; the interfaces of tasks and containers follow it
+    /// MTU of the path to other machines; the MTUs of tasks and containers are derived from it
     /// [default: the MTU of this machine's devices]
     #[arg(long, value_name = "BYTES")]
     mtu: Option<u32>,

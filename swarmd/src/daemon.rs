@@ -146,7 +146,7 @@ async fn until_terminated(settings: &Settings, terminated: &CancellationToken) -
     {
         return true;
     }
-    tracing::info!("swarmd is stopping; its tasks go on");
+    tracing::info!("swarmd is stopping; its tasks keep running");
     false
 }
 

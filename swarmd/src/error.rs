@@ -88,10 +88,10 @@ pub enum Error {
         removal: Option<Removal>,
     },
     #[error(
-        "this node has joined, but is not yet a manager: {reason}; it goes on trying, see \"swarmctl info\""
+        "this node has joined, but is not yet a manager: {reason}; it keeps trying, see \"swarmctl info\""
     )]
     NotYetManager { reason: String },
-    #[error("this node has joined, but is not ready yet: {reason}; it goes on trying, see \"swarmctl info\"")]
+    #[error("this node has joined, but is not ready yet: {reason}; it keeps trying, see \"swarmctl info\"")]
     NotYetReady { reason: String },
     #[error("this node did not become ready, so the request was undone: {reason}")]
     Undone { reason: String },
@@ -121,7 +121,9 @@ impl Error {
     /// The field of the request that the error is about.
     fn field(&self) -> Option<FieldError> {
         match self {
-            Self::Invalid { field, reason } => Some(FieldError { field: (*field).into(), value: None, reason: reason.clone() }),
+            Self::Invalid { field, reason } => {
+                Some(FieldError { field: (*field).into(), value: None, reason: reason.clone() })
+            }
             Self::Settings(error) => error.field(),
             _ => None,
         }

@@ -15,8 +15,8 @@
 //! `local_api` serves `swarm init`, `join` and `leave`, and `local_router` passes all other calls to the manager, if one runs. The
 //! `record` on disk lets the next start resume the same role. See `docs/internals/architecture.md`.
 
-mod catch_up;
 mod addr;
+mod catch_up;
 mod config;
 mod daemon;
 mod docker_listeners;

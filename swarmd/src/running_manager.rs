@@ -17,7 +17,7 @@ use proto::model::NodeId;
 use proto::wire::raft_membership_client::RaftMembershipClient;
 use proto::wire::{JoinRequest, LeaveRequest};
 use proto::{Clock, with_causes};
-use raft_store::{membership, Leadership, ReadError, Store};
+use raft_store::{Leadership, Store, membership};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

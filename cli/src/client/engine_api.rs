@@ -161,7 +161,9 @@ impl Request<'_> {
     pub async fn upgrade(mut self) -> Result<Stream> {
         self.head = self.head.header(CONNECTION, "Upgrade").header(UPGRADE, "tcp");
         let api = self.api;
-        let Reply::Upgraded { connection, unread, .. } = self.exchange().await? else { return Err(api.broken()) };
+        let Reply::Upgraded { connection, unread, .. } = self.exchange().await? else {
+            return Err(api.broken());
+        };
         let (output, input) = tokio::io::split(connection);
         Ok(Box::new(tokio::io::join(Cursor::new(unread).chain(output), input)))
     }
@@ -182,11 +184,15 @@ impl Request<'_> {
         let uri = format!("/{}?{}", self.path.join("/"), self.query.join("&"));
         let request = self.head.uri(uri.trim_end_matches('?')).body(self.body)?;
         let connection = Box::pin(self.api.route.connect()).await?;
-        let http = match Box::pin(http_once::send(connection, request)).await.map_err(|_| self.api.broken())? {
+        let http = match Box::pin(http_once::send(connection, request))
+            .await
+            .map_err(|_| self.api.broken())?
+        {
             Reply::Plain(http) if http.status().is_client_error() || http.status().is_server_error() => http,
             reply => return Ok(reply),
         };
-        let (status, response) = (http.status(), Response { http, broken_message: self.api.route.broken_message() });
+        let (status, response) =
+            (http.status(), Response { http, broken_message: self.api.route.broken_message() });
         let message = match response.json().await.unwrap_or_default()["message"].as_str() {
             Some(message) => message.trim_end().to_owned(),
             None => format!("the daemon refused the request: {status}"),

@@ -4,8 +4,8 @@
 
 use std::fmt;
 
-use proto::field::FieldError;
 use clap::Command;
+use proto::field::FieldError;
 
 /// The paths of fields without their indexes, in two parts, and the flags that set them. A second word is a key within
 /// the value of the flag. The first entry that fits counts.
@@ -218,7 +218,12 @@ mod tests {
             ("update", "image", Some("A"), Some(r#"--image "A": no"#)),
             ("create", "secrets[0]", None, Some("--secret: no")),
             ("update", "configs[1].file.uid", Some("a"), Some(r#"--config-add uid "a": no"#)),
-            ("create", "mounts[0].volume_options.driver_config.options[o]", None, Some("--mount volume-opt o: no")),
+            (
+                "create",
+                "mounts[0].volume_options.driver_config.options[o]",
+                None,
+                Some("--mount volume-opt o: no"),
+            ),
             ("create", "environment", None, None),
         ] {
             let field = format!("spec.task.container.{field}");

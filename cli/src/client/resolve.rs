@@ -27,7 +27,8 @@ pub trait Named: Object {
     /// empty.
     async fn list(client: &Client, names: Vec<String>, prefixes: Vec<String>) -> Result<Vec<Self>> {
         let wants_all = names.is_empty() && prefixes.is_empty();
-        let objects = Self::request_list(client.control(), Self::filters(names, prefixes)).await.map_err(explain)?;
+        let objects =
+            Self::request_list(client.control(), Self::filters(names, prefixes)).await.map_err(explain)?;
         if wants_all { Ok(readable(Self::KIND, objects)) } else { model(objects) }
     }
 }

@@ -53,13 +53,13 @@ pub enum Common {
     Start(start::Start),
     /// Stop containers
     Stop(lifecycle::Stop),
-    /// Stop containers and start them again
+    /// Restart containers
     Restart(lifecycle::Stop),
     /// Send a signal to containers
     Kill(lifecycle::Kill),
-    /// Freeze all processes of containers
+    /// Pause all processes in containers
     Pause(lifecycle::Containers),
-    /// Let paused containers go on
+    /// Resume paused containers
     Unpause(lifecycle::Containers),
     /// Wait until containers have stopped, and print their exit codes
     Wait(lifecycle::Containers),
@@ -72,7 +72,7 @@ pub enum Common {
     Logs(logs::Logs),
     /// List the published ports of a container
     Port(port::Port),
-    /// Connect this terminal with the program of a running container
+    /// Attach this terminal to the main process of a running container
     Attach(attach::Attach),
     /// Run a command in a running container
     Exec(exec::Exec),

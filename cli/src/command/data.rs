@@ -20,17 +20,17 @@ use crate::client::Client;
 pub enum Command {
     /// Create a secret or config from a file or standard input
     Create(create::Create),
-    /// Make a new version under the same name, or change labels
+    /// Create a new version under the same name, or change labels
     Update(update::Update),
-    /// List the present versions
+    /// List the current versions
     #[command(visible_alias = "list")]
     Ls(ls::Ls),
-    /// Show secrets or configs in detail; the data of a secret are never shown
+    /// Show secrets or configs in detail; a secret's data is never shown
     Inspect(inspect::Inspect),
     /// Remove secrets or configs that no service uses
     #[command(visible_alias = "remove")]
     Rm(rm::Rm),
-    /// Remove all that no service uses
+    /// Remove the secrets or configs that no service uses
     Prune(Prune),
 }
 

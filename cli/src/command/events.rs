@@ -20,10 +20,10 @@ pub struct Events {
     /// Output format: json, or a template such as "{{.Action}}" [default: text]
     #[arg(long)]
     format: Option<String>,
-    /// Begin with the events since this time: a time in RFC 3339, seconds since 1970, or a duration such as 10m
+    /// Show events since this time: a time in RFC 3339, seconds since 1970, or a duration such as 10m
     #[arg(long, value_name = "TIME", value_parser = units::unix_time)]
     since: Option<String>,
-    /// End at this time
+    /// Stop at this time
     #[arg(long, value_name = "TIME", value_parser = units::unix_time)]
     until: Option<String>,
 }

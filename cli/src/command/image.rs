@@ -21,7 +21,7 @@ use crate::node_choice::NodeChoice;
 pub enum Command {
     /// Load an image from a tar archive or standard input
     Load(Load),
-    /// Fetch an image from its registry
+    /// Pull an image from its registry
     Pull(pull::Pull),
     /// List the images on this node
     #[command(visible_alias = "list")]
@@ -78,7 +78,7 @@ impl Load {
 
 #[derive(Debug, Args)]
 pub struct Rm {
-    /// Also remove images that containers use; the containers go on
+    /// Also remove images that containers use; the containers keep running
     #[arg(short, long)]
     force: bool,
     /// Names, or digests of at least 12 digits

@@ -38,7 +38,7 @@ pub enum Command {
     RotateKey(rotate_key::RotateKey),
     /// Check this node's network configuration in the kernel, and repair it
     Audit(audit::Audit),
-    /// Follow a packet from a task to its destination, and name the first step that is wrong
+    /// Trace a packet from a task to its destination, and report the first step that fails
     Trace(trace::Trace),
 }
 

@@ -15,7 +15,7 @@ use crate::units;
 
 #[derive(Debug, Args)]
 pub struct Prune {
-    /// Only remove what meets a condition, such as label=stage=test
+    /// Only remove objects that match a condition, such as label=stage=test
     #[arg(long, value_name = "NAME=VALUE", value_parser = filter::condition)]
     filter: Vec<(String, String)>,
     /// Do not ask for confirmation

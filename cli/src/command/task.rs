@@ -21,7 +21,7 @@ pub enum Command {
     Inspect(inspect::Inspect),
     /// Run a command in a task on any node
     Exec(reach::Exec),
-    /// Connect this terminal with the program of a task
+    /// Attach this terminal to the main process of a task
     Attach(reach::Attach),
     /// List the processes of a task
     Top(reach::Top),

@@ -18,10 +18,10 @@ pub struct Health {
     /// Time between two checks; 0 for the image's setting, or 30s if it has none
     #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     health_interval: Option<Duration>,
-    /// Time that a check may take; 0 for the image's setting, or 30s if it has none
+    /// Timeout of a check; 0 for the image's setting, or 30s if it has none
     #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     health_timeout: Option<Duration>,
-    /// Failures in a row that make a container unhealthy; 0 for the image's setting, or 3 if it has none
+    /// Consecutive failures that make a container unhealthy; 0 for the image's setting, or 3 if it has none
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     health_retries: Option<i32>,
     /// Time after the start of a container in which failed checks do not count; 0 for the image's setting, if it

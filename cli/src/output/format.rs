@@ -41,7 +41,7 @@ pub struct InspectFormat {
 pub struct PrettyFormat {
     #[command(flatten)]
     inspect: InspectFormat,
-    /// Print a page for people instead of JSON
+    /// Print human-readable text instead of JSON
     #[arg(long)]
     pretty: bool,
 }

@@ -86,7 +86,7 @@ impl Run {
             JobState::Waiting | JobState::Running => {
                 let (reason, task) = obstacle(service, slots, idle)?;
                 let name = service.name();
-                let way_out = format!("the managers go on trying until \"swarmctl service rm {name}\"");
+                let way_out = format!("the managers keep trying until \"swarmctl service rm {name}\"");
                 Some(Verdict::Failed(format!("has not completed: {reason}; {way_out}"), task))
             }
         }

@@ -140,7 +140,7 @@ fn status_message(service: &Service) -> &str {
 
 fn way_out_of_pause(service: &Service) -> Option<String> {
     let name = service.name();
-    let goes_on = format!("\"swarmctl service update {name}\" goes on");
+    let goes_on = format!("\"swarmctl service update {name}\" continues");
     match update_state(service) {
         UpdateState::Paused => Some(format!("\"swarmctl service rollback {name}\" goes back, {goes_on}")),
         UpdateState::RollbackPaused => Some(goes_on),
@@ -238,7 +238,7 @@ mod tests {
         let paused = with_status(&new, UpdateState::Paused, "paused by task t1");
         let tasks = [task_of(&new, 1, TaskState::Failed, 3)];
         let seen = verdicts(&[(0, &updating, &tasks), (30, &updating, &tasks), (31, &paused, &tasks)]);
-        let way_out = r#""swarmctl service rollback job" goes back, "swarmctl service update job" goes on"#;
+        let way_out = r#""swarmctl service rollback job" goes back, "swarmctl service update job" continues"#;
         assert_eq!(seen, [None, None, Some(format!("paused by task t1; {way_out}"))]);
         assert!(verdicts(&[(0, &updating, &tasks), (60, &updating, &tasks)])[1].is_some());
     }

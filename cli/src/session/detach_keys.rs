@@ -5,7 +5,7 @@ use docker_json::detach_keys::{self, Scanner};
 
 #[derive(Clone, Debug, Args)]
 pub struct DetachKeys {
-    /// Keys that leave the container's terminal and let its program run on
+    /// Key sequence that detaches from the container and leaves it running
     #[arg(long, value_name = "KEYS", default_value = detach_keys::DEFAULT, value_parser = parse)]
     detach_keys: Keys,
 }

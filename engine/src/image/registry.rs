@@ -370,7 +370,7 @@ fn transport(name: &Name, reason: &str, connecting: bool) -> Error {
 fn explain_certificate(reason: &str, place: &Path) -> String {
     if reason.contains("CaUsedAsEndEntity") {
         return format!(
-            "{CERTIFICATE}: it is that of a CA; give the registry one with CA:FALSE, or start swarmd with \
+            "{CERTIFICATE}: it is a CA certificate; give the registry one with CA:FALSE, or start swarmd with \
              --insecure-registry"
         );
     }

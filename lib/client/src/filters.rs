@@ -178,7 +178,11 @@ mod tests {
         let filters = Filters::parse(r#"{"name":["=web.1","db"]}"#, &["name"]).unwrap();
         let names = filters.names().unwrap();
         for (name, is_listed) in [("web.1", true), ("web.12", false), ("webs1", false), ("db2", true)] {
-            assert_eq!((filters.has_text("name", name), names.is_match(name)), (is_listed, is_listed), "{name}");
+            assert_eq!(
+                (filters.has_text("name", name), names.is_match(name)),
+                (is_listed, is_listed),
+                "{name}"
+            );
         }
     }
 

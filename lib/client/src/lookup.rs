@@ -3,7 +3,9 @@
 use futures_util::future::try_join;
 use proto::model::{Network, Node, Service, Task};
 use proto::wire::control_client::ControlClient;
-use proto::wire::{self, list_networks_request, list_nodes_request, list_services_request, list_tasks_request};
+use proto::wire::{
+    self, list_networks_request, list_nodes_request, list_services_request, list_tasks_request,
+};
 use tonic::body::Body;
 use tonic::service::interceptor::ResponseBody;
 use tonic::{Code, Status};
@@ -17,7 +19,12 @@ pub trait Transport:
 type Response = http::Response<ResponseBody<Body>>;
 
 impl<T> Transport for T where
-    T: tower::Service<http::Request<Body>, Response = Response, Error = tonic::transport::Error, Future: Send> + Send
+    T: tower::Service<
+            http::Request<Body>,
+            Response = Response,
+            Error = tonic::transport::Error,
+            Future: Send,
+        > + Send
 {
 }
 
@@ -33,9 +40,15 @@ pub trait Object: TryFrom<Self::Message, Error = proto::convert::Error> + Send {
     /// Selects the objects that have one of `names` and one of `id_prefixes`. An empty list selects all.
     fn filters(names: Vec<String>, id_prefixes: Vec<String>) -> Self::Filters;
 
-    fn request_one(control: ControlClient<impl Transport>, id: String) -> impl Future<Output = Result<Option<Self::Message>, Status>> + Send;
+    fn request_one(
+        control: ControlClient<impl Transport>,
+        id: String,
+    ) -> impl Future<Output = Result<Option<Self::Message>, Status>> + Send;
 
-    fn request_list(control: ControlClient<impl Transport>, filters: Self::Filters) -> impl Future<Output = Result<Vec<Self::Message>, Status>> + Send;
+    fn request_list(
+        control: ControlClient<impl Transport>,
+        filters: Self::Filters,
+    ) -> impl Future<Output = Result<Vec<Self::Message>, Status>> + Send;
 }
 
 macro_rules! object {
@@ -111,7 +124,8 @@ mod tests {
         const OBJECTS: [(&str, &str); 3] = [("ab1", "web"), ("ab2", "ab1"), ("cd3", "ab")];
         let list = async |names: Vec<String>, prefixes: Vec<String>| {
             let is_listed = |(id, name): &(&str, &str)| {
-                names.iter().any(|wanted| wanted == name) || prefixes.iter().any(|prefix| id.starts_with(prefix))
+                names.iter().any(|wanted| wanted == name)
+                    || prefixes.iter().any(|prefix| id.starts_with(prefix))
             };
             Ok::<_, Infallible>(Vec::from_iter(OBJECTS.into_iter().filter(is_listed)))
         };

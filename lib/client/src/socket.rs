@@ -24,6 +24,10 @@ pub fn connect_lazily(socket: PathBuf) -> Channel {
     Endpoint::from_static(URI).connect_with_connector_lazy(connector(socket))
 }
 
-fn connector(socket: PathBuf) -> impl Service<Uri, Response = TokioIo<UnixStream>, Error = io::Error, Future = Connecting> {
-    tower::service_fn(move |_| UnixStream::connect(socket.clone()).map(|stream| stream.map(TokioIo::new)).boxed())
+fn connector(
+    socket: PathBuf,
+) -> impl Service<Uri, Response = TokioIo<UnixStream>, Error = io::Error, Future = Connecting> {
+    tower::service_fn(move |_| {
+        UnixStream::connect(socket.clone()).map(|stream| stream.map(TokioIo::new)).boxed()
+    })
 }

@@ -1,6 +1,5 @@
 //! Converts objects to the JSON of Docker's API, and [reads](read) requests in it.
 
-mod object;
 pub mod cluster;
 mod container;
 mod data;
@@ -12,6 +11,7 @@ pub mod fuzzing;
 pub mod labels;
 pub mod network;
 pub mod node;
+mod object;
 pub mod port;
 pub mod read;
 pub mod service;

@@ -12,11 +12,11 @@ mod service;
 
 use proto::wire::{self, NodeRole, node_spec};
 
+pub use crate::object::{Error, Object};
 pub use cluster::{change_cluster, init, join};
 pub use data::{config_spec, secret_spec};
 pub use limits::check_limits;
 pub use network::network_spec;
-pub use crate::object::{Error, Object};
 pub use service::service_spec;
 
 pub const ROLES: [(&str, NodeRole); 2] = [("worker", NodeRole::Worker), ("manager", NodeRole::Manager)];

@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use super::escapes;
 use super::printf::printf;
-use super::text_limits::{MAX_SPACES, check_length};
 use super::text;
+use super::text_limits::{MAX_SPACES, check_length};
 
 /// The names of all functions. `and` and `or` are part of the evaluation, since they do not evaluate all arguments.
 pub const NAMES: [&str; 26] = [

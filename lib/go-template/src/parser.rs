@@ -23,7 +23,8 @@ pub fn parse_placeholders(text: &str) -> Result<Vec<Node>, Located> {
 }
 
 fn parse_with(text: &str, added: &[&str], field_ends: &'static str) -> Result<Vec<Node>, Located> {
-    let mut parser = Parser { added, field_ends, length: text.len(), rest: text, action: 0, depth: 0, loops: 0 };
+    let mut parser =
+        Parser { added, field_ends, length: text.len(), rest: text, action: 0, depth: 0, loops: 0 };
     let error = match parser.nodes() {
         Ok((nodes, End::OfText)) => return Ok(nodes),
         Ok((_, End::OfBlock)) => anyhow!("{{{{end}}}} belongs to no block"),

@@ -25,10 +25,11 @@ pub enum PlaceholderError {
 
 /// Splits `text` into text and fields.
 pub fn placeholders(text: &str) -> Result<Vec<Piece>, PlaceholderError> {
-    let error_at = |offset: usize| match text[offset..].strip_prefix("{{").and_then(|rest| rest.split_once("}}")) {
-        Some((action, _)) => PlaceholderError::Unsupported(action.into()),
-        None => PlaceholderError::Unclosed,
-    };
+    let error_at =
+        |offset: usize| match text[offset..].strip_prefix("{{").and_then(|rest| rest.split_once("}}")) {
+            Some((action, _)) => PlaceholderError::Unsupported(action.into()),
+            None => PlaceholderError::Unclosed,
+        };
     let nodes = parser::parse_placeholders(text).map_err(|error| error_at(error.offset))?;
     let piece = |node| match node {
         Node::Text(text) => Ok(Piece::Text(text)),
@@ -53,7 +54,9 @@ fn piece(pipeline: &Pipeline) -> Option<Piece> {
 
 fn path(operand: &Operand) -> Option<String> {
     match operand {
-        Operand::Field(base, names) if matches!(**base, Operand::Dot) => Some(format!(".{}", names.join("."))),
+        Operand::Field(base, names) if matches!(**base, Operand::Dot) => {
+            Some(format!(".{}", names.join(".")))
+        }
         _ => None,
     }
 }

@@ -3,8 +3,8 @@
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
 
-use super::text_limits::{MAX_SPACES, check_length};
 use super::text;
+use super::text_limits::{MAX_SPACES, check_length};
 
 pub fn printf(format: &str, values: &[&Value]) -> Result<String> {
     let mut printed = String::new();

@@ -30,7 +30,7 @@ const BACKDATE: Duration = Duration::from_secs(3600);
 pub enum Error {
     #[error(transparent)]
     Request(#[from] csr::Error),
-    #[error("a certificate lifetime of {0:?} is longer than that of the root")]
+    #[error("a certificate lifetime of {0:?} is longer than the root's lifetime")]
     Lifetime(Duration),
     #[error("the root certificate does not belong to the CA's private key")]
     KeyMismatch,

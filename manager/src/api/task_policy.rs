@@ -40,7 +40,9 @@ pub(super) fn check_service(tx: &mut Transaction, task: &TaskSpec) -> Result<(),
         let Some(cluster) = tx.cluster().filter(|cluster| is_given(cluster.spec.task_policy)).cloned() else {
             return Err(Error::Conflict {
                 field: format!("spec.task.container.{name}"),
-                reason: format!("the swarm does not allow {what}: allow them with \"swarmctl swarm update --allow-{name}\""),
+                reason: format!(
+                    "the swarm does not allow {what}: allow them with \"swarmctl swarm update --allow-{name}\""
+                ),
             });
         };
         tx.expect_unchanged(&cluster.id);
@@ -60,7 +62,9 @@ pub(super) fn check_change(tables: &Tables, old: TaskPolicy, new: TaskPolicy) ->
             let (name, what, users) = (permission.name, permission.what, enumerate(&users));
             return Err(Error::Conflict {
                 field: format!("spec.task_policy.allow_{name}"),
-                reason: format!("it cannot be turned off, since service {users} has {what}: update or remove the service first"),
+                reason: format!(
+                    "it cannot be turned off, since service {users} has {what}: update or remove the service first"
+                ),
             });
         }
     }

@@ -18,7 +18,10 @@ use std::time::SystemTime;
 
 use identity::RootCertificate;
 use identity::certificate::Issuer;
-use proto::model::{CaConfig, Cluster, ClusterSpec, IssuanceState, JoinTokens, Node, NodeId, RootCa as RootCaState, RootRotation};
+use proto::model::{
+    CaConfig, Cluster, ClusterSpec, IssuanceState, JoinTokens, Node, NodeId, RootCa as RootCaState,
+    RootRotation,
+};
 use raft_store::{Change, Object, Tables, Transaction};
 
 use super::{join_token, settings};

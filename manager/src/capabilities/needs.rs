@@ -1,7 +1,9 @@
 //! Lists the capabilities that it takes to store a service, to run a task, and to manage a swarm.
 
 use proto::capabilities::{Capabilities, Capability};
-use proto::model::{DataTarget, Network, NetworkMode, PortConfig, ServiceSpec, Task, TaskPolicy, TaskSpec, data_references};
+use proto::model::{
+    DataTarget, Network, NetworkMode, PortConfig, ServiceSpec, Task, TaskPolicy, TaskSpec, data_references,
+};
 use proto::wire::mount::Type;
 use proto::wire::privileges::seccomp_opts::SeccompMode;
 use raft_store::{Kind, Tables};

@@ -99,7 +99,7 @@ impl Trace<'_> {
         if own.iter().any(|id| within(&id)) {
             step.wrong(
                 format!("nobody has {address} on {names}"),
-                "it may be that of a task that has ended: resolve the name again",
+                "it may belong to a task that has ended: resolve the name again",
             );
         } else if let Some(id) = all.iter().find(within).filter(|_| !is_routed) {
             let name = target::network_names(view, std::slice::from_ref(id));

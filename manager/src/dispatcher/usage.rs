@@ -8,7 +8,10 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use proto::model::template::Context;
-use proto::model::{Annotations, Meta, Mode, Node, NodeId, Registry, Service, ServiceSpec, Slot, Task, TaskState, TaskStatus, VolumeName, VolumePlacement};
+use proto::model::{
+    Annotations, Meta, Mode, Node, NodeId, Registry, Service, ServiceSpec, Slot, Task, TaskState, TaskStatus,
+    VolumeName, VolumePlacement,
+};
 use proto::wire::mount::Type;
 use proto::wire::{GetUsageRequest, GetUsageResponse};
 use raft_store::{Tables, Transaction};

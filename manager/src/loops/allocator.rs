@@ -18,9 +18,11 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use ipnet::IpNet;
-use proto::model::{Attachment, Endpoint, Network, NetworkId, NetworkState, Node, NodeId, Service, ServiceId, Task, TaskId, TaskState};
+use proto::model::{
+    Attachment, Endpoint, Network, NetworkId, NetworkState, Node, NodeId, Service, ServiceId, Task, TaskId,
+    TaskState,
+};
 use raft_store::{Change, Object, Tables, Transaction};
-
 
 use super::pending_task;
 use crate::reconcile::{Plan, Reconciler, WorkItems, versions};

@@ -14,12 +14,14 @@ mod plan;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use proto::model::{Attachment, Keyring, KeyringId, NetworkId, NetworkKey, NodeId, SECRET_BYTES, Sensitive, Task};
+use proto::model::{
+    Attachment, Keyring, KeyringId, NetworkId, NetworkKey, NodeId, SECRET_BYTES, Sensitive, Task,
+};
 use raft_store::{Change, Object, Tables, Transaction};
 
 use self::plan::Action;
-use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
 use crate::directory;
+use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
 
 /// The age at which a key is replaced, as in Docker.
 pub const KEY_LIFETIME: Duration = Duration::from_secs(12 * 3600);

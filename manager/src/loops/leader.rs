@@ -15,10 +15,10 @@ use tokio_util::sync::CancellationToken;
 use super::allocator::Allocator;
 use super::keymanager::KeyManager;
 use super::orchestrator::{Orchestrator, Reaper};
-use crate::reconcile::{self, LeaderContext};
 use super::scheduler::Scheduler;
 use super::secret_reaper::DataReaper;
 use crate::ca::rotation::Rotation;
+use crate::reconcile::{self, LeaderContext};
 
 /// The pause after a loop has ended by itself. The store may refuse a write of the ended term a little before
 /// `leadership` shows the change.

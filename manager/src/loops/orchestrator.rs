@@ -39,8 +39,8 @@ pub use self::reaper::Reaper;
 pub use self::slot::SlotId;
 pub use self::update::is_updating;
 pub use self::wait_reason::wait_reasons;
-use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
 use crate::placement::filter::waits_for_path;
+use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
 
 pub struct Orchestrator;
 

@@ -17,9 +17,9 @@ use raft_store::{Change, Object, Tables, Transaction};
 
 pub use self::plan::Action;
 use super::pending_task;
-use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
 use crate::placement;
 use crate::placement::missing_paths::has_bind_mounts;
+use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
 
 /// The state in which the scheduler takes tasks on.
 const INPUT_STATE: TaskState = TaskState::Pending;

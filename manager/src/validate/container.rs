@@ -110,7 +110,9 @@ mod tests {
     #[test]
     fn volumes_of_nodes_are_accepted_and_those_of_the_cluster_are_not() {
         container(|c| c.mounts.push(mount(1, "data", "/data"))).unwrap();
-        assert!(refusal(|c| c.mounts.push(mount(4, "data", "/data"))).contains("docs/reference/differences.md"));
+        assert!(
+            refusal(|c| c.mounts.push(mount(4, "data", "/data"))).contains("docs/reference/differences.md")
+        );
     }
 
     #[test]

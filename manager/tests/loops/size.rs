@@ -6,8 +6,8 @@ use std::time::Instant;
 
 use manager::loops::allocator::Allocator;
 use manager::loops::orchestrator::{Orchestrator, Reaper};
-use manager::reconcile::{Reconciler, WorkItems};
 use manager::loops::scheduler::Scheduler;
+use manager::reconcile::{Reconciler, WorkItems};
 use proto::model::*;
 
 use crate::support::*;

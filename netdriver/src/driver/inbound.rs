@@ -82,12 +82,12 @@ pub fn describe(protocol: Protocol, BlockingFilter { filter, remedy }: &Blocking
     let (effect, packets, caution) = match protocol {
         Protocol::Tcp(port) => ("other nodes cannot connect to this manager", format!("{port}/tcp"), ""),
         Protocol::Udp(port) => (
-            "tasks of other nodes do not reach those of this node",
+            "tasks of other nodes do not reach this node's tasks",
             format!("{port}/udp"),
             "on an untrusted network allow them only from the nodes, otherwise ",
         ),
         Protocol::Esp => (
-            "tasks of other nodes do not reach those of this node on encrypted networks",
+            "tasks of other nodes do not reach this node's tasks on encrypted networks",
             "ESP".to_owned(),
             "",
         ),

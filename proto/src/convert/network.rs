@@ -101,7 +101,7 @@ impl TryFrom<wire::IpamConfig> for IpamConfig {
         let subnet: IpNet = parse("subnet", &config.subnet, "a subnet such as 10.0.9.0/24")?;
         let family = enum_in::<AddressFamily, AddressFamily>("family", config.family)?;
         if family != AddressFamily::Unknown && family != family_of(&subnet) {
-            return Err(Error::invalid("family", config.family, "that of the subnet, or none"));
+            return Err(Error::invalid("family", config.family, "the subnet's family, or none"));
         }
         Ok(Self {
             subnet,

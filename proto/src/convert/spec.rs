@@ -236,7 +236,8 @@ impl From<&AttachmentConfig> for wire::NetworkAttachmentConfig {
 impl wire::TaskSpec {
     /// The container spec, which is created if there is none.
     pub fn container_mut(&mut self) -> &mut wire::ContainerSpec {
-        let runtime = self.runtime.get_or_insert_with(|| wire::task_spec::Runtime::Container(Default::default()));
+        let runtime =
+            self.runtime.get_or_insert_with(|| wire::task_spec::Runtime::Container(Default::default()));
         let wire::task_spec::Runtime::Container(container) = runtime;
         container
     }

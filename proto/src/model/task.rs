@@ -3,10 +3,9 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-
 use super::{
-    Annotations, Attachment, Driver, Endpoint, GenericResource, Health, Meta, NetworkId, NodeId, PortConfig, Service,
-    ServiceId, TaskId, TaskSpec, TaskState,
+    Annotations, Attachment, Driver, Endpoint, GenericResource, Health, Meta, NetworkId, NodeId, PortConfig,
+    Service, ServiceId, TaskId, TaskSpec, TaskState,
 };
 
 /// A task never changes its node; a replacement is another task in the same slot.
@@ -182,4 +181,3 @@ pub struct ContainerStatus {
     /// None if it has no health check.
     pub health: Option<Health>,
 }
-

@@ -284,9 +284,7 @@ mod tests {
             assert_eq!(context.expand("env", text).unwrap(), value, "{text}");
         }
         assert_eq!(context.fields().count(), FIELDS.len());
-        for text in
-            ["{{.Task.Slot", "{{if .Task}}x{{end}}", "{{.Nope}}", r#"{{"}}"#, r#"{{"a"b"}}"#]
-        {
+        for text in ["{{.Task.Slot", "{{if .Task}}x{{end}}", "{{.Nope}}", r#"{{"}}"#, r#"{{"a"b"}}"#] {
             let error = context.expand("hostname", text).unwrap_err();
             assert!(error.to_string().starts_with("hostname: "), "{text}: {error}");
             assert_eq!(example_hostname(text), Err(error));

@@ -122,7 +122,7 @@ fn a_network_identifier_beyond_24_bits_is_refused() {
 fn a_subnet_is_of_the_family_that_was_named() {
     let refused =
         network_refusal(|ipam| ipam.configs[0].family = wire::ipam_config::AddressFamily::Ipv6.into());
-    assert_eq!(refused, r#"ipam.configs[0].family has the value "6", expected that of the subnet, or none"#);
+    assert_eq!(refused, r#"ipam.configs[0].family has the value "6", expected the subnet's family, or none"#);
 }
 
 #[test]

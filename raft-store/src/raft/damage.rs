@@ -70,7 +70,7 @@ fn remedy(salvaged: &SalvagedState) -> String {
     }
     let newest = tables.objects().map(|object| object.meta().updated_at).max();
     format!(
-        "The state of {} can still be read; later changes ({} or more) are lost. To go on with that state, use \
+        "The state of {} can still be read; later changes ({} or more) are lost. To continue with that state, use \
          \"swarmctl swarm init --force-new-cluster\". If you have a newer backup, use {restore} instead",
         humantime::format_rfc3339_seconds(newest.unwrap_or(SystemTime::UNIX_EPOCH)),
         salvaged.lost

@@ -21,8 +21,7 @@ mod task;
 pub mod update;
 
 use docker_json::read::{self, Object};
-use engine::container::{Container, Status};
-use engine::exec::Target;
+use engine::container::Container;
 use engine::network::local::ContainerState;
 use engine::{Engine, Owner};
 use http::StatusCode;

@@ -7,10 +7,10 @@ use proto::capabilities::{self, Reporting};
 use proto::local::node_client::NodeClient;
 use proto::model::{Cluster, NodeId};
 use proto::tunnel::Tunnel;
+use proto::wire;
 use proto::wire::ca_client::CaClient;
 use proto::wire::control_client::ControlClient;
 use proto::wire::logs_client::LogsClient;
-use proto::wire;
 use swarm_client::{MAX_ANSWER_BYTES, Object, search, socket};
 use tonic::Code;
 use tonic::transport::Channel;
@@ -43,16 +43,19 @@ impl Daemon {
 
     /// Each reader of logs has a connection of its own. One that stops reading would hold up all calls on a shared one.
     pub fn logs(&self) -> LogsClient<Channel> {
-        LogsClient::new(socket::connect_lazily(self.socket.clone())).max_decoding_message_size(MAX_ANSWER_BYTES)
+        LogsClient::new(socket::connect_lazily(self.socket.clone()))
+            .max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
     /// Opens a tunnel to the Engine API of a node. It has a connection of its own, like a reader of logs.
     pub async fn tunnel(&self, node: &NodeId) -> Result<Tunnel, Error> {
-        Tunnel::connect(socket::connect_lazily(self.socket.clone()), node).await.map_err(|status| match status.code() {
-            Code::Unimplemented => Error::new(StatusCode::NOT_IMPLEMENTED, status.message()),
-            Code::ResourceExhausted => Error::new(StatusCode::SERVICE_UNAVAILABLE, status.message()),
-            _ => status.into(),
-        })
+        Tunnel::connect(socket::connect_lazily(self.socket.clone()), node).await.map_err(
+            |status| match status.code() {
+                Code::Unimplemented => Error::new(StatusCode::NOT_IMPLEMENTED, status.message()),
+                Code::ResourceExhausted => Error::new(StatusCode::SERVICE_UNAVAILABLE, status.message()),
+                _ => status.into(),
+            },
+        )
     }
 
     pub async fn cluster(&self) -> Result<Cluster, Error> {

@@ -1,11 +1,11 @@
 //! Lists, creates, changes and removes secrets and configs.
 
-use swarm_client::{search, Filters};
 use docker_json::{data_object, read};
 use http::StatusCode;
 use proto::model::{DataKind, DataObject};
 use proto::wire::{self, list_configs_request, list_secrets_request};
 use serde_json::json;
+use swarm_client::{Filters, search};
 use tonic::{Code, Status};
 
 use crate::daemon::{Daemon, only_one};
@@ -37,7 +37,8 @@ impl Objects<'_> {
         };
         let mut objects = self.matching(wanted).await?;
         objects.retain(|object| {
-            filters.has_text("name", object.name()) && filters.has_labels("label", &object.spec.annotations.labels)
+            filters.has_text("name", object.name())
+                && filters.has_labels("label", &object.spec.annotations.labels)
         });
         Ok(response::long_list(objects, data_object))
     }
@@ -101,7 +102,9 @@ impl Objects<'_> {
         if let Some(object) = self.get(wanted).await? {
             return Ok(object);
         }
-        let list = |names, id_prefixes| self.matching(list_configs_request::Filters { names, id_prefixes, ..Default::default() });
+        let list = |names, id_prefixes| {
+            self.matching(list_configs_request::Filters { names, id_prefixes, ..Default::default() })
+        };
         let found = search(wanted, |object: &DataObject| object.id.as_str(), list).await?;
         only_one(self.kind.name(), wanted, found)
     }

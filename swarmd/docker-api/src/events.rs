@@ -3,13 +3,13 @@
 use std::future::pending;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use swarm_client::Filters;
 use async_stream::stream;
 use bytes::Bytes;
 use engine::Engine;
 use engine::events::{Event, Kind};
 use futures_util::future::OptionFuture;
 use serde_json::json;
+use swarm_client::Filters;
 use tokio::sync::broadcast::Receiver;
 
 use crate::request::Request;

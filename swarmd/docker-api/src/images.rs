@@ -11,11 +11,11 @@ mod pull;
 pub mod push;
 mod selection;
 
-use swarm_client::Filters;
 use engine::Engine;
 use engine::image::{ImageDetails, Platform, Pruned, Removal, RemoveError};
 use http::StatusCode;
 use serde_json::{Value, json};
+use swarm_client::Filters;
 
 use crate::error::Error;
 use crate::request::Request;
@@ -139,7 +139,7 @@ fn check_platform(request: &Request) -> Result<(), Error> {
         let platform = platform.trim_end_matches('/');
         if !Platform::own().is_named(platform) {
             return Err(Error::unsupported(&format!(
-                "platform {platform}, which is not that of this machine,"
+                "platform {platform}, which is not this machine's platform,"
             )));
         }
     }

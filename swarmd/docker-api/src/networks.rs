@@ -7,13 +7,13 @@ mod swarm;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use swarm_client::Filters;
 use docker_json::read;
 use engine::Engine;
 use engine::network::local::{Attached, LocalNetworks, Scope, is_built_in};
 use http::StatusCode;
 use proto::model::{Network, NetworkMode, OVERLAY_DRIVER, is_node_local_driver};
 use serde_json::json;
+use swarm_client::Filters;
 
 use crate::daemon::Daemon;
 use crate::error::Error;

@@ -1,12 +1,12 @@
 //! Lists, changes and removes the nodes of the swarm.
 
-use swarm_client::Filters;
 use docker_json::read;
 use http::StatusCode;
 use proto::model::Node;
 use proto::wire::node_spec::Membership;
 use proto::wire::{RemoveNodeRequest, UpdateNodeRequest, list_nodes_request};
 use serde_json::Value;
+use swarm_client::Filters;
 
 use crate::daemon::Daemon;
 use crate::request::Request;

@@ -2,7 +2,6 @@
 
 use std::time::{Duration, SystemTime};
 
-use swarm_client::time;
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
@@ -10,6 +9,7 @@ use hyper::body::{Body as _, Incoming};
 use proto::model::Signal;
 use proto::wire;
 use serde_json::Value;
+use swarm_client::time;
 
 use crate::error::Error;
 use crate::version::Version;
@@ -52,7 +52,8 @@ impl Request {
     /// As in Docker, 0 is no time.
     pub fn time(&self, name: &str) -> Result<Option<SystemTime>, Error> {
         let text = Some(self.parameter(name)).filter(|text| !["", "0"].contains(text));
-        text.map(|text| time::parse(text).map_err(|error| Error::invalid(format!("invalid {name} {error}")))).transpose()
+        text.map(|text| time::parse(text).map_err(|error| Error::invalid(format!("invalid {name} {error}"))))
+            .transpose()
     }
 
     pub fn signal(&self) -> Result<Option<Signal>, Error> {

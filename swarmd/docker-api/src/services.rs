@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use swarm_client::Filters;
 use docker_json::service::task_template;
 use docker_json::{labels, read};
 use engine::Engine;
@@ -12,6 +11,7 @@ use proto::wire::container_spec::PullOptions;
 use proto::wire::update_service_request::Rollback;
 use proto::wire::{self, list_services_request};
 use serde_json::{Value, json};
+use swarm_client::Filters;
 
 use crate::daemon::Daemon;
 use crate::error::Error;

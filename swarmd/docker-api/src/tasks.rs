@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use swarm_client::Filters;
 use proto::model::{Network, NetworkId, Node, Service, Task};
 use proto::wire::{TaskState, list_tasks_request};
 use serde_json::Value;
+use swarm_client::Filters;
 
 use crate::daemon::Daemon;
 use crate::error::Error;
@@ -53,7 +53,8 @@ pub async fn list(daemon: &Daemon, request: Request) -> Answer {
     // A task such as `web.1.<id>` also has the whole names `web` and `web.1`.
     tasks.retain(|task| {
         let name = &task.annotations.name;
-        filters.has_text("name", name) || name.match_indices('.').any(|(end, _)| filters.has_text("name", &name[..end]))
+        filters.has_text("name", name)
+            || name.match_indices('.').any(|(end, _)| filters.has_text("name", &name[..end]))
     });
     let networks = networks(daemon).await?;
     // Docker's client waits with this filter, and counts the slots of a job from 0.

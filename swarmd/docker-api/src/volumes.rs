@@ -1,11 +1,11 @@
 //! Lists, creates and removes volumes.
 
-use swarm_client::Filters;
 use docker_json::read::Object;
 use engine::Engine;
 use engine::volume::{self, Pruned, Volume, VolumeSpec};
 use http::StatusCode;
 use serde_json::{Value, json};
+use swarm_client::Filters;
 
 use crate::error::Error;
 use crate::request::Request;

@@ -24,7 +24,7 @@ fn read_labels(texts: Vec<String>) -> Result<BTreeMap<String, String>, Error> {
         let (key, value) =
             label.filter(|(key, _)| !key.is_empty()).ok_or_else(|| error("expected <key>=<value>"))?;
         if key.to_lowercase().starts_with(RESERVED_PREFIX) {
-            return Err(error("keys that begin with \"swarm.\" are those of swarmd itself"));
+            return Err(error("keys that begin with \"swarm.\" are reserved for swarmd"));
         }
         if labels.insert(key.to_owned(), value.to_owned()).is_some_and(|earlier| earlier != value) {
             return Err(error("the key has another value already"));

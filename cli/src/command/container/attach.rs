@@ -25,10 +25,10 @@ pub struct Attach {
 pub struct AttachOptions {
     #[command(flatten)]
     detach_keys: DetachKeys,
-    /// Do not pass standard input on
+    /// Do not attach standard input
     #[arg(long)]
     no_stdin: bool,
-    /// Pass the signals that this command gets on to a container without a terminal
+    /// Forward signals to the container (only without a TTY)
     #[arg(long, default_value = "true")]
     sig_proxy: bool,
 }

@@ -27,22 +27,22 @@ use crate::units;
 
 #[derive(Debug, Args)]
 pub struct Config {
-    /// Keep standard input open, and pass it on
+    /// Keep standard input open and attached
     #[arg(short, long)]
     interactive: bool,
     /// Allocate a pseudo-terminal
     #[arg(short, long)]
     tty: bool,
-    /// Attach only to this stream; may be given several times
+    /// Attach only to this stream; repeatable
     #[arg(short, long, value_enum, ignore_case = true, value_name = "STREAM")]
     attach: Vec<StreamName>,
     /// Remove the container and its anonymous volumes when it ends
     #[arg(long)]
     rm: bool,
-    /// When to start the container again: no, always, unless-stopped or on-failure[:<attempts>]
+    /// Restart policy: no, always, unless-stopped or on-failure[:<attempts>]
     #[arg(long, value_name = "POLICY", value_parser = restart_policy)]
     restart: Option<(String, u32)>,
-    /// Program that replaces the image's entry point; an empty one removes it
+    /// Command that replaces the image's entry point; an empty one removes it
     #[arg(long, value_name = "PROGRAM")]
     entrypoint: Option<String>,
     #[command(flatten)]
@@ -62,10 +62,10 @@ pub struct Config {
     /// Run an init process, which forwards signals and reaps processes
     #[arg(long)]
     init: bool,
-    /// Signal that stops the program
+    /// Signal that stops the container
     #[arg(long, value_name = "SIGNAL")]
     stop_signal: Option<String>,
-    /// Seconds that the program has to stop before it is killed; -1 for no limit
+    /// Seconds to wait for the container to stop before killing it; -1 for no limit
     #[arg(long, value_name = "SECONDS", allow_negative_numbers = true)]
     stop_timeout: Option<i32>,
     /// Log driver

@@ -29,7 +29,7 @@ pub struct Create {
     /// Write the id of the container to this file, which must not exist
     #[arg(long, value_name = "FILE")]
     cidfile: Option<PathBuf>,
-    /// Show no progress of a pull
+    /// Do not show the progress of a pull
     #[arg(short, long)]
     quiet: bool,
     #[command(flatten)]

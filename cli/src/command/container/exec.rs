@@ -26,7 +26,7 @@ pub struct ExecOptions {
     detach: bool,
     #[command(flatten)]
     detach_keys: DetachKeys,
-    /// Pass standard input on
+    /// Attach standard input
     #[arg(short, long)]
     interactive: bool,
     /// Allocate a pseudo-terminal

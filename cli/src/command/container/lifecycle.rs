@@ -45,10 +45,10 @@ impl Containers {
 
 #[derive(Debug, Args)]
 pub struct Stop {
-    /// Signal that stops the program [default: that of the container]
+    /// Signal that stops the container [default: that of the container]
     #[arg(short, long)]
     signal: Option<String>,
-    /// Seconds until the program is killed; -1 for never [default: those of the container]
+    /// Seconds to wait before killing the container; -1 for never [default: those of the container]
     #[arg(short, long, alias = "time", value_name = "SECONDS", allow_negative_numbers = true)]
     timeout: Option<i32>,
     #[command(flatten)]
@@ -98,7 +98,7 @@ impl Rename {
 
 #[derive(Debug, Args)]
 pub struct Rm {
-    /// Kill containers that run, and accept names that do not exist
+    /// Kill running containers, and ignore names that do not exist
     #[arg(short, long)]
     force: bool,
     /// Also remove their anonymous volumes

@@ -9,10 +9,10 @@ use crate::units;
 
 #[derive(Debug, Args)]
 pub struct Logs {
-    /// Show the labels and variables that the options of the log driver select
+    /// Show the labels and environment variables that the log driver's options select
     #[arg(long)]
     details: bool,
-    /// Go on with new output until the container stops
+    /// Follow the output until the container stops
     #[arg(short, long)]
     follow: bool,
     /// Only show output since this time: a time in RFC 3339, seconds since 1970, or a duration such as 10m

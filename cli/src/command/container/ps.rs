@@ -28,7 +28,7 @@ const COMMAND_WIDTH: usize = 20;
 
 #[derive(Debug, Args)]
 pub struct Ps {
-    /// Also show containers that do not run
+    /// Also show stopped containers
     #[arg(short, long)]
     all: bool,
     #[command(flatten)]

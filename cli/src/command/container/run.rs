@@ -18,7 +18,7 @@ pub struct Run {
     detach: bool,
     #[command(flatten)]
     detach_keys: DetachKeys,
-    /// Pass the signals that this command gets on to the container
+    /// Forward signals to the container
     #[arg(long, default_value = "true")]
     sig_proxy: bool,
     #[command(flatten)]

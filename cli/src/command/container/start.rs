@@ -11,10 +11,10 @@ use crate::session::{DetachKeys, Session};
 
 #[derive(Debug, Args)]
 pub struct Start {
-    /// Show the output, pass signals on, and end with the container's exit code
+    /// Attach the output, forward signals, and exit with the container's exit code
     #[arg(short, long)]
     attach: bool,
-    /// Like --attach, and pass standard input on
+    /// Like --attach, and attach standard input
     #[arg(short, long)]
     interactive: bool,
     #[command(flatten)]

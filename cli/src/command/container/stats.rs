@@ -38,7 +38,7 @@ const USAGE_COLUMNS: [Column; 6] = [
 
 #[derive(Debug, Args)]
 pub struct Stats {
-    /// Also show containers that do not run
+    /// Also show stopped containers
     #[arg(short, long)]
     all: bool,
     #[command(flatten)]
@@ -53,7 +53,7 @@ pub struct StatsOptions {
     /// Output format: table, json (one object per line) or a template such as "{{.CPUPerc}}"
     #[arg(long, default_value = "table", value_name = "FORMAT")]
     format: String,
-    /// Print the first result and end
+    /// Print one sample and exit
     #[arg(long)]
     no_stream: bool,
     /// Do not shorten ids

@@ -11,7 +11,7 @@ use crate::output::stdout::write_lines;
 
 #[derive(Debug, Args)]
 pub struct Top {
-    /// The container, and options for the program ps
+    /// The container, and options for ps
     #[arg(value_names = ["CONTAINER", "PS OPTIONS"], num_args = 1.., required = true, trailing_var_arg = true)]
     container: Vec<String>,
 }

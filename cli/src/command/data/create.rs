@@ -15,7 +15,7 @@ pub struct Create {
     /// Label of the secret or config
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = units::pair)]
     label: Vec<(String, String)>,
-    /// The data are a template, which the node fills in for each task
+    /// Treat the data as a template, which the node renders for each task
     #[arg(long, value_name = "DRIVER", value_parser = ["golang"], ignore_case = true)]
     template_driver: Option<String>,
     name: String,

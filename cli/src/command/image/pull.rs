@@ -18,7 +18,7 @@ pub struct Pull {
     /// Platform of the image, such as linux/amd64
     #[arg(long)]
     platform: Option<String>,
-    /// Show no progress
+    /// Do not show progress
     #[arg(short, long)]
     quiet: bool,
     #[arg(value_name = "NAME[:TAG|@DIGEST]")]

@@ -10,7 +10,7 @@ use crate::units;
 
 #[derive(Debug, Args)]
 pub struct Connect {
-    /// Further name of the container in the network
+    /// Alias of the container in the network
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     alias: Vec<String>,
     #[command(flatten)]

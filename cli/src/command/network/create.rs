@@ -21,7 +21,7 @@ pub struct Create {
     /// Driver: overlay for the swarm; bridge for this machine; macvlan, ipvlan or a plugin for either
     #[arg(short, long, default_value = OVERLAY_DRIVER, value_name = "DRIVER")]
     driver: String,
-    /// Subnet; may be given several times [default: the next free one of the address pools]
+    /// Subnet; repeatable [default: the next free one of the address pools]
     #[arg(long, value_name = "CIDR")]
     subnet: Vec<String>,
     /// Gateway of a subnet [default: its first address]
@@ -30,13 +30,13 @@ pub struct Create {
     /// Part of a subnet from which tasks get their addresses
     #[arg(long, value_name = "CIDR")]
     ip_range: Vec<IpNet>,
-    /// Address that no task gets: <name>=<address>
+    /// Address to reserve, so that no task gets it: <name>=<address>
     #[arg(long, value_name = "NAME=ADDR", value_parser = units::pair)]
     aux_address: Vec<(String, String)>,
     /// Enable IPv6 in addition to IPv4 [default: only with --ingress]
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     ipv6: Option<bool>,
-    /// Enable IPv4: it is always enabled
+    /// Enable IPv4 (always on)
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", value_parser = only_true)]
     ipv4: Option<bool>,
     /// Driver that assigns addresses
@@ -45,13 +45,13 @@ pub struct Create {
     /// Option for the driver that assigns addresses
     #[arg(long, value_name = "KEY=VALUE", value_parser = units::pair)]
     ipam_opt: Vec<(String, String)>,
-    /// Do not let tasks reach anything outside the network through it
+    /// Block egress from the network
     #[arg(long)]
     internal: bool,
-    /// Allow containers that belong to no service to join the network
+    /// Allow standalone containers to join the network
     #[arg(long)]
     attachable: bool,
-    /// Create the network of the mesh for published ports, and replace the present one if no service uses it
+    /// Create the ingress network for published ports, replacing the current one if no service uses it
     #[arg(long)]
     ingress: bool,
     /// Scope of the network [default: swarm for an overlay, a global plugin, and --config-only without a parent; else local]

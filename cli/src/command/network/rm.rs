@@ -9,7 +9,7 @@ use crate::client::{Client, idempotent, resolve};
 
 #[derive(Debug, Args)]
 pub struct Rm {
-    /// Accept names that do not exist
+    /// Ignore names that do not exist
     #[arg(short, long)]
     force: bool,
     #[arg(required = true, value_name = "NETWORK")]

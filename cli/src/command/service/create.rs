@@ -24,8 +24,7 @@ pub struct Create {
     /// Name of the service [default: the name of the image and a random suffix]
     #[arg(long)]
     name: Option<String>,
-    /// Service mode: replicated (--replicas tasks), global (one task on each node), or a job of either kind, whose
-    /// tasks run to their end
+    /// Service mode: replicated (--replicas tasks), global (one task on each node), or a job of either kind, whose tasks run to completion
     #[arg(long, value_enum, ignore_case = true, default_value_t)]
     mode: ServiceMode,
     #[command(flatten)]
@@ -72,7 +71,7 @@ pub struct Create {
     /// Supplementary group of the user in the containers
     #[arg(long)]
     group: Vec<String>,
-    /// Entry of /etc/hosts: <host>:<address>; the address host-gateway is that of the node on which the task runs
+    /// Entry of /etc/hosts: <host>:<address>; host-gateway stands for the address of the task's node
     #[arg(long, value_parser = settings::extra_host)]
     host: Vec<String>,
     /// DNS server
@@ -92,7 +91,7 @@ pub struct Create {
     ulimit: Vec<wire::container_spec::Ulimit>,
     #[command(flatten)]
     wait_options: WaitOptions,
-    /// The image, and arguments for its program: everything after the image is passed to the program
+    /// The image and its arguments; everything after the image is passed to the container
     #[arg(value_names = ["IMAGE", "ARG"], num_args = 1.., required = true, trailing_var_arg = true)]
     image: Vec<String>,
 }

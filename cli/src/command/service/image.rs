@@ -19,7 +19,7 @@ pub struct ImageOptions {
     /// Send your registry credentials to the nodes, so that they can pull the image
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", hide_default_value = true, value_name = "BOOL", value_parser = BoolishValueParser::new(), action = clap::ArgAction::Set)]
     with_registry_auth: bool,
-    /// Do not ask the registry which version of the image the tag means now; each node does that for itself
+    /// Do not resolve the tag to a digest; each node then resolves it separately
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", hide_default_value = true, value_name = "BOOL", value_parser = BoolishValueParser::new(), action = clap::ArgAction::Set)]
     no_resolve_image: bool,
 }

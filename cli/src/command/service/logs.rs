@@ -8,13 +8,13 @@ mod printer;
 
 use std::time::{Duration, SystemTime};
 
-use swarm_client::time;
 use anyhow::{Result, bail};
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use clap::Args;
 use proto::long_lines::LongLines;
 use proto::model::{Service, ServiceId, Task};
 use proto::wire::{LogSelector, LogSubscriptionOptions, SubscribeLogsMessage, SubscribeLogsRequest};
+use swarm_client::time;
 use tokio::time::Instant;
 use tonic::{Code, Status, Streaming};
 

@@ -142,10 +142,10 @@ fn way_out(name: &str, update: &UpdateStatus) -> Option<String> {
     match update.state {
         UpdateState::Paused => Some(format!(
             "the update of service {name} is paused ({reason}): go back with \"swarmctl service rollback {name}\", or \
-             go on with {resume}"
+             continue with {resume}"
         )),
         UpdateState::RollbackPaused => {
-            Some(format!("the rollback of service {name} is paused ({reason}): go on with {resume}"))
+            Some(format!("the rollback of service {name} is paused ({reason}): continue with {resume}"))
         }
         _ => None,
     }

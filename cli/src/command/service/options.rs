@@ -55,10 +55,10 @@ pub struct Options {
     /// Run an init process in each container, which forwards signals and reaps processes
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", value_parser = BoolishValueParser::new())]
     init: Option<bool>,
-    /// Signal that stops the program
+    /// Signal that stops the container
     #[arg(long, value_name = "SIGNAL")]
     stop_signal: Option<String>,
-    /// Time that a program has to stop before it is killed
+    /// Time to wait for a container to stop before killing it
     #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     stop_grace_period: Option<Duration>,
     /// OOM score adjustment, -1000 to 1000: the kernel kills processes with high values first if memory runs
@@ -71,10 +71,10 @@ pub struct Options {
     #[command(flatten)]
     resources: resources::Resources,
 
-    /// When a task that has ended is replaced: none (never), on-failure or any (always)
+    /// When to replace a task that has exited: none (never), on-failure or any (always)
     #[arg(long, value_enum, ignore_case = true)]
     restart_condition: Option<RestartCondition>,
-    /// Time before a task that has ended is replaced
+    /// Delay before replacing a task that has exited
     #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     restart_delay: Option<Duration>,
     /// Maximum number of replacements; 0 for no limit
@@ -87,7 +87,7 @@ pub struct Options {
     #[command(flatten)]
     rolling: rolling::Rolling,
 
-    /// Log driver: json-file, local, journald, syslog, fluentd, gelf or none; it drops the options of the one before
+    /// Log driver: json-file, local, journald, syslog, fluentd, gelf or none; changing it drops the previous driver's options
     #[arg(long, value_name = "DRIVER")]
     log_driver: Option<String>,
     /// Option of the log driver, such as max-size=10m

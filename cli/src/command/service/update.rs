@@ -29,13 +29,13 @@ pub struct Update {
     /// New image
     #[arg(long)]
     image: Option<String>,
-    /// Arguments for the image's program
+    /// Arguments for the image's entry point
     #[arg(long, value_name = "COMMAND", value_parser = settings::words)]
     args: Option<std::vec::Vec<String>>,
     /// Replace all tasks even if nothing else changes; a job runs again
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", hide_default_value = true, value_name = "BOOL", value_parser = BoolishValueParser::new(), action = clap::ArgAction::Set)]
     force: bool,
-    /// Restore the settings before the last update; no other settings can be changed with it
+    /// Restore the settings from before the last update; cannot be combined with other changes
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", hide_default_value = true, value_name = "BOOL", value_parser = BoolishValueParser::new(), action = clap::ArgAction::Set)]
     rollback: bool,
     #[command(flatten)]
@@ -191,7 +191,10 @@ impl Update {
         let answer = match resolved.take() {
             Some(answer) => answer,
             None => {
-                self.options.image.resolve(client, task.container_mut(), &service.spec.task.container.image).await
+                self.options
+                    .image
+                    .resolve(client, task.container_mut(), &service.spec.task.container.image)
+                    .await
             }
         };
         resolved.insert(answer).apply(task);

@@ -23,26 +23,25 @@ const POLL_PERIOD: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Args)]
 pub struct Ca {
-    /// Replace the root certificate by a new one, or by the one in --ca-cert
+    /// Replace the root certificate with a new one, or with the one in --ca-cert
     #[arg(long)]
     rotate: bool,
-    /// New root certificate (PEM); give its key with --ca-key, or the --external-ca that has the key
+    /// New root certificate (PEM); give its key with --ca-key, or the --external-ca that holds the key
     #[arg(long, value_name = "FILE", requires = "rotate")]
     ca_cert: Option<PathBuf>,
     /// Private key of --ca-cert (PKCS#8 PEM, on the curve P-256)
     #[arg(long, value_name = "FILE", requires_all = ["rotate", "ca_cert"])]
     ca_key: Option<PathBuf>,
-    /// External CA that signs with the key of the new root: protocol=cfssl,url=https://...[,cacert=FILE]; may
-    /// be given several times [default of cacert: --ca-cert]
+    /// External CA that signs with the key of the new root: protocol=cfssl,url=https://...[,cacert=FILE]; repeatable [default of cacert: --ca-cert]
     #[arg(long, value_name = "SIGNER", requires = "rotate")]
     external_ca: Vec<ExternalCa>,
-    /// Validity of node certificates that are issued from now on
+    /// Validity period of newly issued node certificates
     #[arg(long, value_name = "DURATION", value_parser = units::duration, requires = "rotate")]
     cert_expiry: Option<Duration>,
     /// Do not wait until all nodes have certificates of the new root
     #[arg(short, long)]
     detach: bool,
-    /// Show no progress
+    /// Do not show progress
     #[arg(short, long)]
     quiet: bool,
     #[command(flatten)]
@@ -151,7 +150,7 @@ fn der(pem: &[u8]) -> Vec<u8> {
 /// rotation.
 pub async fn wait_for_rotation(client: &Client, quiet: bool) -> Result<()> {
     let goes_on =
-        "The managers go on with the change to the new root; \"swarmctl info\" shows when it is complete.";
+        "The managers continue with the change to the new root; \"swarmctl info\" shows when it is complete.";
     unless_interrupted(Box::pin(watch_rotation(client, quiet)), goes_on.into()).await
 }
 

@@ -18,7 +18,7 @@ pub struct ChangeAddr {
     /// Address or interface for traffic between tasks
     #[arg(long, value_name = "ADDR")]
     data_path_addr: Option<String>,
-    /// Address of a manager, if none is left at the addresses that this node knows: <host>[:port]
+    /// Address of a manager, for when no known manager address works: <host>[:port]
     #[arg(long, value_name = "HOST:PORT")]
     manager: Option<String>,
 }

@@ -18,7 +18,7 @@ pub struct Init {
     /// UDP port for traffic between tasks, 1024 to 49151 [default: 4789]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u32).range(1024..=49151))]
     data_path_port: Option<u32>,
-    /// Address pool for the subnets of networks that are created without one; may be given several times
+    /// Address pool for the subnets of networks that are created without one; repeatable
     /// [default: 10.0.0.0/8 and, for IPv6, an fd00::/8 block of the swarm's own]
     #[arg(long, value_delimiter = ',', value_name = "CIDR")]
     default_addr_pool: Vec<String>,
@@ -33,7 +33,7 @@ pub struct Init {
     #[arg(long, conflicts_with_all = ["data_path_port", "default_addr_pool", "default_addr_pool_mask_length", "availability"])]
     force_new_cluster: bool,
     /// External CA that signs certificates instead of the managers:
-    /// protocol=cfssl,url=https://...,cacert=FILE; may be given several times. The new swarm changes to the
+    /// protocol=cfssl,url=https://...,cacert=FILE; repeatable. The new swarm changes to the
     /// root certificate in cacert at once
     #[arg(long, value_name = "SIGNER", conflicts_with = "force_new_cluster")]
     external_ca: Vec<ExternalCa>,

@@ -12,7 +12,7 @@ use crate::units;
 
 #[derive(Debug, Default, Args)]
 pub struct Settings {
-    /// Ended tasks that are kept for each slot [default: 5]
+    /// Number of finished tasks to keep for each slot [default: 5]
     #[arg(long, value_name = "N")]
     task_history_limit: Option<u32>,
     /// Heartbeat period: a dead machine is Down within one, a silent daemon after three or more [default: 5s]
@@ -30,13 +30,13 @@ pub struct Settings {
     /// Older Raft snapshots to keep [default: 0]
     #[arg(long, value_name = "N")]
     max_snapshots: Option<u64>,
-    /// Log entries that are kept after a Raft snapshot, for managers that were away [default: 500]
+    /// Log entries to keep after a Raft snapshot, for managers that fall behind [default: 500]
     #[arg(long, value_name = "N")]
     log_entries_for_slow_followers: Option<u64>,
-    /// Let services have --privileged, with which a task can do anything to its node [default: false]
+    /// Allow services to use --privileged, which gives a task full control of its node [default: false]
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", value_parser = BoolishValueParser::new())]
     allow_privileged: Option<bool>,
-    /// Let services have --device and --gpus [default: false]
+    /// Allow services to use --device and --gpus [default: false]
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", value_parser = BoolishValueParser::new())]
     allow_devices: Option<bool>,
 }

@@ -23,7 +23,7 @@ use crate::units;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Save the state that the manager on this node has to a file
+    /// Save this manager's copy of the swarm's state to a file
     Save(Save),
     /// Restore a swarm from a file, with this node as its only manager
     Restore(Restore),

@@ -14,7 +14,7 @@ pub struct Update {
     #[command(flatten)]
     settings: Settings,
     /// External CA that signs certificates instead of the managers:
-    /// protocol=cfssl,url=https://...[,cacert=FILE]; may be given several times. Replaces all present ones
+    /// protocol=cfssl,url=https://...[,cacert=FILE]; repeatable. Replaces all current ones
     #[arg(long, value_name = "SIGNER", conflicts_with = "external_ca_rm")]
     external_ca: Vec<ExternalCa>,
     /// Remove all external CAs, so that the managers sign certificates again

@@ -47,7 +47,7 @@ impl Attach {
 
 #[derive(Debug, Args)]
 pub struct Top {
-    /// A task, SERVICE.SLOT or a service, and options for the program ps
+    /// A task, SERVICE.SLOT or a service, and options for ps
     #[arg(value_names = ["TASK", "PS OPTIONS"], num_args = 1.., required = true, trailing_var_arg = true)]
     task: Vec<String>,
 }

@@ -118,11 +118,7 @@ impl TaskTable {
     }
 }
 
-async fn matching_tasks(
-    client: &Client,
-    mut filters: Filters,
-    conditions: Conditions,
-) -> Result<Vec<Task>> {
+async fn matching_tasks(client: &Client, mut filters: Filters, conditions: Conditions) -> Result<Vec<Task>> {
     conditions.check_words("desired-state", &DESIRED_STATES)?;
     let (mut nodes, mut services) = (Vec::new(), Vec::new());
     for name in conditions.values("node") {

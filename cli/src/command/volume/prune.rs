@@ -11,7 +11,7 @@ use crate::output::warning::note;
 
 #[derive(Debug, Args)]
 pub struct PruneVolumes {
-    /// Also remove volumes with a name
+    /// Also remove named volumes
     #[arg(short, long)]
     all: bool,
     #[command(flatten)]

@@ -12,7 +12,7 @@ use crate::node_choice::{self, Answers, NodeChoice, REMOVAL_TIMEOUT};
 
 #[derive(Debug, Args)]
 pub struct Rm {
-    /// Accept names that do not exist
+    /// Ignore names that do not exist
     #[arg(short, long)]
     force: bool,
     /// Delete the data even if a service names the volume; its next task starts with an empty one

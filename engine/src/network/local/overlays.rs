@@ -142,7 +142,7 @@ impl Shared {
                 if let Some(reason) =
                     lease.joined_overlay().and_then(|overlay| revoked.get(&overlay.network.id))
                 {
-                    tracing::warn!(container = container.name, network, %reason, "a container goes on without its network");
+                    tracing::warn!(container = container.name, network, %reason, "a container keeps running without its network");
                     *lease = Lease { overlay: lease.overlay.take(), ..Lease::default() };
                 }
             }

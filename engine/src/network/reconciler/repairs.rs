@@ -86,7 +86,7 @@ pub(super) fn count(changes: &[String], mended: &AtomicU64) {
     tracing::warn!(
         changes = changes.len(),
         first = first.join("; "),
-        "mended the node's network, which others had changed"
+        "repaired the node's network, which another program had changed"
     );
     mended.fetch_add(changes.len() as u64, Ordering::Relaxed);
 }

@@ -23,13 +23,13 @@ pub enum Error {
     Other { what: &'static str, wanted: String, found: String },
     #[error("it is for the names {found:?}; {wanted:?} were asked for")]
     Names { wanted: Vec<String>, found: Vec<String> },
-    #[error("it is that of a CA")]
+    #[error("it is a CA certificate")]
     Ca,
-    #[error("it is not that of a CA")]
+    #[error("it is not a CA certificate")]
     NoCa,
     #[error("{0}")]
     Untrusted(String),
-    #[error("its subject is encoded differently from that of the new root")]
+    #[error("its subject is encoded differently from the new root's subject")]
     Subject,
 }
 

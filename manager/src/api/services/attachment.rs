@@ -76,7 +76,7 @@ fn check_host_gateway(tables: &Tables, task: &TaskSpec) -> Result<(), Error> {
             Some(network) => {
                 let (name, driver) = (network.name(), &network.spec.driver.name);
                 let remedy = format!(
-                    "it needs a route to the node, but the {driver} network {name:?} is the way out: name an address"
+                    "it needs a route to the node, but the {driver} network {name:?} is its egress: name an address"
                 );
                 Err(Error::invalid("spec.task.container.hosts", entry, remedy))
             }

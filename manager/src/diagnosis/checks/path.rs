@@ -36,7 +36,7 @@ pub fn name(node: &str, name: &Name) -> TraceStep {
     } else if found.is_empty() {
         let code = &resolved.code;
         let remedy =
-            "docs/reference/dns.md lists the names that a task can resolve; they are those of its own networks";
+            "docs/reference/dns.md lists the names that a task can resolve; they belong to its own networks";
         step.wrong(format!("{query} has no address for the task: {code}{forwarded}"), remedy);
     } else if !name.expected.is_empty() && !name.expected.iter().any(|address| found.contains(address)) {
         let expected: Vec<String> = name.expected.iter().map(ToString::to_string).collect();

@@ -3,12 +3,15 @@
 use std::collections::{BTreeSet, HashMap};
 
 use ipnet::IpNet;
-use proto::model::{Attachment, AttachmentConfig, Endpoint, EndpointMode, Family, Network, NetworkId, NetworkState, Service, ServiceId, Task, VirtualIp};
+use proto::model::{
+    Attachment, AttachmentConfig, Endpoint, EndpointMode, Family, Network, NetworkId, NetworkState, Service,
+    ServiceId, Task, VirtualIp,
+};
 use raft_store::Tables;
 
-use crate::addresses::AddressAllocator;
 use super::networks::NetworkAllocator;
 use super::{Action, Item, is_waiting, mesh};
+use crate::addresses::AddressAllocator;
 use crate::reconcile::WorkItems;
 
 pub(super) fn plan(view: &Tables, items: &WorkItems<Item>) -> Vec<Action> {

@@ -9,8 +9,8 @@ use proto::model::{
 };
 use raft_store::{Tables, Transaction};
 
-use super::slot::SlotId;
 use super::rollback;
+use super::slot::SlotId;
 use super::status::{job_status, rebalance_started_at};
 
 #[derive(Clone, Debug, PartialEq)]

@@ -12,8 +12,8 @@ use proto::model::{Mode, Node, NodeState, Service, Task, TaskState, UpdateOrder}
 use raft_store::Tables;
 
 use super::Action;
-use super::service_plan::ServicePlan;
 use super::restart::ended_by_itself;
+use super::service_plan::ServicePlan;
 use super::slot::{Goal, SlotId, SlotTasks, is_viable, may_still_run};
 use super::update::is_alive;
 

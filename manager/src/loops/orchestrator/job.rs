@@ -13,10 +13,10 @@ use raft_store::Tables;
 use ring::digest::{SHA256, digest};
 
 use self::run::Run;
-use super::status::job_status;
 use super::Action;
 use super::service_plan::ServicePlan;
 use super::slot::SlotId;
+use super::status::job_status;
 
 pub(super) fn plan(view: &Tables, service: &Service, now: SystemTime) -> ServicePlan {
     let before = job_status(service);

@@ -16,8 +16,8 @@ use raft_store::{Change, Object, Tables, Transaction};
 
 use super::job::has_completed;
 use super::restart::history_needed;
-use crate::reconcile::{Plan, Reconciler, WorkItems};
 use crate::placement::missing_paths;
+use crate::reconcile::{Plan, Reconciler, WorkItems};
 
 /// The time after which the tasks of a node that is down are given up: long enough for a repair.
 const ORPHANED_AFTER: Duration = Duration::from_secs(24 * 3600);

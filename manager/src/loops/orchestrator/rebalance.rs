@@ -10,10 +10,10 @@ use std::time::SystemTime;
 use proto::model::{RebalanceStatus, Service, Task, TaskId, TaskState};
 use raft_store::Tables;
 
-use super::status::rebalance_started_at;
 use super::Action;
 use super::service_plan::ServicePlan;
 use super::slot::{SlotId, SlotTasks, cause, is_viable};
+use super::status::rebalance_started_at;
 use super::update::is_updating;
 use crate::loops::pending_task;
 use crate::placement::{accepts_tasks, moves};

@@ -7,8 +7,8 @@ use std::time::SystemTime;
 use proto::model::{Node, Service, Task, TaskId, TaskState, TaskStatus};
 use raft_store::Tables;
 
-use super::wait_phrase::{for_node, for_restart, for_stop};
 use super::slot::{SlotTasks, may_still_run, slots};
+use super::wait_phrase::{for_node, for_restart, for_stop};
 use super::{eviction, job, restart};
 
 /// Returns a message for the newest task of each slot that waits.
@@ -49,4 +49,3 @@ fn for_predecessor(view: &Tables, slot: &SlotTasks<'_>) -> Option<String> {
         slot.tasks.iter().find(|task| task.desired > TaskState::Running && may_still_run(view, task))?;
     for_stop(view, stopping)
 }
-

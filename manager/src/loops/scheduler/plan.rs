@@ -8,12 +8,12 @@ use raft_store::Tables;
 
 use super::is_waiting;
 use super::volumes::{PlacedVolume, Placements};
-use crate::reconcile::Plan;
 use crate::placement::filter::{self, Requirements};
 use crate::placement::node_set::{NodeInfo, NodeSet};
 use crate::placement::rank::Ranking;
-use crate::volume_affinity::Affinity;
 use crate::placement::{accepts_tasks, missing_paths};
+use crate::reconcile::Plan;
+use crate::volume_affinity::Affinity;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {

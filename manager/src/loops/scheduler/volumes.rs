@@ -6,8 +6,8 @@ use proto::model::{Meta, Node, NodeId, Task, TaskState, VolumeName, VolumePlacem
 use raft_store::{Tables, Transaction};
 
 use crate::placement::filter::no_suitable_node;
-use crate::volume_affinity::{self, Affinity};
 use crate::placement::{accepts_tasks, condition};
+use crate::volume_affinity::{self, Affinity};
 
 /// The placements as they will be when the plan so far is committed.
 pub struct Placements<'a> {
@@ -62,7 +62,8 @@ impl<'a> Placements<'a> {
             let placement = self.view.volume_placement(name).filter(|_| !self.planned.contains_key(name));
             placement.is_some_and(|placement| is_unused(self.view, placement, task))
         };
-        let unused: Vec<VolumeName> = volume_affinity::of(task).map(|(name, _)| name).filter(is_unused).collect();
+        let unused: Vec<VolumeName> =
+            volume_affinity::of(task).map(|(name, _)| name).filter(is_unused).collect();
         self.planned.extend(unused.iter().map(|name| (name.clone(), None)));
         unused
     }

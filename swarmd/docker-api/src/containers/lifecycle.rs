@@ -1,12 +1,12 @@
 //! Starts, stops and removes containers, and waits for them.
 
-use swarm_client::Filters;
 use engine::Engine;
 use engine::container::{Container, Status, StopOptions};
 use engine::runtime::Signal;
 use futures_util::stream;
 use http::StatusCode;
 use serde_json::{Value, json};
+use swarm_client::Filters;
 
 use super::{config, is_task, of_user};
 use crate::error::Error;

@@ -3,13 +3,13 @@
 use std::cmp::Reverse;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use swarm_client::Filters;
 use engine::Engine;
 use engine::container::{Container, State, Status};
 use engine::health::HealthStatus;
 use engine::runtime::{Mount, MountKind};
 use regex::RegexSet;
 use serde_json::{Value, json};
+use swarm_client::Filters;
 
 use super::config::with_protocol;
 use super::{find, inspect, is_task, mounts};

@@ -3,14 +3,9 @@
 use std::path::PathBuf;
 
 use docker_json::read::{Error, Object};
-use engine::Engine;
-use engine::container::{Container, RestartPolicy, Spec};
+use engine::container::{RestartPolicy, Spec};
 use engine::runtime::{DeviceLimit, Resources};
 use serde_json::{Value, json};
-
-use crate::request::Request;
-use crate::response::{self, Answer};
-use crate::version::Version;
 
 /// Reads the limits that no update can change.
 pub fn read_fixed(json: &Object<'_>, resources: &mut Resources) -> Result<(), Error> {
@@ -18,7 +13,7 @@ pub fn read_fixed(json: &Object<'_>, resources: &mut Resources) -> Result<(), Er
         None | Some(-1) => None,
         Some(percent @ 0..=100) => percent.try_into().ok(),
         Some(_) => {
-            return Err(json.error("MemorySwappiness", "expected 0 to 100, or -1 for that of the machine"));
+            return Err(json.error("MemorySwappiness", "expected 0 to 100, or -1 for the machine's setting"));
         }
     };
     resources.oom_kill_disabled = json.get("OomKillDisable")?;

@@ -43,7 +43,7 @@ fn refuse_fixed(json: &Object<'_>, spec: &Spec) -> Result<(), Error> {
         let given: Value = json.get(name)?;
         let is_value = if given.is_number() { given != -1 } else { host_config::is_set(&given) };
         if is_value && given != current[name] {
-            return Err(json.error(name, "it cannot be changed: create the container anew"));
+            return Err(json.error(name, "it cannot be changed: recreate the container"));
         }
     }
     Ok(())

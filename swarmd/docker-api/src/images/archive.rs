@@ -58,7 +58,10 @@ pub async fn receive<T, F: Future<Output = Result<T, Error>>>(
 
 async fn forward(body: &mut Incoming, mut writer: DuplexStream) -> Result<(), Error> {
     let stalled = |_| {
-        Error::new(StatusCode::REQUEST_TIMEOUT, format!("the archive did not go on within {IDLE_TIMEOUT:?}"))
+        Error::new(
+            StatusCode::REQUEST_TIMEOUT,
+            format!("no more of the archive arrived within {IDLE_TIMEOUT:?}"),
+        )
     };
     while let Some(frame) = tokio::time::timeout(IDLE_TIMEOUT, body.frame()).await.map_err(stalled)? {
         let frame = frame.map_err(|error| Error::invalid(format!("cannot read the archive: {error}")))?;

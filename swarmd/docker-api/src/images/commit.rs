@@ -8,11 +8,11 @@ use engine::image::ImageDetails;
 use http::StatusCode;
 use serde_json::{Map, Value, json};
 
-use crate::{processes, containers};
 use super::{changes, with_tag};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{self, Answer};
+use crate::{containers, processes};
 
 pub async fn commit(engine: &Engine, mut request: Request) -> Answer {
     let body = request.json().await?;

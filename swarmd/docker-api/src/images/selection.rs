@@ -2,9 +2,9 @@
 
 use std::time::SystemTime;
 
-use swarm_client::Filters;
 use engine::Engine;
 use engine::image::{ImageDetails, repository_of};
+use swarm_client::Filters;
 
 use crate::error::Error;
 use crate::request::Request;

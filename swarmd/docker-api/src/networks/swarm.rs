@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use swarm_client::Object as _;
 use docker_json::network::Swarm;
 use docker_json::read;
 use engine::network::local::{Attached, LocalNetworks};
@@ -13,6 +12,7 @@ use proto::model::{Network, Node, Service, Task, is_node_local_driver};
 use proto::wire::network_spec::ConfigFrom;
 use proto::wire::{CreateNetworkRequest, NetworkSpec, RemoveNetworkRequest};
 use serde_json::Value;
+use swarm_client::Object as _;
 use tokio::time::{Instant, sleep};
 
 use crate::daemon::Daemon;

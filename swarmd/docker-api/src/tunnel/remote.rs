@@ -5,12 +5,12 @@
 use std::io;
 use std::time::Duration;
 
-use swarm_client::http_once::{self, Reply};
 use http::{HeaderValue, StatusCode, header};
 use http_body_util::{BodyExt, Limited};
 use proto::model::{NodeId, Task, TaskId};
 use proto::tunnel::Tunnel;
 use serde_json::Value;
+use swarm_client::http_once::{self, Reply};
 
 use super::task_name::{TaskName, is_id};
 use crate::daemon::Daemon;

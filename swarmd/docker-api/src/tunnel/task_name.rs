@@ -1,9 +1,9 @@
 //! Finds the task of the swarm that the name of a container stands for.
 
-use swarm_client::Object as _;
 use proto::model::id::ID_DIGITS;
 use proto::model::{Task, TaskState};
 use proto::wire::list_tasks_request::Filters;
+use swarm_client::Object as _;
 
 use crate::daemon::Daemon;
 use crate::error::Error;

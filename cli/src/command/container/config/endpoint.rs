@@ -28,7 +28,7 @@ pub struct EndpointOptions {
     /// IPv6 address of the container
     #[arg(long, value_name = "ADDR")]
     ip6: Option<Ipv6Addr>,
-    /// Further address of the container, in 169.254.0.0/16 or fe80::/10
+    /// Link-local address of the container, in 169.254.0.0/16 or fe80::/10
     #[arg(long, value_name = "ADDR")]
     link_local_ip: Vec<IpAddr>,
     /// Reach another container by a name: <container>[:<alias>]

@@ -28,13 +28,13 @@ pub struct Isolation {
     /// or writable-cgroups
     #[arg(long, value_name = "OPTION")]
     security_opt: Vec<String>,
-    /// Further group of the user
+    /// Supplementary group of the user
     #[arg(long, value_name = "GROUP")]
     group_add: Vec<String>,
     /// Device of this machine: <path>[:<path in the container>][:<r, w and m>], or a CDI name
     #[arg(long, value_parser = device)]
     device: Vec<Device>,
-    /// Devices that the container may use once it has their files, such as "c 188:* rwm"
+    /// Rule for the device cgroup, such as "c 188:* rwm"
     #[arg(long, value_name = "RULE")]
     device_cgroup_rule: Vec<String>,
     /// GPUs of this machine: all, a number, or device=<id>,…
@@ -49,13 +49,13 @@ pub struct Isolation {
     /// IPC namespace: private, shareable, none, host to share the machine's, or container:<name>
     #[arg(long, value_name = "MODE")]
     ipc: Option<String>,
-    /// UTS namespace: host for that of this machine
+    /// UTS namespace: host to share the machine's
     #[arg(long, value_name = "MODE")]
     uts: Option<String>,
     /// Cgroup namespace: private, or host to share the machine's [default: private with cgroup v2]
     #[arg(long, value_name = "MODE")]
     cgroupns: Option<String>,
-    /// User namespace: host, which every container has
+    /// User namespace: only host is supported
     #[arg(long, value_name = "MODE")]
     userns: Option<String>,
     /// OCI runtime, which must be the one that the daemon uses

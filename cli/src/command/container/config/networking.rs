@@ -22,7 +22,7 @@ pub struct Networking {
     /// MAC address in the first network
     #[arg(long, value_name = "ADDR")]
     mac_address: Option<String>,
-    /// Further name of the container in the first network
+    /// Alias of the container in the first network
     #[arg(long, alias = "net-alias", value_name = "NAME")]
     network_alias: Vec<String>,
     /// Publish a port on this machine: [[<address>:]<published>:]<target>[/<protocol>]

@@ -13,13 +13,13 @@ pub struct Resources {
     /// Memory limit, such as 512m
     #[arg(short, long, value_name = "BYTES", value_parser = units::bytes)]
     memory: Option<u64>,
-    /// Memory that the container keeps when the machine is short of it
+    /// Soft memory limit, which applies when the machine is low on memory
     #[arg(long, value_name = "BYTES", value_parser = units::bytes)]
     memory_reservation: Option<u64>,
     /// Limit of memory and swap together; -1 for any amount of swap
     #[arg(long, value_name = "BYTES", value_parser = bytes_or_unlimited, allow_negative_numbers = true)]
     memory_swap: Option<i64>,
-    /// Readiness to swap the container's memory out, 0 to 100 (only with cgroup v1)
+    /// Swappiness of the container's memory, 0 to 100 (only with cgroup v1)
     #[arg(long, value_name = "PERCENT", allow_negative_numbers = true)]
     memory_swappiness: Option<i64>,
     /// Let processes wait for memory instead of killing them (only with cgroup v1)
@@ -28,7 +28,7 @@ pub struct Resources {
     /// CPU limit, such as 0.5
     #[arg(long, value_parser = units::nano_cpus)]
     cpus: Option<u64>,
-    /// Weight of the container when CPUs are short; the usual one is 1024
+    /// Relative CPU weight; the default is 1024
     #[arg(short, long, value_name = "WEIGHT")]
     cpu_shares: Option<u64>,
     /// Period of --cpu-quota
@@ -43,28 +43,28 @@ pub struct Resources {
     /// NUMA nodes whose memory the container may use, such as 0-1
     #[arg(long, value_name = "NODES")]
     cpuset_mems: Option<String>,
-    /// Weight of the container when disks are busy, 10 to 1000
+    /// Relative block I/O weight, 10 to 1000
     #[arg(long, value_name = "WEIGHT")]
     blkio_weight: Option<u16>,
-    /// Weight of the container when one disk is busy
+    /// Relative block I/O weight on one device
     #[arg(long, value_name = "DEVICE:WEIGHT", value_parser = count_of_device)]
     blkio_weight_device: Vec<(String, u64)>,
-    /// Bytes a second that the container may read from a disk, such as /dev/sda:10m
+    /// Bytes per second that the container may read from a disk, such as /dev/sda:10m
     #[arg(long, value_name = "DEVICE:BYTES", value_parser = bytes_of_device)]
     device_read_bps: Vec<(String, u64)>,
-    /// Bytes a second that the container may write to a disk
+    /// Bytes per second that the container may write to a disk
     #[arg(long, value_name = "DEVICE:BYTES", value_parser = bytes_of_device)]
     device_write_bps: Vec<(String, u64)>,
-    /// Reads a second from a disk, such as /dev/sda:100
+    /// Reads per second from a disk, such as /dev/sda:100
     #[arg(long, value_name = "DEVICE:N", value_parser = count_of_device)]
     device_read_iops: Vec<(String, u64)>,
-    /// Writes a second to a disk
+    /// Writes per second to a disk
     #[arg(long, value_name = "DEVICE:N", value_parser = count_of_device)]
     device_write_iops: Vec<(String, u64)>,
     /// Maximum number of processes; -1 for no limit
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pids_limit: Option<i64>,
-    /// Preference for being killed when memory runs out, -1000 to 1000
+    /// OOM score adjustment, -1000 to 1000
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     oom_score_adj: Option<i32>,
     /// Resource limit: <name>=<soft>[:<hard>]

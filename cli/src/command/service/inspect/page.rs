@@ -3,10 +3,13 @@
 use std::time::SystemTime;
 
 use docker_json::service::update_state;
-use proto::model::{EndpointMode, Mode, Network, PortConfig, Preference, Resources, Schedule, Service, TaskSpec, UpdateConfig, address_or_subnet};
+use proto::model::{
+    EndpointMode, Mode, Network, PortConfig, Preference, Resources, Schedule, Service, TaskSpec,
+    UpdateConfig, address_or_subnet,
+};
 
-use super::value::{unless_zero, word};
 use super::container;
+use super::value::{unless_zero, word};
 use crate::output::pretty::{Page, binary_size};
 use crate::units;
 

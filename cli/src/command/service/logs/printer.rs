@@ -33,7 +33,7 @@ pub struct LineFormat {
     /// Do not shorten the ids of tasks
     #[arg(long)]
     no_trunc: bool,
-    /// Print the labels and variables that the options of the log driver select
+    /// Print the labels and environment variables that the log driver's options select
     #[arg(long)]
     details: bool,
 }

@@ -16,10 +16,10 @@ const RESET: &str = "RESET";
 
 #[derive(Debug, Args)]
 pub struct Privileges {
-    /// Add a Linux capability, or take back that it was dropped; RESET takes back all additions
+    /// Add a Linux capability, or undo a --cap-drop; RESET undoes all additions
     #[arg(long, value_name = "CAPABILITY", value_parser = capability)]
     cap_add: Vec<String>,
-    /// Drop a Linux capability, or take back that it was added; RESET takes back all drops
+    /// Drop a Linux capability, or undo a --cap-add; RESET undoes all drops
     #[arg(long, value_name = "CAPABILITY", value_parser = capability)]
     cap_drop: Vec<String>,
     /// Give the containers all capabilities and devices; needs "swarm update --allow-privileged"

@@ -4,7 +4,7 @@ use anyhow::{Result, bail};
 use clap::{Args, value_parser};
 use proto::wire;
 
-use super::{set};
+use super::set;
 use crate::units;
 
 #[derive(Debug, Args)]
@@ -18,10 +18,10 @@ pub struct Resources {
     /// Maximum number of processes of each task; 0 or -1 for no limit
     #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(-1..=i64::from(u32::MAX)))]
     limit_pids: Option<i64>,
-    /// Swap that each task may use beside --limit-memory; -1 for no limit [default: as much as that limit]
+    /// Swap that each task may use in addition to --limit-memory; -1 for no limit [default: as much as that limit]
     #[arg(long, value_name = "BYTES", value_parser = swap_bytes)]
     memory_swap: Option<i64>,
-    /// Readiness of the kernel to swap out the memory of a task, 0 to 100; -1 for that of the node
+    /// Swappiness of each task's memory, 0 to 100; -1 for the node's setting
     #[arg(long, value_name = "PERCENT", value_parser = value_parser!(i64).range(-1..=100))]
     memory_swappiness: Option<i64>,
     /// CPUs that are reserved for each task

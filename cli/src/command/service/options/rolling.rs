@@ -28,7 +28,7 @@ pub struct Rolling {
     /// Time after the start of a new task in which its failure counts as a failed update
     #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     update_monitor: Option<Duration>,
-    /// Share of the tasks that may fail in an update, 0 to 1
+    /// Fraction of the tasks that may fail in an update, 0 to 1
     #[arg(long, value_name = "RATIO", value_parser = units::ratio)]
     update_max_failure_ratio: Option<f32>,
 
@@ -47,7 +47,7 @@ pub struct Rolling {
     /// Time after the start of a task in which its failure counts as a failed rollback
     #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     rollback_monitor: Option<Duration>,
-    /// Share of the tasks that may fail in a rollback, 0 to 1
+    /// Fraction of the tasks that may fail in a rollback, 0 to 1
     #[arg(long, value_name = "RATIO", value_parser = units::ratio)]
     rollback_max_failure_ratio: Option<f32>,
 }

@@ -18,10 +18,10 @@ pub struct Scheduling {
     /// Time zone of the schedule, such as Europe/Berlin [default: UTC]
     #[arg(long, value_name = "ZONE")]
     schedule_timezone: Option<String>,
-    /// Action if the run before has not ended: skip this one, queue it, or replace that one [default: skip]
+    /// Action if the previous run is still active: skip the new run, queue it, or replace the old one [default: skip]
     #[arg(long, value_enum, ignore_case = true, value_name = "ACTION")]
     schedule_overlap: Option<Overlap>,
-    /// Action for times at which the managers were away: run-once for all of them, or skip [default: run-once]
+    /// Action for runs that were missed while the managers were down: run-once for all of them, or skip [default: run-once]
     #[arg(long, value_enum, ignore_case = true, value_name = "ACTION")]
     schedule_missed: Option<Missed>,
 }

@@ -161,7 +161,7 @@ pub struct Placement {
     /// Remove a placement constraint
     #[arg(long, value_name = "EXPRESSION")]
     constraint_rm: Vec<String>,
-    /// Add a placement preference behind the others, such as spread=node.labels.zone
+    /// Append a placement preference, such as spread=node.labels.zone
     #[arg(long, value_name = "PREFERENCE", value_parser = settings::preference)]
     placement_pref_add: Vec<wire::PlacementPreference>,
     /// Remove a placement preference
