@@ -8,11 +8,15 @@ use super::node::{Node, Operand, Pipeline};
 use super::parser;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Piece {
+pub enum Piece<'t> {
     /// Text outside of actions, or a string in an action: `{{"{{"}}` writes two braces.
     Text(String),
-    /// The path of a field. `{{.Labels.a.b}}` and `{{index .Labels "a.b"}}` both have the path `.Labels.a.b`.
-    Field(String),
+    Field {
+        /// `{{.Labels.a.b}}` and `{{index .Labels "a.b"}}` both have the path `.Labels.a.b`.
+        path: String,
+        /// What the user wrote between the braces, for errors.
+        action: &'t str,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,32 +28,35 @@ pub enum PlaceholderError {
 }
 
 /// Splits `text` into text and fields.
-pub fn placeholders(text: &str) -> Result<Vec<Piece>, PlaceholderError> {
-    let error_at =
-        |offset: usize| match text[offset..].strip_prefix("{{").and_then(|rest| rest.split_once("}}")) {
-            Some((action, _)) => PlaceholderError::Unsupported(action.into()),
-            None => PlaceholderError::Unclosed,
-        };
+pub fn placeholders(text: &str) -> Result<Vec<Piece<'_>>, PlaceholderError> {
+    let action_at = |offset: usize| Some(text[offset..].strip_prefix("{{")?.split_once("}}")?.0);
+    let error_at = |offset| {
+        action_at(offset)
+            .map_or(PlaceholderError::Unclosed, |action| PlaceholderError::Unsupported(action.into()))
+    };
     let nodes = parser::parse_placeholders(text).map_err(|error| error_at(error.offset))?;
     let piece = |node| match node {
         Node::Text(text) => Ok(Piece::Text(text)),
-        Node::Value(pipeline) => piece(&pipeline).ok_or_else(|| error_at(pipeline.offset)),
+        Node::Value(pipeline) => action_at(pipeline.offset)
+            .and_then(|action| piece(&pipeline, action))
+            .ok_or_else(|| error_at(pipeline.offset)),
         Node::If(block) | Node::With(block) | Node::Range(block) => Err(error_at(block.pipeline.offset)),
         Node::Break | Node::Continue => unreachable!("the parser allows these only within a block"),
     };
     nodes.into_iter().map(piece).collect()
 }
 
-fn piece(pipeline: &Pipeline) -> Option<Piece> {
+fn piece<'t>(pipeline: &Pipeline, action: &'t str) -> Option<Piece<'t>> {
     let ([], [command]) = (&pipeline.variables[..], &pipeline.commands[..]) else { return None };
-    match &command[..] {
-        [Operand::Literal(Value::String(text))] => Some(Piece::Text(text.clone())),
-        [field] => path(field).map(Piece::Field),
+    let path = match &command[..] {
+        [Operand::Literal(Value::String(text))] => return Some(Piece::Text(text.clone())),
+        [field] => path(field)?,
         [Operand::Function(name), map, Operand::Literal(Value::String(key))] if name == "index" => {
-            Some(Piece::Field(format!("{}.{key}", path(map)?)))
+            format!("{}.{key}", path(map)?)
         }
-        _ => None,
-    }
+        _ => return None,
+    };
+    Some(Piece::Field { path, action })
 }
 
 fn path(operand: &Operand) -> Option<String> {
@@ -68,17 +75,21 @@ mod tests {
     #[test]
     fn a_key_may_be_written_as_a_field_or_as_a_string() {
         for key in ["tier", "com.example.a-b", "a/b:c=d"] {
-            let expected = Ok(vec![Piece::Text("a".into()), Piece::Field(format!(".Labels.{key}"))]);
-            assert_eq!(placeholders(&format!("a{{{{ .Labels.{key} }}}}")), expected);
-            assert_eq!(placeholders(&format!("a{{{{index .Labels {key:?}}}}}")), expected);
+            for action in [&format!(" .Labels.{key} "), &format!("index .Labels {key:?}")] {
+                let field = Piece::Field { path: format!(".Labels.{key}"), action };
+                assert_eq!(
+                    placeholders(&format!("a{{{{{action}}}}}")),
+                    Ok(vec![Piece::Text("a".into()), field])
+                );
+            }
         }
     }
 
     #[test]
     fn other_actions_are_refused_without_the_text_around_them() {
         for action in ["if .A", "upper .A", ".A | upper", "$a := .A", "7", "Name", "", "end"] {
-            let error = placeholders(&format!("secret {{{{.A}}}} {{{{{action}}}}} secret"));
-            assert_eq!(error, Err(PlaceholderError::Unsupported(action.into())));
+            let text = format!("secret {{{{.A}}}} {{{{{action}}}}} secret");
+            assert_eq!(placeholders(&text), Err(PlaceholderError::Unsupported(action.into())));
         }
         assert_eq!(placeholders("{{.A}} {{.B secret"), Err(PlaceholderError::Unclosed));
     }

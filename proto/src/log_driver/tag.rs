@@ -42,7 +42,7 @@ impl Tag {
     pub(super) fn parse(text: &str) -> Option<Self> {
         let part = |piece| match piece {
             Piece::Text(text) => Some(Part::Text(text)),
-            Piece::Field(path) => Placeholder::at(&path).map(Part::Placeholder),
+            Piece::Field { path, .. } => Placeholder::at(&path).map(Part::Placeholder),
         };
         go_template::placeholders(text).ok()?.into_iter().map(part).collect::<Option<_>>().map(Self)
     }

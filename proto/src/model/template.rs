@@ -195,9 +195,9 @@ fn fill(
     for piece in pieces {
         filled += &match piece {
             Piece::Text(text) => text,
-            Piece::Field(path) => {
-                let Some(value) = value(&path) else { return Err(unknown(path)) };
-                let growth = value.len().saturating_sub(path.len());
+            Piece::Field { path, action } => {
+                let value = value(&path).ok_or_else(|| unknown(action.into()))?;
+                let growth = value.len().saturating_sub(action.len());
                 *room = room.checked_sub(growth).ok_or_else(|| Error::TooLong { field: field.into() })?;
                 value
             }
