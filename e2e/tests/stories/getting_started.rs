@@ -37,7 +37,7 @@ fn steps(page: &'static str) -> Vec<Step> {
     for line in blocks.flat_map(str::lines) {
         match line.strip_prefix("node").and_then(|rest| rest.split_once("$ ")) {
             Some((host, command)) => {
-                steps.push(Step { host: host.parse().unwrap(), command, shown: Vec::new() })
+                steps.push(Step { host: host.parse().unwrap(), command, shown: Vec::new() });
             }
             None if line.contains('…') || line.is_empty() => {}
             None => steps.last_mut().unwrap().shown.push(line),

@@ -33,9 +33,10 @@ const COMMANDS: &str = "swarmctl node ls
 
 #[test]
 fn the_reference_holds_the_help_of_every_command() {
-    expect_file!["../../../docs/reference/swarmctl.md"].assert_eq(&reference("swarmctl", "command-line.md"));
+    expect_file!["../../../docs/reference/swarmctl.md"]
+        .assert_eq(&reference("swarmctl", "[Command-line conventions](command-line.md)"));
     expect_file!["../../../docs/reference/swarmd.md"]
-        .assert_eq(&reference("swarmd", "../operate/configuration.md"));
+        .assert_eq(&reference("swarmd", "[Configuration](../operate/configuration.md)"));
 }
 
 #[test]
@@ -63,7 +64,7 @@ pub fn without_variable_parts(output: &str) -> String {
 
 fn reference(binary: &str, see_also: &str) -> String {
     let mut page = format!(
-        "# {binary}\n\nThis page is the output of `--help`, and `make golden` rewrites it. See also the [conventions]({see_also}).\n"
+        "# {binary}\n\nThis page is the output of `--help`, and `make golden` rewrites it. See also {see_also}.\n"
     );
     add_help(&mut page, &[binary]);
     page

@@ -92,7 +92,7 @@ routes! {
         POST   "/networks/{name}/disconnect" => networking::disconnect(engine, name, request).await;
 
         GET    "/containers/json"            => list::list(engine, request).await;
-        POST   "/containers/create"          => create::create(engine, request).await;
+        POST   "/containers/create"          => Box::pin(create::create(engine, request)).await;
         POST   "/containers/prune"           => lifecycle::prune(engine, request).await;
         // `docker inspect` tries the name of an image as the name of a container first.
         GET    "/containers/{name..}/json"   => Err(engine::container::Error::NotFound(name.into()).into());
