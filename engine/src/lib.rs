@@ -89,7 +89,7 @@ pub struct Engine {
     pub exec: Processes,
     pub logs: Logs,
     pub events: Events,
-    /// What the worker runs tasks with.
+    /// The handles with which the worker runs tasks.
     pub for_tasks: Handles,
     runtime: Arc<Containerd>,
 }

@@ -46,7 +46,7 @@ impl HealthStatus {
     }
 }
 
-/// What a success does to a container that is unhealthy.
+/// Says whether a successful check makes an unhealthy container healthy again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Recovery {
     /// A user's container keeps running, and becomes healthy again.

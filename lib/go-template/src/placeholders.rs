@@ -14,7 +14,7 @@ pub enum Piece<'t> {
     Field {
         /// `{{.Labels.a.b}}` and `{{index .Labels "a.b"}}` both have the path `.Labels.a.b`.
         path: String,
-        /// What the user wrote between the braces, for errors.
+        /// The original text between the braces, which errors quote.
         action: &'t str,
     },
 }

@@ -16,7 +16,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone)]
 pub struct HealthReports {
     monitor: Monitor,
-    /// What the monitor knows, within the limits of a report.
+    /// The monitor's current result, shortened to fit a report.
     health: Health,
     /// The health that was last reported, and the age of the container at that time.
     reported: (Health, Duration),

@@ -45,10 +45,10 @@ impl Containers {
 
 #[derive(Debug, Args)]
 pub struct Stop {
-    /// Signal that stops the container [default: that of the container]
+    /// Signal that stops the container [default: the container's stop signal]
     #[arg(short, long)]
     signal: Option<String>,
-    /// Seconds to wait before killing the container; -1 for never [default: those of the container]
+    /// Seconds to wait before killing the container; -1 for never [default: the container's stop timeout]
     #[arg(short, long, alias = "time", value_name = "SECONDS", allow_negative_numbers = true)]
     timeout: Option<i32>,
     #[command(flatten)]

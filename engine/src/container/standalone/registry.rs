@@ -24,7 +24,7 @@ pub(super) struct Entry {
     pub linked_by: parking_lot::Mutex<BTreeSet<String>>,
 }
 
-/// What the changes to a container remember. Its lock is held during each change.
+/// The state that operations on one container share. Each operation holds its lock.
 #[derive(Default)]
 pub(super) struct Progress {
     /// The runtime has the container as it was just created, so a start need not write its specification again.

@@ -24,7 +24,7 @@ pub(super) struct Devices {
     pub rules: Vec<LinuxDeviceCgroup>,
 }
 
-/// What the kernel knows a device by.
+/// The type and the numbers that identify a device to the kernel.
 #[derive(Clone, Copy)]
 pub(super) struct DeviceId {
     pub kind: LinuxDeviceType,

@@ -16,7 +16,7 @@ use crate::kernel::nfnetlink::{BlockingSocket, Message};
 
 /// The generation of a namespace in which there was no transaction yet.
 const FIRST_GENERATION: u32 = 1;
-/// How often a plan is dropped because another program has made a transaction meanwhile. The next plan is committed
+/// The number of plans that may be discarded because another program changed the ruleset. The next plan is committed
 /// regardless, so that a busy firewall cannot keep the table from changing.
 const RETRIES: u32 = 5;
 
@@ -26,7 +26,7 @@ pub type Elements = BTreeMap<(&'static str, Vec<u8>), Value>;
 pub trait Table {
     /// The table as it is. The default value means that it does not exist.
     type Found: Default;
-    /// What the caller needs to know about the transaction that was made.
+    /// The summary of a committed transaction, which the caller receives.
     type Planned;
     type Error: From<NetlinkError>;
 

@@ -31,7 +31,7 @@ pub struct Networking {
     /// Publish all exposed ports on free ports of this machine
     #[arg(short = 'P', long)]
     publish_all: bool,
-    /// Expose a port or a range of ports, in addition to those of the image
+    /// Expose a port or a range of ports, in addition to the image's ports
     #[arg(long, value_name = "PORT", value_parser = container::exposed)]
     expose: Vec<std::vec::Vec<String>>,
     /// Host name of the container
