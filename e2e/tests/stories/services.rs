@@ -19,9 +19,14 @@ const QUICK: &str = "--stop-grace-period 0s --update-monitor 1s --update-paralle
 /// Waits until the lines of the service, in any order, are these.
 #[track_caller]
 fn wait_lines(lab: &Lab, service: &str, expected: &[&str]) {
+    wait_lines_ignoring(lab, service, expected, &[]);
+}
+
+#[track_caller]
+fn wait_lines_ignoring(lab: &Lab, service: &str, expected: &[&str], ignored: &[&str]) {
     wait(&format!("{service} to print {expected:?}"), TIMEOUT, || {
         let output = lab.host(1).ctl(&["service", "logs", "--raw", service]);
-        let mut lines = Vec::from_iter(output.stdout.lines());
+        let mut lines = Vec::from_iter(output.stdout.lines().filter(|line| !ignored.contains(line)));
         lines.sort_unstable();
         if lines == expected { Ok(()) } else { Err(output.to_string()) }
     });

@@ -2,7 +2,7 @@
 
 use e2e::{Lab, TIMEOUT, wait};
 
-use super::{QUICK, assert_has, wait_lines};
+use super::{QUICK, assert_has, wait_lines, wait_lines_ignoring};
 
 pub fn a_secret_is_a_file_or_a_variable_and_on_no_disk(lab: &Lab) {
     let shown = lab.shell(
@@ -105,10 +105,12 @@ pub fn a_stack_gets_the_new_content_of_its_files(lab: &Lab) {
     wait_lines(lab, "files_app", &["old old"]);
     wait_lines(lab, "files_pinned", &["old old"]);
     deploy("new");
-    wait_lines(lab, "files_app", &["new new", "old old"]);
+    // Docker's client updates the secret and the service in two requests. A task may start between them.
+    let in_between = "new old";
+    wait_lines_ignoring(lab, "files_app", &["new new", "old old"], &[in_between]);
     wait_lines(lab, "files_pinned", &["old new", "old old"]);
     lab.shell(1, "swarmctl service update --detach --rollback files_app").ok();
-    wait_lines(lab, "files_app", &["new new", "old old", "old old"]);
+    wait_lines_ignoring(lab, "files_app", &["new new", "old old", "old old"], &[in_between]);
     lab.shell(1, "docker stack rm files").ok();
 }
 
