@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use identity::{JoinToken, RootCa};
+use proto::model::ContainerSpec;
 use proto::model::*;
-use proto::wire;
 use raft_store::{Object, ObjectId, Store};
 
 pub const CLUSTER: &str = "cluster1";
@@ -161,7 +161,7 @@ pub fn service(number: u8, networks: &[u8]) -> Service {
         addr: format!("10.0.{network}.{}/24", 200 + number).parse().unwrap(),
     });
     let task = TaskSpec {
-        container: wire::ContainerSpec { image: "nginx".into(), ..Default::default() },
+        container: ContainerSpec { image: "nginx".into(), ..Default::default() },
         networks: attachments.collect(),
         ..TaskSpec::default()
     };

@@ -2,12 +2,11 @@
 
 use fuzz_target::{Target, texts};
 use prost::Message;
-use proto::model::{Signal, template};
+use proto::model::{self, Device, Signal, template};
 use proto::wire::{ContainerSpec, Mount};
 
 use crate::access::request_size::count_values;
 use crate::placement::constraint::{self, KEYS};
-use crate::validate::device;
 
 pub const TARGETS: &[Target] = &[
     Target { name: "placeholders", seeds: || texts(PLACEHOLDERS), check: placeholders },
@@ -30,7 +29,7 @@ fn placeholders(input: &[u8]) -> Option<()> {
     let text = str::from_utf8(input).ok()?;
     let example = template::Example { service: &Default::default(), is_global: false };
     let expand = |text: &str| {
-        let container = ContainerSpec { hostname: text.into(), ..Default::default() };
+        let container = model::ContainerSpec { hostname: text.into(), ..Default::default() };
         let (container, errors) = example.expand_container(&container);
         errors.is_empty().then_some(container.hostname)
     };
@@ -83,9 +82,9 @@ fn signal(input: &[u8]) -> Option<()> {
 /// A device names no path above its directory, and its first part alone is a device too.
 fn device(input: &[u8]) -> Option<()> {
     let text = str::from_utf8(input).ok()?;
-    device::check("devices", text).ok()?;
+    text.parse::<Device>().ok()?;
     assert!(!text.contains('\0') && !text.contains("/../"));
-    assert_eq!(device::check("devices", text.split(':').next()?), Ok(()));
+    assert!(text.split(':').next()?.parse::<Device>().is_ok());
     Some(())
 }
 

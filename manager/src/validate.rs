@@ -4,7 +4,6 @@ mod annotations;
 mod cluster;
 mod container;
 mod data;
-pub(crate) mod device;
 mod health;
 pub mod limits;
 mod mount;

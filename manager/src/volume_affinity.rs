@@ -1,9 +1,9 @@
 //! Decides which volumes of a task have a placement, which brings later tasks with that volume to the same node.
 
+use proto::model::Mount;
+use proto::model::MountType;
 use proto::model::template::Context;
 use proto::model::{NodeDescription, NodeId, Slot, Task, TaskSpec, VolumeName};
-use proto::wire::Mount;
-use proto::wire::mount::Type;
 
 /// The label of a volume by which users choose its affinity.
 pub const AFFINITY_LABEL: &str = "swarmd.affinity";
@@ -37,15 +37,13 @@ fn affinity(mount: &Mount) -> Option<Affinity> {
     let has = |field| has_placeholder(&mount.source, field);
     let is_found_again =
         !mount.source.is_empty() && ![".Node.", ".Task.ID", ".Task.Name"].into_iter().any(has);
-    if mount.r#type() != Type::Volume || !is_found_again {
+    if mount.kind != MountType::Volume || !is_found_again {
         return None;
     }
-    let options = mount.volume_options.as_ref();
-    let driver = options.and_then(|options| options.driver_config.as_ref());
-    let is_on_node = driver.is_none_or(|driver| {
+    let is_on_node = mount.volume_driver().is_none_or(|driver| {
         matches!(driver.name.as_str(), "" | "local") && !driver.options.contains_key("device")
     });
-    match options.and_then(|options| options.labels.get(AFFINITY_LABEL)).map(String::as_str) {
+    match mount.volume.as_ref().and_then(|options| options.labels.get(AFFINITY_LABEL)).map(String::as_str) {
         Some("required") => Some(Affinity::Required),
         Some("preferred") => Some(Affinity::Preferred),
         Some("none") => None,
@@ -60,8 +58,7 @@ pub fn has_placeholder(text: &str, field: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use proto::wire::Driver;
-    use proto::wire::mount::VolumeOptions;
+    use proto::model::{Driver, VolumeOptions};
 
     use super::Affinity::{Preferred, Required};
     use super::*;
@@ -85,14 +82,15 @@ mod tests {
         ] {
             let options = VolumeOptions {
                 labels: [(AFFINITY_LABEL.into(), label.into())].into(),
-                driver_config: Some(Driver {
-                    name: driver.into(),
-                    options: [(option.into(), "x".into())].into(),
-                }),
+                driver: Some(Driver { name: driver.into(), options: [(option.into(), "x".into())].into() }),
                 ..VolumeOptions::default()
             };
-            let (kind, volume_options) = (Type::Volume.into(), Some(options));
-            let mount = Mount { r#type: kind, source: source.into(), volume_options, ..Mount::default() };
+            let mount = Mount {
+                kind: MountType::Volume,
+                source: source.into(),
+                volume: Some(options),
+                ..Mount::default()
+            };
             assert_eq!(affinity(&mount), expected, "{source} {driver} {option} {label}");
         }
     }

@@ -23,7 +23,6 @@ mod spec;
 mod task;
 mod volume;
 
-pub use container::refused_settings;
 pub use scalar::duration;
 
 pub use crate::field::{Error, Within};

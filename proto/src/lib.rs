@@ -15,8 +15,6 @@
 //! println!("{} is wrong: {error}", error.field());
 //! ```
 //!
-//! The container part of a task is an exception: the model embeds its message, [`wire::ContainerSpec`].
-//!
 //! Invariant: no secret appears in the `Debug` output of any of these types.
 
 #[allow(clippy::all, clippy::pedantic, reason = "generated")]

@@ -7,6 +7,7 @@ pub mod id;
 pub mod template;
 
 mod cluster;
+mod container;
 mod data;
 mod generic;
 mod health;
@@ -33,14 +34,21 @@ pub use cluster::{
     CaConfig, Cluster, ClusterSpec, DispatcherConfig, ExternalCa, JoinTokens, OrchestrationConfig,
     RaftConfig, RootCa, RootRotation, TaskPolicy,
 };
-pub use data::{DataKind, DataObject, DataReference, DataSpec, DataTarget, ENV_TARGET, data_references};
+pub use container::{
+    AppArmorMode, BindOptions, Consistency, ContainerSpec, Device, DnsConfig, HealthCheck, HealthTest,
+    HostAddress, HostEntry, InvalidDevice, InvalidHostEntry, Mount, MountType, Privileges, Propagation,
+    SeLinuxContext, Seccomp, SeccompMode, Spelled, TmpfsOptions, Ulimit, VolumeOptions,
+};
+pub use data::{DataKind, DataObject, DataReference, DataSpec, DataTarget, ENV_TARGET};
 pub use generic::GenericResource;
 pub use health::{Health, HealthState, Probe};
 pub use hosts::{Family, Hosts, Usage, number};
 pub use id::{ClusterId, ContainerId, DataId, KeyringId, NetworkId, NodeId, ServiceId, TaskId, VolumeName};
 pub use image::{ImageReference, InvalidReference};
 pub use job::{JobState, JobStatus, Missed, Overlap, Schedule};
-pub use kernel::{CAPABILITIES, MIN_LIMIT_MEMORY_BYTES, MIN_LIMIT_NANO_CPUS, ULIMITS, capability};
+pub use kernel::{
+    CAPABILITIES, MIN_LIMIT_MEMORY_BYTES, MIN_LIMIT_NANO_CPUS, OOM_SCORES, ULIMITS, capability,
+};
 pub use keyring::{INCARNATION_BYTES, Keyring, KeyringMember, NetworkKey, SECRET_BYTES};
 pub use meta::{Annotations, Driver, Meta};
 pub use network::{

@@ -3,7 +3,6 @@
 //! The manager's objects are checked here; an error names the field that is wrong.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use engine::network::published_ports;
@@ -12,12 +11,13 @@ use engine::runtime::Dns;
 use ipnet::IpNet;
 use netdriver::{HostPort, SandboxKey};
 use proto::convert::{Error, Within};
-use proto::model::{NetworkMode, PortConfig, TaskId};
+use proto::model::{DnsConfig, NetworkMode, PortConfig, TaskId};
 use proto::wire;
 
 pub fn from_task(task: &wire::Task) -> Result<NetworkConfig, Error> {
-    let names =
-        NetworkConfig { nameservers: nameservers(task)?, resolver: resolver(task), ..Default::default() };
+    let DnsConfig { nameservers, search, options } = dns_config(task).within("spec.container.dns_config")?;
+    let nameservers = nameservers.iter().map(|server| **server).collect();
+    let names = NetworkConfig { nameservers, resolver: Dns { search, options }, ..Default::default() };
     match mode(task) {
         NetworkMode::Attached => {}
         // The task binds its ports on the node itself, so they need no rules.
@@ -64,19 +64,9 @@ fn host_ports(task: &wire::Task) -> Result<Vec<HostPort>, Error> {
     Ok(ports.iter().filter_map(published_ports::host_port).collect())
 }
 
-fn dns_config(task: &wire::Task) -> Option<&wire::container_spec::DnsConfig> {
-    let runtime = task.spec.as_ref()?.runtime.as_ref();
-    let Some(wire::task_spec::Runtime::Container(container)) = runtime else { return None };
-    container.dns_config.as_ref()
-}
-
-fn nameservers(task: &wire::Task) -> Result<Vec<IpAddr>, Error> {
-    let servers = dns_config(task).into_iter().flat_map(|config| &config.nameservers);
-    let field = "spec.container.dns_config.nameservers";
-    servers.map(|text| text.parse().map_err(|_| Error::invalid(field, text, "an IP address"))).collect()
-}
-
-fn resolver(task: &wire::Task) -> Dns {
-    let config = dns_config(task).cloned().unwrap_or_default();
-    Dns { search: config.search, options: config.options }
+fn dns_config(task: &wire::Task) -> Result<DnsConfig, Error> {
+    let runtime = task.spec.as_ref().and_then(|spec| spec.runtime.as_ref());
+    let config =
+        runtime.and_then(|wire::task_spec::Runtime::Container(container)| container.dns_config.clone());
+    config.unwrap_or_default().try_into()
 }

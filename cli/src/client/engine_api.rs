@@ -8,6 +8,8 @@ mod route;
 use std::io::Cursor;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
+use docker_json::answer::common::{Failure, Map};
+use docker_json::answer::container::Container;
 use futures_util::StreamExt as _;
 use http::header::{CONNECTION, CONTENT_TYPE, HOST, UPGRADE};
 use http::{Method, StatusCode};
@@ -15,6 +17,7 @@ use http_body_util::{BodyExt as _, Full, StreamBody};
 use hyper::body::{Bytes, Frame};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use proto::model::NodeId;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use swarm_client::MAX_ANSWER_BYTES;
 use swarm_client::http_once::{self, Body, Reply};
@@ -76,6 +79,10 @@ impl EngineApi {
     /// Returns false for a daemon of a version without this API.
     pub fn is_served(&self) -> bool {
         self.route.is_served()
+    }
+
+    pub async fn inspect_container(&self, name: &str) -> Result<Container> {
+        self.get(&["containers", name, "json"]).json().await
     }
 
     pub fn get(&self, path: &[&str]) -> Request<'_> {
@@ -153,7 +160,7 @@ impl Request<'_> {
         self.send().await.map(drop)
     }
 
-    pub async fn json(self) -> Result<Value> {
+    pub async fn json<T: DeserializeOwned>(self) -> Result<T> {
         self.send().await?.json().await
     }
 
@@ -193,9 +200,9 @@ impl Request<'_> {
         };
         let (status, response) =
             (http.status(), Response { http, broken_message: self.api.route.broken_message() });
-        let message = match response.json().await.unwrap_or_default()["message"].as_str() {
-            Some(message) => message.trim_end().to_owned(),
-            None => format!("the daemon refused the request: {status}"),
+        let message = match response.json().await {
+            Ok(Failure { message }) if !message.is_empty() => message.trim_end().to_owned(),
+            _ => format!("the daemon refused the request: {status}"),
         };
         Err(Refused { status, message }.into())
     }
@@ -218,7 +225,7 @@ impl Response {
         Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
     }
 
-    pub async fn json(mut self) -> Result<Value> {
+    pub async fn json<T: DeserializeOwned>(mut self) -> Result<T> {
         let mut body = Vec::new();
         while let Some(chunk) = self.chunk().await? {
             append(&mut body, &chunk)?;
@@ -227,7 +234,10 @@ impl Response {
     }
 
     /// Calls `handle` for each line of JSON as soon as it has come.
-    pub async fn for_each_line(mut self, mut handle: impl FnMut(Value) -> Result<()>) -> Result<()> {
+    pub async fn for_each_line<T: DeserializeOwned>(
+        mut self,
+        mut handle: impl FnMut(T) -> Result<()>,
+    ) -> Result<()> {
         let mut line = Vec::new();
         while let Some(chunk) = self.chunk().await? {
             for part in chunk.split_inclusive(|byte| *byte == b'\n') {
@@ -247,27 +257,17 @@ fn append(buffer: &mut Vec<u8>, part: &[u8]) -> Result<()> {
     Ok(())
 }
 
-fn parse(json: &[u8]) -> Result<Value> {
-    serde_json::from_slice(json).context("the daemon's answer is not JSON")
+fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T> {
+    serde_json::from_slice(json).context("cannot read the daemon's answer")
 }
 
 fn escape(text: &str) -> String {
     utf8_percent_encode(text, ESCAPED).to_string()
 }
 
-/// The elements of a list in an answer, where an empty list may be `null`.
-pub fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
-}
-
-/// The members of an object in an answer, where an empty object may be `null`.
-pub fn members(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
-    object.as_object().into_iter().flatten()
-}
-
-/// Writes an object such as `Labels` as `key=value` pairs.
-pub fn pairs(object: &Value) -> Vec<String> {
-    members(object).map(|(key, value)| format!("{key}={}", value.as_str().unwrap_or_default())).collect()
+/// Writes labels as `key=value` pairs.
+pub fn pairs(labels: &Map) -> Vec<String> {
+    labels.iter().map(|(key, value)| format!("{key}={value}")).collect()
 }
 
 pub fn short_id(id: &str) -> &str {

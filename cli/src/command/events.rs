@@ -5,13 +5,13 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::Result;
 use clap::Args;
+use docker_json::answer::system::Event;
 use serde_json::Value;
 
 use crate::client::engine_api::{EngineApi, pairs};
 use crate::filter::Filters;
 use crate::output::format;
 use crate::units;
-use go_template::text;
 
 #[derive(Debug, Args)]
 pub struct Events {
@@ -35,22 +35,21 @@ impl Events {
         // Docker's clients get no events of tasks, which they do not know.
         let request = api.get(&["events"]).query("tasks", 1).optional("filters", self.filters.parameter());
         let events = request.optional("since", self.since).optional("until", self.until).send().await?;
-        let print = |event: Value| {
-            match &template {
-                Some(template) => writeln!(io::stdout(), "{}", template.render(&event)?)?,
-                None => try_println!("{}", line(&event))?,
+        match template {
+            Some(template) => {
+                events
+                    .for_each_line(|event: Value| Ok(writeln!(io::stdout(), "{}", template.render(&event)?)?))
+                    .await
             }
-            Ok(())
-        };
-        events.for_each_line(print).await
+            None => events.for_each_line(|event| Ok(try_println!("{}", line(&event))?)).await,
+        }
     }
 }
 
-fn line(event: &Value) -> String {
-    let time = SystemTime::UNIX_EPOCH + Duration::from_nanos(event["timeNano"].as_u64().unwrap_or_default());
-    let words = [&event["Type"], &event["Action"], &event["Actor"]["ID"]].map(text).join(" ");
-    match pairs(&event["Actor"]["Attributes"]).join(", ").as_str() {
-        "" => format!("{} {words}", units::timestamp(time)),
-        attributes => format!("{} {words} ({attributes})", units::timestamp(time)),
+fn line(Event { kind, action, actor, time_nano, .. }: &Event) -> String {
+    let time = units::timestamp(SystemTime::UNIX_EPOCH + Duration::from_nanos(*time_nano));
+    match pairs(&actor.attributes).join(", ").as_str() {
+        "" => format!("{time} {kind} {action} {}", actor.id),
+        attributes => format!("{time} {kind} {action} {} ({attributes})", actor.id),
     }
 }

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use clap::Args;
+use docker_json::answer::to_value;
 use proto::local::info_response::State;
 use proto::local::{InfoRequest, InfoResponse};
 use proto::model::Cluster;
@@ -37,7 +38,8 @@ fn state(info: &InfoResponse) -> &'static str {
 }
 
 fn as_json(info: &InfoResponse, cluster: Option<&Cluster>) -> Value {
-    let cluster = cluster.map_or_else(|| json!({ "ID": info.cluster_id }), docker_json::cluster::info);
+    let cluster = cluster
+        .map_or_else(|| json!({ "ID": info.cluster_id }), |it| to_value(docker_json::cluster::info(it)));
     let managers: Vec<Value> = info.manager_addrs.iter().map(|addr| json!({ "Addr": addr })).collect();
     json!({
         "Name": info.hostname,
@@ -156,7 +158,7 @@ mod tests {
             is_ingress_removed: false,
         };
         let text = settings(&cluster).join("\n");
-        let json = docker_json::cluster::info(&cluster).to_string();
+        let json = to_value(docker_json::cluster::info(&cluster)).to_string();
         for (in_text, in_json) in [
             ("history limit: 7", r#""TaskHistoryRetentionLimit":7"#),
             ("heartbeat: 30s", r#""HeartbeatPeriod":30000000000"#),

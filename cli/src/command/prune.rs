@@ -2,11 +2,10 @@
 
 use anyhow::{Result, ensure};
 use clap::Args;
-use go_template::text;
-use serde_json::Value;
+use docker_json::answer::common::{self, Removal};
 
 use crate::client::Client;
-use crate::client::engine_api::{EngineApi, items};
+use crate::client::engine_api::EngineApi;
 use crate::filter::{self, Conditions};
 use crate::input::confirm;
 use crate::node_choice::{self, Answers, NodeChoice, REMOVAL_TIMEOUT};
@@ -90,10 +89,15 @@ impl Prune {
 
     pub async fn request(&self, api: &EngineApi, kind: &str) -> Result<Pruned> {
         let request = api.post(&[&kind.to_lowercase(), "prune"]);
-        let answer = request.optional("filters", filter::parameter(&self.filter)).json().await?;
-        let removed = items(&answer[format!("{kind}Deleted")]).iter().map(describe).collect();
-        let warnings = items(&answer["Warnings"]).iter().map(text).collect();
-        Ok(Pruned { removed, bytes: answer["SpaceReclaimed"].as_u64(), warnings })
+        let answer: common::Pruned =
+            request.optional("filters", filter::parameter(&self.filter)).json().await?;
+        let images = answer.images.into_iter().flatten().map(describe);
+        let others = [answer.containers, answer.networks, answer.volumes].into_iter().flatten().flatten();
+        Ok(Pruned {
+            removed: images.chain(others).collect(),
+            bytes: answer.space_reclaimed,
+            warnings: answer.warnings,
+        })
     }
 }
 
@@ -115,11 +119,6 @@ pub fn print_deleted(kind: &str, names: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// An image is listed as `{"Untagged": <name>}` or `{"Deleted": <id>}`, and any other object by its name.
-fn describe(removed: &Value) -> String {
-    match (removed["Untagged"].as_str(), removed["Deleted"].as_str()) {
-        (Some(name), _) => format!("untagged: {name}"),
-        (None, Some(id)) => format!("deleted: {id}"),
-        (None, None) => text(removed),
-    }
+fn describe(Removal { untagged, deleted }: Removal) -> String {
+    if untagged.is_empty() { format!("deleted: {deleted}") } else { format!("untagged: {untagged}") }
 }

@@ -8,7 +8,9 @@ use std::io::{self, Write};
 use anyhow::{Result, bail, ensure};
 use clap::Args;
 use comfy_table::Table;
+use docker_json::answer::{OMITTED_IF_EMPTY, to_value};
 use proto::printable;
+use serde::Serialize;
 use serde_json::Value;
 
 use go_template::{Template, text};
@@ -123,7 +125,12 @@ impl PrettyFormat {
         self.pretty || self.inspect.format == "pretty"
     }
 
-    pub fn print<T>(&self, objects: &[T], json: fn(&T) -> Value, page: impl Fn(&T) -> Page) -> Result<()> {
+    pub fn print<T, A: Serialize>(
+        &self,
+        objects: &[T],
+        json: fn(&T) -> A,
+        page: impl Fn(&T) -> Page,
+    ) -> Result<()> {
         if !self.is_pretty() {
             return self.inspect.print(&Vec::from_iter(objects.iter().map(json)));
         }
@@ -139,7 +146,8 @@ impl PrettyFormat {
 
 impl InspectFormat {
     /// Prints `objects` as one JSON array, or each through the template.
-    pub fn print(&self, objects: &[Value]) -> Result<()> {
+    pub fn print(&self, objects: &[impl Serialize]) -> Result<()> {
+        let objects = &Vec::from_iter(objects.iter().map(to_value));
         let mut out = io::stdout().lock();
         if self.format == "json" {
             return Ok(print_json(&mut out, &serde_json::to_string_pretty(objects)?)?);
@@ -163,7 +171,7 @@ fn print_each(out: &mut impl Write, text: &str, objects: &[Value]) -> Result<()>
 
 /// Parses a template. Text without a placeholder is probably a format that does not exist.
 pub fn template(text: &str) -> Result<Template> {
-    let template = Template::parse(text)?.with_optional_fields(&docker_json::OMITTED_IF_EMPTY);
+    let template = Template::parse(text)?.with_optional_fields(&OMITTED_IF_EMPTY);
     if template.is_plain_text() && !text.is_empty() {
         bail!("--format {text:?}: expected json, table or a template such as {{{{.ID}}}}");
     }

@@ -1,53 +1,56 @@
 //! The JSON of the swarm's settings.
 
-use proto::model::Cluster;
-use serde_json::{Value, json};
+use proto::model::{Cluster, ClusterSpec};
 
-use super::{annotated, driver, labels, nanos, object, with_settings};
+use crate::answer::cluster as json;
+use crate::units::nanos;
+use crate::{labels, parts};
 
-/// With the join tokens and all settings, as `GET /swarm` has it.
-pub fn inspect(cluster: &Cluster) -> Value {
-    let (spec, tokens) = (&cluster.spec, &cluster.root_ca.join_tokens);
-    let mut json = info(cluster);
-    object(cluster.id.as_str(), &cluster.meta).into_iter().for_each(|(name, value)| json[name] = value);
-    json["Spec"] =
-        with_settings(annotated(&spec.annotations, json["Spec"].take()), labels::of_policy(spec.task_policy));
-    json["Spec"]["Raft"]["HeartbeatTick"] = spec.raft.heartbeat_tick.into();
-    json["Spec"]["Raft"]["ElectionTick"] = spec.raft.election_tick.into();
-    json["Spec"]["CAConfig"]["ForceRotate"] = spec.ca.force_rotate.into();
-    let log_driver = spec.default_log_driver.as_ref().map(|log| driver(&log.name, &log.options));
-    json["Spec"]["TaskDefaults"] = json!({ "LogDriver": log_driver });
-    json["JoinTokens"] = json!({ "Worker": tokens.worker.expose(), "Manager": tokens.manager.expose() });
-    json
+/// Contains neither tokens nor keys.
+pub fn info(cluster: &Cluster) -> json::Cluster {
+    json::Cluster {
+        id: cluster.id.to_string(),
+        meta: parts::meta(&cluster.meta),
+        spec: spec(&cluster.spec),
+        tls_info: None,
+        root_rotation_in_progress: cluster.root_ca.rotation.is_some(),
+        default_addr_pool: parts::texts(&cluster.default_address_pools),
+        subnet_size: cluster.subnet_size,
+        data_path_port: cluster.vxlan_port,
+        join_tokens: None,
+    }
 }
 
-/// Without tokens and keys, as `info` prints it.
-pub fn info(cluster: &Cluster) -> Value {
-    let spec = &cluster.spec;
-    let external =
-        spec.ca.external.iter().map(
-            |ca| json!({ "Protocol": "cfssl", "URL": ca.url, "CACert": String::from_utf8_lossy(&ca.root) }),
-        );
-    let pools = cluster.default_address_pools.iter().map(ToString::to_string);
-    json!({
-        "ID": cluster.id.as_str(),
-        "Spec": {
-            "Orchestration": { "TaskHistoryRetentionLimit": spec.orchestration.task_history_retention_limit },
-            "Raft": {
-                "SnapshotInterval": spec.raft.snapshot_interval,
-                "KeepOldSnapshots": spec.raft.keep_old_snapshots,
-                "LogEntriesForSlowFollowers": spec.raft.log_entries_for_slow_followers,
-            },
-            "Dispatcher": { "HeartbeatPeriod": nanos(spec.dispatcher.heartbeat_period) },
-            "CAConfig": {
-                "NodeCertExpiry": nanos(spec.ca.node_cert_expiry),
-                "ExternalCAs": external.collect::<Vec<_>>(),
-            },
-            "EncryptionConfig": { "AutoLockManagers": spec.auto_lock_managers },
+pub fn join_tokens(cluster: &Cluster) -> json::JoinTokens {
+    let tokens = &cluster.root_ca.join_tokens;
+    json::JoinTokens { worker: tokens.worker.expose().clone(), manager: tokens.manager.expose().clone() }
+}
+
+fn spec(spec: &ClusterSpec) -> json::ClusterSpec {
+    let external_cas = spec.ca.external.iter().map(|ca| json::ExternalCa {
+        protocol: "cfssl".into(),
+        url: ca.url.clone(),
+        ca_cert: String::from_utf8_lossy(&ca.root).into(),
+    });
+    json::ClusterSpec {
+        annotations: parts::annotations_with(&spec.annotations, labels::of_policy(spec.task_policy)),
+        orchestration: json::Orchestration {
+            task_history_retention_limit: spec.orchestration.task_history_retention_limit,
         },
-        "RootRotationInProgress": cluster.root_ca.rotation.is_some(),
-        "DefaultAddrPool": pools.collect::<Vec<_>>(),
-        "SubnetSize": cluster.subnet_size,
-        "DataPathPort": cluster.vxlan_port,
-    })
+        raft: json::Raft {
+            snapshot_interval: spec.raft.snapshot_interval,
+            keep_old_snapshots: spec.raft.keep_old_snapshots,
+            log_entries_for_slow_followers: spec.raft.log_entries_for_slow_followers,
+            election_tick: spec.raft.election_tick,
+            heartbeat_tick: spec.raft.heartbeat_tick,
+        },
+        dispatcher: json::Dispatcher { heartbeat_period: nanos(spec.dispatcher.heartbeat_period) },
+        ca_config: json::CaConfig {
+            node_cert_expiry: nanos(spec.ca.node_cert_expiry),
+            external_cas: external_cas.collect(),
+            force_rotate: spec.ca.force_rotate,
+        },
+        task_defaults: json::TaskDefaults { log_driver: spec.default_log_driver.as_ref().map(parts::driver) },
+        encryption_config: json::EncryptionConfig { auto_lock_managers: spec.auto_lock_managers },
+    }
 }

@@ -2,15 +2,16 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use proto::model::{DataKind, data_references};
-use proto::wire;
+use proto::model::{self, ContainerSpec, DataKind, DataReference, HealthCheck, Mount, MountType, Privileges};
 use proto::wire::mount::bind_options::Propagation;
 use proto::wire::mount::{Consistency, Type};
 use proto::wire::privileges::app_armor_opts::AppArmorMode;
 use proto::wire::privileges::seccomp_opts::SeccompMode;
-use serde_json::{Value, json};
 
-use super::{driver, filled, nanos, without_empty};
+use crate::answer::{common, service as json};
+use crate::empty::non_empty;
+use crate::parts::{driver, texts};
+use crate::units::nanos;
 
 pub const MOUNT_TYPES: [(&str, Type); 3] =
     [("bind", Type::Bind), ("volume", Type::Volume), ("tmpfs", Type::Tmpfs)];
@@ -36,129 +37,147 @@ pub const SECCOMP_MODES: [(&str, SeccompMode); 3] = [
     ("custom", SeccompMode::Custom),
 ];
 
-/// Leaves out the registry credentials that the spec may contain.
-pub fn inspect(spec: &wire::ContainerSpec) -> Value {
-    let grace = spec.stop_grace_period.and_then(|period| std::time::Duration::try_from(period).ok());
-    let dns = spec
-        .dns_config
-        .as_ref()
-        .map(|dns| json!({ "Nameservers": dns.nameservers, "Search": dns.search, "Options": dns.options }));
-    let ulimits = spec
-        .ulimits
-        .iter()
-        .map(|limit| json!({ "Name": limit.name, "Soft": limit.soft, "Hard": limit.hard }));
-    let mut container = filled([
-        ("Image", json!(spec.image)),
-        ("Labels", json!(spec.labels)),
-        ("Command", json!(spec.command)),
-        ("Args", json!(spec.args)),
-        ("Hostname", json!(spec.hostname)),
-        ("Env", json!(spec.env)),
-        ("Dir", json!(spec.dir)),
-        ("User", json!(spec.user)),
-        ("Groups", json!(spec.groups)),
-        ("TTY", json!(spec.tty)),
-        ("OpenStdin", json!(spec.open_stdin)),
-        ("Privileges", spec.privileges.as_ref().map(privileges).into()),
-        ("ReadOnly", json!(spec.read_only)),
-        ("StopSignal", json!(spec.stop_signal)),
-        ("Healthcheck", spec.healthcheck.as_ref().map(healthcheck).into()),
-        ("Mounts", spec.mounts.iter().map(mount).collect()),
-        ("Hosts", json!(spec.hosts)),
-        ("DNSConfig", dns.into()),
-        ("Secrets", references(spec, DataKind::Secret, ["SecretID", "SecretName"])),
-        ("Configs", references(spec, DataKind::Config, ["ConfigID", "ConfigName"])),
-        ("Sysctls", json!(spec.sysctls)),
-        ("CapabilityAdd", json!(spec.capability_add)),
-        ("CapabilityDrop", json!(spec.capability_drop)),
-        ("Ulimits", ulimits.collect()),
-        ("OomScoreAdj", json!(spec.oom_score_adj)),
-    ]);
-    // For these, false and 0 differ from the default.
-    for (name, value) in [("Init", json!(spec.init)), ("StopGracePeriod", json!(grace.map(nanos)))] {
-        if !value.is_null() {
-            container[name] = value;
-        }
+pub fn inspect(spec: &ContainerSpec) -> json::ContainerSpec {
+    #[rustfmt::skip]
+    let ContainerSpec {
+        image, labels, command, args, env, dir, user, groups, init, tty, open_stdin, stop_signal, stop_grace_period,
+        health_check, hostname, hosts, dns, read_only, mounts, privileges, capability_add, capability_drop, sysctls, ulimits,
+        oom_score_adj, data_references: _,
+        // Docker has the limit among the resources, and `labels` shows the settings that Docker lacks.
+        pids_limit: _, privileged: _, devices: _,
+        // A login is never shown.
+        registry_auth: _,
+    } = spec;
+    let dns = dns.as_ref().map(|dns| json::DnsConfig {
+        nameservers: texts(&dns.nameservers),
+        search: dns.search.clone(),
+        options: dns.options.clone(),
+    });
+    let ulimit = |limit: &model::Ulimit| common::Ulimit {
+        name: limit.name.clone(),
+        soft: limit.soft,
+        hard: limit.hard,
+    };
+    json::ContainerSpec {
+        image: image.clone(),
+        labels: labels.clone(),
+        command: command.clone(),
+        args: args.clone(),
+        hostname: hostname.clone(),
+        env: env.clone(),
+        dir: dir.clone(),
+        user: user.clone(),
+        groups: groups.clone(),
+        privileges: privileges.as_ref().map(self::privileges).unwrap_or_default(),
+        init: *init,
+        stop_signal: stop_signal.as_ref().map(ToString::to_string).unwrap_or_default(),
+        tty: *tty,
+        open_stdin: *open_stdin,
+        read_only: *read_only,
+        mounts: mounts.iter().map(mount).collect(),
+        stop_grace_period: stop_grace_period.map(nanos),
+        healthcheck: health_check.as_ref().map(healthcheck).unwrap_or_default(),
+        hosts: texts(hosts),
+        dns_config: dns.and_then(non_empty),
+        secrets: spec.references_of(DataKind::Secret).map(secret).collect(),
+        configs: spec.references_of(DataKind::Config).map(config).collect(),
+        isolation: String::new(),
+        sysctls: sysctls.clone(),
+        capability_add: capability_add.clone(),
+        capability_drop: capability_drop.clone(),
+        ulimits: ulimits.iter().map(ulimit).collect(),
+        oom_score_adj: *oom_score_adj,
     }
-    container
 }
 
-fn references(spec: &wire::ContainerSpec, kind: DataKind, [id, name]: [&str; 2]) -> Value {
-    let references = data_references(spec).filter(|reference| reference.kind == kind);
-    let file = |file: &wire::FileTarget| json!({ "Name": file.name, "UID": file.uid, "GID": file.gid, "Mode": file.mode });
-    references
-        .map(|reference| json!({ "File": reference.file.map(file), id: reference.id, name: reference.name }))
-        .collect()
+fn secret(reference: &DataReference) -> json::SecretReference {
+    json::SecretReference {
+        file: file(reference),
+        secret_id: reference.id.to_string(),
+        secret_name: reference.name.clone(),
+    }
 }
 
-fn healthcheck(health: &wire::HealthConfig) -> Value {
-    let time = |time: Option<prost_types::Duration>| {
-        time.and_then(|time| std::time::Duration::try_from(time).ok()).map(nanos)
+fn config(reference: &DataReference) -> json::ConfigReference {
+    json::ConfigReference {
+        file: file(reference),
+        config_id: reference.id.to_string(),
+        config_name: reference.name.clone(),
+    }
+}
+
+fn file(DataReference { file, uid, gid, mode, .. }: &DataReference) -> json::FileTarget {
+    json::FileTarget { name: file.clone(), uid: uid.to_string(), gid: gid.to_string(), mode: *mode }
+}
+
+fn healthcheck(check: &HealthCheck) -> json::Healthcheck {
+    let HealthCheck { test, interval, timeout, retries, start_period, start_interval } = check;
+    json::Healthcheck {
+        test: test.words(),
+        interval: interval.map_or(0, nanos),
+        timeout: timeout.map_or(0, nanos),
+        start_period: start_period.map_or(0, nanos),
+        start_interval: start_interval.map_or(0, nanos),
+        retries: *retries,
+    }
+}
+
+fn privileges(Privileges { selinux, seccomp, apparmor, no_new_privileges }: &Privileges) -> json::Privileges {
+    let seccomp = seccomp.as_ref().map(|seccomp| json::Seccomp {
+        mode: word(&SECCOMP_MODES, seccomp.mode),
+        profile: STANDARD.encode(&seccomp.profile),
+    });
+    json::Privileges {
+        selinux_context: json::SeLinuxContext {
+            disable: selinux.as_ref().is_some_and(|context| context.disable),
+        },
+        seccomp: seccomp.unwrap_or_default(),
+        app_armor: json::AppArmor { mode: word(&APP_ARMOR_MODES, apparmor.unwrap_or_default()) },
+        no_new_privileges: *no_new_privileges,
+    }
+}
+
+fn mount(mount: &Mount) -> json::Mount {
+    let Mount { kind, source, target, read_only, consistency, bind, volume, tmpfs } = mount.clone();
+    let kind = match kind {
+        MountType::Bind => "bind",
+        MountType::Volume => "volume",
+        MountType::Tmpfs => "tmpfs",
     };
-    without_empty(json!({
-        "Test": health.test,
-        "Interval": time(health.interval),
-        "Timeout": time(health.timeout),
-        "Retries": health.retries,
-        "StartPeriod": time(health.start_period),
-        "StartInterval": time(health.start_interval),
-    }))
+    let bind = bind.unwrap_or_default();
+    let volume = volume.unwrap_or_default();
+    let tmpfs = tmpfs.unwrap_or_default();
+    let tmpfs_options = tmpfs.options.split(',').filter(|_| !tmpfs.options.is_empty());
+    json::Mount {
+        kind: kind.into(),
+        source,
+        target,
+        read_only,
+        consistency: word(&CONSISTENCIES, consistency),
+        bind_options: json::BindOptions {
+            propagation: word(&PROPAGATIONS, bind.propagation),
+            non_recursive: bind.non_recursive,
+            create_mountpoint: bind.create_source,
+            read_only_non_recursive: bind.read_only_non_recursive,
+            read_only_force_recursive: bind.read_only_force_recursive,
+        },
+        volume_options: json::VolumeOptions {
+            no_copy: volume.no_copy,
+            labels: volume.labels,
+            subpath: volume.subpath,
+            driver_config: volume.driver.as_ref().map(driver).unwrap_or_default(),
+        },
+        tmpfs_options: json::TmpfsOptions {
+            size_bytes: tmpfs.size_bytes,
+            mode: tmpfs.mode,
+            options: tmpfs_options.map(|option| texts(option.splitn(2, '='))).collect(),
+        },
+    }
 }
 
-fn privileges(privileges: &wire::Privileges) -> Value {
-    json!({
-        "SELinuxContext": { "Disable": privileges.selinux_context.as_ref().map(|context| context.disable) },
-        "AppArmor": { "Mode": privileges.apparmor.and_then(|options| word(&APP_ARMOR_MODES, options.mode)) },
-        "Seccomp": privileges.seccomp.as_ref().map(|options| {
-            json!({ "Mode": word(&SECCOMP_MODES, options.mode), "Profile": STANDARD.encode(&options.profile) })
-        }),
-        "NoNewPrivileges": privileges.no_new_privileges,
-    })
-}
-
-fn mount(mount: &wire::Mount) -> Value {
-    let kind = match mount.r#type() {
-        Type::Bind => "bind",
-        Type::Volume => "volume",
-        Type::Tmpfs => "tmpfs",
-        Type::Npipe => "npipe",
-        Type::Cluster => "cluster",
-    };
-    let bind = mount.bind_options.map(|bind| {
-        json!({
-            "Propagation": word(&PROPAGATIONS, bind.propagation),
-            "NonRecursive": bind.nonrecursive,
-            "CreateMountpoint": bind.createmountpoint,
-            "ReadOnlyNonRecursive": bind.readonlynonrecursive,
-            "ReadOnlyForceRecursive": bind.readonlyforcerecursive,
-        })
-    });
-    let volume = mount.volume_options.as_ref().map(|volume| {
-        json!({
-            "NoCopy": volume.nocopy,
-            "Labels": volume.labels,
-            "Subpath": volume.subpath,
-            "DriverConfig": volume.driver_config.as_ref().map(|config| driver(&config.name, &config.options)),
-        })
-    });
-    let tmpfs = mount.tmpfs_options.as_ref().map(|tmpfs| {
-        let options = tmpfs.options.split(',').filter(|_| !tmpfs.options.is_empty());
-        let options = Vec::from_iter(options.map(|option| Vec::from_iter(option.splitn(2, '='))));
-        json!({ "SizeBytes": tmpfs.size_bytes, "Mode": tmpfs.mode, "Options": options })
-    });
-    without_empty(json!({
-        "Type": kind,
-        "Source": mount.source,
-        "Target": mount.target,
-        "ReadOnly": mount.readonly,
-        "Consistency": word(&CONSISTENCIES, mount.consistency),
-        "BindOptions": bind,
-        "VolumeOptions": volume,
-        "TmpfsOptions": tmpfs,
-    }))
-}
-
-/// The word for a number of the protocol; none for the default, which is 0.
-fn word<E: Copy + Into<i32>>(choices: &[(&'static str, E)], number: i32) -> Option<&'static str> {
-    choices.iter().find(|(_, value)| number != 0 && (*value).into() == number).map(|(word, _)| *word)
+/// Returns the word for a value of the protocol. The default, whose number is 0, has the empty word.
+fn word<E: Copy + Into<i32>>(choices: &[(&str, E)], value: impl Into<i32>) -> String {
+    let number = value.into();
+    let found = choices.iter().find(|(_, choice)| number != 0 && (*choice).into() == number);
+    found.map(|(word, _)| (*word).to_owned()).unwrap_or_default()
 }

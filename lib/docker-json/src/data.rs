@@ -3,22 +3,22 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use proto::model::{DataKind, DataObject};
-use serde_json::{Value, json};
 
-use super::{annotated, object};
+use crate::answer::common::Driver;
+use crate::answer::service::{Data, DataSpec};
+use crate::parts;
 
 /// The data of a secret are left out, even if the object has them.
-pub fn data_object(data: &DataObject) -> Value {
-    let mut spec = json!({});
-    if data.spec.kind == DataKind::Config {
-        spec["Data"] = STANDARD.encode(data.spec.data.expose()).into();
+pub fn data_object(object: &DataObject) -> Data {
+    let spec = &object.spec;
+    Data {
+        id: object.id.to_string(),
+        meta: parts::meta(&object.meta),
+        spec: DataSpec {
+            annotations: parts::annotations(&spec.annotations),
+            data: (spec.kind == DataKind::Config).then(|| STANDARD.encode(spec.data.expose())),
+            templating: spec.is_template.then(|| Driver { name: "golang".into(), ..Driver::default() }),
+        },
+        revision: object.revision,
     }
-    if data.spec.is_template {
-        spec["Templating"] = json!({ "Name": "golang" });
-    }
-    let mut json = object(data.id.as_str(), &data.meta);
-    json.insert("Spec".into(), annotated(&data.spec.annotations, spec));
-    // Docker has no such field.
-    json.insert("Revision".into(), data.revision.into());
-    json.into()
 }

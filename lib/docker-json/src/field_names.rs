@@ -1,7 +1,5 @@
-//! Words a manager's refusal of a value in terms of Docker's API.
-//!
-//! The refusal begins with the path of the field in the protocol: `<path> has the value …` or `<path>: …`. The client has
-//! sent JSON, whose path takes its place.
+//! Translates the path of a field in the protocol to its path in Docker's JSON, so that an error names what the client
+//! has sent.
 
 /// The paths that differ in more than their spelling. The first entry that fits counts.
 const PATHS: [(&str, &str); 31] = [
@@ -52,20 +50,19 @@ const NAMES: [(&str, &str); 10] = [
 ];
 const ACRONYMS: [&str; 8] = ["ca", "dns", "gid", "id", "ip", "ipam", "uid", "url"];
 
-/// Returns the message with the field of the JSON. None if it does not begin with a field.
-pub fn with_json_field(message: &str) -> Option<String> {
+/// Returns `None` for a field that no request of Docker's API sets.
+pub fn json_field(field: &str) -> Option<String> {
     let (mut rest, path) = PATHS.iter().find_map(|(inner, path)| {
-        let rest = message.strip_prefix(inner)?;
-        rest.starts_with(['.', '[', ' ', ':']).then_some((rest, path))
+        let rest = field.strip_prefix(inner)?;
+        (rest.is_empty() || rest.starts_with(['.', '['])).then_some((rest, path))
     })?;
     let mut path = (*path).to_owned();
     loop {
-        let length = if let Some(inner) = rest.strip_prefix(".options.") {
-            let key = inner.split([' ', ':']).next()?;
+        let length = if let Some(key) = rest.strip_prefix(".options.") {
             path.extend([if path.is_empty() { "" } else { "." }, "Options[", key, "]"]);
             ".options.".len() + key.len()
         } else if let Some(inner) = rest.strip_prefix('.') {
-            let name = inner.split(['.', '[', ' ', ':']).next()?;
+            let name = inner.split(['.', '[']).next()?;
             path.extend([if path.is_empty() { "" } else { "." }, &json_name(name)]);
             1 + name.len()
         } else if rest.starts_with('[') {
@@ -81,8 +78,9 @@ pub fn with_json_field(message: &str) -> Option<String> {
 }
 
 fn json_name(name: &str) -> String {
-    let word =
-        |word: &str| if ACRONYMS.contains(&word) { word.to_uppercase() } else { crate::capitalized(word) };
+    let word = |word: &str| {
+        if ACRONYMS.contains(&word) { word.to_uppercase() } else { crate::units::capitalized(word) }
+    };
     match NAMES.iter().find(|(inner, _)| *inner == name) {
         Some((_, json)) => (*json).to_owned(),
         None => name.split('_').map(word).collect(),
@@ -96,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_are_those_of_the_json() {
+    fn paths_are_translated() {
         for (inner, json) in [
             (
                 "spec.task.networks[0].driver_attachment_opts[a.b_c d]",
@@ -113,17 +111,15 @@ mod tests {
             ("spec.ca_config.signing_ca_key", "CAConfig.SigningCAKey"),
             ("spec", "request"),
         ] {
-            for rest in [" has the value \"a.b_c\": no", ": no"] {
-                assert_eq!(with_json_field(&format!("{inner}{rest}")), Some(format!("{json}{rest}")));
-            }
+            assert_eq!(json_field(inner).as_deref(), Some(json));
         }
-        assert_eq!(with_json_field("specify a name"), None);
+        assert_eq!(json_field("specification"), None);
     }
 
     proptest! {
         #[test]
-        fn no_message_causes_a_panic(rest in "([\\[\\]._ :a]|\\PC){0,12}") {
-            with_json_field(&format!("spec{rest}"));
+        fn no_path_causes_a_panic(rest in "([\\[\\]._ :a]|\\PC){0,12}") {
+            json_field(&format!("spec{rest}"));
         }
     }
 }

@@ -5,6 +5,7 @@ use proto::model::ServiceSpec;
 use proto::wire;
 use serde_json::Value;
 
+use crate::answer::to_value;
 use crate::read::{self, Object};
 use crate::service;
 
@@ -31,7 +32,7 @@ const EVERY_FIELD: &str = r#"{
   "Groups":["g"],"Privileges":{"SELinuxContext":{"Disable":true},"AppArmor":{"Mode":"disabled"},"NoNewPrivileges":true,
    "Seccomp":{"Mode":"custom","Profile":"e30="}},"Init":false,"TTY":true,"OpenStdin":true,
   "Secrets":[{"SecretID":"i","SecretName":"s","File":{"Name":"env:A","UID":"1","GID":"2","Mode":0}}],
-  "Configs":[{"ConfigID":"i","ConfigName":"c","File":{"Name":"/c","UID":"","GID":"","Mode":292}}],
+  "Configs":[{"ConfigID":"i","ConfigName":"c","File":{"Name":"/c","UID":"0","GID":"0","Mode":292}}],
   "ReadOnly":true,"StopSignal":"INT","StopGracePeriod":0,"Hosts":["::1 h"],"Sysctls":{"net.a":""},"OomScoreAdj":-1,
   "DNSConfig":{"Nameservers":["::1"],"Search":["s"],"Options":["o"]},"CapabilityAdd":["A"],"CapabilityDrop":["B"],
   "Healthcheck":{"Test":["NONE"],"Interval":1,"Timeout":2,"Retries":3,"StartPeriod":4,"StartInterval":5},
@@ -45,7 +46,7 @@ const EVERY_FIELD: &str = r#"{
 /// A spec is the same after it was inspected and sent again.
 fn round_trip(input: &[u8]) -> Option<()> {
     let spec = parse(&serde_json::from_slice(input).ok()?)?;
-    assert_eq!(parse(&service::spec(&spec)), Some(spec));
+    assert_eq!(parse(&to_value(service::spec(&spec))), Some(spec));
     Some(())
 }
 
@@ -65,7 +66,7 @@ mod tests {
     #[test]
     fn no_field_is_lost() {
         let sent: Value = serde_json::from_str(EVERY_FIELD).unwrap();
-        let shown = service::spec(&parse(&sent).unwrap());
+        let shown = to_value(service::spec(&parse(&sent).unwrap()));
         let mut members = vec![(String::new(), &sent)];
         while let Some((path, value)) = members.pop() {
             match value.as_object() {

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use proto::model::{DataKind, Missed, Overlap, ServiceSpec, TaskPolicy, data_references};
+use proto::model::{ContainerSpec, DataKind, Missed, Overlap, ServiceSpec, Spelled, TaskPolicy};
 use proto::wire;
 
 use crate::object::{Error, Object};
@@ -44,17 +44,16 @@ pub fn of_service(spec: &ServiceSpec) -> Labels {
     labels
 }
 
-pub fn of_container(container: &wire::ContainerSpec) -> Labels {
+pub fn of_container(container: &ContainerSpec) -> Labels {
     let pinned = |kind| {
-        let pinned =
-            data_references(container).filter(|reference| reference.kind == kind && reference.is_pinned);
-        Vec::from_iter(pinned.map(|reference| reference.name)).join(",")
+        let pinned = container.references_of(kind).filter(|reference| reference.is_pinned);
+        Vec::from_iter(pinned.map(|reference| reference.name.as_str())).join(",")
     };
     filled([
         (PINNED_SECRETS, pinned(DataKind::Secret)),
         (PINNED_CONFIGS, pinned(DataKind::Config)),
         (PRIVILEGED, word(&SWITCH, container.privileged)),
-        (DEVICES, container.devices.join(" ")),
+        (DEVICES, Vec::from_iter(container.devices.iter().map(Spelled::text)).join(" ")),
     ])
 }
 

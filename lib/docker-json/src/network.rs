@@ -8,9 +8,11 @@ use std::net::IpAddr;
 use ethernet::interface_mac;
 use ipnet::IpNet;
 use proto::model::{ContainerAttachment, Network, Node, NodeId, Service, Task, Usage, VXLAN_ID_LIST};
-use serde_json::{Map, Value, json};
 
-use crate::{annotated, driver, object, timestamp};
+use crate::answer::common::Driver;
+use crate::answer::{network as json, task};
+use crate::parts;
+use crate::units::timestamp;
 
 /// All tasks, services and nodes of the swarm. Docker lists only the containers of its own node; here the
 /// output has the containers of all nodes, and all nodes with containers on the network.
@@ -21,44 +23,7 @@ pub struct Swarm<'a> {
 }
 
 /// `verbose` adds `Services`, as in Docker, and details to the `Peers`.
-pub fn inspect(network: &Network, swarm: &Swarm<'_>, verbose: bool) -> Value {
-    let mut object = summary(network, swarm);
-    if verbose {
-        object["Services"] = verbose::services(network, swarm).into();
-        object["Peers"] = verbose::peers(network, swarm).into();
-    }
-    object
-}
-
-/// Without the fields that depend on tasks, as in a list.
-pub fn listed(network: &Network) -> Value {
-    let mut object = summary(network, &Swarm { tasks: &[], services: &[], nodes: &[] });
-    object
-        .as_object_mut()
-        .into_iter()
-        .for_each(|members| members.retain(|name, _| name != "Status" && name != "Peers"));
-    object
-}
-
-/// The network within the attachment of a task, where Docker has other fields.
-pub fn of_task(network: &Network) -> Value {
-    let spec = &network.spec;
-    let settings = json!({
-        "DriverConfiguration": driver(&spec.driver.name, &spec.driver.options),
-        "IPv6Enabled": spec.ipv6,
-        "Internal": spec.internal,
-        "Attachable": spec.attachable,
-        "Ingress": spec.ingress,
-        "Scope": "swarm",
-    });
-    let mut json = Value::Object(object(network.id.as_str(), &network.meta));
-    json["Spec"] = annotated(&spec.annotations, settings);
-    json["DriverState"] = driver(&spec.driver.name, &options(network));
-    json["IPAMOptions"] = json!({ "Driver": { "Name": "default" }, "Configs": configs(network) });
-    json
-}
-
-fn summary(network: &Network, swarm: &Swarm<'_>) -> Value {
+pub fn inspect(network: &Network, swarm: &Swarm<'_>, verbose: bool) -> json::Network {
     let attached: Vec<(&Task, &[IpNet])> =
         swarm.tasks.iter().filter_map(|task| attachment(network, task)).collect();
     let tasks = attached
@@ -66,31 +31,67 @@ fn summary(network: &Network, swarm: &Swarm<'_>) -> Value {
         .map(|(task, addrs)| container(network, task.id.as_str(), &task.annotations.name, addrs));
     let of_users = swarm.nodes.iter().flat_map(|node| containers(network, node));
     let of_users = of_users.map(|it| container(network, it.id.as_str(), &it.name, &it.attachment.addresses));
-    json!({
-        "Name": network.name(),
-        "Id": network.id.as_str(),
-        "Created": timestamp(network.meta.created_at),
-        "Scope": "swarm",
-        "Driver": network.spec.driver.name,
-        "EnableIPv4": true,
-        "EnableIPv6": network.spec.ipv6,
-        "IPAM": { "Driver": "default", "Options": null, "Config": configs(network) },
-        "Internal": network.spec.internal,
-        "Attachable": network.spec.attachable,
-        "Ingress": network.spec.ingress,
-        "ConfigFrom": { "Network": network.spec.config_from.as_deref().unwrap_or_default() },
-        "ConfigOnly": network.spec.is_config_only(),
-        "Containers": tasks.chain(of_users).collect::<Map<_, _>>(),
-        "Options": options(network),
-        "Labels": network.spec.annotations.labels,
-        "Peers": peers(network, &attached, swarm.nodes),
-        "Status": { "IPAM": { "Subnets": usage(network, swarm) } },
-    })
+    json::Network {
+        containers: tasks.chain(of_users).collect(),
+        peers: Some(if verbose {
+            verbose::peers(network, swarm)
+        } else {
+            peers(network, &attached, swarm.nodes)
+        }),
+        services: verbose.then(|| verbose::services(network, swarm)),
+        status: Some(json::Status { ipam: json::IpamStatus { subnets: usage(network, swarm) } }),
+        ..listed(network)
+    }
+}
+
+/// Without the fields that depend on tasks, as in a list.
+pub fn listed(network: &Network) -> json::Network {
+    let spec = &network.spec;
+    json::Network {
+        name: network.name().into(),
+        id: network.id.to_string(),
+        created: timestamp(network.meta.created_at),
+        scope: "swarm".into(),
+        driver: spec.driver.name.clone(),
+        enable_ipv4: true,
+        enable_ipv6: spec.ipv6,
+        ipam: json::Ipam { driver: "default".into(), options: None, config: Some(configs(network)) },
+        internal: spec.internal,
+        attachable: spec.attachable,
+        ingress: spec.ingress,
+        config_from: json::ConfigFrom { network: spec.config_from.clone().unwrap_or_default() },
+        config_only: spec.is_config_only(),
+        options: options(network),
+        labels: spec.annotations.labels.clone(),
+        ..json::Network::default()
+    }
+}
+
+/// The network within the attachment of a task.
+pub fn of_task(network: &Network) -> task::NetworkDetails {
+    let spec = &network.spec;
+    task::NetworkDetails {
+        meta: parts::meta(&network.meta),
+        spec: task::NetworkSpec {
+            annotations: parts::annotations(&spec.annotations),
+            driver_configuration: parts::driver(&spec.driver),
+            ipv6_enabled: spec.ipv6,
+            internal: spec.internal,
+            attachable: spec.attachable,
+            ingress: spec.ingress,
+            scope: "swarm".into(),
+        },
+        driver_state: Driver { name: spec.driver.name.clone(), options: options(network) },
+        ipam_options: task::IpamOptions {
+            driver: Driver { name: "default".into(), ..Driver::default() },
+            configs: configs(network),
+        },
+    }
 }
 
 /// For each subnet, the number of addresses in use, including those of the network itself, and of free ones.
 /// Docker 29 has the same fields.
-fn usage(network: &Network, swarm: &Swarm<'_>) -> Map<String, Value> {
+fn usage(network: &Network, swarm: &Swarm<'_>) -> BTreeMap<String, json::SubnetUsage> {
     let tasks = swarm.tasks.iter().filter(|task| !task.status.state.is_terminal());
     let of_users = swarm.nodes.iter().flat_map(|node| &node.containers).map(|it| &it.attachment);
     let attachments = tasks.flat_map(|task| &task.attachments).chain(of_users);
@@ -102,7 +103,8 @@ fn usage(network: &Network, swarm: &Swarm<'_>) -> Map<String, Value> {
     let subnets = network.state.iter().flat_map(|state| &state.subnets).map(|subnet| {
         let Usage { in_use, available } = subnet.usage(used.iter().copied());
         let saturated = |number: u128| u64::try_from(number).unwrap_or(u64::MAX);
-        let usage = json!({ "IPsInUse": saturated(in_use), "DynamicIPsAvailable": saturated(available) });
+        let usage =
+            json::SubnetUsage { ips_in_use: saturated(in_use), dynamic_ips_available: saturated(available) };
         (subnet.net.to_string(), usage)
     });
     subnets.collect()
@@ -117,7 +119,7 @@ fn attachment<'a>(network: &Network, task: &'a Task) -> Option<(&'a Task, &'a [I
 
 /// The subnets that were allocated, or, if there are none yet, those of the spec. A network that was created
 /// with `--config-only` never gets any.
-fn configs(network: &Network) -> Vec<Value> {
+fn configs(network: &Network) -> Vec<json::IpamConfig> {
     match &network.state {
         Some(state) => state
             .subnets
@@ -136,18 +138,8 @@ fn config(
     gateway: Option<IpAddr>,
     range: Option<IpNet>,
     reserved: &BTreeMap<String, IpAddr>,
-) -> Value {
-    let mut config = json!({ "Subnet": net.to_string() });
-    if let Some(gateway) = gateway {
-        config["Gateway"] = gateway.to_string().into();
-    }
-    if let Some(range) = range {
-        config["IPRange"] = range.to_string().into();
-    }
-    if !reserved.is_empty() {
-        config["AuxiliaryAddresses"] = json!(reserved);
-    }
-    config
+) -> json::IpamConfig {
+    json::IpamConfig { subnet: net, ip_range: range, gateway, auxiliary_addresses: reserved.clone() }
 }
 
 fn options(network: &Network) -> BTreeMap<String, String> {
@@ -167,30 +159,32 @@ fn containers<'a>(network: &'a Network, node: &'a Node) -> impl Iterator<Item = 
 }
 
 /// An entry of `Containers`.
-pub fn container(network: &Network, id: &str, name: &str, addresses: &[IpNet]) -> (String, Value) {
+pub fn container(network: &Network, id: &str, name: &str, addresses: &[IpNet]) -> (String, json::Endpoint) {
     let address = |v4: bool| addresses.iter().find(|net| net.addr().is_ipv4() == v4).map(ToString::to_string);
     // The interfaces of other drivers have the address of their parent, or one that a plugin has chosen.
     let is_derived = !network.spec.is_node_local() || network.spec.driver.name == "macvlan";
     let mac = interface_mac(addresses.iter().map(IpNet::addr)).filter(|_| is_derived);
-    let members = json!({
-        "Name": name,
+    let endpoint = json::Endpoint {
+        name: name.into(),
         // A container has one endpoint on each network, so its id identifies the endpoint within the network.
-        "EndpointID": id,
-        "MacAddress": mac.map(|mac| mac.to_string()).unwrap_or_default(),
-        "IPv4Address": address(true).unwrap_or_default(),
-        "IPv6Address": address(false).unwrap_or_default(),
-    });
-    (id.to_owned(), members)
+        endpoint_id: id.into(),
+        mac_address: mac.map(|mac| mac.to_string()).unwrap_or_default(),
+        ipv4_address: address(true).unwrap_or_default(),
+        ipv6_address: address(false).unwrap_or_default(),
+    };
+    (id.to_owned(), endpoint)
 }
 
-fn peers(network: &Network, attached: &[(&Task, &[IpNet])], nodes: &[Node]) -> Vec<Value> {
+fn peers(network: &Network, attached: &[(&Task, &[IpNet])], nodes: &[Node]) -> Vec<json::Peer> {
     let mut ids: Vec<&NodeId> = attached.iter().filter_map(|(task, _)| task.node.as_ref()).collect();
     ids.sort();
     ids.dedup();
     let is_peer =
         |node: &&Node| ids.binary_search(&&node.id).is_ok() || node.networks().contains(&network.id);
-    let peers = nodes.iter().filter(is_peer).map(|node| {
-        json!({ "Name": node.id.as_str(), "IP": node.vtep().map(|addr| addr.to_string()).unwrap_or_default() })
-    });
-    peers.collect()
+    nodes.iter().filter(is_peer).map(peer).collect()
+}
+
+fn peer(node: &Node) -> json::Peer {
+    let ip = node.vtep().map(|addr| addr.to_string()).unwrap_or_default();
+    json::Peer { name: node.id.to_string(), ip, hostname: None, tasks: None }
 }

@@ -1,9 +1,9 @@
 //! The JSON of a node, as `node inspect` prints it.
 
-use proto::model::{Availability, Node, NodeState, Reachability, Role};
-use serde_json::{Value, json};
+use proto::model::{Availability, Node, NodeDescription, NodeState, Reachability, Role};
 
-use super::{annotated, generic_resource, object};
+use crate::answer::node as json;
+use crate::parts;
 
 pub const fn state(state: NodeState) -> &'static str {
     match state {
@@ -37,48 +37,46 @@ const fn reachability(reachability: Reachability) -> &'static str {
     }
 }
 
-pub fn inspect(node: &Node) -> Value {
-    let mut members = object(node.id.as_str(), &node.meta);
-    let spec = json!({
-        "Role": role(node.spec.desired_role),
-        "Availability": availability(node.spec.availability),
-    });
-    members.insert("Spec".into(), annotated(&node.spec.annotations, spec));
-    members.insert("Description".into(), description(node));
-    members.insert(
-        "Status".into(),
-        json!({
-            "State": state(node.status.state), "Message": node.status.message, "Addr": node.status.addr,
+pub fn inspect(node: &Node) -> json::Node {
+    json::Node {
+        id: node.id.to_string(),
+        meta: parts::meta(&node.meta),
+        spec: json::NodeSpec {
+            annotations: parts::annotations(&node.spec.annotations),
+            role: role(node.spec.desired_role).into(),
+            availability: availability(node.spec.availability).into(),
+        },
+        description: json::Description { machine: node.description.as_ref().map(machine), tls_info: None },
+        status: json::NodeStatus {
+            state: state(node.status.state).into(),
+            message: node.status.message.clone(),
+            addr: node.status.addr.clone(),
+        },
+        manager_status: node.manager.as_ref().map(|manager| json::ManagerStatus {
+            leader: manager.leader,
+            reachability: reachability(manager.reachability).into(),
+            addr: manager.addr.clone(),
+            lag: manager.lag,
         }),
-    );
-    if let Some(manager) = &node.manager {
-        let status = json!({
-            "Leader": manager.leader,
-            "Reachability": reachability(manager.reachability),
-            "Addr": manager.addr,
-            "Lag": manager.lag,
-        });
-        members.insert("ManagerStatus".into(), status);
     }
-    Value::Object(members)
 }
 
-fn description(node: &Node) -> Value {
-    let Some(description) = &node.description else { return json!({}) };
-    let plugins = description.engine.plugins.iter();
-    let plugins: Vec<Value> = plugins.map(|(kind, name)| json!({ "Type": kind, "Name": name })).collect();
-    let mut resources = json!({ "NanoCPUs": description.nano_cpus, "MemoryBytes": description.memory_bytes });
-    if !description.generic_resources.is_empty() {
-        resources["GenericResources"] = description.generic_resources.iter().map(generic_resource).collect();
-    }
-    json!({
-        "Hostname": description.hostname,
-        "Platform": { "Architecture": description.platform.architecture, "OS": description.platform.os },
-        "Resources": resources,
-        "Engine": {
-            "EngineVersion": description.engine.version,
-            "Labels": description.engine.labels,
-            "Plugins": plugins,
+fn machine(description: &NodeDescription) -> json::Machine {
+    let engine = &description.engine;
+    let plugins =
+        engine.plugins.iter().map(|(kind, name)| json::Plugin { kind: kind.clone(), name: name.clone() });
+    json::Machine {
+        hostname: description.hostname.clone(),
+        platform: parts::platform(&description.platform),
+        resources: json::Resources {
+            nano_cpus: description.nano_cpus,
+            memory_bytes: description.memory_bytes,
+            generic_resources: description.generic_resources.iter().map(parts::generic_resource).collect(),
         },
-    })
+        engine: json::Engine {
+            engine_version: engine.version.clone(),
+            labels: engine.labels.clone(),
+            plugins: plugins.collect(),
+        },
+    }
 }

@@ -1,22 +1,18 @@
 //! Published ports, as Docker shows them in JSON and in tables.
 
 use proto::model::{PortConfig, address_or_subnet};
-use serde_json::{Value, json};
 
-use super::without_empty;
+use crate::answer::service::Port;
 
-pub fn inspect<'a>(ports: impl IntoIterator<Item = &'a PortConfig>) -> Vec<Value> {
-    let port = |config: &PortConfig| {
-        without_empty(json!({
-            "Name": config.name,
-            "Protocol": config.protocol.name(),
-            "TargetPort": config.target,
-            "PublishedPort": config.published,
-            "PublishMode": config.mode.name(),
-            // Docker has no such fields.
-            "HostIP": config.host_ip.as_ref().map(address_or_subnet),
-            "Allow": config.allow.iter().map(address_or_subnet).collect::<Vec<_>>(),
-        }))
+pub fn inspect<'a>(ports: impl IntoIterator<Item = &'a PortConfig>) -> Vec<Port> {
+    let port = |config: &PortConfig| Port {
+        name: config.name.clone(),
+        protocol: config.protocol.name().into(),
+        target_port: config.target,
+        published_port: config.published.unwrap_or_default(),
+        publish_mode: config.mode.name().into(),
+        host_ip: config.host_ip.as_ref().map(address_or_subnet),
+        allow: config.allow.iter().map(address_or_subnet).collect(),
     };
     ports.into_iter().map(port).collect()
 }

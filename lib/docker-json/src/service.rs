@@ -1,55 +1,42 @@
 //! The JSON of a service, as `service inspect` prints it.
 
 use proto::model::{
-    EndpointMode, FailureAction, GenericResource, JobState, JobStatus, Mode, PortConfig, RestartCondition,
-    Service, ServiceSpec, TaskSpec, UpdateConfig, UpdateOrder, UpdateState,
+    AttachmentConfig, EndpointMode, FailureAction, GenericResource, JobState, Mode, Placement, PortConfig,
+    Preference, RestartCondition, RestartPolicy, Service, ServiceSpec, TaskSpec, UpdateConfig, UpdateOrder,
+    UpdateState,
 };
-use serde_json::{Value, json};
 
-use super::{
-    annotated, container, driver, filled, generic_resource, labels, members, nanos, object, port,
-    with_settings, without_empty,
-};
-use crate::timestamp;
+use crate::answer::common::{Empty, Version};
+use crate::answer::service as json;
+use crate::units::{nanos, timestamp};
+use crate::{container, labels, parts, port};
 
-pub fn inspect(service: &Service) -> Value {
-    let mut json = object(service.id.as_str(), &service.meta);
-    json.insert("Spec".into(), spec(&service.spec));
-    if let Some(previous) = &service.previous_spec {
-        json.insert("PreviousSpec".into(), spec(previous));
+pub fn inspect(service: &Service) -> json::Service {
+    json::Service {
+        id: service.id.to_string(),
+        meta: parts::meta(&service.meta),
+        spec: spec(&service.spec),
+        previous_spec: service.previous_spec.as_deref().map(spec),
+        endpoint: endpoint(service),
+        update_status: service.update_status.as_ref().map(|status| json::UpdateStatus {
+            state: update_state(status.state).into(),
+            started_at: status.started_at.map(timestamp),
+            completed_at: status.completed_at.map(timestamp),
+            message: status.message.clone(),
+        }),
+        job_status: service.job_status.as_ref().map(|status| json::JobStatus {
+            job_iteration: Version { index: status.iteration },
+            last_execution: status.started_at.map(timestamp),
+            state: job_state(status.state).into(),
+            message: status.message.clone(),
+        }),
+        service_status: None,
+        rebalance_status: service.rebalance_status.as_ref().map(|status| json::RebalanceStatus {
+            started_at: timestamp(status.started_at),
+            completed_at: status.completed_at.map(timestamp),
+            error: status.error.clone(),
+        }),
     }
-    json.insert("Endpoint".into(), endpoint(service));
-    if let Some(status) = &service.update_status {
-        let time = |time: Option<std::time::SystemTime>| time.map(timestamp);
-        let status = json!({
-            "State": update_state(status.state),
-            "StartedAt": time(status.started_at),
-            "CompletedAt": time(status.completed_at),
-            "Message": status.message,
-        });
-        json.insert("UpdateStatus".into(), without_empty(status));
-    }
-    if let Some(status) = &service.job_status {
-        json.insert("JobStatus".into(), job_status(status));
-    }
-    if let Some(status) = &service.rebalance_status {
-        let (started, completed) = (timestamp(status.started_at), status.completed_at.map(timestamp));
-        let status = json!({ "StartedAt": started, "CompletedAt": completed, "Err": status.error });
-        // Docker has no such field.
-        json.insert("RebalanceStatus".into(), without_empty(status));
-    }
-    json.into()
-}
-
-/// Docker has neither the state nor the message.
-fn job_status(status: &JobStatus) -> Value {
-    let mut json = filled([
-        ("LastExecution", status.started_at.map(timestamp).into()),
-        ("State", job_state(status.state).into()),
-        ("Message", status.message.as_str().into()),
-    ]);
-    json["JobIteration"] = json!({ "Index": status.iteration });
-    json
 }
 
 pub const fn job_state(state: JobState) -> &'static str {
@@ -73,138 +60,156 @@ pub const fn update_state(state: UpdateState) -> &'static str {
     }
 }
 
-fn endpoint(service: &Service) -> Value {
-    let vips = service.endpoint.virtual_ips.iter();
-    let vips = vips.map(|vip| json!({ "NetworkID": vip.network.as_str(), "Addr": vip.addr.to_string() }));
-    let spec = with_ports(json!({ "Mode": endpoint_mode(service.endpoint.mode) }), &service.spec.ports);
-    with_ports(members([("Spec", spec), ("VirtualIPs", vips.collect())]).into(), &service.endpoint.ports)
-}
-
-fn with_ports(mut object: Value, ports: &[PortConfig]) -> Value {
-    if !ports.is_empty() {
-        object["Ports"] = port::inspect(ports).into();
-    }
-    object
-}
-
-const fn endpoint_mode(mode: EndpointMode) -> &'static str {
+pub(crate) const fn endpoint_mode(mode: EndpointMode) -> &'static str {
     match mode {
         EndpointMode::Vip => "vip",
         EndpointMode::DnsRoundRobin => "dnsrr",
     }
 }
 
-pub fn spec(spec: &ServiceSpec) -> Value {
-    let mode = match spec.mode {
-        Mode::Replicated { replicas } => json!({ "Replicated": { "Replicas": replicas } }),
-        Mode::Global => json!({ "Global": {} }),
-        Mode::ReplicatedJob { max_concurrent, completions } => {
-            let max_concurrent = if max_concurrent == 0 { completions } else { max_concurrent };
-            json!({ "ReplicatedJob": { "MaxConcurrent": max_concurrent, "TotalCompletions": completions } })
-        }
-        Mode::GlobalJob => json!({ "GlobalJob": {} }),
-    };
-    let mut json = Value::from(members([
-        ("TaskTemplate", task_template(&spec.task)),
-        ("Mode", mode),
-        ("UpdateConfig", update_config(&spec.update)),
-        ("EndpointSpec", with_ports(json!({ "Mode": endpoint_mode(spec.endpoint) }), &spec.ports)),
-    ]));
-    if let Some(rollback) = &spec.rollback {
-        json["RollbackConfig"] = update_config(rollback);
+fn endpoint(service: &Service) -> json::Endpoint {
+    let vips = service.endpoint.virtual_ips.iter();
+    json::Endpoint {
+        spec: endpoint_spec(service.endpoint.mode, &service.spec.ports),
+        ports: port::inspect(&service.endpoint.ports),
+        virtual_ips: vips
+            .map(|vip| json::VirtualIp { network_id: vip.network.to_string(), addr: vip.addr.to_string() })
+            .collect(),
     }
-    with_settings(annotated(&spec.annotations, json), labels::of_service(spec))
 }
 
-fn update_config(config: &UpdateConfig) -> Value {
-    json!({
-        "Parallelism": config.parallelism,
-        "Delay": nanos(config.delay),
-        "FailureAction": match config.failure_action {
-            FailureAction::Pause => "pause",
-            FailureAction::Continue => "continue",
-            FailureAction::Rollback => "rollback",
-        },
-        "Monitor": nanos(config.monitor),
+fn endpoint_spec(mode: EndpointMode, ports: &[PortConfig]) -> json::EndpointSpec {
+    json::EndpointSpec { mode: endpoint_mode(mode).into(), ports: port::inspect(ports) }
+}
+
+pub fn spec(spec: &ServiceSpec) -> json::ServiceSpec {
+    // `labels` shows the last two, which Docker lacks.
+    let ServiceSpec {
+        annotations,
+        task,
+        mode,
+        update,
+        rollback,
+        endpoint,
+        ports,
+        schedule: _,
+        rebalance_on_join: _,
+    } = spec;
+    json::ServiceSpec {
+        annotations: parts::annotations_with(annotations, labels::of_service(spec)),
+        task_template: task_template(task),
+        mode: self::mode(*mode),
+        update_config: update_config(update),
+        rollback_config: rollback.as_ref().map(update_config),
+        endpoint_spec: endpoint_spec(*endpoint, ports),
+    }
+}
+
+fn mode(mode: Mode) -> json::Mode {
+    let mut json = json::Mode::default();
+    match mode {
+        Mode::Replicated { replicas } => json.replicated = Some(json::Replicated { replicas }),
+        Mode::Global => json.global = Some(Empty {}),
+        Mode::ReplicatedJob { max_concurrent, completions } => {
+            let max_concurrent = if max_concurrent == 0 { completions } else { max_concurrent };
+            json.replicated_job =
+                Some(json::ReplicatedJob { max_concurrent, total_completions: completions });
+        }
+        Mode::GlobalJob => json.global_job = Some(Empty {}),
+    }
+    json
+}
+
+fn update_config(config: &UpdateConfig) -> json::UpdateConfig {
+    let UpdateConfig { parallelism, delay, failure_action, monitor, max_failure_ratio, order } = *config;
+    let failure_action = match failure_action {
+        FailureAction::Pause => "pause",
+        FailureAction::Continue => "continue",
+        FailureAction::Rollback => "rollback",
+    };
+    let order = match order {
+        UpdateOrder::StopFirst => "stop-first",
+        UpdateOrder::StartFirst => "start-first",
+    };
+    json::UpdateConfig {
+        parallelism,
+        delay: nanos(delay),
+        failure_action: failure_action.into(),
+        monitor: nanos(monitor),
         // Widening 0.1 to 64 bits would show it as 0.10000000149.
-        "MaxFailureRatio": config.max_failure_ratio.to_string().parse::<f64>().unwrap_or_default(),
-        "Order": match config.order {
-            UpdateOrder::StopFirst => "stop-first",
-            UpdateOrder::StartFirst => "start-first",
-        },
-    })
+        max_failure_ratio: max_failure_ratio.to_string().parse().unwrap_or_default(),
+        order: order.into(),
+    }
 }
 
 /// The spec from which the tasks of a service are created.
-pub fn task_template(spec: &TaskSpec) -> Value {
-    let networks = spec.networks.iter().map(|attachment| {
-        without_empty(json!({
-            "Target": attachment.network.as_str(),
-            "Aliases": attachment.aliases,
-            "DriverOpts": attachment.options,
-            // Docker has no such field.
-            "Addresses": attachment.addresses,
-        }))
-    });
-    let networks = networks.chain(spec.network_mode.network().map(|name| json!({ "Target": name })));
-    let restart = json!({
-        "Condition": match spec.restart.condition {
-            RestartCondition::None => "none",
-            RestartCondition::OnFailure => "on-failure",
-            RestartCondition::Any => "any",
+pub fn task_template(spec: &TaskSpec) -> json::TaskSpec {
+    #[rustfmt::skip]
+    let TaskSpec {
+        container, limits, reservations, generic_resources, swap_bytes, swappiness, restart, placement, network_mode,
+        networks, log_driver, force_update,
+    } = spec;
+    let generic = generic_resources
+        .iter()
+        .map(|(kind, count)| GenericResource::Discrete { kind: kind.clone(), count: *count });
+    let built_in = network_mode
+        .network()
+        .map(|name| json::NetworkAttachment { target: name.into(), ..Default::default() });
+    json::TaskSpec {
+        container_spec: container::inspect(container),
+        resources: json::ResourceRequirements {
+            limits: Some(json::Resources {
+                nano_cpus: limits.nano_cpus,
+                memory_bytes: limits.memory_bytes,
+                pids: container.pids_limit,
+                generic_resources: Vec::new(),
+            }),
+            reservations: Some(json::Resources {
+                nano_cpus: reservations.nano_cpus,
+                memory_bytes: reservations.memory_bytes,
+                pids: 0,
+                generic_resources: generic.map(|resource| parts::generic_resource(&resource)).collect(),
+            }),
+            swap_bytes: *swap_bytes,
+            memory_swappiness: *swappiness,
         },
-        "Delay": nanos(spec.restart.delay),
-        "MaxAttempts": spec.restart.max_attempts,
-        "Window": nanos(spec.restart.window),
-    });
-    let mut template = Value::from(members([
-        ("ContainerSpec", container::inspect(&spec.container)),
-        ("Resources", resources(spec)),
-        ("RestartPolicy", restart),
-        ("Placement", placement(spec)),
-        ("Networks", networks.collect()),
-        ("ForceUpdate", spec.force_update.into()),
-        ("Runtime", "container".into()),
-    ]));
-    if let Some(log) = &spec.log_driver {
-        template["LogDriver"] = driver(&log.name, &log.options);
+        restart_policy: restart_policy(restart),
+        placement: self::placement(placement),
+        networks: networks.iter().map(attachment).chain(built_in).collect(),
+        log_driver: log_driver.as_ref().map(parts::driver),
+        force_update: *force_update,
+        runtime: "container".into(),
     }
-    template
 }
 
-fn resources(spec: &TaskSpec) -> Value {
-    let limits = filled([
-        ("NanoCPUs", spec.limits.nano_cpus.into()),
-        ("MemoryBytes", spec.limits.memory_bytes.into()),
-        ("Pids", spec.container.pids_limit.into()),
-    ]);
-    let generic = spec.generic_resources.iter();
-    let generic =
-        generic.map(|(kind, count)| GenericResource::Discrete { kind: kind.clone(), count: *count });
-    let reservations = filled([
-        ("NanoCPUs", spec.reservations.nano_cpus.into()),
-        ("MemoryBytes", spec.reservations.memory_bytes.into()),
-        ("GenericResources", generic.map(|resource| generic_resource(&resource)).collect()),
-    ]);
-    let mut resources = members([("Limits", limits), ("Reservations", reservations)]);
-    // For these, 0 differs from the default.
-    resources.extend(spec.swap_bytes.map(|bytes| ("SwapBytes".into(), bytes.into())));
-    resources.extend(spec.swappiness.map(|percent| ("MemorySwappiness".into(), percent.into())));
-    resources.into()
+fn attachment(config: &AttachmentConfig) -> json::NetworkAttachment {
+    let AttachmentConfig { network, aliases, addresses, options } = config.clone();
+    json::NetworkAttachment { target: network.into(), aliases, driver_opts: options, addresses }
 }
 
-fn placement(spec: &TaskSpec) -> Value {
-    let preferences = spec.placement.preferences.iter().map(|preference| {
-        let proto::model::Preference::Spread(descriptor) = preference;
-        json!({ "Spread": { "SpreadDescriptor": descriptor } })
-    });
-    let platforms = spec.placement.platforms.iter();
-    let platforms =
-        platforms.map(|platform| json!({ "Architecture": platform.architecture, "OS": platform.os }));
-    filled([
-        ("Constraints", json!(spec.placement.constraints)),
-        ("Preferences", preferences.collect()),
-        ("Platforms", platforms.collect()),
-        ("MaxReplicas", json!(spec.placement.max_replicas)),
-    ])
+fn restart_policy(policy: &RestartPolicy) -> json::RestartPolicy {
+    let RestartPolicy { condition, delay, max_attempts, window } = *policy;
+    let condition = match condition {
+        RestartCondition::None => "none",
+        RestartCondition::OnFailure => "on-failure",
+        RestartCondition::Any => "any",
+    };
+    json::RestartPolicy {
+        condition: condition.into(),
+        delay: nanos(delay),
+        max_attempts,
+        window: nanos(window),
+    }
+}
+
+fn placement(Placement { constraints, preferences, platforms, max_replicas }: &Placement) -> json::Placement {
+    let preference = |Preference::Spread(over): &Preference| json::Preference {
+        spread: json::Spread { spread_descriptor: over.clone() },
+    };
+    json::Placement {
+        constraints: constraints.clone(),
+        preferences: preferences.iter().map(preference).collect(),
+        platforms: platforms.iter().map(parts::platform).collect(),
+        max_replicas: *max_replicas,
+    }
 }

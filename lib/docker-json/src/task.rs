@@ -1,79 +1,64 @@
 //! The JSON of a task, as `task inspect` prints it.
 
-use proto::model::{Health, Task, TaskState};
-use serde_json::{Value, json};
+use proto::model::{Attachment, Health, Task, TaskState};
 
-use super::{generic_resource, members, object, port, service};
-use crate::timestamp;
+use crate::answer::{common, task as json};
+use crate::units::timestamp;
+use crate::{parts, port, service};
 
-pub fn inspect(task: &Task) -> Value {
-    let mut json = object(task.id.as_str(), &task.meta);
-    let attachments = task.attachments.iter().map(|attachment| {
-        json!({
-            "Network": { "ID": attachment.network.as_str() },
-            "Addresses": attachment.addresses.iter().map(ToString::to_string).collect::<Vec<_>>(),
-        })
-    });
-    json.append(&mut members([
-        ("Name", task.annotations.name.as_str().into()),
-        ("Labels", json!(task.annotations.labels)),
-        ("Spec", service::task_template(&task.spec)),
-        ("ServiceID", task.service.as_str().into()),
-        ("Slot", task.slot.0.into()),
-        ("NodeID", task.node.as_ref().map_or("", |node| node.as_str()).into()),
-        ("Status", status(task)),
-        ("DesiredState", task.desired.name().into()),
-        ("NetworksAttachments", attachments.collect()),
-    ]));
-    if task.job_iteration > 0 {
-        json.insert("JobIteration".into(), json!({ "Index": task.job_iteration }));
+pub fn inspect(task: &Task) -> json::Task {
+    json::Task {
+        id: task.id.to_string(),
+        meta: parts::meta(&task.meta),
+        annotations: parts::annotations(&task.annotations),
+        spec: service::task_template(&task.spec),
+        service_id: task.service.to_string(),
+        slot: task.slot.0,
+        node_id: task.node.as_ref().map(ToString::to_string).unwrap_or_default(),
+        status: status(task),
+        desired_state: task.desired.name().into(),
+        networks_attachments: task.attachments.iter().map(attachment).collect(),
+        job_iteration: common::Version { index: task.job_iteration },
+        assigned_generic_resources: task.generic_resources.iter().map(parts::generic_resource).collect(),
     }
-    if !task.generic_resources.is_empty() {
-        json.insert(
-            "AssignedGenericResources".into(),
-            task.generic_resources.iter().map(generic_resource).collect(),
-        );
-    }
-    json.into()
 }
 
-fn status(task: &Task) -> Value {
-    let mut status = json!({
-        "Timestamp": timestamp(task.status.timestamp),
-        "State": task.status.state.name(),
-        "Message": task.status.message,
-    });
-    if !task.status.err.is_empty() {
-        status["Err"] = task.status.err.clone().into();
+fn attachment(attachment: &Attachment) -> json::Attachment {
+    json::Attachment {
+        network: json::Network { id: attachment.network.to_string(), details: None },
+        addresses: parts::texts(&attachment.addresses),
     }
-    let ports = port::inspect(task.host_ports().filter(|_| task.status.state == TaskState::Running));
-    if !ports.is_empty() {
-        status["PortStatus"] = json!({ "Ports": ports });
-    }
-    if let Some(container) = &task.status.container {
-        status["ContainerStatus"] = json!({
-            "ContainerID": container.container_id, "PID": container.pid, "ExitCode": container.exit_code,
-        });
-        if let Some(health) = &container.health {
-            status["ContainerStatus"]["Health"] = self::health(health);
-        }
-    }
-    status
 }
 
-/// The health of the container, with the fields that `docker container inspect` has.
-fn health(health: &Health) -> Value {
-    let log = health.probes.iter().map(|probe| {
-        json!({
-            "Start": timestamp(probe.started),
-            "End": timestamp(probe.ended),
-            "ExitCode": probe.exit_code,
-            "Output": probe.output,
-        })
+fn status(task: &Task) -> json::TaskStatus {
+    let status = &task.status;
+    json::TaskStatus {
+        timestamp: timestamp(status.timestamp),
+        state: status.state.name().into(),
+        message: status.message.clone(),
+        error: status.err.clone(),
+        container_status: status.container.as_ref().map(|container| json::ContainerStatus {
+            container_id: container.container_id.clone(),
+            pid: container.pid,
+            exit_code: container.exit_code,
+            health: container.health.as_ref().map(health),
+        }),
+        port_status: json::PortStatus {
+            ports: port::inspect(task.host_ports().filter(|_| status.state == TaskState::Running)),
+        },
+    }
+}
+
+fn health(health: &Health) -> common::Health {
+    let log = health.probes.iter().map(|probe| common::Probe {
+        start: timestamp(probe.started),
+        end: timestamp(probe.ended),
+        exit_code: probe.exit_code.into(),
+        output: probe.output.clone(),
     });
-    json!({
-        "Status": health.state.name(),
-        "FailingStreak": health.failing_streak,
-        "Log": log.collect::<Vec<_>>(),
-    })
+    common::Health {
+        status: health.state.name().into(),
+        failing_streak: health.failing_streak,
+        log: log.collect(),
+    }
 }

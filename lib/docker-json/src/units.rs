@@ -1,6 +1,6 @@
-//! Ages in Docker's notation.
+//! Writes times and words as Docker does.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 /// Prints a duration as Docker does, for example `3 minutes`.
 pub fn age(duration: Duration) -> String {
@@ -18,4 +18,20 @@ pub fn age(duration: Duration) -> String {
         () if days < 60 => format!("{} weeks", days / 7),
         () => format!("{} months", days / 30),
     }
+}
+
+/// Prints a time in UTC as RFC 3339 defines it.
+pub fn timestamp(time: SystemTime) -> String {
+    humantime::format_rfc3339_nanos(time).to_string()
+}
+
+/// Converts a duration to nanoseconds.
+pub fn nanos(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
+}
+
+/// Turns `ready` into `Ready`.
+pub fn capitalized(word: &str) -> String {
+    let mut chars = word.chars();
+    chars.next().map_or_else(String::new, |first| first.to_ascii_uppercase().to_string() + chars.as_str())
 }

@@ -3,7 +3,7 @@
 mod attachment;
 mod job;
 mod rebalance;
-pub(super) mod references;
+mod references;
 mod task_limit;
 mod volumes;
 mod warnings;

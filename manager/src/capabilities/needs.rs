@@ -1,26 +1,35 @@
 //! Lists the capabilities that it takes to store a service, to run a task, and to manage a swarm.
+//!
+//! The specs are destructured in full, so a new field does not compile until it is listed here.
 
 use proto::capabilities::{Capabilities, Capability};
 use proto::model::{
-    DataTarget, Network, NetworkMode, PortConfig, ServiceSpec, Task, TaskPolicy, TaskSpec, data_references,
+    ContainerSpec, DataTarget, MountType, Network, NetworkMode, PortConfig, SeccompMode, ServiceSpec, Task,
+    TaskPolicy, TaskSpec,
 };
-use proto::wire::mount::Type;
-use proto::wire::privileges::seccomp_opts::SeccompMode;
 use raft_store::{Kind, Tables};
 
 use crate::volume_affinity;
 
 /// The capabilities that a manager or a client needs to read the spec and to write it again unchanged.
 pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
+    #[rustfmt::skip]
+    let ServiceSpec {
+        mode, rebalance_on_join, ports, task,
+        // Only jobs have a schedule.
+        schedule: _,
+        // Every release knows these.
+        annotations: _, update: _, rollback: _, endpoint: _,
+    } = spec;
     let of_service = used([
-        (spec.mode.is_job(), Capability::Jobs),
-        (spec.rebalance_on_join, Capability::Rebalancing),
-        (!spec.ports.is_empty(), Capability::PublishedPorts),
-        (volume_affinity::are_placed(&spec.task), Capability::VolumePlacements),
-        (!spec.task.generic_resources.is_empty(), Capability::GenericResources),
-        (data_references(&spec.task.container).any(|data| data.is_pinned), Capability::PinnedData),
+        (mode.is_job(), Capability::Jobs),
+        (*rebalance_on_join, Capability::Rebalancing),
+        (!ports.is_empty(), Capability::PublishedPorts),
+        (volume_affinity::are_placed(task), Capability::VolumePlacements),
+        (!task.generic_resources.is_empty(), Capability::GenericResources),
+        (task.container.data_references.iter().any(|data| data.is_pinned), Capability::PinnedData),
     ]);
-    of_service.chain(of_task_spec(&spec.task)).collect()
+    of_service.chain(of_task_spec(task)).collect()
 }
 
 /// The capabilities that a worker needs for a task on `networks`. Without them, the worker would reject the task, or run it
@@ -56,36 +65,53 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
 
 /// The features that every manager can store, but not every worker can run.
 fn of_container(task: &Task) -> impl Iterator<Item = Capability> + use<> {
-    let container = &task.spec.container;
-    let mounts = |kind| container.mounts.iter().filter(move |mount| mount.r#type() == kind);
-    let has_bind_options = mounts(Type::Bind)
-        .filter_map(|mount| mount.bind_options.as_ref())
-        .any(|bind| bind.createmountpoint || bind.readonlynonrecursive || bind.readonlyforcerecursive);
-    let has_data_in_env =
-        data_references(container).any(|data| matches!(data.target(), DataTarget::Variable(_)));
-    let (log, privileges) = (task.log_driver.as_ref(), container.privileges.as_ref());
+    #[rustfmt::skip]
+    let container @ ContainerSpec {
+        data_references, privileges, open_stdin, mounts: _,
+        // See `of_task_spec`.
+        privileged: _, devices: _,
+        // Every release runs these.
+        image: _, registry_auth: _, labels: _, command: _, args: _, env: _, dir: _, user: _, groups: _, init: _, tty: _,
+        stop_signal: _, stop_grace_period: _, health_check: _, hostname: _, hosts: _, dns: _, read_only: _,
+        capability_add: _, capability_drop: _, sysctls: _, ulimits: _, pids_limit: _, oom_score_adj: _,
+    } = &task.spec.container;
+    let has_bind_options = container
+        .mounts_of(MountType::Bind)
+        .filter_map(|mount| mount.bind)
+        .any(|bind| bind.create_source || bind.read_only_non_recursive || bind.read_only_force_recursive);
+    let has_data_in_env = data_references.iter().any(|data| matches!(data.target(), DataTarget::Variable(_)));
+    let log = task.log_driver.as_ref();
+    let privileges = privileges.as_ref();
     let logs_elsewhere = log.is_some_and(|log| !matches!(log.name.as_str(), "" | "json-file" | "local"));
     let seccomp = privileges.and_then(|privileges| privileges.seccomp.as_ref());
     used([
-        (mounts(Type::Volume).next().is_some(), Capability::Volumes),
+        (container.mounts_of(MountType::Volume).next().is_some(), Capability::Volumes),
         (has_bind_options, Capability::BindOptions),
         (has_data_in_env, Capability::DataInEnv),
         (logs_elsewhere, Capability::LogDrivers),
         (log.is_some_and(|log| !log.options.is_empty()), Capability::LogOptions),
-        (seccomp.is_some_and(|seccomp| seccomp.mode() != SeccompMode::Default), Capability::Seccomp),
+        (seccomp.is_some_and(|seccomp| seccomp.mode != SeccompMode::Default), Capability::Seccomp),
         (privileges.is_some_and(|privileges| privileges.no_new_privileges), Capability::NoNewPrivileges),
-        (container.open_stdin, Capability::OpenStdin),
+        (*open_stdin, Capability::OpenStdin),
     ])
 }
 
 /// The features that both managers and workers must know.
 fn of_task_spec(spec: &TaskSpec) -> impl Iterator<Item = Capability> + use<> {
+    #[rustfmt::skip]
+    let TaskSpec {
+        container, swap_bytes, swappiness, network_mode,
+        // See the callers.
+        generic_resources: _, networks: _, log_driver: _,
+        // Every release knows these.
+        limits: _, reservations: _, restart: _, placement: _, force_update: _,
+    } = spec;
     used([
-        (data_references(&spec.container).next().is_some(), Capability::Data),
-        (spec.container.privileged, Capability::Privileged),
-        (!spec.container.devices.is_empty(), Capability::Devices),
-        (spec.swap_bytes.is_some() || spec.swappiness.is_some(), Capability::Swap),
-        (spec.network_mode != NetworkMode::Attached, Capability::NetworkModes),
+        (!container.data_references.is_empty(), Capability::Data),
+        (container.privileged, Capability::Privileged),
+        (!container.devices.is_empty(), Capability::Devices),
+        (swap_bytes.is_some() || swappiness.is_some(), Capability::Swap),
+        (*network_mode != NetworkMode::Attached, Capability::NetworkModes),
     ])
 }
 

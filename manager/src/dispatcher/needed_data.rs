@@ -4,7 +4,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::model::{DataId, DataKind, DataReference, Task, TaskState, data_references};
+use proto::model::{DataId, DataKind, DataReference, Task, TaskState};
 
 #[derive(Default)]
 pub(super) struct NeededData {
@@ -19,7 +19,7 @@ impl NeededData {
     pub(super) fn add(&mut self, task: &Task) -> Vec<DataId> {
         let mut new = Vec::new();
         for reference in needs(task) {
-            match self.sent.entry(reference.id.into()) {
+            match self.sent.entry(reference.id.clone()) {
                 Entry::Occupied(sent) => sent.into_mut().1 += 1,
                 Entry::Vacant(place) => {
                     new.push(place.key().clone());
@@ -33,10 +33,10 @@ impl NeededData {
     /// `task` is the form in which it was added.
     pub(super) fn release(&mut self, task: &Task) {
         for reference in needs(task) {
-            let Some((_, count)) = self.sent.get_mut(reference.id) else { continue };
+            let Some((_, count)) = self.sent.get_mut(&reference.id) else { continue };
             *count -= 1;
             if *count == 0 {
-                self.released.insert(reference.id.into());
+                self.released.insert(reference.id.clone());
             }
         }
     }
@@ -54,7 +54,7 @@ impl NeededData {
     }
 }
 
-fn needs(task: &Task) -> impl Iterator<Item = DataReference<'_>> {
+fn needs(task: &Task) -> impl Iterator<Item = &DataReference> {
     let may_start = task.desired <= TaskState::Running && !task.status.state.is_terminal();
-    data_references(&task.spec.container).filter(move |_| may_start)
+    task.spec.container.data_references.iter().filter(move |_| may_start)
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use prost::Message as _;
 use proto::health::{Health, Probe};
+use proto::model::DataReference;
 use proto::model::{Annotations, DataKind, DataObject, DataSpec, Sensitive, Service, Task, TaskState};
 use proto::wire::assignment::Item;
 use proto::wire::assignment_change::AssignmentAction;
@@ -156,8 +157,8 @@ async fn service_with_configs(store: &Store, count: usize) -> Service {
             [DataObject { id, meta: Default::default(), spec, origin, revision: 1, is_retired: false }],
         )
         .await;
-        let reference = wire::ConfigReference { config_id: name, ..Default::default() };
-        Arc::make_mut(&mut Arc::make_mut(&mut web.spec).task).container.configs.push(reference);
+        let reference = DataReference::new(DataKind::Config, name.into(), String::new());
+        Arc::make_mut(&mut Arc::make_mut(&mut web.spec).task).container.data_references.push(reference);
     }
     put(store, [node(1), node(2)]).await;
     put(store, [web.clone()]).await;

@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use proto::model::MountType;
 use proto::model::template::Context;
 use proto::model::{
     Annotations, Meta, Mode, Node, NodeId, Registry, Service, ServiceSpec, Slot, Task, TaskState, TaskStatus,
     VolumeName, VolumePlacement,
 };
-use proto::wire::mount::Type;
 use proto::wire::{GetUsageRequest, GetUsageResponse};
 use raft_store::{Tables, Transaction};
 
@@ -70,7 +70,7 @@ impl<'a> Needs<'a> {
     fn add(&mut self, view: &Tables, asking: &NodeId, task: &Task, service: &'a str) {
         let container = &task.spec.container;
         self.images.entry(image_key(&container.image)).or_insert(service);
-        for mount in container.mounts.iter().filter(|mount| mount.r#type() == Type::Volume) {
+        for mount in container.mounts_of(MountType::Volume) {
             let has = |field| has_placeholder(&mount.source, field);
             let names_node =
                 task.node.is_none() && (has(".Node.") || (task.slot == Slot(0) && has(".Task.Slot")));
@@ -171,7 +171,7 @@ pub fn drop_placement(tx: &mut Transaction, node: &NodeId, volume: &VolumeName) 
 
 #[cfg(test)]
 mod tests {
-    use proto::wire::Mount;
+    use proto::model::Mount;
 
     use super::*;
     use crate::fixtures::{node, node_id, put, service, store};
@@ -179,11 +179,8 @@ mod tests {
     fn spec(mode: Mode, image: &str, sources: &[&str]) -> Arc<ServiceSpec> {
         let mut spec = ServiceSpec { mode, ..ServiceSpec::clone(&service(1, &[]).spec) };
         let container = &mut Arc::make_mut(&mut spec.task).container;
-        let mount = |source: &&str| Mount {
-            r#type: Type::Volume.into(),
-            source: (*source).into(),
-            ..Mount::default()
-        };
+        let mount =
+            |source: &&str| Mount { kind: MountType::Volume, source: (*source).into(), ..Mount::default() };
         (container.image, container.mounts) = (image.into(), sources.iter().map(mount).collect());
         Arc::new(spec)
     }

@@ -5,7 +5,7 @@
 
 use std::time::SystemTime;
 
-use proto::model::{DataId, TaskSpec, data_references};
+use proto::model::{DataId, TaskSpec};
 use raft_store::{Change, Object, Tables, Transaction};
 
 use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
@@ -36,8 +36,8 @@ impl Reconciler for DataReaper {
             }
             _ => Vec::new(),
         };
-        let references = specs.into_iter().flat_map(|spec| data_references(&spec.container));
-        references.map(|reference| DataId::from(reference.id)).filter(|id| is_unneeded(view, id)).collect()
+        let references = specs.into_iter().flat_map(|spec| &spec.container.data_references);
+        references.map(|reference| reference.id.clone()).filter(|id| is_unneeded(view, id)).collect()
     }
 
     fn plan(&self, view: &Tables, items: &WorkItems<DataId>, _: SystemTime) -> Plan<DataId, DataId> {

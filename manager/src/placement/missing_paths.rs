@@ -6,9 +6,9 @@
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, SystemTime};
 
+use proto::model::Mount;
+use proto::model::MountType;
 use proto::model::{Node, NodeId, Slot, Task, TaskId, TaskSpec, TaskState};
-use proto::wire::Mount;
-use proto::wire::mount::Type;
 use raft_store::Tables;
 
 use crate::volume_affinity::has_placeholder;
@@ -115,5 +115,5 @@ fn is_rejection(task: &Task, now: SystemTime) -> bool {
 }
 
 fn bind_mounts(spec: &TaskSpec) -> impl Iterator<Item = &Mount> {
-    spec.container.mounts.iter().filter(|mount| mount.r#type() == Type::Bind)
+    spec.container.mounts_of(MountType::Bind)
 }

@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
 use proto::convert::{self, Within};
-use proto::model::{DataKind, DataReference, DataSpec, DataTarget, data_references};
+use proto::model::{ContainerSpec, DataKind, DataReference, DataSpec, DataTarget};
 use proto::units;
-use proto::wire::{ContainerSpec, config_reference};
 
 use super::{annotations, labels, limits};
 use crate::error::Error;
@@ -62,44 +61,29 @@ pub fn variable_value(name: &str, spec: &DataSpec) -> Result<(), &'static str> {
 }
 
 /// Each reference of the container, with its field.
-fn references(container: &ContainerSpec) -> impl Iterator<Item = (String, DataReference<'_>)> {
-    data_references(container).enumerate().map(|(i, reference)| {
-        let i = if reference.kind == DataKind::Secret { i } else { i - container.secrets.len() };
-        (format!("spec.task.container.{}s[{i}]", reference.kind.name()), reference)
-    })
+fn references(container: &ContainerSpec) -> impl Iterator<Item = (String, &DataReference)> {
+    let numbered = |kind| container.references_of(kind).enumerate();
+    let all = numbered(DataKind::Secret).chain(numbered(DataKind::Config));
+    all.map(|(i, reference)| (format!("spec.task.container.{}s[{i}]", reference.kind.name()), reference))
 }
 
 /// Checks the references as far as that is possible before they are resolved.
 pub(super) fn check_references(container: &ContainerSpec) -> Result<(), Error> {
-    limits::count("spec.task.container.secrets", container.secrets.len())?;
-    limits::count("spec.task.container.configs", container.configs.len())?;
-    let mut targets = container.configs.iter().map(|config| &config.target);
-    if let Some(i) = targets.position(|target| matches!(target, Some(config_reference::Target::Runtime(_)))) {
-        return Err(Error::unsupported(
-            format!("spec.task.container.configs[{i}].runtime"),
-            "credential specs",
-        ));
-    }
+    limits::count("spec.task.container.secrets", container.references_of(DataKind::Secret).count())?;
+    limits::count("spec.task.container.configs", container.references_of(DataKind::Config).count())?;
     for (field, reference) in references(container) {
         let kind = reference.kind.name();
-        if reference.id.is_empty() && reference.name.is_empty() {
+        if reference.id.as_str().is_empty() && reference.name.is_empty() {
             return Err(Error::Refused {
                 field,
                 reason: format!("the name or the id of a {kind} is needed"),
             });
         }
-        limits::length(&format!("{field}.{kind}_id"), reference.id)?;
-        limits::length(&format!("{field}.{kind}_name"), reference.name)?;
-        let Some(file) = reference.file else { continue };
-        limits::length(&format!("{field}.file.name"), &file.name)?;
-        for (name, owner) in [("uid", &file.uid), ("gid", &file.gid)] {
-            // The kernel takes the largest number for "unchanged".
-            if !owner.is_empty() && !owner.parse::<u32>().is_ok_and(|number| number < u32::MAX) {
-                return Err(Error::invalid(format!("{field}.file.{name}"), owner, "a number is needed"));
-            }
-        }
-        if file.mode > MAX_MODE {
-            let mode = format!("0{:o}", file.mode);
+        limits::length(&format!("{field}.{kind}_id"), reference.id.as_str())?;
+        limits::length(&format!("{field}.{kind}_name"), &reference.name)?;
+        limits::length(&format!("{field}.file.name"), &reference.file)?;
+        if reference.mode > MAX_MODE {
+            let mode = format!("0{:o}", reference.mode);
             return Err(Error::invalid(format!("{field}.file.mode"), mode, "at most 07777 is allowed"));
         }
     }
@@ -113,7 +97,7 @@ pub fn targets(container: &ContainerSpec) -> Result<(), Error> {
     let mut paths = TakenPaths::default();
     container.mounts.iter().for_each(|mount| paths.add_with_parents(Path::new(&mount.target)));
     for (field, reference) in references(container) {
-        let written = reference.file.map_or(reference.name, |file| &file.name);
+        let written = reference.written_target();
         let checked = match reference.target() {
             DataTarget::Variable(name) if name.is_empty() || name.contains(['=', '\0']) => {
                 Err("env: and the name of a variable are needed")

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use proto::wire::mount::{BindOptions, Type, VolumeOptions};
-use proto::wire::{Driver, Mount};
+use proto::model::{BindOptions, Driver, Mount, MountType, VolumeOptions};
 
 use super::limits;
 use crate::error::Error;
@@ -18,46 +17,14 @@ pub fn check(field: &str, mounts: &[Mount]) -> Result<(), Error> {
     let mut targets = BTreeSet::new();
     for (i, mount) in mounts.iter().enumerate() {
         let field = format!("{field}[{i}]");
-        check_mount(&field, mount)?;
+        limits::length(&format!("{field}.source"), &mount.source)?;
+        limits::length(&format!("{field}.target"), &mount.target)?;
         if !targets.insert(mount.target.trim_end_matches('/')) {
             let remedy = "two mounts have this target: give each its own";
             return Err(Error::invalid(format!("{field}.target"), &mount.target, remedy));
         }
     }
     Ok(())
-}
-
-fn check_mount(field: &str, mount: &Mount) -> Result<(), Error> {
-    let (source, target) = (format!("{field}.source"), format!("{field}.target"));
-    limits::length(&source, &mount.source)?;
-    limits::length(&target, &mount.target)?;
-    if !mount.target.starts_with('/') || mount.target.trim_end_matches('/').is_empty() {
-        return Err(Error::invalid(target, &mount.target, "an absolute path below / is needed"));
-    }
-    match Type::try_from(mount.r#type) {
-        Ok(Type::Bind) if !mount.source.starts_with('/') => {
-            Err(Error::invalid(source, &mount.source, "a bind mount needs an absolute path of the node"))
-        }
-        Ok(Type::Tmpfs) if !mount.source.is_empty() => {
-            Err(Error::invalid(source, &mount.source, "a tmpfs mount has no source"))
-        }
-        Ok(Type::Tmpfs) => check_tmpfs(field, mount),
-        Ok(Type::Bind | Type::Volume) => Ok(()),
-        Ok(Type::Cluster) => Err(Error::Refused {
-            field: format!("{field}.type"),
-            reason: "cluster volumes are not supported (see docs/reference/differences.md): use type=volume, with a plugin or NFS".into(),
-        }),
-        Ok(Type::Npipe) => Err(Error::unsupported(format!("{field}.type"), "named pipes")),
-        Err(_) => Err(Error::invalid(format!("{field}.type"), mount.r#type, "bind, volume or tmpfs is needed")),
-    }
-}
-
-fn check_tmpfs(field: &str, mount: &Mount) -> Result<(), Error> {
-    let size = mount.tmpfs_options.as_ref().map_or(0, |options| options.size_bytes);
-    if size >= 0 {
-        return Ok(());
-    }
-    Err(Error::invalid(format!("{field}.tmpfs_options.size_bytes"), size, "0 or more is needed"))
 }
 
 /// Checks the paths and options of a mount whose placeholders are filled in. Earlier versions stored them unchecked.
@@ -67,11 +34,11 @@ pub(super) fn check_options(field: &str, mount: &Mount) -> Result<(), Error> {
         return Err(Error::invalid(format!("{field}.{name}"), path, "a zero byte is not allowed"));
     }
     refuse_options_of_other_types(field, mount)?;
-    match (mount.r#type(), &mount.bind_options, &mount.volume_options) {
-        (Type::Bind, Some(options), _) => {
-            check_bind(&format!("{field}.bind_options"), options, mount.readonly)
-        }
-        (Type::Volume, _, options) => {
+    match (mount.kind, &mount.bind, &mount.volume) {
+        (MountType::Bind, Some(options), _) if options.read_only_force_recursive && !mount.read_only => Err(
+            Error::invalid(format!("{field}.bind_options.readonlyforcerecursive"), true, "it needs readonly"),
+        ),
+        (MountType::Volume, _, options) => {
             check_volume_name(&format!("{field}.source"), &mount.source)?;
             let field = format!("{field}.volume_options");
             options.as_ref().map_or(Ok(()), |options| check_volume(&field, options, &mount.source))
@@ -82,13 +49,13 @@ pub(super) fn check_options(field: &str, mount: &Mount) -> Result<(), Error> {
 
 /// The client of version 0.1 sends a propagation with mounts of every type, so that gets only a warning.
 fn refuse_options_of_other_types(field: &str, mount: &Mount) -> Result<(), Error> {
-    let bind = mount.bind_options.map(|options| BindOptions { propagation: 0, ..options });
+    let bind = mount.bind.map(|options| BindOptions { propagation: Default::default(), ..options });
     let options = [
-        ("bind", Type::Bind, is_set(bind.as_ref())),
-        ("volume", Type::Volume, is_set(mount.volume_options.as_ref())),
-        ("tmpfs", Type::Tmpfs, is_set(mount.tmpfs_options.as_ref())),
+        ("bind", MountType::Bind, is_set(bind.as_ref())),
+        ("volume", MountType::Volume, is_set(mount.volume.as_ref())),
+        ("tmpfs", MountType::Tmpfs, is_set(mount.tmpfs.as_ref())),
     ];
-    match options.into_iter().find(|(_, kind, is_set)| *is_set && *kind != mount.r#type()) {
+    match options.into_iter().find(|(_, kind, is_set)| *is_set && *kind != mount.kind) {
         Some((name, ..)) => Err(Error::Refused {
             field: format!("{field}.{name}_options"),
             reason: format!("only a mount of the type {name} has them: leave them out"),
@@ -99,18 +66,6 @@ fn refuse_options_of_other_types(field: &str, mount: &Mount) -> Result<(), Error
 
 fn is_set<T: Default + PartialEq>(options: Option<&T>) -> bool {
     options.is_some_and(|options| *options != T::default())
-}
-
-fn check_bind(field: &str, options: &BindOptions, is_readonly: bool) -> Result<(), Error> {
-    if options.propagation != i32::from(options.propagation()) {
-        let remedy = "private, shared or slave, or one of them with an r in front, is needed";
-        return Err(Error::invalid(format!("{field}.propagation"), options.propagation, remedy));
-    }
-    if options.readonlyforcerecursive && (options.readonlynonrecursive || !is_readonly) {
-        let remedy = "it needs readonly, and excludes readonlynonrecursive";
-        return Err(Error::invalid(format!("{field}.readonlyforcerecursive"), true, remedy));
-    }
-    Ok(())
 }
 
 /// A volume without a name goes with its task.
@@ -126,7 +81,7 @@ fn check_volume_name(field: &str, name: &str) -> Result<(), Error> {
 }
 
 fn check_volume(field: &str, options: &VolumeOptions, source: &str) -> Result<(), Error> {
-    let VolumeOptions { labels, driver_config, subpath, .. } = options;
+    let VolumeOptions { labels, driver, subpath, no_copy: _ } = options;
     limits::map(&format!("{field}.labels"), labels)?;
     if let Some(affinity) = labels.get(AFFINITY_LABEL)
         && !["required", "preferred", "none"].contains(&affinity.as_str())
@@ -142,7 +97,7 @@ fn check_volume(field: &str, options: &VolumeOptions, source: &str) -> Result<()
     if !subpath.is_empty() && source.is_empty() {
         return Err(Error::invalid(at, subpath, "a volume without a name has no such path: give a source"));
     }
-    driver_config.as_ref().map_or(Ok(()), |driver| check_driver(&format!("{field}.driver_config"), driver))
+    driver.as_ref().map_or(Ok(()), |driver| check_driver(&format!("{field}.driver_config"), driver))
 }
 
 /// No error shows the value of an option, which may hold a password. Only a plugin knows its own options.

@@ -1,6 +1,6 @@
 //! Refuses the settings that need a network of the task's own, if the service has the network `host` or `none`.
 
-use proto::model::{HOST_GATEWAY, NetworkMode, PortConfig, ServiceSpec};
+use proto::model::{NetworkMode, PortConfig, ServiceSpec};
 
 use super::port_refusal;
 use crate::error::Error;
@@ -16,7 +16,7 @@ pub fn check(spec: &ServiceSpec) -> Result<(), Error> {
                     "a task with --network none has no ports: leave one of them out",
                 ));
             }
-            match container.hosts.iter().find(|line| line.split_whitespace().next() == Some(HOST_GATEWAY)) {
+            match container.host_gateway_entry() {
                 Some(entry) => {
                     let remedy = "it needs a route to the node, which a task with --network none lacks";
                     Err(Error::invalid("spec.task.container.hosts", entry, remedy))

@@ -3,11 +3,11 @@
 //! Earlier versions accepted some of them. A service that was stored with one can still be updated: only what the
 //! update adds is refused.
 
-use proto::convert::refused_settings;
 use proto::model::template::Example;
-use proto::model::{MIN_LIMIT_MEMORY_BYTES, MIN_LIMIT_NANO_CPUS, Resources, ServiceSpec, UpdateConfig};
-use proto::wire::ContainerSpec;
-use proto::wire::privileges::seccomp_opts::SeccompMode;
+use proto::model::{
+    ContainerSpec, MIN_LIMIT_MEMORY_BYTES, MIN_LIMIT_NANO_CPUS, Resources, SeccompMode, ServiceSpec,
+    UpdateConfig,
+};
 use proto::{log_driver, units};
 
 use super::{container, mount, name_resolution};
@@ -36,7 +36,7 @@ fn in_container(field: &str, spec: &ServiceSpec) -> Vec<Error> {
     let placeholders = placeholders
         .into_iter()
         .map(|error| Error::Refused { field: format!("{field}.{}", error.field()), reason: error.remedy() });
-    let settings = refused_settings(&filled).into_iter().map(|error| Error::from(error.within(field)));
+    let settings = filled.defects().into_iter().map(|error| Error::from(error.within(field)));
     let mounts = filled.mounts.iter().enumerate();
     let mounts =
         mounts.filter_map(|(i, entry)| mount::check_options(&format!("{field}.mounts[{i}]"), entry).err());
@@ -51,7 +51,7 @@ fn in_container(field: &str, spec: &ServiceSpec) -> Vec<Error> {
 
 fn invalid_seccomp(field: &str, container: &ContainerSpec) -> Option<Error> {
     let seccomp = container.privileges.as_ref()?.seccomp.as_ref()?;
-    let reason = match (seccomp.mode(), serde_json::from_slice::<serde_json::Value>(&seccomp.profile)) {
+    let reason = match (seccomp.mode, serde_json::from_slice::<serde_json::Value>(&seccomp.profile)) {
         (SeccompMode::Custom, Ok(profile)) if profile.is_object() => return None,
         (SeccompMode::Custom, Ok(_)) => "a JSON object is needed".into(),
         (SeccompMode::Custom, Err(error)) => format!("it is not valid JSON: {error}"),
@@ -89,10 +89,7 @@ mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
-    use proto::model::{Mode, TaskSpec, UpdateOrder};
-    use proto::wire::Mount;
-    use proto::wire::mount::{TmpfsOptions, Type};
-    use proto::wire::privileges::SeccompOpts;
+    use proto::model::{Mode, Mount, MountType, Seccomp, TaskSpec, TmpfsOptions, UpdateOrder};
 
     use super::*;
     use crate::fixtures::service;
@@ -112,10 +109,6 @@ mod tests {
         let placeholder = refusal(|task| task.container.env.push("F=backup-{{ .Extension }}".into()));
         assert!(
             placeholder.starts_with("spec.task.container.env[F]: placeholder {{ .Extension }} is not known")
-        );
-        assert_eq!(
-            refusal(|task| task.container.isolation = 1),
-            "spec.task.container.isolation: isolation modes are not supported by this version"
         );
         let hostname = refusal(|task| task.container.hostname = "a.".repeat(32) + "a");
         assert!(hostname.contains("container.hostname") && hostname.contains("at most 64"), "{hostname}");
@@ -150,8 +143,8 @@ mod tests {
     #[test]
     fn values_are_checked_with_their_placeholders_filled_in() {
         type Case = (&'static str, &'static str, fn(&mut ContainerSpec, String));
-        fn mount(kind: Type, source: String, target: String) -> Vec<Mount> {
-            vec![Mount { r#type: kind.into(), source, target, ..Mount::default() }]
+        fn mount(kind: MountType, source: String, target: String) -> Vec<Mount> {
+            vec![Mount { kind, source, target, ..Mount::default() }]
         }
         let cases: [Case; 7] = [
             ("hostname", "a\n192.0.2.66 db", |c, label| c.hostname = label),
@@ -159,9 +152,9 @@ mod tests {
             ("hostname", "{{.Task.Slot}}", |c, label| c.hostname = label),
             ("hostname", "a-long-zone-name", |c, label| c.hostname = label + ".{{.Node.ID}}.{{.Task.ID}}"),
             ("env[0]", "", |c, label| c.env = vec![label + "=1"]),
-            ("mounts[0].source", "../v", |c, label| c.mounts = mount(Type::Volume, label, "/d".into())),
+            ("mounts[0].source", "../v", |c, label| c.mounts = mount(MountType::Volume, label, "/d".into())),
             ("mounts[0].target", "..", |c, label| {
-                c.mounts = mount(Type::Tmpfs, String::new(), format!("/{label}"));
+                c.mounts = mount(MountType::Tmpfs, String::new(), format!("/{label}"));
             }),
         ];
         for (field, value, change) in cases {
@@ -179,11 +172,10 @@ mod tests {
 
     #[test]
     fn settings_that_would_be_ignored_are_refused() {
-        let tmpfs_options = Some(TmpfsOptions { size_bytes: 1, ..TmpfsOptions::default() });
-        let volume =
-            Mount { r#type: Type::Volume.into(), target: "/d".into(), tmpfs_options, ..Mount::default() };
+        let tmpfs = Some(TmpfsOptions { size_bytes: 1, ..TmpfsOptions::default() });
+        let volume = Mount { kind: MountType::Volume, target: "/d".into(), tmpfs, ..Mount::default() };
         assert!(refusal(|task| task.container.mounts.push(volume)).contains("mounts[0].tmpfs_options: "));
-        let seccomp = Some(SeccompOpts { profile: b"{}".into(), ..SeccompOpts::default() });
+        let seccomp = Some(Seccomp { profile: b"{}".into(), ..Seccomp::default() });
         let refused = refusal(|task| task.container.privileges.get_or_insert_default().seccomp = seccomp);
         assert!(refused.contains("seccomp.profile: only the mode custom"), "{refused}");
         let mut job = ServiceSpec { mode: Mode::GlobalJob, update: UpdateConfig::default(), ..spec(|_| {}) };

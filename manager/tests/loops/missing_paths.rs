@@ -3,8 +3,8 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
+use proto::model::MountType;
 use proto::model::*;
-use proto::wire::mount::Type;
 
 use crate::simulation::*;
 use crate::support::*;
@@ -16,7 +16,7 @@ async fn swarm(nodes: usize, mode: Mode, source: &str) -> World {
     let mut web = service("web", 0);
     spec_of(&mut web).mode = mode;
     task_spec_of(&mut web).restart.condition = RestartCondition::None;
-    mount(&mut web, Type::Bind, source);
+    mount(&mut web, MountType::Bind, source);
     world.put(web).await;
     world
 }

@@ -1,8 +1,8 @@
 //! Tasks move to other nodes until their service is spread evenly.
 
 use proptest::prelude::*;
+use proto::model::MountType;
 use proto::model::*;
-use proto::wire::mount::Type;
 
 use crate::simulation::*;
 use crate::support::*;
@@ -63,7 +63,7 @@ async fn moves_keep_to_what_the_scheduler_allows() {
             },
             [2, 1, 3],
         ),
-        (|web| mount(web, Type::Volume, "db-{{.Task.Slot}}"), [6, 0, 0]),
+        (|web| mount(web, MountType::Volume, "db-{{.Task.Slot}}"), [6, 0, 0]),
     ];
     for (change, expected) in cases {
         let world = uneven(3, 6, change).await;
@@ -80,7 +80,7 @@ async fn moves_keep_to_what_the_scheduler_allows() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_lacks_a_path_is_left_out() {
-    let world = uneven(3, 4, |web| mount(web, Type::Bind, "/srv")).await;
+    let world = uneven(3, 4, |web| mount(web, MountType::Bind, "/srv")).await;
     request(&world).await;
     world.work_for(12, |task| LACKS_PATH.filter(|_| is_on(task, "n2"))).await;
     assert_eq!((counts(&world), end(&world)), (vec![2, 0, 2], Some(String::new())));

@@ -1,7 +1,7 @@
 //! Tasks that need generic resources, or capabilities of their node.
 
+use proto::model::MountType;
 use proto::model::*;
-use proto::wire::mount::Type;
 
 use crate::support::*;
 
@@ -66,7 +66,7 @@ fn publish(service: &mut Service, port: PortConfig) {
 #[tokio::test(start_paused = true)]
 async fn a_node_gets_only_tasks_that_its_software_can_run() {
     let privileged: Change = |web| task_spec_of(web).container.privileged = true;
-    let volume: Change = |web| mount(web, Type::Volume, "data");
+    let volume: Change = |web| mount(web, MountType::Volume, "data");
     let host: Change = |web| task_spec_of(web).network_mode = NetworkMode::Host;
     let logs: Change =
         |web| task_spec_of(web).log_driver = Some(Driver { name: "none".into(), ..Driver::default() });
@@ -104,7 +104,7 @@ async fn the_report_of_a_node_counts_and_not_its_version() {
         world.change_node(id, |node| *engine(node) = reported.clone()).await;
     }
     let mut web = service("web", 2);
-    mount(&mut web, Type::Volume, "data");
+    mount(&mut web, MountType::Volume, "data");
     world.put(web).await;
     world.work().await;
     assert_eq!(world.running_on("web"), ["n2", "n2"]);

@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 use manager::reconcile::{Reconciler, WorkItems};
 use proto::Clock;
 use proto::model::*;
+use proto::model::{Mount, MountType};
 use raft_store::{Object, Store, Transaction};
 
 pub const SECOND: Duration = Duration::from_secs(1);
@@ -224,8 +225,8 @@ pub fn set_image(spec: &mut ServiceSpec, image: &str) {
     Arc::make_mut(&mut spec.task).container.image = image.into();
 }
 
-pub fn mount(service: &mut Service, kind: proto::wire::mount::Type, source: &str) {
-    let mount = proto::wire::Mount { r#type: kind.into(), source: source.into(), ..Default::default() };
+pub fn mount(service: &mut Service, kind: MountType, source: &str) {
+    let mount = Mount { kind, source: source.into(), ..Default::default() };
     task_spec_of(service).container.mounts.push(mount);
 }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use manager::loops::allocator::Allocator;
 use manager::loops::orchestrator::Orchestrator;
 use manager::loops::scheduler::Scheduler;
+use proto::model::Sensitive;
 use proto::model::*;
-use proto::wire::container_spec::PullOptions;
 use tokio::time::advance;
 
 use crate::orchestrator::run_all;
@@ -425,8 +425,8 @@ async fn the_status_of_a_rollback_names_it() {
 #[tokio::test(start_paused = true)]
 async fn a_new_login_for_the_registry_replaces_only_tasks_without_their_image() {
     let renew = |spec: &mut ServiceSpec| {
-        let pull_options = Some(PullOptions { registry_auth: "new".into() });
-        Arc::make_mut(&mut spec.task).container.pull_options = pull_options;
+        let registry_auth = Some(Sensitive::new("new".into()));
+        Arc::make_mut(&mut spec.task).container.registry_auth = registry_auth;
     };
     let world = running(2, UpdateConfig::default()).await;
     world.change_spec("web", renew).await;
@@ -439,7 +439,7 @@ async fn a_new_login_for_the_registry_replaces_only_tasks_without_their_image() 
     world.settle(&Orchestrator).await;
     world.change_spec("web", renew).await;
     world.settle(&Orchestrator).await;
-    assert!(world.live("web").iter().all(|task| task.spec.container.pull_options.is_some()));
+    assert!(world.live("web").iter().all(|task| task.spec.container.registry_auth.is_some()));
 }
 
 #[tokio::test(start_paused = true)]

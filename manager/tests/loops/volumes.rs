@@ -3,20 +3,20 @@
 use std::sync::Arc;
 
 use proto::model::*;
-use proto::wire::mount::{Type, VolumeOptions};
+use proto::model::{MountType, VolumeOptions};
 
 use crate::simulation::*;
 use crate::support::*;
 
 pub fn database(name: &str, replicas: u64) -> Service {
     let mut db = service(name, replicas);
-    mount(&mut db, Type::Volume, "db-{{.Task.Slot}}");
+    mount(&mut db, MountType::Volume, "db-{{.Task.Slot}}");
     db
 }
 
 fn with_affinity(mut service: Service, affinity: &str) -> Service {
     let labels = [("swarmd.affinity".into(), affinity.into())].into();
-    task_spec_of(&mut service).container.mounts[0].volume_options =
+    task_spec_of(&mut service).container.mounts[0].volume =
         Some(VolumeOptions { labels, ..VolumeOptions::default() });
     service
 }
@@ -102,7 +102,7 @@ async fn a_preferred_volume_is_left_only_if_its_node_cannot_run_the_task() {
 #[tokio::test(start_paused = true)]
 async fn a_volume_that_gets_an_affinity_is_placed_where_its_data_are() {
     let mut db = service("db", 1);
-    mount(&mut db, Type::Volume, "data");
+    mount(&mut db, MountType::Volume, "data");
     let world = on_first_node(db.clone()).await;
     let required = with_affinity(db, "required");
     world.change_spec("db", |spec| spec.task = required.spec.task.clone()).await;
@@ -114,7 +114,7 @@ async fn a_volume_that_gets_an_affinity_is_placed_where_its_data_are() {
 async fn replicas_that_require_one_volume_run_on_one_node() {
     let world = World::with_nodes(3).await;
     let mut web = service("web", 3);
-    mount(&mut web, Type::Volume, "shared");
+    mount(&mut web, MountType::Volume, "shared");
     world.put(with_affinity(web, "required")).await;
     world.work().await;
     assert_eq!(nodes(&world, "web"), vec![placements(&world)[0].clone(); 3]);
@@ -142,7 +142,7 @@ async fn start_first_pauses_if_the_node_of_the_volume_allows_no_second_replica()
 async fn a_missing_path_moves_only_a_volume_that_was_never_used() {
     let lacks_path = |task: &Task| LACKS_PATH.filter(|_| is_on(task, "n1"));
     let mut db = database("db", 2);
-    mount(&mut db, Type::Bind, "/srv");
+    mount(&mut db, MountType::Bind, "/srv");
     let world = World::with_nodes(2).await;
     world.put(db.clone()).await;
     world.work_with(lacks_path).await;

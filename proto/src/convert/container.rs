@@ -1,148 +1,176 @@
-//! Finds settings with which no node can run a container, whatever the image and the machine are.
+//! Converts the spec of a container.
 //!
-//! Managers refuse services with such settings. Nodes check their tasks again: earlier versions stored services that
-//! have them, and a container without them would not be what its user wants.
+//! Invariant: everything that is refused here has been refused by the managers of all releases, so stored specs open.
 
-use std::path::{Component, Path};
+mod mount;
+mod privileges;
+mod references;
 
-use super::Error;
-use crate::model::{ULIMITS, capability};
-use crate::wire;
+use super::scalar::{duration, duration_out, each, parse, parse_optional};
+use super::{Error, Within};
+use crate::model::{ContainerSpec, DnsConfig, HealthCheck, HealthTest, Sensitive, Ulimit};
+use crate::wire::{self, container_spec};
 
-/// Returns an error for each such setting.
-pub fn refused_settings(container: &wire::ContainerSpec) -> Vec<Error> {
-    let score = container.oom_score_adj;
-    let score = (!(-1000..=1000).contains(&score))
-        .then(|| Error::invalid("oom_score_adj", score, "-1000 (never killed for memory) to 1000"));
-    let ulimits = container.ulimits.iter().filter_map(invalid_ulimit);
-    let mounts = container.mounts.iter().enumerate().filter_map(invalid_target);
-    let settings = unsupported_settings(container).chain(score).chain(unknown_capabilities(container));
-    let sysctls = container.sysctls.keys().filter(|name| !is_namespaced(name)).map(|name| {
-        let expected = "a parameter that each container has for itself, such as net.*, kernel.shm* or fs.mqueue.*; set \
-                        others on the nodes";
-        Error::invalid("sysctls", name, expected)
-    });
-    settings.chain(ulimits).chain(mounts).chain(sysctls).collect()
-}
+const SIGNAL: &str = "a signal such as SIGTERM or 15";
+const HOST_ENTRY: &str = "an IP address and names, in this order";
+const DEVICE: &str = "<path>[:<path in the container>][:<rwm>] with absolute paths, or a CDI name such as \
+                      nvidia.com/gpu=all";
 
-/// Returns whether the kernel parameter belongs to a namespace. OCI runtimes refuse to set the others.
-fn is_namespaced(sysctl: &str) -> bool {
-    let prefixes =
-        ["net.", "fs.mqueue.", "kernel.msg", "kernel.sem", "kernel.shm", "kernel.domainname", "user."];
-    let dotted = sysctl.replace('/', ".");
-    prefixes.iter().any(|prefix| dotted.starts_with(prefix))
-}
+impl TryFrom<wire::ContainerSpec> for ContainerSpec {
+    type Error = Error;
 
-fn unsupported_settings(container: &wire::ContainerSpec) -> impl Iterator<Item = Error> {
-    let privileges = container.privileges.as_ref();
-    let has = |is_set: fn(&wire::Privileges) -> bool| privileges.is_some_and(is_set);
-    let settings = [
-        ("isolation", "isolation modes", container.isolation != 0),
-        (
-            "privileges.credential_spec",
-            "credential specs",
-            has(|p| p.credential_spec.as_ref().is_some_and(|spec| spec.source.is_some())),
-        ),
-        (
-            "privileges.selinux_context",
-            "SELinux contexts",
-            has(|p| p.selinux_context.as_ref().is_some_and(|context| !context.disable)),
-        ),
-    ];
-    let used = settings.into_iter().filter(|(.., is_used)| *is_used);
-    used.map(|(field, what, _)| Error::unsupported(field, what))
-}
-
-fn unknown_capabilities(container: &wire::ContainerSpec) -> impl Iterator<Item = Error> {
-    let lists =
-        [("capability_add", &container.capability_add), ("capability_drop", &container.capability_drop)];
-    let names = lists.into_iter().flat_map(|(field, names)| names.iter().map(move |name| (field, name)));
-    let unknown = names.filter(|(_, name)| capability(name).is_none());
-    unknown.map(|(field, name)| Error::invalid(field, name, "a capability such as NET_ADMIN, or ALL"))
-}
-
-fn invalid_ulimit(ulimit: &wire::container_spec::Ulimit) -> Option<Error> {
-    let wire::container_spec::Ulimit { name, soft, hard } = ulimit;
-    if !ULIMITS.contains(&name.as_str()) {
-        return Some(Error::invalid("ulimits", name, "the name of a limit, such as nofile"));
+    fn try_from(spec: wire::ContainerSpec) -> Result<Self, Error> {
+        if spec.isolation != i32::from(container_spec::Isolation::IsolationDefault) {
+            return Err(Error::unsupported("isolation", "isolation modes"));
+        }
+        if spec.pids_limit < -1 {
+            return Err(Error::invalid(
+                "pids_limit",
+                spec.pids_limit,
+                "a number of processes, or 0 or -1 for no limit",
+            ));
+        }
+        let hosts = spec.hosts.iter().map(|line| parse("hosts", line, HOST_ENTRY));
+        Ok(Self {
+            image: spec.image,
+            registry_auth: spec.pull_options.map(|options| Sensitive::new(options.registry_auth)),
+            labels: spec.labels,
+            command: spec.command,
+            args: spec.args,
+            env: spec.env,
+            dir: spec.dir,
+            user: spec.user,
+            groups: spec.groups,
+            init: spec.init,
+            tty: spec.tty,
+            open_stdin: spec.open_stdin,
+            stop_signal: parse_optional("stop_signal", &spec.stop_signal, SIGNAL)?,
+            stop_grace_period: duration("stop_grace_period", spec.stop_grace_period)?,
+            health_check: spec.healthcheck.map(TryInto::try_into).transpose().within("healthcheck")?,
+            hostname: spec.hostname,
+            hosts: hosts.collect::<Result<_, _>>()?,
+            dns: spec.dns_config.map(TryInto::try_into).transpose().within("dns_config")?,
+            read_only: spec.read_only,
+            mounts: each("mounts", spec.mounts, TryInto::try_into)?,
+            data_references: references::read(spec.secrets, spec.configs)?,
+            privileged: spec.privileged,
+            privileges: spec.privileges.map(TryInto::try_into).transpose().within("privileges")?,
+            devices: each("devices", spec.devices, |device| parse("", &device, DEVICE))?,
+            capability_add: spec.capability_add,
+            capability_drop: spec.capability_drop,
+            sysctls: spec.sysctls,
+            ulimits: spec.ulimits.into_iter().map(Into::into).collect(),
+            pids_limit: spec.pids_limit,
+            oom_score_adj: spec.oom_score_adj,
+        })
     }
-    // A negative limit is none.
-    let amount = |limit: &i64| u64::try_from(*limit).unwrap_or(u64::MAX);
-    let expected = "a soft limit that is not above the hard one";
-    (amount(soft) > amount(hard))
-        .then(|| Error::invalid("ulimits", format!("{name}={soft}:{hard}"), expected))
 }
 
-fn invalid_target((i, mount): (usize, &wire::Mount)) -> Option<Error> {
-    let goes_up = Path::new(&mount.target).components().any(|part| part == Component::ParentDir);
-    let target = format!("mounts[{i}].target");
-    goes_up.then(|| Error::invalid(target, &mount.target, "an absolute path without .."))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::wire::container_spec::Ulimit;
-    use crate::wire::privileges::SeLinuxContext;
-
-    fn errors(change: impl FnOnce(&mut wire::ContainerSpec)) -> Vec<String> {
-        let mut container = wire::ContainerSpec::default();
-        change(&mut container);
-        refused_settings(&container).iter().map(ToString::to_string).collect()
-    }
-
-    fn privileges(change: impl FnOnce(&mut wire::Privileges)) -> Vec<String> {
-        errors(|container| change(container.privileges.get_or_insert_default()))
-    }
-
-    fn ulimit(name: &str, soft: i64, hard: i64) -> Vec<String> {
-        errors(|container| container.ulimits.push(Ulimit { name: name.into(), soft, hard }))
-    }
-
-    #[test]
-    fn kernel_parameters_of_the_whole_machine_are_refused() {
-        let refused =
-            |name: &str| errors(|container| _ = container.sysctls.insert(name.into(), "1".into())).len();
-        assert_eq!(["net.core.somaxconn", "net/ipv4/ip_forward", "kernel.shmmax"].map(refused), [0; 3]);
-        assert_eq!(["vm.max_map_count", "kernel.hostname"].map(refused), [1; 2]);
-    }
-
-    #[test]
-    fn settings_that_no_node_supports_are_named() {
-        for (field, errors) in [
-            ("isolation", errors(|c| c.isolation = 1)),
-            (
-                "privileges.selinux_context",
-                privileges(|p| p.selinux_context = Some(SeLinuxContext::default())),
-            ),
-        ] {
-            assert_eq!(errors.len(), 1, "{field}: {errors:?}");
-            let is_named = errors[0].starts_with(&format!("{field}: "));
-            assert!(is_named && errors[0].ends_with(" are not supported by this version"), "{errors:?}");
+impl From<&ContainerSpec> for wire::ContainerSpec {
+    fn from(spec: &ContainerSpec) -> Self {
+        let pull_options =
+            |auth: &Sensitive<String>| container_spec::PullOptions { registry_auth: auth.expose().clone() };
+        Self {
+            image: spec.image.clone(),
+            pull_options: spec.registry_auth.as_ref().map(pull_options),
+            labels: spec.labels.clone(),
+            command: spec.command.clone(),
+            args: spec.args.clone(),
+            env: spec.env.clone(),
+            dir: spec.dir.clone(),
+            user: spec.user.clone(),
+            groups: spec.groups.clone(),
+            init: spec.init,
+            tty: spec.tty,
+            open_stdin: spec.open_stdin,
+            stop_signal: spec.stop_signal.as_ref().map(ToString::to_string).unwrap_or_default(),
+            stop_grace_period: spec.stop_grace_period.and_then(duration_out),
+            healthcheck: spec.health_check.as_ref().map(Into::into),
+            hostname: spec.hostname.clone(),
+            hosts: spec.hosts.iter().map(ToString::to_string).collect(),
+            dns_config: spec.dns.as_ref().map(Into::into),
+            read_only: spec.read_only,
+            mounts: spec.mounts.iter().map(Into::into).collect(),
+            secrets: references::secrets(spec),
+            configs: references::configs(spec),
+            privileged: spec.privileged,
+            privileges: spec.privileges.as_ref().map(Into::into),
+            devices: spec.devices.iter().map(ToString::to_string).collect(),
+            capability_add: spec.capability_add.clone(),
+            capability_drop: spec.capability_drop.clone(),
+            sysctls: spec.sysctls.clone(),
+            ulimits: spec.ulimits.iter().map(Into::into).collect(),
+            pids_limit: spec.pids_limit,
+            oom_score_adj: spec.oom_score_adj,
+            isolation: container_spec::Isolation::IsolationDefault.into(),
         }
     }
+}
 
-    #[test]
-    fn invalid_values_are_named() {
-        for (start, errors) in [
-            ("oom_score_adj has the value \"1001\"", errors(|c| c.oom_score_adj = 1001)),
-            ("capability_add has the value \"NOPE\"", errors(|c| c.capability_add.push("NOPE".into()))),
-            ("capability_drop has the value \"\"", errors(|c| c.capability_drop.push(String::new()))),
-            ("ulimits has the value \"files\"", ulimit("files", 1, 1)),
-            ("ulimits has the value \"nofile=-1:5\"", ulimit("nofile", -1, 5)),
-            (
-                "mounts[0].target has the value \"/a/../b\"",
-                errors(|c| c.mounts.push(wire::Mount { target: "/a/../b".into(), ..Default::default() })),
-            ),
-        ] {
-            assert!(errors.len() == 1 && errors[0].starts_with(start), "{start}: {errors:?}");
+impl TryFrom<wire::HealthConfig> for HealthCheck {
+    type Error = Error;
+
+    fn try_from(config: wire::HealthConfig) -> Result<Self, Error> {
+        let test = HealthTest::from_words(&config.test);
+        let retries = u32::try_from(config.retries);
+        Ok(Self {
+            test: test.map_err(|expected| Error::invalid("test", config.test.join(" "), expected))?,
+            interval: duration("interval", config.interval)?,
+            timeout: duration("timeout", config.timeout)?,
+            retries: retries.map_err(|_| {
+                Error::invalid("retries", config.retries, "1 or more, or 0 to use the image's setting")
+            })?,
+            start_period: duration("start_period", config.start_period)?,
+            start_interval: duration("start_interval", config.start_interval)?,
+        })
+    }
+}
+
+impl From<&HealthCheck> for wire::HealthConfig {
+    fn from(check: &HealthCheck) -> Self {
+        Self {
+            test: check.test.words(),
+            interval: check.interval.and_then(duration_out),
+            timeout: check.timeout.and_then(duration_out),
+            retries: i32::try_from(check.retries).unwrap_or(i32::MAX),
+            start_period: check.start_period.and_then(duration_out),
+            start_interval: check.start_interval.and_then(duration_out),
         }
     }
+}
 
-    #[test]
-    fn other_settings_are_left_alone() {
-        assert!(privileges(|p| p.selinux_context.get_or_insert_default().disable = true).is_empty());
-        assert!(errors(|c| c.capability_add = vec!["net_admin".into(), "ALL".into()]).is_empty());
-        assert!(ulimit("nofile", 5, -1).is_empty());
+impl TryFrom<container_spec::DnsConfig> for DnsConfig {
+    type Error = Error;
+
+    fn try_from(config: container_spec::DnsConfig) -> Result<Self, Error> {
+        let nameservers =
+            config.nameservers.iter().map(|server| parse("nameservers", server, "an IP address"));
+        Ok(Self {
+            nameservers: nameservers.collect::<Result<_, _>>()?,
+            search: config.search,
+            options: config.options,
+        })
+    }
+}
+
+impl From<&DnsConfig> for container_spec::DnsConfig {
+    fn from(config: &DnsConfig) -> Self {
+        Self {
+            nameservers: config.nameservers.iter().map(ToString::to_string).collect(),
+            search: config.search.clone(),
+            options: config.options.clone(),
+        }
+    }
+}
+
+impl From<container_spec::Ulimit> for Ulimit {
+    fn from(limit: container_spec::Ulimit) -> Self {
+        Self { name: limit.name, soft: limit.soft, hard: limit.hard }
+    }
+}
+
+impl From<&Ulimit> for container_spec::Ulimit {
+    fn from(limit: &Ulimit) -> Self {
+        Self { name: limit.name.clone(), soft: limit.soft, hard: limit.hard }
     }
 }

@@ -1,10 +1,10 @@
-//! Converts enums. Unknown values are an error.
+//! Converts enums. Unknown values are an error, unless a released version has stored them.
 
 use super::Error;
 use crate::model::{
-    Availability, EndpointMode, FailureAction, HealthState, IssuanceState, JobState, Membership, Missed,
-    NodeState, Overlap, Protocol, PublishMode, Reachability, RestartCondition, Role, TaskState, UpdateOrder,
-    UpdateState,
+    AppArmorMode, Availability, Consistency, EndpointMode, FailureAction, HealthState, IssuanceState,
+    JobState, Membership, Missed, NodeState, Overlap, Propagation, Protocol, PublishMode, Reachability,
+    RestartCondition, Role, SeccompMode, TaskState, UpdateOrder, UpdateState,
 };
 use crate::{health, wire};
 
@@ -72,3 +72,31 @@ same!(Missed, wire::schedule::Missed, { RunOnce = RunOnce, Skip = Skip });
 same!(EndpointMode, wire::endpoint_spec::ResolutionMode, { Vip = Vip, DnsRoundRobin = Dnsrr });
 same!(Protocol, wire::port_config::Protocol, { Tcp = Tcp, Udp = Udp, Sctp = Sctp });
 same!(PublishMode, wire::port_config::PublishMode, { Ingress = Ingress, Host = Host });
+
+/// For the enums of a container that have a variant `Unknown`.
+macro_rules! open {
+    ($model:ident, $wire:ty, { $($variant:ident),+ }) => {
+        impl From<i32> for $model {
+            fn from(number: i32) -> Self {
+                match <$wire>::try_from(number) {
+                    $(Ok(<$wire>::$variant) => Self::$variant,)+
+                    Err(_) => Self::Unknown(number),
+                }
+            }
+        }
+
+        impl From<$model> for i32 {
+            fn from(value: $model) -> Self {
+                match value {
+                    $($model::$variant => <$wire>::$variant.into(),)+
+                    $model::Unknown(number) => number,
+                }
+            }
+        }
+    };
+}
+
+open!(Consistency, wire::mount::Consistency, { Default, Consistent, Cached, Delegated });
+open!(Propagation, wire::mount::bind_options::Propagation, { Rprivate, Private, Rshared, Shared, Rslave, Slave });
+open!(SeccompMode, wire::privileges::seccomp_opts::SeccompMode, { Default, Unconfined, Custom });
+open!(AppArmorMode, wire::privileges::app_armor_opts::AppArmorMode, { Default, Disabled });

@@ -14,7 +14,6 @@ impl TryFrom<wire::TaskSpec> for TaskSpec {
     fn try_from(spec: wire::TaskSpec) -> Result<Self, Error> {
         refuse_other_runtimes(&spec)?;
         let wire::task_spec::Runtime::Container(container) = required("container", spec.runtime)?;
-        check_times(&container).within("container")?;
         let resources = spec.resources.unwrap_or_default();
         let (limits, reservations) =
             (resources.limits.unwrap_or_default(), resources.reservations.unwrap_or_default());
@@ -24,7 +23,7 @@ impl TryFrom<wire::TaskSpec> for TaskSpec {
         let (network_mode, networks) = networks_in(spec.networks)?;
         let restart = spec.restart.map(RestartPolicy::try_from).transpose().within("restart")?;
         Ok(Self {
-            container,
+            container: container.try_into().within("container")?,
             limits: resources_in(&limits).within("resources.limits")?,
             reservations: resources_in(&reservations).within("resources.reservations")?,
             generic_resources: generic::reservations_in(reservations.generic)
@@ -44,7 +43,7 @@ impl TryFrom<wire::TaskSpec> for TaskSpec {
 impl From<&TaskSpec> for wire::TaskSpec {
     fn from(spec: &TaskSpec) -> Self {
         Self {
-            runtime: Some(wire::task_spec::Runtime::Container(spec.container.clone())),
+            runtime: Some(wire::task_spec::Runtime::Container((&spec.container).into())),
             resources: Some(wire::ResourceRequirements {
                 limits: Some(resources_out(spec.limits)),
                 reservations: Some(wire::Resources {
@@ -59,7 +58,9 @@ impl From<&TaskSpec> for wire::TaskSpec {
             log_driver: spec.log_driver.as_ref().map(Into::into),
             networks: networks_out(spec),
             force_update: spec.force_update,
-            ..Self::default()
+            attachment: None,
+            generic: None,
+            resource_references: Vec::new(),
         }
     }
 }
@@ -72,19 +73,6 @@ fn refuse_other_runtimes(spec: &wire::TaskSpec) -> Result<(), Error> {
     ];
     let used = settings.into_iter().find(|(.., is_used)| *is_used);
     used.map_or(Ok(()), |(field, what, _)| Err(Error::unsupported(field, what)))
-}
-
-/// Managers and workers use these fields. The rest of the container spec is checked when the container is created.
-fn check_times(container: &wire::ContainerSpec) -> Result<(), Error> {
-    duration("stop_grace_period", container.stop_grace_period)?;
-    let Some(health) = &container.healthcheck else { return Ok(()) };
-    let times = [
-        ("interval", health.interval),
-        ("timeout", health.timeout),
-        ("start_period", health.start_period),
-        ("start_interval", health.start_interval),
-    ];
-    times.into_iter().try_for_each(|(field, time)| duration(field, time).within("healthcheck").map(drop))
 }
 
 fn swap_in(bytes: i64) -> Result<i64, Error> {

@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::{Annotations, DataId, Meta, Sensitive};
-use crate::wire;
 
 /// The beginning of a target that is an environment variable.
 pub const ENV_TARGET: &str = "env:";
@@ -79,13 +78,19 @@ pub struct DataSpec {
 }
 
 /// A secret or config in the spec of a container.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct DataReference<'a> {
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DataReference {
     pub kind: DataKind,
-    pub id: &'a str,
-    pub name: &'a str,
-    /// `None` is refused when a service is created.
-    pub file: Option<&'a wire::FileTarget>,
+    /// In a request, either the id or the name may be empty. The manager fills it in.
+    pub id: DataId,
+    pub name: String,
+    /// The target as the user wrote it; empty: the name.
+    pub file: String,
+    pub uid: u32,
+    pub gid: u32,
+    /// Permission bits.
+    pub mode: u32,
+    /// The service keeps this version when there is a new one.
     pub is_pinned: bool,
 }
 
@@ -97,35 +102,26 @@ pub enum DataTarget<'a> {
     Variable(&'a str),
 }
 
-impl<'a> DataReference<'a> {
-    pub fn target(&self) -> DataTarget<'a> {
-        let target =
-            self.file.map(|file| file.name.as_str()).filter(|name| !name.is_empty()).unwrap_or(self.name);
-        match target.strip_prefix(ENV_TARGET) {
-            Some(variable) => DataTarget::Variable(variable),
-            None => DataTarget::File(Path::new(self.kind.directory()).join(target)),
+impl<'a> DataTarget<'a> {
+    pub fn new(kind: DataKind, written: &'a str) -> Self {
+        match written.strip_prefix(ENV_TARGET) {
+            Some(variable) => Self::Variable(variable),
+            None => Self::File(Path::new(kind.directory()).join(written)),
         }
     }
 }
 
-/// Returns the secrets of the container, then its configs.
-pub fn data_references(container: &wire::ContainerSpec) -> impl Iterator<Item = DataReference<'_>> {
-    let secrets = container.secrets.iter().map(|secret| DataReference {
-        kind: DataKind::Secret,
-        id: &secret.secret_id,
-        name: &secret.secret_name,
-        file: secret.target.as_ref().map(|wire::secret_reference::Target::File(file)| file),
-        is_pinned: secret.pinned,
-    });
-    let configs = container.configs.iter().map(|config| DataReference {
-        kind: DataKind::Config,
-        id: &config.config_id,
-        name: &config.config_name,
-        file: match &config.target {
-            Some(wire::config_reference::Target::File(file)) => Some(file),
-            _ => None,
-        },
-        is_pinned: config.pinned,
-    });
-    secrets.chain(configs)
+impl DataReference {
+    /// Returns a reference with the default target: a file of root that everyone may read.
+    pub fn new(kind: DataKind, id: DataId, name: String) -> Self {
+        Self { kind, id, name, file: String::new(), uid: 0, gid: 0, mode: 0o444, is_pinned: false }
+    }
+
+    pub fn written_target(&self) -> &str {
+        if self.file.is_empty() { &self.name } else { &self.file }
+    }
+
+    pub fn target(&self) -> DataTarget<'_> {
+        DataTarget::new(self.kind, self.written_target())
+    }
 }

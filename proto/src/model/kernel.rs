@@ -1,5 +1,13 @@
 //! The kernel's settings for containers: the names of capabilities and resource limits, and the smallest limits.
 
+use std::ops::RangeInclusive;
+
+/// `HOST_NAME_MAX`.
+pub const MAX_HOSTNAME_BYTES: usize = 64;
+
+/// The values of `oom_score_adj`. A process with the lowest one is never killed for memory.
+pub const OOM_SCORES: RangeInclusive<i64> = -1000..=1000;
+
 /// With less memory no container starts, as in Docker.
 pub const MIN_LIMIT_MEMORY_BYTES: u64 = 6 << 20;
 

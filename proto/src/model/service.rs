@@ -7,9 +7,9 @@ use std::time::{Duration, SystemTime};
 use ipnet::IpNet;
 
 use super::{
-    Annotations, Driver, JobStatus, Meta, NetworkId, Platform, Port, PortConfig, Schedule, ServiceId,
+    Annotations, ContainerSpec, Driver, JobStatus, Meta, NetworkId, Platform, Port, PortConfig, Schedule,
+    ServiceId,
 };
-use crate::wire;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Service {
@@ -143,10 +143,9 @@ pub enum EndpointMode {
     DnsRoundRobin,
 }
 
-/// The fields that managers only pass on (`container`) are kept unchanged.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TaskSpec {
-    pub container: wire::ContainerSpec,
+    pub container: ContainerSpec,
     pub limits: Resources,
     pub reservations: Resources,
     /// The reserved number of each kind of generic resource.

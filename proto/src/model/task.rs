@@ -44,14 +44,14 @@ impl Task {
     /// Returns whether a new task of `spec` would run like this one. The login for the registry does not count once the
     /// task has its image: registries often renew their logins, and that must not replace tasks.
     pub fn satisfies(&self, spec: &TaskSpec) -> bool {
-        let login = &spec.container.pull_options;
-        if self.spec.container.pull_options == *login {
+        let login = &spec.container.registry_auth;
+        if self.spec.container.registry_auth == *login {
             return *self.spec == *spec;
         }
         let has_image = (TaskState::Ready..=TaskState::Failed).contains(&self.status.state);
         has_image && {
             let mut own = TaskSpec::clone(&self.spec);
-            own.container.pull_options.clone_from(login);
+            own.container.registry_auth.clone_from(login);
             own == *spec
         }
     }

@@ -8,8 +8,7 @@
 
 use go_template::{Piece, PlaceholderError};
 
-use super::{Annotations, NodeDescription, NodeId, Task};
-use crate::wire;
+use super::{Annotations, ContainerSpec, NodeDescription, NodeId, Task, VolumeOptions};
 
 /// The most that placeholders may add to the settings of a container. A long label may be repeated in each of them.
 const MAX_GROWTH_BYTES: usize = 1 << 20;
@@ -67,9 +66,9 @@ impl Error {
 
 /// Fills in all settings of the container. A setting with an error stays as it is.
 fn fill_container(
-    container: &wire::ContainerSpec,
+    container: &ContainerSpec,
     value: impl Fn(&str) -> Option<String>,
-) -> (wire::ContainerSpec, Vec<Error>) {
+) -> (ContainerSpec, Vec<Error>) {
     let (mut container, mut errors, mut room) = (container.clone(), Vec::new(), MAX_GROWTH_BYTES);
     for (field, text) in settings(&mut container) {
         match fill(&field, text, &mut room, &value) {
@@ -81,24 +80,24 @@ fn fill_container(
 }
 
 /// The settings that may have placeholders, each with its name.
-fn settings(container: &mut wire::ContainerSpec) -> impl Iterator<Item = (String, &mut String)> {
-    let wire::ContainerSpec { hostname, env, mounts, .. } = container;
+fn settings(container: &mut ContainerSpec) -> impl Iterator<Item = (String, &mut String)> {
+    let ContainerSpec { hostname, env, mounts, .. } = container;
     let env = env.iter_mut().map(|entry| {
         let variable = entry.split('=').next().unwrap_or_default();
         (format!("env[{variable}]"), entry)
     });
     let mounts = mounts.iter_mut().enumerate().flat_map(|(i, mount)| {
         let paths = [("source".to_owned(), &mut mount.source), ("target".to_owned(), &mut mount.target)];
-        let settings = paths.into_iter().chain(mount.volume_options.iter_mut().flat_map(volume_settings));
+        let settings = paths.into_iter().chain(mount.volume.iter_mut().flat_map(volume_settings));
         settings.map(move |(field, text)| (format!("mounts[{i}].{field}"), text))
     });
     std::iter::once(("hostname".to_owned(), hostname)).chain(env).chain(mounts)
 }
 
-fn volume_settings(volume: &mut wire::mount::VolumeOptions) -> impl Iterator<Item = (String, &mut String)> {
+fn volume_settings(volume: &mut VolumeOptions) -> impl Iterator<Item = (String, &mut String)> {
     let labels =
         volume.labels.iter_mut().map(|(name, text)| (format!("volume_options.labels[{name}]"), text));
-    let options = volume.driver_config.iter_mut().flat_map(|driver| &mut driver.options);
+    let options = volume.driver.iter_mut().flat_map(|driver| &mut driver.options);
     labels.chain(options.map(|(name, text)| (format!("volume_options.driver_config.options[{name}]"), text)))
 }
 
@@ -112,7 +111,7 @@ pub struct Example<'a> {
 
 impl Example<'_> {
     /// Returns the container with its placeholders replaced, and the errors that every node would find.
-    pub fn expand_container(&self, container: &wire::ContainerSpec) -> (wire::ContainerSpec, Vec<Error>) {
+    pub fn expand_container(&self, container: &ContainerSpec) -> (ContainerSpec, Vec<Error>) {
         fill_container(container, |placeholder| self.value(placeholder))
     }
 
@@ -150,7 +149,7 @@ impl Context<'_> {
     }
 
     /// Replaces the placeholders in all settings of a container.
-    pub fn expand_container(&self, container: &wire::ContainerSpec) -> Result<wire::ContainerSpec, Error> {
+    pub fn expand_container(&self, container: &ContainerSpec) -> Result<ContainerSpec, Error> {
         let (container, errors) = fill_container(container, |placeholder| self.value(placeholder));
         errors.into_iter().next().map_or(Ok(container), Err)
     }
@@ -218,6 +217,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::model::{Driver, Mount};
+    use crate::wire;
 
     fn task() -> Task {
         let labels = BTreeMap::from([("tier".to_owned(), "front".to_owned())]);
@@ -237,15 +238,14 @@ mod tests {
         task.try_into().unwrap()
     }
 
-    fn example(container: &wire::ContainerSpec) -> (wire::ContainerSpec, Vec<Error>) {
+    fn example(container: &ContainerSpec) -> (ContainerSpec, Vec<Error>) {
         let labels = [("tier".into(), "front".into()), ("long".into(), "x".repeat(4096))].into();
         let service = &Annotations { name: "web".into(), labels };
         Example { service, is_global: false }.expand_container(container)
     }
 
     fn example_hostname(text: &str) -> Result<String, Error> {
-        let (container, mut errors) =
-            example(&wire::ContainerSpec { hostname: text.into(), ..Default::default() });
+        let (container, mut errors) = example(&ContainerSpec { hostname: text.into(), ..Default::default() });
         errors.pop().map_or(Ok(container.hostname), Err)
     }
 
@@ -263,7 +263,7 @@ mod tests {
     #[test]
     fn placeholders_cannot_multiply_the_size_of_a_spec() {
         let env = vec![format!("A={}", "{{.Service.Labels.long}}".repeat(100)); 3];
-        let (_, errors) = example(&wire::ContainerSpec { env, ..Default::default() });
+        let (_, errors) = example(&ContainerSpec { env, ..Default::default() });
         assert_eq!(errors, [Error::TooLong { field: "env[A]".into() }]);
     }
 
@@ -295,15 +295,15 @@ mod tests {
     fn all_settings_of_a_container_are_expanded_and_checked_alike() {
         let (task, node, description) = (task(), "n1".into(), NodeDescription::default());
         let context = Context { task: &task, node: &node, description: &description };
-        let container = |slot: &str| wire::ContainerSpec {
+        let container = |slot: &str| ContainerSpec {
             hostname: format!("web-{slot}"),
             env: vec!["A=1".into(), format!("F=backup-{slot}")],
-            mounts: vec![wire::Mount {
+            mounts: vec![Mount {
                 source: format!("/a/{slot}"),
                 target: format!("/b/{slot}"),
-                volume_options: Some(wire::mount::VolumeOptions {
+                volume: Some(VolumeOptions {
                     labels: [("slot".into(), slot.into())].into(),
-                    driver_config: Some(wire::Driver {
+                    driver: Some(Driver {
                         name: String::new(),
                         options: [("device".into(), format!(":/c/{slot}"))].into(),
                     }),

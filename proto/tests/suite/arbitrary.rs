@@ -1,6 +1,7 @@
 //! Arbitrary objects of the model: all that may be kept and sent.
 
 mod cluster;
+mod container;
 mod data;
 mod keyring;
 mod network;

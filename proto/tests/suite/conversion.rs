@@ -141,3 +141,33 @@ fn durations_that_nobody_can_reckon_with_are_refused() {
     });
     assert!(refused.starts_with("task.container.stop_grace_period"), "{refused}");
 }
+
+#[test]
+fn values_that_a_container_cannot_hold_are_refused_by_name() {
+    use wire::mount::Type;
+
+    type Change = fn(&mut wire::ContainerSpec);
+    fn add_mount(container: &mut wire::ContainerSpec, kind: i32) -> &mut wire::Mount {
+        container.mounts.push_mut(wire::Mount { r#type: kind, ..Default::default() })
+    }
+    let cases: &[(&str, Change)] = &[
+        ("isolation", |c| c.isolation = 1),
+        ("pids_limit", |c| c.pids_limit = -2),
+        ("stop_signal", |c| c.stop_signal = "65".into()),
+        ("hosts", |c| c.hosts = vec!["db 10.0.0.1".into()]),
+        ("devices[1]", |c| c.devices = vec!["/dev/fuse".into(), "fuse".into()]),
+        ("dns_config.nameservers", |c| c.dns_config.get_or_insert_default().nameservers.push("ns1".into())),
+        ("healthcheck.test", |c| c.healthcheck.get_or_insert_default().test.push("curl".into())),
+        ("healthcheck.retries", |c| c.healthcheck.get_or_insert_default().retries = -1),
+        ("mounts[0].type", |c| _ = add_mount(c, Type::Cluster.into())),
+        ("mounts[0].type", |c| _ = add_mount(c, 9)),
+        ("mounts[0].tmpfs_options.size_bytes", |c| {
+            add_mount(c, Type::Tmpfs.into()).tmpfs_options.get_or_insert_default().size_bytes = -1;
+        }),
+    ];
+    for (field, change) in cases {
+        let mut container = wire::ContainerSpec::default();
+        change(&mut container);
+        assert_eq!(proto::model::ContainerSpec::try_from(container).unwrap_err().field(), *field);
+    }
+}

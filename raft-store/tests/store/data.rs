@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use proto::model::DataReference;
 use proto::model::{
     Annotations, Cluster, DataId, DataKind, DataObject, DataSpec, Meta, Sensitive, Service, ServiceId, Task,
     TaskState,
 };
-use proto::wire;
 use raft_store::backup::Backup;
 use raft_store::{Kind, ObjectId, Store, Transaction, UpdateError, Violation};
 
@@ -31,8 +31,11 @@ fn config(name: &str, revision: u64, data: Vec<u8>) -> DataObject {
 
 fn user(id: &str, version: &str, pinned: bool) -> Service {
     let mut service = objects::service(id, &[]);
-    let reference = wire::ConfigReference { config_id: version.into(), pinned, ..Default::default() };
-    Arc::make_mut(&mut Arc::make_mut(&mut service.spec).task).container.configs.push(reference);
+    let reference = DataReference {
+        is_pinned: pinned,
+        ..DataReference::new(DataKind::Config, version.into(), String::new())
+    };
+    Arc::make_mut(&mut Arc::make_mut(&mut service.spec).task).container.data_references.push(reference);
     service
 }
 

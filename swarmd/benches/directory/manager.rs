@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use identity::{Connection, Peer, Signers};
+use proto::model::ContainerSpec;
 use proto::model::{DriverState, Endpoint as ServiceEndpoint, *};
 use proto::raft::liveness_server::{Liveness, LivenessServer};
 use proto::raft::{BeatRequest, BeatResponse};
-use proto::wire;
 use proto::{Clock, Dial};
 use raft_store::{Leadership, Object, Store};
 use tokio::net::TcpListener;
@@ -210,7 +210,7 @@ fn service(number: usize) -> Service {
     let virtual_ip =
         VirtualIp { network: "net1".into(), addr: format!("10.0.1.{}/16", 1 + number).parse().unwrap() };
     let task = TaskSpec {
-        container: wire::ContainerSpec { image: "nginx".into(), ..Default::default() },
+        container: ContainerSpec { image: "nginx".into(), ..Default::default() },
         networks: vec![attachment],
         ..TaskSpec::default()
     };

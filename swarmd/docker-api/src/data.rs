@@ -1,10 +1,10 @@
 //! Lists, creates, changes and removes secrets and configs.
 
+use docker_json::answer::service::DataCreated;
 use docker_json::{data_object, read};
 use http::StatusCode;
 use proto::model::{DataKind, DataObject};
 use proto::wire::{self, list_configs_request, list_secrets_request};
-use serde_json::json;
 use swarm_client::{Filters, search};
 use tonic::{Code, Status};
 
@@ -60,7 +60,7 @@ impl Objects<'_> {
                 control.create_config(create).await?.into_inner().config.map(|config| config.id)
             }
         };
-        Ok(response::created(&json!({ "ID": id })))
+        Ok(response::created(&DataCreated { id }))
     }
 
     pub async fn update(&self, name: &str, mut request: Request) -> Answer {

@@ -2,6 +2,7 @@
 
 use http::StatusCode;
 use proto::NOT_A_MANAGER;
+use proto::field::FieldError;
 use tonic::{Code, Status};
 
 /// The beginnings of the node's messages, and the texts that SDKs expect in their place.
@@ -76,8 +77,14 @@ impl From<Status> for Error {
             // In Docker, this includes "update out of sequence".
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        Self::new(code, status.message())
+        Self::new(code, with_json_field(&status).unwrap_or_else(|| status.message().into()))
     }
+}
+
+/// Returns the message of a status about one field, with the field's path in the JSON.
+fn with_json_field(status: &Status) -> Option<String> {
+    let field = FieldError::of(status)?.field;
+    Some(docker_json::json_field(&field)? + status.message().strip_prefix(&field)?)
 }
 
 impl From<engine::Error> for Error {

@@ -5,10 +5,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use async_stream::stream;
 use bytes::Bytes;
+use docker_json::answer::system as json;
 use engine::Engine;
 use engine::events::{Event, Kind};
 use futures_util::future::OptionFuture;
-use serde_json::json;
 use swarm_client::Filters;
 use tokio::sync::broadcast::Receiver;
 
@@ -136,20 +136,21 @@ fn scope(event: &Event) -> &'static str {
 
 fn line(event: &Event) -> Bytes {
     let time = event.time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    let mut json = json!({
-        "Type": kind(event),
-        "Action": event.action,
-        "Actor": { "ID": event.id, "Attributes": event.attributes },
-        "scope": scope(event),
-        "time": time.as_secs(),
-        "timeNano": u64::try_from(time.as_nanos()).unwrap_or(u64::MAX),
-    });
-    // Older clients read these fields.
+    let mut shown = json::Event {
+        kind: kind(event).into(),
+        action: event.action.clone(),
+        actor: json::Actor { id: event.id.clone(), attributes: event.attributes.clone() },
+        scope: scope(event).into(),
+        time: time.as_secs(),
+        time_nano: docker_json::units::nanos(time),
+        ..json::Event::default()
+    };
     if matches!(event.kind, Kind::Container | Kind::Image) {
-        (json["status"], json["id"]) = (json!(event.action), json!(event.id));
+        shown.status.clone_from(&event.action);
+        shown.id.clone_from(&event.id);
     }
     if event.kind == Kind::Container {
-        json["from"] = json!(event.attributes.get("image"));
+        shown.from = event.attributes.get("image").cloned();
     }
-    format!("{json}\n").into()
+    response::line(&shown, "\n")
 }

@@ -11,10 +11,12 @@ mod pull;
 pub mod push;
 mod selection;
 
+use docker_json::answer::common;
+use docker_json::answer::image::Summary;
 use engine::Engine;
 use engine::image::{ImageDetails, Platform, Pruned, Removal, RemoveError};
 use http::StatusCode;
-use serde_json::{Value, json};
+use serde_json::Value;
 use swarm_client::Filters;
 
 use crate::error::Error;
@@ -51,13 +53,12 @@ pub async fn tag(engine: &Engine, name: &str, request: &Request) -> Answer {
 }
 
 /// The images in `GET /system/df`.
-pub async fn disk_usage(engine: &Engine) -> Result<Vec<Value>, Error> {
+pub async fn disk_usage(engine: &Engine) -> Result<Vec<Summary>, Error> {
     let (images, containers) = (engine.images.list().await?, engine.images.count_users().await?);
     let shared = SharedLayers::of(&images);
-    let listed = |image: &ImageDetails| {
-        let mut json = describe::listed(image, Some(&shared));
-        json["Containers"] = containers.get(&image.id).copied().unwrap_or(0).into();
-        json
+    let listed = |image: &ImageDetails| Summary {
+        containers: containers.get(&image.id).map_or(0, |count| *count as i64),
+        ..describe::listed(image, Some(&shared))
     };
     Ok(images.iter().map(listed).collect())
 }
@@ -102,18 +103,22 @@ pub async fn prune(engine: &Engine, request: Request) -> Answer {
     };
     let Pruned { removals, reclaimed_bytes, unanswered } = engine.images.prune(chosen).await?;
     let removals = Vec::from_iter(removals.iter().map(removed));
-    let mut answer = json!({ "ImagesDeleted": removals, "SpaceReclaimed": reclaimed_bytes });
+    let mut answer = common::Pruned {
+        images: Some(removals),
+        space_reclaimed: Some(reclaimed_bytes),
+        ..Default::default()
+    };
     if let Some(reason) = unanswered {
         tracing::warn!(%reason, "a prune keeps all images");
-        answer["Warnings"] = json!([format!("all images stay: {reason}")]);
+        answer.warnings.push(format!("all images stay: {reason}"));
     }
     Ok(response::json(&answer))
 }
 
-fn removed(removal: &Removal) -> Value {
+fn removed(removal: &Removal) -> common::Removal {
     match removal {
-        Removal::Untagged(name) => json!({ "Untagged": name }),
-        Removal::Deleted(id) => json!({ "Deleted": id }),
+        Removal::Untagged(name) => common::Removal { untagged: name.clone(), deleted: String::new() },
+        Removal::Deleted(id) => common::Removal { untagged: String::new(), deleted: id.clone() },
     }
 }
 

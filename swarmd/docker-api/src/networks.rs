@@ -7,12 +7,13 @@ mod swarm;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use docker_json::answer::common::Pruned;
+use docker_json::answer::network::Created;
 use docker_json::read;
 use engine::Engine;
 use engine::network::local::{Attached, LocalNetworks, Scope, is_built_in};
 use http::StatusCode;
 use proto::model::{Network, NetworkMode, OVERLAY_DRIVER, is_node_local_driver};
-use serde_json::json;
 use swarm_client::Filters;
 
 use crate::daemon::Daemon;
@@ -179,7 +180,7 @@ pub async fn create(daemon: &Daemon, networks: &LocalNetworks, mut request: Requ
         }
         networks.create(spec).await?.id.clone()
     };
-    Ok(response::created(&json!({ "Id": id, "Warning": "" })))
+    Ok(response::created(&Created { id, warning: String::new() }))
 }
 
 pub async fn remove(daemon: &Daemon, engine: &Engine, name: &str) -> Answer {
@@ -218,5 +219,5 @@ pub async fn prune(daemon: &Daemon, networks: &LocalNetworks, request: Request) 
             deleted.push(network.name().to_owned());
         }
     }
-    Ok(response::json(&json!({ "NetworksDeleted": deleted })))
+    Ok(response::json(&Pruned { networks: Some(deleted), ..Pruned::default() }))
 }

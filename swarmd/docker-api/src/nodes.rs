@@ -1,11 +1,10 @@
 //! Lists, changes and removes the nodes of the swarm.
 
-use docker_json::read;
+use docker_json::{answer, read};
 use http::StatusCode;
 use proto::model::Node;
 use proto::wire::node_spec::Membership;
 use proto::wire::{RemoveNodeRequest, UpdateNodeRequest, list_nodes_request};
-use serde_json::Value;
 use swarm_client::Filters;
 
 use crate::daemon::Daemon;
@@ -39,12 +38,11 @@ pub async fn inspect(daemon: &Daemon, name: &str) -> Answer {
     Ok(response::json(&describe(&daemon.find(name).await?)))
 }
 
-fn describe(node: &Node) -> Value {
-    let mut json = docker_json::node::inspect(node);
-    if let Some(tls) = node.description.as_ref().and_then(|description| description.tls.as_ref()) {
-        json["Description"]["TLSInfo"] = swarm::tls_info(tls);
-    }
-    json
+fn describe(node: &Node) -> answer::node::Node {
+    let mut shown = docker_json::node::inspect(node);
+    let tls = node.description.as_ref().and_then(|description| description.tls.as_ref());
+    shown.description.tls_info = tls.map(swarm::tls_info);
+    shown
 }
 
 pub async fn update(daemon: &Daemon, name: &str, mut request: Request) -> Answer {

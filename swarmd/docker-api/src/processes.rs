@@ -10,11 +10,11 @@ pub mod websocket;
 
 use std::io::ErrorKind;
 
+use docker_json::answer::process::Top;
 use engine::Engine;
 use engine::container::{Container, Status};
 use engine::exec::Target;
 use http::StatusCode;
-use serde_json::json;
 
 use crate::error::Error;
 use crate::request::Request;
@@ -22,7 +22,7 @@ use crate::response::{self, Answer};
 
 pub async fn top(engine: &Engine, container: &Container, request: &Request) -> Answer {
     let table = engine.exec.top(&target(container), request.parameter("ps_args")).await?;
-    Ok(response::json(&json!({"Titles": table.titles, "Processes": table.rows})))
+    Ok(response::json(&Top { titles: table.titles, processes: table.rows }))
 }
 
 pub fn target(container: &Container) -> Target {

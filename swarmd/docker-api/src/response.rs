@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use docker_json::answer::common::Failure;
 use futures_util::stream::iter;
 use futures_util::{Stream, StreamExt, TryStreamExt};
 use http::header::CONTENT_TYPE;
@@ -11,7 +12,7 @@ use http::{HeaderValue, StatusCode};
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::Frame;
 use proto::printable;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::error::Error;
 
@@ -22,7 +23,7 @@ pub type Answer = Result<Response, Error>;
 const JSON: &str = "application/json";
 /// A part of a long list takes about half a millisecond, which is much more than handing it to a thread.
 const ITEMS_PER_PART: usize = 64;
-/// One list leaves the other processors of a large machine to the rest of the daemon.
+/// One list leaves the other CPUs of a large machine to the rest of the daemon.
 const PARTS_AT_A_TIME: usize = 4;
 
 pub fn empty(status: StatusCode) -> Response {
@@ -33,16 +34,24 @@ pub fn text(text: &'static str) -> Response {
     whole("text/plain; charset=utf-8", text.into())
 }
 
-pub fn json(value: &Value) -> Response {
-    whole(JSON, format!("{value}\n").into())
+pub fn json(answer: &impl Serialize) -> Response {
+    whole(JSON, line(answer, "\n"))
 }
 
-pub fn created(value: &Value) -> Response {
-    with_status(StatusCode::CREATED, json(value))
+/// Encodes an answer, or one message of a stream.
+pub fn line(answer: &impl Serialize, end: &str) -> Bytes {
+    let mut text = Vec::new();
+    append(&mut text, [answer]);
+    text.extend(end.as_bytes());
+    text.into()
 }
 
-/// Encodes one item after the other, since values take many times the memory of their text.
-pub fn list(items: impl IntoIterator<Item = Value>) -> Response {
+pub fn created(answer: &impl Serialize) -> Response {
+    with_status(StatusCode::CREATED, json(answer))
+}
+
+/// Encodes one item after the other, so that only one is in memory at a time.
+pub fn list(items: impl IntoIterator<Item = impl Serialize>) -> Response {
     let mut text = b"[".to_vec();
     append(&mut text, items);
     text.extend(b"]\n");
@@ -50,9 +59,9 @@ pub fn list(items: impl IntoIterator<Item = Value>) -> Response {
 }
 
 /// For lists that grow with the swarm. Their parts are encoded side by side on blocking threads, and sent as they are ready.
-pub fn long_list<T: Send + 'static>(
+pub fn long_list<T: Send + 'static, A: Serialize>(
     items: Vec<T>,
-    describe: impl Fn(&T) -> Value + Send + Sync + 'static,
+    describe: impl Fn(&T) -> A + Send + Sync + 'static,
 ) -> Response {
     if items.len() <= ITEMS_PER_PART {
         return list(items.iter().map(describe));
@@ -70,17 +79,16 @@ pub fn long_list<T: Send + 'static>(
     fallible_stream(JSON, parts.chain(iter([Ok(Bytes::from_static(b"]\n"))])))
 }
 
-fn append(text: &mut Vec<u8>, items: impl IntoIterator<Item = Value>) {
+fn append(text: &mut Vec<u8>, items: impl IntoIterator<Item = impl Serialize>) {
     for (position, item) in items.into_iter().enumerate() {
         text.extend((position > 0).then_some(b','));
-        serde_json::to_writer(&mut *text, &item).expect("a value can be written to memory");
+        serde_json::to_writer(&mut *text, &item).expect("an answer can be written to memory");
     }
 }
 
 /// Docker's clients print the message as it is.
 pub fn error(Error { status, message }: Error) -> Response {
-    let message = docker_json::with_json_field(&message).unwrap_or(message);
-    with_status(status, json(&json!({ "message": printable::lines(&printable::abridged(&message)) })))
+    with_status(status, json(&Failure { message: printable::lines(&printable::abridged(&message)).into() }))
 }
 
 pub fn stream(kind: &'static str, parts: impl Stream<Item = Bytes> + Send + 'static) -> Response {
@@ -118,7 +126,7 @@ mod tests {
     async fn a_long_list_is_whole_and_in_order() {
         for length in [0, ITEMS_PER_PART, ITEMS_PER_PART + 1, 10 * ITEMS_PER_PART] {
             let numbers = Vec::from_iter(0..length);
-            let body = long_list(numbers.clone(), |number| json!(number)).into_body();
+            let body = long_list(numbers.clone(), |number| *number).into_body();
             let text = BodyExt::collect(body).await.unwrap().to_bytes();
             assert_eq!(serde_json::from_slice::<Vec<usize>>(&text).unwrap(), numbers);
         }

@@ -86,7 +86,7 @@ routes! {
         GET    "/system/df"                  => system::disk_usage(engine).await;
         POST   "/auth"                       => push::login(engine, request).await;
         // Portainer lists the plugins before it offers a form for a network, a volume or a service.
-        GET    "/plugins"                    => Ok(response::list([]));
+        GET    "/plugins"                    => Ok(response::list([(); 0]));
 
         POST   "/networks/{name}/connect"    => networking::connect(engine, name, request).await;
         POST   "/networks/{name}/disconnect" => networking::disconnect(engine, name, request).await;

@@ -2,15 +2,18 @@
 
 use std::collections::BTreeMap;
 
+use docker_json::answer::common::Updated;
+use docker_json::answer::service as json;
 use docker_json::service::task_template;
-use docker_json::{labels, read};
+use docker_json::units::nanos;
+use docker_json::{labels, non_empty, read};
 use engine::Engine;
 use http::StatusCode;
-use proto::model::{NetworkMode, Service, ServiceSpec, TaskSpec, default_service_name};
+use proto::model::{ContainerSpec, NetworkMode, Service, ServiceSpec, TaskSpec, default_service_name};
 use proto::wire::container_spec::PullOptions;
 use proto::wire::update_service_request::Rollback;
 use proto::wire::{self, list_services_request};
-use serde_json::{Value, json};
+use serde_json::Value;
 use swarm_client::Filters;
 
 use crate::daemon::Daemon;
@@ -22,8 +25,6 @@ const FILTERS: [&str; 5] = ["id", "name", "label", "mode", "runtime"];
 const MODES: [&str; 4] = ["replicated", "global", "replicated-job", "global-job"];
 /// The managers count the tasks of so many services in one call.
 const STATUSES_PER_CALL: usize = 1000;
-/// The time that a task has to stop, unless its spec names one.
-const STOP_GRACE_PERIOD_NANOS: u64 = 10_000_000_000;
 
 pub async fn list(daemon: &Daemon, request: Request) -> Answer {
     let filters = Filters::parse(request.parameter("filters"), &FILTERS)?;
@@ -41,27 +42,27 @@ pub async fn list(daemon: &Daemon, request: Request) -> Answer {
             && filters.any("mode", |wanted| wanted.eq_ignore_ascii_case(service.spec.mode.name()))
     });
     let statuses = if request.flag("status") { statuses(daemon, &services).await? } else { BTreeMap::new() };
-    Ok(response::long_list(services, move |service| {
-        let mut json = docker_json::service::inspect(service);
-        if let Some(status) = statuses.get(service.id.as_str()) {
-            json["ServiceStatus"] = status.clone();
-        }
-        json
+    Ok(response::long_list(services, move |service| json::Service {
+        service_status: statuses.get(service.id.as_str()).cloned(),
+        ..docker_json::service::inspect(service)
     }))
 }
 
-async fn statuses(daemon: &Daemon, services: &[Service]) -> Result<BTreeMap<String, Value>, Error> {
+async fn statuses(
+    daemon: &Daemon,
+    services: &[Service],
+) -> Result<BTreeMap<String, json::ServiceStatus>, Error> {
     let mut statuses = BTreeMap::new();
     for some in services.chunks(STATUSES_PER_CALL) {
         let request = wire::ListServiceStatusesRequest {
             services: some.iter().map(|service| service.id.to_string()).collect(),
         };
         for status in daemon.control().list_service_statuses(request).await?.into_inner().statuses {
-            let counts = json!({
-                "RunningTasks": status.running_tasks,
-                "DesiredTasks": status.desired_tasks,
-                "CompletedTasks": status.completed_tasks,
-            });
+            let counts = json::ServiceStatus {
+                running_tasks: status.running_tasks,
+                desired_tasks: status.desired_tasks,
+                completed_tasks: status.completed_tasks,
+            };
             statuses.insert(status.service_id, counts);
         }
     }
@@ -70,35 +71,34 @@ async fn statuses(daemon: &Daemon, services: &[Service]) -> Result<BTreeMap<Stri
 
 pub async fn inspect(daemon: &Daemon, engine: &Engine, name: &str, request: Request) -> Answer {
     let service: Service = daemon.find(name).await?;
-    let mut json = docker_json::service::inspect(&service);
+    let mut shown = docker_json::service::inspect(&service);
+    let spec = &mut shown.spec;
+    let template = &mut spec.task_template;
     // Docker's client compares ids for `--network-rm`.
     if let Some(network) =
         service.spec.task.network_mode.network().and_then(|name| engine.networks.find(name).ok())
     {
-        json["Spec"]["TaskTemplate"]["Networks"][0]["Target"] = network.id.as_str().into();
+        template.networks[0].target.clone_from(&network.id);
     }
     // Terraform plans a change for ever if the isolation is missing, or if there are resources that it has not sent.
-    let template = &mut json["Spec"]["TaskTemplate"];
-    template["ContainerSpec"]["Isolation"] = "default".into();
+    template.container_spec.isolation = "default".into();
     if request.flag("insertDefaults") {
-        *template = with_defaults(template.take());
+        insert_defaults(template);
         // Without settings of its own, a rollback follows the update settings.
-        if service.spec.rollback.is_none() {
-            json["Spec"]["RollbackConfig"] = json["Spec"]["UpdateConfig"].clone();
-        }
-    } else if let Some(resources) = template["Resources"].as_object_mut() {
-        resources.retain(|_, amounts| *amounts != json!({}));
+        spec.rollback_config.get_or_insert_with(|| spec.update_config.clone());
+    } else {
+        let resources = &mut template.resources;
+        resources.limits = resources.limits.take().and_then(non_empty);
+        resources.reservations = resources.reservations.take().and_then(non_empty);
     }
-    Ok(response::json(&json))
+    Ok(response::json(&shown))
 }
 
 /// Adds the defaults that a `TaskTemplate` has only on request.
-fn with_defaults(mut template: Value) -> Value {
-    if let Some(container) = template["ContainerSpec"].as_object_mut() {
-        container.entry("StopGracePeriod").or_insert(STOP_GRACE_PERIOD_NANOS.into());
-        container.entry("DNSConfig").or_insert(json!({}));
-    }
-    template
+fn insert_defaults(template: &mut json::TaskSpec) {
+    let container = &mut template.container_spec;
+    container.stop_grace_period.get_or_insert(nanos(ContainerSpec::DEFAULT_STOP_GRACE_PERIOD));
+    container.dns_config.get_or_insert_default();
 }
 
 pub async fn create(daemon: &Daemon, engine: &Engine, mut request: Request) -> Answer {
@@ -112,7 +112,7 @@ pub async fn create(daemon: &Daemon, engine: &Engine, mut request: Request) -> A
     container(&mut spec).pull_options = login(&request);
     let created = daemon.control().create_service(wire::CreateServiceRequest { spec: Some(spec) }).await?;
     let wire::CreateServiceResponse { service, warnings } = created.into_inner();
-    Ok(response::created(&json!({ "ID": service.unwrap_or_default().id, "Warnings": warnings })))
+    Ok(response::created(&json::Created { id: service.unwrap_or_default().id, warnings }))
 }
 
 pub async fn update(daemon: &Daemon, engine: &Engine, name: &str, mut request: Request) -> Answer {
@@ -131,7 +131,7 @@ pub async fn update(daemon: &Daemon, engine: &Engine, name: &str, mut request: R
         rollback: rollback.into(),
     };
     let warnings = daemon.control().update_service(update).await?.into_inner().warnings;
-    Ok(response::json(&json!({ "Warnings": warnings })))
+    Ok(response::json(&Updated { warnings }))
 }
 
 fn new_spec(
@@ -146,7 +146,11 @@ fn new_spec(
     // The protocol has several forms for one setting, such as none and an empty one. A change between them would replace the
     // tasks.
     let sent = spec.task.clone().and_then(|task| TaskSpec::try_from(task).ok());
-    let shown = |task: &TaskSpec| (with_defaults(task_template(task)), labels::of_container(&task.container));
+    let shown = |task: &TaskSpec| {
+        let mut template = task_template(task);
+        insert_defaults(&mut template);
+        (template, labels::of_container(&task.container))
+    };
     if sent.is_some_and(|sent| shown(&sent) == shown(&service.spec.task)) {
         spec.task = current.task;
     }
@@ -159,8 +163,9 @@ fn new_spec(
             )));
         }
     };
-    container(&mut spec).pull_options =
-        login(request).or_else(|| earlier?.task.container.pull_options.clone());
+    let earlier_login = earlier.and_then(|earlier| earlier.task.container.registry_auth.as_ref());
+    let earlier_login = earlier_login.map(|auth| PullOptions { registry_auth: auth.expose().clone() });
+    container(&mut spec).pull_options = login(request).or(earlier_login);
     Ok(spec)
 }
 
@@ -189,10 +194,7 @@ fn login(request: &Request) -> Option<PullOptions> {
 }
 
 fn container(spec: &mut wire::ServiceSpec) -> &mut wire::ContainerSpec {
-    let runtime = &mut spec.task.get_or_insert_default().runtime;
-    let wire::task_spec::Runtime::Container(container) =
-        runtime.get_or_insert_with(|| wire::task_spec::Runtime::Container(Default::default()));
-    container
+    spec.task.get_or_insert_default().container_mut()
 }
 
 pub async fn remove(daemon: &Daemon, name: &str) -> Answer {

@@ -2,13 +2,13 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use docker_json::answer::cluster as json;
 use docker_json::read::{self, Object};
 use http::StatusCode;
 use identity::certificate::Issuer;
 use proto::local::{LeaveRequest, UnlockRequest};
 use proto::model::{Cluster, TlsInfo};
 use proto::wire::{ClusterSpec, GetUnlockKeyRequest, KeyRotation, UpdateClusterRequest};
-use serde_json::{Value, json};
 
 use crate::daemon::Daemon;
 use crate::error::Error;
@@ -16,33 +16,35 @@ use crate::request::Request;
 use crate::response::{self, Answer};
 
 pub async fn inspect(daemon: &Daemon) -> Answer {
-    Ok(response::json(&describe(&daemon.cluster().await?)))
+    let cluster = daemon.cluster().await?;
+    let join_tokens = Some(docker_json::cluster::join_tokens(&cluster));
+    Ok(response::json(&json::Cluster { join_tokens, ..describe(&cluster) }))
 }
 
-pub fn describe(cluster: &Cluster) -> Value {
+/// Contains no join tokens.
+pub fn describe(cluster: &Cluster) -> json::Cluster {
     let root = &cluster.root_ca;
     // During a rotation the new root signs. Clients follow it by comparing the issuers of the nodes with this one.
     let signing = root.rotation.as_ref().map_or(&root.cert, |rotation| &rotation.cert);
     let issuer = Issuer::of_root(&String::from_utf8_lossy(signing));
     let (issuer_subject, issuer_public_key) =
         issuer.map(|issuer| (issuer.subject, issuer.public_key)).unwrap_or_default();
-    let mut json = docker_json::cluster::inspect(cluster);
-    json["TLSInfo"] = tls_info(&TlsInfo { trust_root: root.cert.clone(), issuer_subject, issuer_public_key });
-    json
+    let tls = TlsInfo { trust_root: root.cert.clone(), issuer_subject, issuer_public_key };
+    json::Cluster { tls_info: Some(tls_info(&tls)), ..docker_json::cluster::info(cluster) }
 }
 
-pub fn tls_info(tls: &TlsInfo) -> Value {
-    json!({
-        "TrustRoot": String::from_utf8_lossy(&tls.trust_root),
-        "CertIssuerSubject": STANDARD.encode(&tls.issuer_subject),
-        "CertIssuerPublicKey": STANDARD.encode(&tls.issuer_public_key),
-    })
+pub fn tls_info(tls: &TlsInfo) -> json::TlsInfo {
+    json::TlsInfo {
+        trust_root: String::from_utf8_lossy(&tls.trust_root).into(),
+        cert_issuer_subject: STANDARD.encode(&tls.issuer_subject),
+        cert_issuer_public_key: STANDARD.encode(&tls.issuer_public_key),
+    }
 }
 
 pub async fn init(daemon: &Daemon, mut request: Request) -> Answer {
     let init = read::init(&Object::new(&request.json().await?)?)?;
     let node = daemon.node().init(init).await.map_err(Error::of_node)?.into_inner().node_id;
-    Ok(response::json(&node.into()))
+    Ok(response::json(&node))
 }
 
 pub async fn join(daemon: &Daemon, mut request: Request) -> Answer {
@@ -78,7 +80,7 @@ pub async fn unlock_key(daemon: &Daemon) -> Answer {
     let key = daemon.ca().get_unlock_key(GetUnlockKeyRequest {}).await?.into_inner().unlock_key;
     let key =
         if key.is_empty() { String::new() } else { format!("SWMKEY-1-{}", STANDARD_NO_PAD.encode(key)) };
-    Ok(response::json(&json!({ "UnlockKey": key })))
+    Ok(response::json(&json::UnlockKey { unlock_key: key }))
 }
 
 pub async fn unlock(daemon: &Daemon, mut request: Request) -> Answer {

@@ -5,13 +5,14 @@ mod machine;
 use std::collections::BTreeSet;
 use std::time::SystemTime;
 
+use docker_json::answer::image::{Descriptor, Distribution, Platform};
+use docker_json::answer::system as json;
 use engine::Engine;
 use engine::container::Status;
 use http::{HeaderValue, header};
 use proto::local::info_response::State;
 use proto::local::{InfoRequest, InfoResponse, ListImagesRequest, ResolveImageRequest};
 use proto::model::Node;
-use serde_json::{Value, json};
 
 use crate::daemon::Daemon;
 use crate::error::Error;
@@ -33,28 +34,34 @@ pub async fn version(daemon: &Daemon, engine: &Engine) -> Answer {
     let info = daemon.node().info(InfoRequest {}).await?.into_inner();
     let runtime = engine.runtime_info();
     let oci = runtime.oci_runtime_version().await;
-    let mut details = json!({
-        "ApiVersion": version::NEWEST.to_string(),
-        "MinAPIVersion": version::OLDEST.to_string(),
-        "Os": info.os,
-        "Arch": architecture::go_name(&info.architecture),
-        "KernelVersion": info.kernel_version,
-        "GitCommit": "",
-        "GoVersion": "",
-        "BuildTime": "",
-    });
-    let mut own = details.clone();
-    own["Experimental"] = "false".into();
-    // Clients look for the daemon's details under Docker's name.
-    details["Components"] = json!([
-        { "Name": "Engine", "Version": info.version, "Details": own },
-        { "Name": "swarmd", "Version": info.version },
-        { "Name": "containerd", "Version": info.containerd_version },
-        { "Name": runtime.oci_runtime_name(), "Version": oci.version, "Details": { "GitCommit": oci.commit } },
-    ]);
-    details["Platform"] = json!({ "Name": "swarmd" });
-    details["Version"] = info.version.into();
-    Ok(response::json(&details))
+    let details = json::VersionDetails {
+        api_version: version::NEWEST.to_string(),
+        min_api_version: version::OLDEST.to_string(),
+        os: info.os,
+        arch: architecture::go_name(&info.architecture).into(),
+        kernel_version: info.kernel_version,
+        ..json::VersionDetails::default()
+    };
+    let of_engine = json::ComponentDetails {
+        engine: Some(details.clone()),
+        experimental: "false".into(),
+        git_commit: None,
+    };
+    let of_runtime = json::ComponentDetails { git_commit: Some(oci.commit), ..Default::default() };
+    let component = |name: &str, version: &str, details| json::Component {
+        name: name.into(),
+        version: version.into(),
+        details,
+    };
+    let components = vec![
+        // Clients look for the daemon's details under Docker's name.
+        component("Engine", &info.version, Some(of_engine)),
+        component("swarmd", &info.version, None),
+        component("containerd", &info.containerd_version, None),
+        component(&runtime.oci_runtime_name(), &oci.version, Some(of_runtime)),
+    ];
+    let platform = json::Platform { name: "swarmd".into() };
+    Ok(response::json(&json::Version { details, platform, version: info.version, components }))
 }
 
 pub async fn disk_usage(engine: &Engine) -> Answer {
@@ -63,9 +70,8 @@ pub async fn disk_usage(engine: &Engine) -> Answer {
         containers::disk_usage(engine),
         volumes::disk_usage(engine)
     )?;
-    let bytes = images::layers_size(engine).await?;
-    let usage = json!({ "LayersSize": bytes, "Images": images, "Containers": containers, "Volumes": volumes, "BuildCache": [] });
-    Ok(response::json(&usage))
+    let layers_size = images::layers_size(engine).await?;
+    Ok(response::json(&json::DiskUsage { layers_size, images, containers, volumes, build_cache: Vec::new() }))
 }
 
 pub async fn info(daemon: &Daemon, engine: &Engine) -> Answer {
@@ -75,42 +81,41 @@ pub async fn info(daemon: &Daemon, engine: &Engine) -> Answer {
     let info = daemon.node().info(InfoRequest {}).await?.into_inner();
     let names = daemon.node().list_images(ListImagesRequest {}).await?.into_inner().images;
     let images = BTreeSet::from_iter(names.into_iter().map(|image| image.digest));
-    let mut shown = json!({
-        "ID": engine_id(&info.data_root),
-        "Name": info.hostname,
-        "ServerVersion": info.version,
-        "OSType": info.os,
-        "Architecture": info.architecture,
-        "KernelVersion": info.kernel_version,
-        "NCPU": info.nano_cpus / 1_000_000_000,
-        "MemTotal": info.memory_bytes,
-        "DockerRootDir": info.data_root,
-        "Containers": containers.len(),
-        "ContainersRunning": running,
-        "ContainersPaused": paused,
-        "ContainersStopped": containers.len() - running - paused,
-        "LoggingDriver": "json-file",
-        "LiveRestoreEnabled": true,
-        "ContainerdCommit": { "ID": info.containerd_version },
-        "Debug": tracing::enabled!(tracing::Level::DEBUG),
-        "ExperimentalBuild": false,
-        "Isolation": "",
-        "Plugins": {
-            "Volume": ["local"],
-            "Network": ["bridge", "host", "ipvlan", "macvlan", "null", "overlay"],
-            "Authorization": null,
-            "Log": proto::log_driver::DRIVERS,
+    Ok(response::json(&json::Info {
+        machine: machine::describe(&engine.runtime_info()).await,
+        swarm: membership(daemon, &info).await?,
+        id: engine_id(&info.data_root),
+        name: info.hostname,
+        server_version: info.version,
+        os_type: info.os,
+        architecture: info.architecture,
+        kernel_version: info.kernel_version,
+        cpus: info.nano_cpus / 1_000_000_000,
+        mem_total: info.memory_bytes,
+        docker_root_dir: info.data_root,
+        containers: containers.len(),
+        containers_running: running,
+        containers_paused: paused,
+        containers_stopped: containers.len() - running - paused,
+        images: images.len(),
+        logging_driver: "json-file".into(),
+        live_restore_enabled: true,
+        containerd_commit: json::Commit { id: info.containerd_version },
+        debug: tracing::enabled!(tracing::Level::DEBUG),
+        experimental_build: false,
+        isolation: String::new(),
+        plugins: json::Plugins {
+            volume: vec!["local".into()],
+            network: ["bridge", "host", "ipvlan", "macvlan", "null", "overlay"].map(String::from).into(),
+            authorization: None,
+            log: proto::log_driver::DRIVERS.map(String::from).into(),
         },
-        "Images": images.len(),
-        "Labels": info.labels,
+        labels: info.labels,
         // Older clients look their login for Docker Hub up under this name.
-        "IndexServerAddress": "https://index.docker.io/v1/",
-        "SystemTime": docker_json::timestamp(SystemTime::now()),
-        "Warnings": Vec::from_iter(info.warnings.iter().map(|warning| format!("WARNING: {warning}"))),
-    });
-    shown["Swarm"] = membership(daemon, &info).await?;
-    machine::describe(&engine.runtime_info(), &mut shown).await;
-    Ok(response::json(&shown))
+        index_server_address: "https://index.docker.io/v1/".into(),
+        system_time: docker_json::timestamp(SystemTime::now()),
+        warnings: info.warnings.iter().map(|warning| format!("WARNING: {warning}")).collect(),
+    }))
 }
 
 /// An id that stays over restarts and swarms, and differs between the daemons of one machine.
@@ -120,7 +125,7 @@ fn engine_id(data_root: &str) -> String {
     hash.as_ref()[..16].iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-async fn membership(daemon: &Daemon, info: &InfoResponse) -> Result<Value, Error> {
+async fn membership(daemon: &Daemon, info: &InfoResponse) -> Result<json::Membership, Error> {
     let state = match info.state() {
         State::Inactive => "inactive",
         State::Pending => "pending",
@@ -128,28 +133,32 @@ async fn membership(daemon: &Daemon, info: &InfoResponse) -> Result<Value, Error
         State::Error => "error",
         State::Locked => "locked",
     };
-    let mut json = json!({
-        "NodeID": info.node_id,
-        "NodeAddr": info.node_addr,
-        "LocalNodeState": state,
-        "ControlAvailable": info.control_available,
-        "Error": info.error,
-    });
+    let mut shown = json::Membership {
+        node_id: info.node_id.clone(),
+        node_addr: info.node_addr.clone(),
+        local_node_state: state.into(),
+        control_available: info.control_available,
+        error: info.error.clone(),
+        ..json::Membership::default()
+    };
     let mut nodes = Vec::new();
     if info.control_available {
         nodes = daemon.list::<Node>(Default::default()).await?;
-        json["Cluster"] = swarm::describe(&daemon.cluster().await?);
-        json["Cluster"].as_object_mut().map(|cluster| cluster.remove("JoinTokens"));
-        (json["Nodes"], json["Managers"]) = (info.nodes.into(), info.managers.into());
+        shown.cluster = Some(swarm::describe(&daemon.cluster().await?));
+        shown.nodes = Some(info.nodes);
+        shown.managers = Some(info.managers);
     }
     // A worker knows only the addresses of the managers.
     let manager = |addr: &String| {
         let node =
             nodes.iter().find(|node| node.manager.as_ref().is_some_and(|manager| manager.addr == *addr));
-        json!({ "NodeID": node.map_or("", |node| node.id.as_str()), "Addr": addr })
+        json::RemoteManager {
+            node_id: node.map(|node| node.id.to_string()).unwrap_or_default(),
+            addr: addr.clone(),
+        }
     };
-    json["RemoteManagers"] = info.manager_addrs.iter().map(manager).collect();
-    Ok(json)
+    shown.remote_managers = info.manager_addrs.iter().map(manager).collect();
+    Ok(shown)
 }
 
 pub async fn distribution(daemon: &Daemon, image: &str, request: Request) -> Answer {
@@ -158,11 +167,12 @@ pub async fn distribution(daemon: &Daemon, image: &str, request: Request) -> Ans
     let image = daemon.node().resolve_image(request).await?.into_inner();
     let platforms = image
         .platforms
-        .iter()
-        .map(|platform| json!({ "architecture": platform.architecture, "os": platform.os }));
-    Ok(response::json(
-        &json!({ "Descriptor": { "digest": image.digest }, "Platforms": Vec::from_iter(platforms) }),
-    ))
+        .into_iter()
+        .map(|platform| Platform { architecture: platform.architecture, os: platform.os });
+    Ok(response::json(&Distribution {
+        descriptor: Descriptor { digest: image.digest },
+        platforms: platforms.collect(),
+    }))
 }
 
 #[cfg(test)]

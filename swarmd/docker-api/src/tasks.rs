@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use docker_json::answer::task as json;
 use proto::model::{Network, NetworkId, Node, Service, Task};
 use proto::wire::{TaskState, list_tasks_request};
-use serde_json::Value;
 use swarm_client::Filters;
 
 use crate::daemon::Daemon;
@@ -62,7 +62,7 @@ pub async fn list(daemon: &Daemon, request: Request) -> Answer {
     Ok(response::long_list(tasks, move |task| {
         let mut json = describe(task, &networks);
         if is_for_progress && task.job_iteration > 0 {
-            json["Slot"] = task.slot.0.saturating_sub(1).into();
+            json.slot = json.slot.saturating_sub(1);
         }
         json
     }))
@@ -72,17 +72,15 @@ pub async fn inspect(daemon: &Daemon, name: &str) -> Answer {
     Ok(response::json(&describe(&daemon.find(name).await?, &networks(daemon).await?)))
 }
 
-async fn networks(daemon: &Daemon) -> Result<BTreeMap<NetworkId, Value>, Error> {
+async fn networks(daemon: &Daemon) -> Result<BTreeMap<NetworkId, json::NetworkDetails>, Error> {
     let networks = daemon.list::<Network>(Default::default()).await?;
     Ok(networks.iter().map(|network| (network.id.clone(), docker_json::network::of_task(network))).collect())
 }
 
-fn describe(task: &Task, networks: &BTreeMap<NetworkId, Value>) -> Value {
-    let mut json = docker_json::task::inspect(task);
-    for (position, attachment) in task.attachments.iter().enumerate() {
-        if let Some(network) = networks.get(&attachment.network) {
-            json["NetworksAttachments"][position]["Network"] = network.clone();
-        }
+fn describe(task: &Task, networks: &BTreeMap<NetworkId, json::NetworkDetails>) -> json::Task {
+    let mut shown = docker_json::task::inspect(task);
+    for attachment in &mut shown.networks_attachments {
+        attachment.network.details = networks.get(attachment.network.id.as_str()).cloned();
     }
-    json
+    shown
 }

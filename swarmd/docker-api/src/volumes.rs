@@ -1,10 +1,11 @@
 //! Lists, creates and removes volumes.
 
+use docker_json::answer::{common, volume as json};
+use docker_json::non_empty;
 use docker_json::read::Object;
 use engine::Engine;
 use engine::volume::{self, Pruned, Volume, VolumeSpec};
 use http::StatusCode;
-use serde_json::{Value, json};
 use swarm_client::Filters;
 
 use crate::error::Error;
@@ -20,15 +21,16 @@ pub async fn inspect(engine: &Engine, name: &str) -> Answer {
 }
 
 /// The volumes in `GET /system/df`.
-pub async fn disk_usage(engine: &Engine) -> Result<Vec<Value>, Error> {
+pub async fn disk_usage(engine: &Engine) -> Result<Vec<json::Volume>, Error> {
     let volumes = engine.volumes.list().await?.0;
     let (needed, mut described) = (engine.volumes.needed_by_services(&volumes).await, Vec::new());
     for volume in volumes {
         let users = engine.volumes.users(&volume.name).len().max(needed.contains(&volume.name).into());
-        let size = engine.volumes.size_bytes(&volume).await.map_or(json!(-1), Value::from);
-        let mut json = describe(&volume);
-        json["UsageData"] = json!({ "Size": size, "RefCount": users });
-        described.push(json);
+        let size = engine.volumes.size_bytes(&volume).await.map_or(-1, u64::cast_signed);
+        described.push(json::Volume {
+            usage_data: Some(json::UsageData { size, ref_count: users }),
+            ..describe(&volume)
+        });
     }
     Ok(described)
 }
@@ -49,7 +51,7 @@ pub async fn list(engine: &Engine, request: Request) -> Answer {
             && filters.has_labels("label", &volume.labels)
             && dangling.is_none_or(|dangling| dangling == is_dangling(&volume.name))
     });
-    Ok(response::json(&json!({ "Volumes": Vec::from_iter(listed.map(describe)), "Warnings": warnings })))
+    Ok(response::json(&json::List { volumes: listed.map(describe).collect(), warnings }))
 }
 
 pub async fn create(engine: &Engine, mut request: Request) -> Answer {
@@ -88,28 +90,30 @@ pub async fn prune(engine: &Engine, request: Request) -> Answer {
     let all = filters.switch("all")?.unwrap_or(request.api_version < PRUNES_ONLY_ANONYMOUS);
     let chosen = |volume: &Volume| (all || volume.is_anonymous) && filters.has_prune_labels(&volume.labels);
     let Pruned { removed, reclaimed_bytes, unanswered } = engine.volumes.prune(chosen).await?;
-    let mut answer = json!({ "VolumesDeleted": removed, "SpaceReclaimed": reclaimed_bytes });
+    let mut answer = common::Pruned {
+        volumes: Some(removed),
+        space_reclaimed: Some(reclaimed_bytes),
+        ..Default::default()
+    };
     if let Some(reason) = unanswered {
         tracing::warn!(%reason, "a prune keeps all volumes with a name");
-        answer["Warnings"] = json!([format!("all volumes with a name stay: {reason}")]);
+        answer.warnings.push(format!("all volumes with a name stay: {reason}"));
     }
     Ok(response::json(&answer))
 }
 
-fn describe(volume: &Volume) -> Value {
-    let mut shown = json!({
-        "Name": volume.name,
-        "Driver": volume.driver,
-        "Mountpoint": volume.mountpoint.to_string_lossy(),
-        "CreatedAt": humantime::format_rfc3339_seconds(volume.created).to_string(),
-        "Labels": (!volume.labels.is_empty()).then_some(&volume.labels),
-        "Options": (!volume.options.is_empty()).then_some(&volume.options),
-        "Scope": if volume.is_global { "global" } else { "local" },
-    });
-    if volume.status.is_object() {
-        shown["Status"] = volume.status.clone();
+fn describe(volume: &Volume) -> json::Volume {
+    json::Volume {
+        name: volume.name.clone(),
+        driver: volume.driver.clone(),
+        mountpoint: volume.mountpoint.to_string_lossy().into(),
+        created_at: humantime::format_rfc3339_seconds(volume.created).to_string(),
+        labels: non_empty(volume.labels.clone()),
+        options: non_empty(volume.options.clone()),
+        scope: if volume.is_global { "global" } else { "local" }.into(),
+        status: volume.status.is_object().then(|| volume.status.clone()),
+        usage_data: None,
     }
-    shown
 }
 
 impl From<volume::Error> for Error {

@@ -6,6 +6,7 @@ use engine::network_config::NetworkConfig;
 use ipnet::Ipv4Net;
 use netdriver::HostPort;
 use proto::convert::{Error, Within};
+use proto::model::{Driver, Mount};
 use proto::model::{NetworkMode, Task, TaskId, TaskState};
 use proto::wire;
 
@@ -43,9 +44,8 @@ impl AssignedTask {
         self.has_volume_of_plugin() || self.volume_drivers().any(|driver| !driver.options.is_empty())
     }
 
-    fn volume_drivers(&self) -> impl Iterator<Item = &wire::Driver> {
-        let mounts = self.task.spec.container.mounts.iter();
-        mounts.filter_map(|mount| mount.volume_options.as_ref()?.driver_config.as_ref())
+    fn volume_drivers(&self) -> impl Iterator<Item = &Driver> {
+        self.task.spec.container.mounts.iter().filter_map(Mount::volume_driver)
     }
 }
 

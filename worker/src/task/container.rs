@@ -1,19 +1,19 @@
-//! Converts a task to the settings of its container. A field of the spec that cannot be converted is refused by its
-//! name.
+//! Converts a task to the settings of its container.
+//!
+//! A task with a [defect](ContainerSpec::defects) is refused: running it without the setting could do harm unnoticed.
 
 mod data;
 mod mounts;
 mod network;
 mod privileges;
-mod unsupported;
 
 use std::collections::BTreeMap;
 
 use engine::health::HealthSettings;
-use engine::runtime::{self, ContainerConfig, Resources, Ulimit};
+use engine::runtime::{ContainerConfig, Resources, Ulimit};
+use proto::log_driver;
 use proto::model::template::{self, Context};
-use proto::model::{Driver, GenericResource, HOST_GATEWAY, Task};
-use proto::wire;
+use proto::model::{ContainerSpec, Driver, GenericResource, HOST_GATEWAY, HealthCheck, Task, TaskSpec};
 
 pub use data::add_data;
 pub use network::{Netns, names_of_node};
@@ -23,15 +23,9 @@ use crate::description::NodeInfo;
 
 /// The label with the boot id during which a container was created: see `adopt`.
 pub const BOOT_LABEL: &str = "swarm.boot-id";
-/// `HOST_NAME_MAX` of the kernel.
-const MAX_HOSTNAME_BYTES: usize = 64;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    #[error("{field} has the value {value:?}, expected {expected}")]
-    Invalid { field: String, value: String, expected: &'static str },
-    #[error("{0} is not supported by this version")]
-    Unsupported(String),
     #[error(
         "--host with {HOST_GATEWAY} needs a route to the node: attach the service to a network that is not internal"
     )]
@@ -44,93 +38,89 @@ pub enum Error {
     Template(#[from] template::Error),
 }
 
-impl Error {
-    pub(super) fn invalid(field: impl Into<String>, value: impl ToString, expected: &'static str) -> Self {
-        Self::Invalid { field: field.into(), value: value.to_string(), expected }
-    }
-}
-
 /// The image in the settings is the one that the user has named. The caller replaces it by the one that was pulled.
 /// The entries of `/etc/hosts` lack the names of this node, see [`names_of_node`], and [`add_data`] adds the secrets
 /// and configs.
 pub fn config(assigned: &AssignedTask, node: &NodeInfo, netns: Netns) -> Result<ContainerConfig, Error> {
     let task = &assigned.task;
     let context = Context { task, node: &node.node_id, description: &node.description };
-    let spec = &context.expand_container(&task.spec.container)?;
-    unsupported::refuse(task, spec)?;
+    let spec = context.expand_container(&task.spec.container)?;
+    if let Some(defect) = spec.defects().into_iter().next() {
+        return Err(defect.into());
+    }
+    #[rustfmt::skip]
+    let ContainerSpec {
+        image, command, args, env, dir, user, groups, init, tty, open_stdin, stop_signal, stop_grace_period, health_check,
+        hostname, read_only, mounts, privileged, privileges, devices, capability_add, capability_drop, sysctls, ulimits,
+        oom_score_adj, labels,
+        // See `network`, `resources` and `data`. The login is only for the pull.
+        hosts: _, dns: _, pids_limit: _, data_references: _, registry_auth: _,
+    } = spec;
     // As in Docker, one empty word removes the entrypoint of the image.
-    let clear_entrypoint = spec.command == [""];
-    let log_driver = log_driver(task).cloned().unwrap_or_default();
+    let clear_entrypoint = command == [""];
+    let log_driver = checked_log_driver(task)?;
     let mut config = ContainerConfig {
         id: task.id.to_string(),
-        image: spec.image.clone(),
-        command: if clear_entrypoint { Vec::new() } else { spec.command.clone() },
+        image,
+        command: if clear_entrypoint { Vec::new() } else { command },
         clear_entrypoint,
-        args: spec.args.clone(),
-        env: spec.env.iter().cloned().chain(resource_variables(&task.generic_resources)).collect(),
-        dir: spec.dir.clone(),
-        user: spec.user.clone(),
-        groups: spec.groups.clone(),
-        labels: labels(task, node),
-        read_only: spec.read_only,
-        init: spec.init.unwrap_or(false),
-        tty: spec.tty,
-        open_stdin: spec.open_stdin,
-        attachable: spec.open_stdin,
+        args,
+        env: env.into_iter().chain(resource_variables(&task.generic_resources)).collect(),
+        dir,
+        user,
+        groups,
+        labels: with_swarm_labels(labels, task, node),
+        read_only,
+        init: init.unwrap_or(false),
+        tty,
+        open_stdin,
+        attachable: open_stdin,
         log_driver: log_driver.name,
         log_options: log_driver.options,
-        mounts: mounts::read(&spec.mounts)?,
-        stop_signal: stop_signal(spec)?,
-        stop_grace: grace(spec)?,
-        health: spec.healthcheck.as_ref().map(health).transpose()?.unwrap_or_default(),
-        resources: resources(task)?,
-        cap_add: spec.capability_add.clone(),
-        cap_drop: spec.capability_drop.clone(),
-        sysctls: spec.sysctls.clone(),
-        ulimits: spec.ulimits.iter().map(ulimit).collect(),
-        oom_score_adj: oom_score(spec.oom_score_adj)?,
-        hostname: hostname(spec)?,
+        mounts: mounts.into_iter().map(mounts::convert).collect(),
+        stop_signal: stop_signal.as_deref().copied(),
+        stop_grace: stop_grace_period,
+        health: health_check.map(health).unwrap_or_default(),
+        resources: resources(&task.spec),
+        privileged,
+        cap_add: capability_add,
+        cap_drop: capability_drop,
+        sysctls,
+        ulimits: ulimits
+            .into_iter()
+            .map(|limit| Ulimit { name: limit.name, soft: limit.soft, hard: limit.hard })
+            .collect(),
+        oom_score_adj: i32::try_from(oom_score_adj).ok().filter(|score| *score != 0),
+        hostname,
         ..ContainerConfig::default()
     };
     network::apply(&mut config, assigned, node, netns)?;
-    privileges::apply(&mut config, spec)?;
-    privileges::narrow_to_reserved_gpus(&mut config, &task.generic_resources);
+    privileges::confine(&mut config, privileges.unwrap_or_default());
+    privileges::add_devices(&mut config, &devices, &task.generic_resources);
     Ok(config)
 }
 
-/// Returns the time that a task may take to stop. `None` means Docker's default.
-pub fn grace(spec: &wire::ContainerSpec) -> Result<Option<std::time::Duration>, Error> {
-    let Some(grace) = spec.stop_grace_period else { return Ok(None) };
-    let shown = format!("{}.{:09}s", grace.seconds, grace.nanos);
-    let grace = grace.try_into();
-    grace.map(Some).map_err(|_| Error::invalid("stop_grace_period", shown, "a duration that is not negative"))
-}
-
-fn health(config: &wire::HealthConfig) -> Result<HealthSettings, Error> {
-    const KINDS: &str = "NONE, CMD and a program, or CMD-SHELL and a line";
-    match config.test.first().map(String::as_str) {
-        None | Some("NONE") => {}
-        Some("CMD" | "CMD-SHELL") if config.test.len() > 1 => {}
-        Some(_) => return Err(Error::invalid("healthcheck.test", config.test.join(" "), KINDS)),
+fn health(check: HealthCheck) -> HealthSettings {
+    let HealthCheck { test, interval, timeout, retries, start_period, start_interval } = check;
+    HealthSettings {
+        test: test.words(),
+        interval: interval.unwrap_or_default(),
+        timeout: timeout.unwrap_or_default(),
+        start_period: start_period.unwrap_or_default(),
+        start_interval: start_interval.unwrap_or_default(),
+        retries,
     }
-    let refuse = |_| Error::invalid("healthcheck.retries", config.retries, "0 or more");
-    // The conversion of the task has checked the durations.
-    let time = |time: Option<prost_types::Duration>| {
-        time.and_then(|time| std::time::Duration::try_from(time).ok()).unwrap_or_default()
-    };
-    Ok(HealthSettings {
-        test: config.test.clone(),
-        interval: time(config.interval),
-        timeout: time(config.timeout),
-        start_period: time(config.start_period),
-        start_interval: time(config.start_interval),
-        retries: u32::try_from(config.retries).map_err(refuse)?,
-    })
 }
 
-/// The driver of the task is that of its spec, or else the swarm's default.
-fn log_driver(task: &Task) -> Option<&Driver> {
-    task.log_driver.as_ref().or(task.spec.log_driver.as_ref())
+/// The manager gives a task the driver of its spec, or else the swarm's default.
+fn checked_log_driver(task: &Task) -> Result<Driver, Error> {
+    let Some(driver) = task.log_driver.as_ref().or(task.spec.log_driver.as_ref()) else {
+        return Ok(Driver::default());
+    };
+    match log_driver::refused_settings(driver) {
+        Some(error) => Err(error.within("log_driver").into()),
+        None => Ok(driver.clone()),
+    }
 }
 
 /// Tells the task its generic resources as Docker does: `DOCKER_RESOURCE_GPU=UUID1,UUID2`.
@@ -145,9 +135,12 @@ fn resource_variables(resources: &[GenericResource]) -> impl Iterator<Item = Str
     kinds.into_iter().map(|(kind, values)| format!("DOCKER_RESOURCE_{kind}={}", values.join(",")))
 }
 
-/// The user's labels, and those that Docker gives to the containers of a swarm.
-fn labels(task: &Task, node: &NodeInfo) -> BTreeMap<String, String> {
-    let mut labels = task.spec.container.labels.clone();
+/// Adds the labels that Docker gives to the containers of a swarm.
+fn with_swarm_labels(
+    mut labels: BTreeMap<String, String>,
+    task: &Task,
+    node: &NodeInfo,
+) -> BTreeMap<String, String> {
     let node_id = task.node.as_ref().map(ToString::to_string).unwrap_or_default();
     let own = [
         ("com.docker.swarm.task", String::new()),
@@ -162,43 +155,26 @@ fn labels(task: &Task, node: &NodeInfo) -> BTreeMap<String, String> {
     labels
 }
 
-/// The name becomes a word in `/etc/hosts`. Managers have stricter rules, but do not know the values of this node.
-fn hostname(spec: &wire::ContainerSpec) -> Result<String, Error> {
-    let name = &spec.hostname;
-    if name.len() <= MAX_HOSTNAME_BYTES
-        && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
-    {
-        return Ok(name.clone());
-    }
-    Err(Error::invalid("hostname", name, "up to 64 letters, digits, - and ."))
-}
-
-fn stop_signal(spec: &wire::ContainerSpec) -> Result<Option<runtime::Signal>, Error> {
-    let text = &spec.stop_signal;
-    if text.is_empty() {
-        return Ok(None);
-    }
-    let signal = text.parse();
-    signal.map(Some).map_err(|_| Error::invalid("stop_signal", text, "a signal such as SIGTERM"))
-}
-
-pub(super) fn resources(task: &Task) -> Result<Resources, Error> {
-    let pids = task.spec.container.pids_limit;
-    if pids < -1 {
-        return Err(Error::invalid("pids_limit", pids, "a number of processes, 0 or -1 for no limit"));
-    }
-    let (limits, reservations) = (task.spec.limits, task.spec.reservations);
+pub(super) fn resources(spec: &TaskSpec) -> Resources {
+    #[rustfmt::skip]
+    let TaskSpec {
+        container, limits, reservations, swap_bytes, swappiness,
+        // The task has the manager's choices for these.
+        generic_resources: _, network_mode: _, networks: _, log_driver: _,
+        // Only managers use these.
+        restart: _, placement: _, force_update: _,
+    } = spec;
     let given = |amount: u64| (amount > 0).then_some(amount);
-    Ok(Resources {
+    Resources {
         nano_cpus: given(limits.nano_cpus),
         memory_bytes: given(limits.memory_bytes),
-        pids: u64::try_from(pids).ok().and_then(given),
+        pids: u64::try_from(container.pids_limit).ok().and_then(given),
         reserved_nano_cpus: given(reservations.nano_cpus),
         reserved_memory_bytes: given(reservations.memory_bytes),
-        memory_swap_bytes: memory_and_swap(limits.memory_bytes, task.spec.swap_bytes),
-        swappiness: task.spec.swappiness,
+        memory_swap_bytes: memory_and_swap(limits.memory_bytes, *swap_bytes),
+        swappiness: *swappiness,
         ..Resources::default()
-    })
+    }
 }
 
 /// The spec limits swap alone, the engine memory and swap together. Without a limit of memory there is no such sum.
@@ -207,20 +183,11 @@ fn memory_and_swap(memory_bytes: u64, swap_bytes: Option<i64>) -> Option<i64> {
     Some(if swap < 0 { -1 } else { swap.saturating_add_unsigned(memory_bytes) })
 }
 
-fn ulimit(limit: &wire::container_spec::Ulimit) -> Ulimit {
-    Ulimit { name: limit.name.clone(), soft: limit.soft, hard: limit.hard }
-}
-
-fn oom_score(score: i64) -> Result<Option<i32>, Error> {
-    match i32::try_from(score) {
-        Ok(0) => Ok(None),
-        Ok(score) if (-1000..=1000).contains(&score) => Ok(Some(score)),
-        _ => Err(Error::invalid("oom_score_adj", score, "-1000 to 1000")),
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use proto::model::Signal;
+    use proto::wire;
+
     use super::*;
     use crate::task::samples;
 
@@ -245,7 +212,7 @@ mod tests {
         assert_eq!(config.env, ["SLOT=2"]);
         assert_eq!(config.resources.pids, Some(20));
         assert_eq!(config.labels["com.docker.swarm.service.name"], "web");
-        assert_eq!(config.stop_signal.map(runtime::Signal::number), Some(2));
+        assert_eq!(config.stop_signal.map(Signal::number), Some(2));
         let hosts: Vec<_> = config.hosts.iter().map(|h| (h.address.to_string(), h.names.join(" "))).collect();
         let expected = [("10.0.9.3", "t1234567890a"), ("10.1.1.1", "db db2")];
         assert_eq!(hosts, expected.map(|(address, names)| (address.to_owned(), names.to_owned())));
@@ -262,7 +229,7 @@ mod tests {
         assert!(config.open_stdin && config.attachable && config.log_driver == "local");
         assert_eq!(config.cdi_devices, [""; 0]);
         std::sync::Arc::make_mut(&mut assigned.task.spec).container.devices =
-            vec!["nvidia.com/gpu=all".into()];
+            vec!["nvidia.com/gpu=all".parse().unwrap()];
         assert_eq!(of_task(&assigned).unwrap().cdi_devices, ["nvidia.com/gpu=a", "nvidia.com/gpu=b"]);
         assigned.task.log_driver = Some(Driver { name: "nope".into(), options: BTreeMap::new() });
         assert!(of_task(&assigned).unwrap_err().to_string().starts_with("log_driver.name"));
@@ -296,17 +263,8 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_the_invalid_field() {
-        type Case = (&'static str, fn(&mut wire::ContainerSpec));
-        let cases: [Case; 4] = [
-            ("stop_signal", |spec| spec.stop_signal = "SIGNOPE".into()),
-            ("pids_limit", |spec| spec.pids_limit = -2),
-            ("oom_score_adj", |spec| spec.oom_score_adj = 1001),
-            ("hosts", |spec| spec.hosts = vec!["db:10.1.1.1".into()]),
-        ];
-        for (field, change) in cases {
-            let error = converted(change).unwrap_err().to_string();
-            assert!(error.starts_with(field), "{field}: {error}");
-        }
+    fn a_task_with_a_defect_is_refused() {
+        let error = converted(|spec| spec.oom_score_adj = 1001).unwrap_err().to_string();
+        assert!(error.starts_with("oom_score_adj has the value"), "{error}");
     }
 }

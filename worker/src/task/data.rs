@@ -6,8 +6,7 @@
 use std::collections::BTreeMap;
 
 use proto::convert;
-use proto::model::{DataId, DataKind, DataReference, DataSpec, data_references};
-use proto::wire::ContainerSpec;
+use proto::model::{ContainerSpec, DataId, DataKind, DataReference, DataSpec};
 use tokio::sync::watch;
 
 type Key = (DataKind, DataId);
@@ -56,12 +55,12 @@ impl DataStore {
         &self,
         container: &'a ContainerSpec,
         data: &mut TaskData,
-    ) -> Option<DataReference<'a>> {
+    ) -> Option<&'a DataReference> {
         let objects = self.objects.borrow();
         let arrived =
-            data_references(container).filter_map(|reference| objects.get_key_value(&key(&reference)));
+            container.data_references.iter().filter_map(|reference| objects.get_key_value(&key(reference)));
         data.objects.extend(arrived.map(|(key, received)| (key.clone(), received.clone())));
-        data_references(container).find(|reference| data.get(reference).is_none())
+        container.data_references.iter().find(|reference| data.get(reference).is_none())
     }
 
     /// Collects until `data` are complete. `on_missing` is called whenever a reference still lacks its data.
@@ -69,7 +68,7 @@ impl DataStore {
         &self,
         container: &'a ContainerSpec,
         data: &mut TaskData,
-        mut on_missing: impl FnMut(DataReference<'a>),
+        mut on_missing: impl FnMut(&'a DataReference),
     ) {
         let mut arrivals = self.objects.subscribe();
         while let Some(missing) = self.collect(container, data) {
@@ -81,7 +80,7 @@ impl DataStore {
 }
 
 impl TaskData {
-    pub fn get(&self, reference: &DataReference<'_>) -> Option<&Received> {
+    pub fn get(&self, reference: &DataReference) -> Option<&Received> {
         self.objects.get(&key(reference))
     }
 
@@ -90,8 +89,8 @@ impl TaskData {
     }
 }
 
-fn key(reference: &DataReference<'_>) -> Key {
-    (reference.kind, reference.id.into())
+fn key(reference: &DataReference) -> Key {
+    (reference.kind, reference.id.clone())
 }
 
 #[cfg(test)]
@@ -104,7 +103,8 @@ mod tests {
     #[test]
     fn data_are_freed_when_neither_the_stream_nor_a_task_has_them() {
         let secrets = vec![samples::secret("a", ""), samples::secret("b", "")];
-        let container = ContainerSpec { secrets, ..Default::default() };
+        let container =
+            ContainerSpec::try_from(proto::wire::ContainerSpec { secrets, ..Default::default() }).unwrap();
         let (store, mut data) = (DataStore::default(), TaskData::default());
         let first = samples::data(DataKind::Secret, "a", b"1", false);
         let Some(Ok(spec)) = &first.data else { panic!() };

@@ -17,6 +17,7 @@ use engine::network::Networks;
 use engine::runtime::{Exit, Status};
 use engine::timed::timed;
 use engine::{Containers, Verdict};
+use proto::model::ContainerSpec;
 use proto::model::{ContainerStatus, TaskId, TaskState, TaskStatus};
 use proto::with_causes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -31,8 +32,6 @@ use crate::description::NodeInfo;
 use crate::draining::DrainingTasks;
 use crate::task_statuses::TaskStatuses;
 
-/// Docker's default for `--stop-grace-period`.
-const STOP_GRACE_PERIOD: Duration = Duration::from_secs(10);
 const RETRY: ExponentialBuilder = backoff::between(Duration::from_millis(250), Duration::from_millis(7500));
 
 /// The parts of the worker that all runners use.
@@ -325,8 +324,12 @@ impl Runner {
     }
 
     fn stop_grace_period(&self) -> Duration {
-        let period = super::container::grace(&self.assigned.task.spec.container);
-        period.ok().flatten().unwrap_or(STOP_GRACE_PERIOD)
+        self.assigned
+            .task
+            .spec
+            .container
+            .stop_grace_period
+            .unwrap_or(ContainerSpec::DEFAULT_STOP_GRACE_PERIOD)
     }
 
     async fn detach(&mut self) {
@@ -420,7 +423,7 @@ impl Runner {
     /// nothing else.
     fn warning(&self) -> Option<String> {
         let warnings =
-            self.context.containers.warnings(&super::container::resources(&self.assigned.task).ok()?);
+            self.context.containers.warnings(&super::container::resources(&self.assigned.task.spec));
         (!warnings.is_empty()).then(|| format!("warning: {}", warnings.join("; ")))
     }
 

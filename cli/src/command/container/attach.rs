@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use clap::Args;
+use docker_json::answer::container::{Container, Exit};
 
 use super::config::Streams;
 use crate::client::engine_api::{EngineApi, Response, Stream};
@@ -41,19 +42,14 @@ impl Attach {
 
 impl AttachOptions {
     pub async fn run(self, api: &EngineApi, name: &str) -> Result<()> {
-        let container = api.get(&["containers", name, "json"]).json().await?;
-        let (state, config) = (&container["State"], &container["Config"]);
-        ensure!(state["Running"] == true, "cannot attach to the stopped container {name}: start it first");
-        ensure!(state["Paused"] != true, "cannot attach to the paused container {name}: unpause it first");
-        ensure!(state["Restarting"] != true, "cannot attach to {name} while it restarts: try again");
-        let streams = Streams::output_and(config["OpenStdin"] == true && !self.no_stdin);
-        let session = Session::new(config["Tty"] == true, streams.stdin, self.detach_keys)?;
-        let attachment = Attachment {
-            id: container["Id"].as_str().unwrap_or(name),
-            forwards_signals: self.sig_proxy && !session.has_tty(),
-            session,
-            streams,
-        };
+        let Container { id, state, config, .. } = api.inspect_container(name).await?;
+        ensure!(state.running, "cannot attach to the stopped container {name}: start it first");
+        ensure!(!state.paused, "cannot attach to the paused container {name}: unpause it first");
+        ensure!(!state.restarting, "cannot attach to {name} while it restarts: try again");
+        let streams = Streams::output_and(config.open_stdin && !self.no_stdin);
+        let session = Session::new(config.tty, streams.stdin, self.detach_keys)?;
+        let attachment =
+            Attachment { id: &id, forwards_signals: self.sig_proxy && !session.has_tty(), session, streams };
         let end = attachment.wait(api, "not-running").await?;
         attachment.follow(api, attachment.open(api).await?, end, Signals::catch()?).await
     }
@@ -75,7 +71,7 @@ impl Attachment<'_> {
         let signals = Signals::catch()?;
         if let Err(error) = api.post(&["containers", self.id, "start"]).call().await {
             if is_removed_at_exit {
-                let _ = tokio::time::timeout(REMOVAL_TIMEOUT, end.json()).await;
+                let _ = tokio::time::timeout(REMOVAL_TIMEOUT, end.json::<Exit>()).await;
             }
             return Err(exit::of_failed_start(error));
         }
@@ -125,9 +121,8 @@ impl Attachment<'_> {
 
 /// Reads the answer to a request that waits for a container.
 pub async fn exit_code(end: Response) -> Result<i64> {
-    let answer = end.json().await?;
-    if let Some(message) = answer["Error"]["Message"].as_str().filter(|message| !message.is_empty()) {
-        bail!("{message}");
+    match end.json().await? {
+        Exit { error: Some(error), .. } if !error.message.is_empty() => bail!("{}", error.message),
+        Exit { status_code, .. } => Ok(status_code),
     }
-    answer["StatusCode"].as_i64().context("the daemon's answer has no exit code")
 }

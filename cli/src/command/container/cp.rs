@@ -14,8 +14,8 @@ use anyhow::{Context as _, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
+use docker_json::answer::process::PathStat;
 use futures_util::Stream;
-use serde_json::Value;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::net::unix::pipe;
 use tokio::task::spawn_blocking;
@@ -29,7 +29,7 @@ use crate::client::engine_api::{EngineApi, Refused, Response};
 const STANDARD_STREAM: &str = "-";
 const STAT_HEADER: &str = "x-docker-container-path-stat";
 /// The bit of a directory in the API's modes, which are those of Go.
-const DIRECTORY_BIT: u64 = 1 << 31;
+const DIRECTORY_BIT: u32 = 1 << 31;
 /// The capacity of a pipe.
 const BUFFER_BYTES: usize = 64 << 10;
 
@@ -178,12 +178,12 @@ impl Files<'_> {
 impl Stat {
     fn read(answer: &Response) -> Result<Self> {
         let json = answer.header(STAT_HEADER).and_then(|header| STANDARD.decode(header).ok());
-        let stat = json.and_then(|json| serde_json::from_slice::<Value>(&json).ok());
+        let stat = json.and_then(|json| serde_json::from_slice::<PathStat>(&json).ok());
         let stat = stat.context("the daemon's answer does not describe the path")?;
-        let is_directory = stat["mode"].as_u64().unwrap_or_default() & DIRECTORY_BIT != 0;
+        let is_directory = stat.mode & DIRECTORY_BIT != 0;
         Ok(Self {
             kind: if is_directory { Kind::Directory } else { Kind::File },
-            link_target: stat["linkTarget"].as_str().filter(|target| !target.is_empty()).map(str::to_owned),
+            link_target: docker_json::non_empty(stat.link_target),
         })
     }
 }

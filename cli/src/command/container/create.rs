@@ -7,10 +7,11 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result};
 use clap::{ArgAction, Args, ValueEnum};
 use console::Term;
+use docker_json::answer::container::Created;
 use serde_json::{Value, json};
 
 use super::config::{Config, Streams};
-use crate::client::engine_api::{EngineApi, is_not_found, items};
+use crate::client::engine_api::{EngineApi, is_not_found};
 use crate::command::image::pull;
 use crate::output::warning::warn;
 
@@ -82,7 +83,7 @@ impl Create {
         if self.pull == PullPolicy::Always {
             pull().await?;
         }
-        let answer = match create().await {
+        let Created { id, warnings } = match create().await {
             Err(error) if self.pull == PullPolicy::Missing && is_missing_image(&error) => {
                 if !self.quiet {
                     writeln!(std::io::stderr(), "Unable to find image '{image}' locally")?;
@@ -92,8 +93,8 @@ impl Create {
             }
             answer => answer?,
         };
-        items(&answer["Warnings"]).iter().filter_map(|warning| warning.as_str()).for_each(warn);
-        Ok(answer["Id"].as_str().context("the daemon's answer has no id")?.to_owned())
+        warnings.iter().for_each(warn);
+        Ok(id)
     }
 }
 

@@ -2,6 +2,8 @@
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
+use docker_json::answer::common::Created;
+use docker_json::answer::process;
 use serde_json::json;
 
 use crate::client::engine_api::EngineApi;
@@ -83,8 +85,8 @@ impl ExecOptions {
         if ended == End::Detached {
             return Ok(());
         }
-        let state = api.get(&["exec", &id, "json"]).json().await?;
-        let code = state["ExitCode"].as_i64().filter(|_| state["Running"] != true);
+        let state: process::Exec = api.get(&["exec", &id, "json"]).json().await?;
+        let code = state.exit_code.filter(|_| !state.running).map(i64::from);
         exit::with_code(code.context("the connection has ended, but the command still runs")?)
     }
 
@@ -108,8 +110,8 @@ impl ExecOptions {
             "AttachStdout": !self.detach,
             "AttachStderr": !self.detach,
         });
-        let answer = api.post(&["containers", container, "exec"]).body(&body).json().await?;
-        Ok(answer["Id"].as_str().context("the daemon's answer has no id")?.to_owned())
+        let created: Created = api.post(&["containers", container, "exec"]).body(&body).json().await?;
+        Ok(created.id)
     }
 }
 

@@ -32,9 +32,9 @@ pub struct Logs {
 
 impl Logs {
     pub async fn run(self, api: &EngineApi) -> Result<()> {
-        let container = api.get(&["containers", &self.container, "json"]).json().await?;
+        let container = api.inspect_container(&self.container).await?;
         let request = api
-            .get(&["containers", container["Id"].as_str().unwrap_or(&self.container), "logs"])
+            .get(&["containers", &container.id, "logs"])
             .query("stdout", true)
             .query("stderr", true)
             .query("follow", self.follow)
@@ -43,8 +43,8 @@ impl Logs {
             .query("tail", &self.tail)
             .optional("since", self.since.as_ref())
             .optional("until", self.until.as_ref());
-        let (mut output, mut printer) =
-            (request.send().await?, Printer::new(container["Config"]["Tty"] == true));
+        let mut output = request.send().await?;
+        let mut printer = Printer::new(container.config.tty);
         while let Some(chunk) = output.chunk().await? {
             printer.print(&chunk).await?;
         }

@@ -2,10 +2,9 @@
 
 use anyhow::{Result, ensure};
 use clap::Args;
-use serde_json::Value;
+use docker_json::answer::container::PortBinding;
 
-use crate::client::engine_api::{EngineApi, items, members};
-use go_template::text;
+use crate::client::engine_api::EngineApi;
 
 #[derive(Debug, Args)]
 pub struct Port {
@@ -17,23 +16,23 @@ pub struct Port {
 
 impl Port {
     pub async fn run(self, api: &EngineApi) -> Result<()> {
-        let container = api.get(&["containers", &self.container, "json"]).json().await?;
-        let ports = &container["NetworkSettings"]["Ports"];
-        let place = |binding: &Value| socket_address(&text(&binding["HostIp"]), &text(&binding["HostPort"]));
+        let ports = api.inspect_container(&self.container).await?.network_settings.ports;
+        let place = |binding: &PortBinding| socket_address(&binding.host_ip, &binding.host_port);
         let Some(port) = self.port else {
-            let mut ports = Vec::from_iter(members(ports));
+            let mut ports = Vec::from_iter(ports);
             ports.sort_by_key(|(port, _)| {
                 port.split('/').next().and_then(|number| number.parse::<u16>().ok())
             });
             for (port, bindings) in ports {
-                items(bindings)
+                bindings
                     .iter()
+                    .flatten()
                     .try_for_each(|binding| try_println!("{port} -> {}", place(binding)))?;
             }
             return Ok(());
         };
         let port = if port.contains('/') { port } else { format!("{port}/tcp") };
-        let bindings = items(&ports[&port]);
+        let bindings = ports.get(&port).and_then(Option::as_deref).unwrap_or_default();
         ensure!(!bindings.is_empty(), "the port {port} of {} is not published", self.container);
         Ok(bindings.iter().try_for_each(|binding| try_println!("{}", place(binding)))?)
     }

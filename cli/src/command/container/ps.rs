@@ -4,14 +4,14 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::Result;
 use clap::Args;
+use docker_json::answer::container::{self, Summary};
 use serde_json::{Value, json};
 
 use super::port::socket_address;
-use crate::client::engine_api::{EngineApi, items, members, pairs, short_id};
+use crate::client::engine_api::{EngineApi, pairs, short_id};
 use crate::filter::Filters;
 use crate::output::format::{Column, ListFormat};
 use crate::{image_name, units};
-use go_template::text;
 
 /// The last one is shown only with `--size`.
 const COLUMNS: [Column; 8] = [
@@ -54,18 +54,17 @@ impl Ps {
         self.format.prefer_quiet();
         let limit = self.last.filter(|last| *last > 0).or(self.latest.then_some(1));
         let request = api.get(&["containers", "json"]).query("all", self.all).optional("limit", limit);
-        let containers =
+        let containers: Vec<Summary> =
             request.query("size", self.size).optional("filters", self.filters.parameter()).json().await?;
         let now = SystemTime::now();
-        let rows =
-            Vec::from_iter(items(&containers).iter().map(|container| row(container, !self.no_trunc, now)));
+        let rows = Vec::from_iter(containers.iter().map(|container| row(container, !self.no_trunc, now)));
         self.format.print(&COLUMNS[..COLUMNS.len() - usize::from(!self.size)], &rows)
     }
 }
 
-fn row(container: &Value, is_short: bool, now: SystemTime) -> Value {
-    let [mut id, mut image, mut command] = ["Id", "Image", "Command"].map(|name| text(&container[name]));
-    let names = items(&container["Names"]).iter().filter_map(|name| name.as_str()?.strip_prefix('/'));
+fn row(container: &Summary, is_short: bool, now: SystemTime) -> Value {
+    let Summary { mut id, mut image, mut command, .. } = container.clone();
+    let names = container.names.iter().filter_map(|name| name.strip_prefix('/'));
     // A link gives a container a further name, such as web/db.
     let names = Vec::from_iter(names.filter(|name| !is_short || !name.contains('/')));
     if is_short {
@@ -77,26 +76,24 @@ fn row(container: &Value, is_short: bool, now: SystemTime) -> Value {
             command = command.chars().take(COMMAND_WIDTH - 1).chain(['…']).collect();
         }
     }
-    let created =
-        SystemTime::UNIX_EPOCH + Duration::from_secs(container["Created"].as_u64().unwrap_or_default());
-    let mounts = items(&container["Mounts"]).iter().map(|mount| match text(&mount["Name"]) {
-        name if name.is_empty() => text(&mount["Source"]),
-        name => name,
-    });
-    let networks = members(&container["NetworkSettings"]["Networks"]).map(|(name, _)| name.as_str());
-    let [written, all] = ["SizeRw", "SizeRootFs"].map(|name| container[name].as_u64().map(units::size));
+    let created = SystemTime::UNIX_EPOCH + Duration::from_secs(container.created);
+    let mounts =
+        container.mounts.iter().map(|mount| if mount.name.is_empty() { &*mount.source } else { &mount.name });
+    let networks = container.network_settings.networks.keys().map(String::as_str);
+    let [written, all] =
+        [container.sizes.written, container.sizes.with_image].map(|bytes| bytes.map(units::size));
     json!({
         "ID": id,
         "Image": image,
         "Command": format!("{command:?}"),
         "CreatedAt": units::timestamp(created),
         "RunningFor": units::ago(created, now),
-        "State": container["State"],
-        "Status": container["Status"],
-        "Ports": ports(items(&container["Ports"])).join(", "),
+        "State": container.state,
+        "Status": container.status,
+        "Ports": ports(&container.ports).join(", "),
         "Names": names.join(","),
         "Size": written.zip(all).map(|(written, all)| format!("{written} (virtual {all})")).unwrap_or_default(),
-        "Labels": pairs(&container["Labels"]).join(","),
+        "Labels": pairs(&container.labels).join(","),
         "Mounts": Vec::from_iter(mounts).join(","),
         "Networks": Vec::from_iter(networks).join(","),
     })
@@ -113,11 +110,11 @@ struct Port {
 }
 
 /// Shows ports such as `0.0.0.0:8080->80/tcp`, and neighbours as one range.
-fn ports(listed: &[Value]) -> Vec<String> {
-    let read = |port: &Value| {
-        let number = port["PrivatePort"].as_i64().unwrap_or_default();
-        let offset = port["PublicPort"].as_i64().filter(|public| *public != 0).map(|public| public - number);
-        Port { protocol: text(&port["Type"]), host_address: text(&port["IP"]), offset, number }
+fn ports(listed: &[container::Port]) -> Vec<String> {
+    let read = |port: &container::Port| {
+        let number = i64::from(port.private_port);
+        let offset = (port.public_port != 0).then(|| i64::from(port.public_port) - number);
+        Port { protocol: port.protocol.clone(), host_address: port.ip.clone(), offset, number }
     };
     let mut ports = Vec::from_iter(listed.iter().map(read));
     ports.sort();
@@ -144,8 +141,13 @@ mod tests {
 
     #[test]
     fn neighbouring_ports_are_one_range() {
-        let port = |address: &str, public: u16, private: u16| json!({ "IP": address, "PublicPort": public, "PrivatePort": private, "Type": "tcp" });
-        let exposed = json!({ "PrivatePort": 53, "Type": "udp" });
+        let port = |ip: &str, public_port, private_port| container::Port {
+            ip: ip.into(),
+            public_port,
+            private_port,
+            protocol: "tcp".into(),
+        };
+        let exposed = container::Port { protocol: "udp".into(), ..port("", 0, 53) };
         let listed = [port("::", 8080, 80), port("0.0.0.0", 8081, 81), port("0.0.0.0", 8080, 80), exposed];
         assert_eq!(ports(&listed), ["53/udp", "0.0.0.0:8080-8081->80-81/tcp", "[::]:8080->80/tcp"]);
     }

@@ -2,6 +2,7 @@
 
 use anyhow::{Result, bail};
 use clap::Args;
+use docker_json::answer::container::Container;
 
 use super::attach::Attachment;
 use super::config::Streams;
@@ -31,12 +32,10 @@ impl Start {
             return resolve::for_each(&self.containers, start).await;
         }
         let [name] = &self.containers[..] else { bail!("only one container can be attached: name one") };
-        let container = api.get(&["containers", name, "json"]).json().await?;
-        let config = &container["Config"];
-        let streams = Streams::output_and(self.interactive && config["OpenStdin"] == true);
-        let session = Session::new(config["Tty"] == true, streams.stdin, self.detach_keys)?;
-        let id = container["Id"].as_str().unwrap_or(name);
-        let attachment = Attachment { id, forwards_signals: !session.has_tty(), session, streams };
-        attachment.start(api, container["HostConfig"]["AutoRemove"] == true).await
+        let Container { id, config, host_config, .. } = api.inspect_container(name).await?;
+        let streams = Streams::output_and(self.interactive && config.open_stdin);
+        let session = Session::new(config.tty, streams.stdin, self.detach_keys)?;
+        let attachment = Attachment { id: &id, forwards_signals: !session.has_tty(), session, streams };
+        attachment.start(api, host_config.auto_remove).await
     }
 }

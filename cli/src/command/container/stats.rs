@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use clap::Args;
+use docker_json::answer::container::Summary;
 use futures_util::{StreamExt as _, stream};
-use go_template::text;
 use serde_json::Value;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use self::sample::Sample;
-use crate::client::engine_api::{EngineApi, is_not_found, items, short_id};
+use crate::client::engine_api::{EngineApi, is_not_found, short_id};
 use crate::client::resolve;
 use crate::node_choice::PARALLELISM;
 use crate::output::format::{Column, ListFormat};
@@ -81,21 +81,25 @@ struct Round {
 
 impl Stats {
     pub async fn run(self, api: &EngineApi) -> Result<()> {
-        let subject = |container: &Value, name: &Value| Subject {
+        let subject = |id: &str, name: &str| Subject {
             api: Ok(api.clone()),
-            id: text(&container["Id"]),
-            name: text(name).trim_start_matches('/').to_owned(),
+            id: id.to_owned(),
+            name: name.trim_start_matches('/').to_owned(),
             node: None,
         };
         let list = async || {
             if self.containers.is_empty() {
-                let all = api.get(&["containers", "json"]).query("all", self.all).json().await?;
-                return Ok(items(&all).iter().map(|listed| subject(listed, &listed["Names"][0])).collect());
+                let all: Vec<Summary> =
+                    api.get(&["containers", "json"]).query("all", self.all).json().await?;
+                return Ok(all
+                    .iter()
+                    .map(|it| subject(&it.id, it.names.first().unwrap_or(&it.id)))
+                    .collect());
             }
             let mut subjects = Vec::new();
             for name in &self.containers {
-                let container = api.get(&["containers", name, "json"]).json().await?;
-                subjects.push(subject(&container, &container["Name"]));
+                let container = api.inspect_container(name).await?;
+                subjects.push(subject(&container.id, &container.name));
             }
             Ok(subjects)
         };

@@ -2,10 +2,9 @@
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use go_template::text;
-use serde_json::Value;
+use docker_json::answer::process;
 
-use crate::client::engine_api::{EngineApi, items};
+use crate::client::engine_api::EngineApi;
 use crate::output::format::aligned_table;
 use crate::output::stdout::write_lines;
 
@@ -27,8 +26,8 @@ impl Top {
 pub async fn print_processes(api: &EngineApi, container: &str, options: &[String]) -> Result<()> {
     let options = Vec::from_iter(options.iter().map(String::as_str).skip_while(|option| *option == "--"));
     let request = api.get(&["containers", container, "top"]);
-    let answer = request.optional("ps_args", (!options.is_empty()).then(|| options.join(" "))).json().await?;
-    let cells = |row: &Value| Vec::from_iter(items(row).iter().map(text));
-    let table = aligned_table(cells(&answer["Titles"]), items(&answer["Processes"]).iter().map(cells));
+    let answer: process::Top =
+        request.optional("ps_args", (!options.is_empty()).then(|| options.join(" "))).json().await?;
+    let table = aligned_table(answer.titles, answer.processes);
     Ok(write_lines(&table.trim_fmt())?)
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use futures_util::{StreamExt as _, stream};
-use proto::model::{DataKind, Service, data_references};
+use proto::model::{DataKind, Service};
 
 use super::control;
 use crate::client::Client;
@@ -22,8 +22,8 @@ pub async fn run(options: &Prune, client: &Client, kind: DataKind) -> Result<()>
     let mut unused = control::list(client, kind, vec![], vec![]).await?;
     let services = Service::list(client, vec![], vec![]).await?;
     // A service with an earlier version has the same name.
-    let references = services.iter().flat_map(|service| data_references(&service.spec.task.container));
-    let used = BTreeSet::from_iter(references.filter(|it| it.kind == kind).map(|it| it.name));
+    let references = services.iter().flat_map(|service| &service.spec.task.container.data_references);
+    let used = BTreeSet::from_iter(references.filter(|it| it.kind == kind).map(|it| it.name.as_str()));
     unused.retain(|object| {
         !used.contains(object.name())
             && conditions.has_prune_labels(&object.spec.annotations.labels)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use clap::Args;
-use proto::model::{DataKind, Service, data_references};
+use proto::model::{DataKind, Service};
 
 use super::{control, input};
 use crate::client::Client;
@@ -92,7 +92,7 @@ impl Update {
         };
         let name = service.name();
         ensure!(
-            data_references(&now.spec.task.container).any(|reference| reference.id == version),
+            now.spec.task.container.data_references.iter().any(|reference| reference.id.as_str() == version),
             "service {name} does not have the new version of {} any more; see \"swarmctl service inspect --pretty {name}\"",
             self.name
         );

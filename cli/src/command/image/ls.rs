@@ -4,10 +4,10 @@ use std::time::SystemTime;
 
 use anyhow::Result;
 use clap::Args;
+use docker_json::answer::image::Summary;
 use proto::local::{Image, ListImagesRequest};
 use serde_json::{Value, json};
 
-use crate::client::engine_api::items;
 use crate::client::{Answer as _, Client};
 use crate::filter::Filters;
 use crate::output::format::{Column, ListFormat};
@@ -29,9 +29,10 @@ impl Ls {
         let mut images = client.node().list_images(ListImagesRequest {}).await.answer()?.images;
         // Only the Engine API knows the labels and the patterns.
         if let Some(filters) = self.filters.parameter() {
-            let matching = client.engine().get(&["images", "json"]).query("filters", filters).json().await?;
+            let matching: Vec<Summary> =
+                client.engine().get(&["images", "json"]).query("filters", filters).json().await?;
             let by_name = self.filters.has("reference");
-            images.retain(|image| items(&matching).iter().any(|listed| is_listed(image, listed, by_name)));
+            images.retain(|image| matching.iter().any(|listed| is_listed(image, listed, by_name)));
         }
         let now = SystemTime::now();
         self.format.print(&COLUMNS, &Vec::from_iter(images.into_iter().map(|image| row(image, now))))
@@ -39,12 +40,9 @@ impl Ls {
 }
 
 /// An image has a row for each of its names. `by_name`: the Engine API has listed only the tags that were asked for.
-fn is_listed(image: &Image, listed: &Value, by_name: bool) -> bool {
-    let has_tag = || {
-        let mut tags = items(&listed["RepoTags"]).iter().filter_map(Value::as_str);
-        tags.any(|tag| without_hub(tag) == without_hub(&image.name))
-    };
-    listed["Id"] == image.digest && (!by_name || image.name.contains('@') || has_tag())
+fn is_listed(image: &Image, listed: &Summary, by_name: bool) -> bool {
+    let has_tag = || listed.repo_tags.iter().any(|tag| without_hub(tag) == without_hub(&image.name));
+    listed.id == image.digest && (!by_name || image.name.contains('@') || has_tag())
 }
 
 fn without_hub(name: &str) -> &str {
@@ -67,7 +65,7 @@ mod tests {
 
     #[test]
     fn a_reference_chooses_among_the_names_of_an_image() {
-        let listed = json!({ "Id": "sha256:1", "RepoTags": ["web:1"] });
+        let listed = Summary { id: "sha256:1".into(), repo_tags: vec!["web:1".into()], ..Summary::default() };
         let image =
             |name: &str, digest: &str| Image { name: name.into(), digest: digest.into(), ..Image::default() };
         assert!(is_listed(&image("docker.io/library/web:1", "sha256:1"), &listed, true));

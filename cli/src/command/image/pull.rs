@@ -2,16 +2,15 @@
 
 use std::io;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, ensure};
 use clap::Args;
 use console::Term;
-use serde_json::Value;
+use docker_json::answer::image::Message;
 
 use crate::client::engine_api::EngineApi;
 use crate::input::registry_auth;
 use crate::output::warning::warn;
 use crate::{image_name, units};
-use go_template::text;
 
 #[derive(Debug, Args)]
 pub struct Pull {
@@ -43,14 +42,12 @@ pub async fn pull(api: &EngineApi, image: &str, platform: Option<&str>, output: 
         Err(error) => warn(format!("pulling without a login: {error:#}")),
     }
     let mut progress = output.map(|output| Progress { output, has_counter: false });
-    let show = |message: Value| {
+    let show = |message: Message| {
         if let Some(progress) = &mut progress {
             progress.show(&message)?;
         }
-        match message["errorDetail"]["message"].as_str().or(message["error"].as_str()) {
-            Some(error) => bail!("{error}"),
-            None => Ok(()),
-        }
+        ensure!(message.error.is_empty(), "{}", message.error);
+        Ok(())
     };
     request.send().await?.for_each_line(show).await
 }
@@ -62,17 +59,21 @@ struct Progress {
 }
 
 impl Progress {
-    fn show(&mut self, message: &Value) -> io::Result<()> {
+    fn show(&mut self, message: &Message) -> io::Result<()> {
         if std::mem::take(&mut self.has_counter) {
             self.output.clear_line()?;
         }
-        let Some(status) = message["status"].as_str() else { return Ok(()) };
-        let line = match text(&message["id"]).as_str() {
-            "" => status.to_owned(),
+        let status = &message.status;
+        if status.is_empty() {
+            return Ok(());
+        }
+        let line = match message.id.as_str() {
+            "" => status.clone(),
             id => format!("{id}: {status}"),
         };
         let line = proto::printable::line(&line);
-        match ["current", "total"].map(|name| message["progressDetail"][name].as_u64().map(units::size)) {
+        let bytes = message.progress_detail.clone().unwrap_or_default();
+        match [bytes.current, bytes.total].map(|bytes| bytes.map(units::size)) {
             [None, None] => self.output.write_line(&line),
             [Some(current), Some(total)] if self.output.is_term() => {
                 self.has_counter = true;

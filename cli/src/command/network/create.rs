@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
+use docker_json::answer::network::Created;
 use ipnet::IpNet;
 use proto::model::{CONFIG_ONLY_DRIVER, Node, OVERLAY_DRIVER, is_node_local_driver};
 use proto::wire::network_spec::ConfigFrom;
@@ -131,10 +132,12 @@ impl Create {
             "Labels": units::map(&self.label),
         });
         let created = api.post(&["networks", "create"]).body(&body).json().await;
-        let network =
+        let Created { id, warning } =
             created.with_context(|| format!("cannot create a network with --driver {}", self.driver))?;
-        network["Warning"].as_str().into_iter().filter(|warning| !warning.is_empty()).for_each(warn);
-        Ok(try_println!("{}", network["Id"].as_str().unwrap_or_default())?)
+        if !warning.is_empty() {
+            warn(warning);
+        }
+        Ok(try_println!("{id}")?)
     }
 
     async fn create_in_swarm(self, client: &Client) -> Result<()> {

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use clap::Args;
+use docker_json::answer::to_value;
 use proto::model::{Node, Service};
 use proto::wire::list_tasks_request::Filters;
 
@@ -42,7 +43,9 @@ impl Inspect {
         let mut objects = Vec::new();
         for network in &networks {
             objects.push(match network {
-                Found::Swarm(network) => docker_json::network::inspect(network, &swarm, self.verbose),
+                Found::Swarm(network) => {
+                    to_value(docker_json::network::inspect(network, &swarm, self.verbose))
+                }
                 Found::Local { id } => client.engine().get(&["networks", id]).json().await?,
             });
         }

@@ -5,13 +5,14 @@
 
 use anyhow::{Result, ensure};
 use clap::Args;
+use docker_json::answer;
 use proto::model::Network;
 use serde_json::{Value, json};
 
 use super::scope::{self, Role};
 use crate::client::Client;
 use crate::client::consistency::ReadOptions;
-use crate::client::engine_api::{items, short_id};
+use crate::client::engine_api::short_id;
 use crate::client::resolve::Named as _;
 use crate::filter::Filters;
 use crate::output::format::{Column, ListFormat};
@@ -55,8 +56,9 @@ impl Ls {
 
     async fn filtered(&self, client: &Client, filters: &str) -> Result<Vec<Value>> {
         ensure!(!self.read_options.is_linearizable(), "--filter conflicts with --consistency=linearizable");
-        let networks = client.engine().get(&["networks"]).query("filters", filters).json().await?;
-        Ok(items(&networks).iter().map(|network| self.engine_row(network)).collect())
+        let networks: Vec<answer::network::Network> =
+            client.engine().get(&["networks"]).query("filters", filters).json().await?;
+        Ok(networks.iter().map(|network| self.engine_row(network)).collect())
     }
 
     async fn unfiltered(&self, client: &Client) -> Result<Vec<Value>> {
@@ -82,18 +84,17 @@ impl Ls {
     }
 
     /// The row of a network as the Engine API lists it.
-    fn engine_row(&self, network: &Value) -> Value {
-        let id = text(&network["Id"]);
-        let subnets = items(&network["IPAM"]["Config"]).iter().map(|config| text(&config["Subnet"]));
+    fn engine_row(&self, network: &answer::network::Network) -> Value {
+        let subnets = network.ipam.config.iter().flatten().map(|config| config.subnet.to_string());
         json!({
-            "ID": if self.no_trunc || network["Scope"] == "swarm" { &id } else { short_id(&id) },
-            "Name": network["Name"],
-            "Driver": network["Driver"],
-            "Scope": network["Scope"],
+            "ID": if self.no_trunc || network.scope == "swarm" { &network.id } else { short_id(&network.id) },
+            "Name": network.name,
+            "Driver": network.driver,
+            "Scope": network.scope,
             "Subnets": subnets.collect::<Vec<_>>().join(", "),
-            "Internal": (network["Internal"] == true).to_string(),
-            "IPv6": (network["EnableIPv6"] == true).to_string(),
-            "CreatedAt": network["Created"],
+            "Internal": network.internal.to_string(),
+            "IPv6": network.enable_ipv6.to_string(),
+            "CreatedAt": network.created,
         })
     }
 }

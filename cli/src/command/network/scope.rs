@@ -2,16 +2,14 @@
 //! Engine API.
 
 use anyhow::{Result, bail};
+use docker_json::answer::network::Network as LocalNetwork;
 use proto::local::InfoRequest;
 use proto::local::info_response::State;
 use proto::model::Network;
-use serde_json::Value;
 
-use crate::client::engine_api::items;
 use crate::client::{Answer as _, Client, resolve};
 use crate::filter;
 use crate::output::warning::warn;
-use go_template::text;
 
 /// The networks that every machine has.
 const BUILT_IN: [&str; 3] = ["bridge", "host", "none"];
@@ -42,19 +40,18 @@ pub async fn role_without_manager(client: &Client) -> Option<Role> {
     }
 }
 
-pub fn is_built_in(network: &Value) -> bool {
-    BUILT_IN.iter().any(|name| network["Name"] == *name)
+pub fn is_built_in(network: &LocalNetwork) -> bool {
+    BUILT_IN.contains(&network.name.as_str())
 }
 
 /// Lists the networks of this machine.
-pub async fn local_networks(client: &Client) -> Result<Vec<Value>> {
+pub async fn local_networks(client: &Client) -> Result<Vec<LocalNetwork>> {
     let filters = filter::parameter(&[("scope".into(), "local".into())]);
-    let networks = client.engine().get(&["networks"]).optional("filters", filters).json().await?;
-    Ok(items(&networks).to_vec())
+    client.engine().get(&["networks"]).optional("filters", filters).json().await
 }
 
 /// Like `local_networks`, for a command that the managers can serve without them.
-pub async fn local_networks_if_served(client: &Client) -> Vec<Value> {
+pub async fn local_networks_if_served(client: &Client) -> Vec<LocalNetwork> {
     if !client.engine().is_served() {
         return Vec::new();
     }
@@ -66,9 +63,9 @@ pub async fn local_networks_if_served(client: &Client) -> Vec<Value> {
 
 /// Finds a network of the swarm, or one of `local`. A whole name or id counts before the beginning of an id, and then
 /// the swarm before this machine.
-pub async fn find(client: &Client, local: &[Value], wanted: &str) -> Result<Found> {
-    let found_locally = |network: &Value| Ok(Found::Local { id: text(&network["Id"]) });
-    let exact = local.iter().find(|network| network["Id"] == wanted || network["Name"] == wanted);
+pub async fn find(client: &Client, local: &[LocalNetwork], wanted: &str) -> Result<Found> {
+    let found_locally = |network: &LocalNetwork| Ok(Found::Local { id: network.id.clone() });
+    let exact = local.iter().find(|network| network.id == wanted || network.name == wanted);
     let is_exact = |network: &Network| network.id.as_str() == wanted || network.name() == wanted;
     let refusal = match (resolve::find_optional::<Network>(client, wanted).await, exact) {
         (Ok(Some(network)), _) if exact.is_none() || is_exact(&network) => {
@@ -80,7 +77,7 @@ pub async fn find(client: &Client, local: &[Value], wanted: &str) -> Result<Foun
         }
         (in_swarm, None) => in_swarm.err(),
     };
-    let by_prefix = Vec::from_iter(local.iter().filter(|network| text(&network["Id"]).starts_with(wanted)));
+    let by_prefix = Vec::from_iter(local.iter().filter(|network| network.id.starts_with(wanted)));
     match (&by_prefix[..], refusal) {
         ([network], _) => found_locally(network),
         ([], None) => Err(NotFound(format!("no such network: {wanted}")).into()),

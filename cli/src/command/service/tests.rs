@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use clap::{CommandFactory as _, Parser};
 use proto::model::{
     FailureAction, Mode, NetworkMode, Overlap, Preference, RestartCondition, Service, ServiceSpec,
-    UpdateOrder, data_references,
+    UpdateOrder,
 };
 use proto::wire;
 
@@ -223,8 +223,8 @@ fn flags_set_their_fields() {
     );
     assert_eq!((spec.rebalance_on_join, spec.task.swap_bytes), (true, Some(1 << 20)));
     assert_eq!(spec.task.placement.preferences, [Preference::Spread("b".into())]);
-    let secret = data_references(&spec.task.container).next().unwrap();
-    assert_eq!((secret.id, secret.name, secret.file.unwrap().name.as_str()), ("", "db", "env:A"));
+    let secret = spec.task.container.data_references.iter().next().unwrap();
+    assert_eq!((secret.id.as_str(), &*secret.name, &*secret.file), ("", "db", "env:A"));
 }
 
 #[test]

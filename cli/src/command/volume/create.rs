@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use clap::Args;
-use go_template::text;
+use docker_json::answer::volume::Volume;
 use serde_json::json;
 
 use crate::client::engine_api::EngineApi;
@@ -33,7 +33,7 @@ impl Create {
             "DriverOpts": units::map(&self.opt),
             "Labels": units::map(&self.label),
         });
-        let volume = api.post(&["volumes", "create"]).body(&body).json().await?;
-        Ok(try_println!("{}", text(&volume["Name"]))?)
+        let volume: Volume = api.post(&["volumes", "create"]).body(&body).json().await?;
+        Ok(try_println!("{}", volume.name)?)
     }
 }

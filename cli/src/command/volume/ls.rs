@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use clap::Args;
+use docker_json::answer::volume::{List, Volume};
 use go_template::text;
 use proto::model::{NodeId, VolumePlacement};
 use serde_json::{Value, json};
 
 use super::placements::{self, Placements};
-use crate::client::engine_api::{EngineApi, items, pairs};
+use crate::client::engine_api::{EngineApi, pairs};
 use crate::client::{Client, resolve};
 use crate::filter::Filters;
 use crate::node_choice::{self, NodeChoice, READ_TIMEOUT};
@@ -63,8 +64,8 @@ impl Ls {
     }
 
     async fn list(&self, api: &EngineApi) -> Result<Vec<Value>> {
-        let answer = api.get(&["volumes"]).optional("filters", self.filters.parameter()).json().await?;
-        Ok(items(&answer["Volumes"]).iter().map(row).collect())
+        let answer: List = api.get(&["volumes"]).optional("filters", self.filters.parameter()).json().await?;
+        Ok(answer.volumes.iter().map(row).collect())
     }
 
     /// The nodes of one name keep their order.
@@ -74,13 +75,13 @@ impl Ls {
     }
 }
 
-fn row(volume: &Value) -> Value {
+fn row(volume: &Volume) -> Value {
     json!({
-        "Name": volume["Name"],
-        "Driver": volume["Driver"],
-        "Scope": volume["Scope"],
-        "Mountpoint": volume["Mountpoint"],
-        "Labels": pairs(&volume["Labels"]).join(","),
+        "Name": volume.name,
+        "Driver": volume.driver,
+        "Scope": volume.scope,
+        "Mountpoint": volume.mountpoint,
+        "Labels": volume.labels.as_ref().map(pairs).unwrap_or_default().join(","),
     })
 }
 
@@ -94,7 +95,13 @@ fn without_volume<'a>(placements: impl Iterator<Item = &'a VolumePlacement>, row
     let listed = BTreeSet::from_iter(rows.iter().map(|row| (row["Name"].as_str(), row["NodeID"].as_str())));
     let missing = placements.filter(|it| !listed.contains(&(Some(it.id.as_str()), Some(it.node.as_str()))));
     missing
-        .map(|it| on_node(row(&json!({ "Name": it.id.as_str(), "Driver": "-" })), &it.node, &it.hostname))
+        .map(|it| {
+            on_node(
+                row(&Volume { name: it.id.to_string(), driver: "-".into(), ..Volume::default() }),
+                &it.node,
+                &it.hostname,
+            )
+        })
         .collect()
 }
 
@@ -119,7 +126,13 @@ mod tests {
             (name.into(), VolumePlacement { id, meta, node, hostname, is_created: true })
         };
         let placements = Placements::from([placement("db-1", "a"), placement("db-2", "b")]);
-        let volume = |name: &str| on_node(row(&json!({ "Name": name, "Driver": "local" })), &"a".into(), "A");
+        let volume = |name: &str| {
+            on_node(
+                row(&Volume { name: name.into(), driver: "local".into(), ..Volume::default() }),
+                &"a".into(),
+                "A",
+            )
+        };
         let mut rows = vec![volume("db-1"), volume("db-2"), volume("other")];
         let missing = without_volume(placements.values(), &rows);
         rows.extend(missing);

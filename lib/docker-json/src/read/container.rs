@@ -48,7 +48,12 @@ pub(super) fn container(json: &Object<'_>) -> Result<wire::ContainerSpec, Error>
         capability_drop: json.get("CapabilityDrop")?,
         ulimits: json.each("Ulimits", ulimit)?,
         oom_score_adj: json.get("OomScoreAdj")?,
-        ..wire::ContainerSpec::default()
+        isolation: Isolation::IsolationDefault.into(),
+        // These come from other parts of the request: the resources, the labels and a header.
+        pids_limit: 0,
+        privileged: false,
+        devices: Vec::new(),
+        pull_options: None,
     })
 }
 

@@ -149,7 +149,11 @@ fn task(json: &Object<'_>, settings: &mut Settings<'_>) -> Result<wire::TaskSpec
         placement: json.nested("Placement", placement)?,
         log_driver: driver(&json.object("LogDriver")?)?,
         force_update: json.get("ForceUpdate")?,
-        ..wire::TaskSpec::default()
+        // The caller reads these, since older clients have them elsewhere.
+        networks: Vec::new(),
+        attachment: None,
+        generic: None,
+        resource_references: Vec::new(),
     })
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use proto::model::{DataId, DataObject, DataSpec, DataTarget, Service, ServiceId, ServiceSpec};
 use raft_store::{Tables, Transaction};
 
-use crate::api::services::{references, unproven_since};
+use crate::api::services::unproven_since;
 use crate::error::{Error, enumerate};
 use crate::validate;
 
@@ -55,13 +55,17 @@ fn followers(tables: &Tables, current: &DataObject, new: &DataObject) -> Result<
                 reason: format!("service {:?} has them in the variable {name}, but {why}", service.name()),
             })?;
         }
-        followers.entry(&service.id).or_insert_with(|| (service, BTreeSet::new())).1.insert(reference.id);
+        followers
+            .entry(&service.id)
+            .or_insert_with(|| (service, BTreeSet::new()))
+            .1
+            .insert(reference.id.as_str());
     }
     let follow = |(service, old): (&Service, BTreeSet<&str>)| {
         let mut spec = ServiceSpec::clone(&service.spec);
-        for reference in references::of(&mut Arc::make_mut(&mut spec.task).container) {
-            if !*reference.is_pinned && old.contains(reference.id.as_str()) {
-                *reference.id = new.id.to_string();
+        for reference in &mut Arc::make_mut(&mut spec.task).container.data_references {
+            if !reference.is_pinned && old.contains(reference.id.as_str()) {
+                reference.id = new.id.clone();
             }
         }
         let next = service.with_spec(Arc::new(spec));

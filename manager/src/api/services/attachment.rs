@@ -8,9 +8,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use ipnet::IpNet;
-use proto::model::{
-    AttachmentConfig, HOST_GATEWAY, Hosts, Network, Service, ServiceId, ServiceSpec, TaskSpec,
-};
+use proto::model::{AttachmentConfig, Hosts, Network, Service, ServiceId, ServiceSpec, TaskSpec};
 use raft_store::{AddressOwner, Tables};
 
 use crate::error::Error;
@@ -64,7 +62,7 @@ fn check_host_gateway(tables: &Tables, task: &TaskSpec) -> Result<(), Error> {
     let is_internal = |config: &AttachmentConfig| {
         tables.network(&config.network).is_some_and(|network| network.spec.internal)
     };
-    let entry = task.container.hosts.iter().find(|line| line.split_whitespace().next() == Some(HOST_GATEWAY));
+    let entry = task.container.host_gateway_entry();
     let mut networks = task.networks.iter().filter_map(|config| tables.network(&config.network));
     let leading_out = networks.find(|network| network.spec.is_node_local() && !network.spec.internal);
     match entry {

@@ -4,7 +4,6 @@ use std::time::SystemTime;
 
 use proto::model::{JobStatus, Mode, Service, ServiceSpec, TaskSpec};
 
-use super::references;
 use crate::error::Error;
 
 /// Returns the status of a new service; `None` if it is no job.
@@ -57,10 +56,10 @@ const fn completions(spec: &ServiceSpec) -> Option<u64> {
 /// Returns the spec without the parts that do not make a job run again.
 fn work(task: &TaskSpec) -> TaskSpec {
     let mut task = TaskSpec { force_update: 0, ..task.clone() };
-    task.container.pull_options = None;
-    for reference in references::of(&mut task.container) {
-        reference.id.clear();
-        *reference.is_pinned = false;
+    task.container.registry_auth = None;
+    for reference in &mut task.container.data_references {
+        reference.id = "".into();
+        reference.is_pinned = false;
     }
     task
 }
@@ -71,7 +70,7 @@ mod tests {
     use std::time::Duration;
 
     use proto::model::Schedule;
-    use proto::wire::SecretReference;
+    use proto::model::{DataKind, DataReference};
 
     use super::*;
     use crate::fixtures::service;
@@ -93,7 +92,11 @@ mod tests {
         let spec = Arc::make_mut(&mut job.spec);
         (spec.mode, spec.schedule) = (Mode::ReplicatedJob { max_concurrent: 0, completions: 2 }, schedule);
         task(spec).force_update = 3;
-        task(spec).container.secrets.push(SecretReference { secret_id: "v1".into(), ..Default::default() });
+        task(spec).container.data_references.push(DataReference::new(
+            DataKind::Secret,
+            "v1".into(),
+            "db".into(),
+        ));
         Service { job_status: created(&job.spec, START), ..job }
     }
 
@@ -110,11 +113,11 @@ mod tests {
             (|spec| task(spec).force_update += 1, [1, 1]),
             (|spec| task(spec).force_update = 0, [0, 0]),
             (|spec| task(spec).container.image = "other".into(), [1, 0]),
-            (|spec| task(spec).container.secrets.clear(), [1, 0]),
+            (|spec| task(spec).container.data_references.clear(), [1, 0]),
             (|spec| spec.mode = Mode::ReplicatedJob { max_concurrent: 0, completions: 3 }, [1, 0]),
             (|spec| spec.mode = Mode::ReplicatedJob { max_concurrent: 1, completions: 2 }, [0, 0]),
-            (|spec| task(spec).container.secrets[0].secret_id = "v2".into(), [0, 0]),
-            (|spec| task(spec).container.pull_options = Some(Default::default()), [0, 0]),
+            (|spec| task(spec).container.data_references[0].id = "v2".into(), [0, 0]),
+            (|spec| task(spec).container.registry_auth = Some(Default::default()), [0, 0]),
             (|spec| spec.schedule = None, [0, 0]),
         ];
         let (once, daily) = (job(None), job(schedule("@daily")));

@@ -4,10 +4,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto::model::Driver;
+use proto::model::MountType;
 use proto::model::template::Context;
 use proto::model::{Node, ServiceId, ServiceSpec, Task};
-use proto::wire::mount::Type;
-use proto::wire::{Driver, Mount};
 use raft_store::Tables;
 
 use crate::error::Error;
@@ -23,9 +23,11 @@ pub(super) fn check(
 ) -> Result<(), Error> {
     for (i, mount) in spec.task.container.mounts.iter().enumerate() {
         // A mount that names neither driver nor options takes the volume as it is.
-        let Some(wanted) = driver(mount).filter(|driver| **driver != Driver::default()) else { continue };
+        let Some(wanted) = mount.volume_driver().filter(|driver| **driver != Driver::default()) else {
+            continue;
+        };
         let mut kept = current.into_iter().flat_map(|current| &current.task.container.mounts);
-        if kept.any(|old| old.source == mount.source && driver(old) == Some(wanted)) {
+        if kept.any(|old| old.source == mount.source && old.volume_driver() == Some(wanted)) {
             continue;
         }
         if let Some(reason) = conflict(tables, id, spec, &mount.source, wanted) {
@@ -41,10 +43,6 @@ pub(super) fn check(
     Ok(())
 }
 
-fn driver(mount: &Mount) -> Option<&Driver> {
-    mount.volume_options.as_ref().filter(|_| mount.r#type() == Type::Volume)?.driver_config.as_ref()
-}
-
 /// Describes a volume that a task of `spec` could meet, and that is not as `wanted`.
 fn conflict(
     tables: &Tables,
@@ -58,10 +56,10 @@ fn conflict(
     for task in tables.tasks_by_volume(source) {
         let Some(node) = task.node.as_ref().and_then(|node| tables.node(node)) else { continue };
         let Some(volume) = volume_name(task, node, source) else { continue };
-        let mounts = task.spec.container.mounts.iter();
-        for mount in mounts.filter(|mount| mount.r#type() == Type::Volume && mount.source == source) {
+        let mounts = task.spec.container.mounts_of(MountType::Volume);
+        for mount in mounts.filter(|mount| mount.source == source) {
             let key = (&node.id, volume.clone());
-            match difference(driver(mount).unwrap_or(&plain), wanted) {
+            match difference(mount.volume_driver().unwrap_or(&plain), wanted) {
                 Some(difference) => _ = differing.insert(key, (task, node, difference)),
                 // The node has accepted this task, so the volume is as wanted, though others may mount it by name alone.
                 None => _ = agreeing.insert(key),

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use proto::model::{AttachmentConfig, DataTarget, FailureAction, Service, ServiceId, data_references};
-use proto::wire::mount::Type;
+use proto::model::MountType;
+use proto::model::{AttachmentConfig, DataTarget, FailureAction, Service, ServiceId};
 use raft_store::Tables;
 
 use crate::error::enumerate;
@@ -47,9 +47,9 @@ fn ambiguous_names(tables: &Tables, service: &Service, config: &AttachmentConfig
 }
 
 fn line_breaks(tables: &Tables, service: &Service) -> impl Iterator<Item = String> {
-    data_references(&service.spec.task.container).filter_map(|reference| {
+    service.spec.task.container.data_references.iter().filter_map(|reference| {
         let DataTarget::Variable(variable) = reference.target() else { return None };
-        let spec = &tables.data_object(&reference.id.into())?.spec;
+        let spec = &tables.data_object(&reference.id)?.spec;
         spec.kind.has_stray_line_break(spec.data.expose()).then(|| {
             format!("secret {} ends with a line break, and so does the variable {variable}", reference.name)
         })
@@ -62,16 +62,17 @@ fn without_effect(service: &Service) -> impl Iterator<Item = String> {
     let rollback =
         service.spec.rollback.iter().filter(|config| config.failure_action == FailureAction::Rollback);
     let rollback = rollback.map(|_| "a rollback that fails is not rolled back: it pauses".to_owned());
-    let modes = data_references(container).filter_map(|reference| {
-        let mode = reference.file.map(|file| file.mode).filter(|mode| *mode > 0o777)?;
-        let (kind, name) = (reference.kind.name(), reference.name);
+    let modes = container.data_references.iter().filter_map(|reference| {
+        let mode = Some(reference.mode).filter(|mode| *mode > 0o777)?;
+        let (kind, name) = (reference.kind.name(), &reference.name);
         Some(format!(
             "{kind} {name} gets the mode 0{:o}, not 0{mode:o}: write a mode with a leading 0",
             mode & 0o777
         ))
     });
     let mounts = container.mounts.iter().filter(|mount| {
-        mount.r#type() != Type::Bind && mount.bind_options.is_some_and(|options| options.propagation != 0)
+        mount.kind != MountType::Bind
+            && mount.bind.is_some_and(|options| options.propagation != Default::default())
     });
     let mounts =
         mounts.map(|mount| format!("the propagation of {} has no effect: it is no bind mount", mount.target));

@@ -12,6 +12,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use proto::model::ContainerSpec;
 use proto::model::{RestartCondition, RestartPolicy, Service, Task, TaskState, TaskStatus};
 use raft_store::Tables;
 
@@ -33,9 +34,6 @@ const SOON: Duration = Duration::from_secs(10);
 /// A new task waits for the one before it: for that one's grace period, and this time. A node that neither stops a task
 /// nor goes down must not keep a service from running.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Docker's grace period, for specs that have none.
-const DEFAULT_GRACE_PERIOD: Duration = Duration::from_secs(10);
 
 /// Returns whether the policy allows another task in the slot, which has no viable one.
 pub(super) fn is_allowed(slot: &SlotTasks<'_>, policy: &RestartPolicy) -> bool {
@@ -174,8 +172,7 @@ fn stop_timeout(view: &Tables, tasks: &[&Task], stopping: &[&Task]) -> Duration 
 }
 
 fn grace_period(task: &Task) -> Duration {
-    let period = task.spec.container.stop_grace_period.and_then(|period| Duration::try_from(period).ok());
-    period.unwrap_or(DEFAULT_GRACE_PERIOD)
+    task.spec.container.stop_grace_period.unwrap_or(ContainerSpec::DEFAULT_STOP_GRACE_PERIOD)
 }
 
 /// The delay before a task that follows `tasks`, which are ordered by age, and has the spec of the last one.

@@ -49,7 +49,7 @@ fn user(name: &str, targets: &[&str]) -> wire::ServiceSpec {
 }
 
 fn version_of(swarm: &Swarm, service: &str) -> String {
-    swarm.store.view().service_by_name(service).unwrap().spec.task.container.secrets[0].secret_id.clone()
+    swarm.store.view().service_by_name(service).unwrap().spec.task.container.data_references[0].id.to_string()
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@ use proptest::prelude::*;
 use proto::model::*;
 use proto::wire;
 
+use super::container::container;
 use super::node::platform;
 use super::part::{amount, annotations, driver, duration, few, id, map, meta, net, text, time, value};
 
@@ -113,22 +114,6 @@ prop_compose! {
             swap_bytes,
             swappiness,
         })
-    }
-}
-
-prop_compose! {
-    /// Carried and not looked into: a few fields stand for all.
-    fn container()(
-        image in text(),
-        args in few(text()),
-        labels in map(text()),
-        stop_grace_period in option::of(duration()),
-        registry_auth in option::of(text()),
-    ) -> wire::ContainerSpec {
-        let stop_grace_period = stop_grace_period.map(|grace| grace.try_into().unwrap());
-        let pull_options =
-            registry_auth.map(|registry_auth| wire::container_spec::PullOptions { registry_auth });
-        wire::ContainerSpec { image, args, labels, stop_grace_period, pull_options, ..Default::default() }
     }
 }
 

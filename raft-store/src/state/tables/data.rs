@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use proto::model::{
-    DataId, DataKind, DataObject, DataReference, Service, ServiceId, TaskId, Text, data_references,
-};
+use proto::model::{DataId, DataKind, DataObject, DataReference, Service, ServiceId, TaskId, Text};
 
 use super::Tables;
 use super::index::Index;
@@ -65,14 +63,14 @@ impl Tables {
     pub fn references_to<'a>(
         &'a self,
         version: &'a DataObject,
-    ) -> impl Iterator<Item = (&'a Arc<Service>, DataReference<'a>)> {
+    ) -> impl Iterator<Item = (&'a Arc<Service>, &'a DataReference)> {
         let retired = self.data.retired.get(&version.origin).into_iter().flatten();
         let versions = std::iter::once(&version.id).chain(retired.filter(|id| **id != version.id));
         versions.flat_map(move |id| {
             let services = self.data.services.get(id).into_iter().flatten();
             services.filter_map(|service| self.service(service)).flat_map(move |service| {
-                let references = data_references(&service.spec.task.container);
-                references.filter(move |found| found.id == id.as_str()).map(move |found| (service, found))
+                let references = service.spec.task.container.data_references.iter();
+                references.filter(move |found| found.id == *id).map(move |found| (service, found))
             })
         })
     }

@@ -3,10 +3,13 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
+use docker_json::answer::common::Empty;
+use docker_json::answer::container::{RequestedConfig, Set};
+use docker_json::non_empty;
 use docker_json::read::{Error, Object};
 use engine::container::Spec;
 use engine::health::HealthSettings;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 /// The kernel's limit.
 const MAX_HOSTNAME_BYTES: usize = 64;
@@ -15,7 +18,7 @@ const MIN_HEALTH_TIME: Duration = Duration::from_millis(1);
 const HEALTH_FIELDS: [&str; 6] = ["Test", "Interval", "Timeout", "Retries", "StartPeriod", "StartInterval"];
 
 /// Fills in `spec`, and returns the settings as `inspect` shows them: with those of the image.
-pub fn read(json: &Object<'_>, image: &Object<'_>, spec: &mut Spec) -> Result<Value, Error> {
+pub fn read(json: &Object<'_>, image: &Object<'_>, spec: &mut Spec) -> Result<RequestedConfig, Error> {
     let text = |name| {
         let own: String = json.get(name)?;
         if own.is_empty() { image.get(name) } else { Ok(own) }
@@ -45,21 +48,20 @@ pub fn read(json: &Object<'_>, image: &Object<'_>, spec: &mut Spec) -> Result<Va
     spec.exposed_ports =
         Vec::from_iter(keys(json, image, "ExposedPorts")?.keys().map(|port| with_protocol(port)));
 
-    let or_null = |list: Vec<String>| Some(list).filter(|list| !list.is_empty());
-    Ok(json!({
-        "AttachStdin": json.get::<bool>("AttachStdin")?,
-        "AttachStdout": json.get::<bool>("AttachStdout")?,
-        "AttachStderr": json.get::<bool>("AttachStderr")?,
-        "Entrypoint": or_null(entrypoint),
-        "Cmd": or_null(command),
-        "Healthcheck": shown_health(&json.object("Healthcheck")?, &image.object("Healthcheck")?)?,
-        "Volumes": Some(keys(json, image, "Volumes")?).filter(|volumes| !volumes.is_empty()),
-        "StopSignal": Some(&signal).filter(|signal| !signal.is_empty()),
-        "StopTimeout": timeout,
-        "Shell": shell,
-        "OnBuild": json.optional::<Vec<String>>("OnBuild")?,
-        "NetworkDisabled": json.get::<bool>("NetworkDisabled")?,
-    }))
+    Ok(RequestedConfig {
+        attach_stdin: json.get("AttachStdin")?,
+        attach_stdout: json.get("AttachStdout")?,
+        attach_stderr: json.get("AttachStderr")?,
+        entrypoint: non_empty(entrypoint),
+        cmd: non_empty(command),
+        healthcheck: shown_health(&json.object("Healthcheck")?, &image.object("Healthcheck")?)?,
+        volumes: non_empty(keys(json, image, "Volumes")?),
+        stop_signal: non_empty(signal),
+        stop_timeout: timeout,
+        shell,
+        on_build: json.optional("OnBuild")?,
+        network_disabled: json.get("NetworkDisabled")?,
+    })
 }
 
 /// The time that a stop waits before it kills. With a negative number of seconds it waits for ever.
@@ -127,9 +129,9 @@ fn host_name(json: &Object<'_>, field: &str) -> Result<String, Error> {
 }
 
 /// Reads a set, which Docker writes as an object of empty objects, from both sources.
-fn keys(json: &Object<'_>, image: &Object<'_>, name: &str) -> Result<Map<String, Value>, Error> {
+fn keys(json: &Object<'_>, image: &Object<'_>, name: &str) -> Result<Set, Error> {
     let both = [image.get::<Map<String, Value>>(name)?, json.get(name)?];
-    Ok(both.into_iter().flatten().map(|(key, _)| (key, json!({}))).collect())
+    Ok(both.into_iter().flatten().map(|(key, _)| (key, Empty {})).collect())
 }
 
 fn health(json: &Object<'_>) -> Result<HealthSettings, Error> {
@@ -172,12 +174,14 @@ fn shown_health(json: &Object<'_>, image: &Object<'_>) -> Result<Option<Map<Stri
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn shown(own: &Value) -> Result<(Value, Spec), Error> {
         let image = json!({ "Entrypoint": ["init"], "Cmd": ["serve"], "Env": ["A=1", "B=2"], "ExposedPorts": { "80": {} } });
         let mut spec = Spec::default();
-        Ok((read(&Object::new(own)?, &Object::new(&image)?, &mut spec)?, spec))
+        Ok((json!(read(&Object::new(own)?, &Object::new(&image)?, &mut spec)?), spec))
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Turns the request to create a container into its spec.
 
+use docker_json::answer::container::Created;
 use docker_json::read::{self, Object};
 use engine::Engine;
 use engine::container::Spec;
@@ -43,7 +44,7 @@ pub async fn create(engine: &Engine, mut request: Request) -> Answer {
         volumes: mounts.volumes,
     };
     let id = engine.containers.create(new).await?;
-    Ok(response::created(&json!({ "Id": id, "Warnings": warnings })))
+    Ok(response::created(&Created { id, warnings }))
 }
 
 /// Warns of the settings that others override. Docker accepts them, and tools that copy a container send them.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
+use docker_json::answer::to_value;
 use docker_json::read::Object;
 use engine::container::{Container, Spec, State};
 use fuzz_target::{Target, texts};
@@ -39,8 +40,8 @@ fn inspected(request: &Value) -> Option<Value> {
     let (id, name) = Default::default();
     let container =
         Container { id, name, created: UNIX_EPOCH, spec: Arc::new(spec), state: State::default() };
-    let mut shown = inspect::config(&container);
-    shown["HostConfig"] = inspect::host_config(&container.spec);
+    let mut shown = to_value(inspect::config(&container));
+    shown["HostConfig"] = to_value(inspect::host_config(&container.spec));
     Some(shown)
 }
 

@@ -7,6 +7,7 @@ use docker_json::read::{Error, Object};
 use engine::container::Spec;
 use engine::runtime::{ContainerConfig, HostEntry, Ulimit};
 use proto::log_driver::canonical_name;
+use proto::model::OOM_SCORES;
 use serde_json::{Value, json};
 
 use super::{devices, keyword, namespaces, security};
@@ -67,7 +68,7 @@ pub fn read(json: &Object<'_>, spec: &mut Spec) -> Result<(), Error> {
     (config.dns.search, config.dns.options) =
         (single_words(json, "DnsSearch")?, single_words(json, "DnsOptions")?);
     config.oom_score_adj = json.optional("OomScoreAdj")?;
-    if config.oom_score_adj.is_some_and(|score| !(-1000..=1000).contains(&score)) {
+    if config.oom_score_adj.is_some_and(|score| !OOM_SCORES.contains(&score.into())) {
         return Err(json.error("OomScoreAdj", "expected -1000 to 1000"));
     }
     config.shm_bytes = json.optional("ShmSize")?.filter(|bytes| *bytes > 0);

@@ -3,13 +3,15 @@
 use std::path::Path;
 use std::time::SystemTime;
 
-use docker_json::timestamp;
+use docker_json::answer::common::{self, Empty};
+use docker_json::answer::{container as json, to_value};
+use docker_json::{non_empty, timestamp};
 use engine::Engine;
 use engine::container::{Container, Spec, State, Status};
 use engine::health::Health;
 use engine::image::ImageDetails;
 use engine::network::local::Link;
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 
 use super::{mounts, resources, task};
 use crate::error::Error;
@@ -23,33 +25,35 @@ const NEVER: &str = "0001-01-01T00:00:00Z";
 pub async fn inspect(engine: &Engine, container: &Container, request: Request) -> Answer {
     let (spec, program) = (&container.spec, program(container));
     let network = super::networks_of(engine, container).await;
-    let mut shown = json!({
-        "Id": container.id,
-        "Name": format!("/{}", container.name),
-        "Created": timestamp(container.created),
-        "Path": program.first(),
-        "Args": program.get(1..).unwrap_or_default(),
-        "State": state(&container.state),
-        "Image": spec.image_id,
-        "RestartCount": container.state.restarts,
-        "Platform": "linux",
-        "MountLabel": "",
-        "ProcessLabel": "",
-        "ExecIDs": Some(engine.exec.exec_ids(&container.id)).filter(|ids| !ids.is_empty()),
-        "Config": config(container),
-        "HostConfig": host_config(spec),
-        "Mounts": mounts::describe(engine, container),
-        "NetworkSettings": network_settings(&network, &spec.exposed_ports),
-    });
+    let mut shown = json::Container {
+        id: container.id.clone(),
+        name: format!("/{}", container.name),
+        created: timestamp(container.created),
+        path: program.first().map(ToString::to_string),
+        args: program.iter().skip(1).map(ToString::to_string).collect(),
+        state: state(&container.state),
+        image: spec.image_id.clone(),
+        restart_count: container.state.restarts,
+        platform: "linux".into(),
+        exec_ids: non_empty(engine.exec.exec_ids(&container.id)),
+        config: config(container),
+        mounts: mounts::describe(engine, container),
+        network_settings: network_settings(&network, &spec.exposed_ports),
+        ..json::Container::default()
+    };
     if super::is_task(container) {
-        task::describe(&spec.config, image(engine, container).await, &mut shown);
+        let requested = task::host_config(&spec.config, &shown.mounts, &shown.network_settings.ports);
+        shown.host_config = with_current_settings(&to_value(requested), spec);
+        task::complete(&mut shown, image(engine, container).await);
+    } else {
+        shown.host_config = host_config(spec);
     }
     if !spec.links.is_empty() {
-        shown["HostConfig"]["Links"] = links(engine, container).into();
+        shown.host_config.links = Some(links(engine, container));
     }
     add_applied(engine, &container.id, &mut shown).await;
     if request.flag("size") {
-        add_sizes(engine, container, &mut shown).await?;
+        shown.sizes = sizes(engine, container).await?;
     }
     Ok(response::json(&shown))
 }
@@ -64,33 +68,29 @@ fn links(engine: &Engine, container: &Container) -> Vec<String> {
 }
 
 /// Adds what depends on the machine, and not on the request alone.
-async fn add_applied(engine: &Engine, id: &str, shown: &mut Value) {
+async fn add_applied(engine: &Engine, id: &str, shown: &mut json::Container) {
     let runtime = engine.runtime_info();
-    shown["Driver"] = runtime.snapshotter.as_str().into();
-    shown["GraphDriver"] = json!({ "Name": runtime.snapshotter, "Data": null });
-    shown["HostConfig"]["Runtime"] = runtime.oci_runtime_name().into();
+    shown.driver.clone_from(&runtime.snapshotter);
+    shown.graph_driver.name.clone_from(&runtime.snapshotter);
+    shown.host_config.runtime = runtime.oci_runtime_name().into();
     // A container can be inspected while containerd is down, and while it is being removed.
     let Ok(applied) = engine.applied_settings(id).await else { return };
     let without_profile = if runtime.has_apparmor { "unconfined" } else { "" };
-    shown["AppArmorProfile"] = applied.apparmor_profile.as_deref().unwrap_or(without_profile).into();
-    shown["HostConfig"]["CgroupnsMode"] =
-        if applied.has_cgroup_namespace { "private" } else { "host" }.into();
-    shown["HostConfig"]["MaskedPaths"] = json!(applied.masked_paths);
-    shown["HostConfig"]["ReadonlyPaths"] = json!(applied.read_only_paths);
-    shown["LogPath"] = applied.log_file.unwrap_or_default().to_string_lossy().into();
-    for (name, file) in
-        [("HostsPath", "hosts"), ("HostnamePath", "hostname"), ("ResolvConfPath", "resolv.conf")]
-    {
-        let source = applied.sources.get(&Path::new("/etc").join(file));
-        shown[name] = source.map(|source| source.to_string_lossy()).unwrap_or_default().into();
-    }
+    shown.app_armor_profile = applied.apparmor_profile.as_deref().unwrap_or(without_profile).into();
+    shown.host_config.cgroupns_mode = if applied.has_cgroup_namespace { "private" } else { "host" }.into();
+    shown.host_config.masked_paths = applied.masked_paths;
+    shown.host_config.readonly_paths = applied.read_only_paths;
+    shown.log_path = applied.log_file.unwrap_or_default().to_string_lossy().into();
+    let source_of = |file| applied.sources.get(Path::new(file)).map(|source| source.to_string_lossy().into());
+    shown.hosts_path = source_of("/etc/hosts").unwrap_or_default();
+    shown.hostname_path = source_of("/etc/hostname").unwrap_or_default();
+    shown.resolv_conf_path = source_of("/etc/resolv.conf").unwrap_or_default();
 }
 
-pub async fn add_sizes(engine: &Engine, container: &Container, shown: &mut Value) -> Result<(), Error> {
+pub async fn sizes(engine: &Engine, container: &Container) -> Result<json::Sizes, Error> {
     let written = engine.written_bytes(&container.id).await?;
     let image = image(engine, container).await.map_or(0, |image| image.size_bytes);
-    (shown["SizeRw"], shown["SizeRootFs"]) = (written.into(), (written + image).into());
-    Ok(())
+    Ok(json::Sizes { written: Some(written), with_image: Some(written + image) })
 }
 
 /// A task knows its image by the reference that was pulled.
@@ -121,80 +121,89 @@ pub fn status_word(status: Status) -> &'static str {
     }
 }
 
-pub fn host_config(spec: &Spec) -> Value {
-    let mut shown = super::host_config::defaults();
-    for (name, value) in spec.description["HostConfig"].as_object().into_iter().flatten() {
-        shown[name] = value.clone();
+pub fn host_config(spec: &Spec) -> json::HostConfig {
+    with_current_settings(&spec.description["HostConfig"], spec)
+}
+
+/// `requested` is the `HostConfig` with which the container was created. Its types were checked then.
+fn with_current_settings(requested: &Value, spec: &Spec) -> json::HostConfig {
+    let mut all = super::host_config::defaults();
+    for (name, value) in requested.as_object().into_iter().flatten() {
+        all[name] = value.clone();
     }
-    resources::describe(spec, &mut shown);
-    for (name, other) in
-        [("NetworkMode", &spec.network_of), ("PidMode", &spec.pid_of), ("IpcMode", &spec.ipc_of)]
-    {
+    let mut shown: json::HostConfig = serde_json::from_value(all).unwrap_or_default();
+    shown.resources = resources::describe(spec);
+    for (mode, other) in [
+        (&mut shown.network_mode, &spec.network_of),
+        (&mut shown.pid_mode, &spec.pid_of),
+        (&mut shown.ipc_mode, &spec.ipc_of),
+    ] {
         if let Some(other) = other {
-            shown[name] = format!("container:{other}").into();
+            *mode = format!("container:{other}");
         }
     }
     shown
 }
 
-pub fn config(container: &Container) -> Value {
-    let (spec, config) = (&container.spec, &container.spec.config);
-    let exposed = Map::from_iter(spec.exposed_ports.iter().map(|port| (port.clone(), json!({}))));
-    let mut shown = json!({
-        "Hostname": config.hostname,
-        "Domainname": config.domainname,
-        "User": config.user,
-        "AttachStdin": false,
-        "AttachStdout": false,
-        "AttachStderr": false,
-        "Tty": config.tty,
-        "OpenStdin": config.open_stdin,
-        "StdinOnce": config.stdin_once,
-        "Env": config.env,
-        "Cmd": config.args,
-        "Entrypoint": null,
-        "OnBuild": null,
-        "Volumes": null,
-        "Image": spec.image,
-        "WorkingDir": config.dir,
-        "Labels": config.labels,
-        "ExposedPorts": Some(exposed).filter(|ports| !ports.is_empty()),
+pub fn config(container: &Container) -> json::Config {
+    let spec = &container.spec;
+    let config = &spec.config;
+    // No client has sent the settings of a task.
+    let requested = serde_json::from_value(spec.description["Config"].clone()).unwrap_or_else(|_| {
+        json::RequestedConfig {
+            cmd: Some(config.args.clone()),
+            stop_signal: config.stop_signal.map(|signal| signal.to_string()),
+            ..json::RequestedConfig::default()
+        }
     });
-    for (name, value) in spec.description["Config"].as_object().into_iter().flatten() {
-        shown[name] = value.clone();
+    json::Config {
+        requested,
+        hostname: config.hostname.clone(),
+        domainname: config.domainname.clone(),
+        user: config.user.clone(),
+        exposed_ports: non_empty(spec.exposed_ports.iter().map(|port| (port.clone(), Empty {})).collect()),
+        tty: config.tty,
+        open_stdin: config.open_stdin,
+        stdin_once: config.stdin_once,
+        env: config.env.clone(),
+        image: spec.image.clone(),
+        working_dir: config.dir.clone(),
+        labels: config.labels.clone(),
     }
-    shown
 }
 
-fn state(state: &State) -> Value {
+fn state(state: &State) -> json::State {
     let time = |time: Option<SystemTime>| time.map_or_else(|| NEVER.to_owned(), timestamp);
-    let mut shown = json!({
-        "Status": status_word(state.status),
-        "Running": state.status.is_active(),
-        "Paused": state.status == Status::Paused,
-        "Restarting": state.status == Status::Restarting,
-        "Dead": state.status == Status::Dead,
-        "OOMKilled": state.oom_killed,
-        "Pid": state.pid,
-        "ExitCode": if state.status.has_process() { 0 } else { state.exit_code },
-        "Error": state.error,
-        "StartedAt": time(state.started),
-        "FinishedAt": time(state.finished),
-    });
-    if let Some(checked) = &state.health {
-        shown["Health"] = health(checked, state.status);
+    json::State {
+        status: status_word(state.status).into(),
+        running: state.status.is_active(),
+        paused: state.status == Status::Paused,
+        restarting: state.status == Status::Restarting,
+        oom_killed: state.oom_killed,
+        dead: state.status == Status::Dead,
+        pid: state.pid,
+        exit_code: if state.status.has_process() { 0 } else { state.exit_code },
+        error: state.error.clone(),
+        started_at: time(state.started),
+        finished_at: time(state.finished),
+        health: state.health.as_ref().map(|checked| health(checked, state.status)),
     }
-    shown
 }
 
 pub fn health_word(health: &Health, status: Status) -> &'static str {
     if status == Status::Running { health.status.as_str() } else { "unhealthy" }
 }
 
-fn health(health: &Health, status: Status) -> Value {
-    let probes = health.probes.iter().map(|probe| {
-        let code = probe.exit_code.map_or(-1, i64::from);
-        json!({ "Start": timestamp(probe.start), "End": timestamp(probe.end), "ExitCode": code, "Output": probe.output })
+fn health(health: &Health, status: Status) -> common::Health {
+    let probes = health.probes.iter().map(|probe| common::Probe {
+        start: timestamp(probe.start),
+        end: timestamp(probe.end),
+        exit_code: probe.exit_code.map_or(-1, i64::from),
+        output: probe.output.clone(),
     });
-    json!({ "Status": health_word(health, status), "FailingStreak": health.failing_streak, "Log": Vec::from_iter(probes) })
+    common::Health {
+        status: health_word(health, status).into(),
+        failing_streak: health.failing_streak,
+        log: probes.collect(),
+    }
 }

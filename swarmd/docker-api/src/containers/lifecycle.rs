@@ -1,11 +1,12 @@
 //! Starts, stops and removes containers, and waits for them.
 
+use docker_json::answer::common::Pruned;
+use docker_json::answer::container::{Exit, ExitError};
 use engine::Engine;
 use engine::container::{Container, Status, StopOptions};
 use engine::runtime::Signal;
 use futures_util::stream;
 use http::StatusCode;
-use serde_json::{Value, json};
 use swarm_client::Filters;
 
 use super::{config, is_task, of_user};
@@ -98,7 +99,11 @@ pub async fn prune(engine: &Engine, request: Request) -> Answer {
             Err(error) => return Err(error.into()),
         }
     }
-    Ok(response::json(&json!({ "ContainersDeleted": removed, "SpaceReclaimed": bytes })))
+    Ok(response::json(&Pruned {
+        containers: Some(removed),
+        space_reclaimed: Some(bytes),
+        ..Pruned::default()
+    }))
 }
 
 /// The head of the answer is sent at once. Clients take it as the sign that they cannot miss the end any more.
@@ -125,21 +130,23 @@ pub fn wait(engine: &Engine, container: &Container, request: &Request) -> Answer
         // The sender ends only after the status has become `Removed`, or with swarmd.
         let waited = changes.wait_for(|now| now.state.status == Status::Removed || is_met(now, exits)).await;
         match waited.map(|now| now.state.clone()) {
-            Ok(state) if state.status == Status::Dead => {
-                json!({ "StatusCode": state.exit_code, "Error": { "Message": state.error } })
-            }
+            Ok(state) if state.status == Status::Dead => failed(state.exit_code.into(), state.error),
             Ok(state) => exited(state.exit_code),
-            Err(_) => json!({ "StatusCode": -1, "Error": { "Message": "swarmd is stopping" } }),
+            Err(_) => failed(-1, "swarmd is stopping".into()),
         }
     }))
 }
 
-fn exited(code: u32) -> Value {
-    json!({ "StatusCode": code, "Error": null })
+fn exited(code: u32) -> Exit {
+    Exit { status_code: code.into(), error: None }
 }
 
-fn later(result: impl Future<Output = Value> + Send + 'static) -> Response {
-    response::stream("application/json", stream::once(async { format!("{}\n", result.await).into() }))
+fn failed(status_code: i64, message: String) -> Exit {
+    Exit { status_code, error: Some(ExitError { message }) }
+}
+
+fn later(result: impl Future<Output = Exit> + Send + 'static) -> Response {
+    response::stream("application/json", stream::once(async { response::line(&result.await, "\n") }))
 }
 
 fn stop_options(request: &Request) -> Result<StopOptions, Error> {

@@ -3,18 +3,18 @@
 use std::cmp::Reverse;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use docker_json::answer::container as json;
 use engine::Engine;
 use engine::container::{Container, State, Status};
 use engine::health::HealthStatus;
 use engine::runtime::{Mount, MountKind};
 use regex::RegexSet;
-use serde_json::{Value, json};
 use swarm_client::Filters;
 
 use super::config::with_protocol;
 use super::{find, inspect, is_task, mounts};
 use crate::error::Error;
-use crate::networks::endpoints::{listed_networks, listed_ports};
+use crate::networks::endpoints::{endpoints, listed_ports};
 use crate::request::Request;
 use crate::response::{self, Answer};
 
@@ -63,7 +63,7 @@ pub async fn list(engine: &Engine, request: Request) -> Answer {
         let mut shown = summary(engine, &container).await;
         if selection.has_network_of(&shown) {
             if with_sizes {
-                inspect::add_sizes(engine, &container, &mut shown).await?;
+                shown.sizes = inspect::sizes(engine, &container).await?;
             }
             listed.push(shown);
         }
@@ -71,11 +71,11 @@ pub async fn list(engine: &Engine, request: Request) -> Answer {
     Ok(response::list(listed))
 }
 
-pub async fn disk_usage(engine: &Engine) -> Result<Vec<Value>, Error> {
+pub async fn disk_usage(engine: &Engine) -> Result<Vec<json::Summary>, Error> {
     let mut listed = Vec::new();
     for container in all(engine).await? {
         let mut shown = summary(engine, &container).await;
-        inspect::add_sizes(engine, &container, &mut shown).await?;
+        shown.sizes = inspect::sizes(engine, &container).await?;
         listed.push(shown);
     }
     Ok(listed)
@@ -122,22 +122,20 @@ impl Selection {
             && self.since.is_none_or(|since| container.created > since)
     }
 
-    fn has_network_of(&self, summary: &Value) -> bool {
-        let networks = || summary["NetworkSettings"]["Networks"].as_object().into_iter().flatten();
-        let has_port = |field: &str, wanted: &str| {
-            summary["Ports"]
-                .as_array()
-                .into_iter()
-                .flatten()
-                .any(|port| is_port(&port[field], &port["Type"], wanted))
+    fn has_network_of(&self, summary: &json::Summary) -> bool {
+        let has_network = |wanted: &str| {
+            let mut networks = summary.network_settings.networks.iter();
+            networks.any(|(name, endpoint)| name == wanted || endpoint.network_id.starts_with(wanted))
         };
-        let is_network = |wanted: &str, name: &str, settings: &Value| {
-            name == wanted || settings["NetworkID"].as_str().is_some_and(|id| id.starts_with(wanted))
-        };
-        self.filters
-            .any("network", |wanted| networks().any(|(name, settings)| is_network(wanted, name, settings)))
-            && self.filters.any("expose", |wanted| has_port("PrivatePort", wanted))
-            && self.filters.any("publish", |wanted| has_port("PublicPort", wanted))
+        let ports = || summary.ports.iter();
+        let published = || ports().filter(|port| port.public_port != 0);
+        self.filters.any("network", has_network)
+            && self.filters.any("expose", |wanted| {
+                ports().any(|port| is_port(port.private_port, &port.protocol, wanted))
+            })
+            && self.filters.any("publish", |wanted| {
+                published().any(|port| is_port(port.public_port, &port.protocol, wanted))
+            })
     }
 }
 
@@ -151,42 +149,40 @@ fn is_mount(mount: &Mount, wanted: &str) -> bool {
 }
 
 /// `wanted` is such as `80`, `53/udp` or `8000-8080`.
-fn is_port(number: &Value, protocol: &Value, wanted: &str) -> bool {
+fn is_port(number: u16, protocol: &str, wanted: &str) -> bool {
     let wanted = with_protocol(wanted);
     let Some((range, wanted_protocol)) = wanted.split_once('/') else { return false };
     let (first, last) = range.split_once('-').unwrap_or((range, range));
-    match (first.parse(), last.parse(), number.as_u64()) {
-        (Ok(first), Ok(last), Some(number)) => {
-            protocol == wanted_protocol && (first..=last).contains(&number)
-        }
+    match (first.parse(), last.parse()) {
+        (Ok(first), Ok(last)) => protocol == wanted_protocol && (first..=last).contains(&u64::from(number)),
         _ => false,
     }
 }
 
-async fn summary(engine: &Engine, container: &Container) -> Value {
+async fn summary(engine: &Engine, container: &Container) -> json::Summary {
     let (spec, network) = (&container.spec, super::networks_of(engine, container).await);
     let quoted = |word: &str| if word.contains(' ') { format!("'{word}'") } else { word.to_owned() };
     let exposed = if container.state.status.has_process() { &spec.exposed_ports[..] } else { &[] };
     let mode = spec.description["HostConfig"]["NetworkMode"].as_str().unwrap_or("default");
-    let mut host_config = json!({ "NetworkMode": mode });
-    if !spec.config.annotations.is_empty() {
-        host_config["Annotations"] = json!(spec.config.annotations);
+    json::Summary {
+        id: container.id.clone(),
+        names: vec![format!("/{}", container.name)],
+        image: spec.image.clone(),
+        image_id: spec.image_id.clone(),
+        command: Vec::from_iter(inspect::program(container).into_iter().map(quoted)).join(" "),
+        created: container.created.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs(),
+        ports: listed_ports(&network, exposed),
+        labels: spec.config.labels.clone(),
+        state: inspect::status_word(container.state.status).into(),
+        status: status(&container.state),
+        host_config: json::SummaryHostConfig {
+            network_mode: mode.into(),
+            annotations: spec.config.annotations.clone(),
+        },
+        network_settings: json::SummaryNetworks { networks: endpoints(&network) },
+        mounts: mounts::describe(engine, container),
+        sizes: json::Sizes::default(),
     }
-    json!({
-        "Id": container.id,
-        "Names": [format!("/{}", container.name)],
-        "Image": spec.image,
-        "ImageID": spec.image_id,
-        "Command": Vec::from_iter(inspect::program(container).into_iter().map(quoted)).join(" "),
-        "Created": container.created.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs(),
-        "Labels": spec.config.labels,
-        "State": inspect::status_word(container.state.status),
-        "Status": status(&container.state),
-        "HostConfig": host_config,
-        "Ports": listed_ports(&network, exposed),
-        "NetworkSettings": listed_networks(&network),
-        "Mounts": mounts::describe(engine, container),
-    })
 }
 
 /// The column STATUS of `docker ps`.

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use docker_json::answer::container::MountPoint;
 use docker_json::read::{self, Object};
 use engine::Engine;
 use engine::container::Container;
 use engine::container::standalone::VolumeMount;
 use engine::runtime::{BindOptions, Mount, MountKind, Propagation, TmpfsOptions};
 use engine::volume::VolumeSpec;
-use serde_json::{Value, json};
 
 use super::referenced;
 use crate::error::Error;
@@ -236,26 +236,36 @@ fn clean(path: &str) -> PathBuf {
 }
 
 /// The `Mounts` of a container, as `inspect` and the list show them.
-pub fn describe(engine: &Engine, container: &Container) -> Value {
-    let describe = |mount: &Mount| {
-        let mut shown = match &mount.kind {
-            MountKind::Bind { source, propagation, .. } => {
-                json!({ "Type": "bind", "Source": source, "Propagation": propagation.as_str() })
-            }
-            MountKind::Volume { name, options, .. } if !options.driver.is_empty() => {
-                json!({ "Type": "volume", "Name": name, "Source": "", "Driver": options.driver, "Propagation": "" })
-            }
-            MountKind::Volume { name, .. } => {
-                let source = name.as_ref().map(|name| engine.volumes.mountpoint(name)).unwrap_or_default();
-                json!({ "Type": "volume", "Name": name, "Source": source, "Driver": "local", "Propagation": "" })
-            }
-            MountKind::Tmpfs(_) => json!({ "Type": "tmpfs", "Source": "", "Propagation": "" }),
-        };
-        shown["Mode"] = if mount.read_only { "ro" } else { "" }.into();
-        (shown["Destination"], shown["RW"]) = (json!(mount.target), json!(!mount.read_only));
-        shown
+pub fn describe(engine: &Engine, container: &Container) -> Vec<MountPoint> {
+    container.spec.config.mounts.iter().map(|mount| mount_point(engine, mount)).collect()
+}
+
+fn mount_point(engine: &Engine, mount: &Mount) -> MountPoint {
+    let mut shown = MountPoint {
+        destination: mount.target.to_string_lossy().into(),
+        mode: if mount.read_only { "ro" } else { "" }.into(),
+        is_writable: !mount.read_only,
+        ..MountPoint::default()
     };
-    container.spec.config.mounts.iter().map(describe).collect()
+    match &mount.kind {
+        MountKind::Bind { source, propagation, .. } => {
+            shown.kind = "bind".into();
+            shown.source = source.to_string_lossy().into();
+            shown.propagation = propagation.as_str().into();
+        }
+        MountKind::Volume { name, options, .. } => {
+            shown.kind = "volume".into();
+            shown.name = name.clone().unwrap_or_default();
+            shown.driver.clone_from(&options.driver);
+            if options.driver.is_empty() {
+                let source = name.as_ref().map(|name| engine.volumes.mountpoint(name)).unwrap_or_default();
+                shown.source = source.to_string_lossy().into();
+                shown.driver = "local".into();
+            }
+        }
+        MountKind::Tmpfs(_) => shown.kind = "tmpfs".into(),
+    }
+    shown
 }
 
 #[cfg(test)]

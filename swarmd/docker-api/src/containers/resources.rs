@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
+use docker_json::answer::container as json;
 use docker_json::read::{Error, Object};
 use engine::container::{RestartPolicy, Spec};
 use engine::runtime::{DeviceLimit, Resources};
-use serde_json::{Value, json};
 
 /// Reads the limits that no update can change.
 pub fn read_fixed(json: &Object<'_>, resources: &mut Resources) -> Result<(), Error> {
@@ -128,41 +128,39 @@ fn restart_policy(json: &Object<'_>) -> Result<Option<RestartPolicy>, Error> {
     }
 }
 
-/// Adds the fields to a `HostConfig`.
-pub fn describe(spec: &Spec, shown: &mut Value) {
+pub fn describe(spec: &Spec) -> json::Resources {
     let (name, max_restarts) = match spec.restart {
         RestartPolicy::No => ("no", 0),
         RestartPolicy::Always => ("always", 0),
         RestartPolicy::UnlessStopped => ("unless-stopped", 0),
         RestartPolicy::OnFailure { max_restarts } => ("on-failure", max_restarts),
     };
-    let (resources, io) = (&spec.config.resources, &spec.config.resources.block_io);
-    let limits = [
-        ("Memory", resources.memory_bytes),
-        ("MemoryReservation", resources.reserved_memory_bytes),
-        ("NanoCpus", resources.nano_cpus),
-        ("CpuShares", resources.cpu_shares),
-        ("CpuQuota", resources.cpu_quota),
-        ("CpuPeriod", resources.cpu_period),
-        ("BlkioWeight", io.weight),
-    ];
-    for (name, limit) in limits {
-        shown[name] = limit.unwrap_or_default().into();
+    let resources = &spec.config.resources;
+    let io = &resources.block_io;
+    let path = |limit: &DeviceLimit| limit.path.to_string_lossy().into_owned();
+    let weight = |limit| json::DeviceWeight { path: path(limit), weight: limit.value };
+    let rates = |limits: &[DeviceLimit]| {
+        limits.iter().map(|limit| json::DeviceRate { path: path(limit), rate: limit.value }).collect()
+    };
+    json::Resources {
+        memory: resources.memory_bytes.unwrap_or_default(),
+        memory_reservation: resources.reserved_memory_bytes.unwrap_or_default(),
+        memory_swap: resources.memory_swap_bytes.unwrap_or_default(),
+        memory_swappiness: resources.swappiness,
+        oom_kill_disable: resources.oom_kill_disabled,
+        nano_cpus: resources.nano_cpus.unwrap_or_default(),
+        cpu_shares: resources.cpu_shares.unwrap_or_default(),
+        cpu_quota: resources.cpu_quota.unwrap_or_default(),
+        cpu_period: resources.cpu_period.unwrap_or_default(),
+        cpuset_cpus: resources.cpuset_cpus.clone(),
+        cpuset_mems: resources.cpuset_mems.clone(),
+        pids_limit: resources.pids,
+        blkio_weight: io.weight.unwrap_or_default(),
+        blkio_weight_device: io.device_weights.iter().map(weight).collect(),
+        blkio_device_read_bps: rates(&io.read_bps),
+        blkio_device_write_bps: rates(&io.write_bps),
+        blkio_device_read_iops: rates(&io.read_iops),
+        blkio_device_write_iops: rates(&io.write_iops),
+        restart_policy: json::RestartPolicy { name: name.into(), maximum_retry_count: max_restarts },
     }
-    for (name, field, limits) in [
-        ("BlkioWeightDevice", "Weight", &io.device_weights),
-        ("BlkioDeviceReadBps", "Rate", &io.read_bps),
-        ("BlkioDeviceWriteBps", "Rate", &io.write_bps),
-        ("BlkioDeviceReadIOps", "Rate", &io.read_iops),
-        ("BlkioDeviceWriteIOps", "Rate", &io.write_iops),
-    ] {
-        shown[name] = limits.iter().map(|limit| json!({ "Path": limit.path, field: limit.value })).collect();
-    }
-    shown["MemorySwappiness"] = resources.swappiness.into();
-    shown["OomKillDisable"] = resources.oom_kill_disabled.into();
-    shown["CpusetMems"] = resources.cpuset_mems.as_str().into();
-    shown["PidsLimit"] = resources.pids.into();
-    shown["MemorySwap"] = resources.memory_swap_bytes.unwrap_or_default().into();
-    shown["CpusetCpus"] = resources.cpuset_cpus.as_str().into();
-    shown["RestartPolicy"] = json!({ "Name": name, "MaximumRetryCount": max_restarts });
 }

@@ -1,54 +1,61 @@
 //! Shows the settings of a task's container. No client has sent them, so they are derived from the runtime's settings.
 
+use docker_json::answer::common::{Empty, Ulimit};
+use docker_json::answer::container as json;
 use engine::image::ImageDetails;
 use engine::runtime::ContainerConfig;
 use proto::log_driver::canonical_name;
-use serde_json::{Value, json};
 
 use super::config::with_protocol;
 
-/// Completes the answer of `inspect`, which has the mounts and the ports already.
-pub fn describe(config: &ContainerConfig, image: Option<ImageDetails>, shown: &mut Value) {
-    let ports = shown["NetworkSettings"]["Ports"].clone();
-    let mounts = shown["Mounts"].as_array().into_iter().flatten().map(|mount| {
-        let source = mount.get("Name").unwrap_or(&mount["Source"]);
-        json!({ "Type": mount["Type"], "Source": source, "Target": mount["Destination"], "ReadOnly": mount["RW"] == false })
+pub fn host_config(
+    config: &ContainerConfig,
+    mounts: &[json::MountPoint],
+    ports: &json::PortMap,
+) -> json::TaskHostConfig {
+    let mount = |mount: &json::MountPoint| json::Mount {
+        kind: mount.kind.clone(),
+        source: if mount.name.is_empty() { &mount.source } else { &mount.name }.clone(),
+        target: mount.destination.clone(),
+        read_only: !mount.is_writable,
+    };
+    let ulimits = config.ulimits.iter().map(|limit| Ulimit {
+        name: limit.name.clone(),
+        soft: limit.soft,
+        hard: limit.hard,
     });
-    let ulimits = config
-        .ulimits
-        .iter()
-        .map(|limit| json!({ "Name": limit.name, "Soft": limit.soft, "Hard": limit.hard }));
-    let host = [
-        ("Mounts", mounts.collect()),
-        ("PortBindings", ports.clone()),
-        ("NetworkMode", json!(if config.host_network { "host" } else { "default" })),
-        ("LogConfig", json!({ "Type": canonical_name(&config.log_driver), "Config": config.log_options })),
-        ("CapAdd", json!(config.cap_add)),
-        ("CapDrop", json!(config.cap_drop)),
-        ("GroupAdd", json!(config.groups)),
-        ("Init", json!(config.init)),
-        ("OomScoreAdj", json!(config.oom_score_adj.unwrap_or_default())),
-        ("Privileged", json!(config.privileged)),
-        ("ReadonlyRootfs", json!(config.read_only)),
-        ("Sysctls", json!(config.sysctls)),
-        ("Ulimits", ulimits.collect()),
-    ];
-    for (name, value) in host {
-        shown["HostConfig"][name] = value;
+    json::TaskHostConfig {
+        mounts: mounts.iter().map(mount).collect(),
+        port_bindings: ports.clone(),
+        network_mode: if config.host_network { "host" } else { "default" }.into(),
+        log_config: json::LogConfig {
+            driver: canonical_name(&config.log_driver).map(Into::into),
+            options: config.log_options.clone(),
+        },
+        cap_add: config.cap_add.clone(),
+        cap_drop: config.cap_drop.clone(),
+        group_add: config.groups.clone(),
+        init: config.init,
+        oom_score_adj: config.oom_score_adj.unwrap_or_default(),
+        privileged: config.privileged,
+        readonly_rootfs: config.read_only,
+        sysctls: config.sysctls.clone(),
+        ulimits: ulimits.collect(),
     }
+}
 
+/// Adds the settings that the task takes from its image.
+pub fn complete(shown: &mut json::Container, image: Option<ImageDetails>) {
     let (id, of_image) = image.map(|image| (image.id, image.config)).unwrap_or_default();
-    shown["Image"] = id.into();
-    let portable = &mut shown["Config"];
-    if let Some(signal) = config.stop_signal {
-        portable["StopSignal"] = signal.to_string().into();
-    }
-    for name in ["User", "WorkingDir"] {
-        if portable[name] == "" && of_image[name].is_string() {
-            portable[name] = of_image[name].clone();
+    shown.image = id;
+    let config = &mut shown.config;
+    for (own, name) in [(&mut config.user, "User"), (&mut config.working_dir, "WorkingDir")] {
+        if own.is_empty() {
+            *own = of_image[name].as_str().unwrap_or_default().into();
         }
     }
-    for (port, _) in [&ports, &of_image["ExposedPorts"]].into_iter().filter_map(Value::as_object).flatten() {
-        portable["ExposedPorts"][with_protocol(port)] = json!({});
+    let exposed = of_image["ExposedPorts"].as_object().into_iter().flat_map(|ports| ports.keys());
+    for port in shown.network_settings.ports.keys().chain(exposed) {
+        config.exposed_ports.get_or_insert_default().insert(with_protocol(port), Empty {});
     }
 }

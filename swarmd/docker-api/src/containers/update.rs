@@ -1,9 +1,11 @@
 //! Changes the limits and the restart policy of a container.
 
+use docker_json::answer::common::Updated;
+use docker_json::answer::to_value;
 use docker_json::read::{Error, Object};
 use engine::Engine;
 use engine::container::{Container, Spec};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{host_config, inspect, machine, of_user, resources};
 use crate::request::Request;
@@ -32,13 +34,13 @@ pub async fn update(engine: &Engine, container: &Container, mut request: Request
     // Another update may come first.
     let invalid = |error: Error| engine::Error::config("update", error.to_string());
     engine.containers.update(id, move |spec| change(spec).map(drop).map_err(invalid)).await?;
-    Ok(response::json(&json!({ "Warnings": warnings })))
+    Ok(response::json(&Updated { warnings }))
 }
 
 /// A client may repeat the values that the container has.
 fn refuse_fixed(json: &Object<'_>, spec: &Spec) -> Result<(), Error> {
     host_config::refuse_unsupported(json)?;
-    let current = inspect::host_config(spec);
+    let current = to_value(inspect::host_config(spec));
     for name in FIXED.split_whitespace() {
         let given: Value = json.get(name)?;
         let is_value = if given.is_number() { given != -1 } else { host_config::is_set(&given) };

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use async_stream::stream;
 use bytes::Bytes;
+use docker_json::answer::image::Message;
 use engine::Engine;
 use futures_util::StreamExt;
 use http::StatusCode;
@@ -11,7 +12,6 @@ use http::header::CONTENT_LENGTH;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use proto::with_causes;
-use serde_json::json;
 use tokio::io::{AsyncWriteExt, DuplexStream};
 
 use super::{check_platform, progress};
@@ -30,12 +30,12 @@ pub async fn load(engine: &Engine, mut request: Request) -> Answer {
     let loading = receive(&mut request, |archive| async { Ok(engine.images.load(Box::new(archive)).await?) });
     let message = |name: String| {
         let kind = if name.starts_with("sha256:") { "image ID" } else { "image" };
-        json!({ "stream": format!("Loaded {kind}: {name}\n") })
+        Message::line(&format!("Loaded {kind}: {name}"))
     };
     let messages = match Box::pin(loading).await {
         Ok(loaded) => loaded.into_iter().map(message).collect(),
         // SDKs look for the faults of an archive in the stream.
-        Err(error) => vec![progress::failure(error)],
+        Err(error) => vec![Message::error(error.message)],
     };
     Ok(progress::lines(futures_util::stream::iter(messages)))
 }

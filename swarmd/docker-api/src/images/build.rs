@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 use async_stream::stream;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use docker_json::answer::common::Pruned;
+use docker_json::answer::image::{Message, Outcome};
 use engine::Engine;
 use engine::image::{BuildError, BuildOptions, Built, RegistryAuth};
 use http::StatusCode;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::sync::mpsc;
 
 use super::{archive, check_platform, progress};
@@ -51,7 +53,7 @@ pub async fn build(engine: &Engine, mut request: Request) -> Answer {
             };
             match line {
                 Some(_) if is_quiet => {}
-                Some(line) => yield Ok(text(&line)),
+                Some(line) => yield Ok(Message::line(&line)),
                 None => break,
             }
         }
@@ -71,7 +73,7 @@ pub async fn build(engine: &Engine, mut request: Request) -> Answer {
 
 /// Removes nothing, because BuildKit's cache has other users too. `docker system prune` ends with this request.
 pub fn prune() -> Response {
-    response::json(&json!({ "CachesDeleted": [], "SpaceReclaimed": 0 }))
+    response::json(&Pruned { caches: Some(Vec::new()), space_reclaimed: Some(0), ..Pruned::default() })
 }
 
 /// The answer to the endpoints by which clients talk to a BuildKit inside of the daemon.
@@ -83,18 +85,15 @@ pub fn no_sessions() -> Error {
     )
 }
 
-fn text(line: &str) -> Value {
-    json!({ "stream": format!("{line}\n") })
-}
-
 /// Clients find the id in `aux`, or by Docker's words.
-fn summary(Built { id, tags }: &Built, is_quiet: bool) -> Vec<Value> {
-    let mut messages = vec![json!({ "aux": { "ID": id } })];
+fn summary(Built { id, tags }: &Built, is_quiet: bool) -> Vec<Message> {
+    let outcome = Outcome { id: id.clone(), ..Outcome::default() };
+    let mut messages = vec![Message { aux: Some(outcome), ..Message::default() }];
     if is_quiet {
-        messages.push(text(id));
+        messages.push(Message::line(id));
     } else {
-        messages.push(text(&format!("Successfully built {:.12}", id.trim_start_matches("sha256:"))));
-        messages.extend(tags.iter().map(|tag| text(&format!("Successfully tagged {tag}"))));
+        messages.push(Message::line(&format!("Successfully built {:.12}", id.trim_start_matches("sha256:"))));
+        messages.extend(tags.iter().map(|tag| Message::line(&format!("Successfully tagged {tag}"))));
     }
     messages
 }

@@ -2,6 +2,8 @@
 
 use std::time::SystemTime;
 
+use docker_json::answer::common::Created;
+use docker_json::answer::to_value;
 use docker_json::read::Object;
 use engine::Engine;
 use engine::image::ImageDetails;
@@ -33,7 +35,7 @@ pub async fn commit(engine: &Engine, mut request: Request) -> Answer {
     let mut settings = parent.config.clone();
     // The settings of a task belong to its service.
     if !is_task {
-        take_settings(&containers::settings(&container), &mut settings);
+        take_settings(&to_value(containers::settings(&container)), &mut settings);
     }
     let mut wanted = read_settings(&Object::new(&body)?)?;
     changes::apply_all(&request, &settings, &mut wanted)?;
@@ -48,7 +50,7 @@ pub async fn commit(engine: &Engine, mut request: Request) -> Answer {
     let command = container.spec.config.args.join(" ");
     let config = configuration(&parent, settings, &command, &request);
     let id = engine.images.commit(&parent.id, layer, config, name).await?;
-    Ok(response::created(&json!({ "Id": id })))
+    Ok(response::created(&Created { id }))
 }
 
 const TEXTS: [&str; 3] = ["StopSignal", "User", "WorkingDir"];
@@ -58,7 +60,10 @@ const MAPS: [&str; 4] = ["ExposedPorts", "Healthcheck", "Labels", "Volumes"];
 /// Takes those settings of a container that an image can have. They include what the container has got from its image.
 fn take_settings(shown: &Value, settings: &mut Value) {
     for name in TEXTS.into_iter().chain(LISTS).chain(MAPS) {
-        if let Some(value) = shown.get(name) {
+        // A task does not show the settings that it takes from its image.
+        let is_of_image =
+            |value: &&Value| value.is_null() && ["StopSignal", "Shell", "Healthcheck"].contains(&name);
+        if let Some(value) = shown.get(name).filter(|value| !is_of_image(value)) {
             settings[name] = value.clone();
         }
     }

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::time::SystemTime;
 
+use docker_json::answer::image as json;
 use engine::image::{ImageDetails, Step};
-use serde_json::{Value, json};
 
 /// The size of each layer on disk, and the number of images that have it.
 pub struct SharedLayers<'a>(HashMap<&'a str, (u64, usize)>);
@@ -28,62 +28,57 @@ impl<'a> SharedLayers<'a> {
     }
 }
 
-/// In Docker's lists, -1 is a number that was not computed.
-pub fn listed(image: &ImageDetails, shared: Option<&SharedLayers<'_>>) -> Value {
-    let description = &image.description;
-    json!({
-        "Id": image.id,
-        "ParentId": "",
-        "RepoTags": image.tags,
-        "RepoDigests": image.digests,
-        "Created": seconds(description.created),
-        "Size": image.size_bytes,
-        "VirtualSize": image.size_bytes,
-        "SharedSize": shared.map_or(json!(-1), |shared| shared.shared_bytes(image).into()),
-        "Labels": description.labels,
-        "Containers": -1,
-    })
+pub fn listed(image: &ImageDetails, shared: Option<&SharedLayers<'_>>) -> json::Summary {
+    json::Summary {
+        id: image.id.clone(),
+        parent_id: String::new(),
+        repo_tags: image.tags.clone(),
+        repo_digests: image.digests.clone(),
+        created: seconds(image.description.created),
+        size: image.size_bytes,
+        virtual_size: image.size_bytes,
+        shared_size: shared.map_or(-1, |shared| shared.shared_bytes(image).cast_signed()),
+        labels: image.description.labels.clone(),
+        containers: -1,
+    }
 }
 
-pub fn inspected(image: &ImageDetails) -> Value {
+pub fn inspected(image: &ImageDetails) -> json::Image {
     let description = &image.description;
-    let text = |key: &str| description.file[key].as_str().unwrap_or_default();
-    let layers = Vec::from_iter(description.layers.iter().map(|layer| &layer.diff_id));
-    let mut json = json!({
-        "Id": image.id,
-        "RepoTags": image.tags,
-        "RepoDigests": image.digests,
-        "Parent": "",
-        "Comment": description.history().into_iter().next().map(|step| step.comment).unwrap_or_default(),
-        "DockerVersion": text("docker_version"),
-        "Author": text("author"),
-        "Config": image.config,
-        "Architecture": text("architecture"),
-        "Os": text("os"),
-        "Size": image.size_bytes,
-        "VirtualSize": image.size_bytes,
-        "RootFS": { "Type": "layers", "Layers": layers },
-        "Metadata": { "LastTagTime": docker_json::timestamp(image.last_tagged.unwrap_or(SystemTime::UNIX_EPOCH)) },
-    });
-    for (field, key) in [("Created", "created"), ("Variant", "variant"), ("OsVersion", "os.version")] {
-        if !text(key).is_empty() {
-            json[field] = text(key).into();
-        }
+    let text = |key: &str| description.file[key].as_str().unwrap_or_default().to_owned();
+    let layers = description.layers.iter().map(|layer| layer.diff_id.clone());
+    json::Image {
+        id: image.id.clone(),
+        repo_tags: image.tags.clone(),
+        repo_digests: image.digests.clone(),
+        parent: String::new(),
+        comment: description.history().into_iter().next().map(|step| step.comment).unwrap_or_default(),
+        created: text("created"),
+        docker_version: text("docker_version"),
+        author: text("author"),
+        config: image.config.clone(),
+        architecture: text("architecture"),
+        variant: text("variant"),
+        os: text("os"),
+        os_version: text("os.version"),
+        size: image.size_bytes,
+        virtual_size: image.size_bytes,
+        root_fs: json::RootFs { kind: "layers".into(), layers: layers.collect() },
+        metadata: json::Metadata {
+            last_tag_time: docker_json::timestamp(image.last_tagged.unwrap_or(SystemTime::UNIX_EPOCH)),
+        },
     }
-    json
 }
 
 /// The newest step first. Only that one is an image of this machine.
-pub fn history(image: &ImageDetails) -> impl Iterator<Item = Value> {
-    let step = |(age, step): (usize, Step)| {
-        json!({
-            "Id": if age == 0 { image.id.as_str() } else { "<missing>" },
-            "Tags": (age == 0).then_some(&image.tags),
-            "Created": seconds(step.created),
-            "CreatedBy": step.command,
-            "Comment": step.comment,
-            "Size": step.size_bytes,
-        })
+pub fn history(image: &ImageDetails) -> impl Iterator<Item = json::Step> {
+    let step = |(age, step): (usize, Step)| json::Step {
+        id: if age == 0 { image.id.as_str() } else { "<missing>" }.into(),
+        tags: (age == 0).then(|| image.tags.clone()),
+        created: seconds(step.created),
+        created_by: step.command,
+        comment: step.comment,
+        size: step.size_bytes,
     };
     image.description.history().into_iter().enumerate().map(step)
 }

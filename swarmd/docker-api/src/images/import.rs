@@ -2,6 +2,7 @@
 
 use std::time::SystemTime;
 
+use docker_json::answer::image::Message;
 use engine::Engine;
 use engine::image::Platform;
 use serde_json::{Value, json};
@@ -18,7 +19,7 @@ pub async fn import(engine: &Engine, mut request: Request) -> Answer {
         Ok(engine.images.import(Box::new(archive), config?, name).await?)
     });
     let id = Box::pin(importing).await?;
-    Ok(progress::lines(futures_util::stream::iter([json!({ "status": id })])))
+    Ok(progress::lines(futures_util::stream::iter([Message::status(id)])))
 }
 
 fn config(request: &Request) -> Result<Value, Error> {

@@ -6,9 +6,8 @@ use std::pin::pin;
 use std::time::Duration;
 
 use async_stream::stream;
-use bytes::Bytes;
+use docker_json::answer::image::{Message, Progress};
 use futures_util::{Stream, StreamExt};
-use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use crate::error::Error;
@@ -20,8 +19,8 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// Runs `work`, which returns the last messages. `report` turns its progress into the messages before them.
 pub async fn answer<P: Send + Sync + 'static>(
     mut progress: watch::Receiver<P>,
-    mut report: impl FnMut(&P) -> Vec<Value> + Send + 'static,
-    work: impl Future<Output = Result<Vec<Value>, Error>> + Send + 'static,
+    mut report: impl FnMut(&P) -> Vec<Message> + Send + 'static,
+    work: impl Future<Output = Result<Vec<Message>, Error>> + Send + 'static,
 ) -> Answer {
     let work = Box::pin(work);
     let messages = stream! {
@@ -55,27 +54,22 @@ pub async fn answer<P: Send + Sync + 'static>(
 }
 
 /// An error before the first message becomes the status of the answer.
-pub async fn begin(messages: impl Stream<Item = Result<Value, Error>> + Send + 'static) -> Answer {
+pub async fn begin(messages: impl Stream<Item = Result<Message, Error>> + Send + 'static) -> Answer {
     let mut messages = Box::pin(messages);
     let first = messages.next().await.transpose()?;
-    let messages =
-        futures_util::stream::iter(first).chain(messages.map(|message| message.unwrap_or_else(failure)));
+    let messages = futures_util::stream::iter(first)
+        .chain(messages.map(|message| message.unwrap_or_else(|error| Message::error(error.message))));
     Ok(lines(messages))
 }
 
-/// An error as the last message of a stream.
-pub fn failure(Error { message, .. }: Error) -> Value {
-    json!({ "errorDetail": { "message": message }, "error": message })
-}
-
 /// Each message is a chunk of its own, since docker-py decodes the chunks one by one.
-pub fn lines(messages: impl Stream<Item = Value> + Send + 'static) -> response::Response {
-    response::stream("application/json", messages.map(|message| Bytes::from(format!("{message}\r\n"))))
+pub fn lines(messages: impl Stream<Item = Message> + Send + 'static) -> response::Response {
+    response::stream("application/json", messages.map(|message| response::line(&message, "\r\n")))
 }
 
 /// Remembers the last message about each layer, so that none is repeated.
 #[derive(Default)]
-pub struct LayerLines(Vec<Value>);
+pub struct LayerLines(Vec<Message>);
 
 impl LayerLines {
     /// `bytes` are those that are done and those of the whole layer. Clients draw a bar for them.
@@ -85,14 +79,16 @@ impl LayerLines {
         digest: &str,
         status: &str,
         bytes: Option<(u64, u64)>,
-    ) -> Option<Value> {
+    ) -> Option<Message> {
         let digits = digest.split_once(':').map_or(digest, |(_, digits)| digits);
-        let detail =
-            bytes.map_or(json!({}), |(current, total)| json!({ "current": current, "total": total }));
-        let message =
-            json!({ "status": status, "id": digits.get(..12).unwrap_or(digits), "progressDetail": detail });
+        let (current, total) = bytes.unzip();
+        let message = Message {
+            id: digits.get(..12).unwrap_or(digits).into(),
+            progress_detail: Some(Progress { current, total }),
+            ..Message::status(status.into())
+        };
         if self.0.len() <= index {
-            self.0.resize(index + 1, Value::Null);
+            self.0.resize(index + 1, Message::default());
         }
         (std::mem::replace(&mut self.0[index], message.clone()) != message).then_some(message)
     }

@@ -1,9 +1,9 @@
 //! Pulls an image, with a line of progress for each layer.
 
+use docker_json::answer::image::Message;
 use engine::Engine;
 use engine::image::{PullPhase, PullProgress, Pulled, RegistryAuth, repository_of, short_name};
 use http::StatusCode;
-use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::progress::{self, LayerLines};
@@ -22,7 +22,8 @@ pub async fn pull(engine: &Engine, request: Request) -> Answer {
     let Some(tag) = name.get(repository.len() + 1..) else {
         return Err(Error::unsupported(&format!("pulling all tags of {name}, without the parameter tag,")));
     };
-    let heading = json!({ "status": format!("Pulling from {}", short_name(repository)), "id": tag });
+    let heading =
+        Message { id: tag.into(), ..Message::status(format!("Pulling from {}", short_name(repository))) };
     let mut report = Report { heading: Some(heading), waits_for: None, layers: LayerLines::default() };
     let (images, auth) = (engine.images.clone(), RegistryAuth::parse(request.registry_auth())?);
     let (sender, receiver) = watch::channel(PullProgress::default());
@@ -32,19 +33,18 @@ pub async fn pull(engine: &Engine, request: Request) -> Answer {
 
 struct Report {
     /// It is sent when the registry has answered.
-    heading: Option<Value>,
+    heading: Option<Message>,
     waits_for: Option<String>,
     layers: LayerLines,
 }
 
 impl Report {
-    fn messages(&mut self, progress: &PullProgress) -> Vec<Value> {
+    fn messages(&mut self, progress: &PullProgress) -> Vec<Message> {
         let mut messages = Vec::from_iter(self.heading.take_if(|_| progress.phase != PullPhase::Resolving));
         if self.waits_for != progress.waits_for {
             self.waits_for.clone_from(&progress.waits_for);
-            messages.extend(
-                self.waits_for.iter().map(|reason| json!({ "status": format!("Retrying: {reason}") })),
-            );
+            messages
+                .extend(self.waits_for.iter().map(|reason| Message::status(format!("Retrying: {reason}"))));
         }
         for (index, layer) in progress.by_layer.iter().enumerate() {
             let (status, bytes) = match progress.phase {
@@ -62,11 +62,9 @@ impl Report {
     }
 }
 
-fn summary(Pulled { name, digest, is_new }: Pulled) -> Vec<Value> {
+fn summary(Pulled { name, digest, is_new }: Pulled) -> Vec<Message> {
     let outcome = if is_new { "Downloaded newer image" } else { "Image is up to date" };
-    [format!("Digest: {digest}"), format!("Status: {outcome} for {name}")]
-        .map(|text| json!({ "status": text }))
-        .into()
+    [format!("Digest: {digest}"), format!("Status: {outcome} for {name}")].map(Message::status).into()
 }
 
 /// docker-py and other clients recognize a missing image by Docker's words.

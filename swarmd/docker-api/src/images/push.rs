@@ -1,10 +1,10 @@
 //! Pushes images, with a line of progress for each layer, and checks logins.
 
+use docker_json::answer::image::{Login, Message, Outcome, Progress};
 use docker_json::read::Object;
 use engine::Engine;
 use engine::image::{LayerProgress, Pushed, RegistryAuth, RegistryError, repository_of};
 use http::StatusCode;
-use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::progress::{self, LayerLines};
@@ -17,7 +17,7 @@ pub async fn push(engine: &Engine, name: &str, request: Request) -> Answer {
     check_platform(&request)?;
     let name = with_tag(name, &request);
     let mut heading =
-        Some(json!({ "status": format!("The push refers to repository [{}]", repository_of(&name)) }));
+        Some(Message::status(format!("The push refers to repository [{}]", repository_of(&name))));
     let mut lines = LayerLines::default();
     let report = move |layers: &Vec<LayerProgress>| {
         let layers = layers.iter().enumerate().filter_map(|(index, layer)| {
@@ -40,11 +40,13 @@ pub async fn push(engine: &Engine, name: &str, request: Request) -> Answer {
 }
 
 /// A line for people, and the same for programs.
-fn summary(Pushed { name, digest, size_bytes }: &Pushed) -> [Value; 2] {
+fn summary(Pushed { name, digest, size_bytes }: &Pushed) -> [Message; 2] {
     let tag = name.rsplit(':').next().unwrap_or_default();
+    let outcome =
+        Outcome { tag: tag.into(), digest: digest.clone(), size: *size_bytes, ..Outcome::default() };
     [
-        json!({ "status": format!("{tag}: digest: {digest} size: {size_bytes}") }),
-        json!({ "progressDetail": {}, "aux": { "Tag": tag, "Digest": digest, "Size": size_bytes } }),
+        Message::status(format!("{tag}: digest: {digest} size: {size_bytes}")),
+        Message { progress_detail: Some(Progress::default()), aux: Some(outcome), ..Message::default() },
     ]
 }
 
@@ -54,7 +56,7 @@ pub async fn login(engine: &Engine, mut request: Request) -> Answer {
     let auth = if body.is_null() { None } else { RegistryAuth::parse(&body.to_string())? };
     let auth = auth.ok_or_else(|| Error::invalid("invalid login: it has neither a username nor a token"))?;
     engine.images.check_login(&auth).await?;
-    Ok(response::json(&json!({ "Status": "Login Succeeded", "IdentityToken": "" })))
+    Ok(response::json(&Login { status: "Login Succeeded".into(), identity_token: String::new() }))
 }
 
 impl From<RegistryError> for Error {

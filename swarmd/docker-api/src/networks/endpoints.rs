@@ -5,6 +5,8 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
+use docker_json::answer::container as json;
+use docker_json::non_empty;
 use docker_json::read::{self, Object};
 use engine::network::attachable;
 use engine::network::local::{
@@ -139,50 +141,43 @@ pub(super) fn parsed_with<T>(
 }
 
 /// `NetworkSettings` of `inspect`. `exposed` are ports such as `80/tcp`.
-pub fn network_settings(state: &ContainerState, exposed: &[String]) -> Value {
+pub fn network_settings(state: &ContainerState, exposed: &[String]) -> json::NetworkSettings {
     let on_bridge = state.endpoints.iter().find(|endpoint| endpoint.config.network == BRIDGE);
-    // Docker repeats the fields of the default bridge at the top.
-    let mut json = addresses(on_bridge.and_then(|endpoint| endpoint.lease.as_ref()));
     let sandbox = state.sandbox.as_deref();
     let sandbox_id = sandbox.and_then(|path| path.to_str()?.rsplit('-').next());
+    let binding = |forward: &PortForward| json::PortBinding {
+        host_ip: forward.host_address.to_string(),
+        host_port: forward.host_port.to_string(),
+    };
     let ports = ports(state, exposed).into_iter().map(|((number, protocol), forwards)| {
-        let binding =
-            |it: &&PortForward| json!({ "HostIp": it.host_address, "HostPort": it.host_port.to_string() });
-        let bindings = (!forwards.is_empty()).then(|| Vec::from_iter(forwards.iter().map(binding)));
-        (format!("{number}/{}", protocol.name()), json!(bindings))
+        (format!("{number}/{}", protocol.name()), non_empty(forwards.into_iter().map(binding).collect()))
     });
-    let others = json!({
-        "Bridge": "",
-        "SandboxID": sandbox_id.unwrap_or_default(),
-        "SandboxKey": sandbox.map(|path| path.to_string_lossy()).unwrap_or_default(),
-        "HairpinMode": false,
-        "LinkLocalIPv6Address": "",
-        "LinkLocalIPv6PrefixLen": 0,
-        "SecondaryIPAddresses": null,
-        "SecondaryIPv6Addresses": null,
-        "Ports": Map::from_iter(ports),
-        "Networks": endpoints(state),
-    });
-    merge(&mut json, others);
-    json
-}
-
-/// `NetworkSettings` in a list of containers.
-pub fn listed_networks(state: &ContainerState) -> Value {
-    json!({ "Networks": endpoints(state) })
+    json::NetworkSettings {
+        bridge_addresses: on_bridge
+            .and_then(|endpoint| endpoint.lease.as_ref())
+            .map(addresses)
+            .unwrap_or_default(),
+        sandbox_id: sandbox_id.unwrap_or_default().into(),
+        sandbox_key: sandbox.map(|path| path.to_string_lossy().into()).unwrap_or_default(),
+        ports: ports.collect(),
+        networks: endpoints(state),
+        ..json::NetworkSettings::default()
+    }
 }
 
 /// `Ports` in a list of containers.
-pub fn listed_ports(state: &ContainerState, exposed: &[String]) -> Value {
+pub fn listed_ports(state: &ContainerState, exposed: &[String]) -> Vec<json::Port> {
     let mut listed = Vec::new();
-    for ((number, protocol), forwards) in ports(state, exposed) {
-        let protocol = protocol.name();
-        listed.extend(forwards.is_empty().then(|| json!({ "PrivatePort": number, "Type": protocol })));
-        listed.extend(forwards.iter().map(|forward| {
-            json!({ "IP": forward.host_address, "PrivatePort": number, "PublicPort": forward.host_port, "Type": protocol })
+    for ((private_port, protocol), forwards) in ports(state, exposed) {
+        let port = json::Port { private_port, protocol: protocol.name().into(), ..json::Port::default() };
+        listed.extend(forwards.iter().map(|forward| json::Port {
+            ip: forward.host_address.to_string(),
+            public_port: forward.host_port,
+            ..port.clone()
         }));
+        listed.extend(forwards.is_empty().then_some(port));
     }
-    listed.into()
+    listed
 }
 
 /// The ports of a container that runs on a network, each with the ports of the host that lead to it.
@@ -201,61 +196,52 @@ fn ports<'a>(
     ports
 }
 
-fn endpoints(state: &ContainerState) -> Map<String, Value> {
+pub fn endpoints(state: &ContainerState) -> BTreeMap<String, json::Endpoint> {
     state.endpoints.iter().map(|state| (state.config.network.clone(), endpoint(state))).collect()
 }
 
-fn endpoint(EndpointState { config, network_id, lease, dns_names }: &EndpointState) -> Value {
-    let fixed = config
-        .fixed_addresses()
-        .map(|it| (if it.is_ipv4() { "IPv4Address" } else { "IPv6Address" }.to_owned(), json!(it)));
-    let link_local = Some(&config.link_local).filter(|addresses| !addresses.is_empty());
-    let fixed = fixed.chain(link_local.map(|addresses| ("LinkLocalIPs".to_owned(), json!(addresses))));
-    let links = Vec::from_iter(config.links.iter().map(|link| format!("{}:{}", link.container, link.alias)));
-    let mut json = addresses(lease.as_ref());
+fn endpoint(EndpointState { config, network_id, lease, dns_names }: &EndpointState) -> json::Endpoint {
+    let mut addresses = lease.as_ref().map(addresses).unwrap_or_default();
     if let Some(mac) = config.mac {
-        json["MacAddress"] = mac.to_string().into();
+        addresses.mac_address = mac.to_string();
     }
-    let settings = json!({
-        "IPAMConfig": Some(Map::from_iter(fixed)).filter(|fixed| !fixed.is_empty()),
-        "Links": Some(links).filter(|links| !links.is_empty()),
-        "Aliases": Some(&config.aliases).filter(|aliases| !aliases.is_empty()),
-        "DriverOpts": Some(&config.driver_options).filter(|options| !options.is_empty()),
-        "DNSNames": Some(dns_names).filter(|names| !names.is_empty()),
-        "GwPriority": config.gw_priority,
-        "NetworkID": network_id,
-    });
-    merge(&mut json, settings);
-    json
+    let fixed = json::FixedAddresses {
+        ipv4_address: config.fixed_addresses().find(IpAddr::is_ipv4),
+        ipv6_address: config.fixed_addresses().find(IpAddr::is_ipv6),
+        link_local_ips: config.link_local.clone(),
+    };
+    json::Endpoint {
+        addresses,
+        ipam_config: non_empty(fixed),
+        links: non_empty(
+            config.links.iter().map(|link| format!("{}:{}", link.container, link.alias)).collect(),
+        ),
+        aliases: non_empty(config.aliases.clone()),
+        driver_opts: non_empty(config.driver_options.clone()),
+        dns_names: non_empty(dns_names.clone()),
+        gw_priority: config.gw_priority,
+        network_id: network_id.clone(),
+    }
 }
 
-/// Each address is bare or empty, since newer clients refuse any other form.
-fn addresses(lease: Option<&Lease>) -> Value {
-    let none = Lease::default();
-    let lease = lease.unwrap_or(&none);
+fn addresses(lease: &Lease) -> json::Addresses {
     let [v4, v6] = [false, true].map(|is_ipv6| address_of(lease, is_ipv6));
     let gateway = |is_ipv6| lease.gateways.iter().copied().find(|gateway| gateway.is_ipv6() == is_ipv6);
     let text = |address: Option<IpAddr>| address.map(|address| address.to_string()).unwrap_or_default();
-    json!({
-        "EndpointID": lease.endpoint_id,
-        "MacAddress": lease.mac.map(|mac| mac.to_string()).unwrap_or_default(),
-        "IPAddress": text(v4.map(IpNet::addr)),
-        "IPPrefixLen": v4.map_or(0, IpNet::prefix_len),
-        "Gateway": text(gateway(false)),
-        "GlobalIPv6Address": text(v6.map(IpNet::addr)),
-        "GlobalIPv6PrefixLen": v6.map_or(0, IpNet::prefix_len),
-        "IPv6Gateway": text(gateway(true)),
-    })
+    json::Addresses {
+        endpoint_id: lease.endpoint_id.clone(),
+        mac_address: lease.mac.map(|mac| mac.to_string()).unwrap_or_default(),
+        ip_address: text(v4.map(IpNet::addr)),
+        ip_prefix_len: v4.map_or(0, IpNet::prefix_len),
+        gateway: text(gateway(false)),
+        global_ipv6_address: text(v6.map(IpNet::addr)),
+        global_ipv6_prefix_len: v6.map_or(0, IpNet::prefix_len),
+        ipv6_gateway: text(gateway(true)),
+    }
 }
 
 pub(super) fn address_of(lease: &Lease, is_ipv6: bool) -> Option<&IpNet> {
     lease.addresses.iter().find(|address| address.addr().is_ipv6() == is_ipv6)
-}
-
-fn merge(object: &mut Value, more: Value) {
-    if let (Value::Object(members), Value::Object(more)) = (object, more) {
-        members.extend(more);
-    }
 }
 
 #[cfg(test)]

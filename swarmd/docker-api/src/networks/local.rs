@@ -2,10 +2,10 @@
 
 use std::net::IpAddr;
 
+use docker_json::answer::network as json;
 use docker_json::read::{Error, Object};
 use engine::network::local::{Attached, Network, NetworkSpec, Pool};
 use ipnet::IpNet;
-use serde_json::{Map, Value, json};
 
 use super::endpoints::{address_of, parsed, parsed_with};
 
@@ -48,47 +48,48 @@ fn read_pool(json: &Object<'_>) -> Result<Option<Pool>, Error> {
     }
 }
 
-pub fn to_json(Network { id, created, spec }: &Network, attached: &[Attached]) -> Value {
-    let pools = Some(Vec::from_iter(spec.pools.iter().map(pool))).filter(|pools| !pools.is_empty());
-    json!({
-        "Name": spec.name,
-        "Id": id,
-        "Created": docker_json::timestamp(*created),
-        "Scope": "local",
-        "Driver": spec.driver,
-        "EnableIPv4": !spec.without_ipv4,
-        "EnableIPv6": spec.ipv6,
-        "IPAM": { "Driver": spec.ipam_driver, "Options": spec.ipam_options, "Config": pools },
-        "Internal": spec.internal,
-        "Attachable": spec.attachable,
-        "Ingress": false,
-        "ConfigFrom": { "Network": spec.config_from },
-        "ConfigOnly": spec.config_only,
-        "Containers": Map::from_iter(attached.iter().map(container)),
-        "Options": spec.options,
-        "Labels": spec.labels,
-    })
+pub fn to_json(Network { id, created, spec }: &Network, attached: &[Attached]) -> json::Network {
+    json::Network {
+        name: spec.name.clone(),
+        id: id.clone(),
+        created: docker_json::timestamp(*created),
+        scope: "local".into(),
+        driver: spec.driver.clone(),
+        enable_ipv4: !spec.without_ipv4,
+        enable_ipv6: spec.ipv6,
+        ipam: json::Ipam {
+            driver: spec.ipam_driver.clone(),
+            options: Some(spec.ipam_options.clone()),
+            config: docker_json::non_empty(spec.pools.iter().map(pool).collect()),
+        },
+        internal: spec.internal,
+        attachable: spec.attachable,
+        config_from: json::ConfigFrom { network: spec.config_from.clone() },
+        config_only: spec.config_only,
+        containers: attached.iter().map(container).collect(),
+        options: spec.options.clone(),
+        labels: spec.labels.clone(),
+        ..json::Network::default()
+    }
 }
 
-/// Newer clients refuse the whole list of networks if one field is empty or has another form.
-fn pool(pool: &Pool) -> Value {
-    let fields = [
-        ("Subnet", Some(json!(pool.subnet))),
-        ("IPRange", pool.range.map(|range| json!(range))),
-        ("Gateway", pool.gateway.map(|gateway| json!(gateway))),
-        ("AuxiliaryAddresses", (!pool.reserved.is_empty()).then(|| json!(pool.reserved))),
-    ];
-    Map::from_iter(fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)))).into()
+fn pool(pool: &Pool) -> json::IpamConfig {
+    json::IpamConfig {
+        subnet: pool.subnet,
+        ip_range: pool.range,
+        gateway: pool.gateway,
+        auxiliary_addresses: pool.reserved.clone(),
+    }
 }
 
-fn container(Attached { id, name, lease }: &Attached) -> (String, Value) {
+fn container(Attached { id, name, lease }: &Attached) -> (String, json::Endpoint) {
     let address = |is_ipv6| address_of(lease, is_ipv6).map(IpNet::to_string).unwrap_or_default();
-    let members = json!({
-        "Name": name,
-        "EndpointID": lease.endpoint_id,
-        "MacAddress": lease.mac.map(|mac| mac.to_string()).unwrap_or_default(),
-        "IPv4Address": address(false),
-        "IPv6Address": address(true),
-    });
-    (id.clone(), members)
+    let endpoint = json::Endpoint {
+        name: name.clone(),
+        endpoint_id: lease.endpoint_id.clone(),
+        mac_address: lease.mac.map(|mac| mac.to_string()).unwrap_or_default(),
+        ipv4_address: address(false),
+        ipv6_address: address(true),
+    };
+    (id.clone(), endpoint)
 }

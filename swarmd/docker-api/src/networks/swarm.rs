@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use docker_json::answer::{network as json, to_value};
 use docker_json::network::Swarm;
 use docker_json::read;
 use engine::network::local::{Attached, LocalNetworks};
@@ -11,7 +12,6 @@ use proto::local::InfoRequest;
 use proto::model::{Network, Node, Service, Task, is_node_local_driver};
 use proto::wire::network_spec::ConfigFrom;
 use proto::wire::{CreateNetworkRequest, NetworkSpec, RemoveNetworkRequest};
-use serde_json::Value;
 use swarm_client::Object as _;
 use tokio::time::{Instant, sleep};
 
@@ -54,7 +54,7 @@ async fn users(daemon: &Daemon) -> Result<(Vec<Task>, Vec<Service>, Vec<Node>), 
     )
 }
 
-pub async fn inspect(daemon: &Daemon, network: &Network, verbose: bool) -> Result<Value, Error> {
+pub async fn inspect(daemon: &Daemon, network: &Network, verbose: bool) -> Result<json::Network, Error> {
     let (tasks, services, nodes) = users(daemon).await?;
     Ok(docker_json::network::inspect(
         network,
@@ -64,13 +64,11 @@ pub async fn inspect(daemon: &Daemon, network: &Network, verbose: bool) -> Resul
 }
 
 /// A network as a node knows it that is not a manager: with its own containers only.
-pub fn inspect_joined(network: &Network, attached: &[Attached]) -> Value {
+pub fn inspect_joined(network: &Network, attached: &[Attached]) -> json::Network {
     let containers = attached
         .iter()
         .map(|it| docker_json::network::container(network, &it.id, &it.name, &it.lease.addresses));
-    let mut json = docker_json::network::listed(network);
-    json["Containers"] = Value::Object(containers.collect());
-    json
+    json::Network { containers: containers.collect(), ..docker_json::network::listed(network) }
 }
 
 /// The managers do not know the config-only networks of this machine, so the spec gets the settings of the one that `ConfigFrom` names.
@@ -78,7 +76,7 @@ pub fn read_spec(networks: &LocalNetworks, json: &read::Object<'_>) -> Result<Ne
     let mut spec = read::network_spec(json)?;
     let from: String = json.object("ConfigFrom")?.get("Network")?;
     if let Some(engine) = networks.find(&from).ok().filter(|source| source.spec.config_only) {
-        let source = super::local::to_json(&engine, &[]);
+        let source = to_value(super::local::to_json(&engine, &[]));
         let source = read::network_spec(&read::Object::new(&source)?)?;
         let (driver, annotations) =
             (spec.driver_config.get_or_insert_default(), spec.annotations.get_or_insert_default());

@@ -1,5 +1,7 @@
 //! Creates, starts and inspects further processes of a container.
 
+use docker_json::answer::common::Created;
+use docker_json::answer::process as json;
 use docker_json::detach_keys::Scanner;
 use docker_json::read::Object;
 use engine::Engine;
@@ -7,7 +9,6 @@ use engine::container::Container;
 use engine::exec::{ExecState, Processes};
 use engine::runtime::{ExecConfig, Signal, TerminalSize};
 use http::StatusCode;
-use serde_json::json;
 
 use super::attach::terminal_size;
 use super::hijack::Session;
@@ -52,7 +53,7 @@ impl NewExec {
 
     pub fn create(self, engine: &Engine, container: &Container) -> Answer {
         let id = engine.exec.create_exec(target(container), self.config, self.detach_keys)?;
-        Ok(response::created(&json!({ "Id": id })))
+        Ok(response::created(&Created { id }))
     }
 }
 
@@ -94,25 +95,25 @@ pub fn inspect(processes: &Processes, id: &str) -> Answer {
         ExecState::Exited { pid, code } => (false, pid, Some(code)),
     };
     let config = &exec.config;
-    Ok(response::json(&json!({
-        "ID": exec.id,
-        "ContainerID": exec.container.id,
-        "Running": is_running,
-        "ExitCode": code,
-        "Pid": pid,
-        "ProcessConfig": {
-            "entrypoint": config.command.first(),
-            "arguments": config.command.get(1..),
-            "privileged": config.privileged,
-            "tty": config.tty,
-            "user": config.user,
+    Ok(response::json(&json::Exec {
+        id: exec.id.clone(),
+        container_id: exec.container.id.clone(),
+        running: is_running,
+        exit_code: code,
+        pid,
+        process_config: json::ProcessConfig {
+            entrypoint: config.command.first().cloned().unwrap_or_default(),
+            arguments: config.command.iter().skip(1).cloned().collect(),
+            privileged: config.privileged,
+            tty: config.tty,
+            user: config.user.clone(),
         },
-        "OpenStdin": config.stdin,
-        "OpenStdout": config.stdout,
-        "OpenStderr": config.stderr,
-        "CanRemove": false,
-        "DetachKeys": exec.detach_keys,
-    })))
+        open_stdin: config.stdin,
+        open_stdout: config.stdout,
+        open_stderr: config.stderr,
+        can_remove: false,
+        detach_keys: exec.detach_keys.clone(),
+    }))
 }
 
 fn console_size(json: &Object<'_>) -> Result<Option<TerminalSize>, Error> {

@@ -7,6 +7,7 @@ use std::time::UNIX_EPOCH;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use docker_json::answer::process as json;
 use engine::Engine;
 use engine::container::Container;
 use engine::exec::{Change, Download, ExtractOptions, PathStat, Target};
@@ -15,7 +16,6 @@ use futures_util::{TryStreamExt, stream};
 use http::{HeaderValue, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use serde_json::json;
 use tokio::sync::mpsc;
 
 use super::target;
@@ -65,7 +65,7 @@ pub async fn changes(engine: &Engine, container: &Container) -> Answer {
             Change::Added => 1,
             Change::Deleted => 2,
         };
-        json!({"Path": path.to_string_lossy(), "Kind": kind})
+        json::Change { path: path.to_string_lossy().into(), kind }
     })))
 }
 
@@ -105,14 +105,15 @@ fn archive(mut download: Download) -> Response {
 }
 
 fn with_stat(mut response: Response, PathStat { name, metadata, link_target }: &PathStat) -> Response {
-    let stat = json!({
-        "name": name,
-        "size": metadata.len(),
-        "mode": go_mode(metadata),
-        "mtime": docker_json::timestamp(metadata.modified().unwrap_or(UNIX_EPOCH).max(UNIX_EPOCH)),
-        "linkTarget": link_target.as_ref().map(|target| target.to_string_lossy()).unwrap_or_default(),
-    });
-    let value = HeaderValue::try_from(STANDARD.encode(stat.to_string())).expect("base64 is plain ASCII");
+    let stat = json::PathStat {
+        name: name.clone(),
+        size: metadata.len(),
+        mode: go_mode(metadata),
+        mtime: docker_json::timestamp(metadata.modified().unwrap_or(UNIX_EPOCH).max(UNIX_EPOCH)),
+        link_target: link_target.as_ref().map(|target| target.to_string_lossy().into()).unwrap_or_default(),
+    };
+    let value =
+        HeaderValue::try_from(STANDARD.encode(response::line(&stat, ""))).expect("base64 is plain ASCII");
     response.headers_mut().insert("x-docker-container-path-stat", value);
     response
 }

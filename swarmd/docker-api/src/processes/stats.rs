@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use async_stream::stream;
+use docker_json::answer::process as json;
 use engine::Engine;
 use engine::container::Container;
 use engine::exec::Target;
 use engine::runtime::{CpuUsage, DiskUsage, Traffic, Usage};
-use serde_json::{Map, Value, json};
 
 use super::target;
 use crate::error::Error;
@@ -36,7 +36,7 @@ pub async fn stats(engine: &Engine, container: &Container, request: Request) -> 
     let processes = processes.clone();
     let samples = stream! {
         loop {
-            yield format!("{}\n", sample(&target, now.as_ref(), before.as_ref())).into();
+            yield response::line(&sample(&target, now.as_ref(), before.as_ref()), "\n");
             tokio::time::sleep(PERIOD).await;
             // The stream ends when the container is removed.
             let Ok(next) = processes.usage(&target.id).await else { break };
@@ -47,60 +47,63 @@ pub async fn stats(engine: &Engine, container: &Container, request: Request) -> 
 }
 
 /// A container that does not run has an empty sample.
-fn sample(target: &Target, now: Option<&Usage>, before: Option<&Usage>) -> Value {
+fn sample(target: &Target, now: Option<&Usage>, before: Option<&Usage>) -> json::Stats {
     let time =
         |usage: Option<&Usage>| usage.map_or(NEVER.to_owned(), |usage| docker_json::timestamp(usage.time));
-    let cpu_of =
-        |usage: Option<&Usage>| usage.map_or_else(|| cpu(&CpuUsage::default()), |usage| cpu(&usage.cpu));
-    let mut sample = json!({
-        "id": target.id,
-        "name": format!("/{}", target.name.trim_start_matches('/')),
-        "read": time(now),
-        "preread": time(before),
-        "cpu_stats": cpu_of(now),
-        "precpu_stats": cpu_of(before),
-        "memory_stats": {},
-        "pids_stats": {},
-        "blkio_stats": {"io_service_bytes_recursive": now.map(|now| Vec::from_iter(now.disks.iter().flat_map(disk)))},
-        "num_procs": 0,
-        "storage_stats": {},
-    });
-    if let Some(Usage { memory, pids, pids_limit, interfaces, .. }) = now {
-        sample["memory_stats"] = json!({"usage": memory.bytes, "max_usage": memory.peak_bytes, "limit": memory.limit_bytes, "stats": memory.details});
-        sample["pids_stats"]["current"] = json!(pids);
-        if let Some(limit) = pids_limit {
-            sample["pids_stats"]["limit"] = json!(limit);
-        }
-        for (name, counters) in interfaces {
-            sample["networks"][name] = traffic(counters).into();
-        }
+    let cpu_of = |usage: Option<&Usage>| usage.map(|usage| cpu(&usage.cpu)).unwrap_or_default();
+    let mut sample = json::Stats {
+        id: target.id.clone(),
+        name: format!("/{}", target.name.trim_start_matches('/')),
+        read: time(now),
+        preread: time(before),
+        cpu_stats: cpu_of(now),
+        precpu_stats: cpu_of(before),
+        ..json::Stats::default()
+    };
+    if let Some(Usage { memory, pids, pids_limit, interfaces, disks, .. }) = now {
+        sample.memory_stats = json::MemoryStats {
+            usage: Some(memory.bytes),
+            max_usage: Some(memory.peak_bytes),
+            limit: Some(memory.limit_bytes),
+            stats: Some(memory.details.clone()),
+        };
+        sample.pids_stats = json::PidsStats { current: Some(*pids), limit: *pids_limit };
+        sample.blkio_stats.io_service_bytes_recursive = Some(disks.iter().flat_map(disk).collect());
+        sample.networks =
+            interfaces.iter().map(|(name, counters)| (name.clone(), traffic(counters))).collect();
     }
     sample
 }
 
-fn cpu(cpu: &CpuUsage) -> Value {
-    json!({
-        "cpu_usage": {
-            "total_usage": cpu.total_ns,
-            "percpu_usage": cpu.per_cpu_ns,
-            "usage_in_kernelmode": cpu.kernel_ns,
-            "usage_in_usermode": cpu.user_ns,
+fn cpu(cpu: &CpuUsage) -> json::CpuStats {
+    json::CpuStats {
+        cpu_usage: json::CpuUsage {
+            total_usage: cpu.total_ns,
+            percpu_usage: cpu.per_cpu_ns.clone(),
+            usage_in_kernelmode: cpu.kernel_ns,
+            usage_in_usermode: cpu.user_ns,
         },
-        "system_cpu_usage": cpu.node_ns,
-        "online_cpus": cpu.node_cpus,
-        "throttling_data": {"periods": cpu.periods, "throttled_periods": cpu.throttled_periods, "throttled_time": cpu.throttled_ns},
+        system_cpu_usage: cpu.node_ns,
+        online_cpus: cpu.node_cpus,
+        throttling_data: json::Throttling {
+            periods: cpu.periods,
+            throttled_periods: cpu.throttled_periods,
+            throttled_time: cpu.throttled_ns,
+        },
+    }
+}
+
+fn disk(disk: &DiskUsage) -> [json::Transfer; 2] {
+    [("read", disk.read_bytes), ("write", disk.written_bytes)].map(|(op, value)| json::Transfer {
+        major: disk.major,
+        minor: disk.minor,
+        op: op.into(),
+        value,
     })
 }
 
-fn disk(disk: &DiskUsage) -> [Value; 2] {
-    [("read", disk.read_bytes), ("write", disk.written_bytes)]
-        .map(|(op, bytes)| json!({"major": disk.major, "minor": disk.minor, "op": op, "value": bytes}))
-}
-
-fn traffic(traffic: &Traffic) -> Map<String, Value> {
-    let named = |(direction, counters): (&'static str, [u64; 4])| {
-        let names = ["bytes", "packets", "errors", "dropped"].into_iter();
-        names.zip(counters).map(move |(name, count)| (format!("{direction}_{name}"), count.into()))
-    };
-    [("rx", traffic.received), ("tx", traffic.sent)].into_iter().flat_map(named).collect()
+fn traffic(traffic: &Traffic) -> json::Traffic {
+    let [rx_bytes, rx_packets, rx_errors, rx_dropped] = traffic.received;
+    let [tx_bytes, tx_packets, tx_errors, tx_dropped] = traffic.sent;
+    json::Traffic { rx_bytes, rx_packets, rx_errors, rx_dropped, tx_bytes, tx_packets, tx_errors, tx_dropped }
 }

@@ -1,74 +1,75 @@
 //! The part of `/info` that tells how containers run on this machine: with which programs, limits, confinement and registries.
 
+use docker_json::answer::system as json;
 use engine::runtime::containerd::RuntimeInfo;
 use engine::runtime::{CgroupSupport, Config, Controller};
 use ipnet::IpNet;
-use serde_json::{Value, json};
 
-pub async fn describe(runtime: &RuntimeInfo, shown: &mut Value) {
-    let name = runtime.oci_runtime_name();
+pub async fn describe(runtime: &RuntimeInfo) -> json::Machine {
+    let name = runtime.oci_runtime_name().to_string();
     let security = [
         ("name=apparmor", runtime.has_apparmor),
         ("name=seccomp,profile=builtin", true),
         ("name=cgroupns", runtime.cgroups.is_v2),
     ];
     let forwarding = std::fs::read("/proc/sys/net/ipv4/ip_forward").unwrap_or_default();
-    let fields = [
-        ("DefaultRuntime", json!(name)),
-        ("Runtimes", json!({ name: { "path": runtime.oci_runtime().to_string_lossy() } })),
-        ("RuncCommit", json!({ "ID": runtime.oci_runtime_version().await.commit })),
-        ("InitBinary", json!(runtime.init.clone().unwrap_or_default().to_string_lossy())),
-        ("Driver", json!(runtime.snapshotter)),
-        ("DriverStatus", json!([["driver-type", "io.containerd.snapshotter.v1"]])),
-        ("CgroupDriver", json!("cgroupfs")),
-        ("CgroupVersion", json!(if runtime.cgroups.is_v2 { "2" } else { "1" })),
-        (
-            "SecurityOptions",
-            security.into_iter().filter(|(_, is_used)| *is_used).map(|(option, _)| option).collect(),
-        ),
-        (
-            "CDISpecDirs",
-            runtime.config.cdi_dirs.iter().map(|directory| directory.to_string_lossy()).collect(),
-        ),
-        ("IPv4Forwarding", json!(forwarding.starts_with(b"1"))),
-        ("OperatingSystem", json!(os_release("PRETTY_NAME").unwrap_or_else(|| "Linux".to_owned()))),
-        ("OSVersion", json!(os_release("VERSION_ID").unwrap_or_default())),
-        ("RegistryConfig", registries(&runtime.config)),
-        ("HttpProxy", json!(without_login(&proxy("HTTP_PROXY")))),
-        ("HttpsProxy", json!(without_login(&proxy("HTTPS_PROXY")))),
-        ("NoProxy", json!(proxy("NO_PROXY"))),
-    ];
-    let limits = limits(&runtime.cgroups).map(|(name, is_enforced)| (name, is_enforced.into()));
-    for (name, value) in fields.into_iter().chain(limits) {
-        shown[name] = value;
+    let path = runtime.oci_runtime().to_string_lossy().into();
+    json::Machine {
+        limits: limits(&runtime.cgroups),
+        default_runtime: name.clone(),
+        runtimes: [(name, json::Runtime { path })].into(),
+        runc_commit: json::Commit { id: runtime.oci_runtime_version().await.commit },
+        init_binary: runtime.init.clone().unwrap_or_default().to_string_lossy().into(),
+        driver: runtime.snapshotter.clone(),
+        driver_status: vec![["driver-type".into(), "io.containerd.snapshotter.v1".into()]],
+        cgroup_driver: "cgroupfs".into(),
+        cgroup_version: if runtime.cgroups.is_v2 { "2" } else { "1" }.into(),
+        security_options: security
+            .into_iter()
+            .filter(|(_, is_used)| *is_used)
+            .map(|(option, _)| option.into())
+            .collect(),
+        cdi_spec_dirs: runtime
+            .config
+            .cdi_dirs
+            .iter()
+            .map(|directory| directory.to_string_lossy().into())
+            .collect(),
+        ipv4_forwarding: forwarding.starts_with(b"1"),
+        operating_system: os_release("PRETTY_NAME").unwrap_or_else(|| "Linux".to_owned()),
+        os_version: os_release("VERSION_ID").unwrap_or_default(),
+        registry_config: registries(&runtime.config),
+        http_proxy: without_login(&proxy("HTTP_PROXY")),
+        https_proxy: without_login(&proxy("HTTPS_PROXY")),
+        no_proxy: proxy("NO_PROXY"),
     }
 }
 
-fn limits(cgroups: &CgroupSupport) -> [(&'static str, bool); 9] {
+fn limits(cgroups: &CgroupSupport) -> json::Limits {
     let has = |controller| !cgroups.missing.contains(&controller);
-    [
-        ("MemoryLimit", has(Controller::Memory)),
-        ("SwapLimit", cgroups.swap),
-        ("KernelMemoryTCP", false),
-        ("OomKillDisable", has(Controller::Memory) && !cgroups.is_v2),
-        ("CpuCfsPeriod", has(Controller::Cpu)),
-        ("CpuCfsQuota", has(Controller::Cpu)),
-        ("CPUShares", has(Controller::Cpu)),
-        ("CPUSet", has(Controller::Cpuset)),
-        ("PidsLimit", has(Controller::Pids)),
-    ]
+    json::Limits {
+        memory_limit: has(Controller::Memory),
+        swap_limit: cgroups.swap,
+        kernel_memory_tcp: false,
+        oom_kill_disable: has(Controller::Memory) && !cgroups.is_v2,
+        cpu_cfs_period: has(Controller::Cpu),
+        cpu_cfs_quota: has(Controller::Cpu),
+        cpu_shares: has(Controller::Cpu),
+        cpu_set: has(Controller::Cpuset),
+        pids_limit: has(Controller::Pids),
+    }
 }
 
-fn registries(config: &Config) -> Value {
-    let entries = config.insecure_registries.iter().map(|entry| entry.trim());
+fn registries(config: &Config) -> json::RegistryConfig {
+    let entries = config.insecure_registries.iter().map(|entry| entry.trim().to_owned());
     let (blocks, names): (Vec<_>, Vec<_>) = entries.partition(|entry| entry.parse::<IpNet>().is_ok());
-    let mirrors = &config.registry_mirrors;
-    let mut indexes =
-        json!({ "docker.io": { "Name": "docker.io", "Mirrors": mirrors, "Secure": true, "Official": true } });
-    for name in names {
-        indexes[name] = json!({ "Name": name, "Mirrors": [], "Secure": false, "Official": false });
-    }
-    json!({ "InsecureRegistryCIDRs": blocks, "IndexConfigs": indexes, "Mirrors": mirrors })
+    let mirrors = config.registry_mirrors.clone();
+    let hub =
+        json::Index { name: "docker.io".into(), mirrors: mirrors.clone(), secure: true, official: true };
+    let insecure = names.into_iter().map(|name| json::Index { name, ..json::Index::default() });
+    let index_configs =
+        std::iter::once(hub).chain(insecure).map(|index| (index.name.clone(), index)).collect();
+    json::RegistryConfig { insecure_registry_cidrs: blocks, index_configs, mirrors }
 }
 
 fn os_release(key: &str) -> Option<String> {
@@ -90,6 +91,8 @@ fn without_login(url: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[tokio::test]
@@ -108,8 +111,7 @@ mod tests {
                 ..CgroupSupport::default()
             },
         };
-        let mut shown = json!({});
-        describe(&runtime, &mut shown).await;
+        let shown = docker_json::answer::to_value(describe(&runtime).await);
         assert_eq!(
             shown["SecurityOptions"],
             json!(["name=apparmor", "name=seccomp,profile=builtin", "name=cgroupns"])

@@ -136,7 +136,7 @@ pub async fn with_task(daemon: &Daemon, name: &str, response: Response) -> Answe
     };
     let mut container = json_of(response).await?;
     if let (Some(fields), Value::Object(of_task)) =
-        (container.as_object_mut(), docker_json::task::inspect(&task))
+        (container.as_object_mut(), docker_json::answer::to_value(docker_json::task::inspect(&task)))
     {
         for (field, value) in of_task {
             fields.entry(field).or_insert(value);

@@ -8,15 +8,13 @@ use std::sync::Arc;
 use engine::runtime::{ContainerConfig, SecretFile};
 use go_template::{Function, render_document};
 use proto::model::template::Context;
-use proto::model::{DataKind, DataReference, DataSpec, DataTarget, Sensitive, Task, data_references};
-use proto::wire::FileTarget;
+use proto::model::{DataKind, DataReference, DataSpec, DataTarget, Sensitive, Task};
 use serde_json::{Value, json};
 
 use super::Error;
 use crate::description::NodeInfo;
 use crate::task::data::TaskData;
 
-const DEFAULT_MODE: u32 = 0o444;
 /// The longest `NAME=value` that Linux passes to a program with pages of 4 KiB: `MAX_ARG_STRLEN`, less the final NUL.
 const MAX_VARIABLE_BYTES: usize = (128 << 10) - 1;
 /// The error about an unknown target lists this many of the known ones.
@@ -31,12 +29,12 @@ pub fn add_data(
     node: &NodeInfo,
     data: &TaskData,
 ) -> Result<ContainerConfig, Error> {
-    let spec = |reference| match data.get(&reference) {
+    let spec = |reference| match data.get(reference) {
         Some(Ok(spec)) => Ok((reference, spec)),
-        Some(Err(error)) => Err(refusal(&reference, error.to_string())),
-        None => Err(refusal(&reference, "this node has not received it".into())),
+        Some(Err(error)) => Err(refusal(reference, error.to_string())),
+        None => Err(refusal(reference, "this node has not received it".into())),
     };
-    let objects = data_references(&task.spec.container).map(spec).collect::<Result<Vec<_>, _>>()?;
+    let objects = task.spec.container.data_references.iter().map(spec).collect::<Result<Vec<_>, _>>()?;
     let context = Context { task, node: &node.node_id, description: &node.description };
     let scope = Scope { placeholders: placeholders(&context), objects: &objects, env: &config.env };
     for (reference, spec) in &objects {
@@ -44,8 +42,8 @@ pub fn add_data(
         let data = if spec.is_template { scope.render(spec).map_err(refuse)? } else { spec.data.clone() };
         match reference.target() {
             DataTarget::File(target) => {
-                let (uid, gid, mode) = permissions(reference.file).map_err(refuse)?;
-                config.secret_files.push(SecretFile { target, uid, gid, mode, data });
+                let DataReference { uid, gid, mode, .. } = **reference;
+                config.secret_files.push(SecretFile { target, uid, gid, mode: mode & 0o777, data });
             }
             DataTarget::Variable(name) => {
                 check_variable(name, data.expose()).map_err(refuse)?;
@@ -56,18 +54,8 @@ pub fn add_data(
     Ok(config)
 }
 
-fn refusal(reference: &DataReference<'_>, reason: String) -> Error {
-    Error::Data { kind: reference.kind.name(), name: reference.name.to_owned(), reason }
-}
-
-/// The owner, group and mode of a file.
-fn permissions(file: Option<&FileTarget>) -> Result<(u32, u32, u32), String> {
-    let Some(file) = file else { return Ok((0, 0, DEFAULT_MODE)) };
-    let number = |field: &str, text: &str| match text {
-        "" => Ok(0),
-        _ => text.parse().map_err(|_| format!("{field} has the value {text:?}, expected a number")),
-    };
-    Ok((number("uid", &file.uid)?, number("gid", &file.gid)?, file.mode & 0o777))
+fn refusal(reference: &DataReference, reason: String) -> Error {
+    Error::Data { kind: reference.kind.name(), name: reference.name.clone(), reason }
 }
 
 fn check_variable(name: &str, value: &[u8]) -> Result<(), String> {
@@ -93,7 +81,7 @@ fn placeholders(context: &Context<'_>) -> Value {
 /// no cycle.
 struct Scope<'a> {
     placeholders: Value,
-    objects: &'a [(DataReference<'a>, &'a DataSpec)],
+    objects: &'a [(&'a DataReference, &'a DataSpec)],
     env: &'a [String],
 }
 
@@ -119,11 +107,11 @@ impl Scope<'_> {
         let of_kind = || self.objects.iter().filter(|(reference, _)| reference.kind == kind);
         let path = DataTarget::File(Path::new(wanted).to_owned());
         let found = of_kind()
-            .find(|(reference, _)| written_target(reference) == wanted)
+            .find(|(reference, _)| reference.written_target() == wanted)
             .or_else(|| of_kind().find(|(reference, _)| reference.target() == path))
             .or_else(|| of_kind().find(|(reference, _)| reference.name == wanted));
         let Some((reference, spec)) = found else {
-            let known = of_kind().take(MAX_LISTED_TARGETS).map(|(reference, _)| written_target(reference));
+            let known = of_kind().take(MAX_LISTED_TARGETS).map(|(reference, _)| reference.written_target());
             let known = known.collect::<Vec<_>>().join(", ");
             let known = if known.is_empty() { "none" } else { &known };
             return Err(format!("the service has no such {}; it has {known}", kind.name()));
@@ -144,11 +132,7 @@ impl Scope<'_> {
     }
 }
 
-fn written_target<'a>(reference: &DataReference<'a>) -> &'a str {
-    reference.file.map(|file| file.name.as_str()).filter(|name| !name.is_empty()).unwrap_or(reference.name)
-}
-
-fn text(reference: &DataReference<'_>, spec: &DataSpec) -> Result<String, String> {
+fn text(reference: &DataReference, spec: &DataSpec) -> Result<String, String> {
     let text = str::from_utf8(spec.data.expose()).map(str::to_owned);
     text.map_err(|_| format!("{} {} is not text in UTF-8", reference.kind.name(), reference.name))
 }
@@ -182,7 +166,8 @@ mod tests {
     fn filled(template: &[u8], target: &str) -> Result<ContainerConfig, String> {
         let assigned = samples::assigned(|spec| {
             spec.secrets = vec![samples::secret("db", "pw"), samples::secret("db", "env:PW")];
-            let file = FileTarget { name: target.into(), uid: "33".into(), gid: String::new(), mode: 0o640 };
+            let file =
+                wire::FileTarget { name: target.into(), uid: "33".into(), gid: String::new(), mode: 0o640 };
             spec.configs = vec![wire::ConfigReference {
                 config_id: "id-site".into(),
                 config_name: "site".into(),

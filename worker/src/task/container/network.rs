@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use engine::dns::SHORT_ID;
 use engine::runtime::{ContainerConfig, HostEntry};
-use proto::model::HOST_GATEWAY;
+use proto::model::HostAddress;
 
 use super::Error;
 use crate::description::NodeInfo;
@@ -14,8 +14,6 @@ use crate::task::assigned::AssignedTask;
 
 /// The address of a task's own host name if the task has no network. Debian uses it as well.
 const NO_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 1, 1));
-/// The form that an entry of the spec for `/etc/hosts` must have.
-const HOSTS_LINE: &str = "an IP address and names, as in /etc/hosts";
 /// The settings of a container are saved with it, and the file of a node that blocks advertisements has megabytes.
 const MAX_HOSTS_OF_NODE: usize = 1000;
 
@@ -69,25 +67,17 @@ fn own_entries(assigned: &AssignedTask, hostname: &str) -> Vec<HostEntry> {
     own.into_iter().map(|address| HostEntry { address, names: vec![hostname.to_owned()] }).collect()
 }
 
-/// Entries have the form `address name [alias…]`. In a sandbox, those with the address `host-gateway` are checked and left
-/// out.
+/// In a sandbox, the entries for `host-gateway` are left out: see [`names_of_node`].
 fn entries_of_spec(assigned: &AssignedTask) -> Result<Vec<HostEntry>, Error> {
     let mut entries = Vec::new();
-    for line in &assigned.task.spec.container.hosts {
-        let refuse = |expected| Err(Error::invalid("hosts", line, expected));
-        let mut words = line.split_whitespace();
-        let (address, names) =
-            (words.next().unwrap_or_default(), words.map(str::to_owned).collect::<Vec<_>>());
-        match address.parse() {
-            _ if names.is_empty() => return refuse(HOSTS_LINE),
-            Ok(address) => entries.push(HostEntry { address, names }),
-            Err(_) if address != HOST_GATEWAY => return refuse(HOSTS_LINE),
-            Err(_) if !assigned.has_sandbox() => {
-                entries.push(HostEntry { address: Ipv4Addr::LOCALHOST.into(), names });
-            }
-            Err(_) if assigned.network.has_outbound_access() => {}
-            Err(_) => return Err(Error::NoHostGateway),
-        }
+    for entry in &assigned.task.spec.container.hosts {
+        let address = match entry.address {
+            HostAddress::Ip(address) => address,
+            HostAddress::Gateway if !assigned.has_sandbox() => Ipv4Addr::LOCALHOST.into(),
+            HostAddress::Gateway if assigned.network.has_outbound_access() => continue,
+            HostAddress::Gateway => return Err(Error::NoHostGateway),
+        };
+        entries.push(HostEntry { address, names: entry.names.clone() });
     }
     Ok(entries)
 }
@@ -104,10 +94,11 @@ fn entry_of_node(line: &str) -> Option<HostEntry> {
 /// The names that stand for this node in the `/etc/hosts` of a task with a sandbox. The address for them is known once the
 /// task has its network.
 pub fn names_of_node(assigned: &AssignedTask) -> Vec<String> {
-    let lines = assigned.task.spec.container.hosts.iter().filter(|_| assigned.has_sandbox());
-    let entries = lines.map(|line| line.split_whitespace());
-    let of_node = entries.filter_map(|mut words| (words.next() == Some(HOST_GATEWAY)).then_some(words));
-    of_node.flatten().map(str::to_owned).collect()
+    let entries = assigned.task.spec.container.hosts.iter().filter(|_| assigned.has_sandbox());
+    entries
+        .filter(|entry| entry.address == HostAddress::Gateway)
+        .flat_map(|entry| entry.names.clone())
+        .collect()
 }
 
 #[cfg(test)]
@@ -121,8 +112,6 @@ mod tests {
     fn names_of_the_node_are_those_with_the_address_host_gateway() {
         let hosts = ["10.1.1.1 db", "host-gateway node n", "host-gateway host"].map(str::to_owned).to_vec();
         assert_eq!(names_of_node(&samples::assigned(|spec| spec.hosts = hosts)), ["node", "n", "host"]);
-        let nameless = samples::assigned(|spec| spec.hosts = vec!["host-gateway".into()]);
-        assert!(entries_of_spec(&nameless).is_err());
     }
 
     #[test]

@@ -147,7 +147,7 @@ async fn attach(context: &RunnerContext, assigned: &AssignedTask) -> Result<(), 
 async fn pull(context: &RunnerContext, assigned: &AssignedTask) -> Result<String, Failure> {
     failpoint::reached("task: pull");
     let spec = &assigned.task.spec.container;
-    let auth = spec.pull_options.as_ref().map_or("", |options| &options.registry_auth);
+    let auth = spec.registry_auth.as_ref().map_or("", |auth| auth.expose());
     let auth = RegistryAuth::parse(auth).map_err(|error| Failure::rejected(with_causes(&error)))?;
     let (progress, receiver) = watch::channel(PullProgress::default());
     let pulling = pull_with_retries(context, &spec.image, auth.as_ref(), &progress);

@@ -1,8 +1,8 @@
 //! Computes the figures of `stats` from the counters of the Engine API.
 
+use docker_json::answer::process::{Stats, Traffic};
 use serde_json::{Value, json};
 
-use crate::client::engine_api::{items, members};
 use crate::output::pretty::binary_size;
 use crate::units;
 
@@ -24,31 +24,27 @@ pub struct Sample {
 }
 
 impl Sample {
-    pub fn read(json: &Value) -> Self {
-        let number = |value: &Value| value.as_u64().unwrap_or_default();
-        let (cpu, memory) = (&json["cpu_stats"], &json["memory_stats"]);
-        // As in Docker, files that the kernel can drop at once do not count. Control groups have a name in each version.
-        let cached =
-            ["total_inactive_file", "inactive_file"].iter().find_map(|name| memory["stats"][*name].as_u64());
-        let traffic = |name: &str| {
-            members(&json["networks"]).map(|(_, it)| number(&it[name])).fold(0, u64::saturating_add)
-        };
+    pub fn read(stats: &Stats) -> Self {
+        let memory = &stats.memory_stats;
+        // As in Docker, files that the kernel can drop at once do not count. The name depends on the version of cgroups.
+        let cached = ["total_inactive_file", "inactive_file"]
+            .iter()
+            .find_map(|name| memory.stats.as_ref()?.get(*name));
+        let traffic =
+            |bytes: fn(&Traffic) -> u64| stats.networks.values().map(bytes).fold(0, u64::saturating_add);
         let transfers = |operation: &str| {
-            let disks = items(&json["blkio_stats"]["io_service_bytes_recursive"]).iter();
-            disks
-                .filter(|it| it["op"] == operation)
-                .map(|it| number(&it["value"]))
-                .fold(0, u64::saturating_add)
+            let disks = stats.blkio_stats.io_service_bytes_recursive.iter().flatten();
+            disks.filter(|it| it.op == operation).map(|it| it.value).fold(0, u64::saturating_add)
         };
         Self {
-            cpu_ns: number(&cpu["cpu_usage"]["total_usage"]),
-            node_ns: number(&cpu["system_cpu_usage"]),
-            cpus: number(&cpu["online_cpus"]),
-            memory_bytes: number(&memory["usage"]).saturating_sub(cached.unwrap_or(0)),
-            limit_bytes: number(&memory["limit"]),
-            network_bytes: ["rx_bytes", "tx_bytes"].map(traffic),
+            cpu_ns: stats.cpu_stats.cpu_usage.total_usage,
+            node_ns: stats.cpu_stats.system_cpu_usage,
+            cpus: stats.cpu_stats.online_cpus as u64,
+            memory_bytes: memory.usage.unwrap_or(0).saturating_sub(cached.copied().unwrap_or(0)),
+            limit_bytes: memory.limit.unwrap_or(0),
+            network_bytes: [traffic(|it| it.rx_bytes), traffic(|it| it.tx_bytes)],
             disk_bytes: ["read", "write"].map(transfers),
-            pids: number(&json["pids_stats"]["current"]),
+            pids: stats.pids_stats.current.unwrap_or(0),
         }
     }
 
@@ -82,13 +78,14 @@ mod tests {
     use super::*;
 
     fn sample(cpu_ns: u64, node_ns: u64) -> Sample {
-        Sample::read(&json!({
+        let stats = json!({
             "cpu_stats": { "cpu_usage": { "total_usage": cpu_ns }, "system_cpu_usage": node_ns, "online_cpus": 4 },
             "memory_stats": { "usage": 2 << 20, "limit": 10 << 20, "stats": { "inactive_file": 512 << 10 } },
             "networks": { "eth0": { "rx_bytes": 1000, "tx_bytes": 1 }, "eth1": { "rx_bytes": 500, "tx_bytes": 2 } },
             "blkio_stats": { "io_service_bytes_recursive": [{ "op": "read", "value": 7 }, { "op": "write", "value": 8 }] },
             "pids_stats": { "current": 3 },
-        }))
+        });
+        Sample::read(&serde_json::from_value(stats).unwrap())
     }
 
     #[test]
@@ -104,7 +101,7 @@ mod tests {
     fn missing_samples_are_no_figures() {
         assert_eq!(figures(None, None)["PIDs"], UNKNOWN);
         assert_eq!(figures(Some(&sample(1, 1)), None)["CPUPerc"], UNKNOWN);
-        let stopped = Sample::read(&json!({}));
+        let stopped = Sample::read(&Stats::default());
         let shown = figures(Some(&stopped), Some(&stopped));
         assert_eq!([&shown["CPUPerc"], &shown["MemUsage"]], ["0.00%", "0B / 0B"]);
     }

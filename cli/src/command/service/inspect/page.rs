@@ -109,13 +109,20 @@ fn policy(page: &mut Page, config: &UpdateConfig, change: &str) {
 }
 
 fn task(page: &mut Page, spec: &TaskSpec) {
+    #[rustfmt::skip]
+    let TaskSpec {
+        container, limits, reservations, generic_resources, swap_bytes, swappiness, restart, log_driver,
+        // These have sections of their own.
+        placement: _, network_mode: _, networks: _,
+        force_update: _,
+    } = spec;
     page.section("RestartPolicy", |page| {
-        page.field(" Condition", word(spec.restart.condition));
-        page.field(" Delay", units::exact(spec.restart.delay));
-        page.optional(" Max attempts", unless_zero(spec.restart.max_attempts));
-        page.optional(" Window", unless_zero(spec.restart.window).map(units::exact));
+        page.field(" Condition", word(restart.condition));
+        page.field(" Delay", units::exact(restart.delay));
+        page.optional(" Max attempts", unless_zero(restart.max_attempts));
+        page.optional(" Window", unless_zero(restart.window).map(units::exact));
     });
-    if let Some(driver) = &spec.log_driver {
+    if let Some(driver) = log_driver {
         page.section("Log Driver", |page| {
             page.field(" Name", &driver.name);
             page.labels(" LogOpts", "  ", &driver.options);
@@ -123,18 +130,15 @@ fn task(page: &mut Page, spec: &TaskSpec) {
     }
     page.section("Resources", |page| {
         page.section(" Reservations", |page| {
-            resources(page, spec.reservations);
-            page.words(
-                "  Generic",
-                spec.generic_resources.iter().map(|(kind, count)| format!("{kind}={count}")),
-            );
+            resources(page, *reservations);
+            page.words("  Generic", generic_resources.iter().map(|(kind, count)| format!("{kind}={count}")));
         });
         page.section(" Limits", |page| {
-            resources(page, spec.limits);
+            resources(page, *limits);
             let swap = |bytes: i64| u64::try_from(bytes).map_or_else(|_| "unlimited".into(), binary_size);
-            page.optional("  Swap", spec.swap_bytes.map(swap));
-            page.optional("  Swappiness", spec.swappiness);
-            page.optional("  PIDs", Some(spec.container.pids_limit).filter(|limit| *limit > 0));
+            page.optional("  Swap", swap_bytes.map(swap));
+            page.optional("  Swappiness", *swappiness);
+            page.optional("  PIDs", Some(container.pids_limit).filter(|limit| *limit > 0));
         });
     });
 }
@@ -182,7 +186,7 @@ mod tests {
         };
         let spec = proto::model::ServiceSpec {
             annotations: proto::model::Annotations { name: "backup".into(), ..Default::default() },
-            task: TaskSpec { container, ..Default::default() }.into(),
+            task: TaskSpec { container: container.try_into().unwrap(), ..Default::default() }.into(),
             mode: Mode::ReplicatedJob { max_concurrent: 0, completions: 3 },
             update: UpdateConfig::default(),
             rollback: None,

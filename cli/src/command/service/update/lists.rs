@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, bail};
 use clap::Args;
-use proto::model::{DataKind, DataReference, DataTarget, GenericResource, data_references};
+use proto::model::{DataKind, DataTarget, GenericResource};
 use proto::wire;
 
 use crate::input::list_changes::{change_by_key, change_list, change_map, change_ulimits};
@@ -80,8 +80,10 @@ impl Files {
                 added.iter().map(|flag| target(kind, Some(&flag.file))),
             )?;
             // Docker removes nothing if no name matches, and scripts rely on that.
-            let has =
-                |name: &str| data_references(container).any(|data| data.kind == kind && data.name == name);
+            let has = |name: &str| match kind {
+                DataKind::Secret => container.secrets.iter().any(|secret| secret.secret_name == name),
+                DataKind::Config => container.configs.iter().any(|config| config.config_name == name),
+            };
             for name in removed.iter().filter(|name| !has(name)) {
                 warn(format!("--{word}-rm {name}: the service has no {word} with this name"));
             }
@@ -104,7 +106,7 @@ impl Files {
 
 /// Returns the absolute path or the variable, since `db` and `/run/secrets/db` are the same target.
 fn target(kind: DataKind, file: Option<&wire::FileTarget>) -> String {
-    match (DataReference { kind, id: "", name: "", file, is_pinned: false }).target() {
+    match DataTarget::new(kind, file.map_or("", |file| &file.name)) {
         DataTarget::File(path) => path.display().to_string(),
         DataTarget::Variable(name) => name.to_owned(),
     }

@@ -1,7 +1,7 @@
 //! Secrets and configs: a name has one present version, data never change, a version that is needed stays, and none is
 //! retired behind the back of a service that follows it.
 
-use proto::model::{DataId, DataObject, TaskSpec, data_references};
+use proto::model::{DataId, DataObject, TaskSpec};
 
 use super::{Check, Rules};
 use crate::state::object::{Kind, Object, ObjectId};
@@ -14,7 +14,7 @@ const MAX_TOTAL_BYTES: usize = 200 << 20;
 
 /// The versions that a task of the spec needs.
 pub(super) fn versions(spec: &TaskSpec) -> impl Iterator<Item = DataId> {
-    data_references(&spec.container).map(|reference| reference.id.into())
+    spec.container.data_references.iter().map(|reference| reference.id.clone())
 }
 
 impl Rules for DataObject {
@@ -78,7 +78,7 @@ impl Rules for DataObject {
         let is_replaced = tables.present_version(self).is_some();
         match tables.references_to(self).find(|(_, reference)| !(is_replaced && reference.is_pinned)) {
             Some((service, reference)) => Err(Violation::Missing {
-                missing: DataId::from(reference.id).into(),
+                missing: reference.id.clone().into(),
                 by: ObjectId::from(&service.id),
             }),
             None => Ok(()),

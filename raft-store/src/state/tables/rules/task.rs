@@ -4,8 +4,8 @@
 use std::net::IpAddr;
 
 use ipnet::IpNet;
+use proto::model::MountType;
 use proto::model::{DataId, NetworkId, Task, TaskState, Text};
-use proto::wire::mount::Type;
 
 use super::{Check, Rules, data};
 use crate::state::object::{Object, ObjectId};
@@ -28,7 +28,7 @@ fn data_versions(task: &Task) -> impl Iterator<Item = DataId> {
 fn volumes(task: &Task) -> impl Iterator<Item = Text> {
     let has_container = task.status.state >= TaskState::Ready && !task.status.state.is_terminal();
     let mounts = task.spec.container.mounts.iter().filter(move |_| has_container);
-    let named = mounts.filter(|mount| mount.r#type() == Type::Volume && !mount.source.is_empty());
+    let named = mounts.filter(|mount| mount.kind == MountType::Volume && !mount.source.is_empty());
     named.map(|mount| mount.source.as_str().into())
 }
 

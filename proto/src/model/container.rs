@@ -1,0 +1,28 @@
+//! The container of a task.
+//!
+//! The conversion from the message refuses every value that these types cannot hold. A few settings remain that are not
+//! valid by construction, because they depend on placeholders or because version 0.1 stored them unchecked:
+//! [`ContainerSpec::defects`] finds those, for managers and workers alike.
+//!
+//! Code that must consider every setting destructures [`ContainerSpec`] without `..`. So the compiler lists the places
+//! that a new field needs.
+//!
+//! Invariant: a stored spec is written back as it was read. Otherwise a manager of another version would see a change,
+//! and replace the tasks. That is why optional parts stay optional, and parsed values keep their spelling.
+
+mod defects;
+mod device;
+mod health_check;
+mod host_entry;
+mod mount;
+mod privileges;
+mod spec;
+mod spelled;
+
+pub use device::{Device, InvalidDevice};
+pub use health_check::{HealthCheck, HealthTest};
+pub use host_entry::{HostAddress, HostEntry, InvalidHostEntry};
+pub use mount::{BindOptions, Consistency, Mount, MountType, Propagation, TmpfsOptions, VolumeOptions};
+pub use privileges::{AppArmorMode, Privileges, SeLinuxContext, Seccomp, SeccompMode};
+pub use spec::{ContainerSpec, DnsConfig, Ulimit};
+pub use spelled::Spelled;
