@@ -120,7 +120,7 @@ fn main() {
     ours.launch_with_defaults();
     ours.wait_ready();
     theirs.wait_ready();
-    ours.ctl(&["image", "load", "--input", &lab.archive(&lab.web_image()).display().to_string()]).ok();
+    ours.sh(&format!("swarmctl image load --input {}", lab.archive(&lab.web_image()).display())).ok();
     let client = clients().pop().expect("there is a client");
     let sides = [ours.docker_socket(), theirs.socket_path().into()];
     let sides = sides.map(|socket| Side { socket, image: lab.web_image(), client: client.clone() });

@@ -16,7 +16,7 @@ fn main() {
         return;
     }
     // A guest can be too slow for the default heartbeat.
-    let lab = Lab::swarm_with("bench esp", 1, 1, &["--dispatcher-heartbeat", "60s"]);
+    let lab = Lab::swarm_with("bench esp", 1, 1, "--dispatcher-heartbeat 60s");
     let hosts = [lab.host(1), lab.host(2)];
     let ours = overlay(&Swarmd(&lab));
     let hand = Baseline::SameLayout { mtu: MTU }.connect(hosts).map(|end| (end.netns, end.address));

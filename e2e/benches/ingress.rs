@@ -100,7 +100,7 @@ fn create(lab: &Lab, name: &str, flags: &str) {
         "service create -d --name {name} --constraint node.hostname==h2 --network net {flags} {}",
         lab.web_image()
     );
-    lab.host(1).ctl(&Vec::from_iter(line.split_whitespace())).ok();
+    lab.host(1).sh(&format!("swarmctl {line}")).ok();
 }
 
 /// Compares the time until all nodes answer on the port with the time until a task on another node reaches a service without one.
@@ -119,7 +119,7 @@ fn first_answers(lab: &Lab, what: &str) {
             let end =
                 if flags.is_empty() { until_answered(client, "timed") } else { nodes.max().unwrap_or(start) };
             seconds.extend((round > 0).then(|| (end - start).as_secs_f64()));
-            lab.host(1).ctl(&["service", "rm", "timed"]).ok();
+            lab.host(1).sh("swarmctl service rm timed").ok();
             wait("the service to be gone", TIMEOUT, || {
                 (namespaces() == before).then_some(()).ok_or("it is there")
             });

@@ -18,8 +18,11 @@ fn main() {
     h1.create_network("net", "10.0.9.0/24");
     let image = format!("{}:1", lab.graceful_image());
     for (name, place) in [("client", "node.hostname==h1"), ("server", "node.hostname==h2")] {
-        let create = ["service", "create", "--constraint", place, "--network", "net", "--name", name];
-        h1.ctl(&[&create[..], &[&image, "/bin/graceful"]].concat()).ok();
+        h1.sh(&format!(
+            "swarmctl service create --constraint {place} --network net --name {name} \
+             {image} /bin/graceful"
+        ))
+        .ok();
     }
     let server = &h1.wait_running("server", 1)[0];
     let [client, serving] = [&h1.wait_running("client", 1)[0], server].map(|task| lab.enter(task));

@@ -83,7 +83,7 @@ fn save(runtime: &Runtime, table: &Table, host: &Host, etcd: &Members) {
     let (pid, file) = (host.pid(), file(host));
     let before = mebibytes(resident_kib(pid));
     reset_peak(pid);
-    let took = seconds(|| drop(host.ctl(&["swarm", "snapshot", "save", &file]).ok()));
+    let took = seconds(|| drop(host.sh(&format!("swarmctl swarm snapshot save {file}")).ok()));
     let bytes = fs::metadata(&file).map_or(0, |data| data.len());
     let mut their_bytes = 0;
     let theirs = seconds(|| their_bytes = runtime.block_on(etcd.snapshot_bytes()));
@@ -118,7 +118,7 @@ fn restore(runtime: &Runtime, table: &Table, lab: &Lab) {
     host.wait_ready();
     let addr = host.addr().to_string();
     let took = seconds(|| {
-        host.ctl(&["swarm", "snapshot", "restore", "--advertise-addr", &addr, &file(host)]).ok();
+        host.sh(&format!("swarmctl swarm snapshot restore --advertise-addr {addr} {}", file(host))).ok();
         take_write(runtime, host, "restored");
     });
     table.single("restored to a write", "s", took);

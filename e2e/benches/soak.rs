@@ -25,7 +25,7 @@ const WITHOUT_LEADER: [&str; 4] = ["no leader", "no answer within", "lost the le
 /// A way in which tasks fail.
 struct Failure {
     name: &'static str,
-    flags: &'static [&'static str],
+    flags: &'static str,
     image: &'static str,
     script: &'static str,
     /// A part of the error of each task that has failed.
@@ -35,34 +35,29 @@ struct Failure {
 const FAILURES: [Failure; 5] = [
     Failure {
         name: "image",
-        flags: &["--no-resolve-image"],
+        flags: "--no-resolve-image",
         image: "missing",
         script: "true",
         explanation: "No such image",
     },
-    Failure { name: "crash", flags: &[], image: "web", script: "exit 3", explanation: "non-zero exit (3)" },
+    Failure { name: "crash", flags: "", image: "web", script: "exit 3", explanation: "non-zero exit (3)" },
     Failure {
         name: "health",
-        flags: &[
-            "--health-cmd=false",
-            "--health-interval=5s",
-            "--health-retries=1",
-            "--stop-grace-period=1s",
-        ],
+        flags: "--health-cmd=false --health-interval=5s --health-retries=1 --stop-grace-period=1s",
         image: "web",
         script: "sleep 1000",
         explanation: "unhealthy",
     },
     Failure {
         name: "memory",
-        flags: &["--limit-memory=16M"],
+        flags: "--limit-memory=16M",
         image: "web",
         script: "exec dd if=/dev/zero of=/dev/null bs=64M",
         explanation: "out of memory",
     },
     Failure {
         name: "disk",
-        flags: &["--mount=type=tmpfs,target=/data,tmpfs-size=1M"],
+        flags: "--mount=type=tmpfs,target=/data,tmpfs-size=1M",
         image: "web",
         script: "cat /dev/zero >/data/file || exit 28",
         explanation: "non-zero exit (28)",
@@ -111,16 +106,16 @@ fn create_all(lab: &Lab, count: usize) {
 /// The machine is so overloaded that the managers lose their leader for seconds. Commands are refused meanwhile.
 fn remove_all(manager: &Host) {
     wait("all services and tasks to be removed", TIMEOUT * 10, || {
-        let services: Vec<ServiceRow> = manager.try_rows(&["service", "ls"])?;
+        let services: Vec<ServiceRow> = manager.try_rows("swarmctl service ls")?;
         if !services.is_empty() {
             let names = services.iter().map(|service| service.name.as_str());
-            let remove = Vec::from_iter(["service", "rm"].into_iter().chain(names));
-            let removed = manager.ctl_within(TIMEOUT * 5, &remove);
+            let remove = format!("swarmctl service rm {}", Vec::from_iter(names).join(" "));
+            let removed = manager.sh_within(TIMEOUT * 5, &remove);
             let lacks_leader = |line: &str| WITHOUT_LEADER.iter().any(|part| line.contains(part));
             let met_election = !removed.stderr.is_empty() && removed.stderr.lines().all(lacks_leader);
             assert!(removed.succeeded() || met_election, "{removed}");
         }
-        match (services.len(), manager.try_rows::<TaskRow>(&["task", "ls"])?.len()) {
+        match (services.len(), manager.try_rows::<TaskRow>("swarmctl task ls")?.len()) {
             (0, 0) => Ok(()),
             (services, tasks) => Err(format!("{services} services and {tasks} tasks are left")),
         }
@@ -134,11 +129,15 @@ fn delay_of(services: usize) -> Duration {
 fn create(lab: &Lab, number: usize, count: usize) {
     let failure = &FAILURES[number % FAILURES.len()];
     let (name, network) = (format!("{}-{number}", failure.name), format!("net{}", number * NETWORKS / count));
-    let create = ["service", "create", "--detach", "--name", &name, "--network", &network];
-    let delay = format!("{}s", delay_of(count).as_secs());
-    let restart = ["--replicas", REPLICAS, "--restart-delay", &delay];
-    let program = [&lab.image(failure.image), "sh", "-c", failure.script];
-    lab.host(1).ctl(&[&create[..], &restart, failure.flags, &program].concat()).ok();
+    let Failure { flags, image, script, .. } = failure;
+    let create = format!(
+        "swarmctl service create --detach --name {name} --network {network} --replicas {REPLICAS} --restart-delay {}s \
+         {flags} {} sh -c {}",
+        delay_of(count).as_secs(),
+        lab.image(image),
+        e2e::quoted(script)
+    );
+    lab.host(1).sh(&create).ok();
 }
 
 /// Once a minute, kills containerd and shims on the next host, and kills and restarts the leader. Returns the tasks that have failed
@@ -149,7 +148,8 @@ fn kill_each_minute(lab: &Lab, minutes: usize, spared: &[TaskRow]) -> HashMap<St
     let mut collect_failures = || {
         let has_failed =
             |task: &TaskRow| ["Failed", "Rejected"].iter().any(|state| task.current_state.starts_with(state));
-        let tasks = wait("the list of tasks", TIMEOUT, || lab.host(1).try_rows::<TaskRow>(&["task", "ls"]));
+        let tasks =
+            wait("the list of tasks", TIMEOUT, || lab.host(1).try_rows::<TaskRow>("swarmctl task ls"));
         failed.extend(tasks.into_iter().filter(has_failed).map(|task| (task.id.clone(), task)));
         failed.len()
     };
@@ -200,7 +200,7 @@ fn end(pid: i32) {
 /// Lists fail during an election.
 fn leader(lab: &Lab) -> &Host {
     wait("a leader", TIMEOUT, || {
-        let nodes: Vec<NodeRow> = lab.host(1).try_rows(&["node", "ls"])?;
+        let nodes: Vec<NodeRow> = lab.host(1).try_rows("swarmctl node ls")?;
         let leader = nodes.into_iter().find(|node| node.manager_status == "Leader");
         leader.map(|node| lab.host_named(&node.hostname)).ok_or_else(|| "there is none".to_owned())
     })

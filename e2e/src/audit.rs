@@ -23,7 +23,8 @@ const ENDED: [&str; 6] = ["complete", "shutdown", "failed", "rejected", "remove"
 
 /// Returns the problems in the swarm, as the first manager that answers shows it; none if no manager answers.
 pub(crate) fn problems(hosts: &[Host]) -> Vec<String> {
-    let Some(manager) = hosts.iter().find(|host| host.is_started() && read(host, &["node", "ls"]).is_some())
+    let Some(manager) =
+        hosts.iter().find(|host| host.is_started() && read(host, "swarmctl node ls").is_some())
     else {
         return Vec::new();
     };
@@ -44,9 +45,9 @@ pub(crate) fn problems(hosts: &[Host]) -> Vec<String> {
 /// skipped.
 pub(crate) fn repairs(hosts: &[Host]) -> Vec<String> {
     let of = |host: &Host| {
-        let output = host.ctl_within(TIMEOUT, &["network", "audit", "--format", "json"]);
+        let output = host.sh_within(TIMEOUT, "swarmctl network audit --format json");
         let audit: Option<Value> = serde_json::from_str(&output.stdout).ok();
-        let audit = audit.or_else(|| read(host, &["info"])?.into_iter().next())?;
+        let audit = audit.or_else(|| read(host, "swarmctl info")?.into_iter().next())?;
         let count = audit["NetworkMended"].as_u64()?;
         (count > 0).then(|| format!("{} repaired its network: {audit}\n{}", host.name(), repair_log(host)))
     };
@@ -67,8 +68,8 @@ struct Swarm {
     tasks: Vec<Value>,
 }
 
-fn read(host: &Host, arguments: &[&str]) -> Option<Vec<Value>> {
-    let output = host.ctl_within(TIMEOUT, &[arguments, &["--format", "json"]].concat());
+fn read(host: &Host, command: &str) -> Option<Vec<Value>> {
+    let output = host.sh_within(TIMEOUT, &format!("{command} --format json"));
     let values = serde_json::Deserializer::from_str(&output.stdout).into_iter::<Value>();
     let values: Vec<Value> = values.collect::<Result<_, _>>().ok().filter(|_| output.succeeded())?;
     let flat = |value| if let Value::Array(list) = value { list } else { vec![value] };
@@ -77,9 +78,13 @@ fn read(host: &Host, arguments: &[&str]) -> Option<Vec<Value>> {
 
 /// Reads each object in detail; returns none if one was removed in between.
 fn read_all(host: &Host, object: &str) -> Option<Vec<Value>> {
-    let rows = read(host, &[object, "ls"])?;
+    let rows = read(host, &format!("swarmctl {object} ls"))?;
     let ids: Vec<&str> = rows.iter().filter_map(|row| row["ID"].as_str()).collect();
-    if ids.is_empty() { Some(Vec::new()) } else { read(host, &[&[object, "inspect"], &ids[..]].concat()) }
+    if ids.is_empty() {
+        Some(Vec::new())
+    } else {
+        read(host, &format!("swarmctl {object} inspect {}", ids.join(" ")))
+    }
 }
 
 impl Swarm {
@@ -87,7 +92,7 @@ impl Swarm {
         Some(Self {
             networks: read_all(manager, "network")?,
             services: read_all(manager, "service")?,
-            tasks: read(manager, &["task", "ls"])?,
+            tasks: read(manager, "swarmctl task ls")?,
         })
     }
 

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
+use serde_json::Value;
 
 use crate::netns;
 
@@ -52,6 +53,35 @@ impl Output {
         assert!(self.stdout.trim().is_empty(), "expected no output beside the error: {self}");
         assert!(self.stderr.trim_end().lines().count() == 1, "expected one line of error: {self}");
         self.stderr.trim_end().to_owned()
+    }
+
+    /// Asserts that the command has succeeded, and that its standard output contains `part`.
+    #[track_caller]
+    pub fn prints(self, part: &str) {
+        assert!(self.succeeded() && self.stdout.contains(part), "expected {part:?}: {self}");
+    }
+
+    /// Asserts that the command has failed, and that its standard error contains `reason`.
+    #[track_caller]
+    pub fn fails(self, reason: &str) {
+        assert!(!self.succeeded() && self.stderr.contains(reason), "expected the error {reason:?}: {self}");
+    }
+
+    /// Returns the objects that `--format json` has printed, either as one array or one a line.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the command has failed or printed anything else.
+    #[track_caller]
+    pub fn objects(self) -> Vec<Value> {
+        assert!(self.succeeded(), "{self}");
+        let values: Result<Vec<Value>, _> =
+            serde_json::Deserializer::from_str(&self.stdout).into_iter().collect();
+        let values = values.unwrap_or_else(|error| panic!("no JSON: {error}: {self}"));
+        values
+            .into_iter()
+            .flat_map(|value| if let Value::Array(list) = value { list } else { vec![value] })
+            .collect()
     }
 }
 

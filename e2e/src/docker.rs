@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use crate::command::{Output, run, start_logged, stop};
+use crate::command::{self, Output, run, start_logged, stop};
 use crate::host::Host;
 use crate::lab::Lab;
 use crate::registry;
@@ -93,6 +93,12 @@ impl<'a> Daemon<'a> {
         self.process.id() as i32
     }
 
+    /// Like [`Host::sh`], where `docker` talks to this daemon.
+    pub fn sh(&self, script: &str) -> Output {
+        self.host.run_script(command::TIMEOUT, None, self.socket_path().as_ref(), script)
+    }
+
+    /// Runs Docker's client without a shell, whose time must not count in a benchmark.
     pub fn docker(&self, arguments: &[&str]) -> Output {
         let socket = Self::socket(self.host);
         run("docker", &[&["-H", &socket], arguments].concat())

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 use crate::TIMEOUT;
-use crate::command::{Output, run};
 use crate::host::Host;
 
 /// All of Docker's clients on the `PATH`, such as Debian's and a newer one.
@@ -25,17 +24,6 @@ pub fn clients() -> Vec<String> {
 }
 
 impl Host {
-    /// Runs one of [`clients`] with the words of `line`.
-    pub fn docker(&self, client: &str, line: &str) -> Output {
-        self.docker_with(client, &Vec::from_iter(line.split_whitespace()))
-    }
-
-    pub fn docker_with(&self, client: &str, arguments: &[&str]) -> Output {
-        let (socket, config) = (self.docker_socket(), self.folder().join("docker-config"));
-        let options = format!("--host unix://{} --config {}", socket.display(), config.display());
-        run(client, &Vec::from_iter(options.split(' ').chain(arguments.iter().copied())))
-    }
-
     /// Calls [`request`] on this host's socket.
     pub fn request(&self, line: &str, body: &str) -> (u16, Value) {
         request(&self.docker_socket(), line, body)

@@ -9,9 +9,8 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use parking_lot::{Mutex, MutexGuard};
-use serde_json::Value;
 
-use crate::command::{self, Background, Output, netns_command, run, run_in_netns, start_logged};
+use crate::command::{Background, netns_command, run, run_in_netns, start_logged};
 use crate::paths::{LabPaths, program};
 use crate::process::find_processes;
 use crate::registry;
@@ -108,11 +107,6 @@ impl Host {
         self.sh(&own).ok();
     }
 
-    /// Runs a shell script in the host's network namespace.
-    pub fn sh(&self, script: &str) -> Output {
-        run_in_netns(&self.netns(), "sh", &["-ec", script])
-    }
-
     /// Runs `work` on a thread in the host's network namespace.
     pub fn in_netns<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
         netns::run_in(&self.netns(), work)
@@ -126,50 +120,6 @@ impl Host {
 
     pub(crate) fn command(&self, program: &str) -> Command {
         netns_command(&self.netns(), program)
-    }
-
-    /// Runs `swarmctl` against this host's daemon.
-    pub fn ctl(&self, arguments: &[&str]) -> Output {
-        self.ctl_within(command::TIMEOUT, arguments)
-    }
-
-    /// Runs `swarmctl` like `ctl`, but ends it after `bound`, with an exit code other than 0.
-    pub fn ctl_within(&self, bound: Duration, arguments: &[&str]) -> Output {
-        let socket = self.socket();
-        command::run_within(bound, &program("swarmctl"), &[&["-H", &socket], arguments].concat())
-    }
-
-    /// Runs `swarmctl` like `ctl`, with a line on its standard input.
-    pub fn ctl_with_input(&self, line: &str, arguments: &[&str]) -> Output {
-        let (socket, program) = (self.socket(), program("swarmctl"));
-        let piped = ["-ec", "printf '%s\\n' \"$0\" | \"$@\"", line, &program, "-H", &socket];
-        command::run("sh", &[&piped, arguments].concat())
-    }
-
-    /// Runs `swarmctl` like `ctl`, with Docker's client configuration in the folder `config`.
-    pub fn ctl_with_config(&self, config: &Path, arguments: &[&str]) -> Output {
-        let (config, program) = (format!("DOCKER_CONFIG={}", config.display()), program("swarmctl"));
-        let socket = self.socket();
-        command::run("env", &[&[config.as_str(), &program, "-H", &socket], arguments].concat())
-    }
-
-    /// Runs `swarmctl … --format json` and returns the objects that it prints, either as one array or one a
-    /// line.
-    ///
-    /// # Panics
-    ///
-    /// Panics if the command fails or prints anything else.
-    #[track_caller]
-    pub fn ctl_json(&self, arguments: &[&str]) -> Vec<Value> {
-        let output = self.ctl(&[arguments, &["--format", "json"]].concat());
-        let shown = output.to_string();
-        let text = output.ok();
-        let values: Result<Vec<Value>, _> = serde_json::Deserializer::from_str(&text).into_iter().collect();
-        let values = values.unwrap_or_else(|error| panic!("no JSON: {error}: {shown}"));
-        values
-            .into_iter()
-            .flat_map(|value| if let Value::Array(list) = value { list } else { vec![value] })
-            .collect()
     }
 
     /// Starts `swarmd` and waits until it answers.
@@ -259,7 +209,7 @@ impl Host {
     pub fn wait_ready(&self) {
         wait(&format!("swarmd of {} to answer", self.name), READY, || {
             self.assert_alive();
-            let answer = self.ctl(&["info"]);
+            let answer = self.sh("swarmctl info");
             if answer.succeeded() { Ok(()) } else { Err(answer) }
         });
     }
@@ -422,8 +372,9 @@ impl Host {
     }
 
     pub(crate) fn describe(&self) -> String {
-        let views = [&["node", "ls"][..], &["service", "ls"], &["task", "ls", "--format", "json"], &["info"]];
-        let views = views.map(|view| self.ctl_within(Duration::from_secs(5), view).to_string());
+        let views = ["node ls", "service ls", "task ls --format json", "info"];
+        let views =
+            views.map(|view| self.sh_within(Duration::from_secs(5), &format!("swarmctl {view}")).to_string());
         format!("{}\n{}", views.join("\n"), host_state::describe(&self.netns(), &self.folder, &self.cgroup()))
     }
 

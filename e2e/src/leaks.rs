@@ -15,8 +15,8 @@ fn traces(host: &Host) -> BTreeSet<String> {
 pub fn warm_up(lab: &Lab, host: &Host) -> BTreeSet<String> {
     let placed = format!("node.hostname=={}", host.name());
     let first = lab.host(1);
-    first.ctl(&["service", "create", "--name", "first", "--constraint", &placed, &lab.web_image()]).ok();
-    first.ctl(&["service", "rm", "first"]).ok();
+    first.sh(&format!("swarmctl service create --name first --constraint {placed} $IMG")).ok();
+    first.sh("swarmctl service rm first").ok();
     let ends = format!("/{}", host.name());
     wait("the first task to be gone", TIMEOUT, || {
         let left = host.container_state();

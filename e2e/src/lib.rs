@@ -9,7 +9,7 @@
 //!
 //! ```no_run
 //! let lab = e2e::Lab::swarm("two replicas", 1, 1);
-//! lab.shell(1, "swarmctl service create --name web --replicas 2 $IMG").ok();
+//! lab.host(1).sh("swarmctl service create --name web --replicas 2 $IMG").ok();
 //! let tasks = lab.host(1).wait_running("web", 2);
 //! assert_ne!(tasks[0].node, tasks[1].node);
 //! ```
@@ -62,6 +62,7 @@ pub use paths::program;
 pub use ping::{Ping, PingReport};
 pub use process::{cpu_ticks, find_processes, open_files, peak_kib, reset_peak, resident_kib};
 pub use rows::{NetworkRow, NodeRow, ServiceRow, TaskRow};
+pub use shell::quoted;
 pub use swarm::TIMEOUT;
 pub use task::TaskProcess;
 pub use underlay::LoopBack;

@@ -7,8 +7,10 @@ use std::net::{IpAddr, Ipv4Addr};
 use serde_json::Value;
 
 use crate::command::Output;
+use crate::command::run;
 use crate::docker::DockerSwarm;
 use crate::lab::Lab;
+use crate::paths::program;
 use crate::process;
 use crate::swarm::TIMEOUT;
 use crate::task::TaskProcess;
@@ -133,7 +135,8 @@ impl Orchestrator for Swarmd<'_> {
     }
 
     fn command_on(&self, number: usize, arguments: &[&str]) -> Output {
-        self.0.host(number).ctl(arguments)
+        // Without a shell, whose time must not count in a benchmark.
+        run(&program("swarmctl"), &[&["-H", &self.0.host(number).socket()], arguments].concat())
     }
 
     fn inspect_task(&self, id: &str) -> Output {

@@ -22,11 +22,11 @@ impl Lab {
     /// Forms a swarm in which the first `managers` hosts are managers and the next `workers` hosts are
     /// workers.
     pub fn swarm(story: &str, managers: u8, workers: u8) -> Self {
-        Self::swarm_with(story, managers, workers, &[])
+        Self::swarm_with(story, managers, workers, "")
     }
 
     /// Forms a swarm like `swarm`, with more arguments for `swarm init`.
-    pub fn swarm_with(story: &str, managers: u8, workers: u8, init: &[&str]) -> Self {
+    pub fn swarm_with(story: &str, managers: u8, workers: u8, init: &str) -> Self {
         let lab = Self::new(story, managers + workers);
         lab.hosts().iter().for_each(Host::launch);
         lab.form(managers, init);
@@ -37,12 +37,12 @@ impl Lab {
     pub fn swarm_with_defaults(story: &str, managers: u8) -> Self {
         let lab = Self::new(story, managers);
         lab.hosts().iter().for_each(Host::launch_with_defaults);
-        lab.form(managers, &[]);
+        lab.form(managers, "");
         lab
     }
 
     /// Forms a swarm of the hosts, on which `swarmd` has been launched.
-    fn form(&self, managers: u8, init: &[&str]) {
+    fn form(&self, managers: u8, init: &str) {
         self.hosts().iter().for_each(Host::wait_ready);
 
         let first = self.host(1);
@@ -70,23 +70,23 @@ impl Lab {
 
 impl Host {
     /// Makes this host the first manager of a new swarm.
-    pub fn init(&self, more: &[&str]) {
+    pub fn init(&self, more: &str) {
         let addr = self.addr().to_string();
-        self.ctl(&[&["swarm", "init", "--advertise-addr", &addr], more].concat()).ok();
+        self.sh(&format!("swarmctl swarm init --advertise-addr {addr} {more}")).ok();
     }
 
     /// Returns the token with which a `role` joins.
     pub fn token(&self, role: &str) -> String {
-        self.ctl(&["swarm", "join-token", "-q", role]).ok()
+        self.sh(&format!("swarmctl swarm join-token -q {role}")).ok()
     }
 
     pub fn join(&self, token: &str, manager: &Self) -> Output {
-        self.ctl(&["swarm", "join", "--token", token, &format!("{}:2377", manager.addr())])
+        self.sh(&format!("swarmctl swarm join --token {token} {}:2377", manager.addr()))
     }
 
     #[track_caller]
     pub fn nodes(&self) -> Vec<NodeRow> {
-        self.rows(&["node", "ls"])
+        self.rows("swarmctl node ls")
     }
 
     #[track_caller]
@@ -99,7 +99,7 @@ impl Host {
     #[track_caller]
     pub fn wait_nodes(&self, count: usize) {
         wait(&format!("{count} nodes to be ready"), TIMEOUT, || {
-            let nodes: Vec<NodeRow> = self.try_rows(&["node", "ls"])?;
+            let nodes: Vec<NodeRow> = self.try_rows("swarmctl node ls")?;
             let ready = nodes.iter().filter(|node| node.status == "Ready").count();
             if ready == count { Ok(()) } else { Err(format!("{ready} of {count} are: {nodes:#?}")) }
         });
@@ -109,7 +109,7 @@ impl Host {
     #[track_caller]
     pub fn wait_status(&self, hostname: &str, status: &str, bound: Duration) {
         wait(&format!("node {hostname} to be {status}"), bound, || {
-            let nodes: Vec<NodeRow> = self.try_rows(&["node", "ls"])?;
+            let nodes: Vec<NodeRow> = self.try_rows("swarmctl node ls")?;
             let seen = nodes.iter().any(|node| node.hostname == hostname && node.status == status);
             if seen { Ok(()) } else { Err(format!("{nodes:#?}")) }
         });
@@ -117,17 +117,17 @@ impl Host {
 
     #[track_caller]
     pub fn services(&self) -> Vec<ServiceRow> {
-        self.rows(&["service", "ls"])
+        self.rows("swarmctl service ls")
     }
 
     #[track_caller]
     pub fn networks(&self) -> Vec<NetworkRow> {
-        self.rows(&["network", "ls"])
+        self.rows("swarmctl network ls")
     }
 
     #[track_caller]
     pub fn all_tasks(&self) -> Vec<TaskRow> {
-        self.rows(&["task", "ls"])
+        self.rows("swarmctl task ls")
     }
 
     /// Returns the tasks of the service, including those that have ended.
@@ -174,7 +174,7 @@ impl Host {
         found: impl Fn(&[TaskRow]) -> Option<T>,
     ) -> T {
         wait(what, bound, || {
-            let mut tasks: Vec<TaskRow> = self.try_rows(&["task", "ls"])?;
+            let mut tasks: Vec<TaskRow> = self.try_rows("swarmctl task ls")?;
             tasks.retain(|task| task.belongs_to(service));
             found(&tasks).ok_or_else(|| summary(&tasks))
         })
@@ -183,22 +183,24 @@ impl Host {
     /// Creates an overlay network and returns its id.
     #[track_caller]
     pub fn create_network(&self, name: &str, subnet: &str) -> String {
-        self.ctl(&["network", "create", "--driver", "overlay", "--subnet", subnet, name]).ok()
+        self.sh(&format!("swarmctl network create --driver overlay --subnet {subnet} {name}")).ok()
     }
 
     /// Creates a service of the image with the web server and waits for it to converge.
     #[track_caller]
     pub fn create_web(&self, lab: &Lab, name: &str, network: &str, replicas: usize) -> Vec<TaskRow> {
         let (image, count) = (lab.web_image(), replicas.to_string());
-        self.ctl(&["service", "create", "--replicas", &count, "--network", network, "--name", name, &image])
-            .ok();
+        self.sh(&format!(
+            "swarmctl service create --replicas {count} --network {network} --name {name} {image}"
+        ))
+        .ok();
         self.wait_running(name, replicas)
     }
 
     /// Returns the one object that `<object> inspect` shows.
     #[track_caller]
     pub fn inspect(&self, object: &str, name: &str) -> Value {
-        let mut found = self.ctl_json(&[object, "inspect", name]);
+        let mut found = self.sh(&format!("swarmctl {object} inspect {name} --format json")).objects();
         assert!(found.len() == 1, "{object} inspect {name} shows {} objects", found.len());
         found.remove(0)
     }
@@ -206,24 +208,18 @@ impl Host {
     /// Returns the ids of all networks, services and nodes, to show that a command has not changed anything.
     #[track_caller]
     pub fn object_ids(&self) -> BTreeMap<&'static str, BTreeSet<String>> {
-        let views = [
-            ("networks", ["network", "ls", "-q"]),
-            ("services", ["service", "ls", "-q"]),
-            ("nodes", ["node", "ls", "-q"]),
-        ];
-        let views =
-            views.map(|(kind, view)| (kind, self.ctl(&view).ok().lines().map(str::to_owned).collect()));
-        BTreeMap::from(views)
+        let ids = |kind| self.sh(&format!("swarmctl {kind} ls -q")).ok().lines().map(str::to_owned).collect();
+        BTreeMap::from(["network", "service", "node"].map(|kind| (kind, ids(kind))))
     }
 
     #[track_caller]
-    fn rows<T: DeserializeOwned + Debug>(&self, arguments: &[&str]) -> Vec<T> {
-        self.try_rows(arguments).unwrap_or_else(|error| panic!("{error}"))
+    fn rows<T: DeserializeOwned + Debug>(&self, command: &str) -> Vec<T> {
+        self.try_rows(command).unwrap_or_else(|error| panic!("{error}"))
     }
 
     /// Returns the rows that a list command prints, or why it has failed, as it may during an election.
-    pub fn try_rows<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<Vec<T>, String> {
-        let output = self.ctl(&[arguments, &["--format", "json"]].concat());
+    pub fn try_rows<T: DeserializeOwned>(&self, command: &str) -> Result<Vec<T>, String> {
+        let output = self.sh(&format!("{command} --format json"));
         if !output.succeeded() {
             return Err(output.to_string());
         }

@@ -77,7 +77,7 @@ impl Host {
     /// Returns the warning of `swarmctl info` that contains `text`.
     #[track_caller]
     pub fn warning(&self, text: &str) -> Option<String> {
-        let info = self.ctl_json(&["info"]).remove(0);
+        let info = self.sh("swarmctl info --format json").objects().remove(0);
         let mut warnings =
             info["Warnings"].as_array().into_iter().flatten().filter_map(|warning| warning.as_str());
         warnings.find(|warning| warning.contains(text)).map(str::to_owned)

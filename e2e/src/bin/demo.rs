@@ -52,8 +52,8 @@ fn show(keep: bool) -> Result<(), Box<dyn Error>> {
     }
 
     title("The service goes, and with it every trace of the network");
-    run_and_show(lab.host(1), &["service", "rm", SERVICE]);
-    run_and_show(lab.host(1), &["network", "rm", NETWORK]);
+    run_and_show(lab.host(1), &format!("swarmctl service rm {SERVICE}"));
+    run_and_show(lab.host(1), &format!("swarmctl network rm {NETWORK}"));
     wait("the namespaces to be gone", TIMEOUT, || {
         let left: Vec<_> = lab.hosts().iter().flat_map(Host::namespaces).collect();
         if left.is_empty() { Ok(()) } else { Err(format!("{left:?}")) }
@@ -66,23 +66,24 @@ fn show(keep: bool) -> Result<(), Box<dyn Error>> {
 fn main_job(lab: &Lab) -> Vec<TaskRow> {
     let (h1, image) = (lab.host(1), lab.web_image());
     title("A swarm");
-    let output = run_and_show(h1, &["swarm", "init", "--advertise-addr", &h1.addr().to_string()]);
+    let output = run_and_show(h1, &format!("swarmctl swarm init --advertise-addr {}", h1.addr()));
     let join = output.lines().map(str::trim).find(|line| line.starts_with("swarmctl swarm join"));
-    let join: Vec<&str> =
-        join.unwrap_or_else(|| panic!("no join command in: {output}")).split(' ').skip(1).collect();
+    let join = join.unwrap_or_else(|| panic!("no join command in: {output}"));
     for host in &lab.hosts()[1..] {
-        run_and_show(host, &join);
+        run_and_show(host, join);
     }
     h1.wait_nodes(3);
-    run_and_show(h1, &["node", "ls"]);
+    run_and_show(h1, "swarmctl node ls");
 
     title("A network, and a service with two replicas on it");
-    run_and_show(h1, &["network", "create", "--driver", "overlay", "--subnet", "10.0.9.0/24", NETWORK]);
-    let create = ["service", "create", "--replicas", "2", "--network", NETWORK, "--name", SERVICE, &image];
-    run_and_show(h1, &create);
+    run_and_show(h1, &format!("swarmctl network create --driver overlay --subnet 10.0.9.0/24 {NETWORK}"));
+    run_and_show(
+        h1,
+        &format!("swarmctl service create --replicas 2 --network {NETWORK} --name {SERVICE} {image}"),
+    );
     let tasks = h1.wait_running(SERVICE, 2);
-    run_and_show(h1, &["service", "ps", SERVICE]);
-    run_and_show(h1, &["task", "ls"]);
+    run_and_show(h1, &format!("swarmctl service ps {SERVICE}"));
+    run_and_show(h1, "swarmctl task ls");
     tasks
 }
 
@@ -113,10 +114,10 @@ fn show_traffic(lab: &Lab, tasks: &[TaskRow]) {
     println!("{}", lab.enter(one).get(&to).ok());
 }
 
-/// Runs `swarmctl` on `host` and shows the command and what it printed.
-fn run_and_show(host: &Host, arguments: &[&str]) -> String {
-    println!("\n{}# swarmctl {}", host.name(), arguments.join(" "));
-    let output = host.ctl(arguments).ok();
+/// Runs a command on `host` and shows the command and what it printed.
+fn run_and_show(host: &Host, command: &str) -> String {
+    println!("\n{}# {command}", host.name());
+    let output = host.sh(command).ok();
     println!("{output}");
     output
 }

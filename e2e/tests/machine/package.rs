@@ -46,7 +46,7 @@ pub fn removal_stops_everything_and_keeps_the_data(server: &Server) {
     remove(server);
     server.sh("find /var/lib/swarmd/volumes -name precious | grep -q .; rm -r /var/lib/swarmd");
     let worker = server.lab.host(1);
-    worker.ctl(&["swarm", "leave"]).ok();
+    worker.sh("swarmctl swarm leave").ok();
 }
 
 pub fn an_upgrade_adopts_the_containers_where_they_are(server: &Server) {

@@ -36,7 +36,7 @@ pub fn a_reboot_stops_containers_in_order(server: &Server) {
         assert!(!console.contains("Waiting for process"), "{console}");
         assert_eq!(server.sh("cat /srv/task /srv/container").matches("{}").count(), 2, "{before}");
         // The worker has taken over before the guest was off.
-        let on_worker = server.lab.host(1).ctl(&["ps", "--format", "{{.Names}}"]).ok();
+        let on_worker = server.lab.host(1).sh("swarmctl ps --format {{.Names}}").ok();
         assert_eq!(on_worker.matches("my-web.").count(), 2, "{on_worker}");
         wait_for_database(server);
         wait_for_replicas(server, "polite", 1);

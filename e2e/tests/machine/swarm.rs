@@ -11,7 +11,7 @@ pub fn the_commands_of_the_readme_work(server: &Server) {
     // An emulated manager may answer late.
     server.sh("swarmctl swarm update --dispatcher-heartbeat 60s");
     worker.start();
-    worker.ctl(&["swarm", "join", "--token", &token, &format!("{ADDRESS}:2377")]).ok();
+    worker.sh(&format!("swarmctl swarm join --token {token} {ADDRESS}:2377")).ok();
     server.sh(&format!(
         "swarmctl network create --driver overlay --subnet 10.0.9.0/24 my-multi-host-network
         swarmctl service create --replicas 2 --network my-multi-host-network --name my-web {}:1
@@ -39,9 +39,10 @@ pub fn both_tasks_answer_on_both_nodes(server: &Server) {
 
 #[track_caller]
 pub fn wait_for_replicas(server: &Server, service: &str, count: usize) {
-    let replicas = format!("swarmctl service ls --filter name=={service} --format '{{{{.Replicas}}}}'");
     let check = format!(
-        "{replicas} | grep '^{count}/{count}' || {{ swarmctl service ps --no-trunc {service}; false; }}"
+        "swarmctl service ls --filter name=={service} \
+         --format '{{{{.Replicas}}}}' | grep '^{count}/{count}' || {{ swarmctl service ps \
+         --no-trunc {service}; false; }}"
     );
     server.guest.wait(&format!("{count} tasks of {service}"), &check);
 }

@@ -17,15 +17,19 @@ fn of(addresses: &[IpAddr], v4: bool) -> IpAddr {
     *addresses.iter().find(|address| address.is_ipv4() == v4).unwrap_or_else(|| panic!("{addresses:?}"))
 }
 
-fn create_network(manager: &Host, arguments: &[&str]) {
-    manager.ctl(&[&["network", "create", "--driver", "overlay"], arguments].concat()).ok();
+fn create_network(manager: &Host, arguments: &str) {
+    manager.sh(&format!("swarmctl network create --driver overlay {arguments}")).ok();
 }
 
 /// Creates a service without a virtual address, so that its tasks have the first addresses.
-fn create(lab: &Lab, name: &str, replicas: usize, more: &[&str]) -> Vec<TaskRow> {
+fn create(lab: &Lab, name: &str, replicas: usize, more: &str) -> Vec<TaskRow> {
     let (image, count) = (lab.web_image(), replicas.to_string());
-    let plain = ["service", "create", "--endpoint-mode", "dnsrr", "--replicas", &count, "--name", name];
-    lab.host(1).ctl(&[&plain[..], more, &[&image]].concat()).ok();
+    lab.host(1)
+        .sh(&format!(
+            "swarmctl service create --endpoint-mode dnsrr --replicas {count} --name {name} {more} \
+             {image}"
+        ))
+        .ok();
     lab.host(1).wait_running(name, replicas)
 }
 
@@ -53,7 +57,7 @@ fn tunnel(host: &Host) -> String {
 
 pub fn tasks_on_two_hosts_reach_each_other_by_ipv4_and_ipv6(lab: &Lab) {
     let h1 = lab.host(1);
-    create_network(h1, &["--ipv6", "dual-net"]);
+    create_network(h1, "--ipv6 dual-net");
     let tasks = h1.create_web(lab, "dual-web", "dual-net", 2);
     let shown = h1.inspect("network", "dual-net");
     let subnet = shown["IPAM"]["Config"][1]["Subnet"].as_str().unwrap().to_owned();
@@ -71,7 +75,7 @@ pub fn tasks_on_two_hosts_reach_each_other_by_ipv4_and_ipv6(lab: &Lab) {
     assert_eq!(usage(h1, "dual-net", &subnet).0, 5);
 
     // Another network gets another subnet of the swarm's own block.
-    create_network(h1, &["--ipv6", "other"]);
+    create_network(h1, "--ipv6 other");
     wait("the other network to have its subnets", TIMEOUT, || {
         let other = h1.inspect("network", "other")["IPAM"]["Config"][1]["Subnet"].clone();
         let block = subnet.strip_suffix("::/64").unwrap_or_default();
@@ -95,22 +99,21 @@ fn a_swarm_runs_over_ipv6_alone() {
     }
     lab.hosts().iter().for_each(Host::wait_ready);
     let [h1, h2, h3] = [1, 2, 3].map(|number| lab.host(number));
-    let output = h1.ctl(&["swarm", "init", "--advertise-addr", "fd77::11"]).ok();
+    let output = h1.sh("swarmctl swarm init --advertise-addr fd77::11").ok();
     let join = output
         .lines()
         .map(str::trim)
         .find(|line| line.starts_with("swarmctl swarm join"))
         .unwrap()
         .to_owned();
-    let join: Vec<&str> = join.split(' ').skip(1).collect();
-    assert_eq!(join.last(), Some(&"[fd77::11]:2377"), "{output}");
-    h2.ctl(&join).ok();
-    h3.ctl(&["swarm", "join", "--token", &h1.token("manager"), "fd77::11"]).ok();
+    assert!(join.ends_with(" [fd77::11]:2377"), "{output}");
+    h2.sh(&join).ok();
+    h3.sh(&format!("swarmctl swarm join --token {} fd77::11", h1.token("manager"))).ok();
     h1.wait_nodes(3);
-    assert_eq!(h1.ctl_json(&["info"])[0]["Swarm"]["NodeAddr"], json!("fd77::11"));
+    assert_eq!(h1.sh("swarmctl info --format json").objects()[0]["Swarm"]["NodeAddr"], json!("fd77::11"));
     assert_eq!(h1.inspect("node", "h2")["Status"]["Addr"], json!("fd77::12"));
     // A command to the other manager is forwarded to the leader over IPv6 too.
-    create_network(h3, &["--subnet", "10.0.9.0/24", "--subnet", "fd00:9::/64", "net"]);
+    create_network(h3, "--subnet 10.0.9.0/24 --subnet fd00:9::/64 net");
     let tasks = h1.create_web(&lab, "web", "net", 3);
 
     let from = lab.enter(&tasks[0]);
@@ -142,9 +145,9 @@ fn tunnels_use_the_given_data_path_address_and_port() {
     }
     lab.hosts().iter().for_each(Host::wait_ready);
     let (h1, h2) = (lab.host(1), lab.host(2));
-    h1.init(&["--data-path-addr", "eth1", "--data-path-port", "7789"]);
+    h1.init("--data-path-addr eth1 --data-path-port 7789");
     let (token, addr) = (h1.token("worker"), "192.168.77.11:2377");
-    h2.ctl(&["swarm", "join", "--token", &token, "--data-path-addr", "192.168.88.12", addr]).ok();
+    h2.sh(&format!("swarmctl swarm join --token {token} --data-path-addr 192.168.88.12 {addr}")).ok();
     h1.wait_nodes(2);
 
     h1.create_network("net", "10.0.9.0/24");
@@ -163,21 +166,14 @@ fn tunnels_use_the_given_data_path_address_and_port() {
 
 pub fn a_network_uses_the_settings_of_its_config_only_network(lab: &Lab) {
     let h1 = lab.host(1);
-    let base = [
-        ["--subnet", "10.0.9.0/24"],
-        ["--gateway", "10.0.9.254"],
-        ["--ip-range", "10.0.9.0/29"],
-        ["--aux-address", "router=10.0.9.3"],
-        ["--opt", "com.docker.network.driver.mtu=1300"],
-        ["--label", "tier=back"],
-    ]
-    .concat();
-    create_network(h1, &[&["--config-only"], &base[..], &["base"]].concat());
     create_network(
         h1,
-        &["--config-from", "base", "--internal", "--attachable", "--scope", "swarm", "settings-net"],
+        "--config-only --subnet 10.0.9.0/24 --gateway 10.0.9.254 --ip-range 10.0.9.0/29 \
+         --aux-address router=10.0.9.3 --opt com.docker.network.driver.mtu=1300 \
+         --label tier=back base",
     );
-    let tasks = create(lab, "settings-web", 5, &["--network", "settings-net"]);
+    create_network(h1, "--config-from base --internal --attachable --scope swarm settings-net");
+    let tasks = create(lab, "settings-web", 5, "--network settings-net");
 
     let mut given: Vec<_> = tasks.iter().map(|task| task.address("10.0.9.")).collect();
     given.sort_unstable();
@@ -207,7 +203,7 @@ pub fn a_network_uses_the_settings_of_its_config_only_network(lab: &Lab) {
     }
     let source = h1.inspect("network", "base");
     assert_eq!((&source["ConfigOnly"], &source["Driver"]), (&json!(true), &json!("null")));
-    let refused = h1.ctl(&["network", "rm", "base"]).refused();
+    let refused = h1.sh("swarmctl network rm base").refused();
     assert!(refused.contains("base") && refused.contains("settings-net"), "{refused}");
 }
 
@@ -215,10 +211,12 @@ pub fn a_network_uses_the_settings_of_its_config_only_network(lab: &Lab) {
 fn tasks_in_all_subnets_of_a_network_reach_each_other() {
     let lab = Lab::swarm("several subnets", 1, 1);
     let h1 = lab.host(1);
-    let subnets = ["--subnet", "10.0.1.0/30", "--subnet", "10.0.2.0/24", "--gateway", "10.0.2.9", "--opt"];
     let vni = "com.docker.network.driver.overlay.vxlanid_list=5001";
-    create_network(h1, &[&subnets[..], &[vni, "net"]].concat());
-    let tasks = create(&lab, "web", 3, &["--network", "net"]);
+    create_network(
+        h1,
+        &format!("--subnet 10.0.1.0/30 --subnet 10.0.2.0/24 --gateway 10.0.2.9 --opt {vni} net"),
+    );
+    let tasks = create(&lab, "web", 3, "--network net");
     let mut given: Vec<String> = tasks.iter().map(|task| task.addresses[0].to_string()).collect();
     given.sort_unstable();
     assert_eq!(
@@ -238,21 +236,11 @@ fn tasks_in_all_subnets_of_a_network_reach_each_other() {
 
 pub fn a_service_of_one_replica_gets_the_addresses_that_it_requests(lab: &Lab) {
     let h1 = lab.host(1);
-    create_network(h1, &["--subnet", "10.2.6.0/24", "--subnet", "fd00:9::/64", "chosen-net"]);
+    create_network(h1, "--subnet 10.2.6.0/24 --subnet fd00:9::/64 chosen-net");
     let network = "name=chosen-net,ip=10.2.6.2,ip6=fd00:9::77,alias=db";
-    let create = [
-        "service",
-        "create",
-        "--restart-delay",
-        "0s",
-        "--network",
-        network,
-        "--name",
-        "db",
-        &lab.web_image(),
-    ];
+    let create = format!("swarmctl service create --restart-delay 0s --network {network} --name db $IMG");
     // The service's virtual address is chosen first, and must not be the one that its task requests.
-    h1.ctl(&create).ok();
+    h1.sh(&create).ok();
     let expected: Vec<IpAddr> = vec!["10.2.6.2".parse().unwrap(), "fd00:9::77".parse().unwrap()];
     let first = h1.wait_running("db", 1).remove(0);
     assert_eq!(addresses(h1, &first), expected);
@@ -262,7 +250,7 @@ pub fn a_service_of_one_replica_gets_the_addresses_that_it_requests(lab: &Lab) {
     assert_eq!(config["Aliases"][0], json!("db"));
 
     // After an update, and after a program that ends by itself, the next task has the same addresses.
-    h1.ctl(&["service", "update", "--env-add", "A=1", "db"]).ok();
+    h1.sh("swarmctl service update --env-add A=1 db").ok();
     let second = h1.wait_running("db", 1).remove(0);
     assert_ne!(second.id, first.id);
     assert_eq!(addresses(h1, &second), expected);
@@ -276,14 +264,13 @@ pub fn a_service_of_one_replica_gets_the_addresses_that_it_requests(lab: &Lab) {
     let others = h1.create_web(lab, "chosen-web", "chosen-net", 2);
     let task = lab.enter(&others[0]);
     assert!(expected.iter().all(|address| task.reaches(*address)));
-    let web = lab.web_image();
     for (arguments, says) in [
-        (&["service", "scale", "db=2"][..], "10.2.6.2"),
-        (&["service", "update", "--update-order", "start-first", "db"], "start-first"),
-        (&["service", "create", "--name", "x", "--network", "name=chosen-net,ip=10.2.6.2", &web], "db"),
-        (&["service", "create", "--name", "x", "--network", "name=chosen-net,ip=10.2.7.2", &web], "10.2.7.2"),
+        ("swarmctl service scale db=2", "10.2.6.2"),
+        ("swarmctl service update --update-order start-first db", "start-first"),
+        ("swarmctl service create --name x --network name=chosen-net,ip=10.2.6.2 $IMG", "db"),
+        ("swarmctl service create --name x --network name=chosen-net,ip=10.2.7.2 $IMG", "10.2.7.2"),
     ] {
-        let refused = h1.ctl(arguments).refused();
+        let refused = h1.sh(arguments).refused();
         assert!(refused.contains(says), "{refused}");
     }
 }
@@ -294,7 +281,7 @@ fn subnets_come_from_the_swarms_pool_and_avoid_the_nodes_routes() {
     lab.host(2).sh("ip route add 192.168.78.0/24 via 192.168.77.1").ok();
     lab.hosts().iter().for_each(Host::start);
     let (h1, h2) = (lab.host(1), lab.host(2));
-    h1.init(&["--default-addr-pool", "192.168.76.0/22", "--default-addr-pool-mask-length", "24"]);
+    h1.init("--default-addr-pool 192.168.76.0/22 --default-addr-pool-mask-length 24");
     h2.join(&h1.token("worker"), h1).ok();
     h1.wait_nodes(2);
     let labels = h1.inspect("node", "h2")["Description"]["Engine"]["Labels"].clone();
@@ -302,16 +289,15 @@ fn subnets_come_from_the_swarms_pool_and_avoid_the_nodes_routes() {
     assert!(routes.contains("192.168.78.0/24") && routes.contains("192.168.77.0/24"), "{labels}");
 
     let subnet = |name: &str| -> Value {
-        create_network(h1, &[name]);
+        create_network(h1, name);
         let task = h1.create_web(&lab, &format!("on-{name}"), name, 1);
         assert!(task[0].running());
         h1.inspect("network", name)["IPAM"]["Config"][0]["Subnet"].clone()
     };
     assert_eq!([subnet("a"), subnet("b")], [json!("192.168.76.0/24"), json!("192.168.79.0/24")]);
     // The pool is used up, and the tasks say so.
-    create_network(h1, &["c"]);
-    let image = lab.web_image();
-    h1.ctl(&["service", "create", "--detach", "--network", "c", "--name", "waits", &image]).ok();
+    create_network(h1, "c");
+    h1.sh("swarmctl service create --detach --network c --name waits $IMG").ok();
     let error = h1.wait_tasks("a task that says why it waits", TIMEOUT, "waits", |tasks| {
         tasks.iter().map(|task| task.error.clone()).find(|error| !error.is_empty())
     });
@@ -324,11 +310,10 @@ fn a_new_leader_continues_to_assign_addresses_in_order() {
     let h1 = lab.host(1);
     h1.create_network("net", "10.0.9.0/28");
     // On h1, which is killed, a task would be replaced once that is noticed, and the addresses would shift.
-    let brief = ["--network", "net", "--update-monitor", "0s", "--stop-grace-period", "1s"];
-    let brief = [&brief[..], &["--constraint", "node.hostname!=h1"]].concat();
-    let mut seen = vec![create(&lab, "web", 1, &brief)[0].address("10.0.9.")];
+    let brief = "--network net --update-monitor 0s --stop-grace-period 1s --constraint node.hostname!=h1";
+    let mut seen = vec![create(&lab, "web", 1, brief)[0].address("10.0.9.")];
     let mut next = |manager: &Host| {
-        manager.ctl(&["service", "update", "--force", "web"]).ok();
+        manager.sh("swarmctl service update --force web").ok();
         seen.push(manager.wait_running("web", 1)[0].address("10.0.9."));
     };
     next(h1);
@@ -336,7 +321,7 @@ fn a_new_leader_continues_to_assign_addresses_in_order() {
     h1.kill();
     let h2 = lab.host(2);
     wait("another leader", TIMEOUT, || {
-        let nodes = h2.ctl(&["node", "ls", "--format", "{{.Hostname}} {{.ManagerStatus}}"]);
+        let nodes = h2.sh("swarmctl node ls --format '{{.Hostname}} {{.ManagerStatus}}'");
         let led = nodes.stdout.lines().any(|line| line.ends_with("Leader") && !line.starts_with("h1 "));
         if led { Ok(()) } else { Err(nodes) }
     });

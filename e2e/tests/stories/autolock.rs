@@ -8,7 +8,7 @@ use e2e::{Host, Lab, TIMEOUT, wait};
 const LOCKED: &str = "Swarm is encrypted and needs to be unlocked";
 
 fn state(host: &Host) -> String {
-    let info = host.ctl_json(&["info"]).remove(0);
+    let info = host.sh("swarmctl info --format json").objects().remove(0);
     info["Swarm"]["LocalNodeState"].as_str().unwrap().to_owned()
 }
 
@@ -54,41 +54,44 @@ fn restart_locked(host: &Host) {
 }
 
 fn unlock(host: &Host, key: &str) {
-    host.ctl_with_input(key, &["swarm", "unlock"]).ok();
+    host.sh(&format!("echo {key} | swarmctl swarm unlock")).ok();
     assert_eq!(state(host), "active");
     wait(&format!("{} to serve", host.name()), TIMEOUT, || {
-        let answer = host.ctl(&["node", "ls"]);
+        let answer = host.sh("swarmctl node ls");
         if answer.succeeded() { Ok(()) } else { Err(answer) }
     });
 }
 
 fn unlock_key(host: &Host) -> String {
-    host.ctl(&["swarm", "unlock-key", "-q"]).ok()
+    host.sh("swarmctl swarm unlock-key -q").ok()
 }
 
 /// Asserts that a locked manager says that it is locked, does nothing else, and refuses wrong keys.
 fn assert_serves_nothing(locked: &Host) {
-    for refused in [&["node", "ls"][..], &["service", "ls"], &["swarm", "unlock-key"], &["network", "audit"]]
+    for refused in
+        ["swarmctl node ls", "swarmctl service ls", "swarmctl swarm unlock-key", "swarmctl network audit"]
     {
-        assert!(locked.ctl(refused).refused().contains(LOCKED), "{refused:?}");
+        assert!(locked.sh(refused).refused().contains(LOCKED), "{refused:?}");
     }
-    assert!(locked.ctl(&["swarm", "leave"]).refused().contains(LOCKED));
+    assert!(locked.sh("swarmctl swarm leave").refused().contains(LOCKED));
     assert!(!locked.sh("nc -z -w 1 127.0.0.1 2377").succeeded(), "a locked manager listens");
     let wrong = "SWMKEY-1-7c37Cc8654o6p38HnroywCi19pllOnGtbdZEgtKxZu8";
-    let refused = locked.ctl_with_input(wrong, &["swarm", "unlock"]).refused();
+    let refused = locked.sh(&format!("echo {wrong} | swarmctl swarm unlock")).refused();
     assert!(refused.contains("sealed with another unlock key"), "{refused}");
-    let refused = locked.ctl_with_input("sesame", &["swarm", "unlock"]).refused();
+    let refused = locked.sh("echo sesame | swarmctl swarm unlock").refused();
     assert!(refused.contains("must look like SWMKEY-1-"), "{refused}");
 }
 
 /// Rotates the unlock key while h3 is down, which therefore needs the old key once more. Returns the new key.
 fn rotate_unlock_key([h1, h2, h3]: [&Host; 3], first: &str) -> String {
     h3.kill();
-    h2.ctl(&["swarm", "unlock-key", "--rotate"]).ok();
+    h2.sh("swarmctl swarm unlock-key --rotate").ok();
     let second = unlock_key(h1);
     assert_ne!(first, second);
     h3.start();
-    assert!(h3.ctl_with_input(&second, &["swarm", "unlock"]).refused().contains("another unlock key"));
+    assert!(
+        h3.sh(&format!("echo {second} | swarmctl swarm unlock")).refused().contains("another unlock key")
+    );
     unlock(h3, first);
     wait("h3 to seal with the new key", TIMEOUT, || {
         let version = |host| key_file(host).lines().next().unwrap().to_owned();
@@ -96,14 +99,14 @@ fn rotate_unlock_key([h1, h2, h3]: [&Host; 3], first: &str) -> String {
     });
     [h1, h2, h3].iter().for_each(|host| wait_sealed(host, true));
     restart_locked(h3);
-    assert!(h3.ctl_with_input(first, &["swarm", "unlock"]).refused().contains("another unlock key"));
+    assert!(h3.sh(&format!("echo {first} | swarmctl swarm unlock")).refused().contains("another unlock key"));
     unlock(h3, &second);
     second
 }
 
 /// Demotes h3, which is then not locked after a restart, and promotes it, which locks it again.
 fn assert_only_managers_are_locked(h1: &Host, h3: &Host, unlock_key: &str) {
-    h1.ctl(&["node", "demote", "h3"]).ok();
+    h1.sh("swarmctl node demote h3").ok();
     wait("h3 to have unsealed its keys", TIMEOUT, || {
         let key = key_file(h3);
         if key.contains("SEALED") || h3.data_root().join("raft").exists() { Err(key) } else { Ok(()) }
@@ -111,7 +114,7 @@ fn assert_only_managers_are_locked(h1: &Host, h3: &Host, unlock_key: &str) {
     h3.terminate();
     h3.start();
     assert_eq!(state(h3), "active");
-    h1.ctl(&["node", "promote", "h3"]).ok();
+    h1.sh("swarmctl node promote h3").ok();
     wait("h3 to have sealed its keys", TIMEOUT, || {
         let sealed = h3.data_root().join("raft/data-key").exists() && key_file(h3).contains("SEALED");
         if sealed { Ok(()) } else { Err(key_file(h3)) }
@@ -135,11 +138,12 @@ fn locked_managers_serve_nothing_until_they_are_unlocked() {
         "the search finds a key that is not sealed"
     );
 
-    let said = h1.ctl(&["swarm", "update", "--autolock"]).ok();
+    let said = h1.sh("swarmctl swarm update --autolock").ok();
     let first = unlock_key(h2);
     assert!(first.starts_with("SWMKEY-1-") && said.contains(&first), "{said}");
     [h1, h2, h3].iter().for_each(|host| wait_sealed(host, true));
-    let tokens = ["worker", "manager"].map(|role| h1.ctl(&["swarm", "join-token", "-q", role]).ok());
+    let tokens =
+        ["worker", "manager"].map(|role| h1.sh(&format!("swarmctl swarm join-token -q {role}")).ok());
     let disk = on_disk(&h3.data_root());
     let secrets = [tls_key.as_bytes(), &stolen[1], first.as_bytes(), b"BEGIN PRIVATE KEY"];
     for secret in secrets.into_iter().chain(tokens.iter().map(|token| token.as_bytes())) {
@@ -150,23 +154,24 @@ fn locked_managers_serve_nothing_until_they_are_unlocked() {
     assert_serves_nothing(h3);
     h1.create_network("meanwhile", "10.0.10.0/24");
     // Its worker goes on: it runs a new task, which its old one finds by name.
-    let late = ["service", "create", "--detach", "--name", "late", "--network", "net"];
-    h1.ctl(&[&late[..], &["--constraint", "node.hostname==h3", &lab.web_image()]].concat()).ok();
+    h1.sh("swarmctl service create --detach --name late --network net \
+        --constraint node.hostname==h3 $IMG")
+        .ok();
     let old = e2e::TaskProcess { pid: on_h3 };
     old.wait_lookup("a new task on the locked manager", TIMEOUT, "tasks.late.", |answer| {
         answer.records.len() == 1
     });
-    assert!(h3.ctl(&["info"]).ok().contains("Tasks running: 2"));
+    assert!(h3.sh("swarmctl info").ok().contains("Tasks running: 2"));
     unlock(h3, &first);
     assert!(h3.networks().iter().any(|network| network.name == "meanwhile"));
     assert!(e2e::resident_kib(on_h3).is_some(), "the task on h3 was touched");
-    assert!(h3.ctl_with_input(&first, &["swarm", "unlock"]).refused().contains("not locked"));
+    assert!(h3.sh(&format!("echo {first} | swarmctl swarm unlock")).refused().contains("not locked"));
 
     let second = rotate_unlock_key([h1, h2, h3], &first);
     assert_only_managers_are_locked(h1, h3, &second);
 
-    h1.ctl(&["swarm", "update", "--autolock=false"]).ok();
-    assert!(h1.ctl(&["swarm", "unlock-key"]).refused().contains("no unlock key is set"));
+    h1.sh("swarmctl swarm update --autolock=false").ok();
+    assert!(h1.sh("swarmctl swarm unlock-key").refused().contains("no unlock key is set"));
     [h1, h2, h3].iter().for_each(|host| wait_sealed(host, false));
     h3.terminate();
     h3.start();
@@ -185,8 +190,8 @@ fn init_can_enable_autolock_and_a_locked_manager_can_leave() {
     let lab = Lab::new("init with autolock", 1);
     let h1 = lab.host(1);
     h1.start();
-    assert!(h1.ctl(&["swarm", "unlock"]).refused().contains("not part of a swarm"));
-    let said = h1.ctl(&["swarm", "init", "--autolock", "--advertise-addr", &h1.addr().to_string()]).ok();
+    assert!(h1.sh("swarmctl swarm unlock").refused().contains("not part of a swarm"));
+    let said = h1.sh(&format!("swarmctl swarm init --autolock --advertise-addr {}", h1.addr())).ok();
     let key = unlock_key(h1);
     assert!(said.contains(&key), "{said}");
     wait_sealed(h1, true);
@@ -201,11 +206,11 @@ fn init_can_enable_autolock_and_a_locked_manager_can_leave() {
     assert_eq!(h1.networks().iter().filter(|network| network.name == "net").count(), 1);
     restart_locked(h1);
     assert!(e2e::resident_kib(task).is_some(), "the task was touched");
-    h1.ctl(&["swarm", "leave", "--force"]).ok();
+    h1.sh("swarmctl swarm leave --force").ok();
     assert!(e2e::resident_kib(task).is_none(), "the task outlives its swarm");
     assert_eq!(state(h1), "inactive");
-    h1.ctl(&["swarm", "init", "--advertise-addr", &h1.addr().to_string()]).ok();
-    assert!(h1.ctl(&["swarm", "unlock-key", "--rotate"]).refused().contains("autolock is not turned on"));
+    h1.sh(&format!("swarmctl swarm init --advertise-addr {}", h1.addr())).ok();
+    assert!(h1.sh("swarmctl swarm unlock-key --rotate").refused().contains("autolock is not turned on"));
 }
 
 /// Whichever file was replaced last when the manager died, one of the two keys opens all of them.
@@ -213,15 +218,15 @@ fn init_can_enable_autolock_and_a_locked_manager_can_leave() {
 fn one_unlock_key_opens_a_manager_that_crashed_while_sealing() {
     let lab = Lab::swarm("a crash while sealing", 2, 0);
     let (h1, h2) = (lab.host(1), lab.host(2));
-    let changes: [&[&str]; 3] = [
-        &["swarm", "update", "--autolock"],
-        &["swarm", "unlock-key", "--rotate"],
-        &["swarm", "update", "--autolock=false"],
+    let changes = [
+        "swarmctl swarm update --autolock",
+        "swarmctl swarm unlock-key --rotate",
+        "swarmctl swarm update --autolock=false",
     ];
     // Before the first file is replaced nothing has changed, and after the last one everything has.
     for step in 2..=3 {
         for change in changes {
-            let output = h1.ctl(&["swarm", "unlock-key", "-q"]);
+            let output = h1.sh("swarmctl swarm unlock-key -q");
             let before = output.succeeded().then(|| output.ok());
             h2.terminate();
             h2.launch_with_failpoint(&format!("seal:@{step}"));
@@ -237,16 +242,17 @@ fn one_unlock_key_opens_a_manager_that_crashed_while_sealing() {
                 if part.count() == 2 { Ok(()) } else { Err(format!("{nodes:#?}")) }
             });
             // h1 alone has no quorum and cannot answer everything, but the change was committed.
-            h1.ctl(change);
+            h1.sh(change);
             h2.wait_exit();
-            let output = h1.ctl(&["swarm", "unlock-key", "-q"]);
+            let output = h1.sh("swarmctl swarm unlock-key -q");
             let after = output.succeeded().then(|| output.ok());
             assert_ne!(before, after);
             h2.start();
             if state(h2) == "locked" {
                 let keys = before.iter().chain(&after);
-                let opened =
-                    keys.filter(|key| h2.ctl_with_input(key, &["swarm", "unlock"]).succeeded()).count();
+                let opened = keys
+                    .filter(|key| h2.sh(&format!("echo {key} | swarmctl swarm unlock")).succeeded())
+                    .count();
                 assert_eq!(opened, 1, "{change:?} at step {step}");
             }
             assert_eq!(state(h2), "active", "{change:?} at step {step}");
@@ -261,23 +267,22 @@ fn a_snapshot_of_a_locked_swarm_is_restored_locked() {
     let lab = Lab::new("a locked swarm is restored", 2);
     let (h1, h2) = (lab.host(1), lab.host(2));
     h1.start();
-    h1.init(&["--autolock"]);
+    h1.init("--autolock");
     let key = unlock_key(h1);
     let file = lab.folder().join("snapshot").display().to_string();
-    h1.ctl(&["swarm", "snapshot", "save", &file]).ok();
+    h1.sh(&format!("swarmctl swarm snapshot save {file}")).ok();
     restart_locked(h1);
-    let refused =
-        h1.ctl(&["swarm", "init", "--force-new-cluster", "--advertise-addr", "192.168.77.11"]).refused();
+    let refused = h1.sh("swarmctl swarm init --force-new-cluster --advertise-addr 192.168.77.11").refused();
     assert!(refused.contains(LOCKED), "{refused}");
     h1.kill();
 
     h2.start();
-    h2.ctl(&["swarm", "snapshot", "restore", "--advertise-addr", "192.168.77.12", &file]).ok();
+    h2.sh(&format!("swarmctl swarm snapshot restore --advertise-addr 192.168.77.12 {file}")).ok();
     assert_eq!(unlock_key(h2), key);
     wait_sealed(h2, true);
     restart_locked(h2);
     unlock(h2, &key);
     // h1 is still locked, and was never part of the restored swarm.
     h1.start();
-    h1.ctl(&["swarm", "leave", "--force"]).ok();
+    h1.sh("swarmctl swarm leave --force").ok();
 }

@@ -36,8 +36,8 @@ fn images_are_built_if_buildkit_is_there() {
     );
 
     let _buildkitd = UnixListener::bind(socket).unwrap();
-    host.docker(&clients[0], &format!("pull {}", lab.web_image())).ok();
-    host.docker(&clients[0], &format!("tag {} base", lab.web_image())).ok();
+    host.sh_with(&clients[0], "docker pull $IMG").ok();
+    host.sh_with(&clients[0], "docker tag $IMG base").ok();
     let logins = json!({ "auths": { "registry.invalid": { "auth": "dTpw" } } });
     fs::create_dir_all(host.folder().join("docker-config")).unwrap();
     fs::write(host.folder().join("docker-config/config.json"), logins.to_string()).unwrap();
@@ -80,7 +80,10 @@ fn an_image_is_built_from_one_of_this_machine(host: &Host, client: &str, context
     let flags = "-t app -t app:1 --build-arg A=1,2 --label b=c --no-cache --add-host db:192.0.2.1 --ulimit nofile=1:2";
     let said = build(host, client, flags, context).ok();
     assert!(said.contains("#1 [internal]") && said.ends_with("Successfully tagged app:1"), "{said}");
-    assert_eq!(host.docker(client, "run --rm --network none app cat /context/greeting").ok(), "hello");
+    assert_eq!(
+        host.sh_with(client, "docker run --rm --network none app cat /context/greeting").ok(),
+        "hello"
+    );
     let image = host.request("GET /images/app:1/json", "").1;
     let given = &image["Config"]["Labels"];
     let options =

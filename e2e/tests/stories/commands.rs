@@ -9,7 +9,7 @@ pub fn objects_are_found_by_name_id_or_unique_prefix(lab: &Lab) {
     let network = h1.create_network("named-net", "10.1.1.0/24");
     h1.create_web(lab, "named-web", "named-net", 1);
     let service = h1.inspect("service", "named-web")["ID"].as_str().unwrap().to_owned();
-    assert!(h1.ctl(&["service", "ls", "-q"]).ok().lines().any(|id| id == service));
+    assert!(h1.sh("swarmctl service ls -q").ok().lines().any(|id| id == service));
 
     for name in ["named-net", &network, &network[..8]] {
         assert_eq!(h1.inspect("network", name)["Id"], serde_json::json!(network));
@@ -27,19 +27,19 @@ pub fn tables_have_dockers_columns(lab: &Lab) {
     h1.create_network("table-net", "10.1.2.0/24");
     h1.create_web(lab, "table-web", "table-net", 1);
     for (arguments, columns) in [
-        (&["node", "ls"][..], "ID HOSTNAME STATUS AVAILABILITY MANAGER STATUS LAG ENGINE VERSION"),
-        (&["service", "ls"], "ID NAME MODE REPLICAS IMAGE PORTS"),
-        (&["service", "ps", "table-web"], "ID NAME IMAGE NODE DESIRED STATE CURRENT STATE ERROR PORTS"),
-        (&["network", "ls"], "NETWORK ID NAME DRIVER SCOPE"),
+        ("swarmctl node ls", "ID HOSTNAME STATUS AVAILABILITY MANAGER STATUS LAG ENGINE VERSION"),
+        ("swarmctl service ls", "ID NAME MODE REPLICAS IMAGE PORTS"),
+        ("swarmctl service ps table-web", "ID NAME IMAGE NODE DESIRED STATE CURRENT STATE ERROR PORTS"),
+        ("swarmctl network ls", "NETWORK ID NAME DRIVER SCOPE"),
     ] {
-        let table = h1.ctl(arguments).ok();
+        let table = h1.sh(arguments).ok();
         let header: Vec<&str> = table.lines().next().unwrap().split_whitespace().collect();
         // Further columns may follow Docker's.
         assert!(header.join(" ").starts_with(columns), "{header:?}");
     }
-    let names = h1.ctl(&["service", "ls", "-q", "--format", "{{.Name}}"]).ok();
+    let names = h1.sh("swarmctl service ls -q --format {{.Name}}").ok();
     assert!(names.lines().any(|name| name == "table-web"), "the template wins over -q: {names}");
-    assert_eq!(h1.ctl(&["node", "ls", "--format", "{{.TLSStatus}}"]).ok(), "Ready");
+    assert_eq!(h1.sh("swarmctl node ls --format {{.TLSStatus}}").ok(), "Ready");
 }
 
 /// Runs `swarmctl` with its standard output in a pipe without a reader, and its standard error too if `both`.
@@ -89,9 +89,11 @@ fn info_shows_the_state_of_the_node() {
     let lab = Lab::new("info shows the state", 1);
     let h1 = lab.host(1);
     h1.start();
-    let info = |pointer: &str| h1.ctl_json(&["info"])[0].pointer(pointer).cloned().unwrap_or_default();
+    let info = |pointer: &str| {
+        h1.sh("swarmctl info --format json").objects()[0].pointer(pointer).cloned().unwrap_or_default()
+    };
     assert_eq!(info("/Swarm/LocalNodeState"), serde_json::json!("inactive"));
-    h1.init(&[]);
+    h1.init("");
     assert_eq!(info("/Swarm/LocalNodeState"), serde_json::json!("active"));
     assert_eq!(info("/Swarm/ControlAvailable"), serde_json::json!(true));
     assert_eq!(info("/Swarm/NodeAddr"), serde_json::json!("192.168.77.11"));
@@ -103,8 +105,13 @@ fn snapshot_settings_of_the_swarm_apply_to_managers() {
     let lab = Lab::new("snapshot settings", 1);
     let h1 = lab.host(1);
     h1.start();
-    h1.init(&["--max-snapshots", "1"]);
-    let raft = || h1.ctl_json(&["info"])[0].pointer("/Swarm/Cluster/Spec/Raft").cloned().unwrap();
+    h1.init("--max-snapshots 1");
+    let raft = || {
+        h1.sh("swarmctl info --format json").objects()[0]
+            .pointer("/Swarm/Cluster/Spec/Raft")
+            .cloned()
+            .unwrap()
+    };
     let settings = |interval: u64, older: u64, entries: u64| {
         serde_json::json!({
             "SnapshotInterval": interval,
@@ -113,14 +120,14 @@ fn snapshot_settings_of_the_swarm_apply_to_managers() {
         })
     };
     assert_eq!(raft(), settings(10_000, 1, 500));
-    let none = h1.ctl(&["swarm", "update", "--snapshot-interval", "0"]).refused();
+    let none = h1.sh("swarmctl swarm update --snapshot-interval 0").refused();
     assert!(none.contains("--snapshot-interval") && none.contains("1 to 1000000"), "{none}");
-    let update = ["swarm", "update", "--snapshot-interval", "5", "--log-entries-for-slow-followers", "3"];
-    h1.ctl(&update).ok();
+    let update = "swarmctl swarm update --snapshot-interval 5 --log-entries-for-slow-followers 3";
+    h1.sh(update).ok();
     assert_eq!(raft(), settings(5, 1, 3));
-    assert!(h1.ctl(&["info"]).ok().contains("Snapshot interval: 5"));
+    assert!(h1.sh("swarmctl info").ok().contains("Snapshot interval: 5"));
     for number in 0..12 {
-        h1.ctl(&["node", "update", "--label-add", &format!("attempt={number}"), "h1"]).ok();
+        h1.sh(&format!("swarmctl node update --label-add attempt={number} h1")).ok();
     }
     wait("two snapshots", TIMEOUT, || {
         let names = h1.sh(&format!("ls {}", h1.data_root().join("raft").display())).stdout;
@@ -144,7 +151,7 @@ fn settings_come_from_flags_or_from_a_file() {
     std::fs::write(&file, text).unwrap();
     h1.launch_with(&["--config", &file.display().to_string()]);
     h1.wait_ready();
-    assert_eq!(h1.ctl_json(&["info"])[0]["Name"], serde_json::json!("from-file"));
+    assert_eq!(h1.sh("swarmctl info --format json").objects()[0]["Name"], serde_json::json!("from-file"));
     assert!(h1.terminate().success());
 
     std::fs::write(&file, "hostnam = 'typo'\n").unwrap();
@@ -154,6 +161,6 @@ fn settings_come_from_flags_or_from_a_file() {
 
 pub fn completions_exist_for_bash_zsh_and_fish(lab: &Lab) {
     for shell in ["bash", "zsh", "fish"] {
-        assert!(lab.host(1).ctl(&["completion", shell]).ok().contains("swarmctl"));
+        assert!(lab.host(1).sh(&format!("swarmctl completion {shell}")).ok().contains("swarmctl"));
     }
 }

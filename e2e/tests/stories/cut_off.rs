@@ -12,7 +12,7 @@ const PREFIX: &str = "10.0.9.";
 const REPLACED: Duration = HEARTBEAT.saturating_mul(6);
 
 fn lab(story: &str) -> Lab {
-    Lab::swarm_with(story, 1, 2, &["--dispatcher-heartbeat", "2s"])
+    Lab::swarm_with(story, 1, 2, "--dispatcher-heartbeat 2s")
 }
 
 fn leave_h3(tasks: &[TaskRow], count: usize) -> Option<Vec<TaskRow>> {
@@ -51,7 +51,7 @@ fn tasks_of_a_host_that_is_cut_off_are_replaced_and_no_address_is_used_twice() {
 
     // Scaling up and down assigns every address that the managers consider free.
     for count in ["6", "3", "6", "3"] {
-        h1.ctl(&["service", "scale", &format!("web={count}")]).ok();
+        h1.sh(&format!("swarmctl service scale web={count}")).ok();
         h1.wait_tasks("the scaled service", TIMEOUT, "web", |tasks| leave_h3(tasks, count.parse().unwrap()));
     }
 
@@ -64,7 +64,7 @@ fn tasks_of_a_host_that_is_cut_off_are_replaced_and_no_address_is_used_twice() {
 
 #[test]
 fn a_swarmd_that_hangs_keeps_its_tasks_for_a_while_and_stops_replaced_ones_later() {
-    let lab = Lab::swarm_with("a swarmd that hangs", 1, 2, &["--dispatcher-heartbeat", "1s"]);
+    let lab = Lab::swarm_with("a swarmd that hangs", 1, 2, "--dispatcher-heartbeat 1s");
     let (h1, h3) = (lab.host(1), lab.host(3));
     h1.create_network("net", "10.0.9.0/24");
     let tasks = h1.create_web(&lab, "web", "net", 3);
@@ -74,7 +74,7 @@ fn a_swarmd_that_hangs_keeps_its_tasks_for_a_while_and_stops_replaced_ones_later
 
     h3.freeze();
     h1.wait_status("h3", "Disconnected", TIMEOUT);
-    let shown = h1.ctl(&["service", "ps", "web"]).ok();
+    let shown = h1.sh("swarmctl service ps web").ok();
     assert!(shown.contains("waits for swarmd on h3"), "{shown}");
     h3.resume();
     h1.wait_status("h3", "Ready", TIMEOUT);
@@ -130,7 +130,7 @@ fn the_death_of_a_machine_affects_only_its_own_tasks() {
     h3.power_on();
     h3.start();
     h1.wait_nodes(3);
-    h1.ctl(&["service", "scale", "web=6"]).ok();
+    h1.sh("swarmctl service scale web=6").ok();
     let tasks = h1.wait_running("web", 6);
     let returned =
         tasks.iter().find(|task| task.node == "h3").unwrap_or_else(|| panic!("none on h3: {tasks:#?}"));

@@ -17,18 +17,9 @@ fn in_a_guest() {
 }
 
 fn create_network(host: &Host) {
-    host.ctl(&[
-        "network",
-        "create",
-        "--driver",
-        "overlay",
-        "--subnet",
-        "10.0.9.0/24",
-        "--opt",
-        "encrypted=true",
-        "sealed",
-    ])
-    .ok();
+    host.sh("swarmctl network create --driver overlay --subnet 10.0.9.0/24 \
+        --opt encrypted=true sealed")
+        .ok();
 }
 
 /// Returns the SPIs of the host's IPsec associations.
@@ -98,9 +89,9 @@ fn inject_with(kept: &str, from: &Host, to: &Host, task: &TaskRow) {
 
 /// Gives h2 another key than the one with which h1 sends, and checks that the trace reports it.
 fn assert_a_wrong_key_is_named(h1: &Host, h2: &Host, one: &TaskRow, two: &TaskRow) {
-    let trace = ["network", "trace", "--format", "json", &one.name, &two.name];
+    let trace = format!("swarmctl network trace --format json {} {}", one.name, two.name);
     wait("the trace to find nothing wrong", GUEST_TIMEOUT, || {
-        let output = h1.ctl_within(GUEST_TIMEOUT, &trace);
+        let output = h1.sh_within(GUEST_TIMEOUT, &trace);
         if output.succeeded() { Ok(()) } else { Err(output) }
     });
     let (from, to) = (h1.addr(), h2.addr());
@@ -112,7 +103,7 @@ fn assert_a_wrong_key_is_named(h1: &Host, h2: &Host, one: &TaskRow, two: &TaskRo
         "ab".repeat(20)
     );
     h2.sh(&script).ok();
-    let output = h1.ctl_within(GUEST_TIMEOUT, &trace);
+    let output = h1.sh_within(GUEST_TIMEOUT, &trace);
     assert!(output.code == 1 && output.stdout.contains("\"Wrong\":\"key\""), "{output}");
     assert!(output.stderr.contains("key: h1 and h2 have different keys for 0x"), "{output}");
 }
@@ -149,7 +140,7 @@ fn assert_rotations_lose_nothing(hosts: [&Host; 3], inside: TaskProcess, to: &Ta
     let ping = Ping::start(inside, to.address(PREFIX));
     for _ in 0..3 {
         let old = hosts.map(|host| wait_associations(host, 4, &BTreeSet::new()));
-        assert_eq!(hosts[0].ctl_within(GUEST_TIMEOUT, &["network", "rotate-key", "sealed"]).ok(), "sealed");
+        assert_eq!(hosts[0].sh_within(GUEST_TIMEOUT, "swarmctl network rotate-key sealed").ok(), "sealed");
         hosts.iter().zip(&old).for_each(|(host, old)| _ = wait_associations(host, 4, old));
     }
     assert_none_lost(ping);
@@ -177,7 +168,7 @@ fn assert_a_rotation_outlives_its_manager(hosts: [&Host; 3], inside: TaskProcess
     h3.freeze();
     std::thread::scope(|scope| {
         // The command fails when the manager is killed.
-        scope.spawn(|| h1.ctl_within(GUEST_TIMEOUT, &["network", "rotate-key", "sealed"]));
+        scope.spawn(|| h1.sh_within(GUEST_TIMEOUT, "swarmctl network rotate-key sealed"));
         wait("h2 to receive under the new key", GUEST_TIMEOUT, || {
             let now = associations(h2).len();
             if now > 4 { Ok(()) } else { Err(format!("{now} associations")) }
@@ -220,9 +211,10 @@ fn assert_old_keys_are_useless(lab: &Lab, kept: &str, inside: TaskProcess, task:
 fn assert_the_mesh_sends_no_cleartext(lab: &Lab) {
     let h1 = lab.host(1);
     let capture = Capture::start(lab);
-    h1.ctl(&["network", "create", "--ingress", "--opt", "encrypted", "mesh"]).ok();
-    let create = ["service", "create", "--detach", "--constraint", "node.hostname==h2", "-p", "8080:80"];
-    h1.ctl(&[&create[..], &["--name", "published", &lab.web_image()]].concat()).ok();
+    h1.sh("swarmctl network create --ingress --opt encrypted mesh").ok();
+    h1.sh("swarmctl service create --detach --constraint node.hostname==h2 -p 8080:80 \
+        --name published $IMG")
+        .ok();
     wait("the page through a node without a task", GUEST_TIMEOUT, || {
         let page = lab.bridge_sh(&format!("timeout 5 busybox wget -qO- http://{}:8080/", h1.addr()));
         if page.stdout.contains("client=192.168.77.1\n") { Ok(()) } else { Err(page) }
@@ -235,16 +227,14 @@ fn assert_the_mesh_sends_no_cleartext(lab: &Lab) {
 #[ignore = "needs a kernel with ESP: see in_a_guest"]
 fn an_encrypted_network_sends_no_cleartext_and_loses_no_packet() {
     // A guest can be too slow for the default heartbeat.
-    let mut lab = Lab::swarm_with("an encrypted network", 1, 2, &["--dispatcher-heartbeat", "60s"]);
+    let mut lab = Lab::swarm_with("an encrypted network", 1, 2, "--dispatcher-heartbeat 60s");
     let before = lab.host(3).kernel_state();
     create_network(lab.host(1));
     lab.add_host();
     let [h1, h2, h3, intruder] = [1, 2, 3, 4].map(|number| lab.host(number));
     let hosts = [h1, h2, h3];
     let capture = Capture::start(&lab);
-    let service =
-        ["service", "create", "--detach", "--replicas", "3", "--network", "sealed", "--name", "web"];
-    h1.ctl(&[&service[..], &[&lab.web_image()]].concat()).ok();
+    h1.sh("swarmctl service create --detach --replicas 3 --network sealed --name web $IMG").ok();
     let tasks = h1.wait_running_within(GUEST_TIMEOUT, "web", 3);
     let [one, two, three] =
         ["h1", "h2", "h3"].map(|name| tasks.iter().find(|task| task.node == name).unwrap());
@@ -260,7 +250,7 @@ fn an_encrypted_network_sends_no_cleartext_and_loses_no_packet() {
 
     // A node without a task has no keys, and its state is clean.
     let kept = keys_towards(h3, h2);
-    h1.ctl(&["node", "update", "--availability", "drain", "h3"]).ok();
+    h1.sh("swarmctl node update --availability drain h3").ok();
     h1.wait_running_within(GUEST_TIMEOUT, "web", 3);
     for (host, count) in [(h1, 2), (h2, 2), (h3, 0)] {
         wait_associations(host, count, &BTreeSet::new());
@@ -279,11 +269,11 @@ fn an_encrypted_network_sends_no_cleartext_and_loses_no_packet() {
     assert_a_wrong_key_is_named(h1, h2, one, two);
 
     // A network on a single node needs no keys.
-    h1.ctl(&["service", "scale", "--detach", "web=1"]).ok();
+    h1.sh("swarmctl service scale --detach web=1").ok();
     [h1, h2].iter().for_each(|host| _ = wait_associations(host, 0, &BTreeSet::new()));
 
     // Two nodes are enough for a mesh, and a guest is slow.
-    h1.ctl(&["node", "update", "--label-add", "swarm.ingress=false", "h3"]).ok();
+    h1.sh("swarmctl node update --label-add swarm.ingress=false h3").ok();
     assert_the_mesh_sends_no_cleartext(&lab);
 }
 
@@ -299,7 +289,7 @@ fn tasks_of_encrypted_networks_run_or_report_what_the_kernel_lacks() {
         h1.create_web(&lab, "web", "sealed", 2);
         return;
     }
-    h1.ctl(&["service", "create", "--detach", "--network", "sealed", "--name", "web", &lab.web_image()]).ok();
+    h1.sh("swarmctl service create --detach --network sealed --name web $IMG").ok();
     let told = h1.wait_tasks("a task that says why it waits", TIMEOUT, "web", |tasks| {
         tasks.iter().find(|task| !task.error.is_empty()).map(|task| task.error.clone())
     });
@@ -307,10 +297,10 @@ fn tasks_of_encrypted_networks_run_or_report_what_the_kernel_lacks() {
         told,
         format!("no suitable node (the kernel lacks {lacks} for encrypted networks on 2 nodes: h1, h2)")
     );
-    let refused = h1.ctl(&["network", "rotate-key", "nowhere"]).refused();
+    let refused = h1.sh("swarmctl network rotate-key nowhere").refused();
     assert!(refused.contains("no such network: nowhere"), "{refused}");
     h1.create_network("open", "10.0.8.0/24");
-    let refused = h1.ctl(&["network", "rotate-key", "open"]).refused();
+    let refused = h1.sh("swarmctl network rotate-key open").refused();
     assert!(refused.contains("network \"open\" is not encrypted"), "{refused}");
     h1.create_web(&lab, "plain", "open", 2);
 }

@@ -36,10 +36,12 @@ fn short_tasks_leave_nothing_on_their_node() {
     let out = lab.folder().join("out");
     std::fs::create_dir(&out).unwrap();
     let bind = format!("type=bind,source={},target=/out", out.display());
-    let create = ["service", "create", "--detach", "--replicas", "5", "--restart-delay", "1ms"];
-    let what = ["--network", "net", "--mount", &bind, "--name", "short", &lab.web_image()];
     // The tasks exit with 0, because failed tasks would be restarted with ever longer delays.
-    h1.ctl(&[&create[..], &what, &["sh", "-c", "echo ran; echo >>/out/runs"]].concat()).ok();
+    h1.sh(&format!(
+        "swarmctl service create --detach --replicas 5 --restart-delay 1ms --network net --mount \
+         {bind} --name short $IMG sh -c 'echo ran; echo >>/out/runs'"
+    ))
+    .ok();
     let wait_runs = |count: usize| {
         wait(&format!("{count} tasks to have run"), 2 * TIMEOUT, || {
             let runs = std::fs::read_to_string(out.join("runs")).unwrap_or_default().lines().count();
@@ -53,7 +55,7 @@ fn short_tasks_leave_nothing_on_their_node() {
     // Ended tasks keep their output while they are in the history, which has 5 for each slot.
     let folders = h1.container_state().iter().filter(|line| line.starts_with("container's folder")).count();
     assert!(folders <= 5 * (5 + 3), "{folders} folders of containers");
-    h1.ctl(&["service", "rm", "short"]).ok();
+    h1.sh("swarmctl service rm short").ok();
     wait_no_trace(h1, &before);
     wait("files to be closed", TIMEOUT, || {
         let now = files();
@@ -68,18 +70,19 @@ fn a_node_recovers_from_sigkill_of_swarmd_at_any_time() {
     let (h1, h2) = (lab.host(1), lab.host(2));
     let before = warm_up(&lab, h2);
     h1.create_network("net", "10.0.9.0/24");
-    let create = ["service", "create", "--detach", "--replicas", "0", "--constraint", "node.hostname==h2"];
-    h1.ctl(&[&create[..], &["--network", "net", "--name", "web", &lab.web_image()]].concat()).ok();
+    h1.sh("swarmctl service create --detach --replicas 0 --constraint node.hostname==h2 \
+        --network net --name web $IMG")
+        .ok();
 
     for round in 0..8_u64 {
         let replicas = if round % 2 == 0 { "web=6" } else { "web=0" };
-        h1.ctl(&["service", "scale", "--detach", replicas]).ok();
+        h1.sh(&format!("swarmctl service scale --detach {replicas}")).ok();
         // The kills range from the first assignments to the last steps of stopping.
         std::thread::sleep(Duration::from_millis(40 + 110 * round));
         h2.kill();
         h2.start();
     }
-    h1.ctl(&["service", "scale", "--detach", "web=6"]).ok();
+    h1.sh("swarmctl service scale --detach web=6").ok();
     let tasks = h1.wait_running("web", 6);
     let inside: Vec<TaskProcess> = tasks.iter().map(|task| lab.enter(task)).collect();
     for task in &tasks {
@@ -89,7 +92,7 @@ fn a_node_recovers_from_sigkill_of_swarmd_at_any_time() {
     let shims = h2.processes("containerd-shim");
     assert_eq!(shims.len(), 6, "one shim for each task: {shims:?}");
 
-    h1.ctl(&["service", "rm", "web"]).ok();
+    h1.sh("swarmctl service rm web").ok();
     wait_no_trace(h2, &before);
 }
 
@@ -120,8 +123,11 @@ fn a_node_recovers_from_sigkill_at_each_step_of_starting_and_removing_a_task() {
     h1.create_network("net", "10.0.9.0/24");
     let create = |host: &str, name: &str| {
         let placed = format!("node.hostname=={host}");
-        let create = ["service", "create", "--detach", "--restart-delay", "1ms", "--constraint", &placed];
-        h1.ctl(&[&create[..], &["--network", "net", "--name", name, &lab.web_image()]].concat()).ok();
+        h1.sh(&format!(
+            "swarmctl service create --detach --restart-delay 1ms --constraint {placed} \
+             --network net --name {name} $IMG"
+        ))
+        .ok();
     };
     create("h1", "other");
     let other = lab.enter(&h1.wait_running("other", 1)[0]);
@@ -145,7 +151,7 @@ fn a_node_recovers_from_sigkill_at_each_step_of_starting_and_removing_a_task() {
             !errors.iter().any(|error| error.contains("non-zero exit")),
             "the program is blamed: {errors:?}"
         );
-        h1.ctl(&["service", "rm", "web"]).ok();
+        h1.sh("swarmctl service rm web").ok();
         die(detaching);
     }
     h2.start();
@@ -170,7 +176,7 @@ fn tasks_survive_a_crash_of_containerd_and_are_replaced_when_they_end() {
     end(first);
     let second = containerd(first);
     // The new containerd starts tasks, and the others were not touched.
-    h1.ctl(&["service", "scale", "web=4"]).ok();
+    h1.sh("swarmctl service scale web=4").ok();
     let after = processes(&lab, &h1.wait_running("web", 4));
     assert!(before.iter().all(|(task, pid)| after.get(task) == Some(pid)), "{before:?} then {after:?}");
 
@@ -197,7 +203,7 @@ fn tasks_survive_a_crash_of_containerd_and_are_replaced_when_they_end() {
     let (kept, pid) = before.iter().nth(2).unwrap();
     assert_eq!(running.get(kept), Some(pid), "the third was never touched");
     assert!(resident_kib(*pid).is_some());
-    h1.ctl(&["service", "rm", "web"]).ok();
+    h1.sh("swarmctl service rm web").ok();
     wait("shims to go", TIMEOUT, || {
         let left = h1.processes("containerd-shim");
         if left.is_empty() { Ok(()) } else { Err(format!("{left:?}")) }

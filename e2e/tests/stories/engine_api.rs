@@ -15,10 +15,10 @@ fn dockers_clients_run_a_swarm() {
     let (clients, [h1, h2]) = (clients(), [1, 2].map(|number| lab.host(number)));
     let (one, other) = (&clients[0], &clients[clients.len() - 1]);
 
-    assert!(h1.docker(one, "node ls").refused().contains("This node is not a swarm manager"));
-    let said = h1.docker(one, &format!("swarm init --advertise-addr {}", h1.addr())).ok();
-    let join = said.lines().find_map(|line| line.trim().strip_prefix("docker ")).unwrap();
-    assert_eq!(h2.docker(other, join).ok().trim(), "This node joined a swarm as a worker.");
+    assert!(h1.sh_with(one, "docker node ls").refused().contains("This node is not a swarm manager"));
+    let said = h1.sh_with(one, &format!("docker swarm init --advertise-addr {}", h1.addr())).ok();
+    let join = said.lines().map(str::trim).find(|line| line.starts_with("docker ")).unwrap();
+    assert_eq!(h2.sh_with(other, join).ok().trim(), "This node joined a swarm as a worker.");
     h1.wait_nodes(2);
 
     // This comes first: a node can change after a service is removed, and Docker's client does not repeat an update.
@@ -33,22 +33,35 @@ fn dockers_clients_run_a_swarm() {
         }
     });
 
-    h2.docker(one, "swarm leave").ok();
-    h1.docker(one, "node rm --force h2").ok();
-    assert!(h1.docker(one, "swarm leave").refused().contains("--force"));
+    h2.sh_with(one, "docker swarm leave").ok();
+    h1.sh_with(one, "docker node rm --force h2").ok();
+    assert!(h1.sh_with(one, "docker swarm leave").refused().contains("--force"));
 }
 
 fn a_service_is_created_updated_and_removed(lab: &Lab, client: &str, number: usize) {
     let (h1, web, port) = (lab.host(1), format!("web{number}"), 8080 + number);
-    let docker = |line: &str| h1.docker(client, line).ok().trim().to_owned();
-    docker(&format!("network create --driver overlay --subnet 10.0.{}.0/24 net{number}", 9 + number));
-    let said = docker(&format!(
-        "service create --name {web} --replicas 2 --network net{number} -p {port}:80 --update-monitor 1s \
-         --stop-grace-period 0s {} sh -c echo${{IFS}}hello;exec${{IFS}}serve",
-        lab.web_image()
-    ));
+    h1.sh_with(
+        client,
+        &format!("docker network create --driver overlay --subnet 10.0.{}.0/24 net{number}", 9 + number),
+    )
+    .ok();
+    let said = h1
+        .sh_with(
+            client,
+            &format!(
+                "docker service create --name {web} --replicas 2 --network net{number} -p {port}:80 \
+                 --update-monitor 1s --stop-grace-period 0s $IMG \
+                 sh -c 'echo hello; exec serve'"
+            ),
+        )
+        .ok();
     assert!(said.contains("converged"), "{said}");
-    let listed = docker(&format!("service ls --filter name={web} --format {{{{.Replicas}}}},{{{{.Ports}}}}"));
+    let listed = h1
+        .sh_with(
+            client,
+            &format!("docker service ls --filter name={web} --format {{{{.Replicas}}}},{{{{.Ports}}}}"),
+        )
+        .ok();
     assert_eq!(listed, format!("2/2,*:{port}->80/tcp"));
     let on_worker = lab.host(2).request(&format!("GET /networks/net{number}"), "").1;
     assert!(on_worker["Containers"].as_object().is_some_and(|tasks| !tasks.is_empty()), "{on_worker}");
@@ -57,83 +70,100 @@ fn a_service_is_created_updated_and_removed(lab: &Lab, client: &str, number: usi
         if page.succeeded() { Ok(()) } else { Err(page) }
     });
     wait("a line of each task", TIMEOUT, || {
-        let logs = docker(&format!("service logs --timestamps --tail 5 {web}"));
+        let logs = h1.sh_with(client, &format!("docker service logs --timestamps --tail 5 {web}")).ok();
         let has_line = |slot| {
             logs.lines().any(|line| line.contains(&format!("{web}.{slot}.")) && line.ends_with("| hello"))
         };
         if has_line(1) && has_line(2) { Ok(()) } else { Err(logs) }
     });
-    assert!(docker(&format!("network inspect net{number}")).contains(&format!("{web}.2.")));
+    assert!(
+        h1.sh_with(client, &format!("docker network inspect net{number}"))
+            .ok()
+            .contains(&format!("{web}.2."))
+    );
 
     // Neither client replaces tasks that the other has made, and Docker's keeps what it does not know.
-    let tasks = || docker(&format!("service ps --quiet {web}"));
+    let tasks = || h1.sh_with(client, &format!("docker service ps --quiet {web}")).ok();
     let before = tasks();
-    h1.ctl(&[
-        "service",
-        "update",
-        "-d",
-        "--publish-add",
-        &format!("published={port},target=80,allow=192.0.2.0/24"),
-        &web,
-    ])
+    h1.sh(&format!(
+        "swarmctl service update -d \
+         --publish-add published={port},target=80,allow=192.0.2.0/24 {web}"
+    ))
     .ok();
-    docker(&format!("service update --label-add tier=front {web}"));
+    h1.sh_with(client, &format!("docker service update --label-add tier=front {web}")).ok();
     assert_eq!(tasks(), before);
     assert_eq!(h1.inspect("service", &web)["Endpoint"]["Ports"][0]["Allow"], json!(["192.0.2.0/24"]));
 
     let environment = || h1.inspect("service", &web)["Spec"]["TaskTemplate"]["ContainerSpec"]["Env"].take();
-    docker(&format!("service update --env-add A=1 --update-parallelism 0 {web}"));
+    h1.sh_with(client, &format!("docker service update --env-add A=1 --update-parallelism 0 {web}")).ok();
     assert_eq!(environment(), json!(["A=1"]));
-    docker(&format!("service rollback --detach {web}"));
+    h1.sh_with(client, &format!("docker service rollback --detach {web}")).ok();
     assert_eq!(environment(), Value::Null);
-    assert!(h1.docker(client, &format!("network rm net{number}")).stderr.contains(&web));
-    docker(&format!("service rm {web}"));
+    assert!(h1.sh_with(client, &format!("docker network rm net{number}")).stderr.contains(&web));
+    h1.sh_with(client, &format!("docker service rm {web}")).ok();
 }
 
 fn a_stack_is_deployed_twice_and_removed(lab: &Lab, client: &str, number: usize) {
     let (h1, stack, file) =
         (lab.host(1), format!("shop{number}"), lab.folder().join(format!("{number}.yml")));
-    let docker = |line: &str| h1.docker(client, line).ok().trim().to_owned();
     let service =
         json!({ "image": lab.web_image(), "stop_grace_period": "0s", "deploy": { "mode": "global" } });
     std::fs::write(&file, json!({ "version": "3.8", "services": { "web": service } }).to_string()).unwrap();
-    let deploy = format!("stack deploy --compose-file {} {stack}", file.display());
-    docker(&deploy);
+    let deploy = format!("docker stack deploy --compose-file {} {stack}", file.display());
+    h1.sh_with(client, &deploy).ok();
     let name = format!("{stack}_web");
     h1.wait_running(&name, 2);
     let template = || h1.inspect("service", &name)["Spec"]["TaskTemplate"].take();
     let before = template();
-    docker(&deploy);
+    h1.sh_with(client, &deploy).ok();
     assert_eq!(template(), before);
-    assert_eq!(docker(&format!("stack ps --quiet {stack}")).lines().count(), 2);
-    assert_eq!(docker(&format!("stack services --format {{{{.Replicas}}}} {stack}")), "2/2");
-    docker(&format!("stack rm {stack}"));
+    assert_eq!(h1.sh_with(client, &format!("docker stack ps --quiet {stack}")).ok().lines().count(), 2);
+    assert_eq!(
+        h1.sh_with(client, &format!("docker stack services --format {{{{.Replicas}}}} {stack}")).ok(),
+        "2/2"
+    );
+    h1.sh_with(client, &format!("docker stack rm {stack}")).ok();
     wait("the network of the stack to go", TIMEOUT, || {
-        let networks = docker(&format!("network ls --quiet --filter name=^{stack}_"));
+        let networks = h1.sh_with(client, &format!("docker network ls --quiet --filter name=^{stack}_")).ok();
         if networks.is_empty() { Ok(()) } else { Err(networks) }
     });
 }
 
 fn the_swarm_and_its_nodes_are_changed(lab: &Lab, client: &str) {
     let h1 = lab.host(1);
-    let docker = |line: &str| h1.docker(client, line).ok().trim().to_owned();
-    assert!(docker("version").contains("swarmd") && docker("info").contains("Is Manager: true"));
-    docker("node update --label-add disk=ssd --availability pause h2");
+    assert!(
+        h1.sh_with(client, "docker version").ok().contains("swarmd")
+            && h1.sh_with(client, "docker info").ok().contains("Is Manager: true")
+    );
+    h1.sh_with(client, "docker node update --label-add disk=ssd --availability pause h2").ok();
     assert_eq!(
-        docker("node ls --filter node.label=disk=ssd --format {{.Hostname}},{{.Availability}}"),
+        h1.sh_with(
+            client,
+            "docker node ls --filter node.label=disk=ssd --format {{.Hostname}},{{.Availability}}"
+        )
+        .ok(),
         "h2,Pause"
     );
-    docker("node update --availability active h2");
-    assert!(docker("node inspect --pretty self").contains("Issuer Public Key"));
+    h1.sh_with(client, "docker node update --availability active h2").ok();
+    assert!(h1.sh_with(client, "docker node inspect --pretty self").ok().contains("Issuer Public Key"));
 
     let before = h1.token("worker");
-    let token = docker("swarm join-token --rotate --quiet worker");
+    let token = h1.sh_with(client, "docker swarm join-token --rotate --quiet worker").ok();
     assert!(token != before && token == h1.token("worker"));
-    assert!(docker("swarm update --autolock --task-history-limit 2").contains("SWMKEY-1-"));
-    assert_eq!(docker("swarm unlock-key --quiet"), h1.ctl(&["swarm", "unlock-key", "--quiet"]).ok().trim());
-    docker("swarm update --autolock=false");
     assert!(
-        h1.docker(client, "plugin enable x").refused().contains("POST /plugins/x/enable is not supported")
+        h1.sh_with(client, "docker swarm update --autolock --task-history-limit 2")
+            .ok()
+            .contains("SWMKEY-1-")
+    );
+    assert_eq!(
+        h1.sh_with(client, "docker swarm unlock-key --quiet").ok(),
+        h1.sh("swarmctl swarm unlock-key --quiet").ok().trim()
+    );
+    h1.sh_with(client, "docker swarm update --autolock=false").ok();
+    assert!(
+        h1.sh_with(client, "docker plugin enable x")
+            .refused()
+            .contains("POST /plugins/x/enable is not supported")
     );
 }
 
@@ -181,7 +211,7 @@ fn clients_that_stall_or_vanish_hold_up_nobody_and_leave_nothing() {
     let lab = Lab::swarm("stalling clients", 1, 0);
     let h1 = lab.host(1);
     let chatty = "yes 0123456789012345678901234567890123456789 | head -n 100000; exec serve";
-    h1.ctl(&["service", "create", "--detach", "--name", "chatty", &lab.web_image(), "sh", "-c", chatty]).ok();
+    h1.sh(&format!("swarmctl service create --detach --name chatty $IMG sh -c '{chatty}'")).ok();
     h1.wait_running("chatty", 1);
     assert_eq!(h1.request("GET /services", "").0, 200);
 

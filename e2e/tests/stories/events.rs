@@ -47,24 +47,24 @@ fn event_streams_go_on_over_init_promotion_and_a_new_leader() {
     lab.hosts().iter().for_each(Host::wait_ready);
     let ([h1, h2], of_swarm) = ([1, 2].map(|number| lab.host(number)), json!({ "scope": ["swarm"] }));
     let (mut first, mut second) = (Stream::open(h1, &of_swarm), Stream::open(h2, &of_swarm));
-    h1.init(&[]);
+    h1.init("");
     a_service_and_its_task_have_events(&lab, &mut first);
 
     h2.join(&h1.token("worker"), h1).ok();
     first.expect("node update name=h2 state.new=ready");
-    h1.ctl(&["node", "promote", "h2"]).ok();
+    h1.sh("swarmctl node promote h2").ok();
     first.expect("node update name=h2 role.old=worker role.new=manager");
     wait("the new manager to have events", TIMEOUT, || {
-        h1.ctl(&["service", "update", "--detach", "--force", "idle"]).ok();
-        let events = h2.ctl(&["events", "--since", "1", "--until", "0s", "--filter", "service=idle"]).ok();
+        h1.sh("swarmctl service update --detach --force idle").ok();
+        let events = h2.sh("swarmctl events --since 1 --until 0s --filter service=idle").ok();
         assert!(!events.contains("create"), "old entries of the log are no events: {events}");
         if events.is_empty() { Err("none") } else { Ok(()) }
     });
 
-    h2.ctl(&["node", "demote", "h1"]).ok();
+    h2.sh("swarmctl node demote h1").ok();
     second.expect("node update name=h1 role.new=worker");
     wait("the new leader to take a change", TIMEOUT, || {
-        let drained = h2.ctl(&["node", "update", "--availability", "drain", "h1"]);
+        let drained = h2.sh("swarmctl node update --availability drain h1");
         if drained.succeeded() { Ok(()) } else { Err(drained) }
     });
     second.expect("node update name=h1 availability.old=active availability.new=drain");
@@ -72,32 +72,37 @@ fn event_streams_go_on_over_init_promotion_and_a_new_leader() {
 
 fn a_service_and_its_task_have_events(lab: &Lab, events: &mut Stream) {
     let (h1, image) = (lab.host(1), lab.web_image());
-    let ctl = |line: &str| h1.ctl(&Vec::from_iter(line.split(' '))).ok();
     let mut of_task = Stream::open(h1, &json!({ "label": ["com.docker.swarm.service.name=web"] }));
-    ctl(&format!("service create -d --name idle --replicas 0 {image}"));
-    ctl("network create --driver overlay net");
+    h1.sh(&format!("swarmctl service create -d --name idle --replicas 0 {image}")).ok();
+    h1.sh("swarmctl network create --driver overlay net").ok();
     assert_eq!(events.expect("network create name=net")["scope"], "swarm");
-    let id =
-        ctl(&format!("service create -d --name web --stop-grace-period 0s --update-monitor 1ms {image}"));
+    let id = h1
+        .sh(&format!(
+            "swarmctl service create -d --name web --stop-grace-period 0s --update-monitor 1ms \
+             {image}"
+        ))
+        .ok();
     assert_eq!(events.expect("service create name=web")["Actor"]["ID"], id.trim());
     of_task.expect("container create");
     assert_eq!(of_task.expect("container start")["scope"], "local");
 
-    ctl("service update -d --replicas 0 web");
+    h1.sh("swarmctl service update -d --replicas 0 web").ok();
     events.expect("service update name=web replicas.old=1 replicas.new=0");
     for words in ["stop", "die", "destroy"] {
         of_task.expect(words);
     }
-    ctl("service update -d --no-resolve-image --image other:1 web");
+    h1.sh("swarmctl service update -d --no-resolve-image --image other:1 web").ok();
     events.expect("service update image.new=other:1");
-    ctl("service rm web");
+    h1.sh("swarmctl service rm web").ok();
     let nanos = events.expect("service remove name=web")["timeNano"].as_u64().unwrap();
     let until = format!("{}.{:09}", nanos / 1_000_000_000, nanos % 1_000_000_000);
     for client in clients() {
         let past = h1
-            .docker(
+            .sh_with(
                 &client,
-                &format!("events --since 1 --until {until} -f type=service -f service=web -f event=remove"),
+                &format!(
+                    "docker events --since 1 --until {until} -f type=service -f service=web -f event=remove"
+                ),
             )
             .ok();
         assert!(past.lines().count() == 1 && past.ends_with("(name=web)"), "{past}");

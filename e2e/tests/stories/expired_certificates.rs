@@ -16,7 +16,7 @@ fn managers_with_expired_certificates_form_the_swarm_again() {
     }
     assert_eq!(h1.nodes().into_iter().map(|node| node.id).collect::<Vec<_>>(), ids);
     h1.create_network("afterwards", "10.0.10.0/24");
-    assert!(lab.host(3).ctl(&["network", "ls"]).ok().contains("before"));
+    assert!(lab.host(3).sh("swarmctl network ls").ok().contains("before"));
 }
 
 #[test]
@@ -25,9 +25,9 @@ fn a_removed_manager_with_an_expired_certificate_reports_its_removal() {
     let [h1, h2, h3] = [1, 2, 3].map(|number| lab.host(number));
     h3.kill();
     h1.wait_status("h3", "Down", TIMEOUT);
-    h1.ctl(&["node", "demote", "h3"]).ok();
+    h1.sh("swarmctl node demote h3").ok();
     wait("h3 to be removed", TIMEOUT, || {
-        let removed = h1.ctl(&["node", "rm", "--force", "h3"]);
+        let removed = h1.sh("swarmctl node rm --force h3");
         if removed.succeeded() { Ok(()) } else { Err(removed) }
     });
     h1.kill();
@@ -37,7 +37,7 @@ fn a_removed_manager_with_an_expired_certificate_reports_its_removal() {
     lab.hosts().iter().for_each(|host| host.launch_with_clock("+365d"));
     h3.wait_ready();
     wait("h3 to say that it was removed", TIMEOUT, || {
-        let swarm = &h3.ctl_json(&["info"])[0]["Swarm"];
+        let swarm = &h3.sh("swarmctl info --format json").objects()[0]["Swarm"];
         let error = swarm["Error"].as_str().unwrap_or_default();
         if error.contains("was removed") { Ok(()) } else { Err(swarm.to_string()) }
     });

@@ -69,7 +69,7 @@ fn own_root(lab: &Lab) -> (RootCa, String) {
 }
 
 fn root(host: &Host) -> String {
-    host.ctl(&["swarm", "ca"]).ok()
+    host.sh("swarmctl swarm ca").ok()
 }
 
 fn wait_role(host: &Host, role: Role) {
@@ -89,14 +89,14 @@ fn an_external_ca_signs_joins_role_changes_and_root_rotations() {
     let first = RootCertificate::from_pem(&format!("{}\n", root(h1))).unwrap();
     let (ca, file) = own_root(&lab);
     let signer = format!("protocol=cfssl,url={URL}");
-    let rotate = ["swarm", "ca", "--rotate", "--ca-cert", &file, "--external-ca", &signer];
+    let rotate = format!("swarmctl swarm ca --rotate --ca-cert {file} --external-ca {signer}");
 
     // No CA is listening, so the rotation is refused.
-    let refused = h1.ctl(&rotate).refused();
+    let refused = h1.sh(&rotate).refused();
     assert!(refused.contains(&format!("external CA {URL}: cannot connect")), "{refused}");
     assert_eq!(root(h2), first.pem().trim());
     let external = External::start(&lab, &ca, &[&first, ca.certificate()]);
-    let output = h2.ctl(&rotate);
+    let output = h2.sh(&rotate);
     assert_eq!(output.ok(), ca.certificate().pem().trim());
     let requests = external.stop();
     assert!(requests >= 3, "one for each node and one for the check: {requests}");
@@ -123,19 +123,19 @@ fn an_external_ca_signs_joins_role_changes_and_root_rotations() {
     h1.kill();
     h1.start();
     h1.wait_nodes(3);
-    h1.ctl(&["node", "promote", "h3"]).ok();
+    h1.sh("swarmctl node promote h3").ok();
     wait_role(h3, Role::Manager);
-    h1.ctl(&["node", "demote", "h3"]).ok();
+    h1.sh("swarmctl node demote h3").ok();
     wait_role(h3, Role::Worker);
-    let refused = h1.ctl(&["swarm", "update", "--external-ca-rm"]).refused();
+    let refused = h1.sh("swarmctl swarm update --external-ca-rm").refused();
     assert!(refused.contains("managers do not have the key of the root"), "{refused}");
 
     // The swarm returns to a root of its own, which the external CA cross-signs.
-    let output = h1.ctl(&["swarm", "ca", "--rotate"]);
+    let output = h1.sh("swarmctl swarm ca --rotate");
     let own = output.ok();
     assert_ne!(own, ca.certificate().pem().trim());
     external.stop();
-    h3.ctl(&["swarm", "leave"]).ok();
+    h3.sh("swarmctl swarm leave").ok();
     h3.join(&h2.token("manager"), h2).ok();
     wait_role(h3, Role::Manager);
 }
@@ -149,7 +149,7 @@ fn assert_signed(host: &Host, ca: &RootCa) {
 
 /// Returns the warnings of `info` about the host's certificate.
 fn certificate_warnings(host: &Host) -> Vec<String> {
-    let warnings = host.ctl_json(&["info"]).remove(0)["Warnings"].clone();
+    let warnings = host.sh("swarmctl info --format json").objects().remove(0)["Warnings"].clone();
     let warnings: Vec<String> = serde_json::from_value(warnings).unwrap();
     warnings.into_iter().filter(|warning| warning.contains("certificate")).collect()
 }
@@ -164,7 +164,7 @@ fn a_new_swarm_can_use_an_external_ca() {
     let signer = format!("protocol=cfssl,url={URL},cacert={file}");
     let init = |host: &Host| {
         let advertise = host.addr().to_string();
-        host.ctl(&["swarm", "init", "--advertise-addr", &advertise, "--external-ca", &signer])
+        host.sh(&format!("swarmctl swarm init --advertise-addr {advertise} --external-ca {signer}"))
     };
 
     // This CA requires client certificates, and cannot know the root of a swarm that has just been created.
@@ -175,7 +175,7 @@ fn a_new_swarm_can_use_an_external_ca() {
         assert!(begun.stderr.contains(words), "{words}: {begun}");
     }
     strict.stop();
-    h3.ctl(&["swarm", "leave", "--force"]).ok();
+    h3.sh("swarmctl swarm leave --force").ok();
 
     let open = External::start(&lab, &ca, &[]);
     let invitation = init(h1).ok();
@@ -198,7 +198,7 @@ fn managers_renew_expired_certificates_at_the_external_ca() {
     lab.hosts().iter().for_each(Host::start);
     let (ca, file) = own_root(&lab);
     let external = External::start(&lab, &ca, &[]);
-    h1.init(&["--external-ca", &format!("protocol=cfssl,url={URL},cacert={file}")]);
+    h1.init(&format!("--external-ca protocol=cfssl,url={URL},cacert={file}"));
     h2.join(&h1.token("manager"), h1).ok();
     wait_role(h2, Role::Manager);
     h1.create_network("before", "10.0.9.0/24");
@@ -226,12 +226,12 @@ fn a_certificate_that_cannot_be_renewed_causes_a_warning() {
     let (ca, file) = own_root(&lab);
     let signer = format!("protocol=cfssl,url={URL}");
     let external = External::start(&lab, &ca, &[&first, ca.certificate()]);
-    h1.ctl(&["swarm", "ca", "--rotate", "--ca-cert", &file, "--external-ca", &signer]).ok();
+    h1.sh(&format!("swarmctl swarm ca --rotate --ca-cert {file} --external-ca {signer}")).ok();
     external.stop();
     assert_eq!(certificate_warnings(h2), [""; 0]);
 
     // Another role needs another certificate, which no CA can sign now.
-    h1.ctl(&["node", "promote", "h2"]).ok();
+    h1.sh("swarmctl node promote h2").ok();
     let warning = wait("a warning", TIMEOUT, || certificate_warnings(h2).pop().ok_or("none"));
     let reason = format!("external CA {URL}: cannot connect");
     assert!(warning.contains("is valid until 2") && warning.contains(&reason), "{warning}");
@@ -249,21 +249,21 @@ fn invalid_external_cas_are_refused_without_any_change() {
     h1.start();
     let init = |signer: &str| {
         let advertise = h1.addr().to_string();
-        h1.ctl(&["swarm", "init", "--advertise-addr", &advertise, "--external-ca", signer]).refused()
+        h1.sh(&format!("swarmctl swarm init --advertise-addr {advertise} --external-ca {signer}")).refused()
     };
     assert!(init("protocol=acme,url=https://ca").contains("\"acme\" is unknown"));
     assert!(init("protocol=cfssl,url=https://ca").contains("cacert=<file> must name the root"));
     assert!(init("protocol=cfssl,url=https://ca,cacert=/no/such/file").contains("cannot read /no/such/file"));
-    assert!(h1.ctl(&["swarm", "ca"]).refused().contains("not a swarm manager"));
+    assert!(h1.sh("swarmctl swarm ca").refused().contains("not a swarm manager"));
 
-    h1.init(&[]);
-    let update = |signer: &str| h1.ctl(&["swarm", "update", "--external-ca", signer]).refused();
+    h1.init("");
+    let update = |signer: &str| h1.sh(&format!("swarmctl swarm update --external-ca {signer}")).refused();
     let refused = update("protocol=cfssl,url=http://ca/sign");
     assert!(refused.contains("\"http://ca/sign\": only https is allowed"), "{refused}");
     let rubbish = lab.folder().join("rubbish.pem").display().to_string();
     fs::write(&rubbish, "rubbish").unwrap();
     let refused = update(&format!("protocol=cfssl,url=https://ca/sign,cacert={rubbish}"));
     assert!(refused.contains("neither the swarm's root nor the next one"), "{refused}");
-    let refused = h1.ctl(&["swarm", "ca", "--rotate", "--ca-cert", &rubbish]).refused();
+    let refused = h1.sh(&format!("swarmctl swarm ca --rotate --ca-cert {rubbish}")).refused();
     assert!(refused.contains("--ca-key"), "{refused}");
 }

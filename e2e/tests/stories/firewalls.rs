@@ -23,14 +23,14 @@ fn beside_docker() {
     let Some(lab) = lab_in_guest("beside_docker") else { return };
     let h1 = lab.host(1);
     let mut docker = start_docker(h1);
-    docker.docker(&["network", "create", "--subnet", "172.18.0.0/16", "theirs"]).ok();
+    docker.sh("docker network create --subnet 172.18.0.0/16 theirs").ok();
     // docker0 has a carrier only while a container runs.
-    docker.docker(&["run", "--detach", "--stop-timeout", "0", &lab.web_image()]).ok();
+    docker.sh("docker run --detach --stop-timeout 0 $IMG").ok();
     h1.sh("iptables -S FORWARD | grep -x -- '-P FORWARD DROP'").ok();
 
     init(&lab);
     join(&lab);
-    let web = Web::create(&lab, "plain", 8, &[]);
+    let web = Web::create(&lab, "plain", 8, "");
     publish(&lab);
     web.wait_working("Docker has started first");
     assert!(!gateway_subnet(h1).starts_with("172.18."));
@@ -66,7 +66,7 @@ fn beside_ufw() {
 
     let docker = start_docker(h1);
     let taken = gateway_subnet(h1);
-    docker.docker(&["network", "create", "--subnet", &taken, "theirs"]).ok();
+    docker.sh(&format!("docker network create --subnet {taken} theirs")).ok();
     wait("the gateway to move", TIMEOUT, || if gateway_subnet(h1) == taken { Err(&taken) } else { Ok(()) });
     web.wait_working("Docker has started last and taken the subnet of the gateway");
 }
@@ -109,7 +109,7 @@ fn init(lab: &Lab) {
     lab.hosts().iter().for_each(Host::launch);
     lab.hosts().iter().for_each(Host::wait_ready);
     // Frequent heartbeats would take the emulated processors from the firewall.
-    let said = lab.host(1).ctl(&["swarm", "init", "--dispatcher-heartbeat", "60s"]).ok();
+    let said = lab.host(1).sh("swarmctl swarm init --dispatcher-heartbeat 60s").ok();
     assert!(said.contains(&format!("{}:2377", lab.host(1).addr())), "{said}");
 }
 
@@ -127,7 +127,7 @@ fn form_behind_firewall<'a>(lab: &'a Lab, program: &str) -> Web<'a> {
     follow_advice(h1, "2377/tcp", program);
     join(lab);
 
-    let plain = Web::create(lab, "plain", 8, &[]);
+    let plain = Web::create(lab, "plain", 8, "");
     wait("a way out", REPAIR_TIMEOUT, || plain.connect_to_outside());
     assert!(plain.connect_from_h2().is_err());
     lab.expect_repairs();
@@ -137,7 +137,7 @@ fn form_behind_firewall<'a>(lab: &'a Lab, program: &str) -> Web<'a> {
     follow_advice(h1, "8080/tcp", program);
     plain.wait_working("the ports are open");
 
-    let sealed = Web::create(lab, "sealed", 9, &["--opt", "encrypted"]);
+    let sealed = Web::create(lab, "sealed", 9, "--opt encrypted");
     assert!(sealed.connect_from_h2().is_err());
     follow_advice(h1, "ESP", program);
     sealed.wait_working("ESP is allowed");
@@ -146,7 +146,9 @@ fn form_behind_firewall<'a>(lab: &'a Lab, program: &str) -> Web<'a> {
 
 /// Returns the warnings of `swarmctl info` about packet filters.
 fn warnings(host: &Host) -> Vec<String> {
-    let all: Vec<String> = serde_json::from_value(host.ctl_json(&["info"])[0]["Warnings"].take()).unwrap();
+    let all: Vec<String> =
+        serde_json::from_value(host.sh("swarmctl info --format json").objects()[0]["Warnings"].take())
+            .unwrap();
     all.into_iter().filter(|warning| warning.contains("packet filter")).collect()
 }
 
@@ -174,8 +176,10 @@ fn connect(address: SocketAddr) -> Result<(), String> {
 
 /// Publishes port 8080 for a task on h2.
 fn publish(lab: &Lab) {
-    let create = ["service", "create", "--detach", "--constraint", "node.hostname==h2", "-p", "8080:80"];
-    lab.host(1).ctl(&[&create[..], &["--name", "published", &lab.web_image()]].concat()).ok();
+    lab.host(1)
+        .sh("swarmctl service create --detach --constraint node.hostname==h2 -p 8080:80 \
+            --name published $IMG")
+        .ok();
     lab.host(1).wait_running("published", 1);
 }
 
@@ -199,10 +203,10 @@ struct Web<'a> {
 
 impl<'a> Web<'a> {
     /// The network is 10.0.`subnet`.0/24.
-    fn create(lab: &'a Lab, name: &str, subnet: u8, options: &[&str]) -> Self {
+    fn create(lab: &'a Lab, name: &str, subnet: u8, options: &str) -> Self {
         let (h1, prefix) = (lab.host(1), format!("10.0.{subnet}."));
-        let create = ["network", "create", "--driver", "overlay", "--subnet", &format!("{prefix}0/24")];
-        h1.ctl(&[&create[..], options, &[name]].concat()).ok();
+        h1.sh(&format!("swarmctl network create --driver overlay --subnet {prefix}0/24 {options} {name}"))
+            .ok();
         let tasks = h1.create_web(lab, name, name, 2);
         let [one, two] = ["h1", "h2"].map(|node| tasks.iter().find(|task| task.node == node).unwrap());
         let address_on_h1 = (one.address(&prefix), 80).into();

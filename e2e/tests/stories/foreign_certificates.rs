@@ -27,7 +27,7 @@ fn know_root(lab: &Lab, host: &Host) -> RootCa {
     let [cert, key] = ["cert", "key"].map(|name| lab.folder().join(name).display().to_string());
     fs::write(&cert, ca.certificate().pem()).unwrap();
     fs::write(&key, ca.key().expose_pem()).unwrap();
-    host.ctl(&["swarm", "ca", "--rotate", "--ca-cert", &cert, "--ca-key", &key]).ok();
+    host.sh(&format!("swarmctl swarm ca --rotate --ca-cert {cert} --ca-key {key}")).ok();
     ca
 }
 
@@ -58,7 +58,7 @@ fn certificates_of_another_swarm_and_expired_ones_are_refused() {
     lab.add_host();
     let (h1, other) = (lab.host(1), lab.host(2));
     other.start();
-    other.init(&[]);
+    other.init("");
     let ca = know_root(&lab, h1);
     let (now, own) = (SystemTime::now(), subject(h1));
     let issue = |ca: &RootCa, subject: &Subject, at| ca.issue(subject, HOUR, at).unwrap();

@@ -49,7 +49,7 @@ fn steps(page: &'static str) -> Vec<Step> {
 fn follow(lab: &Lab, step: &Step) {
     let command = in_lab(lab, step.command);
     let attempt = || {
-        let output = lab.host(step.host).in_netns(|| lab.shell(step.host, &command));
+        let output = lab.host(step.host).sh(&command);
         let printed = format!("{}{}", output.stdout, output.stderr).replace(&lab.web_image(), "nginx:alpine");
         let printed = Vec::from_iter(printed.lines().map(comparable));
         match step.shown.iter().find(|line| !printed.contains(&comparable(line))) {

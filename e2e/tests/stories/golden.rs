@@ -46,11 +46,11 @@ fn tables_and_json_keep_their_form() {
         printf sesame | swarmctl secret create token -
         printf hello | swarmctl config create site -
         swarmctl service create --name web --network shop --secret token --config site --env A=1 --no-resolve-image $IMG";
-    lab.shell(1, setup).ok();
+    lab.host(1).sh(setup).ok();
 
     let mut transcript = String::new();
     for command in COMMANDS.lines().map(str::trim) {
-        let output = lab.shell(1, command).ok().replace(&lab.web_image(), "<image>");
+        let output = lab.host(1).sh(command).ok().replace(&lab.web_image(), "<image>");
         writeln!(transcript, "$ {command}\n{}\n", without_variable_parts(&output)).unwrap();
     }
     expect_file!["golden/output.txt"].assert_eq(&transcript);

@@ -7,7 +7,7 @@ use serde_json::json;
 
 const PREFIX: &str = "10.0.9.";
 /// The check runs twice a second, and one failure is enough.
-const OFTEN: [&str; 6] = ["--health-interval", "500ms", "--health-retries", "1", "--restart-delay", "0s"];
+const OFTEN: &str = "--health-interval 500ms --health-retries 1 --restart-delay 0s";
 
 /// Returns the virtual address of a service.
 fn vip(host: &Host, service: &str) -> IpAddr {
@@ -17,15 +17,15 @@ fn vip(host: &Host, service: &str) -> IpAddr {
     address.split('/').next().unwrap().parse().unwrap()
 }
 
-fn create(host: &Host, name: &str, options: &[&str], program: &[&str]) {
-    let create = ["service", "create", "--detach", "--network", "net", "--name", name];
-    host.ctl(&[&create[..], options, program].concat()).ok();
+fn create(host: &Host, name: &str, options: &str, program: &str) {
+    host.sh(&format!("swarmctl service create --detach --network net --name {name} {options} {program}"))
+        .ok();
 }
 
 /// Starts one client on each host.
 fn clients(lab: &Lab) -> Vec<TaskProcess> {
     let (h1, image, hosts) = (lab.host(1), lab.web_image(), lab.hosts().len());
-    create(h1, "client", &["--mode", "global"], &[&image]);
+    create(h1, "client", "--mode global", &image);
     h1.wait_running("client", hosts).iter().map(|task| lab.enter(task)).collect()
 }
 
@@ -68,9 +68,8 @@ fn a_task_gets_requests_only_once_it_is_healthy() {
     h1.create_network("net", "10.0.9.0/24");
     let clients = clients(&lab);
     let image = lab.web_image();
-    let check = ["--health-cmd", "test -e /tmp/ok", "--health-start-interval", "500ms"];
-    let patient = ["--health-start-period", "1h", "--replicas", "2"];
-    create(h1, "web", &[&check[..], &patient].concat(), &[&image]);
+    let check = "--health-cmd 'test -e /tmp/ok' --health-start-interval 500ms";
+    create(h1, "web", &format!("{check} --health-start-period 1h --replicas 2"), &image);
     let unready = wait_unready(h1, "web", 2);
     let address = vip(h1, "web");
     for client in &clients {
@@ -101,8 +100,8 @@ fn a_task_gets_requests_only_once_it_is_healthy() {
 
     // The image's own health check is used, unless the service turns it off.
     let image = lab.healthcheck_image();
-    create(h1, "checked", &[], &[&image]);
-    create(h1, "unchecked", &["--no-healthcheck"], &[&image]);
+    create(h1, "checked", "", &image);
+    create(h1, "unchecked", "--no-healthcheck", &image);
     h1.wait_running("unchecked", 1);
     let task = h1.wait_tasks("a task that is not healthy yet", TIMEOUT, "checked", |tasks| {
         tasks
@@ -120,12 +119,14 @@ fn an_unhealthy_task_is_replaced_without_losing_a_request() {
     let h1 = lab.host(1);
     h1.create_network("net", "10.0.9.0/24");
     let graceful = lab.graceful_image() + ":1";
-    let check = ["--health-cmd", "if test -e /tmp/broken; then echo it is broken; exit 1; fi"];
     create(
         h1,
         "graceful",
-        &[&check[..], &OFTEN, &["--replicas", "3"]].concat(),
-        &[&graceful, "/bin/graceful"],
+        &format!(
+            "--health-cmd 'if test -e /tmp/broken; then echo it is broken; exit 1; fi' {OFTEN} \
+             --replicas 3"
+        ),
+        &format!("{graceful} /bin/graceful"),
     );
     let tasks = h1.wait_running("graceful", 3);
     let (clients, address) = (clients(&lab), vip(h1, "graceful"));
@@ -172,12 +173,11 @@ fn a_rolling_update_waits_for_each_task_to_be_healthy() {
     h1.create_network("net", "10.0.9.0/24");
     let image = lab.graceful_image();
     // The server starts to listen after 2 s, and refuses connections until then.
-    let program = ["/bin/sh", "-c", "sleep 2; exec /bin/graceful"];
-    let check =
-        ["--health-cmd", "wget -q -O /dev/null http://127.0.0.1/", "--health-start-interval", "300ms"];
-    let patient = ["--health-start-period", "1m", "--health-interval", "5s", "--replicas", "2"];
+    let program = "/bin/sh -c 'sleep 2; exec /bin/graceful'";
+    let check = "--health-cmd 'wget -q -O /dev/null http://127.0.0.1/' --health-start-interval 300ms";
+    let patient = "--health-start-period 1m --health-interval 5s --replicas 2";
     let first = format!("{image}:1");
-    create(h1, "graceful", &[&check[..], &patient].concat(), &[&[first.as_str()], &program[..]].concat());
+    create(h1, "graceful", &format!("{check} {patient}"), &format!("{first} {program}"));
     let tasks = h1.wait_running("graceful", 2);
     let address = vip(h1, "graceful");
     let load = Load::start(&clients(&lab), address);
@@ -185,9 +185,8 @@ fn a_rolling_update_waits_for_each_task_to_be_healthy() {
         if load.answered() > 200 { Ok(()) } else { Err("too few requests were answered") }
     });
 
-    let update =
-        ["service", "update", "--update-monitor", "1s", "--image", &format!("{image}:2"), "graceful"];
-    h1.ctl(&[&update[..], &["--detach"]].concat()).ok();
+    let update = format!("swarmctl service update --update-monitor 1s --image {image}:2 graceful");
+    h1.sh(&format!("{update} --detach")).ok();
     wait_update(h1, "completed");
     let updated = h1.wait_running("graceful", 2);
     assert!(updated.iter().all(|task| tasks.iter().all(|old| old.id != task.id)));
@@ -200,10 +199,9 @@ fn a_rolling_update_waits_for_each_task_to_be_healthy() {
     assert_eq!(tally.answers.len(), 4, "{:#?}", tally.answers);
 
     // A task that never becomes healthy pauses the update, and the other tasks keep running.
-    let update =
-        ["service", "update", "--detach", "--health-cmd", "echo never; false", "--health-retries", "1"];
-    let soon = ["--health-start-period", "1ms", "--health-interval", "300ms", "--stop-grace-period", "1s"];
-    h1.ctl(&[&update[..], &soon, &["graceful"]].concat()).ok();
+    h1.sh("swarmctl service update --detach --health-cmd 'echo never; false' --health-retries 1 \
+        --health-start-period 1ms --health-interval 300ms --stop-grace-period 1s graceful")
+        .ok();
     let message = wait_update(h1, "paused");
     assert!(message.contains("unhealthy container: never"), "{message}");
     let sound = h1.running("graceful");

@@ -125,9 +125,9 @@ impl Fault {
 fn wait_leader<'a>(lab: &'a Lab, managers: &[&Host]) -> &'a Host {
     wait("a leader", TIMEOUT, || {
         let answers = managers.iter().map(|host| {
-            host.ctl_within(
+            host.sh_within(
                 Duration::from_secs(3),
-                &["node", "ls", "--format", "{{.Hostname}} {{.ManagerStatus}}"],
+                "swarmctl node ls --format '{{.Hostname}} {{.ManagerStatus}}'",
             )
         });
         let answers: Vec<_> = answers.collect();
@@ -142,8 +142,7 @@ fn wait_leader<'a>(lab: &'a Lab, managers: &[&Host]) -> &'a Host {
 fn wait_managers(lab: &Lab) {
     for host in lab.hosts() {
         wait(&format!("{} to answer", host.name()), TIMEOUT, || {
-            let shown =
-                host.ctl_within(Duration::from_secs(5), &["node", "ls", "--consistency=linearizable"]);
+            let shown = host.sh_within(Duration::from_secs(5), "swarmctl node ls --consistency=linearizable");
             if shown.succeeded() { Ok(()) } else { Err(shown) }
         });
     }

@@ -26,9 +26,9 @@ fn a_repeated_create_request_takes_effect_once() {
     h1.launch_with_failpoint("api: service created");
     h1.wait_ready();
     let id = std::thread::scope(|scope| {
-        let create = ["service", "create", "--detach", "--replicas", "0", "--name", "web"];
-        let create = [&create[..], &["--no-resolve-image", "none.invalid/web"]].concat();
-        let creating = scope.spawn(move || h1.ctl(&create));
+        let create =
+            "swarmctl service create --detach --replicas 0 --name web --no-resolve-image none.invalid/web";
+        let creating = scope.spawn(move || h1.sh(create));
         h1.wait_exit();
         h1.start();
         creating.join().unwrap().ok()

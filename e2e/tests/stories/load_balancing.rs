@@ -41,16 +41,18 @@ fn wait_answering(from: TaskProcess, to: IpAddr, tasks: &[TaskRow]) {
 /// Starts one client on each host.
 fn clients(lab: &Lab) -> Vec<TaskProcess> {
     let h1 = lab.host(1);
-    let image = lab.web_image();
-    h1.ctl(&["service", "create", "--mode", "global", "--network", "net", "--name", "client", &image]).ok();
+    h1.sh("swarmctl service create --mode global --network net --name client $IMG").ok();
     h1.wait_running("client", 3).iter().map(|task| lab.enter(task)).collect()
 }
 
 fn create_graceful(lab: &Lab, replicas: usize) -> (String, IpAddr) {
     let (h1, image, count) = (lab.host(1), lab.graceful_image(), replicas.to_string());
     let first = format!("{image}:1");
-    let create = ["service", "create", "--replicas", &count, "--network", "net", "--name", "graceful"];
-    h1.ctl(&[&create[..], &[&first, "/bin/graceful"]].concat()).ok();
+    h1.sh(&format!(
+        "swarmctl service create --replicas {count} --network net --name graceful \
+         {first} /bin/graceful"
+    ))
+    .ok();
     h1.wait_running("graceful", replicas);
     (image, vip(h1, "graceful"))
 }
@@ -79,11 +81,11 @@ fn a_virtual_address_leads_to_all_current_tasks() {
     let page = from.get(address).ok();
     assert!(page.contains(&format!("client={}", other[0].address(PREFIX))), "the client is hidden: {page}");
 
-    h1.ctl(&["service", "scale", "web=4"]).ok();
+    h1.sh("swarmctl service scale web=4").ok();
     wait_answering(from, address, &h1.wait_running("web", 4));
-    h1.ctl(&["service", "scale", "web=1"]).ok();
+    h1.sh("swarmctl service scale web=1").ok();
     wait_answering(from, address, &h1.wait_running("web", 1));
-    h1.ctl(&["service", "scale", "web=0"]).ok();
+    h1.sh("swarmctl service scale web=0").ok();
     h1.wait_running("web", 0);
     assert_refused(&from.get(address));
 }
@@ -107,18 +109,20 @@ fn a_rolling_update_under_load_loses_no_request() {
 
     for (version, order) in [("2", "stop-first"), ("1", "start-first")] {
         let image = format!("{image}:{version}");
-        let update =
-            ["service", "update", "--update-monitor", "1s", "--update-order", order, "--image", &image];
-        h1.ctl(&[&update[..], &["--detach", "graceful"]].concat()).ok();
+        h1.sh(&format!(
+            "swarmctl service update --update-monitor 1s --update-order {order} --image {image} \
+             --detach graceful"
+        ))
+        .ok();
         wait_updated(h1);
         let answered = load.answered();
         wait("the new tasks to answer", TIMEOUT, || {
             if load.answered() > answered + 200 { Ok(()) } else { Err("few do") }
         });
     }
-    h1.ctl(&["service", "scale", "graceful=5"]).ok();
+    h1.sh("swarmctl service scale graceful=5").ok();
     h1.wait_running("graceful", 5);
-    h1.ctl(&["service", "scale", "--detach", "graceful=2"]).ok();
+    h1.sh("swarmctl service scale --detach graceful=2").ok();
     h1.wait_tasks("three tasks to have ended", TIMEOUT, "graceful", |tasks| {
         (tasks.iter().filter(|task| task.current_state.starts_with("Running")).count() == 2).then_some(())
     });
@@ -141,17 +145,14 @@ fn a_rolling_update_under_load_loses_no_request() {
 fn an_ipv6_virtual_address_leads_to_all_tasks_and_loses_no_request_in_an_update() {
     let lab = Lab::swarm("an ipv6 address", 1, 1);
     let h1 = lab.host(1);
-    let subnets = ["--subnet", "10.0.9.0/24", "--subnet", "fd00:9::/64"];
-    h1.ctl(&[&["network", "create", "--driver", "overlay"][..], &subnets, &["net"]].concat()).ok();
+    h1.sh("swarmctl network create --driver overlay --subnet 10.0.9.0/24 --subnet fd00:9::/64 net").ok();
     let (image, _) = create_graceful(&lab, 3);
     let shown = h1.inspect("service", "graceful");
     let address = shown.pointer("/Endpoint/VirtualIPs/1/Addr").and_then(|address| address.as_str());
     let address = address.unwrap().split('/').next().unwrap().to_owned();
     let vip: IpAddr = address.parse().unwrap();
     assert!(vip.is_ipv6(), "{shown:#}");
-    let (image_of_client, create) =
-        (lab.web_image(), ["service", "create", "--mode", "global", "--network", "net"]);
-    h1.ctl(&[&create[..], &["--name", "client", &image_of_client]].concat()).ok();
+    h1.sh("swarmctl service create --mode global --network net --name client $IMG").ok();
     let clients: Vec<_> = h1.wait_running("client", 2).iter().map(|task| lab.enter(task)).collect();
 
     let tasks = h1.running("graceful");
@@ -172,9 +173,7 @@ fn an_ipv6_virtual_address_leads_to_all_tasks_and_loses_no_request_in_an_update(
     wait("requests to be answered", TIMEOUT, || {
         if load.answered() > 200 { Ok(()) } else { Err("too few requests were answered") }
     });
-    let update =
-        ["service", "update", "--detach", "--update-monitor", "1s", "--image", &format!("{image}:2")];
-    h1.ctl(&[&update[..], &["graceful"]].concat()).ok();
+    h1.sh(&format!("swarmctl service update --detach --update-monitor 1s --image {image}:2 graceful")).ok();
     wait_updated(h1);
     let updated = h1.wait_running("graceful", 3);
     let answered = load.answered();
@@ -187,18 +186,17 @@ fn an_ipv6_virtual_address_leads_to_all_tasks_and_loses_no_request_in_an_update(
         assert!(tally.answers.keys().any(|answer| answer.contains(&hostname(task))), "{:#?}", tally.answers);
     }
 
-    h1.ctl(&["service", "scale", "graceful=0"]).ok();
+    h1.sh("swarmctl service scale graceful=0").ok();
     h1.wait_running("graceful", 0);
     assert_refused(&clients[0].get(format!("[{address}]")));
 }
 
 #[test]
 fn a_node_that_is_cut_off_gets_no_connections_until_it_is_back() {
-    let lab = Lab::swarm_with("a node leaves load balancing", 1, 2, &["--dispatcher-heartbeat", "2s"]);
+    let lab = Lab::swarm_with("a node leaves load balancing", 1, 2, "--dispatcher-heartbeat 2s");
     let (h1, h3) = (lab.host(1), lab.host(3));
     h1.create_network("net", "10.0.9.0/24");
-    let image = lab.web_image();
-    h1.ctl(&["service", "create", "--mode", "global", "--network", "net", "--name", "web", &image]).ok();
+    h1.sh("swarmctl service create --mode global --network net --name web $IMG").ok();
     let web = h1.wait_running("web", 3);
     let here = web.iter().find(|task| task.node == "h1").unwrap();
     let (from, address) = (lab.enter(here), vip(h1, "web"));
@@ -219,22 +217,25 @@ fn a_node_that_hangs_holds_up_no_stop_for_long() {
     let lab = Lab::swarm("a node that hangs", 1, 2);
     let (h1, h3) = (lab.host(1), lab.host(3));
     h1.create_network("net", "10.0.9.0/24");
-    let create = ["service", "create", "--network", "net", "--stop-grace-period", "1s"];
     let (image, on_h2, on_h3) = (lab.web_image(), "node.hostname==h2", "node.hostname==h3");
     for (name, place) in [("stays", on_h3), ("goes", on_h2)] {
-        h1.ctl(&[&create[..], &["--constraint", place, "--name", name, &image]].concat()).ok();
+        h1.sh(&format!(
+            "swarmctl service create --network net --stop-grace-period 1s --constraint {place} \
+             --name {name} {image}"
+        ))
+        .ok();
         h1.wait_running(name, 1);
     }
     let gone = |bound| {
         let start = Instant::now();
-        h1.ctl(&["service", "scale", "--detach", "goes=0"]).ok();
+        h1.sh("swarmctl service scale --detach goes=0").ok();
         h1.wait_tasks("the task to have ended", bound, "goes", |tasks| {
             tasks.iter().all(|task| !task.current_state.starts_with("Running")).then_some(())
         });
         start.elapsed()
     };
     let usual = gone(TIMEOUT);
-    h1.ctl(&["service", "scale", "goes=1"]).ok();
+    h1.sh("swarmctl service scale goes=1").ok();
     h1.wait_running("goes", 1);
     h3.freeze();
     let held_up = gone(TIMEOUT);

@@ -20,18 +20,8 @@ struct Docker<'a> {
 }
 
 impl Docker<'_> {
-    /// `IMG` stands for the image, and what follows ` -- ` is a script for the container's shell.
-    fn run(&self, line: &str) -> Output {
-        let line = line.replace("IMG", &self.image);
-        let (line, script) =
-            line.split_once(" -- ").map_or((&*line, None), |(line, script)| (line, Some(script)));
-        let script = script.into_iter().flat_map(|script| ["sh", "-c", script]);
-        self.host.docker_with(self.client, &Vec::from_iter(line.split_whitespace().chain(script)))
-    }
-
-    #[track_caller]
-    fn ok(&self, line: &str) -> String {
-        self.run(line).ok().trim().to_owned()
+    fn sh(&self, script: &str) -> Output {
+        self.host.sh_with(self.client, script)
     }
 
     fn inspect(&self, name: &str) -> Value {
@@ -43,7 +33,7 @@ impl Docker<'_> {
     }
 
     fn reaches(&self, from: &str, to: &str) -> bool {
-        self.run(&format!("exec {from} ping -c 1 -W 1 {to}")).succeeded()
+        self.sh(&format!("docker exec {from} ping -c 1 -W 1 {to}")).succeeded()
     }
 
     #[track_caller]
@@ -72,62 +62,74 @@ fn the_guide_works_with_each_of_dockers_clients() {
 }
 
 fn containers_meet_on_bridges(docker: &Docker<'_>) {
-    assert_eq!(docker.ok("network ls --format {{.Name}}"), "bridge\nhost\nnone");
-    docker.ok("run -itd --name=container1 --expose 80 IMG sh");
-    docker.ok("run -itd --name=container2 IMG sh");
+    assert_eq!(docker.sh("docker network ls --format {{.Name}}").ok(), "bridge\nhost\nnone");
+    docker.sh("docker run -itd --name=container1 --expose 80 $IMG sh").ok();
+    docker.sh("docker run -itd --name=container2 $IMG sh").ok();
     let [first, second] = ["container1", "container2"].map(|name| docker.address(name, "bridge"));
-    let bridge = docker.ok("network inspect bridge");
+    let bridge = docker.sh("docker network inspect bridge").ok();
     assert!(bridge.contains(&first) && bridge.contains(&second), "{bridge}");
     assert!(docker.reaches("container1", &second) && !docker.reaches("container1", "container2"));
-    assert!(docker.ok("exec container1 cat /etc/hosts").contains(&first));
+    assert!(docker.sh("docker exec container1 cat /etc/hosts").ok().contains(&first));
 
-    docker.ok("network create --driver bridge isolated_nw");
-    docker.ok("run --network=isolated_nw -itd --name=container3 IMG sh");
-    docker.ok("network connect isolated_nw container2");
+    docker.sh("docker network create --driver bridge isolated_nw").ok();
+    docker.sh("docker run --network=isolated_nw -itd --name=container3 $IMG sh").ok();
+    docker.sh("docker network connect isolated_nw container2").ok();
     assert!(docker.reaches("container2", "container3") && docker.reaches("container3", "container2"));
     assert!(!docker.reaches("container1", &docker.address("container3", "isolated_nw")));
 
     let elsewhere = docker
-        .ok("run --rm --network isolated_nw --add-host node:host-gateway --link-local-ip 169.254.7.7 \
-         IMG -- ping -c 1 node && ip address");
+        .sh("docker run --rm --network isolated_nw --add-host node:host-gateway \
+            --link-local-ip 169.254.7.7 $IMG sh -c 'ping -c 1 node && ip address'")
+        .ok();
     let gateway = &docker.inspect("container1")["NetworkSettings"]["Gateway"];
     assert!(elsewhere.contains(&format!("({})", gateway.as_str().unwrap())), "{elsewhere}");
     assert!(elsewhere.contains("169.254.7.7/16"), "{elsewhere}");
 
-    let linked = docker.ok("run --rm --link container1:db IMG -- ping -c 1 db >/dev/null && echo $DB_PORT");
+    let linked = docker
+        .sh("docker run --rm --link container1:db $IMG \
+            sh -c 'ping -c 1 db >/dev/null && echo $DB_PORT'")
+        .ok();
     assert_eq!(linked, format!("tcp://{first}:80"));
-    docker.ok("create --name linking --link container1:db IMG");
+    docker.sh("docker create --name linking --link container1:db $IMG").ok();
     assert_eq!(docker.inspect("linking")["HostConfig"]["Links"][0], "/container1:/linking/db");
-    docker.ok("create --name outside --network host IMG");
-    assert!(docker.run("create --link outside IMG").stderr.contains("is on the host's network"));
-    docker.ok("rm linking outside");
+    docker.sh("docker create --name outside --network host $IMG").ok();
+    assert!(docker.sh("docker create --link outside $IMG").stderr.contains("is on the host's network"));
+    docker.sh("docker rm linking outside").ok();
     assert!(
-        docker.ok("run --rm --hostname db.example.com IMG -- cat /etc/hosts").ends_with("db.example.com db")
+        docker
+            .sh("docker run --rm --hostname db.example.com $IMG sh -c 'cat /etc/hosts'")
+            .ok()
+            .ends_with("db.example.com db")
     );
-    docker.ok("network disconnect bridge container1");
+    docker.sh("docker network disconnect bridge container1").ok();
     assert!(!docker.reaches("container1", &second));
 }
 
 fn tasks_run_beside_them(docker: &Docker<'_>) {
-    let (host, before) = (docker.host, docker.ok("ps --quiet"));
-    docker.ok(&format!("swarm init --advertise-addr {}", host.addr()));
-    docker.ok("network create --driver overlay --subnet 10.0.9.0/24 my-multi-host-network");
-    docker.ok("service create -d --replicas 2 --network my-multi-host-network --restart-delay 1ms --name my-web IMG");
+    let (host, before) = (docker.host, docker.sh("docker ps --quiet").ok());
+    docker.sh(&format!("docker swarm init --advertise-addr {}", host.addr())).ok();
+    docker.sh("docker network create --driver overlay --subnet 10.0.9.0/24 my-multi-host-network").ok();
+    docker
+        .sh("docker service create -d --replicas 2 --network my-multi-host-network \
+            --restart-delay 1ms --name my-web $IMG")
+        .ok();
     let tasks = host.wait_running("my-web", 2);
-    assert_eq!(docker.ok("ps --quiet --filter name=^my-web").lines().count(), 2);
+    assert_eq!(docker.sh("docker ps --quiet --filter name=^my-web").ok().lines().count(), 2);
     assert_eq!(
         docker.address(&tasks[0].id, "my-multi-host-network"),
         tasks[0].address("10.0.9.").to_string()
     );
     assert!(docker.reaches(&tasks[0].id, &tasks[1].address("10.0.9.").to_string()));
-    assert!(docker.run(&format!("rename {} mine", tasks[0].id)).stderr.contains("is a task of the swarm"));
-    docker.ok(&format!("rm --force {}", tasks[0].id));
+    assert!(
+        docker.sh(&format!("docker rename {} mine", tasks[0].id)).stderr.contains("is a task of the swarm")
+    );
+    docker.sh(&format!("docker rm --force {}", tasks[0].id)).ok();
     host.wait_running_without(&tasks[0], "my-web", 2);
 
     self::tasks::tools_reach_into_a_task(docker);
 
-    docker.ok("swarm leave --force");
-    assert_eq!(docker.ok("ps --all --quiet"), before);
+    docker.sh("docker swarm leave --force").ok();
+    assert_eq!(docker.sh("docker ps --all --quiet").ok(), before);
     assert!(docker.reaches("container2", "container3"));
 }
 
@@ -145,9 +147,9 @@ fn containers_are_run_changed_and_adopted() {
     });
     containers_outlive_swarmd(docker);
 
-    docker.ok(&format!("rm --force {}", docker.ok("ps --quiet")));
-    docker.ok("container prune --force");
-    assert_eq!(docker.ok("ps --all --quiet"), "");
+    docker.sh("docker rm --force $(docker ps --quiet)").ok();
+    docker.sh("docker container prune --force").ok();
+    assert_eq!(docker.sh("docker ps --all --quiet").ok(), "");
     wait("no trace of the containers", TIMEOUT, || {
         let mut left = docker.host.container_state();
         left.retain(|line| !line.ends_with("/h1"));
@@ -211,9 +213,9 @@ fn a_thousand_event_streams_are_served_and_leave_nothing(docker: &Docker<'_>) {
     let streams =
         Vec::from_iter((0..1000).map(|_| host.send_to_api("GET /events HTTP/1.1\r\nHost: h1\r\n\r\n")));
     streams.iter().for_each(|stream| read_until(stream, "200 OK"));
-    docker.ok("volume create seen-by-all");
+    docker.sh("docker volume create seen-by-all").ok();
     streams.iter().for_each(|stream| read_until(stream, "seen-by-all"));
-    docker.ok("volume rm seen-by-all");
+    docker.sh("docker volume rm seen-by-all").ok();
     drop(streams);
     wait("the streams to be closed", TIMEOUT, || match open_files(host.pid()) {
         open if open <= before + 8 => Ok(()),
@@ -222,84 +224,91 @@ fn a_thousand_event_streams_are_served_and_leave_nothing(docker: &Docker<'_>) {
 }
 
 fn exit_codes_and_mistakes_are_reported(docker: &Docker<'_>) {
-    let ran = docker
-        .run("run --rm --name once -e A=1 -w /www -u 7 IMG -- echo $A $PWD $(id -u); echo e >&2; exit 3");
+    let ran = docker.sh("docker run --rm --name once -e A=1 -w /www -u 7 $IMG \
+        sh -c 'echo $A $PWD $(id -u); echo e >&2; exit 3'");
     assert_eq!((ran.code, &*ran.stdout, &*ran.stderr), (3, "1 /www 7\n", "e\n"));
     let mistakes = [
-        ("IMG nothing", 127, "executable file not found"),
-        ("--user nobody-here IMG", 125, "nobody-here"),
-        ("--storage-opt size=1g IMG", 125, "HostConfig.StorageOpt"),
-        ("--gpus device=none IMG", 125, "nvidia.com/gpu=none is no CDI device"),
-        ("--network missing IMG", 125, "missing"),
-        ("--link missing IMG", 125, "No such container: missing"),
-        ("--mount type=bind,source=/missing,target=/a IMG", 125, "/missing"),
+        ("$IMG nothing", 127, "executable file not found"),
+        ("--user nobody-here $IMG", 125, "nobody-here"),
+        ("--storage-opt size=1g $IMG", 125, "HostConfig.StorageOpt"),
+        ("--gpus device=none $IMG", 125, "nvidia.com/gpu=none is no CDI device"),
+        ("--network missing $IMG", 125, "missing"),
+        ("--link missing $IMG", 125, "No such container: missing"),
+        ("--mount type=bind,source=/missing,target=/a $IMG", 125, "/missing"),
     ];
     for (arguments, code, text) in mistakes {
         // The name is free again each time.
-        let failed = docker.run(&format!("run --rm --name once {arguments}"));
+        let failed = docker.sh(&format!("docker run --rm --name once {arguments}"));
         assert!(failed.code == code && failed.stderr.contains(text), "{failed}");
     }
 }
 
 fn a_container_goes_through_all_states(docker: &Docker<'_>) {
-    let id = docker.ok(
-        "create --name life --label a=b --stop-timeout 0 IMG -- echo x >>/runs; wc -l </runs; sleep 1000",
-    );
-    assert!(docker.run("create --name life IMG").stderr.contains("is already in use by container"));
+    let id = docker
+        .sh("docker create --name life --label a=b --stop-timeout 0 $IMG \
+            sh -c 'echo x >>/runs; wc -l </runs; sleep 1000'")
+        .ok();
+    assert!(docker.sh("docker create --name life $IMG").stderr.contains("is already in use by container"));
     let wait_output = |expected: &str| {
         wait("output", TIMEOUT, || {
-            Some(docker.ok("logs life")).filter(|logs| logs == expected).ok_or("other")
+            Some(docker.sh("docker logs life").ok()).filter(|logs| logs == expected).ok_or("other")
         });
     };
-    docker.ok("start life");
+    docker.sh("docker start life").ok();
     wait_output("1");
-    docker.ok("update --memory 32m --memory-swap 64m life");
-    docker.ok("restart life");
+    docker.sh("docker update --memory 32m --memory-swap 64m life").ok();
+    docker.sh("docker restart life").ok();
     wait_output("1\n2");
     assert_eq!(docker.inspect(&id[..12])["HostConfig"]["Memory"], 32 << 20);
-    assert!(docker.run("rm life").stderr.contains("container is running"));
-    docker.ok("pause life");
-    assert!(docker.ok("ps --filter label=a=b").contains("(Paused)"));
-    docker.ok("rename life death");
-    docker.ok("kill death");
-    assert_eq!(docker.ok("wait death"), "137");
-    docker.ok("rm death");
+    assert!(docker.sh("docker rm life").stderr.contains("container is running"));
+    docker.sh("docker pause life").ok();
+    assert!(docker.sh("docker ps --filter label=a=b").ok().contains("(Paused)"));
+    docker.sh("docker rename life death").ok();
+    docker.sh("docker kill death").ok();
+    assert_eq!(docker.sh("docker wait death").ok(), "137");
+    docker.sh("docker rm death").ok();
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs_f64();
     let events = docker
-        .ok(&format!("events --since 1 --until {now} --filter container={id} --format {{{{.Action}}}}"));
+        .sh(&format!(
+            "docker events --since 1 --until {now} --filter container={id} --format {{{{.Action}}}}"
+        ))
+        .ok();
     let expected =
         "create start update kill kill die stop start restart pause rename unpause kill die destroy";
     assert_eq!(events.replace('\n', " "), expected);
 }
 
 fn policies_and_health_checks_apply(docker: &Docker<'_>) {
-    docker.ok("run -d --name failing --restart on-failure:2 IMG -- exit 5");
+    docker.sh("docker run -d --name failing --restart on-failure:2 $IMG sh -c 'exit 5'").ok();
     let failed = docker.wait_state("failing", |container| container["State"]["Status"] == "exited");
     assert_eq!((&failed["RestartCount"], &failed["State"]["ExitCode"]), (&json!(2), &json!(5)));
 
-    docker.ok("run -d --name looping --restart always IMG -- exit 3");
-    assert_eq!(docker.ok("wait looping"), "3");
-    docker.ok("rm --force looping");
+    docker.sh("docker run -d --name looping --restart always $IMG sh -c 'exit 3'").ok();
+    assert_eq!(docker.sh("docker wait looping").ok(), "3");
+    docker.sh("docker rm --force looping").ok();
 
-    docker.ok("run -d --name checked --health-cmd /ok --health-interval 200ms --health-retries 1 IMG");
+    docker
+        .sh("docker run -d --name checked --health-cmd /ok --health-interval 200ms \
+            --health-retries 1 $IMG")
+        .ok();
     docker.wait_state("checked", |container| container["State"]["Health"]["Status"] == "unhealthy");
-    docker.ok("exec checked -- echo true >/ok; chmod +x /ok");
+    docker.sh("docker exec checked sh -c 'echo true >/ok; chmod +x /ok'").ok();
     docker.wait_state("checked", |container| container["State"]["Health"]["Status"] == "healthy");
-    docker.ok("rm --force checked");
+    docker.sh("docker rm --force checked").ok();
 }
 
 fn containers_outlive_swarmd(docker: &Docker<'_>) {
     let host = docker.host;
-    docker.ok("run -d --name web --stop-timeout 0 -p 8080:80 IMG");
-    docker.ok("run -d --name sidecar --network container:web IMG sleep 1000");
-    docker.ok("run -d --name again --restart unless-stopped IMG sleep 1000");
-    docker.ok("run -d --name gone --rm IMG sleep 1000");
-    docker.ok("create --name unused --rm IMG");
-    docker.ok("restart web");
+    docker.sh("docker run -d --name web --stop-timeout 0 -p 8080:80 $IMG").ok();
+    docker.sh("docker run -d --name sidecar --network container:web $IMG sleep 1000").ok();
+    docker.sh("docker run -d --name again --restart unless-stopped $IMG sleep 1000").ok();
+    docker.sh("docker run -d --name gone --rm $IMG sleep 1000").ok();
+    docker.sh("docker create --name unused --rm $IMG").ok();
+    docker.sh("docker restart web").ok();
     let serves = |from: &dyn Fn() -> Output| {
         wait("a page", TIMEOUT, || Some(from()).filter(Output::succeeded).ok_or("none"));
     };
-    serves(&|| docker.run("exec sidecar wget -qO- http://127.0.0.1/"));
+    serves(&|| docker.sh("docker exec sidecar wget -qO- http://127.0.0.1/"));
     let pid = |name: &str| docker.inspect(name)["State"]["Pid"].clone();
     let [web, again, gone] = ["web", "again", "gone"].map(pid);
 

@@ -13,7 +13,7 @@ struct Swarm {
 impl Swarm {
     fn new(story: &str) -> Self {
         let swarm = Self { lab: Lab::swarm(story, 1, 2), client: clients().remove(0) };
-        swarm.ok(1, "network create -d overlay --attachable --subnet 10.0.9.0/24 shared");
+        swarm.sh(1, "docker network create -d overlay --attachable --subnet 10.0.9.0/24 shared").ok();
         swarm
     }
 
@@ -21,20 +21,8 @@ impl Swarm {
         self.lab.host(number)
     }
 
-    /// `IMG` stands for the image.
-    fn docker(&self, host: usize, line: &str) -> Output {
-        self.host(host).docker(&self.client, &line.replace("IMG", &self.lab.web_image()))
-    }
-
-    #[track_caller]
-    fn ok(&self, host: usize, line: &str) -> String {
-        self.docker(host, line).ok()
-    }
-
-    #[track_caller]
-    fn fails(&self, host: usize, line: &str, reason: &str) {
-        let output = self.docker(host, line);
-        assert!(!output.succeeded() && output.stderr.contains(reason), "{output}");
+    fn sh(&self, host: usize, script: &str) -> Output {
+        self.host(host).sh_with(&self.client, script)
     }
 
     fn enter(&self, host: usize, container: &str) -> TaskProcess {
@@ -88,8 +76,20 @@ fn interfaces(container: TaskProcess) -> Vec<String> {
 #[test]
 fn containers_on_all_nodes_share_an_overlay_with_services() {
     let swarm = Swarm::new("attachable overlays");
-    swarm.ok(1, "service create --detach --name web --network shared --constraint node.hostname==h1 IMG");
-    swarm.ok(2, "run -d --name db --hostname dbhost --network shared --ip 10.0.9.77 --network-alias sql -p 8080:80 IMG");
+    swarm
+        .sh(
+            1,
+            "docker service create --detach --name web --network shared \
+             --constraint node.hostname==h1 $IMG",
+        )
+        .ok();
+    swarm
+        .sh(
+            2,
+            "docker run -d --name db --hostname dbhost --network shared --ip 10.0.9.77 \
+             --network-alias sql -p 8080:80 $IMG",
+        )
+        .ok();
     let (db, task) = (swarm.enter(2, "db"), swarm.host(1).wait_running("web", 1).remove(0));
     assert!(fetch(db, "web").contains("client=10.0.9.77"));
     for name in ["db", "sql", "dbhost", "db.shared", "10.0.9.77"] {
@@ -106,76 +106,78 @@ fn containers_on_all_nodes_share_an_overlay_with_services() {
     wrong_attachments_are_refused(&swarm);
     an_encrypted_network_works_unless_the_kernel_lacks_something(&swarm);
 
-    swarm.ok(1, "service rm web");
+    swarm.sh(1, "docker service rm web").ok();
     swarm.wait_attached(&["db"]);
-    swarm.fails(1, "network rm shared", "in use by container db on node h2");
-    assert_eq!(swarm.ok(1, "network prune --force"), "Deleted Networks:\nclosed");
-    swarm.ok(2, "stop db");
+    swarm.sh(1, "docker network rm shared").fails("in use by container db on node h2");
+    assert_eq!(swarm.sh(1, "docker network prune --force").ok(), "Deleted Networks:\nclosed");
+    swarm.sh(2, "docker stop db").ok();
     assert!(!swarm.has_overlay(2));
-    swarm.ok(1, "network rm shared");
-    swarm.fails(2, "start db", "network shared not found");
+    swarm.sh(1, "docker network rm shared").ok();
+    swarm.sh(2, "docker start db").fails("network shared not found");
 }
 
 fn a_running_container_is_connected_and_disconnected(swarm: &Swarm, db: TaskProcess) {
-    swarm.ok(3, "network create own");
-    swarm.ok(3, "run -d --name app --hostname apphost --network own IMG");
+    swarm.sh(3, "docker network create own").ok();
+    swarm.sh(3, "docker run -d --name app --hostname apphost --network own $IMG").ok();
     let app = swarm.enter(3, "app");
     assert!(fetch(app, &format!("{}:8080", swarm.host(2).addr())).contains("hostname=dbhost"));
     assert!(!swarm.has_overlay(3));
 
-    swarm.ok(3, "network connect shared app");
+    swarm.sh(3, "docker network connect shared app").ok();
     assert_eq!(interfaces(app), ["eth0", "eth1"], "its own network leads out");
     for name in ["db", "web", "app.own"] {
         fetch(app, name);
     }
-    swarm.ok(3, "rename app renamed");
+    swarm.sh(3, "docker rename app renamed").ok();
     assert!(fetch(db, "renamed").contains("hostname=apphost"));
-    swarm.ok(3, "network disconnect own renamed");
+    swarm.sh(3, "docker network disconnect own renamed").ok();
     assert!(fetch(app, &format!("{}:8080", swarm.host(2).addr())).contains("hostname=dbhost"));
 
-    swarm.ok(3, "network disconnect shared renamed");
+    swarm.sh(3, "docker network disconnect shared renamed").ok();
     assert!(interfaces(app).is_empty() && !swarm.has_overlay(3));
     assert_eq!(swarm.attached(1).len(), 2);
 }
 
 fn wrong_attachments_are_refused(swarm: &Swarm) {
-    swarm.ok(1, "network create -d overlay closed");
+    swarm.sh(1, "docker network create -d overlay closed").ok();
     let (status, refusal) =
         swarm.host(3).request("POST /networks/closed/connect", r#"{"Container":"renamed"}"#);
     assert!(
         status == 403 && refusal.to_string().contains("network closed not manually attachable"),
         "{refusal}"
     );
-    swarm.fails(3, "network connect nowhere renamed", "network nowhere not found");
-    swarm.fails(3, "network connect --ip 10.0.9.77 shared renamed", "in use by container db on node h2");
+    swarm.sh(3, "docker network connect nowhere renamed").fails("network nowhere not found");
+    swarm
+        .sh(3, "docker network connect --ip 10.0.9.77 shared renamed")
+        .fails("in use by container db on node h2");
     assert!(!swarm.has_overlay(3));
 }
 
 fn an_encrypted_network_works_unless_the_kernel_lacks_something(swarm: &Swarm) {
-    swarm.ok(1, "network create -d overlay --attachable --opt encrypted sealed");
+    swarm.sh(1, "docker network create -d overlay --attachable --opt encrypted sealed").ok();
     let node = swarm.host(1).inspect("node", "self");
     if node["Description"]["Engine"]["Labels"]["swarm.encryption-lacks"] == "" {
         let containers = [(2, "db"), (3, "renamed")];
         for (host, name) in containers {
-            swarm.ok(host, &format!("network connect sealed {name}"));
+            swarm.sh(host, &format!("docker network connect sealed {name}")).ok();
         }
         fetch(swarm.enter(3, "renamed"), "db.sealed");
         for (host, name) in containers {
-            swarm.ok(host, &format!("network disconnect sealed {name}"));
+            swarm.sh(host, &format!("docker network disconnect sealed {name}")).ok();
         }
     } else {
-        swarm.fails(2, "network connect sealed db", "for encrypted networks");
+        swarm.sh(2, "docker network connect sealed db").fails("for encrypted networks");
     }
-    swarm.ok(1, "network rm sealed");
+    swarm.sh(1, "docker network rm sealed").ok();
 }
 
 #[test]
 fn a_container_keeps_its_overlay_for_as_long_as_its_node_is_in_the_swarm() {
     let swarm = Swarm::new("attachable overlays and failures");
     let [h1, h2, h3] = [1, 2, 3].map(|number| swarm.host(number));
-    swarm.ok(2, "run -d --name one --network shared -p 8080:80 IMG");
-    swarm.ok(3, "run -d --name two --network shared --ip 10.0.9.77 --restart always IMG");
-    swarm.ok(3, "run -d --name three --network shared IMG");
+    swarm.sh(2, "docker run -d --name one --network shared -p 8080:80 $IMG").ok();
+    swarm.sh(3, "docker run -d --name two --network shared --ip 10.0.9.77 --restart always $IMG").ok();
+    swarm.sh(3, "docker run -d --name three --network shared $IMG").ok();
     let (one, published) = (swarm.enter(2, "one"), format!("{}:8080", h2.addr()));
     fetch(one, "two");
 
@@ -187,20 +189,20 @@ fn a_container_keeps_its_overlay_for_as_long_as_its_node_is_in_the_swarm() {
     [h2, h3].iter().for_each(|host| host.start());
     fetch(one, "two");
     fetch(swarm.enter(3, "two"), &published);
-    swarm.ok(3, "rm --force three");
+    swarm.sh(3, "docker rm --force three").ok();
     h1.start();
     swarm.wait_attached(&["one", "two"]);
-    swarm.ok(2, "run -d --name four --network shared IMG");
+    swarm.sh(2, "docker run -d --name four --network shared $IMG").ok();
     assert_eq!(ping.finish_unhurried().lost, Vec::<u64>::new());
 
-    swarm.ok(3, "run -d --name five --network shared IMG");
+    swarm.sh(3, "docker run -d --name five --network shared $IMG").ok();
     h3.power_off();
     h3.power_on();
     h3.start();
     swarm.wait_attached(&["four", "one", "two"]);
     fetch(one, "10.0.9.77");
 
-    swarm.ok(2, "swarm leave");
+    swarm.sh(2, "docker swarm leave").ok();
     assert_eq!(swarm.attached(1), ["two"]);
     assert!(interfaces(one) == ["eth1"] && !swarm.has_overlay(2));
     fetch(swarm.enter(3, "two"), &published);

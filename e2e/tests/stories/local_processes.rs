@@ -31,13 +31,7 @@ impl<'a> User<'a> {
     /// Runs a script that must succeed, in the host's folder. Returns its standard output.
     #[track_caller]
     fn sh(&self, script: &str) -> String {
-        let (folder, image, client) = (self.host().folder().display(), self.lab.web_image(), &self.client);
-        let settings =
-            format!("DOCKER_HOST=unix://{folder}/docker.sock DOCKER_CONFIG={folder}/docker-config");
-        let prelude = format!(
-            "cd {folder}; export {settings} IMG={image} CLIENT={client}; docker() {{ $CLIENT \"$@\"; }}"
-        );
-        self.host().sh(&format!("{prelude}; {script}")).ok()
+        self.host().sh_with(&self.client, &format!("cd {}; {script}", self.host().name())).ok()
     }
 
     /// Returns the status line, and the connection after the head of the answer. `input` is sent and ended before the answer.

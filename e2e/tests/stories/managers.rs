@@ -36,8 +36,8 @@ fn wait_managers(manager: &Host) {
 fn create_when_possible(host: &Host, name: &str, subnet: &str, start: Instant) -> Duration {
     wait_precisely("a manager to accept a write", TAKEOVER, || {
         let bound = Duration::from_secs(2);
-        let create = ["network", "create", "--driver", "overlay", "--subnet", subnet, name];
-        let output = host.ctl_within(bound, &create);
+        let create = format!("swarmctl network create --driver overlay --subnet {subnet} {name}");
+        let output = host.sh_within(bound, &create);
         // An attempt that timed out may have succeeded.
         let done = output.succeeded() || output.stderr.contains("exist");
         if done { Ok(()) } else { Err(output) }
@@ -63,10 +63,7 @@ fn with_the_leader_gone(lab: &Lab, lose: impl Fn(&Host), recover: impl Fn(&Host)
     assert_ne!(leader(lab, manager).name(), lost.name());
     // The service runs on the workers, because the managers keep assigning tasks to the lost machine for
     // three heartbeats.
-    let (place, image) = (["--constraint", "node.role==worker", "--network", "after"], lab.web_image());
-    manager
-        .ctl(&[&["service", "create", "--replicas", "2", "--name", "after"][..], &place, &[&image]].concat())
-        .ok();
+    manager.sh("swarmctl service create --replicas 2 --name after --constraint node.role==worker --network after $IMG").ok();
     manager.wait_running("after", 2);
 
     // Workers kept their sessions or moved them to another manager, and no task was touched.
@@ -80,7 +77,7 @@ fn with_the_leader_gone(lab: &Lab, lose: impl Fn(&Host), recover: impl Fn(&Host)
     recover(lost);
     wait_managers(manager);
     wait("the returned manager to have the new network", TIMEOUT, || {
-        let known = lost.ctl(&["network", "inspect", "after"]);
+        let known = lost.sh("swarmctl network inspect after");
         if known.succeeded() { Ok(()) } else { Err(known) }
     });
 }
@@ -101,10 +98,10 @@ fn another_manager_takes_over_when_the_leader_is_cut_off() {
 fn promoted_workers_are_managers_and_demoted_ones_are_not() {
     let lab = Lab::swarm("promoted workers are managers", 1, 2);
     let h1 = lab.host(1);
-    h1.ctl(&["node", "promote", "h2", "h3"]).ok();
+    h1.sh("swarmctl node promote h2 h3").ok();
     wait_managers(h1);
     wait("the promoted node to answer as a manager", TIMEOUT, || {
-        let answer = lab.host(2).ctl(&["node", "ls"]);
+        let answer = lab.host(2).sh("swarmctl node ls");
         if answer.succeeded() { Ok(()) } else { Err(answer) }
     });
     // Each of them accepts writes, whichever is the leader.
@@ -117,7 +114,7 @@ fn promoted_workers_are_managers_and_demoted_ones_are_not() {
     h1.start();
     wait_managers(lab.host(2));
 
-    lab.host(2).ctl(&["node", "demote", "h1"]).ok();
+    lab.host(2).sh("swarmctl node demote h1").ok();
     wait("h1 to be a worker", TIMEOUT, || {
         let node = lab.host(2).node("h1");
         if node.manager_status.is_empty() && node.status == "Ready" {
@@ -127,7 +124,7 @@ fn promoted_workers_are_managers_and_demoted_ones_are_not() {
         }
     });
     wait("h1 to refuse a manager's command", TIMEOUT, || {
-        let answer = h1.ctl(&["node", "ls"]);
+        let answer = h1.sh("swarmctl node ls");
         if answer.succeeded() { Err(answer) } else { Ok(()) }
     });
     lab.host(3).create_network("last", "10.0.12.0/24");
@@ -179,8 +176,8 @@ fn acknowledged_writes_survive_sigkill_of_all_managers() {
 fn write_until_refused(host: &Host, round: u64, acknowledged: &Mutex<BTreeSet<String>>) {
     for number in 0..200 {
         let (name, subnet) = (format!("net-{round}-{number}"), format!("10.{}.{number}.0/24", 10 + round));
-        let create = ["network", "create", "--driver", "overlay", "--subnet", &subnet, &name];
-        if !host.ctl_within(Duration::from_secs(5), &create).succeeded() {
+        let create = format!("swarmctl network create --driver overlay --subnet {subnet} {name}");
+        if !host.sh_within(Duration::from_secs(5), &create).succeeded() {
             return;
         }
         acknowledged.lock().insert(name);
@@ -192,9 +189,9 @@ fn a_rotated_join_token_replaces_the_old_one() {
     let lab = Lab::new("a rotated token", 2);
     lab.hosts().iter().for_each(Host::start);
     let (h1, h2) = (lab.host(1), lab.host(2));
-    h1.init(&[]);
+    h1.init("");
     let (old, manager) = (h1.token("worker"), h1.token("manager"));
-    let new = h1.ctl(&["swarm", "join-token", "--rotate", "-q", "worker"]).ok();
+    let new = h1.sh("swarmctl swarm join-token --rotate -q worker").ok();
     assert_ne!(old, new);
     assert_eq!(h1.token("manager"), manager, "the other role's token stays");
 

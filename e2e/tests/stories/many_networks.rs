@@ -38,8 +38,11 @@ fn ten_networks_are_created_and_removed_concurrently() {
     each(&|number| {
         let (network, service) = (format!("net{number}"), format!("web{number}"));
         h1.create_network(&network, &format!("10.{number}.9.0/24"));
-        let create = ["service", "create", "--detach", "--network", &network, "--name", &service];
-        h1.ctl(&[&create[..], &["--replicas", &tasks.to_string(), &lab.web_image()]].concat()).ok();
+        h1.sh(&format!(
+            "swarmctl service create --detach --network {network} --name {service} --replicas \
+             {tasks} $IMG"
+        ))
+        .ok();
     });
     for number in 0..networks {
         let running = h1.wait_running_within(10 * TIMEOUT, &format!("web{number}"), tasks);
@@ -52,9 +55,9 @@ fn ten_networks_are_created_and_removed_concurrently() {
     let start = std::time::Instant::now();
     each(&|number| {
         let (network, service) = (format!("net{number}"), format!("web{number}"));
-        h1.ctl(&["service", "rm", &service]).ok();
+        h1.sh(&format!("swarmctl service rm {service}")).ok();
         wait("the network to be free", 3 * TIMEOUT, || {
-            let removed = h1.ctl(&["network", "rm", &network]);
+            let removed = h1.sh(&format!("swarmctl network rm {network}"));
             if removed.succeeded() { Ok(()) } else { Err(removed) }
         });
     });

@@ -9,7 +9,7 @@ use e2e::{Host, Lab, Ping, TIMEOUT, wait};
 const HANDED_OVER: Duration = Duration::from_secs(2);
 
 fn info(host: &Host, pointer: &str) -> String {
-    let info = host.ctl_json(&["info"]).remove(0);
+    let info = host.sh("swarmctl info --format json").objects().remove(0);
     info.pointer(pointer).and_then(|value| value.as_str()).unwrap_or_default().to_owned()
 }
 
@@ -37,7 +37,7 @@ fn a_removed_node_stops_its_tasks_and_can_join_again() {
         tasks.iter().filter(|task| task.node == "h2").map(|task| lab.enter(task).pid).collect();
     assert!(!pids.is_empty(), "no task on h2: {tasks:#?}");
 
-    h1.ctl(&["node", "rm", "--force", "h2"]).ok();
+    h1.sh("swarmctl node rm --force h2").ok();
     wait("h2 to say that it was removed", TIMEOUT, || {
         let (state, error) = (info(h2, "/Swarm/LocalNodeState"), info(h2, "/Swarm/Error"));
         if state == "error" && error.contains("was removed") {
@@ -55,7 +55,7 @@ fn a_removed_node_stops_its_tasks_and_can_join_again() {
         if state == "error" { Ok(()) } else { Err(state) }
     });
     assert!(h2.join(&h1.token("worker"), h1).refused().contains("swarm leave"));
-    h2.ctl(&["swarm", "leave"]).ok();
+    h2.sh("swarmctl swarm leave").ok();
     h2.join(&h1.token("worker"), h1).ok();
     h1.wait_nodes(2);
 }
@@ -71,16 +71,16 @@ fn a_role_change_keeps_the_session_and_the_tasks() {
     let pids: Vec<_> = tasks.iter().map(|task| lab.enter(task).pid).collect();
 
     for _ in 0..2 {
-        h1.ctl(&["node", "promote", "h2"]).ok();
+        h1.sh("swarmctl node promote h2").ok();
         wait_manager_status(h1, "h2", &["Reachable", "Leader"]);
         wait("h2 to answer as a manager", TIMEOUT, || {
-            let answer = h2.ctl(&["node", "ls"]);
+            let answer = h2.sh("swarmctl node ls");
             if answer.succeeded() { Ok(()) } else { Err(answer) }
         });
-        h1.ctl(&["node", "demote", "h2"]).ok();
+        h1.sh("swarmctl node demote h2").ok();
         wait_manager_status(h1, "h2", &[""]);
         wait("h2 to refuse a manager's command", TIMEOUT, || {
-            let answer = h2.ctl(&["node", "ls"]);
+            let answer = h2.sh("swarmctl node ls");
             if answer.stderr.contains("not a swarm manager") { Ok(()) } else { Err(answer) }
         });
         assert_eq!(h1.node("h2").status, "Ready");
@@ -96,10 +96,10 @@ fn a_demoted_leader_transfers_the_leadership_and_becomes_a_worker() {
     let (h1, h2) = (lab.host(1), lab.host(2));
     wait_manager_status(h1, "h1", &["Leader"]);
     wait_manager_status(h1, "h3", &["Reachable"]);
-    h1.ctl(&["node", "demote", "h1"]).ok();
+    h1.sh("swarmctl node demote h1").ok();
     wait_manager_status(h2, "h1", &[""]);
     wait("h1 to refuse a manager's command", TIMEOUT, || {
-        let answer = h1.ctl(&["node", "ls"]);
+        let answer = h1.sh("swarmctl node ls");
         if answer.stderr.contains("not a swarm manager") { Ok(()) } else { Err(answer) }
     });
     h2.wait_nodes(3);
@@ -114,9 +114,9 @@ fn a_manager_demoted_and_promoted_while_suspended_joins_the_raft_group_again() {
     wait_manager_status(h1, "h3", &["Reachable"]);
     h3.freeze();
     wait_manager_status(h1, "h3", &["Unreachable"]);
-    h1.ctl(&["node", "demote", "h3"]).ok();
+    h1.sh("swarmctl node demote h3").ok();
     wait_manager_status(h1, "h3", &[""]);
-    h1.ctl(&["node", "promote", "h3"]).ok();
+    h1.sh("swarmctl node promote h3").ok();
     h3.resume();
     wait_manager_status(h1, "h3", &["Reachable"]);
     h3.create_network("net", "10.0.9.0/24");
@@ -177,9 +177,9 @@ fn an_interrupted_join_is_completed_or_undone() {
                 let joined = nodes.iter().any(|node| node.id == id && node.manager_status == "Reachable");
                 if joined { Ok(()) } else { Err(format!("{nodes:#?}")) }
             });
-            h1.ctl(&["node", "demote", &id]).ok();
+            h1.sh(&format!("swarmctl node demote {id}")).ok();
             wait("h2 to be a worker", TIMEOUT, || {
-                let left = h2.ctl(&["swarm", "leave"]);
+                let left = h2.sh("swarmctl swarm leave");
                 if left.succeeded() { Ok(()) } else { Err(left) }
             });
         } else {
@@ -199,11 +199,11 @@ fn an_interrupted_init_can_be_repeated() {
     let h1 = lab.host(1);
     h1.launch_with_failpoint("init: certificate");
     h1.wait_ready();
-    assert!(!h1.ctl(&["swarm", "init", "--advertise-addr", &h1.addr().to_string()]).succeeded());
+    assert!(!h1.sh(&format!("swarmctl swarm init --advertise-addr {}", h1.addr())).succeeded());
     h1.wait_exit();
     h1.start();
     assert_eq!(info(h1, "/Swarm/LocalNodeState"), "inactive");
-    h1.init(&[]);
+    h1.init("");
     let nodes: Vec<String> = h1.nodes().into_iter().map(|node| node.id).collect();
     assert_eq!(nodes, [info(h1, "/Swarm/NodeID")]);
     h1.wait_nodes(1);
@@ -224,7 +224,7 @@ fn a_manager_that_the_leader_cannot_reach_is_refused_and_not_listed() {
     assert_eq!(info(h2, "/Swarm/LocalNodeState"), "inactive");
     assert_eq!(h1.nodes().len(), 1);
     // The rotation does not wait for the refused node.
-    h1.ctl(&["swarm", "ca", "--rotate"]).ok();
+    h1.sh("swarmctl swarm ca --rotate").ok();
     h2.sh("nft delete table inet closed").ok();
     let taken = h2.in_netns(|| TcpListener::bind("0.0.0.0:2377").unwrap());
     let refused = h2.join(&h1.token("manager"), h1).refused();
@@ -239,18 +239,18 @@ fn a_manager_that_the_leader_cannot_reach_is_refused_and_not_listed() {
 fn the_last_manager_can_leave_by_force_and_create_a_new_swarm() {
     let lab = Lab::swarm("the last manager leaves", 1, 0);
     let h1 = lab.host(1);
-    assert!(h1.ctl(&["swarm", "leave"]).refused().contains("--force"));
-    h1.ctl(&["swarm", "leave", "--force"]).ok();
+    assert!(h1.sh("swarmctl swarm leave").refused().contains("--force"));
+    h1.sh("swarmctl swarm leave --force").ok();
     assert_eq!(info(h1, "/Swarm/LocalNodeState"), "inactive");
     assert!(!h1.read_log().contains("have not removed its vote"));
-    assert!(h1.ctl(&["node", "ls"]).refused().contains("not a swarm manager"));
-    h1.init(&[]);
+    assert!(h1.sh("swarmctl node ls").refused().contains("not a swarm manager"));
+    h1.init("");
     h1.wait_nodes(1);
 }
 
 #[test]
 fn data_path_port_sets_the_vxlan_port() {
-    let lab = Lab::swarm_with("the port of the data path", 1, 1, &["--data-path-port", "4799"]);
+    let lab = Lab::swarm_with("the port of the data path", 1, 1, "--data-path-port 4799");
     let h1 = lab.host(1);
     h1.create_network("net", "10.0.9.0/24");
     let tasks = h1.create_web(&lab, "web", "net", 2);
@@ -280,7 +280,7 @@ fn a_second_daemon_on_the_same_folder_is_refused() {
         let refused = h1.sh(&format!("{second} 2>&1 | grep 'another daemon uses it'"));
         assert!(refused.stdout.contains(flag), "{refused}");
     }
-    h1.ctl(&["info"]).ok();
+    h1.sh("swarmctl info").ok();
 }
 
 fn swarmd() -> String {
@@ -296,7 +296,7 @@ fn a_manager_recovers_from_a_full_disk() {
     let raft = h1.folder().join("data/raft").display().to_string();
     h1.sh(&format!("mkdir -p {raft} && mount -t tmpfs -o size=4M mg-raft {raft}")).ok();
     h1.start();
-    h1.init(&[]);
+    h1.init("");
     h1.create_network("before", "10.0.9.0/24");
 
     h1.sh(&format!("dd if=/dev/zero of={raft}/filler bs=64k 2>/dev/null || true")).ok();
@@ -304,19 +304,20 @@ fn a_manager_recovers_from_a_full_disk() {
     wait("the manager to say that its disk is full", TIMEOUT, || {
         // The log still has some allocated space, which a few large requests use up.
         let labels: Vec<_> = (0..16).map(|label| format!("--label={label}={}", "x".repeat(4000))).collect();
-        let mut create = vec!["network", "create", "--driver", "overlay"];
-        create.extend(labels.iter().map(String::as_str));
-        let name = names.next().unwrap();
-        create.push(&name);
-        let create = h1.ctl_within(Duration::from_secs(15), &create);
+        let create = format!(
+            "swarmctl network create --driver overlay {} {}",
+            labels.join(" "),
+            names.next().unwrap()
+        );
+        let create = h1.sh_within(Duration::from_secs(15), &create);
         let error = info(h1, "/Swarm/Error");
         if error.contains("No space left") { Ok(()) } else { Err(format!("{error:?} {create}")) }
     });
     assert!(h1.networks().into_iter().any(|network| network.name == "before"));
     h1.sh(&format!("rm {raft}/filler")).ok();
     wait("the manager to accept a write", TIMEOUT, || {
-        let create = ["network", "create", "--driver", "overlay", "--subnet", "10.0.11.0/24", "after"];
-        let create = h1.ctl_within(Duration::from_secs(15), &create);
+        let create = "swarmctl network create --driver overlay --subnet 10.0.11.0/24 after";
+        let create = h1.sh_within(Duration::from_secs(15), create);
         if create.succeeded() { Ok(()) } else { Err(create) }
     });
     let names: Vec<_> = h1.networks().into_iter().map(|network| network.name).collect();

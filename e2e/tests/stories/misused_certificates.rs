@@ -63,9 +63,7 @@ async fn managers_calls_are_refused(channel: &Channel) {
 fn a_workers_certificate_gives_access_only_to_its_own_session() {
     let lab = Lab::swarm("a worker's certificate", 1, 2);
     let [h1, h2, h3] = [1, 2, 3].map(|number| lab.host(number));
-    let image = lab.web_image();
-    let on_h2 = ["--constraint", "node.hostname==h2", "--name", "web", &image];
-    h1.ctl(&[&["service", "create"], &on_h2[..]].concat()).ok();
+    h1.sh("swarmctl service create --constraint node.hostname==h2 --name web $IMG").ok();
     let tasks = h1.wait_running("web", 1);
     // The node's own daemon is suspended, so that it does not replace the session.
     h3.freeze();
@@ -106,8 +104,10 @@ fn a_worker_receives_only_the_networks_of_its_own_tasks() {
         for host in [on, "h1"] {
             let place = format!("node.hostname=={host}");
             let name = format!("{network}-{host}");
-            let attached = ["--constraint", &place, "--network", network, "--name", &name, &lab.web_image()];
-            h1.ctl(&[&["service", "create"], &attached[..]].concat()).ok();
+            h1.sh(&format!(
+                "swarmctl service create --constraint {place} --network {network} --name {name} $IMG"
+            ))
+            .ok();
         }
         assert_eq!(id.len(), 25);
     }
@@ -147,7 +147,7 @@ fn a_demoted_managers_certificate_gives_no_access_of_a_manager() {
     let (h1, h2) = (lab.host(1), lab.host(2));
     let kept = credentials(h2);
     let ids = run_on(h2, async { (raft_id(&channel(&kept, h1)).await, raft_id(&channel(&kept, h2)).await) });
-    let service = h1.ctl(&["service", "create", "--detach", "--replicas", "0", &lab.web_image()]).ok();
+    let service = h1.sh("swarmctl service create --detach --replicas 0 $IMG").ok();
     run_on(h2, async {
         let selector = Some(LogSelector { service_ids: vec![service], ..Default::default() });
         let options = Some(LogSubscriptionOptions { follow: true, ..Default::default() });
@@ -158,7 +158,7 @@ fn a_demoted_managers_certificate_gives_no_access_of_a_manager() {
             timeout(Duration::from_millis(300), output.message()).await.is_err(),
             "the stream has ended already"
         );
-        h1.ctl(&["node", "demote", "h2"]).ok();
+        h1.sh("swarmctl node demote h2").ok();
         // Open streams end with the role.
         let ended = timeout(TIMEOUT, async { while let Ok(Some(_)) = output.message().await {} });
         ended.await.unwrap();
@@ -223,9 +223,9 @@ fn a_removed_nodes_certificate_is_refused_by_all_managers() {
         let open = self::channel(&kept, h2);
         let (mut session, _) = open_session(&open).await;
         // The node is named by its id, because the session has reported another hostname.
-        h1.ctl(&["node", "demote", id.as_str()]).ok();
+        h1.sh(&format!("swarmctl node demote {id}")).ok();
         wait("the node to be removed", TIMEOUT, || {
-            let removed = h1.ctl(&["node", "rm", "--force", id.as_str()]);
+            let removed = h1.sh(&format!("swarmctl node rm --force {id}"));
             if removed.succeeded() { Ok(()) } else { Err(removed) }
         });
         let ended = tokio::time::timeout(TIMEOUT, async { while session.message().await.is_ok() {} });

@@ -21,9 +21,9 @@ fn addresses(tasks: &[TaskRow]) -> Vec<String> {
 }
 
 /// Creates a service that only sleeps, with one task on each host.
-fn create(host: &Host, image: &str, name: &str, arguments: &[&str]) -> Vec<TaskRow> {
-    let create = ["service", "create", "--mode", "global", "--name", name];
-    host.ctl(&[&create[..], arguments, &[image, "sleep", "100000"]].concat()).ok();
+fn create(host: &Host, image: &str, name: &str, arguments: &str) -> Vec<TaskRow> {
+    host.sh(&format!("swarmctl service create --mode global --name {name} {arguments} {image} sleep 100000"))
+        .ok();
     host.running(name)
 }
 
@@ -40,13 +40,15 @@ fn tasks_resolve_all_names_of_each_other_across_hosts() {
     let lab = Lab::swarm("names across hosts", 1, 2);
     let (h1, image) = (lab.host(1), lab.web_image());
     for (network, subnet) in [("front", "10.0.9.0/24"), ("back", "10.0.10.0/24")] {
-        let create = ["network", "create", "--driver", "overlay", "--internal", "--subnet", subnet, network];
-        h1.ctl(&create).ok();
+        let create =
+            format!("swarmctl network create --driver overlay --internal --subnet {subnet} {network}");
+        h1.sh(&create).ok();
     }
-    let more =
-        ["--network", "name=front,alias=shop", "--hostname", "{{.Service.Name}}-on-{{.Node.Hostname}}"];
-    let create = ["service", "create", "--replicas", "3", "--name", "web"];
-    h1.ctl(&[&create[..], &more, &[&image]].concat()).ok();
+    h1.sh(&format!(
+        "swarmctl service create --replicas 3 --name web --network name=front,alias=shop \
+         --hostname {{{{.Service.Name}}}}-on-{{{{.Node.Hostname}}}} {image}"
+    ))
+    .ok();
     let web = h1.running("web");
     let clients = create_client(h1, &image);
     create_hidden(h1, &image);
@@ -80,19 +82,19 @@ fn tasks_resolve_all_names_of_each_other_across_hosts() {
 
     let client = lab.enter(on(&clients, "h2"));
     for replicas in [5, 2] {
-        h1.ctl(&["service", "scale", &format!("web={replicas}")]).ok();
+        h1.sh(&format!("swarmctl service scale web={replicas}")).ok();
         wait_web(client, &h1.wait_running("web", replicas));
     }
-    h1.ctl(&["service", "rm", "web"]).ok();
+    h1.sh("swarmctl service rm web").ok();
     client.wait_lookup("web to be unknown", TIMEOUT, "web.", |answer| answer.code == NO_SUCH_NAME);
 }
 
 fn create_client(host: &Host, image: &str) -> Vec<TaskRow> {
-    create(host, image, "client", &["--network", "front"])
+    create(host, image, "client", "--network front")
 }
 
 fn create_hidden(host: &Host, image: &str) {
-    create(host, image, "hidden", &["--network", "back"]);
+    create(host, image, "hidden", "--network back");
 }
 
 #[test]
@@ -143,7 +145,7 @@ fn dns_queries_survive_a_restart_of_swarmd_and_port_53_stays_free() {
         assert_eq!((answer.code, answer.records), (0, addresses(&web)), "restart {restart}");
         lab.host(2).wait_ready();
     }
-    h1.ctl(&["service", "scale", "web=3"]).ok();
+    h1.sh("swarmctl service scale web=3").ok();
     wait_web(client, &h1.wait_running("web", 3));
     drop(application);
 }
@@ -154,19 +156,15 @@ fn dns_options_of_a_service_apply_to_its_tasks() {
     let (h1, image) = (lab.host(1), lab.web_image());
     h1.create_network("front", "10.0.9.0/24");
     // The external name server is itself a task, on the other host.
-    let servers = create(h1, &image, "ns", &["--network", "front"]);
+    let servers = create(h1, &image, "ns", "--network front");
     let server = on(&servers, "h2");
     let _serving = NameServer::start(lab.enter(server), Ipv4Addr::new(192, 0, 2, 7));
     let address = server.address(FRONT).to_string();
-    let options = [
-        ["--network", "front"],
-        ["--dns", &address],
-        ["--dns-search", "example.com"],
-        ["--dns-option", "timeout:3"],
-        ["--hostname", "box"],
-        ["--host", "db:192.0.2.9"],
-    ];
-    let client = lab.enter(on(&create(h1, &image, "client", &options.concat()), "h1"));
+    let options = format!(
+        "--network front --dns {address} --dns-search example.com --dns-option timeout:3 \
+         --hostname box --host db:192.0.2.9"
+    );
+    let client = lab.enter(on(&create(h1, &image, "client", &options), "h1"));
     let conf = "nameserver 127.0.0.11\nsearch example.com\noptions timeout:3 ndots:0";
     assert_eq!(client.sh("cat /etc/resolv.conf").ok(), conf);
     let hosts = client.sh("cat /etc/hosts").ok();
@@ -179,15 +177,12 @@ fn dns_options_of_a_service_apply_to_its_tasks() {
         "queries for names of the swarm are not forwarded"
     );
 
-    let change = [
-        ["--dns-rm", &address],
-        ["--dns-search-rm", "example.com"],
-        ["--dns-search-add", "."],
-        ["--dns-option-rm", "timeout:3"],
-        ["--host-rm", "db:192.0.2.9"],
-        ["--host-add", "cache:192.0.2.8"],
-    ];
-    h1.ctl(&[&["service", "update"], &change.concat()[..], &["client"]].concat()).ok();
+    h1.sh(&format!(
+        "swarmctl service update --dns-rm {address} --dns-search-rm example.com \
+         --dns-search-add . --dns-option-rm timeout:3 --host-rm db:192.0.2.9 \
+         --host-add cache:192.0.2.8 client"
+    ))
+    .ok();
     let changed = wait("the tasks to be replaced", TIMEOUT, || {
         let tasks = h1.running("client");
         let inside = tasks.iter().find(|task| task.node == "h1").map(|task| lab.enter(task));
@@ -204,9 +199,11 @@ fn the_name_of_a_dnsrr_service_resolves_to_its_tasks() {
     let lab = Lab::swarm("a dnsrr service", 1, 2);
     let (h1, image) = (lab.host(1), lab.web_image());
     h1.create_network("front", "10.0.9.0/24");
-    let create = ["service", "create", "--endpoint-mode", "dnsrr", "--replicas", "3", "--network", "front"];
-    let restart = ["--restart-delay", "0s", "--name", "web"];
-    h1.ctl(&[&create[..], &restart, &[&image]].concat()).ok();
+    h1.sh(&format!(
+        "swarmctl service create --endpoint-mode dnsrr --replicas 3 --network front \
+         --restart-delay 0s --name web {image}"
+    ))
+    .ok();
     let web = h1.running("web");
     let shown = h1.inspect("service", "web");
     assert!(shown.pointer("/Endpoint/VirtualIPs/0").is_none(), "{shown:#}");
@@ -224,7 +221,7 @@ fn the_name_of_a_dnsrr_service_resolves_to_its_tasks() {
     }
 
     for replicas in [5, 2] {
-        h1.ctl(&["service", "scale", &format!("web={replicas}")]).ok();
+        h1.sh(&format!("swarmctl service scale web={replicas}")).ok();
         let expected = addresses(&h1.wait_running("web", replicas));
         for client in clients {
             client.wait_lookup("the name to follow", TIMEOUT, "web.", |answer| answer.records == expected);
@@ -244,7 +241,7 @@ fn the_name_of_a_dnsrr_service_resolves_to_its_tasks() {
         client.wait_lookup("the task in its place", TIMEOUT, "web.", |answer| answer.records == again);
     }
     // A service can get a virtual address later.
-    h1.ctl(&["service", "update", "--endpoint-mode", "vip", "web"]).ok();
+    h1.sh("swarmctl service update --endpoint-mode vip web").ok();
     let shown = h1.inspect("service", "web");
     let address = shown.pointer("/Endpoint/VirtualIPs/0/Addr").and_then(|addr| addr.as_str()).unwrap();
     let address = address.split('/').next().unwrap().to_owned();
@@ -257,8 +254,11 @@ fn the_name_of_a_dnsrr_service_resolves_to_its_tasks() {
 pub fn long_dns_answers_are_sent_over_tcp(lab: &Lab) {
     let (h1, image) = (lab.host(1), lab.web_image());
     h1.create_network("front", "10.0.9.0/24");
-    let create = ["service", "create", "--replicas", "32", "--endpoint-mode", "dnsrr", "--network", "front"];
-    h1.ctl(&[&create[..], &["--name", "many", &image, "sleep", "100000"]].concat()).ok();
+    h1.sh(&format!(
+        "swarmctl service create --replicas 32 --endpoint-mode dnsrr --network front --name many \
+         {image} sleep 100000"
+    ))
+    .ok();
     let tasks = h1.wait_running("many", 32);
     let client = lab.enter(&tasks[0]);
     let all = addresses(&tasks);

@@ -187,7 +187,7 @@ fn ten_thousand_half_open_connections_block_no_node_or_client() {
         crowd.join().unwrap();
         outcome.unwrap();
     });
-    assert_eq!(h2.ctl(&["info"]).ok().matches("Error").count(), 0);
+    assert_eq!(h2.sh("swarmctl info").ok().matches("Error").count(), 0);
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn a_clock_that_is_a_year_off_is_reported_on_both_nodes() {
     h2.kill();
     h2.launch_with_clock("+365d");
     wait("h2 to name its clock", TIMEOUT, || {
-        let said = h2.ctl(&["info"]);
+        let said = h2.sh("swarmctl info");
         if said.stdout.contains("compare the clocks of both") { Ok(()) } else { Err(said) }
     });
     wait("h1 to name it too", TIMEOUT, || {

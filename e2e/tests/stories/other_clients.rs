@@ -14,8 +14,7 @@ fn docker_py_bollard_traefik_and_prometheus_work() {
     let (h1, image) = (lab.host(1), lab.web_image());
     h1.create_network("net", "10.0.9.0/24");
     let label = "traefik.http.services.web.loadbalancer.server.port=80";
-    h1.ctl(&["service", "create", "--detach", "--name", "web", "--network", "net", "--label", label, &image])
-        .ok();
+    h1.sh(&format!("swarmctl service create --detach --name web --network net --label {label} {image}")).ok();
     let address = h1.wait_running("web", 1)[0].address("10.0.9.").to_string();
     let socket = h1.docker_socket().display().to_string();
     thread::scope(|scope| {

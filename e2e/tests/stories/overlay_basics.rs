@@ -34,14 +34,13 @@ fn the_commands_of_the_readme_make_replicas_that_reach_each_other() {
     lab.hosts().iter().for_each(Host::wait_ready);
     let h1 = lab.host(1);
 
-    let output = h1.ctl(&["swarm", "init", "--advertise-addr", "192.168.77.11"]).ok();
+    let output = h1.sh("swarmctl swarm init --advertise-addr 192.168.77.11").ok();
     let join =
         output.lines().map(str::trim).find(|line| line.starts_with("swarmctl swarm join --token SWMTKN-1-"));
-    let join: Vec<&str> =
-        join.unwrap_or_else(|| panic!("init prints no join command: {output}")).split(' ').collect();
-    assert_eq!(join.last(), Some(&"192.168.77.11:2377"), "{output}");
+    let join = join.unwrap_or_else(|| panic!("init prints no join command: {output}"));
+    assert!(join.ends_with(" 192.168.77.11:2377"), "{output}");
     for host in [lab.host(2), lab.host(3)] {
-        host.ctl(&join[1..]).ok();
+        host.sh(join).ok();
     }
     h1.wait_nodes(3);
     assert_eq!(h1.node("h1").manager_status, "Leader");
@@ -49,8 +48,7 @@ fn the_commands_of_the_readme_make_replicas_that_reach_each_other() {
 
     let network = h1.create_network(NETWORK, "10.0.9.0/24");
     assert!(network.len() == 25 && network.chars().all(|c| c.is_ascii_alphanumeric()), "no id: {network:?}");
-    let image = lab.web_image();
-    h1.ctl(&["service", "create", "--replicas", "2", "--network", NETWORK, "--name", "my-web", &image]).ok();
+    h1.sh(&format!("swarmctl service create --replicas 2 --network {NETWORK} --name my-web $IMG")).ok();
 
     // The command returns when the service has converged.
     let tasks = h1.running("my-web");
@@ -85,18 +83,18 @@ fn a_network_exists_only_where_it_has_tasks() {
     wait_no_trace(idle, &before[position]);
     assert_eq!(idle.files_containing(&network), Vec::<String>::new(), "{} knows of the network", idle.name());
 
-    h1.ctl(&["service", "scale", "my-web=3"]).ok();
+    h1.sh("swarmctl service scale my-web=3").ok();
     let three = h1.wait_running("my-web", 3);
     assert_eq!(nodes_of(&three).len(), 3, "{three:#?}");
     for (from, to) in three.iter().flat_map(|from| three.iter().map(move |to| (from, to))) {
         assert!(lab.enter(from).reaches(to.address(PREFIX)), "{} does not reach {}", from.name, to.name);
     }
 
-    h1.ctl(&["service", "scale", "my-web=0"]).ok();
+    h1.sh("swarmctl service scale my-web=0").ok();
     h1.wait_running("my-web", 0);
     nothing_anywhere();
-    h1.ctl(&["service", "rm", "my-web"]).ok();
-    h1.ctl(&["network", "rm", NETWORK]).ok();
+    h1.sh("swarmctl service rm my-web").ok();
+    h1.sh(&format!("swarmctl network rm {NETWORK}")).ok();
     nothing_anywhere();
 }
 
@@ -107,9 +105,9 @@ pub fn addresses_of_removed_tasks_are_reused(lab: &Lab) {
     h1.create_network("small", "10.2.1.0/29");
     h1.create_web(lab, "small-web", "small", 3);
     for _ in 0..2 {
-        h1.ctl(&["service", "scale", "small-web=0"]).ok();
+        h1.sh("swarmctl service scale small-web=0").ok();
         h1.wait_running("small-web", 0);
-        h1.ctl(&["service", "scale", "small-web=3"]).ok();
+        h1.sh("swarmctl service scale small-web=3").ok();
         let tasks = h1.wait_running("small-web", 3);
         let addresses: BTreeSet<_> = tasks.iter().map(|task| task.address("10.2.1.")).collect();
         assert_eq!(addresses.len(), 3, "{tasks:#?}");
@@ -119,8 +117,7 @@ pub fn addresses_of_removed_tasks_are_reused(lab: &Lab) {
 pub fn tasks_reach_the_outside_except_on_an_internal_network(lab: &Lab) {
     let h1 = lab.host(1);
     h1.create_network("open", "10.2.2.0/24");
-    h1.ctl(&["network", "create", "--driver", "overlay", "--subnet", "10.2.3.0/24", "--internal", "closed"])
-        .ok();
+    h1.sh("swarmctl network create --driver overlay --subnet 10.2.3.0/24 --internal closed").ok();
 
     let open = h1.create_web(lab, "open-web", "open", 2);
     for task in &open {

@@ -51,19 +51,19 @@ fn the_commands_of_readme_files_work_with_both_clients() {
     let lab = Lab::swarm("readme commands", 1, 0);
     let (h1, image, commands) = (lab.host(1), lab.web_image(), commands());
     for network in NETWORKS {
-        h1.ctl(&["network", "create", "--driver", "overlay", network]).ok();
+        h1.sh(&format!("swarmctl network create --driver overlay {network}")).ok();
     }
     for secret in SECRETS {
-        h1.ctl_with_input("a secret", &["secret", "create", secret, "-"]).ok();
+        h1.sh(&format!("echo 'a secret' | swarmctl secret create {secret} -")).ok();
     }
-    h1.ctl_with_input("a config", &["config", "create", "site.conf", "-"]).ok();
+    h1.sh("echo 'a config' | swarmctl config create site.conf -").ok();
 
     // The commands mount the root and the sockets of the machine, so no task may start while they are as they were pasted.
-    h1.ctl(&["node", "update", "--label-add", "registry=true", "--availability", "pause", "h1"]).ok();
+    h1.sh("swarmctl node update --label-add registry=true --availability pause h1").ok();
     for round in commands.chunks(ROUND) {
-        let ours = specs(h1, round, &image, |words| h1.ctl(words).ok());
+        let ours = specs(h1, round, &image, |line| h1.sh(&format!("swarmctl {line}")).ok());
         for client in clients() {
-            let theirs = specs(h1, round, &image, |words| h1.docker_with(&client, words).ok());
+            let theirs = specs(h1, round, &image, |line| h1.sh_with(&client, &format!("docker {line}")).ok());
             for ((command, ours), theirs) in round.iter().zip(&ours).zip(&theirs) {
                 assert_eq!(ours, theirs, "{}, with {client}", command.project);
             }
@@ -71,40 +71,36 @@ fn the_commands_of_readme_files_work_with_both_clients() {
     }
     wait_until_no_task_is_left(h1);
 
-    h1.ctl(&["node", "update", "--availability", "active", "h1"]).ok();
+    h1.sh("swarmctl node update --availability active h1").ok();
     for round in commands.chunks(ROUND) {
         the_tasks_run(&lab, round, &image);
     }
 }
 
-fn create(flags: &[String], image: &str, arguments: &[String], client: impl Fn(&[&str]) -> String) -> String {
-    let mut words = vec!["service", "create", "--detach"];
-    words.extend(flags.iter().map(String::as_str));
-    words.push(image);
-    words.extend(arguments.iter().map(String::as_str));
-    client(&words)
+fn create(flags: &[String], image: &str, arguments: &[String], client: impl Fn(&str) -> String) -> String {
+    let line = |words: &[String]| Vec::from_iter(words.iter().map(|word| e2e::quoted(word))).join(" ");
+    client(&format!("service create --detach {} {image} {}", line(flags), line(arguments)))
 }
 
 fn inspect(h1: &Host, ids: &[String]) -> Vec<Value> {
-    let words = Vec::from_iter(["service", "inspect"].into_iter().chain(ids.iter().map(String::as_str)));
-    let services = h1.ctl_json(&words);
+    let services = h1.sh(&format!("swarmctl service inspect {}", ids.join(" "))).objects();
     assert_eq!(services.len(), ids.len());
     services
 }
 
 fn remove(h1: &Host, ids: &[String]) {
-    h1.ctl(&Vec::from_iter(["service", "rm"].into_iter().chain(ids.iter().map(String::as_str)))).ok();
+    h1.sh(&format!("swarmctl service rm {}", ids.join(" "))).ok();
 }
 
 fn wait_until_no_task_is_left(h1: &Host) {
     wait("the tasks to go", TIMEOUT, || {
-        let tasks = h1.ctl(&["task", "ls", "--quiet"]).ok();
+        let tasks = h1.sh("swarmctl task ls --quiet").ok();
         if tasks.is_empty() { Ok(()) } else { Err(tasks) }
     });
 }
 
 /// Creates the services with one client, and returns their specs after it has removed them again.
-fn specs(h1: &Host, round: &[Pasted], image: &str, client: impl Fn(&[&str]) -> String) -> Vec<Value> {
+fn specs(h1: &Host, round: &[Pasted], image: &str, client: impl Fn(&str) -> String) -> Vec<Value> {
     let ids = Vec::from_iter(
         round.iter().map(|command| create(&command.flags, image, &command.arguments, &client)),
     );
@@ -128,7 +124,7 @@ fn the_tasks_run(lab: &Lab, round: &[Pasted], image: &str) {
     let h1 = lab.host(1);
     let create = |command: &Pasted| {
         let flags = Vec::from_iter(command.flags.iter().map(|word| with_source_in_lab(lab, word)));
-        create(&flags, image, &[], |words| h1.ctl(words).ok())
+        create(&flags, image, &[], |line| h1.sh(&format!("swarmctl {line}")).ok())
     };
     let ids = Vec::from_iter(round.iter().map(create));
     for service in inspect(h1, &ids) {

@@ -18,7 +18,7 @@ const ANSWER: Duration = Duration::from_secs(10);
 const SILENCE: Duration = Duration::from_millis(500);
 
 /// Returns a swarm and one more host, all with IPv4 and IPv6.
-pub fn lab(story: &str, managers: u8, workers: u8, init: &[&str]) -> Lab {
+pub fn lab(story: &str, managers: u8, workers: u8, init: &str) -> Lab {
     let mut lab = Lab::swarm_with(story, managers, workers, init);
     lab.add_host();
     for host in lab.hosts() {
@@ -43,10 +43,9 @@ fn at(host: &Host, port: u16) -> SocketAddr {
     (host.addr(), port).into()
 }
 
-/// Creates a service of the web image without waiting. `flags` are separated by spaces.
+/// Creates a service of the web image without waiting.
 fn order(lab: &Lab, name: &str, flags: &str) -> e2e::Output {
-    let line = format!("service create --detach --name {name} {flags} {}", lab.web_image());
-    lab.host(1).ctl(&Vec::from_iter(line.split_whitespace()))
+    lab.host(1).sh(&format!("swarmctl service create --detach --name {name} {flags} $IMG"))
 }
 
 /// Creates a service of the web image with one task, on h2.
@@ -56,8 +55,7 @@ fn create(lab: &Lab, name: &str, flags: &str) -> TaskRow {
 }
 
 fn update(lab: &Lab, name: &str, flags: &str) -> e2e::Output {
-    let line = format!("service update --detach --update-monitor 1s {flags} {name}");
-    lab.host(1).ctl(&Vec::from_iter(line.split_whitespace()))
+    lab.host(1).sh(&format!("swarmctl service update --detach --update-monitor 1s {flags} {name}"))
 }
 
 /// Requests a page over HTTP, and returns the whole response.
@@ -190,9 +188,9 @@ fn assert_all_addresses_answer(lab: &Lab, node: &Host, port: u16) {
 }
 
 #[track_caller]
-fn wait_text(host: &Host, command: &[&str], text: &str) {
+fn wait_text(host: &Host, command: &str, text: &str) {
     wait(&format!("{command:?} to say {text:?}"), TIMEOUT, || {
-        let output = host.ctl(command);
+        let output = host.sh(command);
         if output.stdout.contains(text) || output.stderr.contains(text) { Ok(()) } else { Err(output) }
     });
 }

@@ -18,14 +18,14 @@ fn wait_managers(manager: &Host, count: usize) {
     });
 }
 
-fn networks(manager: &Host, more: &[&str]) -> Output {
-    manager.ctl(&[&["network", "ls", "--format", "{{.Name}}"], more].concat())
+fn networks(manager: &Host, more: &str) -> Output {
+    manager.sh(&format!("swarmctl network ls --format {{{{.Name}}}} {more}"))
 }
 
 /// Waits until the manager warns that its answers may be stale.
 fn wait_notice(manager: &Host) {
     wait("a notice", TIMEOUT, || {
-        let shown = manager.ctl(&["node", "ls"]);
+        let shown = manager.sh("swarmctl node ls");
         if shown.succeeded() && shown.stderr == NOTICE { Ok(()) } else { Err(shown) }
     });
 }
@@ -36,39 +36,39 @@ fn reads_without_a_quorum_come_with_a_warning() {
     let [h1, h2, h3] = [1, 2, 3].map(|number| lab.host(number));
     wait_managers(h1, 3);
     h1.create_network("net", "10.0.9.0/24");
-    let shown = h1.ctl(&["node", "ls", LINEARIZABLE]);
+    let shown = h1.sh(&format!("swarmctl node ls {LINEARIZABLE}"));
     assert!(shown.succeeded() && shown.stderr.is_empty(), "{shown}");
 
     h2.kill();
     h3.kill();
     wait_notice(h1);
     for read in [
-        &["node", "ls", "--format", "json"][..],
-        &["node", "inspect", "self"],
-        &["network", "ls"],
-        &["network", "inspect", "net"],
-        &["service", "ls"],
-        &["task", "ls"],
-        &["node", "ps"],
-        &["swarm", "join-token", "-q", "worker"],
+        "swarmctl node ls --format json",
+        "swarmctl node inspect self",
+        "swarmctl network ls",
+        "swarmctl network inspect net",
+        "swarmctl service ls",
+        "swarmctl task ls",
+        "swarmctl node ps",
+        "swarmctl swarm join-token -q worker",
     ] {
-        let shown = h1.ctl(read);
+        let shown = h1.sh(read);
         assert!(shown.succeeded() && shown.stderr == NOTICE, "{shown}");
-        let refused = h1.ctl(&[read, &[LINEARIZABLE]].concat());
+        let refused = h1.sh(&format!("{read} {LINEARIZABLE}"));
         assert!(refused.took < AT_ONCE, "{refused}");
         let error = refused.refused();
         assert!(error.contains("most managers must be up"), "{error}");
     }
     // Standard output has no warning, so programs that read it are not disturbed.
     assert_eq!(h1.nodes().len(), 3);
-    assert_eq!(networks(h1, &[]).ok(), "net");
+    assert_eq!(networks(h1, "").ok(), "net");
 
     h2.start();
     wait("a linearizable read", TIMEOUT, || {
-        let shown = networks(h1, &[LINEARIZABLE]);
+        let shown = networks(h1, LINEARIZABLE);
         if shown.succeeded() && shown.stderr.is_empty() { Ok(()) } else { Err(shown) }
     });
-    assert_eq!(networks(h2, &[]).stderr, "");
+    assert_eq!(networks(h2, "").stderr, "");
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn a_linearizable_read_sees_every_acknowledged_write_and_a_local_one_may_not() {
         let name = format!("net{number}");
         writer.create_network(&name, &format!("10.1.{number}.0/24"));
         for reader in lab.hosts() {
-            let shown = networks(reader, &[LINEARIZABLE]).ok();
+            let shown = networks(reader, LINEARIZABLE).ok();
             assert!(shown.lines().any(|line| line == name), "{} lacks {name}: {shown}", reader.name());
         }
     }
@@ -88,23 +88,23 @@ fn a_linearizable_read_sees_every_acknowledged_write_and_a_local_one_may_not() {
     // A manager that is cut off shows old state, whether it was the leader or not, and warns once it notices.
     h3.disconnect();
     wait("a write without h3", TIMEOUT, || {
-        let create = ["network", "create", "--driver", "overlay", "--subnet", "10.1.99.0/24", "later"];
-        let created = h1.ctl_within(Duration::from_secs(5), &create);
+        let create = "swarmctl network create --driver overlay --subnet 10.1.99.0/24 later";
+        let created = h1.sh_within(Duration::from_secs(5), create);
         if created.succeeded() || created.stderr.contains("exists") { Ok(()) } else { Err(created) }
     });
-    assert!(!networks(h3, &[]).ok().contains("later"));
-    assert!(networks(h2, &[LINEARIZABLE]).ok().contains("later"));
-    let refused = networks(h3, &[LINEARIZABLE]);
+    assert!(!networks(h3, "").ok().contains("later"));
+    assert!(networks(h2, LINEARIZABLE).ok().contains("later"));
+    let refused = networks(h3, LINEARIZABLE);
     assert!(refused.took < AT_ONCE, "{refused}");
     assert!(refused.refused().contains("most managers must be up"));
     wait_notice(h3);
 
     h3.reconnect();
     wait("h3 to be back", TIMEOUT, || {
-        let shown = networks(h3, &[LINEARIZABLE]);
+        let shown = networks(h3, LINEARIZABLE);
         if shown.succeeded() { Ok(shown.stdout) } else { Err(shown) }
     });
-    assert!(networks(h3, &[]).ok().contains("later"));
+    assert!(networks(h3, "").ok().contains("later"));
 }
 
 #[test]
@@ -114,12 +114,11 @@ fn the_first_answer_of_a_restarted_manager_has_all_changes() {
     wait_managers(h1, 3);
     h3.terminate();
     // The state is larger than the first message of the leader.
-    let env: Vec<String> = (0..8).map(|number| format!("E{number}={}", "x".repeat(100_000))).collect();
-    let env: Vec<&str> = env.iter().flat_map(|variable| ["--env", variable]).collect();
+    let env = String::from_iter((0..8).map(|number| format!(" --env E{number}=$(printf %0100000d 0)")));
     let names = ["a", "b", "c", "d"];
     for name in names {
-        let create = ["service", "create", "--detach", "--replicas", "0", "--name", name];
-        let created = h1.ctl(&[&create[..], &env, &[&lab.web_image()]].concat());
+        let created =
+            h1.sh(&format!("swarmctl service create --detach --replicas 0 --name {name} {env} $IMG"));
         assert!(created.succeeded(), "{}", created.stderr);
     }
     h3.throttle("16mbit");

@@ -8,7 +8,7 @@ use e2e::{Host, Lab, TIMEOUT, TaskRow, wait};
 
 /// Creates a service without waiting for it.
 fn create(host: &Host, name: &str, image: &str) {
-    host.ctl(&["service", "create", "--detach", "--restart-condition", "none", "--name", name, image]).ok();
+    host.sh(&format!("swarmctl service create --detach --restart-condition none --name {name} {image}")).ok();
 }
 
 /// Returns the error of the service's task.
@@ -57,7 +57,7 @@ fn a_registry_with_its_own_ca_is_trusted_once_the_node_has_the_ca() {
 
     // The next task uses the CA; no restart is needed.
     trust(h1, &registry);
-    h1.ctl(&["service", "create", "--name", "trusted", &image]).ok();
+    h1.sh(&format!("swarmctl service create --name trusted {image}")).ok();
     h1.wait_running("trusted", 1);
 }
 
@@ -75,16 +75,16 @@ pub fn all_tasks_run_the_version_that_the_tag_had_when_the_image_was_set(lab: &L
         let version = format!("VERSION={version}");
         tasks.iter().all(|task| lab.enter(task).sh("cat /proc/1/environ").ok().contains(&version))
     };
-    h1.ctl(&["service", "create", "--detach", "--name", "moving", &image]).ok();
+    h1.sh(&format!("swarmctl service create --detach --name moving {image}")).ok();
     h1.wait_running("moving", 1);
     lab.publish_web("moving", "2");
-    h1.ctl(&["service", "scale", "--detach", "moving=2"]).ok();
+    h1.sh("swarmctl service scale --detach moving=2").ok();
     let old = h1.wait_running("moving", 2);
     assert!(run(&old, "1") && old.iter().all(|task| task.image == image), "{old:?}");
 
     // The same tag is another version now.
-    let update = ["service", "update", "--detach", "--update-parallelism", "0", "--image", &image, "moving"];
-    h1.ctl(&update).ok();
+    let update = format!("swarmctl service update --detach --update-parallelism 0 --image {image} moving");
+    h1.sh(&update).ok();
     let new = h1.wait_tasks("two new tasks", TIMEOUT, "moving", |tasks| {
         let running: Vec<_> = tasks.iter().filter(|task| task.running()).cloned().collect();
         let are_new = running.iter().all(|task| old.iter().all(|old| old.id != task.id));
@@ -95,10 +95,10 @@ pub fn all_tasks_run_the_version_that_the_tag_had_when_the_image_was_set(lab: &L
     // Another update changes nothing. Any change would replace the previous spec.
     let previous = || h1.inspect("service", "moving")["PreviousSpec"].clone();
     let before = previous();
-    h1.ctl(&update).ok();
+    h1.sh(&update).ok();
     assert_eq!(previous(), before);
 
-    h1.ctl(&[&update[..], &["--no-resolve-image"]].concat()).ok();
+    h1.sh(&format!("{update} --no-resolve-image")).ok();
     assert_eq!(h1.inspect("service", "moving")["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"], image);
 }
 
@@ -113,15 +113,17 @@ fn registry_credentials_reach_the_nodes_and_are_never_shown() {
 
     create(h1, "anonymous", &image);
     assert!(task_error(h1, "anonymous").contains("--with-registry-auth"));
-    let service = ["service", "create", "--with-registry-auth"];
-    let wrong = ["--detach", "--restart-condition", "none", "--name", "wrong", &image];
-    h1.ctl_with_config(&bad, &[&service[..], &wrong].concat()).ok();
+    let service = "swarmctl service create --with-registry-auth";
+    h1.sh(&format!(
+        "DOCKER_CONFIG={} {service} --detach --restart-condition none --name wrong {image}",
+        bad.display()
+    ))
+    .ok();
     assert!(task_error(h1, "wrong").contains("denied"));
     // Both nodes pull the image, by tag and by digest.
     let by_digest = registry.image(&format!("web@{}", digest_of(h1, "2")));
     for (name, image) in [("by-tag", &image), ("by-digest", &by_digest)] {
-        let right = ["--replicas", "2", "--name", name, image];
-        h1.ctl_with_config(&good, &[&service[..], &right].concat()).ok();
+        h1.sh(&format!("DOCKER_CONFIG={} {service} --replicas 2 --name {name} {image}", good.display())).ok();
         let nodes: Vec<_> = h1.wait_running(name, 2).into_iter().map(|task| task.node).collect();
         assert!(nodes.contains(&"h1".into()) && nodes.contains(&"h2".into()), "{nodes:?}");
     }
@@ -172,10 +174,10 @@ fn the_platforms_of_an_image_choose_its_nodes() {
     for client in ["swarmctl", "docker"] {
         let (name, foreign, older) =
             (format!("platform-{client}"), lab.image("web:foreign"), lab.image("web:older"));
-        lab.shell(1, &format!("{client} service create -d --name {name} {foreign}")).ok();
+        lab.host(1).sh(&format!("{client} service create -d --name {name} {foreign}")).ok();
         let error = task_error(lab.host(1), &name);
         assert!(error.contains("unsupported platform"), "{error}");
-        lab.shell(1, &format!("{client} service update -d --image {older} {name}")).ok();
+        lab.host(1).sh(&format!("{client} service update -d --image {older} {name}")).ok();
         lab.host(1).wait_running(&name, 1);
     }
 }
@@ -198,46 +200,42 @@ fn a_committed_container_goes_to_a_local_registry_that_wants_a_client_certificat
         echo '{{version: 0.1, storage: {{filesystem: {{rootdirectory: {folder}/own}}}}, http: {{addr: \"127.0.0.1:5443\",
             tls: {{certificate: {folder}/own.pem, key: {folder}/own.key, clientcas: [{folder}/own.pem]}}}}}}' > own.yml"
     );
-    lab.shell(1, &prepare).ok();
+    lab.host(1).sh(&prepare).ok();
     let _registry = h1.start_program("docker-registry", &["serve", &format!("{folder}/own.yml")]);
     h1.wait_ready();
 
     let capabilities = |call: &str| {
         let file = "/proc/$(docker inspect -f '{{.State.Pid}}' box)/root/etc/passwd";
-        lab.shell(
-            1,
-            &format!(
+        lab.host(1)
+            .sh(&format!(
                 "/usr/bin/python3 -c \"import os; file = '{file}', 'security.capability'; print({call})\""
-            ),
-        )
-        .ok()
+            ))
+            .ok()
     };
     let (image, granted) = ("127.0.0.1:5443/box:1", "0100000200200000000000000000000000000000");
-    lab.shell(1, "docker run -d --name box --network none -e A=1 -v /data $IMG sleep 1d").ok();
+    lab.host(1).sh("docker run -d --name box --network none -e A=1 -v /data $IMG sleep 1d").ok();
     let edit = "echo new > /new; ln /new /link; touch /data/left-out; rm /bin/serve; rm -r /www/cgi-bin; touch /www/cgi-bin";
-    lab.shell(1, &format!("docker exec box sh -ec '{edit}'")).ok();
+    lab.host(1).sh(&format!("docker exec box sh -ec '{edit}'")).ok();
     capabilities(&format!("os.setxattr(*file, bytes.fromhex('{granted}'))"));
-    lab.shell(
-        1,
-        &format!("docker commit -m edited -c 'ENV B=2' box {image}; docker exec box true; docker rm -f box"),
-    )
-    .ok();
+    lab.host(1)
+        .sh(&format!(
+            "docker commit -m edited -c 'ENV B=2' box {image}; docker exec box true; docker rm -f box"
+        ))
+        .ok();
 
-    lab.shell(1, &format!("mkdir -p {certs}; cp own.pem {certs}/ca.crt")).ok();
+    lab.host(1).sh(&format!("mkdir -p {certs}; cp own.pem {certs}/ca.crt")).ok();
     wait("the registry", TIMEOUT, || {
         let listening = h1.sh("ss -Hltn sport = 5443");
         if listening.stdout.contains("5443") { Ok(()) } else { Err(listening) }
     });
-    lab.shell(1, &format!("docker push {image} >/dev/null")).refused();
-    lab.shell(
-        1,
-        &format!("cp own.pem {certs}/client.cert; cp own.key {certs}/client.key; docker push {image}"),
-    )
-    .ok();
-    lab.shell(1, &format!("docker rmi {image}; docker run -d --name box --network none {image}")).ok();
+    lab.host(1).sh(&format!("docker push {image} >/dev/null")).refused();
+    lab.host(1)
+        .sh(&format!("cp own.pem {certs}/client.cert; cp own.key {certs}/client.key; docker push {image}"))
+        .ok();
+    lab.host(1).sh(&format!("docker rmi {image}; docker run -d --name box --network none {image}")).ok();
     let check = "test /new -ef /link -a ! -e /bin/serve -a -f /www/cgi-bin -a ! -e /data/left-out; echo $A $B $(cat /new)";
-    assert_eq!(lab.shell(1, &format!("docker exec box sh -ec '{check}'")).ok(), "1 2 new");
+    assert_eq!(lab.host(1).sh(&format!("docker exec box sh -ec '{check}'")).ok(), "1 2 new");
     assert_eq!(capabilities("os.getxattr(*file).hex()"), granted);
-    assert_eq!(lab.shell(1, &format!("docker inspect -f '{{{{.Comment}}}}' {image}")).ok(), "edited");
-    lab.shell(1, "docker rm -f box").ok();
+    assert_eq!(lab.host(1).sh(&format!("docker inspect -f '{{{{.Comment}}}}' {image}")).ok(), "edited");
+    lab.host(1).sh("docker rm -f box").ok();
 }

@@ -49,7 +49,7 @@ fn sigkill_of_a_workers_swarmd_disturbs_neither_tasks_nor_traffic() {
         wait_session(&lab, lab.host(2));
     }
     // The session works again: a new task starts on the node.
-    lab.host(1).ctl(&["service", "scale", "web=4"]).ok();
+    lab.host(1).sh("swarmctl service scale web=4").ok();
     let more = lab.host(1).wait_running("web", 4);
 
     pings.into_iter().for_each(|ping| assert_lossless(&ping.finish()));
@@ -86,7 +86,7 @@ fn names_and_service_addresses_work_without_any_manager_after_a_sigkill() {
     // With the manager back, everything works again.
     lab.host(1).start();
     lab.host(1).wait_nodes(2);
-    lab.host(1).ctl(&["service", "scale", "web=3"]).ok();
+    lab.host(1).sh("swarmctl service scale web=3").ok();
     lab.host(1).wait_running("web", 3);
     near.wait_lookup("the third replica", e2e::TIMEOUT, "tasks.web", |answer| answer.records.len() == 3);
 }
@@ -96,9 +96,12 @@ fn names_and_service_addresses_work_without_any_manager_after_a_sigkill() {
 fn followed_logs_continue_over_restarts() {
     let lab = Lab::swarm("followed logs continue", 1, 1);
     let (h1, image) = (lab.host(1), lab.web_image());
-    let create = ["service", "create", "--detach", "--constraint", "node.hostname==h2", "--name", "counter"];
     let count = "i=0; while :; do test ! -e /tmp/end || echo end; echo $i; i=$((i + 1)); sleep 0.1; done";
-    h1.ctl(&[&create[..], &[image.as_str(), "sh", "-c", count]].concat()).ok();
+    h1.sh(&format!(
+        "swarmctl service create --detach --constraint node.hostname==h2 --name counter {image} \
+         sh -c '{count}'"
+    ))
+    .ok();
     let task = h1.wait_running("counter", 1).remove(0);
     let own = std::env::current_exe().unwrap();
     let swarmctl = own.ancestors().nth(2).unwrap().join("swarmctl");
@@ -123,7 +126,7 @@ fn followed_logs_continue_over_restarts() {
         following.join().unwrap().ok();
     });
     let followed = std::fs::read_to_string(&file).unwrap();
-    let whole = h1.ctl(&["service", "logs", "--raw", "counter"]).ok();
+    let whole = h1.sh("swarmctl service logs --raw counter").ok();
     assert!(followed.ends_with("end\n"), "{followed}");
     assert!(whole.starts_with(&followed), "lines are missing or repeated: {followed}");
 }
@@ -146,7 +149,7 @@ fn sigterm_leaves_tasks_running_and_the_next_start_adopts_them() {
     assert_eq!(pids(&lab, &after), before);
 
     // An adopted task can be stopped.
-    lab.host(1).ctl(&["service", "rm", "web"]).ok();
+    lab.host(1).sh("swarmctl service rm web").ok();
     for pid in before.into_values() {
         wait("the adopted task to end", e2e::TIMEOUT, || match e2e::resident_kib(pid) {
             None => Ok(()),
@@ -195,7 +198,7 @@ fn a_task_with_the_socket_of_the_daemon_reaches_its_next_process() {
     let lab = Lab::swarm("a mounted socket", 1, 0);
     let h1 = lab.host(1);
     let mount = format!("type=bind,src={},dst=/api.sock,readonly", h1.docker_socket().display());
-    h1.ctl(&["service", "create", "--detach", "--name", "proxy", "--mount", &mount, &lab.web_image()]).ok();
+    h1.sh(&format!("swarmctl service create --detach --name proxy --mount {mount} $IMG")).ok();
     let pid = lab.enter(&h1.wait_running("proxy", 1)[0]).pid;
     let assert_reachable = || {
         UnixStream::connect(format!("/proc/{pid}/root/api.sock")).unwrap();

@@ -23,7 +23,7 @@ fn role(host: &Host) -> Option<Role> {
 }
 
 fn info(host: &Host, pointer: &str) -> String {
-    let info = host.ctl_json(&["info"]).remove(0);
+    let info = host.sh("swarmctl info --format json").objects().remove(0);
     info.pointer(pointer).and_then(|value| value.as_str()).unwrap_or_default().to_owned()
 }
 
@@ -44,14 +44,14 @@ fn voters(managers: &[&Host]) -> BTreeSet<String> {
 /// skipped.
 fn disagreement(lab: &Lab, managers: &Names<'_>) -> String {
     let mut found = String::new();
-    let up = |host: &&Host| !host.has_exited() && host.ctl_within(CTL_TIMEOUT, &["info"]).succeeded();
+    let up = |host: &&Host| !host.has_exited() && host.sh_within(CTL_TIMEOUT, "swarmctl info").succeeded();
     let up: Vec<&Host> = lab.hosts().iter().filter(up).collect();
     let (led, others): (Vec<&Host>, Vec<&Host>) =
         up.into_iter().partition(|host| managers.contains(host.name()));
     for host in &led {
         let row = "{{.Hostname}}:{{.ManagerStatus}}";
-        let shown =
-            host.ctl_within(CTL_TIMEOUT, &["node", "ls", "--format", row, "--consistency=linearizable"]);
+        let shown = host
+            .sh_within(CTL_TIMEOUT, &format!("swarmctl node ls --format '{row}' --consistency=linearizable"));
         let rows = shown.stdout.lines().filter_map(|line| line.split_once(':'));
         let seen: Names<'_> = rows.filter(|(_, status)| !status.is_empty()).map(|(name, _)| name).collect();
         if seen != *managers || role(host) != Some(Role::Manager) {
@@ -59,7 +59,7 @@ fn disagreement(lab: &Lab, managers: &Names<'_>) -> String {
         }
     }
     for host in &others {
-        let shown = host.ctl_within(CTL_TIMEOUT, &["node", "ls"]);
+        let shown = host.sh_within(CTL_TIMEOUT, "swarmctl node ls");
         let left = host.data_root().join("raft").exists();
         if !shown.stderr.contains("not a swarm manager") || role(host) == Some(Role::Manager) || left {
             let _ = writeln!(found, "{} with {:?}, replica: {left}: {shown}", host.name(), role(host));
@@ -97,9 +97,9 @@ fn leader<'a>(lab: &'a Lab, manager: &Host) -> &'a Host {
 fn demote_and_promote_leader(lab: &Lab) {
     let [h1, h2] = [1, 2].map(|number| lab.host(number));
     assert_eq!(leader(lab, h1).name(), "h1");
-    h1.ctl(&["node", "demote", "h1"]).ok();
+    h1.sh("swarmctl node demote h1").ok();
     wait_managers(lab, &["h2", "h3"]);
-    h2.ctl(&["node", "promote", "h1"]).ok();
+    h2.sh("swarmctl node promote h1").ok();
     wait_managers(lab, &["h1", "h2", "h3"]);
 }
 
@@ -112,12 +112,12 @@ fn remove_manager_that_is_down(lab: &Lab) {
         if node.manager_status == "Unreachable" { Ok(()) } else { Err(format!("{node:?}")) }
     });
     for (by, demoted) in [(h1, "h2"), (h2, "h1"), (h1, "h1")] {
-        let refused = by.ctl(&["node", "demote", demoted]).refused();
+        let refused = by.sh(&format!("swarmctl node demote {demoted}")).refused();
         assert!(refused.contains("only 1 of 2 managers would be reachable"), "{refused}");
     }
-    assert!(h1.ctl(&["node", "rm", "h3"]).refused().contains("demote it first"));
-    assert!(h1.ctl(&["node", "rm", "--force", "h2"]).refused().contains("demote it first"));
-    h1.ctl(&["node", "rm", "--force", "h3"]).ok();
+    assert!(h1.sh("swarmctl node rm h3").refused().contains("demote it first"));
+    assert!(h1.sh("swarmctl node rm --force h2").refused().contains("demote it first"));
+    h1.sh("swarmctl node rm --force h3").ok();
     wait_managers(lab, &["h1", "h2"]);
     h3.start();
     wait("h3 to say that it was removed", TIMEOUT, || {
@@ -128,7 +128,7 @@ fn remove_manager_that_is_down(lab: &Lab) {
             Err(format!("{state}: {error}"))
         }
     });
-    h3.ctl(&["swarm", "leave"]).ok();
+    h3.sh("swarmctl swarm leave").ok();
     h3.join(&h1.token("manager"), h1).ok();
     wait_managers(lab, &["h1", "h2", "h3"]);
 }
@@ -138,13 +138,13 @@ fn let_leader_leave(lab: &Lab) {
     let h1 = lab.host(1);
     let left = leader(lab, h1);
     let stays = lab.hosts().iter().take(3).find(|host| host.name() != left.name()).unwrap();
-    assert!(left.ctl(&["swarm", "leave"]).refused().contains("--force"));
-    left.ctl(&["swarm", "leave", "--force"]).ok();
-    let refused = stays.ctl(&["node", "rm", left.name()]).refused();
+    assert!(left.sh("swarmctl swarm leave").refused().contains("--force"));
+    left.sh("swarmctl swarm leave --force").ok();
+    let refused = stays.sh(&format!("swarmctl node rm {}", left.name())).refused();
     assert!(refused.contains("demote it first"), "{refused}");
-    stays.ctl(&["node", "demote", left.name()]).ok();
+    stays.sh(&format!("swarmctl node demote {}", left.name())).ok();
     wait("the node that has left to be removed", TIMEOUT, || {
-        let removed = stays.ctl(&["node", "rm", "--force", left.name()]);
+        let removed = stays.sh(&format!("swarmctl node rm --force {}", left.name()));
         if removed.succeeded() { Ok(()) } else { Err(removed) }
     });
     let two: Vec<&str> = ["h1", "h2", "h3"].into_iter().filter(|name| *name != left.name()).collect();
@@ -152,7 +152,7 @@ fn let_leader_leave(lab: &Lab) {
     left.join(&stays.token("worker"), stays).ok();
     // A node is known by its hostname only once it has a session.
     stays.wait_nodes(4);
-    stays.ctl(&["node", "promote", left.name(), "h4"]).ok();
+    stays.sh(&format!("swarmctl node promote {} h4", left.name())).ok();
     wait_managers(lab, &["h1", "h2", "h3", "h4"]);
 }
 
@@ -169,7 +169,7 @@ fn demote_managers_while_one_is_down(lab: &Lab) {
             Ok(leads)
         }
     });
-    leads.ctl(&["node", "demote", leads.name()]).ok();
+    leads.sh(&format!("swarmctl node demote {}", leads.name())).ok();
     let three: Vec<&str> =
         ["h1", "h2", "h3", "h4"].into_iter().filter(|name| *name != leads.name()).collect();
     wait_managers(lab, &three);
@@ -178,7 +178,7 @@ fn demote_managers_while_one_is_down(lab: &Lab) {
     // lists it.
     let manager =
         lab.hosts().iter().find(|host| three.contains(&host.name()) && host.name() != down.name()).unwrap();
-    manager.ctl(&["node", "demote", down.name()]).ok();
+    manager.sh(&format!("swarmctl node demote {}", down.name())).ok();
     let two: Vec<&str> = three.into_iter().filter(|name| *name != down.name()).collect();
     wait_managers(lab, &two);
     down.start();
@@ -240,7 +240,7 @@ fn a_role_change_is_completed_after_a_crash() {
         restart_with_failpoint(h1, promotion.0);
         restart_with_failpoint(h2, promotion.1);
         // The daemon may crash before it answers.
-        let _ = h1.ctl_within(CTL_TIMEOUT, &["node", "promote", "h2"]);
+        let _ = h1.sh_within(CTL_TIMEOUT, "swarmctl node promote h2");
         let crashed = restart_crashed(&lab, &["h1", "h2"]);
         let expected = if promotion.1.is_empty() { vec!["h1"] } else { vec!["h1", "h2"] };
         assert_eq!(crashed, expected.into_iter().collect(), "{promotion:?}");
@@ -250,10 +250,10 @@ fn a_role_change_is_completed_after_a_crash() {
         restart_with_failpoint(h2, of_h2);
         restart_with_failpoint(h1, demotion.0);
         wait("both managers to answer", TIMEOUT, || {
-            let shown = h1.ctl_within(CTL_TIMEOUT, &["node", "ls", "--consistency=linearizable"]);
+            let shown = h1.sh_within(CTL_TIMEOUT, "swarmctl node ls --consistency=linearizable");
             if shown.succeeded() { Ok(()) } else { Err(shown) }
         });
-        let _ = h1.ctl_within(CTL_TIMEOUT, &["node", "demote", "h2"]);
+        let _ = h1.sh_within(CTL_TIMEOUT, "swarmctl node demote h2");
         let crashed = restart_crashed(&lab, &["h1"]);
         assert!(!crashed.is_empty(), "no daemon crashed at {demotion:?}");
     }

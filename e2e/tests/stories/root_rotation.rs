@@ -9,7 +9,7 @@ use identity::{CertificateDir, RootCa};
 use crate::grpc;
 
 fn root(host: &Host) -> String {
-    host.ctl(&["swarm", "ca"]).ok()
+    host.sh("swarmctl swarm ca").ok()
 }
 
 /// Waits until the hosts trust only `root` and have certificates that it has signed.
@@ -47,7 +47,7 @@ fn a_root_rotation_survives_the_leader_and_waits_for_nodes_that_are_down() {
 
     // The rotation waits for the node that is down; new nodes can join meanwhile.
     h4.kill();
-    h2.ctl(&["swarm", "ca", "--rotate", "--detach"]).ok();
+    h2.sh("swarmctl swarm ca --rotate --detach").ok();
     let second = root(h3);
     assert_ne!(first, second);
     h5.start();
@@ -63,7 +63,7 @@ fn a_root_rotation_survives_the_leader_and_waits_for_nodes_that_are_down() {
         ["cert", "key"].map(|name| lab.folder().join(format!("{name}.pem")).display().to_string());
     fs::write(&cert, given.certificate().pem()).unwrap();
     fs::write(&key, given.key().expose_pem()).unwrap();
-    h3.ctl(&["swarm", "ca", "--rotate", "--ca-cert", &cert, "--ca-key", &key, "--detach"]).ok();
+    h3.sh(&format!("swarmctl swarm ca --rotate --ca-cert {cert} --ca-key {key} --detach")).ok();
     let third = root(h1);
     assert_eq!(third, given.certificate().pem().trim());
     let lost = leader(&lab, h1);
@@ -78,7 +78,7 @@ fn a_root_rotation_survives_the_leader_and_waits_for_nodes_that_are_down() {
     assert!(pids.iter().all(|pid| e2e::resident_kib(*pid).is_some()), "a task was touched");
 
     // The old tokens are refused, and the new ones work.
-    h5.ctl(&["swarm", "leave"]).ok();
+    h5.sh("swarmctl swarm leave").ok();
     let refused = h5.join(&old_token, h1).refused();
     assert!(refused.contains("does not match fingerprint"), "{refused}");
     h5.join(&h1.token("worker"), h1).ok();
@@ -90,7 +90,7 @@ fn a_root_rotation_shows_its_progress_and_refuses_invalid_roots() {
     let lab = Lab::swarm("progress of a root rotation", 1, 1);
     let (h1, h2) = (lab.host(1), lab.host(2));
     let first = root(h1);
-    let output = h1.ctl(&["swarm", "ca", "--rotate", "--cert-expiry", "720h"]);
+    let output = h1.sh("swarmctl swarm ca --rotate --cert-expiry 720h");
     assert!(output.stderr.contains("rotated CA certificates: 2/2 nodes"), "{output}");
     let second = output.ok();
     assert!(second != first && second == root(h1));
@@ -109,7 +109,7 @@ fn a_root_rotation_shows_its_progress_and_refuses_invalid_roots() {
     let [one, other] = [(); 2].map(|()| RootCa::generate(SystemTime::now()).unwrap());
     let cert = file("cert.pem", one.certificate().pem());
     let rotate =
-        |cert: &str, key: &str| h1.ctl(&["swarm", "ca", "--rotate", "--ca-cert", cert, "--ca-key", key]);
+        |cert: &str, key: &str| h1.sh(&format!("swarmctl swarm ca --rotate --ca-cert {cert} --ca-key {key}"));
     let key = file("other-key.pem", other.key().expose_pem());
     assert!(rotate(&cert, &key).refused().contains("does not belong to the CA's private key"));
     let rubbish = file("rubbish.pem", "rubbish");
@@ -127,16 +127,16 @@ fn a_snapshot_saved_during_a_root_rotation_can_be_restored_after_it() {
     let lab = Lab::swarm("a snapshot of a root rotation", 1, 1);
     let (h1, h2) = (lab.host(1), lab.host(2));
     h2.kill();
-    h1.ctl(&["swarm", "ca", "--rotate", "--detach"]).ok();
+    h1.sh("swarmctl swarm ca --rotate --detach").ok();
     let next = root(h1);
     let file = lab.folder().join("snapshot").display().to_string();
-    h1.ctl(&["swarm", "snapshot", "save", &file]).ok();
+    h1.sh(&format!("swarmctl swarm snapshot save {file}")).ok();
     h2.start();
     wait_root(&[h1, h2], &next);
 
     // h2 trusts only the new root, so the restored manager must show a certificate of that root.
-    h1.ctl(&["swarm", "leave", "--force"]).ok();
-    h1.ctl(&["swarm", "snapshot", "restore", "--advertise-addr", &h1.addr().to_string(), &file]).ok();
+    h1.sh("swarmctl swarm leave --force").ok();
+    h1.sh(&format!("swarmctl swarm snapshot restore --advertise-addr {} {file}", h1.addr())).ok();
     h1.wait_status("h2", "Ready", TIMEOUT);
     assert_eq!(h1.nodes().len(), 2, "the restored manager has taken the place of the lost one");
     wait_root(&[h1, h2], &next);

@@ -25,7 +25,7 @@ fn wait_lines(lab: &Lab, service: &str, expected: &[&str]) {
 #[track_caller]
 fn wait_lines_ignoring(lab: &Lab, service: &str, expected: &[&str], ignored: &[&str]) {
     wait(&format!("{service} to print {expected:?}"), TIMEOUT, || {
-        let output = lab.host(1).ctl(&["service", "logs", "--raw", service]);
+        let output = lab.host(1).sh(&format!("swarmctl service logs --raw {service}"));
         let mut lines = Vec::from_iter(output.stdout.lines().filter(|line| !ignored.contains(line)));
         lines.sort_unstable();
         if lines == expected { Ok(()) } else { Err(output.to_string()) }
@@ -53,16 +53,16 @@ fn the_settings_of_a_daemon_attract_tasks() {
     h1.wait_ready();
     for client in ["swarmctl", "docker"] {
         assert_eq!(
-            lab.shell(1, &format!("{client} info --format '{{{{json .Labels}}}}'")).ok(),
+            lab.host(1).sh(&format!("{client} info --format '{{{{json .Labels}}}}'")).ok(),
             r#"["zone=east"]"#
         );
     }
-    h1.init(&[]);
+    h1.init("");
     let create = format!(
         "swarmctl service create -d --name fast --replicas 2 --constraint engine.labels.zone==east --generic-resource fpga=1 \
             {QUICK} $IMG sh -c 'echo $DOCKER_RESOURCE_FPGA; sleep 1d'"
     );
-    lab.shell(1, &create).ok();
+    lab.host(1).sh(&create).ok();
     wait_lines(&lab, "fast", &["first"]);
     wait_error(&lab, "fast", &["no suitable node"]);
 }
@@ -70,9 +70,7 @@ fn the_settings_of_a_daemon_attract_tasks() {
 #[test]
 fn jobs_volumes_and_configs_outlast_the_loss_of_a_node() {
     let lab = Lab::swarm("services and a lost node", 3, 0);
-    lab.shell(
-        1,
-        &format!(
+    lab.host(1).sh(&format!(
             r"head -c 499000 /dev/zero | tr '\0' x > big
             for i in $(seq 20); do swarmctl config create big$i big; done
             swarmctl service create --name big --mode global {QUICK} $(seq -f '--config big%g' 20) $IMG sh -c 'cat /big* | wc -c; sleep 1d'
@@ -97,7 +95,7 @@ fn jobs_volumes_and_configs_outlast_the_loss_of_a_node() {
     h2.wait_tasks("the other tasks to move", TIMEOUT, "spread", |tasks| {
         (tasks.iter().filter(|task| task.running() && task.node != "h1").count() == 3).then_some(())
     });
-    lab.shell(2, &format!("touch end; swarmctl volume release {volume}")).ok();
+    lab.host(2).sh(&format!("touch end; swarmctl volume release {volume}")).ok();
     assert!(h2.wait_running("db", 3).iter().all(|task| task.node != "h1"));
 
     h1.power_on();
@@ -108,6 +106,6 @@ fn jobs_volumes_and_configs_outlast_the_loss_of_a_node() {
         });
     }
     h2.wait_running("spread", 3);
-    let job = lab.shell(2, "cat runs; swarmctl service inspect --format '{{.JobStatus.State}}' once").ok();
+    let job = lab.host(2).sh("cat runs; swarmctl service inspect --format '{{.JobStatus.State}}' once").ok();
     assert_eq!(job, "ran\ncomplete");
 }

@@ -72,7 +72,7 @@ group! {
 }
 
 group! {
-    with_published_ports in |name| published_ports::lab(name, 1, 2, &[]);
+    with_published_ports in |name| published_ports::lab(name, 1, 2, "");
     mesh::every_address_of_every_node_leads_to_the_task_which_sees_the_client,
     mesh::a_task_is_the_client_of_its_own_port,
     mesh::one_source_port_is_used_towards_all_nodes_and_again,

@@ -5,9 +5,8 @@ use std::time::{Duration, Instant};
 use e2e::{Lab, TIMEOUT, TaskProcess, wait};
 
 /// Creates a service with one task, and returns the task's process.
-fn create_task(lab: &Lab, name: &str, arguments: &[&str], command: &[&str]) -> TaskProcess {
-    let image = lab.web_image();
-    lab.host(1).ctl(&[&["service", "create", "--name", name], arguments, &[&image], command].concat()).ok();
+fn create_task(lab: &Lab, name: &str, arguments: &str, command: &str) -> TaskProcess {
+    lab.host(1).sh(&format!("swarmctl service create --name {name} {arguments} $IMG {command}")).ok();
     lab.enter(&lab.host(1).wait_running(name, 1)[0])
 }
 
@@ -16,32 +15,12 @@ pub fn a_task_has_the_options_of_its_service(lab: &Lab) {
     std::fs::create_dir(&given).unwrap();
     std::fs::write(given.join("file"), "from outside").unwrap();
     let bind = format!("type=bind,source={},target=/given,readonly", given.display());
-    let options = [
-        "--env",
-        "COLOUR=red",
-        "--user",
-        "web",
-        "--workdir",
-        "/home",
-        "--hostname",
-        "box",
-        "--read-only",
-        "--mount",
-        "type=tmpfs,target=/scratch,tmpfs-size=1m",
-        "--mount",
-        &bind,
-        "--container-label",
-        "a=b",
-        "--limit-memory",
-        "64m",
-        "--limit-cpu",
-        "0.5",
-        "--limit-pids",
-        "50",
-        "--reserve-memory",
-        "32m",
-    ];
-    let inside = create_task(lab, "options", &options, &["sleep", "1000"]);
+    let options = format!(
+        "--env COLOUR=red --user web --workdir /home --hostname box --read-only \
+         --mount type=tmpfs,target=/scratch,tmpfs-size=1m --mount {bind} --container-label a=b \
+         --limit-memory 64m --limit-cpu 0.5 --limit-pids 50 --reserve-memory 32m"
+    );
+    let inside = create_task(lab, "options", &options, "sleep 1000");
 
     let environment = std::fs::read_to_string(format!("/proc/{}/environ", inside.pid)).unwrap();
     assert!(environment.split('\0').any(|line| line == "COLOUR=red"), "{environment}");
@@ -88,7 +67,7 @@ fn limit_file(groups: &str, controller: &str, [one, two]: [&str; 2]) -> String {
 
 pub fn a_task_has_dockers_defaults(lab: &Lab) {
     lab.host(1).create_network("plain-net", "10.1.3.0/24");
-    let inside = create_task(lab, "plain", &["--network", "plain-net"], &[]);
+    let inside = create_task(lab, "plain", "--network plain-net", "");
 
     let status = std::fs::read_to_string(format!("/proc/{}/status", inside.pid)).unwrap();
     // Docker's fourteen capabilities: chown, dac_override, fowner, fsetid, kill, setgid, setuid, setpcap,
@@ -106,9 +85,9 @@ pub fn a_task_has_dockers_defaults(lab: &Lab) {
     // Commands that the story runs in the container have all capabilities, so the task itself must try the
     // mount.
     let script = "mount -t tmpfs none /tmp && echo mounted || echo not permitted; exec sleep 1000";
-    create_task(lab, "mounting", &[], &["sh", "-c", script]);
+    create_task(lab, "mounting", "", &format!("sh -c '{script}'"));
     wait("the result of the mount", TIMEOUT, || {
-        let logs = lab.host(1).ctl(&["service", "logs", "--raw", "mounting"]);
+        let logs = lab.host(1).sh("swarmctl service logs --raw mounting");
         assert!(!logs.stdout.contains("mounted"), "{logs}");
         if logs.stdout.contains("not permitted") { Ok(()) } else { Err(logs) }
     });
@@ -117,21 +96,22 @@ pub fn a_task_has_dockers_defaults(lab: &Lab) {
 pub fn waiting_ends_with_a_task_that_runs_once(lab: &Lab) {
     let (h1, image) = (lab.host(1), lab.web_image());
     h1.create_network("once-net", "10.1.77.0/24");
-    let once = ["service", "create", "--restart-condition", "none", "--network", "once-net"];
+    let once = "swarmctl service create --restart-condition none --network once-net";
     // The task reaches its node by the name that stands for it.
-    let ping =
-        ["--host", "node:host-gateway", "--name", "once", &image, "ping", "-c", "1", "-W", "5", "node"];
-    let output = h1.ctl(&[&once[..], &ping].concat()).ok();
+    let output =
+        h1.sh(&format!("{once} --host node:host-gateway --name once {image} ping -c 1 -W 5 node")).ok();
     assert!(output.contains("has ended with exit code 0"), "{output}");
-    let failing = ["--name", "once-failing", &image, "sh", "-c", "exit 3"];
-    let output = h1.ctl(&[&once[..], &failing].concat());
+    let output = h1.sh(&format!("{once} --name once-failing {image} sh -c 'exit 3'"));
     assert!(output.code == 1 && output.stderr.contains("non-zero exit (3)"), "{output}");
 }
 
 pub fn a_task_over_its_memory_limit_is_killed_and_reports_it(lab: &Lab) {
     let (h1, image) = (lab.host(1), lab.web_image());
-    let create = ["service", "create", "--detach", "--name", "hungry", "--limit-memory", "16m", &image];
-    h1.ctl(&[&create[..], &["sh", "-c", "tail /dev/zero"]].concat()).ok();
+    h1.sh(&format!(
+        "swarmctl service create --detach --name hungry --limit-memory 16m {image} \
+         sh -c 'tail /dev/zero'"
+    ))
+    .ok();
     let error = h1.wait_tasks("a failed task", TIMEOUT, "hungry", |tasks| {
         tasks.iter().map(|task| task.error.clone()).find(|error| !error.is_empty())
     });
@@ -140,7 +120,7 @@ pub fn a_task_over_its_memory_limit_is_killed_and_reports_it(lab: &Lab) {
 
 pub fn a_task_waits_if_no_node_has_the_reserved_memory(lab: &Lab) {
     let (h1, image) = (lab.host(1), lab.web_image());
-    h1.ctl(&["service", "create", "--detach", "--name", "big", "--reserve-memory", "9999g", &image]).ok();
+    h1.sh(&format!("swarmctl service create --detach --name big --reserve-memory 9999g {image}")).ok();
     let error = h1.wait_tasks("an explanation", TIMEOUT, "big", |tasks| {
         tasks.iter().map(|task| task.error.clone()).find(|error| !error.is_empty())
     });
@@ -154,21 +134,22 @@ pub fn stopping_uses_the_signal_and_the_grace_period(lab: &Lab) {
     let bind = format!("type=bind,source={},target=/out", out.display());
     // One task ends at its signal; the other ignores signals and is killed after the grace period.
     let polite = "trap 'echo bye >/out/said; exit 0' USR1; while :; do sleep 0.1; done";
-    create_task(lab, "polite", &["--stop-signal", "SIGUSR1", "--mount", &bind], &["sh", "-c", polite]);
-    let stubborn = create_task(
+    create_task(
         lab,
-        "stubborn",
-        &["--stop-grace-period", "2s"],
-        &["sh", "-c", "trap '' TERM; sleep 1000"],
+        "polite",
+        &format!("--stop-signal SIGUSR1 --mount {bind}"),
+        &format!("sh -c {}", e2e::quoted(polite)),
     );
+    let stubborn =
+        create_task(lab, "stubborn", "--stop-grace-period 2s", r#"sh -c "trap '' TERM; sleep 1000""#);
 
-    h1.ctl(&["service", "rm", "polite"]).ok();
+    h1.sh("swarmctl service rm polite").ok();
     wait("the first task to handle its signal", Duration::from_secs(8), || {
         std::fs::read_to_string(out.join("said"))
     });
 
     let start = Instant::now();
-    h1.ctl(&["service", "rm", "stubborn"]).ok();
+    h1.sh("swarmctl service rm stubborn").ok();
     wait("the second task to be killed", Duration::from_secs(8), || match e2e::resident_kib(stubborn.pid) {
         None => Ok(()),
         Some(_) => Err("it runs"),
@@ -184,7 +165,7 @@ fn logs_show_both_streams_of_all_replicas_and_survive_a_restart() {
     let tasks = h1.create_web(&lab, "web", "net", 2);
     let complete = || {
         wait("two lines of each task", TIMEOUT, || {
-            let logs = h1.ctl(&["service", "logs", "web"]);
+            let logs = h1.sh("swarmctl service logs web");
             let enough = tasks.iter().all(|task| logs.stdout.contains(&task.name));
             let out = logs.stdout.matches("serving as").count();
             let both =
@@ -205,7 +186,7 @@ fn logs_show_both_streams_of_all_replicas_and_survive_a_restart() {
     lab.enter(task).sh("echo while away >/proc/1/fd/1").ok();
     lab.host(2).start();
     wait("the line written meanwhile", TIMEOUT, || {
-        let logs = h1.ctl(&["service", "logs", "web"]);
+        let logs = h1.sh("swarmctl service logs web");
         if logs.stdout.contains("while away") { Ok(()) } else { Err(logs) }
     });
 }
@@ -218,20 +199,19 @@ pub fn images_can_be_pulled_by_digest_and_loaded_from_an_archive(lab: &Lab) {
     let digest =
         headers.lines().find_map(|line| line.strip_prefix("Docker-Content-Digest: ")).unwrap().trim();
     let image = lab.image(&format!("web@{digest}"));
-    h1.ctl(&["service", "create", "--name", "by-digest", &image]).ok();
+    h1.sh(&format!("swarmctl service create --name by-digest {image}")).ok();
     let environment = lab.enter(&h1.wait_running("by-digest", 1)[0]).sh("cat /proc/1/environ").ok();
     assert!(environment.contains("VERSION=2"), "{environment}");
 
     // This registry does not exist, so the image can only come from the archive.
     let archive = lab.archive("registry.invalid/loaded:2");
-    let loaded = h1.ctl(&["image", "load", "--input", &archive.display().to_string()]).ok();
+    let loaded = h1.sh(&format!("swarmctl image load --input {}", archive.display())).ok();
     assert!(loaded.contains("registry.invalid/loaded:2"), "{loaded}");
-    let listed = h1.ctl(&["image", "ls"]).ok();
+    let listed = h1.sh("swarmctl image ls").ok();
     assert!(listed.contains("web") && listed.contains("loaded"), "{listed}");
-    let create = ["service", "create", "--name", "loaded", "--no-resolve-image"];
-    h1.ctl(&[&create[..], &["registry.invalid/loaded:2"]].concat()).ok();
+    h1.sh("swarmctl service create --name loaded --no-resolve-image registry.invalid/loaded:2").ok();
     h1.wait_running("loaded", 1);
-    let refused = h1.ctl(&["image", "rm", "registry.invalid/loaded:2"]).refused();
+    let refused = h1.sh("swarmctl image rm registry.invalid/loaded:2").refused();
     assert!(refused.contains("used by a container"), "{refused}");
-    h1.ctl(&["image", "rm", "--force", "registry.invalid/loaded:2"]).ok();
+    h1.sh("swarmctl image rm --force registry.invalid/loaded:2").ok();
 }

@@ -20,8 +20,10 @@ impl Setup {
         let network = h1.create_network("net", "10.0.9.0/24");
         for (name, host) in [("client", "h1"), ("web", "h2")] {
             let place = format!("node.hostname=={host}");
-            let create = ["service", "create", "--detach", "--network", "net", "--name", name];
-            h1.ctl(&[&create[..], &["--constraint", &place, &lab.web_image()]].concat()).ok();
+            h1.sh(&format!(
+                "swarmctl service create --detach --network net --name {name} --constraint {place} $IMG"
+            ))
+            .ok();
         }
         let [client, web] = ["client", "web"].map(|name| h1.wait_running(name, 1).remove(0));
         Self { lab, network, client, web }
@@ -53,7 +55,7 @@ impl Setup {
     #[track_caller]
     fn wait_no_fault(&self) {
         wait("the trace to find nothing wrong", TIMEOUT, || {
-            let output = self.lab.host(1).ctl(&["network", "trace", "client", "web:80"]);
+            let output = self.lab.host(1).sh("swarmctl network trace client web:80");
             if output.succeeded() { Ok(()) } else { Err(output) }
         });
     }
@@ -65,7 +67,7 @@ fn wrong(traced: &Value) -> Option<&Value> {
 
 #[track_caller]
 fn assert_names_fault(host: &Host, source: &str, destination: &str, step: &str, words: &[&str]) {
-    let output = host.ctl(&["network", "trace", "--format", "json", source, destination]);
+    let output = host.sh(&format!("swarmctl network trace --format json {source} {destination}"));
     let shown = output.to_string();
     assert!(!output.succeeded(), "nothing is wrong: {shown}");
     let traced: Value =
@@ -94,9 +96,9 @@ fn trace_names_the_cause_of_lost_packets() {
     let setup = Setup::new("trace of lost packets");
     let (h1, h2) = (setup.lab.host(1), setup.lab.host(2));
     setup.wait_no_fault();
-    let shown = h1.ctl(&["network", "trace", "client", "web:80"]).ok();
+    let shown = h1.sh("swarmctl network trace client web:80").ok();
     assert!(shown.ends_with("All is well."), "{shown}");
-    let shown = h1.ctl(&["network", "trace", "client", "192.168.77.1"]).ok();
+    let shown = h1.sh("swarmctl network trace client 192.168.77.1").ok();
     assert!(shown.contains("outside the swarm") && shown.ends_with("All is well."), "{shown}");
 
     // A packet filter on either node, and one between them in either direction.
@@ -232,7 +234,7 @@ fn trace_mistakes(setup: &Setup) {
     setup.assert_fault("nobody", "name", &["nobody has no address"]);
     setup.assert_fault("10.0.9.99", "network", &["nobody has 10.0.9.99"]);
     let missing = setup.lab.image("missing:1");
-    h1.ctl(&["service", "create", "--detach", "--network", "net", "--name", "sick", &missing]).ok();
+    h1.sh(&format!("swarmctl service create --detach --network net --name sick {missing}")).ok();
     h1.wait_tasks("a task that was refused", TIMEOUT, "sick", |tasks| {
         tasks.iter().any(|task| !task.error.is_empty()).then_some(())
     });
@@ -243,7 +245,7 @@ fn trace_mistakes(setup: &Setup) {
         ("nobody", "web", "task or service \"nobody\" was not found"),
         ("client", "web:x", "a port is a number from 1 to 65535"),
     ] {
-        let refused = h1.ctl(&["network", "trace", source, destination]).refused();
+        let refused = h1.sh(&format!("swarmctl network trace {source} {destination}")).refused();
         assert!(refused.contains(words), "{refused}");
     }
 }
@@ -252,7 +254,7 @@ fn trace_mistakes(setup: &Setup) {
 fn assert_inspect_is_complete(setup: &Setup) {
     let (h1, vtep) = (setup.lab.host(1), setup.lab.host(2).addr());
     let web = setup.web.address("10.0.9.");
-    let shown = h1.ctl(&["network", "inspect", "--verbose", "net"]).ok();
+    let shown = h1.sh("swarmctl network inspect --verbose net").ok();
     let shown: Value = serde_json::from_str(&shown).unwrap();
     let service = &shown[0]["Services"]["web"];
     assert_eq!((&service["EndpointMode"], &service["Tasks"][0]["Node"]), (&"vip".into(), &"h2".into()));
@@ -274,7 +276,7 @@ fn trace_names_changes_of_a_nodes_network() {
     for change in [remove_entries, change_load_balancing, take_interfaces_down] {
         change(&setup);
         // The next periodic audit, which would undo a change before it is traced, comes a minute after this one.
-        setup.lab.hosts().iter().for_each(|host| _ = host.ctl(&["network", "audit"]));
+        setup.lab.hosts().iter().for_each(|host| _ = host.sh("swarmctl network audit"));
     }
     setup.wait_no_fault();
 
@@ -286,11 +288,13 @@ fn trace_names_changes_of_a_nodes_network() {
 fn any_manager_traces_over_ipv4_and_ipv6() {
     let lab = Lab::swarm("trace on any manager", 3, 0);
     let [h1, h2, h3] = [1, 2, 3].map(|number| lab.host(number));
-    h1.ctl(&["network", "create", "--driver", "overlay", "--ipv6", "net"]).ok();
+    h1.sh("swarmctl network create --driver overlay --ipv6 net").ok();
     for (name, host) in [("client", "h1"), ("web", "h3")] {
         let place = format!("node.hostname=={host}");
-        let create = ["service", "create", "--detach", "--network", "net", "--name", name];
-        h1.ctl(&[&create[..], &["--constraint", &place, &lab.web_image()]].concat()).ok();
+        h1.sh(&format!(
+            "swarmctl service create --detach --network net --name {name} --constraint {place} $IMG"
+        ))
+        .ok();
     }
     let [client, web] = ["client", "web"].map(|name| h1.wait_running(name, 1).remove(0));
     let address = h1.inspect("task", &web.id)["NetworksAttachments"][0]["Addresses"][1].clone();
@@ -298,7 +302,7 @@ fn any_manager_traces_over_ipv4_and_ipv6() {
     // h2 runs neither of the two tasks.
     for destination in ["web:80".to_owned(), web.name, format!("[{address}]:80")] {
         wait(&format!("the trace to {destination} to find nothing wrong"), TIMEOUT, || {
-            let output = h2.ctl(&["network", "trace", &client.name, &destination]);
+            let output = h2.sh(&format!("swarmctl network trace {} {destination}", client.name));
             if output.succeeded() { Ok(()) } else { Err(output) }
         });
     }

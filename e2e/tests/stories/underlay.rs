@@ -14,7 +14,7 @@ const LONG: Duration = Duration::from_secs(8);
 
 /// A swarm with short heartbeats and a task on each of three hosts.
 fn web(story: &str) -> (Lab, Vec<TaskRow>) {
-    let lab = Lab::swarm_with(story, 1, 2, &["--dispatcher-heartbeat", "2s"]);
+    let lab = Lab::swarm_with(story, 1, 2, "--dispatcher-heartbeat 2s");
     lab.host(1).create_network("net", "10.0.9.0/24");
     let mut tasks = lab.host(1).create_web(&lab, "web", "net", 3);
     tasks.sort_by(|one, other| one.node.cmp(&other.node));
@@ -73,12 +73,12 @@ fn tunnels_follow_a_worker_to_its_new_address() {
     h1.wait_nodes(3);
     assert_eq!(pids(&lab, &h1.wait_running("web", 3)), before, "a task was touched");
     assert_eq!(h1.inspect("node", "h2")["Status"]["Addr"], "192.168.77.112");
-    assert_eq!(h2.ctl_json(&["info"])[0]["Swarm"]["NodeAddr"], "192.168.77.112");
+    assert_eq!(h2.sh("swarmctl info --format json").objects()[0]["Swarm"]["NodeAddr"], "192.168.77.112");
 
     // The worker uses its new address after a restart too, and runs new tasks.
     h2.kill();
     h2.start();
-    h1.ctl(&["service", "scale", "web=6"]).ok();
+    h1.sh("swarmctl service scale web=6").ok();
     wait_joined(&lab, &h1.wait_running("web", 6));
 }
 
@@ -116,7 +116,7 @@ fn a_partition_between_two_workers_affects_no_other_path() {
 #[track_caller]
 fn wait_error(manager: &Host, expected: &str) {
     wait(&format!("service ps to say {expected:?}"), TIMEOUT, || {
-        let shown = manager.ctl(&["service", "ps", "--no-trunc", "web"]).ok();
+        let shown = manager.sh("swarmctl service ps --no-trunc web").ok();
         if shown.contains(expected) { Ok(()) } else { Err(shown) }
     });
 }
@@ -132,18 +132,16 @@ fn tasks_report_ports_and_devices_in_use_and_start_once_they_are_free() {
         options["com.docker.network.driver.overlay.vxlanid_list"].as_str().map(str::to_owned).ok_or(options)
     });
     let other = format!("ip link add other type vxlan id {vni} dstport 4789 local {}", h2.addr());
-    let placed = ["--constraint", "node.hostname==h2", "--restart-delay", "100ms", "--network", "net"];
     let create = || {
-        h1.ctl(
-            &[&["service", "create", "--detach", "--name", "web"], &placed[..], &[&lab.web_image()]].concat(),
-        )
-        .ok();
+        h1.sh("swarmctl service create --detach --name web --constraint node.hostname==h2 \
+            --restart-delay 100ms --network net $IMG")
+            .ok();
     };
     let runs = || {
         let tasks = h1.wait_running("web", 1);
         let gateway: Ipv4Addr = "192.168.77.1".parse().unwrap();
         assert!(lab.enter(&tasks[0]).reaches(gateway), "the task does not reach the outside");
-        h1.ctl(&["service", "rm", "web"]).ok();
+        h1.sh("swarmctl service rm web").ok();
         wait("the task to be gone", TIMEOUT, || {
             let left = h2.namespaces();
             if left.is_empty() { Ok(()) } else { Err(format!("{left:?}")) }
@@ -179,7 +177,7 @@ fn network_audit_reports_and_repairs_changes_in_the_kernel() {
     let tasks = h1.create_web(&lab, "web", "net", 2);
     let (near, far) =
         (tasks.iter().find(|t| t.node == "h1").unwrap(), tasks.iter().find(|t| t.node == "h2").unwrap());
-    let audit = || h2.ctl(&["network", "audit"]).ok();
+    let audit = || h2.sh("swarmctl network audit").ok();
     assert_eq!(audit(), "this node's network is as it should be");
 
     lab.expect_repairs();
@@ -194,7 +192,7 @@ fn network_audit_reports_and_repairs_changes_in_the_kernel() {
         "{output}"
     );
     assert!(joined(lab.enter(far), near));
-    assert_eq!(h2.ctl_json(&["info"])[0]["NetworkMended"], 2);
+    assert_eq!(h2.sh("swarmctl info --format json").objects()[0]["NetworkMended"], 2);
     assert_eq!(audit(), "this node's network is as it should be");
 }
 
@@ -210,7 +208,7 @@ fn a_task_keeps_its_way_out_when_a_firewall_is_loaded_again() {
     assert!(h2.terminate().success());
     h2.start();
     wait("an audit", TIMEOUT, || {
-        let audited = h2.ctl(&["network", "audit"]);
+        let audited = h2.sh("swarmctl network audit");
         if audited.succeeded() { Ok(()) } else { Err(audited) }
     });
 
@@ -240,12 +238,12 @@ fn a_missing_program_and_a_small_mtu_are_reported() {
     assert!(last.contains("this machine cannot be a node") && last.contains("install nftables"), "{last}");
 
     h1.start();
-    h1.init(&[]);
+    h1.init("");
     let warned = || h1.warning("the MTU of eth0").is_some();
     assert!(!warned());
     h1.sh("ip link set eth0 mtu 1300").ok();
     wait("a warning of the MTU", TIMEOUT, || if warned() { Ok(()) } else { Err("none") });
-    let shown = h1.ctl(&["info"]).ok();
+    let shown = h1.sh("swarmctl info").ok();
     assert!(shown.contains("WARNING: the MTU of eth0"), "{shown}");
     assert!(h1.read_log().contains("at least 1330 are needed"));
 }

@@ -24,15 +24,18 @@ fn nodes_are_upgraded_one_by_one_while_tasks_serve_requests() {
     let h1 = lab.host(1);
     let earlier = engine_version(h1, "h1");
     h1.create_network("net", "10.0.9.0/24");
-    let service = ["service", "create", "--replicas", "4", "--network", "net", "--name", "web"];
-    h1.ctl(&[&service[..], &[&format!("{}:1", lab.graceful_image()), "/bin/graceful"]].concat()).ok();
+    h1.sh(&format!(
+        "swarmctl service create --replicas 4 --network net --name web {}:1 /bin/graceful",
+        lab.graceful_image()
+    ))
+    .ok();
     let tasks = h1.wait_running("web", 4);
     let is_first_release = earlier.starts_with("0.1.");
     let described = (!is_first_release).then(|| second_release::create(&lab));
     let pids = |tasks: &[TaskRow]| tasks.iter().map(|task| lab.enter(task).pid).collect::<Vec<_>>();
     let (before, ids) = (pids(&tasks), h1.object_ids());
     let snapshot = h1.folder().join("earlier.snapshot").display().to_string();
-    h1.ctl(&["swarm", "snapshot", "save", &snapshot]).ok();
+    h1.sh(&format!("swarmctl swarm snapshot save {snapshot}")).ok();
     let clients: Vec<_> = tasks.iter().map(|task| lab.enter(task)).collect();
     let address = clients[0].lookup("web").records[0].parse().unwrap();
     let load = Load::start(&clients, address);
@@ -49,8 +52,8 @@ fn nodes_are_upgraded_one_by_one_while_tasks_serve_requests() {
         });
         let manager = if host.name() == "h4" { h1 } else { host };
         let name = format!("created-after-{}", host.name());
-        manager.ctl(&["network", "create", "--driver", "overlay", &name]).ok();
-        manager.ctl(&["network", "rm", &name]).ok();
+        manager.sh(&format!("swarmctl network create --driver overlay {name}")).ok();
+        manager.sh(&format!("swarmctl network rm {name}")).ok();
         assert_eq!(
             pids(&h1.wait_running("web", 4)),
             before,
@@ -61,7 +64,7 @@ fn nodes_are_upgraded_one_by_one_while_tasks_serve_requests() {
 
     assert_eq!(h1.object_ids(), ids);
     let services = format!("Services: {}", h1.services().len());
-    assert!(h1.ctl(&["swarm", "snapshot", "inspect", &snapshot]).ok().contains(&services));
+    assert!(h1.sh(&format!("swarmctl swarm snapshot inspect {snapshot}")).ok().contains(&services));
     let tally = load.finish();
     println!("{} requests were answered during the upgrade", tally.answered);
     assert_eq!(tally.failures, [""; 0], "of {} requests", tally.answered);
@@ -77,8 +80,8 @@ fn nodes_are_upgraded_one_by_one_while_tasks_serve_requests() {
 
 fn everything_can_be_changed(lab: &Lab, members: &[Host]) {
     let h1 = lab.host(1);
-    h1.ctl(&["service", "update", "--publish-add", "8080:80", "web"]).ok();
-    h1.ctl(&["service", "scale", "web=5"]).ok();
+    h1.sh("swarmctl service update --publish-add 8080:80 web").ok();
+    h1.sh("swarmctl service scale web=5").ok();
     h1.wait_running("web", 5);
     for host in members {
         host.sh("busybox wget -qO- 127.0.0.1:8080").ok();
@@ -88,7 +91,7 @@ fn everything_can_be_changed(lab: &Lab, members: &[Host]) {
 /// The swarm has a published port and a job by now, which 0.1 does not know.
 fn the_earlier_client_works(lab: &Lab) {
     let (client, image) = (std::env::var(UPGRADE_FROM).expect(UPGRADE_FROM) + "/swarmctl", lab.web_image());
-    lab.shell(1, "swarmctl service create --name job --mode global-job $IMG true").ok();
+    lab.host(1).sh("swarmctl service create --name job --mode global-job $IMG true").ok();
     let earlier = |line: &str| {
         let line = format!("-H {} {line}", lab.host(1).socket());
         run(&client, &Vec::from_iter(line.split(' '))).ok()

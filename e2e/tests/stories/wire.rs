@@ -74,7 +74,7 @@ fn messages_with_missing_or_invalid_fields_are_refused() {
         refused("an update of nothing", client.update_service(missing).await, "spec");
     });
     assert_eq!(h1.object_ids(), before);
-    h1.ctl(&["service", "create", "--name", "web", &image]).ok();
+    h1.sh(&format!("swarmctl service create --name web {image}")).ok();
 }
 
 type Case<T> = (&'static str, Option<T>, &'static str);

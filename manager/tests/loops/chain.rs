@@ -180,16 +180,12 @@ async fn an_update_never_takes_more_than_its_share() {
     swarm.world.put(web).await;
     swarm.runs("web", 6).await;
     swarm.world.change_spec("web", |spec| set_image(spec, "web:2")).await;
-    let mut watch = swarm.world.store.watch();
-    loop {
-        let view = swarm.world.store.view();
-        assert!(running(&view, "web").count() >= 4);
-        let state = view.service(&"web".into()).unwrap().update_status.as_ref().map(|status| status.state);
-        if state == Some(UpdateState::Completed) {
-            break;
-        }
-        let _ = watch.next().await;
-    }
+    let is_complete = |view: &Tables| {
+        assert!(running(view, "web").count() >= 4);
+        let status = view.service(&"web".into()).unwrap().update_status.as_ref();
+        status.is_some_and(|status| status.state == UpdateState::Completed)
+    };
+    swarm.until("the update is complete", is_complete).await;
     let view = swarm.world.store.view();
     assert_eq!(running(&view, "web").filter(|task| task.spec.container.image == "web:2").count(), 6);
     swarm.stop().await;

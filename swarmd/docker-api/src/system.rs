@@ -58,7 +58,7 @@ pub async fn version(daemon: &Daemon, engine: &Engine) -> Answer {
         component("Engine", &info.version, Some(of_engine)),
         component("swarmd", &info.version, None),
         component("containerd", &info.containerd_version, None),
-        component(&runtime.oci_runtime_name(), &oci.version, Some(of_runtime)),
+        component(runtime.oci_runtime_name(), &oci.version, Some(of_runtime)),
     ];
     let platform = json::Platform { name: "swarmd".into() };
     Ok(response::json(&json::Version { details, platform, version: info.version, components }))

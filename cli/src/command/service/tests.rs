@@ -223,7 +223,7 @@ fn flags_set_their_fields() {
     );
     assert_eq!((spec.rebalance_on_join, spec.task.swap_bytes), (true, Some(1 << 20)));
     assert_eq!(spec.task.placement.preferences, [Preference::Spread("b".into())]);
-    let secret = spec.task.container.data_references.iter().next().unwrap();
+    let secret = spec.task.container.data_references.first().unwrap();
     assert_eq!((secret.id.as_str(), &*secret.name, &*secret.file), ("", "db", "env:A"));
 }
 

@@ -31,7 +31,7 @@ fn a_task_starts_and_stops_whenever_containerd_or_its_shim_is_killed() {
     fs::set_permissions(&runc, fs::Permissions::from_mode(0o755)).unwrap();
     h1.launch_with_more(&["--oci-runtime", runc.to_str().unwrap()]);
     h1.wait_ready();
-    h1.init(&[]);
+    h1.init("");
     let before = warm_up(&lab, h1);
     // This is left if runc outlives its shim, and creates a mount point after containerd has unmounted the container's files.
     let bundles = h1.folder().join("run/containerd/state/io.containerd.runtime.v2.task/swarm");
@@ -65,17 +65,17 @@ fn the_directory_of_an_unsaved_snapshot_fails_no_task() {
     for number in 1..=5 {
         fs::create_dir_all(snapshots.join(format!("{number}/fs"))).unwrap();
     }
-    assert_eq!(
-        h1.ctl(&["run", "--rm", "--network", "none", &lab.web_image(), "echo", "works"]).ok(),
-        "works"
-    );
+    assert_eq!(h1.sh("swarmctl run --rm --network none $IMG echo works").ok(), "works");
 }
 
 fn start(lab: &Lab, service: &str, plan: &Path) {
     let h1 = lab.host(1);
-    let flags = ["--detach", "--restart-delay", "100ms", "--stop-grace-period", "100ms"];
-    h1.ctl(&[&["service", "create", "--name", service], &flags[..], &[&lab.web_image()]].concat()).ok();
-    let works = |task: &str| h1.ctl(&["task", "exec", task, "true"]).succeeded();
+    h1.sh(&format!(
+        "swarmctl service create --name {service} --detach --restart-delay 100ms \
+         --stop-grace-period 100ms $IMG"
+    ))
+    .ok();
+    let works = |task: &str| h1.sh(&format!("swarmctl task exec {task} true")).succeeded();
     h1.wait_tasks(&format!("a task of {service} that works"), TIMEOUT, service, |tasks| {
         let is_alone = tasks.iter().filter(|task| task.should_run()).count() == 1;
         (is_alone && tasks.iter().any(|task| task.running() && works(&task.id))).then_some(())
@@ -84,7 +84,7 @@ fn start(lab: &Lab, service: &str, plan: &Path) {
 }
 
 fn remove(host: &Host, service: &str, plan: &Path) {
-    host.ctl(&["service", "rm", service]).ok();
+    host.sh(&format!("swarmctl service rm {service}")).ok();
     wait(&format!("the containers of {service} to go"), TIMEOUT, || {
         match fs::read_dir(host.data_root().join("containers")).unwrap().count() {
             0 => Ok(()),

@@ -22,15 +22,14 @@ pub(super) fn reach_the_kernel(docker: &Docker<'_>) {
     let (host, folder) = (docker.host, docker.host.folder().display());
     fs::write(host.folder().join("seccomp.json"), NO_MKDIR).unwrap();
     fs::write(host.folder().join("labels"), "# Two of them.\nkept=1\nreplaced=1\n").unwrap();
-    let flags = format!(
-        "run --detach --name tuned --cidfile {folder}/cid --label-file {folder}/labels --label replaced=2 \
+    let run = format!(
+        "swarmctl run --detach --name tuned --cidfile {folder}/cid --label-file {folder}/labels --label replaced=2 \
          --security-opt seccomp={folder}/seccomp.json --security-opt systempaths=unconfined --cgroupns private \
-         --memory-swappiness 0 --cpuset-mems 0 --ipc shareable --shm-size 8m"
+         --memory-swappiness 0 --cpuset-mems 0 --ipc shareable --shm-size 8m --device-cgroup-rule 'c 240:0 r' $IMG sleep 1234"
     );
-    let rest = ["--device-cgroup-rule", "c 240:0 r", &docker.image, "sleep", "1234"];
-    let id = host.ctl(&Vec::from_iter(flags.split_whitespace().chain(rest))).ok();
+    let id = host.sh(&run).ok();
     assert_eq!(fs::read_to_string(host.folder().join("cid")).unwrap(), id);
-    host.ctl(&["exec", "tuned", "sh", "-c", CHECKS]).ok();
+    host.sh(&format!("swarmctl exec tuned sh -c {}", e2e::quoted(CHECKS))).ok();
     let shown = docker.inspect("tuned");
     assert_eq!(shown["Config"]["Labels"], json!({ "kept": "1", "replaced": "2" }));
     assert_eq!(
@@ -39,18 +38,20 @@ pub(super) fn reach_the_kernel(docker: &Docker<'_>) {
     );
 
     let seen = docker
-        .ok("run --rm --pid container:tuned --ipc container:tuned IMG -- cat /dev/shm/note /proc/1/cmdline");
+        .sh("docker run --rm --pid container:tuned --ipc container:tuned $IMG \
+            sh -c 'cat /dev/shm/note /proc/1/cmdline'")
+        .ok();
     assert_eq!(seen, "shared\nsleep\x001234\0");
-    docker.ok("rm --force tuned");
+    docker.sh("docker rm --force tuned").ok();
 
     let annotated = json!({ "Image": docker.image, "HostConfig": { "Annotations": { "a": "b" } } });
     assert_eq!(host.request("POST /containers/create?name=annotated", &annotated.to_string()).0, 201);
     let (_, listed) =
         host.request("GET /containers/json?all=1&filters=%7B%22name%22:%5B%22annotated%22%5D%7D", "");
     assert_eq!(listed[0]["HostConfig"]["Annotations"], json!({ "a": "b" }));
-    docker.ok("rm annotated");
+    docker.sh("docker rm annotated").ok();
 
     let sized = json!({ "Image": docker.image, "Cmd": ["stty", "size"], "Tty": true, "HostConfig": { "ConsoleSize": [7, 9] } });
     assert_eq!(host.request("POST /containers/create?name=sized", &sized.to_string()).0, 201);
-    assert_eq!(docker.ok("start --attach sized"), "7 9");
+    assert_eq!(docker.sh("docker start --attach sized").ok(), "7 9");
 }

@@ -7,9 +7,11 @@ use super::*;
 /// Creates the service `graceful` on port 8080, and calls it from outside through each of `entries`.
 fn start_load(lab: &Lab, replicas: usize, entries: &[Host]) -> Load {
     let (h1, image, count) = (lab.host(1), format!("{}:1", lab.graceful_image()), replicas.to_string());
-    let create =
-        ["service", "create", "--detach", "--name", "graceful", "--replicas", &count, "-p", "8080:80"];
-    h1.ctl(&[&create[..], &[&image, "/bin/graceful"]].concat()).ok();
+    h1.sh(&format!(
+        "swarmctl service create --detach --name graceful --replicas {count} -p 8080:80 \
+         {image} /bin/graceful"
+    ))
+    .ok();
     let tasks = h1.wait_running("graceful", replicas);
     // A task without a health check counts as ready a moment before its program listens.
     for task in &tasks {
@@ -34,12 +36,12 @@ fn replace_all_tasks(lab: &Lab, flags: &str) {
 }
 
 fn lose_no_request(story: &str, replicas: usize) {
-    let lab = lab(story, 3, 0, &[]);
+    let lab = lab(story, 3, 0, "");
     let h1 = lab.host(1);
     let load = start_load(&lab, replicas, nodes(&lab));
     replace_all_tasks(&lab, "--update-order stop-first");
     replace_all_tasks(&lab, "--update-order start-first --publish-add 8081:80");
-    h1.ctl(&["node", "update", "--availability", "drain", "h3"]).ok();
+    h1.sh("swarmctl node update --availability drain h3").ok();
     h1.wait_tasks("h3 to be empty", TIMEOUT, "graceful", |tasks| {
         tasks.iter().all(|task| task.node != "h3" || !task.current_state.starts_with("Running")).then_some(())
     });
@@ -70,7 +72,7 @@ fn no_request_is_lost_with_30_replicas() {
 
 #[test]
 fn the_tasks_of_a_dead_node_are_taken_out() {
-    let lab = lab("a node of the mesh dies", 1, 1, &["--dispatcher-heartbeat", "1s"]);
+    let lab = lab("a node of the mesh dies", 1, 1, "--dispatcher-heartbeat 1s");
     let (h1, h2, client) = (lab.host(1), lab.host(2), outside(&lab));
     order(&lab, "web", "--mode global -p 8080:80").ok();
     let tasks = h1.wait_running("web", 2);

@@ -17,7 +17,7 @@ END";
 
 #[test]
 fn the_firewall_of_a_node_is_obeyed_and_a_flush_is_mended() {
-    let lab = lab("published ports and a firewall", 1, 1, &[]);
+    let lab = lab("published ports and a firewall", 1, 1, "");
     let (h1, h2, client) = (lab.host(1), lab.host(2), outside(&lab));
     let task = create(&lab, "web", "-p 8080:80 -p mode=host,published=8081,target=80");
     let all =
@@ -28,7 +28,7 @@ fn the_firewall_of_a_node_is_obeyed_and_a_flush_is_mended() {
     h2.sh(FIREWALL).ok();
     all.iter().for_each(|to| wait_dropped(client, *to));
     wait_page(client, at(h1, 8080), &task);
-    wait_text(h2, &["info"], "open it with: nft insert rule inet fw input tcp dport 8080 accept");
+    wait_text(h2, "swarmctl info", "open it with: nft insert rule inet fw input tcp dport 8080 accept");
     h2.sh("nft insert rule inet fw input tcp dport 8080-8081 accept").ok();
     wait_pages();
 
@@ -46,7 +46,7 @@ fn the_firewall_of_a_node_is_obeyed_and_a_flush_is_mended() {
 
 #[test]
 fn a_load_balancer_learns_which_nodes_serve_a_port() {
-    let lab = lab("a load balancer in front", 1, 1, &[]);
+    let lab = lab("a load balancer in front", 1, 1, "");
     let (h1, h2, client) = (lab.host(1), lab.host(2), outside(&lab));
     h1.terminate();
     h1.launch_with_more(&["--port-status-addr", "0.0.0.0:7947"]);
@@ -61,17 +61,17 @@ fn a_load_balancer_learns_which_nodes_serve_a_port() {
     let task = create(&lab, "web", "-p 8080:80");
     wait_status("200");
 
-    h1.ctl(&["node", "update", "--availability", "drain", "h1"]).ok();
+    h1.sh("swarmctl node update --availability drain h1").ok();
     wait_status("503");
     wait_page(client, at(h1, 8080), &task);
-    h1.ctl(&["node", "update", "--availability", "active", "h1"]).ok();
+    h1.sh("swarmctl node update --availability active h1").ok();
     wait_status("200");
 
-    h1.ctl(&["node", "update", "--label-add", "swarm.ingress=false", "h2"]).ok();
+    h1.sh("swarmctl node update --label-add swarm.ingress=false h2").ok();
     wait_refused(client, at(h2, 8080));
     wait_page(client, at(h1, 8080), &task);
-    h1.ctl(&["node", "update", "--label-rm", "swarm.ingress", "h2"]).ok();
-    h1.ctl(&["node", "update", "--label-add", "swarm.ingress=false", "h1"]).ok();
+    h1.sh("swarmctl node update --label-rm swarm.ingress h2").ok();
+    h1.sh("swarmctl node update --label-add swarm.ingress=false h1").ok();
     wait_status("503");
     wait_page(client, at(h2, 8080), &task);
 }

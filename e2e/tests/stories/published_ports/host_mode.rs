@@ -18,7 +18,7 @@ pub fn a_port_leads_to_the_task_of_the_node(lab: &Lab) {
     let shown = h1.inspect("task", &first.id);
     let chosen = shown.pointer("/Status/PortStatus/Ports/3/PublishedPort").unwrap().as_u64().unwrap();
     wait_page(client, at(h2, chosen.try_into().unwrap()), &first);
-    wait_text(h1, &["service", "ps", "edge"], &format!("*:{chosen}->80/tcp"));
+    wait_text(h1, "swarmctl service ps edge", &format!("*:{chosen}->80/tcp"));
 
     let refusal = update(lab, "edge", "--update-order start-first --force").refused();
     assert!(refusal.contains("the old task keeps port 9000/tcp"), "{refusal}");
@@ -43,15 +43,15 @@ pub fn services_share_a_port_on_different_nodes_or_addresses(lab: &Lab) {
 
     create(lab, "astray", "-p mode=host,target=80,host-ip=198.51.100.0/24");
     let warning = "on node h2, which has no address that matches host-ip=198.51.100.0/24";
-    wait_text(h1, &["service", "ps", "astray"], warning);
-    wait_text(h1, &["info"], warning);
-    assert_eq!(h1.ctl(&["service", "ps", "pair", "local"]).stderr, "");
-    h1.ctl(&["service", "rm", "astray"]).ok();
+    wait_text(h1, "swarmctl service ps astray", warning);
+    wait_text(h1, "swarmctl info", warning);
+    assert_eq!(h1.sh("swarmctl service ps pair local").stderr, "");
+    h1.sh("swarmctl service rm astray").ok();
 }
 
 pub fn a_task_is_rejected_if_a_program_has_its_port(lab: &Lab) {
     let _program = lab.host(2).in_netns(|| TcpListener::bind("0.0.0.0:9020").unwrap());
     order(lab, "rejected", "--constraint node.hostname==h2 -p mode=host,published=9020,target=80").ok();
     let named = format!("(PID {})", std::process::id());
-    wait_text(lab.host(1), &["service", "ps", "--no-trunc", "rejected"], &named);
+    wait_text(lab.host(1), "swarmctl service ps --no-trunc rejected", &named);
 }

@@ -6,11 +6,11 @@ use super::*;
 
 #[test]
 fn it_is_on_the_nodes_only_while_it_is_needed_and_can_be_replaced() {
-    let lab = lab("the ingress network", 1, 1, &[]);
+    let lab = lab("the ingress network", 1, 1, "");
     let (h1, client) = (lab.host(1), outside(&lab));
     let before = Vec::from_iter(nodes(&lab).iter().map(|node| warm_up(&lab, node)));
     let remove_service = || {
-        h1.ctl(&["service", "rm", "web"]).ok();
+        h1.sh("swarmctl service rm web").ok();
         nodes(&lab).iter().zip(&before).for_each(|(node, before)| wait_no_trace(node, before));
     };
     assert_eq!(h1.networks().len(), 0);
@@ -18,14 +18,14 @@ fn it_is_on_the_nodes_only_while_it_is_needed_and_can_be_replaced() {
     wait_page(client, at(h1, 8080), &create(&lab, "web", "-p 8080:80 -p mode=host,target=80"));
     let shown = h1.inspect("network", "ingress");
     assert!(shown["Ingress"] == true && shown["Peers"].as_array().unwrap().len() == 2, "{shown:#}");
-    assert!(h1.ctl(&["network", "rm", "ingress"]).refused().contains("web"));
+    assert!(h1.sh("swarmctl network rm ingress").refused().contains("web"));
     remove_service();
 
-    h1.ctl(&["network", "rm", "ingress"]).ok();
+    h1.sh("swarmctl network rm ingress").ok();
     assert!(order(&lab, "web", "-p 8080:80").refused().contains("network create --ingress"));
-    let options =
-        ["--subnet", "172.29.0.0/24", "--ipv6=false", "--opt", "com.docker.network.driver.mtu=1300"];
-    h1.ctl(&[&["network", "create", "--ingress"][..], &options, &["mesh"]].concat()).ok();
+    h1.sh("swarmctl network create --ingress --subnet 172.29.0.0/24 --ipv6=false \
+        --opt com.docker.network.driver.mtu=1300 mesh")
+        .ok();
     let task = create(&lab, "web", "-p 8080:80");
     wait_page(client, at(h1, 8080), &task);
     let interface = lab.enter(&task).net("ip", &["address", "show", "ingress"]).ok();

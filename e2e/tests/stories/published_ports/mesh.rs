@@ -19,7 +19,7 @@ pub fn every_address_of_every_node_leads_to_the_task_which_sees_the_client(lab: 
         assert_all_addresses_answer(lab, node, 8001);
         addresses(lab.host(1)).into_iter().for_each(|to| assert_client_is_seen(node, (to, 8001).into()));
     }
-    wait_text(lab.host(1), &["service", "ls"], "*:8000-8001->80-81/tcp, *:8001->81/udp");
+    wait_text(lab.host(1), "swarmctl service ls", "*:8000-8001->80-81/tcp, *:8001->81/udp");
     // Administrators save and restore their firewalls like this.
     lab.host(1).sh("nft list ruleset | unshare --net nft -f -").ok();
 }
@@ -92,7 +92,7 @@ pub fn ports_are_added_moved_and_removed_without_a_new_task(lab: &Lab) {
     assert_eq!(ask(&open).seen.ip(), client.addr());
     assert_eq!(h1.tasks("moving").len(), 1);
 
-    h1.ctl(&["service", "scale", "--detach", "moving=0"]).ok();
+    h1.sh("swarmctl service scale --detach moving=0").ok();
     wait_refused(client, at(h1, 8041));
 }
 
@@ -120,8 +120,8 @@ pub fn a_program_of_the_host_keeps_its_port(lab: &Lab) {
     let task = create(lab, "second", "-p 8060:80");
     wait_page(client, at(h1, 8060), &task);
     let warning = format!("(PID {}) on node h3, which keeps it", std::process::id());
-    wait_text(h1, &["service", "ps", "second"], &warning);
-    wait_text(h3, &["info"], &warning);
+    wait_text(h1, "swarmctl service ps second", &warning);
+    wait_text(h3, "swarmctl info", &warning);
     assert_reached(&program, client);
     assert_reached(&program, h3);
 
@@ -154,7 +154,7 @@ pub fn a_trace_follows_a_published_port(lab: &Lab) {
         (8082, "port 8082 does not allow 192.168.77.12"),
         (8083, "no task of traced is ready on h1"),
     ] {
-        wait_text(h1, &["network", "trace", "traced", &at(h1, port).to_string()], text);
+        wait_text(h1, &format!("swarmctl network trace traced {}", at(h1, port)), text);
     }
     // The program takes both families on one socket, so no relay accepts the connection for it.
     wait_refused(outside(lab), at(h1, 8081));

@@ -22,11 +22,11 @@ fn containers_get_their_signals_and_tasks_move_without_losing_a_request() {
         swarmctl service create --detach --name web --replicas 2 --publish 8080:80 --restart-delay 1h {}:1 /bin/graceful",
         lab.graceful_image()
     );
-    lab.shell(1, &services).ok();
+    lab.host(1).sh(&services).ok();
     let container = format!(
         "docker run {polite} --restart unless-stopped --network own $IMG sh -c '{FAREWELL}' container"
     );
-    lab.shell(2, &format!("docker network create own; {container}")).ok();
+    lab.host(2).sh(&format!("docker network create own; {container}")).ok();
     lab.enter(&h1.wait_running("polite", 1)[0]).sh("until [ -e /tmp/ok ]; do sleep 0.1; done").ok();
     assert!(h1.wait_running("web", 2).iter().any(|task| task.node == "h2"));
     lab.bridge_sh(&format!("until curl -sf -m 2 {}:8080; do sleep 0.1; done", h1.addr())).ok();
@@ -49,7 +49,7 @@ fn containers_get_their_signals_and_tasks_move_without_losing_a_request() {
     h2.start();
     h1.wait_running("polite", 1);
     wait("the container to run again", TIMEOUT, || {
-        let answer = lab.shell(2, "docker exec polite true");
+        let answer = lab.host(2).sh("docker exec polite true");
         if answer.succeeded() { Ok(()) } else { Err(answer) }
     });
 }

@@ -6,9 +6,7 @@ use super::{QUICK, assert_has, wait_lines};
 
 pub fn a_job_runs_as_often_as_asked(lab: &Lab) {
     // Two tasks at the same time could not both make the directory.
-    lab.shell(
-        1,
-        "swarmctl service create --name batch --mode replicated-job --replicas 2 --max-concurrent 1 --restart-condition none \
+    lab.host(1).sh("swarmctl service create --name batch --mode replicated-job --replicas 2 --max-concurrent 1 --restart-condition none \
             --mount type=bind,src=$PWD,dst=/lab $IMG sh -c 'mkdir /lab/turn && sleep 0.3 && rmdir /lab/turn && echo ran'
         docker service update --detach --label-add a=b batch
         swarmctl service update --force batch
@@ -20,32 +18,28 @@ pub fn a_job_runs_as_often_as_asked(lab: &Lab) {
     wait_lines(lab, "everywhere", &["ran"; 3]);
     for client in ["swarmctl", "docker"] {
         let listed =
-            lab.shell(1, &format!("{client} service ls --filter name==batch --format '{{{{.Replicas}}}}'"));
+            lab.host(1).sh(&format!("{client} service ls --filter name==batch --format '{{{{.Replicas}}}}'"));
         assert_has(&listed.ok(), &["(2/2 completed)"]);
     }
 }
 
 pub fn a_failed_job_ends_the_command_with_its_exit_code(lab: &Lab) {
-    let failed = lab.shell(
-        1,
-        "swarmctl service create --name migrate --mode replicated-job --restart-condition none $IMG sh -c 'echo no table; exit 3'",
+    let failed = lab.host(1).sh("swarmctl service create --name migrate --mode replicated-job --restart-condition none $IMG sh -c 'echo no table; exit 3'",
     );
     assert_eq!(failed.code, 3, "{failed}");
     assert_has(&failed.stderr, &["exit code 3", "no table"]);
 }
 
 pub fn a_job_runs_on_its_schedule(lab: &Lab) {
-    lab.shell(
-        1,
-        "docker service create --detach --name cron --mode replicated-job --label 'swarmd.schedule=*/2 * * * * *' \
+    lab.host(1).sh("docker service create --detach --name cron --mode replicated-job --label 'swarmd.schedule=*/2 * * * * *' \
             --label swarmd.schedule-timezone=Europe/Berlin $IMG echo ran",
     )
     .ok();
     wait("two runs", TIMEOUT, || {
-        let logs = lab.shell(1, "swarmctl service logs --raw cron");
+        let logs = lab.host(1).sh("swarmctl service logs --raw cron");
         if logs.stdout.lines().count() >= 2 { Ok(()) } else { Err(logs) }
     });
-    lab.shell(1, "swarmctl service rm cron").ok();
+    lab.host(1).sh("swarmctl service rm cron").ok();
     for (flags, words) in [
         ("--mode replicated-job --schedule '61 * * * *'", &["--schedule", "61 * * * *"][..]),
         (
@@ -54,7 +48,7 @@ pub fn a_job_runs_on_its_schedule(lab: &Lab) {
         ),
         ("--schedule @daily", &["--schedule", "job"]),
     ] {
-        assert_has(&lab.shell(1, &format!("swarmctl service create {flags} $IMG")).refused(), words);
+        assert_has(&lab.host(1).sh(&format!("swarmctl service create {flags} $IMG")).refused(), words);
     }
 }
 
@@ -63,11 +57,12 @@ pub fn a_failed_update_goes_back_or_pauses_and_the_command_fails(lab: &Lab) {
         "swarmctl service create --name careful {QUICK} --update-failure-action rollback --rollback-monitor 1s \
             $IMG sh -c 'test -z \"$BROKEN\" || {{ echo bad setting; exit 4; }}; sleep 1d'"
     );
-    lab.shell(1, &create).ok();
+    lab.host(1).sh(&create).ok();
     let update = |more: &str| {
         // A task that fails after the monitored time does not fail the update, and a busy machine starts `sh` slowly.
-        let flags = format!("--env-add BROKEN=1 --update-monitor 1m {more}");
-        let failed = lab.shell(1, &format!("swarmctl service update {flags} careful"));
+        let failed = lab
+            .host(1)
+            .sh(&format!("swarmctl service update --env-add BROKEN=1 --update-monitor 1m {more} careful"));
         assert!(!failed.succeeded(), "{failed}");
         failed.stderr
     };
@@ -79,23 +74,20 @@ pub fn a_failed_update_goes_back_or_pauses_and_the_command_fails(lab: &Lab) {
 
     assert_has(&update("--update-failure-action pause"), &["paused", "bad setting"]);
     assert_has(
-        &lab.shell(1, "swarmctl service ls --filter name==careful 2>&1").ok(),
+        &lab.host(1).sh("swarmctl service ls --filter name==careful 2>&1").ok(),
         &["paused", "service rollback careful"],
     );
-    lab.shell(1, "swarmctl service rollback careful; swarmctl service rm careful").ok();
+    lab.host(1).sh("swarmctl service rollback careful; swarmctl service rm careful").ok();
 }
 
 pub fn tasks_are_spread_again_on_request(lab: &Lab) {
     let constraint = "node.labels.roomy==yes";
-    let planned = lab.shell(
-        1,
-        &format!(
-            "swarmctl node update --label-add roomy=yes h1
+    let planned = lab.host(1).sh(&format!(
+        "swarmctl node update --label-add roomy=yes h1
             swarmctl service create --name uneven --replicas 2 --constraint {constraint} {QUICK} $IMG sleep 1d
             swarmctl node update --label-add roomy=yes h3
             swarmctl service rebalance --dry-run uneven"
-        ),
-    );
+    ));
     let nodes = || {
         let mut nodes =
             Vec::from_iter(lab.host(1).wait_running("uneven", 2).into_iter().map(|task| task.node));
@@ -104,7 +96,7 @@ pub fn tasks_are_spread_again_on_request(lab: &Lab) {
     };
     assert_has(planned.ok().lines().last().unwrap(), &["h1", "h3"]);
     assert_eq!(nodes(), ["h1", "h1"]);
-    lab.shell(1, "swarmctl service rebalance uneven").ok();
+    lab.host(1).sh("swarmctl service rebalance uneven").ok();
     assert_eq!(nodes(), ["h1", "h3"]);
-    lab.shell(1, "swarmctl service rm uneven").ok();
+    lab.host(1).sh("swarmctl service rm uneven").ok();
 }

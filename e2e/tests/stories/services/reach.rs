@@ -5,19 +5,18 @@ use e2e::{Lab, TIMEOUT, wait};
 use super::{QUICK, assert_has, wait_lines};
 
 pub fn commands_reach_a_task_through_any_manager(lab: &Lab) {
-    let create = format!(
-        "swarmctl service create --name far --constraint node.hostname==h3 --hostname far {QUICK} $IMG \
-            sh -c 'trap \"exit 9\" USR1; while :; do echo tick; sleep 0.2; done'"
-    );
-    lab.shell(
-        1,
-        &format!("{create}; head -c 20000000 /dev/urandom > noise; mkdir -p tree/a; echo leaf > tree/a/b"),
-    )
-    .ok();
-    let digest = lab.shell(1, "md5sum < noise").ok();
+    lab.host(1)
+        .sh(&format!(
+            "swarmctl service create --name far --constraint node.hostname==h3 \
+             --hostname far {QUICK} $IMG \
+             sh -c 'trap \"exit 9\" USR1; while :; do echo tick; sleep 0.2; done'; head \
+             -c 20000000 /dev/urandom > noise; mkdir -p tree/a; echo leaf > tree/a/b"
+        ))
+        .ok();
+    let digest = lab.host(1).sh("md5sum < noise").ok();
     // One of the managers has the worker's stream, and the other has to pass requests on.
     for (manager, client) in [(1, "swarmctl task"), (2, "swarmctl task"), (1, "docker"), (2, "docker")] {
-        let run = |line: &str| lab.shell(manager, &line.replace("CLIENT", client));
+        let run = |line: &str| lab.host(manager).sh(&line.replace("CLIENT", client));
         assert_eq!(run("CLIENT exec far.1 hostname").ok(), "far");
         assert_eq!(run("CLIENT exec far.1 sh -c 'exit 7'").code, 7);
         assert_eq!(run("CLIENT exec -i far.1 md5sum < noise").ok(), digest);
@@ -30,10 +29,10 @@ pub fn commands_reach_a_task_through_any_manager(lab: &Lab) {
         );
     }
     let inspected = "docker inspect --format '{{.Status.State}} {{.Config.Hostname}}' $(docker service ps -q --no-trunc far)";
-    assert_eq!(lab.shell(1, inspected).ok(), "running far");
+    assert_eq!(lab.host(1).sh(inspected).ok(), "running far");
     let signalled = "mkfifo pid; swarmctl task exec far -- sh -c 'trap \"exit 5\" TERM; echo ready; sleep 60 >&- 2>&- & wait' > pid &
         read ready < pid; pkill -TERM -P $!; wait $!";
-    assert_eq!(lab.shell(1, signalled).code, 5);
+    assert_eq!(lab.host(1).sh(signalled).code, 5);
     let exec = format!("{} task exec", lab.host(2).ctl_line());
     // crun sets the first size while the process already runs.
     let resized = format!(
@@ -45,19 +44,17 @@ pub fn commands_reach_a_task_through_any_manager(lab: &Lab) {
 END
         mkfifo keys; timeout 60 script -qec 'sh resize.sh' /dev/null 0<> keys"#
     );
-    assert_has(&lab.shell(2, &resized).ok(), &["31 97", "40 97"]);
-    assert_eq!(lab.shell(2, "swarmctl task attach far | head -1").ok(), "tick");
-    assert_has(&lab.shell(1, "swarmctl task exec far.2 -- true").refused(), &["far"]);
-    assert_has(&lab.shell(3, "swarmctl task exec far -- true").refused(), &["manager"]);
-    lab.shell(1, "swarmctl service rm far").ok();
+    assert_has(&lab.host(2).sh(&resized).ok(), &["31 97", "40 97"]);
+    assert_eq!(lab.host(2).sh("swarmctl task attach far | head -1").ok(), "tick");
+    assert_has(&lab.host(1).sh("swarmctl task exec far.2 -- true").refused(), &["far"]);
+    assert_has(&lab.host(3).sh("swarmctl task exec far -- true").refused(), &["manager"]);
+    lab.host(1).sh("swarmctl service rm far").ok();
 }
 
 pub fn logs_have_details_and_reach_a_syslog_server(lab: &Lab) {
     let server = lab.host(3).bind_udp(("127.0.0.1", 5514));
     server.set_read_timeout(Some(TIMEOUT)).unwrap();
-    lab.shell(
-        1,
-        &format!(
+    lab.host(1).sh(&format!(
             "swarmctl service create --name logged --constraint node.hostname==h3 {QUICK} --env TIER=front --log-driver syslog \
                 --log-opt syslog-address=udp://127.0.0.1:5514 --log-opt env=TIER $IMG sh -c 'echo hello; sleep 1d'"
         ),
@@ -68,7 +65,7 @@ pub fn logs_have_details_and_reach_a_syslog_server(lab: &Lab) {
     assert_has(&String::from_utf8_lossy(&message[..length]), &["hello"]);
     wait_lines(lab, "logged", &["hello"]);
 
-    let logs = |line: &str| lab.shell(1, &format!("{line} logged")).ok();
+    let logs = |line: &str| lab.host(1).sh(&format!("{line} logged")).ok();
     assert_has(&logs("swarmctl service logs --details"), &["TIER=front"]);
     assert_has(&logs("docker service logs --details"), &["TIER=front"]);
     assert_has(&logs("swarmctl service logs --no-trunc"), &[&lab.host(1).running("logged")[0].id]);
@@ -79,12 +76,12 @@ pub fn logs_have_details_and_reach_a_syslog_server(lab: &Lab) {
     );
     assert!(logs("swarmctl service logs --raw --since 1h --tail 1 --timestamps").ends_with("Z hello"));
     let refused =
-        lab.shell(1, "swarmctl service update --log-opt max-size=huge --log-driver local logged").refused();
+        lab.host(1).sh("swarmctl service update --log-opt max-size=huge --log-driver local logged").refused();
     assert_has(&refused, &["max-size", "huge"]);
 
-    lab.shell(1, "swarmctl service rm logged").ok();
+    lab.host(1).sh("swarmctl service rm logged").ok();
     wait("the events of the service and its task", TIMEOUT, || {
-        let events = lab.shell(2, "swarmctl events --since 1h --until 0s --filter service=logged").ok();
+        let events = lab.host(2).sh("swarmctl events --since 1h --until 0s --filter service=logged").ok();
         let has_all = ["service create", "task create", "state.new=running", "service remove"]
             .iter()
             .all(|word| events.contains(word));

@@ -15,14 +15,12 @@ while :; do
     sleep 1
 done";
 
-/// `options` has no spaces within its words.
-fn create(manager: &Host, options: &str, command: &[&str]) {
-    let words = format!("service create --detach --network shop {options}");
-    manager.ctl(&[&Vec::from_iter(words.split_whitespace()), command].concat()).ok();
+fn create(manager: &Host, arguments: &str) {
+    manager.sh(&format!("swarmctl service create --detach --network shop {arguments}")).ok();
 }
 
 fn logs(manager: &Host, service: &str) -> String {
-    let output = manager.ctl(&["service", "logs", "--raw", service]);
+    let output = manager.sh(&format!("swarmctl service logs --raw {service}"));
     assert!(output.succeeded(), "{output}");
     output.stdout + &output.stderr
 }
@@ -46,7 +44,7 @@ fn user_of(task: TaskProcess) -> u32 {
 }
 
 fn update(manager: &Host, service: &str, image: &str, replicas: usize) {
-    manager.ctl(&["service", "update", "--detach", "--image", image, service]).ok();
+    manager.sh(&format!("swarmctl service update --detach --image {image} {service}")).ok();
     manager.wait_tasks(&format!("{service} to be updated"), TIMEOUT * 3, service, |tasks| {
         let updated = tasks.iter().filter(|task| task.running() && task.image == image);
         (updated.count() == replicas).then_some(())
@@ -58,14 +56,19 @@ fn requests_and_transactions_flow_through_updates_a_drain_and_restarts() {
     let lab = Lab::swarm("real software", 1, 2);
     let (h1, nginx, postgres) = (lab.host(1), lab.nginx_image(), lab.postgres_image());
     h1.create_network("shop", "10.0.9.0/24");
-    let data = "--mount src=ledger,dst=/var/lib/postgresql/data";
-    create(h1, &format!("--name db --constraint node.hostname==h2 {data} {postgres}:1"), &[]);
-    create(h1, &format!("--name web --replicas 3 --publish 8080:80 --update-monitor 0s {nginx}:1"), &[]);
+    create(
+        h1,
+        &format!(
+            "--name db --constraint node.hostname==h2 \
+             --mount src=ledger,dst=/var/lib/postgresql/data {postgres}:1"
+        ),
+    );
+    create(h1, &format!("--name web --replicas 3 --publish 8080:80 --update-monitor 0s {nginx}:1"));
     let (web, db) = (h1.wait_running("web", 3), h1.wait_running_within(TIMEOUT * 3, "db", 1));
     assert_eq!([&web[0], &db[0]].map(|task| user_of(lab.enter(task))), [33, 999]);
     lab.enter(&web[0]).sh("grep -q ' /var/cache/nginx ' /proc/mounts").ok();
     let teller = format!("--name teller --constraint node.hostname==h1 --no-healthcheck {postgres}:1");
-    create(h1, &teller, &["sh", "-c", TELLER]);
+    create(h1, &format!("{teller} sh -c {}", e2e::quoted(TELLER)));
     h1.wait_running("teller", 1);
 
     let entries =
@@ -83,7 +86,7 @@ fn requests_and_transactions_flow_through_updates_a_drain_and_restarts() {
     assert!(logs(h1, "web").contains("(SIGQUIT) received"));
     keeps_serving(h1, &load);
 
-    h1.ctl(&["node", "update", "--availability", "drain", "h3"]).ok();
+    h1.sh("swarmctl node update --availability drain h3").ok();
     h1.wait_tasks("web to leave h3", TIMEOUT, "web", |tasks| {
         (tasks.iter().filter(|task| task.running() && task.node != "h3").count() == 3).then_some(())
     });

@@ -14,7 +14,7 @@ pub fn a_short_name_means_the_own_stack(lab: &Lab) {
                 db: {{$SERVICE}}, app: {{$SERVICE, deploy: {{replicas: {replicas}}}}}}}}}" > {stack}.yml
             docker stack deploy --resolve-image never -c {stack}.yml {stack}"#
         );
-        lab.shell(1, &script).ok();
+        lab.host(1).sh(&script).ok();
     };
     deploy("blog", 0);
     deploy("wiki", 1);
@@ -26,8 +26,8 @@ pub fn a_short_name_means_the_own_stack(lab: &Lab) {
     (0..10).for_each(|_| assert_has(&app.get("db").ok(), &["hostname=wiki "]));
     for client in ["swarmctl", "docker"] {
         let warned =
-            lab.shell(1, &format!("{client} service update --detach --label-add a=b wiki_db 2>&1")).ok();
+            lab.host(1).sh(&format!("{client} service update --detach --label-add a=b wiki_db 2>&1")).ok();
         assert_has(&warned, &["the name db means both wiki_db and blog_db"]);
     }
-    lab.shell(1, "docker stack rm blog wiki; swarmctl network rm proxy").ok();
+    lab.host(1).sh("docker stack rm blog wiki; swarmctl network rm proxy").ok();
 }

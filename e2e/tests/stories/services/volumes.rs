@@ -9,25 +9,26 @@ pub fn each_replica_finds_its_volume_again(lab: &Lab) {
         "swarmctl service create --name rows --replicas 3 {QUICK} --mount 'src=rows-{{{{.Task.Slot}}}},dst=/www,volume-label=app=rows' \
             $IMG sh -c 'test -d /www/cgi-bin && hostname >> /www/who; wc -l < /www/who; sleep 1d'"
     );
-    lab.shell(1, &format!("{create}; swarmctl service update --force rows")).ok();
+    lab.host(1).sh(&format!("{create}; swarmctl service update --force rows")).ok();
     wait_lines(lab, "rows", &["1", "1", "1", "2", "2", "2"]);
-    lab.shell(1, &format!("swarmctl service rm rows; {create}")).ok();
+    lab.host(1).sh(&format!("swarmctl service rm rows; {create}")).ok();
     wait_lines(lab, "rows", &["3", "3", "3"]);
 
-    let list = || lab.shell(1, "swarmctl volume ls --all-nodes --filter label=app=rows --quiet | sort").ok();
+    let list =
+        || lab.host(1).sh("swarmctl volume ls --all-nodes --filter label=app=rows --quiet | sort").ok();
     assert_eq!(list(), "rows-1\nrows-2\nrows-3");
-    assert_has(&lab.shell(1, "swarmctl volume rm --all-nodes rows-1").stderr, &["in use"]);
+    assert_has(&lab.host(1).sh("swarmctl volume rm --all-nodes rows-1").stderr, &["in use"]);
     let node =
         lab.host(1).running("rows").into_iter().find(|task| task.slot.to_string() == "1").unwrap().node;
-    assert_has(&lab.shell(1, "swarmctl volume inspect --all-nodes rows-1").ok(), &["rows-1/_data", &node]);
-    lab.shell(1, "swarmctl service rm rows").ok();
+    assert_has(&lab.host(1).sh("swarmctl volume inspect --all-nodes rows-1").ok(), &["rows-1/_data", &node]);
+    lab.host(1).sh("swarmctl service rm rows").ok();
     wait("the first volume to be free", TIMEOUT, || {
-        let removed = lab.shell(1, &format!("swarmctl volume rm --node {node} rows-1"));
+        let removed = lab.host(1).sh(&format!("swarmctl volume rm --node {node} rows-1"));
         if removed.succeeded() { Ok(()) } else { Err(removed) }
     });
-    assert_has(&lab.shell(1, "swarmctl volume release rows-1").refused(), &["rows-1"]);
+    assert_has(&lab.host(1).sh("swarmctl volume release rows-1").refused(), &["rows-1"]);
     wait("the volumes to be removed", TIMEOUT, || {
-        lab.shell(1, "swarmctl volume prune --all-nodes --all --force --filter label=app=rows").ok();
+        lab.host(1).sh("swarmctl volume prune --all-nodes --all --force --filter label=app=rows").ok();
         Some(list()).filter(|left| !left.is_empty()).map_or(Ok(()), Err)
     });
 }
@@ -39,39 +40,37 @@ pub fn other_options_for_a_volume_are_refused(lab: &Lab) {
                 services: {{a: {{image: $IMG, stop_grace_period: 0s, command: [sh, -c, 'stat -f -c %b /d; sleep 1d'], volumes: ['disk:/d']}}}}}}" > sized.yml
             docker stack deploy -c sized.yml sized"#
         );
-        lab.shell(1, &script)
+        lab.host(1).sh(&script)
     };
     deploy(1).ok();
     wait_lines(lab, "sized_a", &["256"]);
     let node = lab.host(1).wait_running("sized_a", 1).remove(0).node;
     assert_has(&deploy(2).stderr, &["sized_disk", &node, "option"]);
-    lab.shell(1, "docker stack rm sized").ok();
+    lab.host(1).sh("docker stack rm sized").ok();
 }
 
 pub fn a_task_goes_to_the_node_that_has_its_path(lab: &Lab) {
     // All hosts share one file system, so the path has the name of the host.
     let create = |name: &str, more: &str| {
         let mount = format!("type=bind,src=$PWD/{name}-{{{{.Node.Hostname}}}},dst=/d{more}");
-        lab.shell(
-            1,
-            &format!("swarmctl service create -d --name {name} {QUICK} --mount {mount} $IMG sleep 1d"),
-        )
-        .ok()
+        lab.host(1)
+            .sh(&format!("swarmctl service create -d --name {name} {QUICK} --mount {mount} $IMG sleep 1d"))
+            .ok()
     };
-    lab.shell(1, "mkdir bound-h2").ok();
+    lab.host(1).sh("mkdir bound-h2").ok();
     create("bound", "");
     create("unbound", "");
     create("created", ",bind-create-src");
     assert_eq!(lab.host(1).wait_running("bound", 1)[0].node, "h2");
     wait_error(lab, "unbound", &["unbound-", "h1", "h2", "h3"]);
     lab.host(1).wait_running("created", 1);
-    lab.shell(1, "swarmctl service rm bound unbound created").ok();
+    lab.host(1).sh("swarmctl service rm bound unbound created").ok();
 }
 
 #[test]
 fn no_command_deletes_what_a_service_needs() {
     let lab = Lab::swarm("what services need", 1, 1);
-    let on = |host, script: &str| lab.shell(host, script);
+    let on = |host, script: &str| lab.host(host).sh(script);
     let (old, new) = (lab.publish_web("kept", "1"), lab.image("web:2"));
     on(1, &format!(
         "swarmctl service create --name db --constraint node.hostname==h2 --restart-delay 1s {QUICK} --mount src=old,dst=/o \

@@ -15,18 +15,13 @@ fn started(story: &str, hosts: u8) -> Lab {
     lab
 }
 
-/// Runs `swarmctl` with the words of `line`.
-fn ctl(host: &Host, line: &str) -> e2e::Output {
-    host.ctl(&Vec::from_iter(line.split_whitespace()))
-}
-
 /// Waits until `manager` has the node as a reachable manager at `address`.
 #[track_caller]
 fn wait_manager_at(manager: &Host, node: &str, address: &str) {
     wait(&format!("manager {node} to be at {address}"), TIMEOUT, || {
         let format =
             "{{.ManagerStatus.Addr}} {{.ManagerStatus.Reachability}} {{.Status.Addr}} {{.Status.State}}";
-        let shown = manager.ctl(&["node", "inspect", "--format", format, node]);
+        let shown = manager.sh(&format!("swarmctl node inspect --format '{format}' {node}"));
         let expected = format!("{address}:2377 reachable {address} ready");
         if shown.stdout.trim() == expected { Ok(()) } else { Err(shown) }
     });
@@ -40,21 +35,21 @@ fn a_swarm_works_between_machines_behind_nat() {
     let second = lab.put_behind_nat(h2, LoopBack::Works);
     lab.put_behind_nat(h3, LoopBack::Dropped);
 
-    ctl(h1, &format!("swarm init --advertise-addr {first}")).ok();
-    ctl(h2, &format!("swarm join --token {} --advertise-addr {second} {first}", h1.token("manager"))).ok();
+    h1.sh(&format!("swarmctl swarm init --advertise-addr {first}")).ok();
+    h2.sh(&format!("swarmctl swarm join --token {} --advertise-addr {second} {first}", h1.token("manager")))
+        .ok();
     // The managers see from which public address this one comes.
-    ctl(h3, &format!("swarm join --token {} {first}", h1.token("worker"))).ok();
+    h3.sh(&format!("swarmctl swarm join --token {} {first}", h1.token("worker"))).ok();
     wait_manager_at(h2, "h1", "198.51.100.1");
     wait_manager_at(h1, "h2", "198.51.100.2");
 
     h1.create_network("net", "10.0.9.0/24");
     let tasks = h1.create_web(&lab, "web", "net", 3);
     wait_joined(&lab, &tasks);
-    let traced = h1.ctl(&["network", "trace", &tasks[0].id, "web"]).ok();
+    let traced = h1.sh(&format!("swarmctl network trace {} web", tasks[0].id)).ok();
     assert!(traced.contains("behind NAT") && traced.ends_with("All is well."), "{traced}");
 
-    let placed = "--constraint node.hostname==h2 --publish 8080:80";
-    ctl(h1, &format!("service create --name far {placed} {}", lab.web_image())).ok();
+    h1.sh("swarmctl service create --name far --constraint node.hostname==h2 --publish 8080:80 $IMG").ok();
     wait("the mesh to lead from h1 to h2", TIMEOUT, || {
         let fetched = h3.sh(&format!("curl -sSf -m 5 --noproxy '*' http://{first}:8080/"));
         if fetched.succeeded() { Ok(()) } else { Err(fetched) }
@@ -95,8 +90,8 @@ fn init_and_join_return_when_the_node_is_ready() {
         );
         assert_eq!(h2.request("POST /swarm/join", &join).0, 200);
         update_at_once(2);
-        ctl(h2, "swarm leave").ok();
-        ctl(h1, "swarm leave --force").ok();
+        h2.sh("swarmctl swarm leave").ok();
+        h1.sh("swarmctl swarm leave --force").ok();
     }
 }
 
@@ -109,29 +104,29 @@ fn the_only_manager_carries_on_at_a_new_address() {
 
     h1.change_address(111);
     wait_manager_at(h1, "h1", "192.168.77.111");
-    assert!(ctl(h1, "swarm join-token worker").ok().contains("192.168.77.111:2377"));
-    ctl(h2, "swarm change-addr --manager 192.168.77.111").ok();
+    assert!(h1.sh("swarmctl swarm join-token worker").ok().contains("192.168.77.111:2377"));
+    h2.sh("swarmctl swarm change-addr --manager 192.168.77.111").ok();
     let tasks = h1.wait_running("web", 2);
     wait_joined(&lab, &tasks);
     assert_eq!(pids(&lab, &tasks), before, "a task was touched");
 
     // A restored virtual machine starts at another address.
-    ctl(h2, "swarm leave").ok();
-    ctl(h1, "node rm --force h2").ok();
+    h2.sh("swarmctl swarm leave").ok();
+    h1.sh("swarmctl node rm --force h2").ok();
     h1.kill();
     h1.change_address(121);
     h1.start();
-    ctl(h1, "service scale web=3").ok();
+    h1.sh("swarmctl service scale web=3").ok();
     wait_manager_at(h1, "h1", "192.168.77.121");
-    ctl(h1, "swarm init --force-new-cluster --advertise-addr eth0").ok();
+    h1.sh("swarmctl swarm init --force-new-cluster --advertise-addr eth0").ok();
 
     // The remedy for a lost record keeps the swarm.
     h1.kill();
     std::fs::remove_file(h1.data_root().join("node.json")).unwrap();
     h1.start();
-    let refused = ctl(h1, "service ls").refused();
+    let refused = h1.sh("swarmctl service ls").refused();
     assert!(refused.contains("swarm change-addr") && !refused.contains("leave"), "{refused}");
-    ctl(h1, "swarm change-addr --advertise-addr eth0").ok();
+    h1.sh("swarmctl swarm change-addr --advertise-addr eth0").ok();
     wait_joined(&lab, &h1.wait_running("web", 3));
 }
 
@@ -155,9 +150,9 @@ fn one_of_several_managers_gets_a_new_address() {
         warning.contains("swarm change-addr --advertise-addr") && !warning.contains("leave"),
         "{warning}"
     );
-    let refused = ctl(h2, "swarm change-addr --advertise-addr 192.168.77.13").refused();
+    let refused = h2.sh("swarmctl swarm change-addr --advertise-addr 192.168.77.13").refused();
     assert!(refused.contains("was undone") && refused.contains("check the advertised address"), "{refused}");
-    ctl(h2, "swarm change-addr --advertise-addr eth0").ok();
+    h2.sh("swarmctl swarm change-addr --advertise-addr eth0").ok();
     wait_manager_at(h3, "h2", "192.168.77.112");
     assert_eq!(h2.warning("no longer has"), None);
     h2.create_network("net", "10.0.9.0/24");
@@ -168,11 +163,12 @@ fn tunnels_stay_on_their_network_when_its_address_changes() {
     let lab = started("two networks and a new address", 2);
     lab.add_second_network();
     let (h1, h2) = (lab.host(1), lab.host(2));
-    h1.init(&["--data-path-addr", "eth1"]);
-    ctl(
-        h2,
-        &format!("swarm join --token {} --data-path-addr 192.168.88.12 {}", h1.token("worker"), h1.addr()),
-    )
+    h1.init("--data-path-addr eth1");
+    h2.sh(&format!(
+        "swarmctl swarm join --token {} --data-path-addr 192.168.88.12 {}",
+        h1.token("worker"),
+        h1.addr()
+    ))
     .ok();
     h1.create_network("net", "10.0.9.0/24");
     let tasks = h1.create_web(&lab, "web", "net", 2);
@@ -216,14 +212,15 @@ fn interfaces_follow_the_mtu_of_a_link_that_drops_large_packets() {
     let lab = Lab::swarm("a link with a small mtu", 1, 1);
     let (h1, h2) = (lab.host(1), lab.host(2));
     h1.create_network("net", "10.0.9.0/24");
-    let placed = "--network net --constraint node.hostname==h2 --publish mode=host,published=8080,target=80";
-    ctl(h1, &format!("service create --name web {placed} {}", lab.web_image())).ok();
+    h1.sh("swarmctl service create --name web --network net --constraint node.hostname==h2 \
+        --publish mode=host,published=8080,target=80 $IMG")
+        .ok();
     let task = lab.enter(&h1.wait_running("web", 1)[0]);
-    ctl(h2, &format!("run --detach --name box {}", lab.web_image())).ok();
+    h2.sh("swarmctl run --detach --name box $IMG").ok();
     let wait_mtus = |expected: &str| {
         wait(&format!("the MTUs {expected}"), TIMEOUT, || {
             let of_task = task.sh("cd /sys/class/net; cat eth0/mtu eth1/mtu published/mtu").ok();
-            let of_container = ctl(h2, "exec box cat /sys/class/net/eth0/mtu").ok();
+            let of_container = h2.sh("swarmctl exec box cat /sys/class/net/eth0/mtu").ok();
             let mtus = format!("{of_task} {of_container}").replace('\n', " ");
             if mtus == expected { Ok(()) } else { Err(mtus) }
         });
@@ -232,7 +229,7 @@ fn interfaces_follow_the_mtu_of_a_link_that_drops_large_packets() {
 
     // The host does not know the limit of its link.
     lab.drop_large_packets(h2, 1400);
-    let traced = ctl(h1, "network trace web 192.168.77.1");
+    let traced = h1.sh("swarmctl network trace web 192.168.77.1");
     assert!(!traced.succeeded() && traced.stderr.contains("--mtu 140"), "{traced}");
 
     h2.sh("ip link set eth0 mtu 1400").ok();

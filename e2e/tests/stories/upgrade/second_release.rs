@@ -15,9 +15,9 @@ pub fn create(lab: &Lab) -> String {
         docker run -d --name mine --restart always --network own -p 8082:80 -v notes:/notes --stop-timeout 0 $IMG
         docker exec mine sh -c 'echo mine >/notes/file'
         docker run --name ended $IMG sh -c 'echo bye; exit 3' || true";
-    lab.shell(1, script).ok();
+    lab.host(1).sh(script).ok();
     lab.host(1).wait_running("keeper", 1);
-    lab.shell(1, "swarmctl task exec keeper.1 -- sh -c 'echo kept >/data/file'").ok();
+    lab.host(1).sh("swarmctl task exec keeper.1 -- sh -c 'echo kept >/data/file'").ok();
     describe(lab)
 }
 
@@ -31,7 +31,7 @@ fn describe(lab: &Lab) -> String {
         docker logs ended";
     wait("the tasks and containers to answer", TIMEOUT, || {
         let ports = format!("for port in 8081 8082; do curl -sSf -m 2 {}:$port; done", lab.host(1).addr());
-        let answers = [lab.shell(1, script), lab.bridge_sh(&ports)];
+        let answers = [lab.host(1).sh(script), lab.bridge_sh(&ports)];
         match answers.iter().find(|answer| !answer.succeeded()) {
             Some(failed) => Err(failed.clone()),
             None => Ok(answers.map(|answer| answer.stdout).concat()),
@@ -48,5 +48,5 @@ pub fn check(lab: &Lab, before: &str) {
         docker restart mine >&2
         swarmctl task exec keeper.1 -- cat /run/secrets/password /data/file
         docker exec mine cat /notes/file";
-    assert_eq!(lab.shell(1, script).ok(), "secondkept\nmine");
+    assert_eq!(lab.host(1).sh(script).ok(), "secondkept\nmine");
 }

@@ -171,7 +171,7 @@ mod tests {
             ("privileges.selinux_context", |c| _ = profiles(c).selinux.get_or_insert_default()),
             ("privileges.apparmor.mode", |c| profiles(c).apparmor = Some(AppArmorMode::Unknown(7))),
             ("privileges.seccomp.profile", |c| {
-                profiles(c).seccomp.get_or_insert_default().mode = SeccompMode::Custom
+                profiles(c).seccomp.get_or_insert_default().mode = SeccompMode::Custom;
             }),
         ];
         for (field, change) in cases {
