@@ -117,6 +117,8 @@ fn snapshot_settings_of_the_swarm_apply_to_managers() {
             "SnapshotInterval": interval,
             "KeepOldSnapshots": older,
             "LogEntriesForSlowFollowers": entries,
+            "ElectionTick": 10,
+            "HeartbeatTick": 1,
         })
     };
     assert_eq!(raft(), settings(10_000, 1, 500));

@@ -106,7 +106,10 @@ async fn tasks_that_cannot_be_prepared_are_rejected_with_the_reason() {
     damaged.networks[0].network.as_mut().unwrap().driver_state = None;
     manager.assign(vec![unsupported, damaged]);
     let rejected = manager.reported("t2", TaskState::Rejected).await;
-    assert_eq!(rejected.err, "isolation: isolation modes are not supported by this version");
+    assert_eq!(
+        rejected.err,
+        "task.spec.container.isolation: isolation modes are not supported by this version"
+    );
     let damaged = manager.reported("t3", TaskState::Rejected).await;
     assert_eq!(damaged.err, "networks[0].network.driver_state is missing");
     node.kernel

@@ -7,10 +7,9 @@ use super::{QUICK, assert_has, wait_lines};
 pub fn commands_reach_a_task_through_any_manager(lab: &Lab) {
     lab.host(1)
         .sh(&format!(
-            "swarmctl service create --name far --constraint node.hostname==h3 \
-             --hostname far {QUICK} $IMG \
-             sh -c 'trap \"exit 9\" USR1; while :; do echo tick; sleep 0.2; done'; head \
-             -c 20000000 /dev/urandom > noise; mkdir -p tree/a; echo leaf > tree/a/b"
+            "swarmctl service create --name far --constraint node.hostname==h3 --hostname far {QUICK} $IMG \
+                sh -c 'trap \"exit 9\" USR1; while :; do echo tick; sleep 0.2; done'
+            head -c 20000000 /dev/urandom > noise; mkdir -p tree/a; echo leaf > tree/a/b"
         ))
         .ok();
     let digest = lab.host(1).sh("md5sum < noise").ok();
@@ -31,7 +30,7 @@ pub fn commands_reach_a_task_through_any_manager(lab: &Lab) {
     let inspected = "docker inspect --format '{{.Status.State}} {{.Config.Hostname}}' $(docker service ps -q --no-trunc far)";
     assert_eq!(lab.host(1).sh(inspected).ok(), "running far");
     let signalled = "mkfifo pid; swarmctl task exec far -- sh -c 'trap \"exit 5\" TERM; echo ready; sleep 60 >&- 2>&- & wait' > pid &
-        read ready < pid; pkill -TERM -P $!; wait $!";
+        read ready < pid; kill -TERM $!; wait $!";
     assert_eq!(lab.host(1).sh(signalled).code, 5);
     let exec = format!("{} task exec", lab.host(2).ctl_line());
     // crun sets the first size while the process already runs.
