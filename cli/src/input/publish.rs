@@ -94,7 +94,7 @@ fn long_form(text: &str) -> Result<Publish, String> {
             _ => return Err(format!("{key:?} is no key: the keys are {KEYS}")),
         };
         if was_set {
-            return Err(format!("{key}= is there twice: give it once, and repeat the flag for another port"));
+            return Err(format!("{key}= is given twice: give it once, and repeat the flag for another port"));
         }
     }
     Ok(publish)

@@ -33,7 +33,8 @@ pub fn find(image: &str) -> Result<Option<String>> {
     let login_in =
         |text: &[u8]| parse(text).and_then(|config| login(&config, &registry, credential_helper::ask));
     if let Some(text) = std::env::var_os("DOCKER_AUTH_CONFIG")
-        && let Some(login) = login_in(text.as_encoded_bytes()).context("the variable DOCKER_AUTH_CONFIG")?
+        && let Some(login) =
+            login_in(text.as_encoded_bytes()).context("the environment variable DOCKER_AUTH_CONFIG")?
     {
         return Ok(Some(encode(login, &registry)));
     }

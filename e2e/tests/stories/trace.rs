@@ -122,7 +122,7 @@ fn trace_names_the_cause_of_lost_packets() {
     setup.assert_fault(
         "web:80",
         "mtu",
-        &["full packets (1450 bytes) are lost", "those of 1352 bytes arrive", "driver.mtu=1352"],
+        &["full packets (1450 bytes) are lost", "packets of 1352 bytes arrive", "driver.mtu=1352"],
     );
     setup.lab.bridge_sh("ip link set h2 mtu 1500").ok();
 

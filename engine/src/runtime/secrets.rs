@@ -102,7 +102,7 @@ impl Secrets {
             let text =
                 text.ok_or_else(|| invalid("its value is not UTF-8 or has a zero byte; use it as a file"))?;
             if name.len() + text.len() + 2 > MAX_VARIABLE_BYTES {
-                return Err(invalid("a variable can have less than 128 KiB; use it as a file"));
+                return Err(invalid("an environment variable holds less than 128 KiB; use it as a file"));
             }
             checked.insert(name.as_str(), text);
         }

@@ -167,7 +167,7 @@ async fn cross_sign(cluster: &Cluster, next: &NextRoot, signers: &Signers) -> Re
     }
     let refused = |reason: String| Error::Refused { field: ROOT_FIELD.into(), reason };
     let NextRoot::Own(next) = next else {
-        let reason = "managers have neither the key of the current root nor that of this one, so neither can vouch \
+        let reason = "managers have neither the current root's key nor the new root's key, so neither can vouch \
                       for the other: change to a root of the managers' own first (swarmctl swarm ca --rotate)";
         return Err(refused(reason.into()));
     };

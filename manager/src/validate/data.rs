@@ -50,11 +50,11 @@ pub fn changed(spec: &DataSpec) -> Result<(), Error> {
 pub fn variable_value(name: &str, spec: &DataSpec) -> Result<(), &'static str> {
     let data = spec.data.expose();
     if data.contains(&0) {
-        Err("a variable cannot have a zero byte")
+        Err("its value cannot contain a zero byte")
     } else if name.len() + data.len() + 2 > MAX_VARIABLE_BYTES {
-        Err("a variable can have at most 128 KiB")
+        Err("its value is limited to 128 KiB")
     } else if str::from_utf8(data).is_err() {
-        Err("a variable must be text in UTF-8")
+        Err("its value must be text in UTF-8")
     } else {
         Ok(())
     }
@@ -100,10 +100,10 @@ pub fn targets(container: &ContainerSpec) -> Result<(), Error> {
         let written = reference.written_target();
         let checked = match reference.target() {
             DataTarget::Variable(name) if name.is_empty() || name.contains(['=', '\0']) => {
-                Err("env: and the name of a variable are needed")
+                Err("env: and the name of an environment variable are needed")
             }
             DataTarget::Variable(name) if !variables.insert(name) => {
-                Err("the service has this variable already: set it once")
+                Err("the service already sets this environment variable: set it once")
             }
             DataTarget::Variable(_) => Ok(()),
             DataTarget::File(_) if !is_file(written) => Err("the path of a file, without .., is needed"),

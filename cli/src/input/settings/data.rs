@@ -70,7 +70,9 @@ fn mode(value: &str) -> Result<u32, String> {
 
 fn variable_name(value: &str) -> Result<String, String> {
     if value.is_empty() || value.contains(|c: char| c == '=' || c.is_whitespace()) {
-        return Err(format!("env={value}: expected the name of a variable, such as DB_PASSWORD"));
+        return Err(format!(
+            "env={value}: expected the name of an environment variable, such as DB_PASSWORD"
+        ));
     }
     Ok(value.into())
 }
@@ -125,7 +127,7 @@ mod tests {
             ("src=db,uid=www", "uid=www: expected a number"),
             ("src=db,mode=644", "its leading 0"),
             ("src=db,follow=maybe", "true or false"),
-            ("src=db,env=", "the name of a variable"),
+            ("src=db,env=", "the name of an environment variable"),
             ("src=db,env=A,target=a", "env= conflicts with target="),
         ] {
             let error = data(text).unwrap_err();

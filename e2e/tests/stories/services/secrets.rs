@@ -130,6 +130,6 @@ pub fn a_line_break_at_the_end_of_a_secret_gets_a_hint(lab: &Lab) {
     );
     let create =
         "swarmctl service create -d --name echoed --replicas 0 --secret source=echoed,env=PW $IMG 2>&1";
-    assert_has(&lab.host(1).sh(create).ok(), &["line break, and so does the variable PW"]);
+    assert_has(&lab.host(1).sh(create).ok(), &["line break, and so does the environment variable PW"]);
     lab.host(1).sh("swarmctl service rm echoed; swarmctl secret rm echoed").ok();
 }

@@ -52,7 +52,10 @@ fn followers(tables: &Tables, current: &DataObject, new: &DataObject) -> Result<
         if let DataTarget::Variable(name) = reference.target() {
             validate::variable_value(name, &new.spec).map_err(|why| Error::Refused {
                 field: "spec.data".into(),
-                reason: format!("service {:?} has them in the variable {name}, but {why}", service.name()),
+                reason: format!(
+                    "service {:?} uses the data as the environment variable {name}, but {why}",
+                    service.name()
+                ),
             })?;
         }
         followers

@@ -23,7 +23,7 @@ pub(super) fn resolve(tables: &Tables, own: &ServiceId, spec: &ServiceSpec) -> R
             .ok_or_else(|| Error::not_found("network", config.network.as_str()))?;
         check_network(&format!("{field}.target"), network)?;
         if !seen.insert(network.id.clone()) {
-            let remedy = "the network is there twice: name it once";
+            let remedy = "the network is listed twice: name it once";
             return Err(Error::invalid(format!("{field}.target"), network.name(), remedy));
         }
         for address in config.addresses.iter().filter_map(|address| address.parse().ok()) {

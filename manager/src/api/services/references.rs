@@ -93,7 +93,7 @@ impl<'a> KnownVersions<'a> {
         let (kind, name, revision) = (kind.name(), version.name(), version.revision);
         Err(match present {
             Some(present) => Error::Precondition(format!(
-                "version {revision} of {kind} {name:?} ({id}) has been replaced: use the present one, {}",
+                "version {revision} of {kind} {name:?} ({id}) has been replaced: use the current version, {}",
                 present.id
             )),
             None => Error::not_found(kind, name),
@@ -109,7 +109,9 @@ fn check_variables(tables: &Tables, container: &ContainerSpec) -> Result<(), Err
             let (kind, name) = (reference.kind.name(), &reference.name);
             validate::variable_value(variable, &version.spec).map_err(|why| Error::Refused {
                 field: format!("spec.task.container.{kind}s"),
-                reason: format!("{kind} {name:?} cannot be the variable {variable}, since {why}: use a file"),
+                reason: format!(
+                    "{kind} {name:?} cannot be the environment variable {variable}, since {why}: use a file"
+                ),
             })?;
         }
     }

@@ -51,7 +51,10 @@ fn line_breaks(tables: &Tables, service: &Service) -> impl Iterator<Item = Strin
         let DataTarget::Variable(variable) = reference.target() else { return None };
         let spec = &tables.data_object(&reference.id)?.spec;
         spec.kind.has_stray_line_break(spec.data.expose()).then(|| {
-            format!("secret {} ends with a line break, and so does the variable {variable}", reference.name)
+            format!(
+                "secret {} ends with a line break, and so does the environment variable {variable}",
+                reference.name
+            )
         })
     })
 }

@@ -64,7 +64,7 @@ pub fn full(evidence: &Evidence) -> TraceStep {
         }
         None => {
             step.wrong(
-                format!("full packets ({bytes} bytes) are lost {}, those of {largest} bytes arrive: the underlay takes less than its devices say", direction(evidence)),
+                format!("full packets ({bytes} bytes) are lost {}, packets of {largest} bytes arrive: the underlay's MTU is smaller than its devices report", direction(evidence)),
                 format!("raise the MTU on the way, or {set}"),
             );
         }

@@ -309,7 +309,7 @@ fn if_full_packets_are_lost_the_fault_names_the_size_that_arrives() {
     };
     assert_eq!(
         first_fault(lost),
-        "mtu: full packets (1450 bytes) are lost on the way from h1 to h2, those of 1352 bytes arrive: the underlay takes less than its devices say"
+        "mtu: full packets (1450 bytes) are lost on the way from h1 to h2, packets of 1352 bytes arrive: the underlay's MTU is smaller than its devices report"
     );
     let known = |evidence: &mut Evidence| {
         lost(evidence);

@@ -211,9 +211,9 @@ async fn bad_targets_are_refused() {
         (&["/mnt"], "or mount is at this target"),
         (&["../a"], "without .."),
         (&["a/"], "the path of a file"),
-        (&["env:"], "the name of a variable"),
-        (&["env:SET"], "has this variable already"),
-        (&["env:A", "env:A"], "has this variable already"),
+        (&["env:"], "the name of an environment variable"),
+        (&["env:SET"], "already sets this environment variable"),
+        (&["env:A", "env:A"], "already sets this environment variable"),
     ] {
         let mut spec = user("other", targets);
         container(&mut spec).env.push("SET=1".into());
@@ -228,11 +228,12 @@ async fn bad_targets_are_refused() {
         index,
         create_service(&mut control, spec).await,
         Code::InvalidArgument,
-        "a number is needed",
+        "expected a number",
     );
-    for (data, says) in
-        [(vec![0], "service \"web\" has them in the variable PW"), (vec![1; 128 << 10], "128 KiB")]
-    {
+    for (data, says) in [
+        (vec![0], "service \"web\" uses the data as the environment variable PW"),
+        (vec![1; 128 << 10], "128 KiB"),
+    ] {
         refused(
             &swarm,
             index,

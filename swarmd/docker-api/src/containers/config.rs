@@ -109,7 +109,7 @@ fn environment(image: Vec<String>, own: Vec<String>) -> Result<Vec<String>, &'st
         let name = entry.split('=').next().unwrap_or_default().to_owned();
         // The entry is not shown, since it may be a password.
         if name.is_empty() || entry.contains('\0') {
-            return Err("a variable has no name, or contains a zero byte");
+            return Err("an environment variable has no name, or contains a zero byte");
         }
         match *places.entry(name).or_insert(merged.len()) {
             place if place < merged.len() => merged[place] = entry,

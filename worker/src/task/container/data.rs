@@ -60,10 +60,10 @@ fn refusal(reference: &DataReference, reason: String) -> Error {
 
 fn check_variable(name: &str, value: &[u8]) -> Result<(), String> {
     if value.contains(&0) {
-        return Err(format!("the variable {name} cannot hold its NUL byte: use a file"));
+        return Err(format!("the environment variable {name} cannot hold its NUL byte: use a file"));
     }
     if name.len() + 1 + value.len() > MAX_VARIABLE_BYTES {
-        return Err(format!("the variable {name} can hold less than 128 KiB: use a file"));
+        return Err(format!("the environment variable {name} can hold less than 128 KiB: use a file"));
     }
     Ok(())
 }
@@ -225,8 +225,8 @@ mod tests {
                 "template, line 2, column 2: secret: the service has no such secret; it has pw, env:PW",
             ),
             (b"{{env}}", "site", "template, line 1, column 1: env: expected one argument"),
-            (b"a\0b", "env:SITE", "the variable SITE cannot hold its NUL byte: use a file"),
-            (&large, "env:SITE", "the variable SITE can hold less than 128 KiB: use a file"),
+            (b"a\0b", "env:SITE", "the environment variable SITE cannot hold its NUL byte: use a file"),
+            (&large, "env:SITE", "the environment variable SITE can hold less than 128 KiB: use a file"),
         ];
         for (template, target, reason) in cases {
             assert_eq!(filled(template, target).unwrap_err(), format!("config site: {reason}"));
