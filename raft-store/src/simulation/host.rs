@@ -11,7 +11,7 @@ use rand::RngExt;
 use rand::distr::{Distribution, StandardUniform};
 use tonic::body::Body;
 use tonic::transport::Channel;
-use tower::Service;
+use tower::{BoxError, Service};
 
 use super::machine::Process;
 use super::network;
@@ -57,14 +57,12 @@ pub(crate) enum PeerChannel {
     Simulated(network::PeerChannel),
 }
 
-pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
-
 impl Service<Request<Body>> for PeerChannel {
     type Response = Response<Body>;
-    type Error = Failure;
-    type Future = BoxFuture<'static, Result<Response<Body>, Failure>>;
+    type Error = BoxError;
+    type Future = BoxFuture<'static, Result<Response<Body>, BoxError>>;
 
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Failure>> {
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
         match self {
             Self::Real(channel) => Pin::new(channel).poll_ready(context).map_err(Into::into),
             Self::Simulated(_) => Poll::Ready(Ok(())),

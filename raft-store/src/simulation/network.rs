@@ -22,10 +22,9 @@ use proto::raft::raft_server::RaftServer;
 use tokio::task::AbortHandle;
 use tokio::time::sleep;
 use tonic::body::Body;
-use tower::Service as _;
+use tower::{BoxError, Service as _};
 
 use self::frames::{Frames, Sender, pump};
-use super::host::Failure;
 use super::machine::Process;
 use super::{World, world};
 use crate::{Service, Store};
@@ -118,9 +117,9 @@ impl PeerChannel {
         Self { process, to }
     }
 
-    pub(super) async fn call(self, request: Request<Body>) -> Result<Response<Body>, Failure> {
+    pub(super) async fn call(self, request: Request<Body>) -> Result<Response<Body>, BoxError> {
         let world = world().expect("a process is part of a simulation");
-        let no_connection = |reason: &str| Failure::from(tonic::ConnectError(reason.into()));
+        let no_connection = |reason: &str| BoxError::from(tonic::ConnectError(reason.into()));
         let to = self.to.ok_or_else(|| no_connection("no such machine"))?;
         let link = Link { from: self.process.machine, to };
         // Otherwise the call hangs on an existing connection.
@@ -210,12 +209,12 @@ struct Answers {
 
 impl http_body::Body for Answers {
     type Data = Bytes;
-    type Error = Failure;
+    type Error = BoxError;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<http_body::Frame<Bytes>, Failure>>> {
+    ) -> Poll<Option<Result<http_body::Frame<Bytes>, BoxError>>> {
         Pin::new(&mut self.frames).poll_frame(context)
     }
 }

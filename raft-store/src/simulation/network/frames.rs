@@ -12,9 +12,9 @@ use prost::bytes::Bytes;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
 use tonic::body::Body;
+use tower::BoxError;
 
 use super::super::World;
-use super::super::host::Failure;
 use super::{KEEPALIVE_TIMEOUT, Link};
 
 enum Content {
@@ -98,18 +98,18 @@ impl Frames {
     }
 
     /// Waits for the head of an answer.
-    pub(super) async fn head(&mut self) -> Result<Parts, Failure> {
+    pub(super) async fn head(&mut self) -> Result<Parts, BoxError> {
         match std::future::poll_fn(|context| self.poll(context)).await? {
             Some(Content::Head(head)) => Ok(*head),
             _ => Err("an answer without a head".into()),
         }
     }
 
-    pub(super) async fn next(&mut self) -> Result<Option<()>, Failure> {
+    pub(super) async fn next(&mut self) -> Result<Option<()>, BoxError> {
         Ok(std::future::poll_fn(|context| self.poll(context)).await?.map(|_| ()))
     }
 
-    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Content>, Failure>> {
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Content>, BoxError>> {
         if self.ended {
             return Poll::Ready(Ok(None));
         }
@@ -140,7 +140,7 @@ impl Frames {
         }
     }
 
-    fn arrive(&mut self) -> Result<Option<Content>, Failure> {
+    fn arrive(&mut self) -> Result<Option<Content>, BoxError> {
         let Some((content, _)) = self.due.take() else { return Ok(None) };
         let Link { from, to } = self.link;
         match content {
@@ -164,12 +164,12 @@ impl Frames {
 
 impl http_body::Body for Frames {
     type Data = Bytes;
-    type Error = Failure;
+    type Error = BoxError;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<http_body::Frame<Bytes>, Failure>>> {
+    ) -> Poll<Option<Result<http_body::Frame<Bytes>, BoxError>>> {
         Poll::Ready(match ready!(self.poll(context)) {
             Ok(Some(Content::Data(data))) => Some(Ok(http_body::Frame::data(data))),
             Ok(Some(Content::Trailers(trailers))) => Some(Ok(http_body::Frame::trailers(trailers))),
