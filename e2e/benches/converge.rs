@@ -1,4 +1,4 @@
-//! Measures the time, and the processor time, from `service create` to all replicas running on three hosts.
+//! Measures the time, and the CPU time, from `service create` to all replicas running on three hosts.
 
 use e2e::bench::{RUNS, Table, cpu_seconds, median, seconds};
 use e2e::docker::DockerSwarm;
@@ -31,6 +31,6 @@ fn main() {
         }
         let ([our_times, their_times], [our_busy, their_busy]) = (times, busy);
         table.compare(&format!("{replicas} replicas running"), "s", median(our_times), median(their_times));
-        table.compare("  processor time a task", "s", median(our_busy), median(their_busy));
+        table.compare("  CPU time per task", "s", median(our_busy), median(their_busy));
     }
 }

@@ -34,8 +34,8 @@ struct Figures {
     per_second: f64,
     median_ms: f64,
     percentile_99_ms: f64,
-    /// Processor time of all members for each object.
-    processor_ms: f64,
+    /// CPU time of all members for each object.
+    cpu_ms: f64,
 }
 
 fn main() {
@@ -82,7 +82,7 @@ fn report(name: &str, ours: &[Vec<Figures>], theirs: &[Vec<Figures>]) {
         row(&format!("{clients} clients: created"), "/s", |figures| figures.per_second);
         row("  median", "ms", |figures| figures.median_ms);
         row("  99th percentile", "ms", |figures| figures.percentile_99_ms);
-        row("  processor time of all members", "ms", |figures| figures.processor_ms);
+        row("  CPU time of all members", "ms", |figures| figures.cpu_ms);
     }
 }
 
@@ -126,7 +126,7 @@ async fn measure(side: &Members, round: usize, clients: usize) -> Figures {
         per_second: created / seconds,
         median_ms: at(0.5),
         percentile_99_ms: at(0.99),
-        processor_ms: busy * 1e3 / created,
+        cpu_ms: busy * 1e3 / created,
     }
 }
 

@@ -35,7 +35,7 @@ fn main() {
     let killed = replaced_during(Host::kill, Duration::from_secs(10), Host::start);
     table.single("daemon killed, back after 10 s: replaced", "tasks", killed);
     let starved = replaced_during(Host::freeze, Duration::from_secs(30), Host::resume);
-    table.single("daemon gets no processor for 30 s: replaced", "tasks", starved);
+    table.single("daemon gets no CPU for 30 s: replaced", "tasks", starved);
 }
 
 /// Returns the seconds for each of `LOSSES`. All commands go to the second manager, which survives.

@@ -58,7 +58,7 @@ impl Members {
         Self { name: "docker", protocol: Protocol::Engine, sockets, pids }
     }
 
-    /// Returns the processor time of all members so far.
+    /// Returns the CPU time of all members so far.
     pub fn cpu_seconds(&self) -> f64 {
         self.pids.iter().filter_map(|pid| cpu_ticks(*pid)).sum::<u64>() as f64 / 100.0
     }

@@ -1,4 +1,4 @@
-//! Measures and prints for the benchmarks: medians, processor time, and a table with ratios.
+//! Measures and prints for the benchmarks: medians, CPU time, and a table with ratios.
 
 use std::time::Instant;
 
@@ -19,7 +19,7 @@ pub fn seconds(work: impl FnOnce()) -> f64 {
     start.elapsed().as_secs_f64()
 }
 
-/// Returns the seconds that the machine's processors have been busy since boot, over all of them. That
+/// Returns the seconds that the machine's CPUs have been busy since boot, over all of them. That
 /// includes short-lived child processes; the machine must be otherwise idle.
 pub fn cpu_seconds() -> f64 {
     let stat = std::fs::read_to_string("/proc/stat").unwrap_or_default();

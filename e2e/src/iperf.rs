@@ -12,7 +12,7 @@ use crate::wait::wait;
 pub const PORT: u16 = 5201;
 /// The number of turns of each stream in [`gigabits_in_turns`].
 const TURNS: usize = 20;
-/// A turn takes about a tenth of a second. Client and server have a processor each, since the scheduler's choice would change
+/// A turn takes about a tenth of a second. Client and server have a CPU each, since the scheduler's choice would change
 /// the result by more than the path does.
 const TURN: [&str; 4] = ["--bytes", "128M", "--affinity", "0,1"];
 

@@ -13,7 +13,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 use crate::guest;
 use crate::task::TaskProcess;
 
-/// The time between two pings. In a guest, 100 pings a second would take a third of its processor.
+/// The time between two pings. In a guest, 100 pings a second would take a third of its CPU.
 fn interval() -> Duration {
     Duration::from_millis(if guest::in_guest() { 25 } else { 10 })
 }
@@ -27,7 +27,7 @@ const IDENTIFIER: [u8; 2] = *b"sw";
 
 /// Pings from inside a task, until `finish`.
 ///
-/// The program `ping` polls without a pause when pings are this close together, and takes a whole processor.
+/// The program `ping` polls without a pause when pings are this close together, and takes a whole CPU.
 #[derive(Debug)]
 pub struct Ping {
     stop: Arc<AtomicBool>,

@@ -164,7 +164,7 @@ pub fn reset_peak(pid: i32) {
     let _ = fs::write(format!("/proc/{pid}/clear_refs"), "5");
 }
 
-/// Returns the processor time of a process in ticks of 10 ms.
+/// Returns the CPU time of a process in ticks of 10 ms.
 pub fn cpu_ticks(pid: i32) -> Option<u64> {
     let ticks = |index| stat(pid, index)?.parse::<u64>().ok();
     Some(ticks(11)? + ticks(12)?)

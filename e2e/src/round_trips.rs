@@ -9,7 +9,7 @@ use crate::netns::run_in;
 
 const PORT: u16 = 7007;
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The first round trips are not counted, because the processor's caches and clocks are not warmed up yet.
+/// The first round trips are not counted, because the CPU's caches and clocks are not warmed up yet.
 const WARM_UP: usize = 200;
 const ROUNDS: usize = 5000;
 

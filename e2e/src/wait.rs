@@ -9,14 +9,14 @@ use crate::guest;
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
 /// The pause after a slow check, such as a command, as a multiple of the time that it took. Waiting then uses
-/// at most a fifth of a processor, and leaves the rest to the processes for which it waits.
+/// at most a fifth of a CPU, and leaves the rest to the processes for which it waits.
 const PAUSE_FACTOR: u32 = 4;
 
 /// The longest pause after a slow check. A check that hangs says nothing about how busy the machine is.
 const LONGEST_PAUSE_AFTER_SLOW_CHECK: Duration = Duration::from_secs(2);
 
 /// The pause between two checks of `wait_precisely`. With a shorter one, checks that run a command would take
-/// the processor from what is measured.
+/// the CPU from what is measured.
 const PRECISE_PAUSE: Duration = Duration::from_millis(50);
 
 /// The factor by which time limits are longer in a guest, which is emulated on a machine that may itself be

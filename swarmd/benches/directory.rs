@@ -4,7 +4,7 @@
 //! protocol; the node's kernel is a network namespace. There are no containers: tasks are written into the store as the
 //! scheduler and nodes would have. Beside it, in the same run, the same entries by `bridge -batch` and `ip -batch`.
 //!
-//! Needs root. Prints entries per second, the processor time of the node under changes, and the memory of both sides.
+//! Needs root. Prints entries per second, the CPU time of the node under changes, and the memory of both sides.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "a program for measuring")]
 
@@ -54,7 +54,7 @@ fn main() {
     node.wait_entries(ENTRIES);
     let (ours, busy) = (begun.elapsed().as_secs_f64(), node.busy() - busy);
     let kernel: f64 = node.ask("seconds").parse().unwrap();
-    println!("full set, new node: {ours:.2} s from the session to the last entry, {busy:.2} s of processor");
+    println!("full set, new node: {ours:.2} s from the session to the last entry, {busy:.2} s of CPU time");
     println!("  of it the kernel's part (pass over the network): {kernel:.2} s");
     let hand = by_hand(&other, ENDPOINTS);
     println!("the same by bridge -batch and ip -batch: {hand:.2} s");
@@ -77,7 +77,7 @@ fn main() {
     let passes = node.ask("passes").parse::<u64>().unwrap() - before.2;
     let percent = |busy: f64| 100.0 * busy / SECONDS as f64;
     println!(
-        "{CHANGES_PER_SECOND} replacements a second for {SECONDS} s: node {:.1} % of a processor in {passes} passes, manager {:.1} %",
+        "{CHANGES_PER_SECOND} replacements a second for {SECONDS} s: node {:.1} % of a CPU in {passes} passes, manager {:.1} %",
         percent(node.busy() - before.0),
         percent(manager.busy() - before.1),
     );

@@ -49,7 +49,7 @@ impl Part {
         line.split_whitespace().nth(1).unwrap().parse::<f64>().unwrap() / 1024.0
     }
 
-    /// Seconds of processor so far, with those that the kernel spent for it.
+    /// CPU time in seconds so far, with those that the kernel spent for it.
     pub fn busy(&self) -> f64 {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.child.id())).unwrap();
         let fields: Vec<&str> = stat.rsplit(") ").next().unwrap().split(' ').collect();
