@@ -89,11 +89,18 @@ pub fn is_refuse_chain(name: &str) -> bool {
 }
 
 /// The chain that chooses one of so many backends at random.
+///
+/// A packet may enter the chain just before a transaction removes the number that it draws. It then goes to the first
+/// backend. Otherwise the kernel would track the connection as untranslated, and it would time out.
 pub fn balance(family: Family, backends: u32) -> Chain {
-    let choose = Rule::default()
-        .load_destination(family)
-        .random(FIRST_REGISTER + family.address_bytes() / 4, backends)
-        .look_up(&family.backends_map(), FIRST_REGISTER, FIRST_REGISTER)
-        .translate_destination(family, FIRST_REGISTER);
-    Chain { name: family.balance_chain(backends), hook: None, rules: vec![choose] }
+    let one_of = |backends: u32| {
+        Rule::default()
+            .load_destination(family)
+            .random(FIRST_REGISTER + family.address_bytes() / 4, backends)
+            .look_up(&family.backends_map(), FIRST_REGISTER, FIRST_REGISTER)
+            .translate_destination(family, FIRST_REGISTER)
+    };
+    let mut rules = vec![one_of(backends)];
+    rules.extend((backends > 1).then(|| one_of(1)));
+    Chain { name: family.balance_chain(backends), hook: None, rules }
 }

@@ -200,9 +200,15 @@ impl Contents {
             admission.push(format!("{to_host} goto {}", if count == 0 { "refuse" } else { "send_on" }));
             if count > 0 {
                 let (protocol, map) = (port.transport.name(), backends_map(port.transport));
-                let backend =
-                    format!("{protocol} dport . numgen random mod {count} offset {offset} map @{map}");
-                translation.push(format!("{to_host} {clients}dnat {ip} addr . port to {backend}"));
+                let one_of = |count: u32| {
+                    let number = format!("numgen random mod {count} offset {offset}");
+                    format!(
+                        "{to_host} {clients}dnat {ip} addr . port to {protocol} dport . {number} map @{map}"
+                    )
+                };
+                translation.push(one_of(count));
+                // For a packet whose number a transaction removes while the packet is in this chain.
+                translation.extend((count > 1).then(|| one_of(1)));
             }
             offset += count;
         }

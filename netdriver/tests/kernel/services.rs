@@ -221,6 +221,18 @@ async fn changes_under_load_lose_no_connection() {
     assert!(answered > 100, "{answered}");
 }
 
+/// The table is left as a packet sees it that has found its chain before a transaction, and its backend after it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_connection_that_draws_a_removed_backend_gets_the_first_one() {
+    let (hosts, _switch) = hosts(1).await;
+    let host = &hosts[0];
+    ensure_all(host, &desired(host, 10..13, Services::from_iter(service(100, &[11, 12], &[])))).await;
+    start_server(host, "t11");
+    succeeded(&host.in_sandbox("t10", "nft delete element inet swarmd ip_backends { 10.9.0.100 . 0x1 }"));
+    let [vip, _] = backend(100);
+    host.run_in_sandbox("t10", move || (0..40).for_each(|_| assert_eq!(ask(vip).unwrap(), "t11")));
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connections_end_when_their_backend_is_removed_and_not_while_it_is_leaving() {
     let (hosts, _switch) = hosts(1).await;
