@@ -7,6 +7,7 @@
 //! Invariant: a name never changes its meaning, and a reader skips names that it does not know.
 
 use std::fmt;
+use std::sync::LazyLock;
 
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::service::interceptor::InterceptedService;
@@ -17,6 +18,9 @@ pub const LABEL: &str = "swarm.capabilities";
 
 /// The header of a call.
 pub const HEADER: &str = "swarm-capabilities";
+
+/// The report of this version, which nearly every call carries.
+static OWN_REPORT: LazyLock<String> = LazyLock::new(|| Capabilities::OWN.to_string());
 
 macro_rules! capabilities {
     ($($variant:ident = $name:literal, $feature:literal;)+) => {
@@ -146,6 +150,9 @@ impl Capabilities {
 
     /// Reads a report.
     pub fn parse(report: &str) -> Self {
+        if report == *OWN_REPORT {
+            return Self::OWN;
+        }
         let known = |name: &str| Capability::ALL.iter().copied().find(|known| known.name() == name);
         report.split(',').filter_map(known).collect()
     }
@@ -203,8 +210,7 @@ pub fn reporting<C>(channel: C) -> Reporting<C> {
 }
 
 fn report(mut request: Request<()>) -> Result<Request<()>, Status> {
-    let own = MetadataValue::try_from(Capabilities::OWN.to_string());
-    request.metadata_mut().insert(HEADER, own.map_err(|error| Status::internal(error.to_string()))?);
+    request.metadata_mut().insert(HEADER, MetadataValue::from_static(&OWN_REPORT));
     Ok(request)
 }
 
