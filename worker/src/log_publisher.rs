@@ -179,20 +179,26 @@ impl LogPublisher {
         let lines = lines.skip(usize::try_from(options.tail).unwrap_or(0));
         // A task that is followed from its beginning has no attributes yet.
         let (containers, mut attributes) = (self.containers.clone(), None);
-        let messages = lines.filter_map(move |line| {
+        let batches = lines.ready_chunks(MAX_LINES).map(move |lines| {
             let attributes: &Vec<LogAttr> = attributes.get_or_insert_with(|| {
                 let attributes = containers.log_attributes(&context.task_id).into_iter();
                 let mut attributes = attributes.map(|(key, value)| LogAttr { key, value }).collect();
                 limit_attributes(&mut attributes);
                 attributes
             });
-            let line = line.inspect_err(|error| {
-                tracing::warn!(task = context.task_id, %error, "cannot read the output of a task");
-                is_complete.store(false, Ordering::Relaxed);
-            });
-            std::future::ready(line.ok().map(|line| message(&context, attributes, line)))
+            let mut batch = Vec::with_capacity(lines.len());
+            for line in lines {
+                match line {
+                    Ok(line) => batch.push(message(&context, attributes, line)),
+                    Err(error) => {
+                        tracing::warn!(task = context.task_id, %error, "cannot read the output of a task");
+                        is_complete.store(false, Ordering::Relaxed);
+                    }
+                }
+            }
+            batch
         });
-        messages.ready_chunks(MAX_LINES).boxed()
+        batches.boxed()
     }
 }
 

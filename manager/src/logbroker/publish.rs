@@ -59,20 +59,26 @@ fn admitted(
     tables: &Tables,
     node: &NodeId,
     selector: &LogSelector,
-    messages: Vec<LogMessage>,
+    mut messages: Vec<LogMessage>,
 ) -> Result<Vec<LogMessage>, Status> {
-    let mut admitted = Vec::with_capacity(messages.len());
-    for mut message in messages {
-        let context = message.context.get_or_insert_default();
-        let Some(task) = tables.task(&context.task_id.as_str().into()) else { continue };
+    for lines in messages.chunk_by_mut(|line, next| line.context == next.context) {
+        let id = lines[0].context.as_ref().map_or("", |context| &context.task_id);
+        let Some(task) = tables.task(&id.into()) else {
+            lines.iter_mut().for_each(|line| line.context = None);
+            continue;
+        };
         if task.node.as_ref() != Some(node) || !selection::selects(selector, task) {
             let denied = format!("task {} is not on node {node}, or not in the subscription", task.id);
             return Err(Status::permission_denied(denied));
         }
-        context.node_id = node.to_string();
-        context.service_id = task.service.to_string();
-        limit_attributes(&mut message.attrs);
-        admitted.push(message);
+        let (node, service) = (node.as_str(), task.service.as_str());
+        for line in lines {
+            let context = line.context.get_or_insert_default();
+            node.clone_into(&mut context.node_id);
+            service.clone_into(&mut context.service_id);
+            limit_attributes(&mut line.attrs);
+        }
     }
-    Ok(admitted)
+    messages.retain(|line| line.context.is_some());
+    Ok(messages)
 }
