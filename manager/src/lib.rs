@@ -50,6 +50,7 @@ mod orphaned_task;
 mod placement;
 mod published_ports;
 pub mod reconcile;
+pub mod server;
 mod store_wait;
 pub mod validate;
 pub mod volume_affinity;
@@ -95,12 +96,6 @@ use loops::leader::ControlLoop;
 use managers::Connections;
 use membership::Membership;
 use node_requests::{NodeRequests, Registry, Tunnels};
-
-/// The HTTP/2 window that a server of these routes needs for each connection: the largest one (RFC 9113, section 6.9.1).
-///
-/// The unread data of a stalled tunnel or log count against it. With the default, one of them would hold up all calls on its
-/// connection, among them heartbeats. The window of each call still bounds the memory.
-pub const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
 
 /// A client without a certificate can only request one, which takes some KiB.
 const MAX_ANONYMOUS_REQUEST_BYTES: usize = 64 << 10;

@@ -54,6 +54,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use futures_util::future::BoxFuture;
 use proto::Clock;
 use proto::model::NodeId;
 use proto::raft::raft_server::RaftServer;
@@ -111,11 +112,14 @@ impl Store {
     ///
     /// # Errors
     /// The files cannot be read, are damaged or were written by a newer version; the error names the file.
-    pub async fn open(options: Options) -> Result<Self, Error> {
-        let feed = Arc::new(Feed::new(View::default()));
-        let replicated = Arc::new(Replicated::open(&options, feed.clone()).await?);
-        let clock = replicated.clock.reader();
-        Ok(Self(Arc::new(Inner { feed, clock, backend: Backend::Replicated(replicated) })))
+    pub fn open(options: Options) -> BoxFuture<'static, Result<Self, Error>> {
+        // In a box, Raft is compiled with this crate, which a release optimises for speed, and not with the caller (ADR 0017).
+        Box::pin(async move {
+            let feed = Arc::new(Feed::new(View::default()));
+            let replicated = Arc::new(Replicated::open(&options, feed.clone()).await?);
+            let clock = replicated.clock.reader();
+            Ok(Self(Arc::new(Inner { feed, clock, backend: Backend::Replicated(replicated) })))
+        })
     }
 
     /// Makes this manager the first one of a new swarm with these objects. May be called again if it was

@@ -11,7 +11,8 @@ use engine::network::{Networks, published_ports};
 use engine::runtime::containerd::Containerd;
 use engine::runtime::{Controller, Runtime};
 use engine::{Engine, Owner};
-use identity::{CertificateDir, listener};
+use identity::CertificateDir;
+use manager::server::serve_local;
 use netdriver::Netdriver;
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
@@ -22,7 +23,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::Server;
+use tower::util::BoxCloneService;
 
 use crate::config::{Settings, Switch};
 use crate::docker_listeners::{DockerApi, TunnelApi};
@@ -76,8 +77,8 @@ async fn run_until(terminated: CancellationToken, settings: Settings, purpose: P
     let stop_engine = CancellationToken::new();
     let (networks, network_work) = Networks::new(netdriver.clone(), Owner::User, stop_engine.clone());
     let engine_work = JoinSet::from_iter([network_work]);
-    let opening = Engine::open(containerd.clone(), &networks, &settings.data_root, &settings.buildkit_host);
-    let engine = Box::pin(opening).await?;
+    let engine =
+        Engine::open(containerd.clone(), &networks, &settings.data_root, &settings.buildkit_host).await?;
     let (manager_availability, manager) = watch::channel(ManagerAvailability::Starting);
     let context = Context {
         settings: settings.clone(),
@@ -316,10 +317,7 @@ async fn serve(
     stop: CancellationToken,
 ) {
     let node = NodeServer::new(api).max_decoding_message_size(LARGEST_REQUEST_BYTES);
-    let incoming = listener::incoming_local(socket);
-    let server = Server::builder()
-        .initial_connection_window_size(manager::CONNECTION_WINDOW_BYTES)
-        .serve_with_incoming(LocalRouter::new(node, manager), incoming);
+    let server = serve_local(socket, BoxCloneService::new(LocalRouter::new(node, manager)));
     // Does not wait for open requests: some clients wait for something that may never happen.
     if let Some(Err(error)) = stop.run_until_cancelled(server).await {
         tracing::error!(error = %with_causes(&error), "the socket for clients has failed");

@@ -13,6 +13,7 @@ use engine::events::Events;
 use futures_util::FutureExt as _;
 use identity::{CertificateDir, Credentials, Dialer, Signers, listener};
 use manager::Manager;
+use manager::server::serve_nodes;
 use proto::model::NodeId;
 use proto::wire::raft_membership_client::RaftMembershipClient;
 use proto::wire::{JoinRequest, LeaveRequest};
@@ -23,7 +24,6 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
-use tonic::transport::Server;
 
 use crate::catch_up::wait_until_caught_up;
 use crate::error::{Error, Removal};
@@ -31,12 +31,6 @@ use crate::manager_availability::ManagerAvailability;
 use crate::sealing::{self, Sealing};
 use crate::{removed_nodes, swarm_events};
 
-/// The server pings a silent peer after the interval, and closes the connection if there is no answer within the
-/// timeout.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
-const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The number of concurrent requests on one connection.
-const MAX_STREAMS: u32 = 4096;
 /// The time that open requests have to finish when the port closes.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A member is added once it has caught up, for which it may have to receive a snapshot.
@@ -103,15 +97,8 @@ impl RunningManager {
             clock: Clock::system(),
         });
         let stop = CancellationToken::new();
-        let (open, limits) = (listener::NodeConnections::default(), listener::Limits::default());
-        let incoming = listener::incoming(listener, node.credentials.clone(), limits, open.clone());
-        let server = Server::builder()
-            .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
-            .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-            .max_concurrent_streams(MAX_STREAMS)
-            .initial_connection_window_size(manager::CONNECTION_WINDOW_BYTES)
-            .add_routes(manager.routes_tcp())
-            .serve_with_incoming_shutdown(incoming, stop.clone().cancelled_owned());
+        let (open, credentials) = (listener::NodeConnections::default(), node.credentials.clone());
+        let server = serve_nodes(listener, credentials, open.clone(), manager.routes_tcp(), stop.clone());
         let mut tasks = JoinSet::new();
         tasks.spawn(async move {
             if let Err(error) = server.await {

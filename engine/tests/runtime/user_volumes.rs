@@ -61,7 +61,7 @@ async fn a_part_of_a_plugins_volume_is_mounted_for_each_run_and_for_a_copy() {
     let (networks, work) =
         engine::network::Networks::new(kernel, engine::Owner::User, CancellationToken::new());
     let _work = JoinSet::from_iter([work]);
-    let engine = Box::pin(Engine::open(runtime, &networks, &node.config.data_root, "")).await.unwrap();
+    let engine = Engine::open(runtime, &networks, &node.config.data_root, "").await.unwrap();
     let volume = VolumeSpec { name: Some("db".into()), driver: plugin::NAME.into(), ..VolumeSpec::default() };
     let endpoints = vec![EndpointConfig { network: NONE.into(), ..EndpointConfig::default() }];
     let new = NewContainer {

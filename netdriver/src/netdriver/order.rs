@@ -24,15 +24,18 @@ impl Netdriver {
     /// the same one and desire different states, the one that starts on it later wins, so the caller must order such
     /// calls. In particular, [`Scope::All`] removes what its `desired` does not name: no other call may add anything
     /// from the moment at which `desired` was made until the call returns.
-    pub async fn ensure(&self, desired: &Desired, scope: Scope) -> Report {
-        let report = match self.covered(desired, scope) {
-            Ok(covered) => self.ensure_covered(desired, &covered).await,
-            Err(error) => Report::new(&Subject::Host, Err(error)),
-        };
-        for action in &report.changes {
-            tracing::debug!("{action}");
-        }
-        report
+    pub fn ensure<'a>(&'a self, desired: &'a Desired, scope: Scope) -> BoxFuture<'a, Report> {
+        // Without the box, each crate that calls this would compile most of the driver again (ADR 0017).
+        Box::pin(async move {
+            let report = match self.covered(desired, scope) {
+                Ok(covered) => self.ensure_covered(desired, &covered).await,
+                Err(error) => Report::new(&Subject::Host, Err(error)),
+            };
+            for action in &report.changes {
+                tracing::debug!("{action}");
+            }
+            report
+        })
     }
 
     fn covered(&self, desired: &Desired, scope: Scope) -> Result<Covered, Error> {

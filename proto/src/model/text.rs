@@ -23,6 +23,7 @@ enum Form {
 }
 
 impl Text {
+    #[inline]
     fn as_bytes(&self) -> &[u8] {
         match &self.0 {
             Form::Short(length, bytes) => &bytes[..usize::from(*length)],
@@ -57,6 +58,7 @@ impl Borrow<str> for Text {
 }
 
 impl PartialEq for Text {
+    #[inline]
     fn eq(&self, other: &Self) -> bool {
         self.as_bytes() == other.as_bytes()
     }
@@ -71,6 +73,7 @@ impl PartialOrd for Text {
 }
 
 impl Ord for Text {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         self.as_bytes().cmp(other.as_bytes())
     }

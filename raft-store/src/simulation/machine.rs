@@ -275,7 +275,7 @@ impl Machine {
         let (options, index, world) = (self.options(world), self.index, world.clone());
         let alive = process.clone();
         process.spawn(async move {
-            match Box::pin(Store::open(options)).await {
+            match Store::open(options).await {
                 Ok(store) => {
                     *world.machines[index].store.lock() = Some(store.clone());
                     world.network.serve(&alive, &store);
