@@ -23,10 +23,10 @@ use proto::network::diagnosis_client::DiagnosisClient;
 use proto::network::keys_client::KeysClient;
 use proto::wire::ca_client::CaClient;
 use proto::wire::control_client::ControlClient;
-use proto::wire::logs_client::LogsClient;
-use swarm_client::{MAX_ANSWER_BYTES, socket};
+use proto::wire::{SubscribeLogsMessage, SubscribeLogsRequest};
+use swarm_client::{MAX_ANSWER_BYTES, Transport, logs, socket};
 use tonic::transport::Channel;
-use tonic::{Code, Response, Status};
+use tonic::{Code, Response, Status, Streaming};
 
 use consistency::{ControlChannel, ReadOptions};
 use engine_api::EngineApi;
@@ -80,8 +80,8 @@ impl Client {
         NodeClient::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
-    pub fn control(&self) -> ControlClient<ControlChannel> {
-        ControlClient::new(self.control.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
+    pub fn control(&self) -> ControlClient<Transport> {
+        ControlClient::new(Transport::new(self.control.clone())).max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
     pub fn ca(&self) -> CaClient<Channel> {
@@ -96,8 +96,11 @@ impl Client {
         DiagnosisClient::new(self.channel.clone())
     }
 
-    pub fn logs(&self) -> LogsClient<Channel> {
-        LogsClient::new(self.channel.clone())
+    pub async fn logs(
+        &self,
+        request: SubscribeLogsRequest,
+    ) -> Result<Streaming<SubscribeLogsMessage>, Status> {
+        logs::subscribe(self.channel.clone(), request).await
     }
 }
 

@@ -60,7 +60,7 @@ async fn read_lines(client: &Client, task: &Task, lines: &mut VecDeque<String>) 
         // In the protocol, -1 is no line, -2 the last one and so on.
         options: Some(LogSubscriptionOptions { tail: -i64::from(MAX_LINES) - 1, ..Default::default() }),
     };
-    let mut batches = client.logs().subscribe_logs(request).await?.into_inner();
+    let mut batches = client.logs(request).await?;
     while let Some(batch) = batches.message().await? {
         for message in batch.messages {
             if lines.len() == usize::from(MAX_LINES) {

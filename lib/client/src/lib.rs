@@ -3,16 +3,18 @@
 //! Both find objects by name, evaluate filters, read points in time, and send HTTP requests through tunnels. They do it here,
 //! so that the same input selects the same objects in both. Each words the errors for its own users.
 //!
+//! Requests with long answers are boxed futures, so that they are compiled once, here, and optimised for speed (ADR 0017).
+//!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! use proto::model::Service;
 //! use proto::wire::control_client::ControlClient;
-//! use swarm_client::{Filters, Object as _, socket};
+//! use swarm_client::{Filters, Object as _, Transport, socket};
 //!
 //! // What `service ls --filter name==web` does.
 //! let filters = Filters::new([("name".into(), "=web".into())], &["name"])?;
 //! let channel = socket::connect("/run/swarmd/swarmd.sock".into()).await?;
-//! let control = ControlClient::new(proto::capabilities::reporting(channel));
+//! let control = ControlClient::new(Transport::new(proto::capabilities::reporting(channel)));
 //! for service in Service::request_list(control, Default::default()).await? {
 //!     let service = Service::try_from(service)?;
 //!     if filters.has_text("name", service.name()) {
@@ -25,6 +27,7 @@
 
 pub mod filters;
 pub mod http_once;
+pub mod logs;
 mod lookup;
 pub mod socket;
 pub mod time;

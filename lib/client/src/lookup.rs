@@ -1,6 +1,6 @@
 //! Requests the swarm's objects, and finds one by what a user calls it.
 
-use futures_util::future::try_join;
+use futures_util::future::{BoxFuture, try_join};
 use proto::model::{Network, Node, Service, Task};
 use proto::wire::control_client::ControlClient;
 use proto::wire::{
@@ -9,24 +9,13 @@ use proto::wire::{
 use tonic::body::Body;
 use tonic::service::interceptor::ResponseBody;
 use tonic::{Code, Status};
+use tower::util::BoxCloneSyncService;
 
 /// A channel to the daemon that [reports the client's capabilities](proto::capabilities::reporting).
-pub trait Transport:
-    tower::Service<http::Request<Body>, Response = Response, Error = tonic::transport::Error, Future: Send> + Send
-{
-}
+pub type Transport =
+    BoxCloneSyncService<http::Request<Body>, http::Response<ResponseBody<Body>>, tonic::transport::Error>;
 
-type Response = http::Response<ResponseBody<Body>>;
-
-impl<T> Transport for T where
-    T: tower::Service<
-            http::Request<Body>,
-            Response = Response,
-            Error = tonic::transport::Error,
-            Future: Send,
-        > + Send
-{
-}
+type Answer<T> = BoxFuture<'static, Result<T, Status>>;
 
 /// A kind of object that the managers keep. Requests return messages, because clients differ in how they treat an object of a
 /// later release that they cannot convert.
@@ -40,15 +29,9 @@ pub trait Object: TryFrom<Self::Message, Error = proto::convert::Error> + Send {
     /// Selects the objects that have one of `names` and one of `id_prefixes`. An empty list selects all.
     fn filters(names: Vec<String>, id_prefixes: Vec<String>) -> Self::Filters;
 
-    fn request_one(
-        control: ControlClient<impl Transport>,
-        id: String,
-    ) -> impl Future<Output = Result<Option<Self::Message>, Status>> + Send;
+    fn request_one(control: ControlClient<Transport>, id: String) -> Answer<Option<Self::Message>>;
 
-    fn request_list(
-        control: ControlClient<impl Transport>,
-        filters: Self::Filters,
-    ) -> impl Future<Output = Result<Vec<Self::Message>, Status>> + Send;
+    fn request_list(control: ControlClient<Transport>, filters: Self::Filters) -> Answer<Vec<Self::Message>>;
 }
 
 macro_rules! object {
@@ -66,23 +49,26 @@ macro_rules! object {
                 Self::Filters { names, id_prefixes, ..Default::default() }
             }
 
-            async fn request_one(
-                mut control: ControlClient<impl Transport>,
+            fn request_one(
+                mut control: ControlClient<Transport>,
                 id: String,
-            ) -> Result<Option<Self::Message>, Status> {
+            ) -> Answer<Option<Self::Message>> {
                 let mut request = wire::$get_request::default();
                 request.$id = id;
-                match control.$get(request).await {
-                    Err(status) if status.code() == Code::NotFound => Ok(None),
-                    answer => Ok(answer?.into_inner().$one),
-                }
+                Box::pin(async move {
+                    match control.$get(request).await {
+                        Err(status) if status.code() == Code::NotFound => Ok(None),
+                        answer => Ok(answer?.into_inner().$one),
+                    }
+                })
             }
 
-            async fn request_list(
-                mut control: ControlClient<impl Transport>,
+            fn request_list(
+                mut control: ControlClient<Transport>,
                 filters: Self::Filters,
-            ) -> Result<Vec<Self::Message>, Status> {
-                Ok(control.$list(wire::$list_request { filters: Some(filters) }).await?.into_inner().$many)
+            ) -> Answer<Vec<Self::Message>> {
+                let request = wire::$list_request { filters: Some(filters) };
+                Box::pin(async move { Ok(control.$list(request).await?.into_inner().$many) })
             }
         }
     };

@@ -79,3 +79,21 @@ pub static OMITTED_IF_EMPTY: LazyLock<Vec<&str>> = LazyLock::new(|| {
 pub fn to_value(answer: impl serde::Serialize) -> serde_json::Value {
     serde_json::to_value(answer).expect("the keys of answers are strings")
 }
+
+/// An item of a list that grows with the swarm.
+pub trait ListItem {
+    /// Appends the JSON. Unlike `Serialize`, this is compiled with this crate, which a release optimises for speed (ADR 0017).
+    fn append_to(&self, text: &mut Vec<u8>);
+}
+
+macro_rules! list_items {
+    ($($type:ty),+) => {$(
+        impl ListItem for $type {
+            fn append_to(&self, text: &mut Vec<u8>) {
+                serde_json::to_writer(text, self).expect("an answer can be written to memory");
+            }
+        }
+    )+};
+}
+
+list_items!(task::Task, service::Service, service::Data);

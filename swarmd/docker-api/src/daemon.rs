@@ -3,17 +3,16 @@
 use std::path::PathBuf;
 
 use http::StatusCode;
-use proto::capabilities::{self, Reporting};
+use proto::capabilities;
 use proto::local::node_client::NodeClient;
 use proto::model::{Cluster, NodeId};
 use proto::tunnel::Tunnel;
-use proto::wire;
 use proto::wire::ca_client::CaClient;
 use proto::wire::control_client::ControlClient;
-use proto::wire::logs_client::LogsClient;
-use swarm_client::{MAX_ANSWER_BYTES, Object, search, socket};
-use tonic::Code;
+use proto::wire::{self, SubscribeLogsMessage, SubscribeLogsRequest};
+use swarm_client::{MAX_ANSWER_BYTES, Object, Transport, logs, search, socket};
 use tonic::transport::Channel;
+use tonic::{Code, Streaming};
 
 use crate::error::Error;
 
@@ -32,8 +31,8 @@ impl Daemon {
         NodeClient::new(self.channel.clone())
     }
 
-    pub fn control(&self) -> ControlClient<Reporting<Channel>> {
-        ControlClient::new(capabilities::reporting(self.channel.clone()))
+    pub fn control(&self) -> ControlClient<Transport> {
+        ControlClient::new(Transport::new(capabilities::reporting(self.channel.clone())))
             .max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
@@ -42,9 +41,11 @@ impl Daemon {
     }
 
     /// Each reader of logs has a connection of its own. One that stops reading would hold up all calls on a shared one.
-    pub fn logs(&self) -> LogsClient<Channel> {
-        LogsClient::new(socket::connect_lazily(self.socket.clone()))
-            .max_decoding_message_size(MAX_ANSWER_BYTES)
+    pub async fn logs(
+        &self,
+        request: SubscribeLogsRequest,
+    ) -> Result<Streaming<SubscribeLogsMessage>, Error> {
+        Ok(logs::subscribe(socket::connect_lazily(self.socket.clone()), request).await?)
     }
 
     /// Opens a tunnel to the Engine API of a node. It has a connection of its own, like a reader of logs.

@@ -51,7 +51,7 @@ pub async fn of_task(daemon: &Daemon, name: &str, request: Request) -> Answer {
 
 async fn follow(daemon: &Daemon, selector: LogSelector, has_terminal: bool, request: Request) -> Answer {
     let subscription = SubscribeLogsRequest { selector: Some(selector), options: Some(options(&request)?) };
-    let mut batches = daemon.logs().subscribe_logs(subscription).await?.into_inner();
+    let mut batches = daemon.logs(subscription).await?;
     let (format, with_ids) = (Format::read(&request, has_terminal), request.flag("details"));
     // Docker's client writes the name of the task before each frame, so a long line must be one frame.
     let mut long_lines = LongLines::default();

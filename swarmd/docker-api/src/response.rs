@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use docker_json::answer::ListItem;
 use docker_json::answer::common::Failure;
 use futures_util::stream::iter;
 use futures_util::{Stream, StreamExt, TryStreamExt};
@@ -41,7 +42,7 @@ pub fn json(answer: &impl Serialize) -> Response {
 /// Encodes an answer, or one message of a stream.
 pub fn line(answer: &impl Serialize, end: &str) -> Bytes {
     let mut text = Vec::new();
-    append(&mut text, [answer]);
+    encode(answer, &mut text);
     text.extend(end.as_bytes());
     text.into()
 }
@@ -52,26 +53,30 @@ pub fn created(answer: &impl Serialize) -> Response {
 
 /// Encodes one item after the other, so that only one is in memory at a time.
 pub fn list(items: impl IntoIterator<Item = impl Serialize>) -> Response {
+    short_list(items, encode)
+}
+
+fn short_list<A>(items: impl IntoIterator<Item = A>, encode: impl Fn(&A, &mut Vec<u8>)) -> Response {
     let mut text = b"[".to_vec();
-    append(&mut text, items);
+    append(&mut text, items, encode);
     text.extend(b"]\n");
     whole(JSON, text.into())
 }
 
 /// For lists that grow with the swarm. Their parts are encoded side by side on blocking threads, and sent as they are ready.
-pub fn long_list<T: Send + 'static, A: Serialize>(
+pub fn long_list<T: Send + 'static, A: ListItem>(
     items: Vec<T>,
     describe: impl Fn(&T) -> A + Send + Sync + 'static,
 ) -> Response {
     if items.len() <= ITEMS_PER_PART {
-        return list(items.iter().map(describe));
+        return short_list(items.iter().map(describe), A::append_to);
     }
     let describe = Arc::new(describe);
     let parts = iter(items).chunks(ITEMS_PER_PART).enumerate().map(move |(position, items)| {
         let describe = describe.clone();
         tokio::task::spawn_blocking(move || {
             let mut text = vec![if position == 0 { b'[' } else { b',' }];
-            append(&mut text, items.iter().map(&*describe));
+            append(&mut text, items.iter().map(&*describe), A::append_to);
             Bytes::from(text)
         })
     });
@@ -79,11 +84,15 @@ pub fn long_list<T: Send + 'static, A: Serialize>(
     fallible_stream(JSON, parts.chain(iter([Ok(Bytes::from_static(b"]\n"))])))
 }
 
-fn append(text: &mut Vec<u8>, items: impl IntoIterator<Item = impl Serialize>) {
+fn append<A>(text: &mut Vec<u8>, items: impl IntoIterator<Item = A>, encode: impl Fn(&A, &mut Vec<u8>)) {
     for (position, item) in items.into_iter().enumerate() {
         text.extend((position > 0).then_some(b','));
-        serde_json::to_writer(&mut *text, &item).expect("an answer can be written to memory");
+        encode(&item, text);
     }
+}
+
+fn encode(answer: &impl Serialize, text: &mut Vec<u8>) {
+    serde_json::to_writer(text, answer).expect("an answer can be written to memory");
 }
 
 /// Docker's clients print the message as it is.
@@ -122,11 +131,19 @@ pub fn with_status(status: StatusCode, mut response: Response) -> Response {
 mod tests {
     use super::*;
 
+    struct Number(usize);
+
+    impl ListItem for Number {
+        fn append_to(&self, text: &mut Vec<u8>) {
+            encode(&self.0, text);
+        }
+    }
+
     #[tokio::test]
     async fn a_long_list_is_whole_and_in_order() {
         for length in [0, ITEMS_PER_PART, ITEMS_PER_PART + 1, 10 * ITEMS_PER_PART] {
             let numbers = Vec::from_iter(0..length);
-            let body = long_list(numbers.clone(), |number| *number).into_body();
+            let body = long_list(numbers.clone(), |number| Number(*number)).into_body();
             let text = BodyExt::collect(body).await.unwrap().to_bytes();
             assert_eq!(serde_json::from_slice::<Vec<usize>>(&text).unwrap(), numbers);
         }

@@ -2,6 +2,10 @@
 
 use std::process::ExitCode;
 
+/// Long lists and logs allocate for each item.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     cli::main()
 }

@@ -186,7 +186,7 @@ impl Logs {
 
 async fn subscribe(client: &Client, output: &Output) -> Result<Streaming<SubscribeLogsMessage>, Status> {
     let (selector, options) = (Some(output.selector.clone()), Some(output.options.clone()));
-    Ok(client.logs().subscribe_logs(SubscribeLogsRequest { selector, options }).await?.into_inner())
+    client.logs(SubscribeLogsRequest { selector, options }).await
 }
 
 /// Subscribes as soon as the daemon on this machine and its manager answer again.
