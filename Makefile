@@ -6,8 +6,6 @@ SHELL := /bin/bash
 
 # Nobody edits between CI's steps: without incremental compilation builds take less time and room.
 export CARGO_INCREMENTAL := 0
-# The compiler is a twentieth faster when its allocator uses huge pages.
-export MALLOC_CONF ?= thp:always,metadata_thp:always
 export PATH := $(PATH):/usr/local/sbin:/usr/sbin:/sbin
 
 PREFIX ?= /usr/local
