@@ -64,6 +64,7 @@ fn admitted(
     for lines in messages.chunk_by_mut(|line, next| line.context == next.context) {
         let id = lines[0].context.as_ref().map_or("", |context| &context.task_id);
         let Some(task) = tables.task(&id.into()) else {
+            // Lines without a context are dropped below.
             lines.iter_mut().for_each(|line| line.context = None);
             continue;
         };

@@ -82,7 +82,7 @@ answers! {
         warnings: Vec<String> = "Warnings",
     }
 
-    /// How containers run on this machine.
+    /// The fields of `info` that describe the container runtime of this machine.
     pub struct Machine {
         ..limits: Limits,
         default_runtime: String = "DefaultRuntime",

@@ -59,7 +59,7 @@ pub struct BindOptions {
     pub read_only_force_recursive: bool,
 }
 
-/// Whether later mounts on one side appear on the other: see mount_namespaces(7).
+/// Mount propagation decides whether later mounts pass between host and container: see mount_namespaces(7).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Propagation {
     #[default]
