@@ -42,7 +42,7 @@ fn decide(message: &[u8]) -> Decision {
         ingress: false,
         object: None,
     };
-    let zones = vec![Zone { network: &network, endpoints: ENDPOINTS.clone() }];
+    let zones = vec![Zone { network: &network, endpoints: ENDPOINTS.clone().into() }];
     reply::decide(message, &Lookup { task: &"t1".into(), zones }, Transport::Udp, 1)
 }
 

@@ -48,18 +48,16 @@ pub fn decide(message: &[u8], lookup: &impl Names, transport: Transport, random:
         Err(decision) => return decision,
     };
     let question = &query.queries[0];
-    let name = question.name.to_lowercase().to_ascii();
-    let name = name.strip_suffix('.').unwrap_or(&name);
     let reply = |code, data: Vec<RData>| Decision::Reply(reply(&query, transport, code, data.into_iter()));
     let addresses = match question.query_class {
-        DNSClass::IN => lookup.addresses(name),
+        DNSClass::IN => text(&question.name).and_then(|name| lookup.addresses(&name)),
         _ => None,
     };
     match (question.query_type, addresses) {
         (RecordType::A, Some(found)) => reply_with(&query, transport, found, IpAddr::is_ipv4, random),
         (RecordType::AAAA, Some(found)) => reply_with(&query, transport, found, IpAddr::is_ipv6, random),
         // An alias may be a real domain, whose other records are not ours.
-        (_, Some(_)) if name.contains('.') => Decision::Forward(ResponseCode::NoError),
+        (_, Some(_)) if question.name.iter().len() > 1 => Decision::Forward(ResponseCode::NoError),
         (_, Some(_)) => reply(ResponseCode::NoError, vec![]),
         (RecordType::PTR, None) => match arpa_address(&question.name).map(|ip| lookup.reverse_name(ip)) {
             Some(ReverseName::Found(name)) => {
@@ -106,6 +104,21 @@ fn parse(message: &[u8]) -> Result<Message, Decision> {
         return Err(Decision::Reply(reply));
     }
     Ok(query)
+}
+
+/// The name in lower case and without the last dot. None if a label has a dot or is not ASCII, as in no name of ours.
+fn text(name: &Name) -> Option<String> {
+    let mut text = String::with_capacity(name.len());
+    for label in name {
+        if !label.is_ascii() || label.contains(&b'.') {
+            return None;
+        }
+        text.push_str(str::from_utf8(label).ok()?);
+        text.push('.');
+    }
+    text.pop();
+    text.make_ascii_lowercase();
+    Some(text)
 }
 
 /// Replies with the addresses of one family. They are rotated by `random`, so that clients that take the first one

@@ -95,7 +95,8 @@ impl Client {
 
     fn lookup(&self) -> Lookup<'_> {
         let networks = [&self.front, &self.back].into_iter().zip(&self.endpoints);
-        let zones = networks.map(|(network, endpoints)| Zone { network, endpoints: endpoints.clone() });
+        let zones =
+            networks.map(|(network, endpoints)| Zone { network, endpoints: endpoints.clone().into() });
         Lookup { task: &self.task, zones: zones.collect() }
     }
 
@@ -220,6 +221,13 @@ fn names_resolve_as_documented() {
     ] {
         assert_eq!(addresses(name).as_deref(), expected, "{name}");
     }
+}
+
+#[test]
+fn a_dot_inside_a_label_separates_nothing() {
+    let client = Client::new();
+    assert!(client.ask("tasks.web.", RecordType::A).is_some());
+    assert_eq!(client.ask(r"tasks\.web.", RecordType::A), None);
 }
 
 #[test]

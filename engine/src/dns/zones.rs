@@ -4,6 +4,7 @@
 //! every address in an answer can be reached.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use proto::model::NetworkId;
 use tokio::sync::watch;
@@ -13,19 +14,19 @@ use crate::network_config::SwarmNetwork;
 
 #[derive(Debug, Clone, Default)]
 pub struct Zones {
-    published: watch::Sender<BTreeMap<NetworkId, NetworkEndpoints>>,
+    published: watch::Sender<BTreeMap<NetworkId, Arc<NetworkEndpoints>>>,
 }
 
 /// A network that a task is attached to, with the endpoints that its name server may answer from.
 #[derive(Debug)]
 pub struct Zone<'a> {
     pub network: &'a SwarmNetwork,
-    pub endpoints: NetworkEndpoints,
+    pub endpoints: Arc<NetworkEndpoints>,
 }
 
 impl Zones {
     pub fn publish(&self, network: &NetworkId, endpoints: NetworkEndpoints) {
-        self.published.send_modify(|published| _ = published.insert(network.clone(), endpoints));
+        self.published.send_modify(|published| _ = published.insert(network.clone(), Arc::new(endpoints)));
     }
 
     pub fn remove(&self, network: &NetworkId) {
