@@ -27,6 +27,7 @@ use crate::client::Client;
 use crate::client::engine_api::EngineApi;
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum Command {
     /// Create, join, leave and configure a swarm
     #[command(subcommand)]

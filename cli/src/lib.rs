@@ -14,6 +14,9 @@
 //!
 //! Commands for the swarm use gRPC. Commands for this machine's containers use Docker's API, as Docker's client does. The daemon
 //! validates both, so a command checks only the syntax of its flags.
+//!
+//! Clap builds only the flags of the command that runs (`defer`), which shortens each start. A doc comment on a struct of flags
+//! would then replace the description of the command, so these structs have plain comments.
 
 #![deny(
     clippy::print_stdout,
@@ -109,7 +112,7 @@ fn report_error(error: &anyhow::Error) -> ExitCode {
 
 /// Shows an error with its causes. Where the daemon names a field, the text has the flag that sets it.
 fn describe(error: &anyhow::Error) -> String {
-    let (root, arguments) = (Cli::command(), arguments());
+    let (root, arguments) = (all_commands(), arguments());
     let (_, command) = input::unsupported::find_command(&root, arguments.iter());
     let causes = error.chain().map(|cause| {
         let with_flag = cause.downcast_ref::<Refusal>().and_then(|refusal| refusal.in_terms_of(command));
@@ -122,7 +125,14 @@ fn describe(error: &anyhow::Error) -> String {
 }
 
 fn is_run() -> bool {
-    input::unsupported::find_command(&Cli::command(), arguments().iter()).1.get_name() == "run"
+    input::unsupported::find_command(&all_commands(), arguments().iter()).1.get_name() == "run"
+}
+
+/// The whole command line, with the deferred flags of all commands.
+fn all_commands() -> clap::Command {
+    let mut root = Cli::command();
+    root.build();
+    root
 }
 
 fn arguments() -> Vec<String> {
@@ -136,7 +146,7 @@ fn report_usage_error(error: &clap::Error) -> ExitCode {
         note(format_args!("Error: {}", input::invalid_value::explain(error)));
         return ExitCode::FAILURE;
     }
-    if let Some(text) = input::unsupported::explain(error, &Cli::command(), &arguments()) {
+    if let Some(text) = input::unsupported::explain(error, &all_commands(), &arguments()) {
         note(format_args!("Error: {text}"));
         return u8::try_from(error.exit_code()).map_or(ExitCode::FAILURE, ExitCode::from);
     }

@@ -37,7 +37,7 @@ const LONG_WAIT: Duration = Duration::from_secs(120);
 /// Time after which a task that no node can take makes the command fail. Until then a node may become free.
 const PENDING_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The option `--detach`.
+// The option `--detach`.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct Detach {
     /// Do not wait for the tasks to run
@@ -45,7 +45,7 @@ pub struct Detach {
     detach: bool,
 }
 
-/// Options of commands that wait for a service and show its progress.
+// Options of commands that wait for a service and show its progress.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct WaitOptions {
     #[command(flatten)]

@@ -19,7 +19,7 @@ use tower::Service;
 
 use crate::output::warning::warn;
 
-/// Options of every command that reads the state of the swarm.
+// Options of every command that reads the state of the swarm.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct ReadOptions {
     /// Consistency of the output

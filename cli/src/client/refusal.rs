@@ -52,14 +52,12 @@ fn spelling(command: &Command, flag: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory as _;
-
     use super::*;
-    use crate::Cli;
+    use crate::all_commands;
 
     #[test]
     fn the_flag_takes_the_place_of_the_field() {
-        let root = Cli::command();
+        let root = all_commands();
         let service = root.find_subcommand("service").unwrap();
         for (verb, field, value, shown) in [
             ("create", "dir", Some("a: b"), Some(r#"--workdir "a: b": no"#)),
@@ -87,7 +85,7 @@ mod tests {
 
     #[test]
     fn all_flags_of_the_table_exist() {
-        let root = Cli::command();
+        let root = all_commands();
         let commands: Vec<_> = root.get_subcommands().flat_map(Command::get_subcommands).collect();
         for words in flags::all(flags::REQUEST) {
             let flag = words.split(' ').next().unwrap();

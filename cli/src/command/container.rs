@@ -30,6 +30,7 @@ use super::prune::Prune;
 use crate::client::engine_api::EngineApi;
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum Command {
     #[command(flatten)]
     Common(Common),
@@ -44,6 +45,7 @@ pub enum Command {
 
 /// The commands that have the same name with and without the word `container`.
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum Common {
     /// Create a container on this machine and start it
     Run(Box<run::Run>),

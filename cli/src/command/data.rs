@@ -17,6 +17,7 @@ use super::prune::Prune;
 use crate::client::Client;
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum Command {
     /// Create a secret or config from a file or standard input
     Create(create::Create),

@@ -18,6 +18,7 @@ use crate::client::{Answer as _, Client, resolve};
 use crate::node_choice::NodeChoice;
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum Command {
     /// Load an image from a tar archive or standard input
     Load(Load),

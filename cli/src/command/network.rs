@@ -17,6 +17,7 @@ use super::prune::Prune;
 use crate::client::Client;
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum Command {
     /// Create a network
     Create(Box<create::Create>),

@@ -15,6 +15,7 @@ use clap::Subcommand;
 use crate::client::Client;
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum Command {
     /// List nodes
     #[command(visible_alias = "list")]

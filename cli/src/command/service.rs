@@ -23,6 +23,7 @@ use clap::Subcommand;
 use crate::client::Client;
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum Command {
     /// Create a service
     Create(Box<create::Create>),

@@ -22,6 +22,7 @@ use proto::wire::node_spec;
 use crate::client::Client;
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum Command {
     /// Show the root certificate, or replace it
     Ca(ca::Ca),

@@ -13,6 +13,7 @@ use clap::Subcommand;
 use crate::client::Client;
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum Command {
     /// List all tasks
     #[command(visible_alias = "list")]

@@ -62,7 +62,7 @@ mod tests {
             }
             command.get_subcommands().for_each(check);
         }
-        check(&<Cli as clap::CommandFactory>::command());
+        check(&crate::all_commands());
     }
 
     #[test]

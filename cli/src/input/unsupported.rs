@@ -138,7 +138,7 @@ fn explain_command(path: &str, name: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use clap::{CommandFactory as _, Parser as _};
+    use clap::Parser as _;
 
     use super::*;
     use crate::Cli;
@@ -146,7 +146,7 @@ mod tests {
     fn explained(line: &str) -> Option<String> {
         let arguments: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let error = Cli::try_parse_from(["swarmctl".to_owned()].iter().chain(&arguments)).err()?;
-        explain(&error, &Cli::command(), &arguments)
+        explain(&error, &crate::all_commands(), &arguments)
     }
 
     #[test]

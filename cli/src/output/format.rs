@@ -18,7 +18,7 @@ use go_template::{Template, text};
 use super::pretty::Page;
 use super::warning::warn;
 
-/// Output options of commands that list objects.
+// Output options of commands that list objects.
 #[derive(Debug, Args)]
 pub struct ListFormat {
     /// Output format: table, json (one object per line) or a template such as "{{.ID}}"; "table {{.ID}}"
@@ -30,7 +30,7 @@ pub struct ListFormat {
     quiet: bool,
 }
 
-/// Output options of the `inspect` commands.
+// Output options of the `inspect` commands.
 #[derive(Debug, Args)]
 pub struct InspectFormat {
     /// Output format: json or a template such as "{{.ID}}"
@@ -38,7 +38,7 @@ pub struct InspectFormat {
     format: String,
 }
 
-/// Output options of the `inspect` commands that can also print a page for people.
+// Output options of the `inspect` commands that can also print a page for people.
 #[derive(Debug, Args)]
 pub struct PrettyFormat {
     #[command(flatten)]
@@ -48,7 +48,7 @@ pub struct PrettyFormat {
     pretty: bool,
 }
 
-/// Output options of commands that print text, such as `info`.
+// Output options of commands that print text, such as `info`.
 #[derive(Debug, Args)]
 pub struct TextFormat {
     /// Output format: json, or a template with the fields of the JSON object [default: text]

@@ -76,7 +76,8 @@ fn update(service: &Service, flags: &str) -> Result<Service, String> {
 
 #[test]
 fn all_flags_of_docker_exist() {
-    let root = Line::command();
+    let mut root = Line::command();
+    root.build();
     for (verb, flags) in [("create", CREATE), ("update", UPDATE)] {
         let command = root.find_subcommand(verb).unwrap();
         for flag in flags.split(' ') {

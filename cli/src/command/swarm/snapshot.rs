@@ -22,6 +22,7 @@ use crate::output::format::TextFormat;
 use crate::units;
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub enum Command {
     /// Save this manager's copy of the swarm's state to a file
     Save(Save),

@@ -18,7 +18,7 @@ use crate::image_name::without_digest;
 use crate::output::format::{Column, ListFormat};
 use crate::units;
 
-/// Options of the commands that print a table of tasks.
+// Options of the commands that print a table of tasks.
 #[derive(Debug, Args)]
 pub struct TaskTable {
     #[command(flatten)]

@@ -19,7 +19,7 @@ pub struct Endpoint {
     pub gw_priority: i32,
 }
 
-/// The options that `run` and `network connect` share.
+// The options that `run` and `network connect` share.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
 pub struct EndpointOptions {
     /// IPv4 address of the container

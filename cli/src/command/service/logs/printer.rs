@@ -15,7 +15,7 @@ use crate::client::engine_api::short_id;
 use crate::client::{Client, resolve};
 use crate::units;
 
-/// The options that decide what stands before each line.
+// The options that decide what stands before each line.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct LineFormat {
     /// Print the time of each line
