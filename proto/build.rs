@@ -30,9 +30,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     // For the test that keeps numbers and names as they are.
     let out = std::env::var("OUT_DIR")?;
     std::fs::write(Path::new(&out).join("descriptors.bin"), compiler.encode_file_descriptor_set())?;
-    // What replication passes on without looking into it is not copied.
     tonic_prost_build::configure()
         .btree_map(".")
+        // These have a kilobyte and more, which each move of a task or service would copy.
+        .boxed(".docker.swarmkit.v1.TaskSpec.runtime.container")
+        .boxed(".docker.swarmkit.v1.Service.previous_spec")
+        // What replication passes on without looking into it is not copied.
         .bytes(".swarm.store.v1.Entry")
         .bytes(".swarm.raft.v1")
         .bytes(".swarm.requests.v1")

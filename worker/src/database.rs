@@ -293,7 +293,7 @@ mod tests {
         let registry_auth = "c2VjcmV0LXBhc3N3b3Jk".to_owned();
         let pull_options = Some(wire::container_spec::PullOptions { registry_auth });
         let container = wire::ContainerSpec { pull_options, ..Default::default() };
-        let runtime = Some(wire::task_spec::Runtime::Container(container));
+        let runtime = Some(wire::task_spec::Runtime::Container(Box::new(container)));
         let spec = Some(wire::TaskSpec { runtime, ..Default::default() });
         wire::Task { id: id.into(), spec, ..Default::default() }
     }

@@ -42,7 +42,7 @@ fn spec(name: &str) -> ServiceSpec {
     ServiceSpec {
         annotations: Some(Annotations { name: name.to_owned(), labels }),
         task: Some(TaskSpec {
-            runtime: Some(task_spec::Runtime::Container(container)),
+            runtime: Some(task_spec::Runtime::Container(Box::new(container))),
             ..Default::default()
         }),
         mode: Some(service_spec::Mode::Replicated(ReplicatedService { replicas: 0 })),

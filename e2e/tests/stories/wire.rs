@@ -28,7 +28,7 @@ fn service(container: ContainerSpec) -> ServiceSpec {
     ServiceSpec {
         annotations: named("web"),
         task: Some(TaskSpec {
-            runtime: Some(task_spec::Runtime::Container(container)),
+            runtime: Some(task_spec::Runtime::Container(Box::new(container))),
             ..Default::default()
         }),
         mode: Some(service_spec::Mode::Replicated(ReplicatedService { replicas: 1 })),

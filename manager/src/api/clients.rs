@@ -45,7 +45,7 @@ impl Client {
             return Err(must_upgrade(&service.spec, Capability::Jobs));
         }
         let mut shown = wire::Service::from(service);
-        for spec in shown.spec.iter_mut().chain(&mut shown.previous_spec) {
+        for spec in shown.spec.iter_mut().chain(shown.previous_spec.as_deref_mut()) {
             self.hide_ports(spec.endpoint.as_mut());
             self.hide_resources(spec.task.as_mut());
         }

@@ -43,7 +43,7 @@ fn service_spec(name: &str, networks: &[&str]) -> wire::ServiceSpec {
     wire::ServiceSpec {
         annotations: named(name),
         task: Some(wire::TaskSpec {
-            runtime: Some(task_spec::Runtime::Container(container)),
+            runtime: Some(task_spec::Runtime::Container(Box::new(container))),
             networks: attachments.collect(),
             ..Default::default()
         }),

@@ -77,7 +77,7 @@ async fn create(swarm: &Swarm) -> String {
     let spec = wire::ServiceSpec {
         annotations: named("web"),
         task: Some(wire::TaskSpec {
-            runtime: Some(task_spec::Runtime::Container(container)),
+            runtime: Some(task_spec::Runtime::Container(Box::new(container))),
             networks: vec![wire::NetworkAttachmentConfig { target: "front".into(), ..Default::default() }],
             ..Default::default()
         }),

@@ -18,8 +18,11 @@ impl TryFrom<wire::Service> for Service {
     type Error = Error;
 
     fn try_from(service: wire::Service) -> Result<Self, Error> {
-        let previous =
-            service.previous_spec.map(ServiceSpec::try_from).transpose().within("previous_spec")?;
+        let previous = service
+            .previous_spec
+            .map(|spec| ServiceSpec::try_from(*spec))
+            .transpose()
+            .within("previous_spec")?;
         let update = service.update_status.map(UpdateStatus::try_from).transpose().within("update_status")?;
         Ok(Self {
             id: id("id", service.id)?,
@@ -48,7 +51,7 @@ impl From<&Service> for wire::Service {
             spec: Some(service.spec.as_ref().into()),
             spec_version: version_out(service.spec_version),
             spec_written_after: service.spec_written_after,
-            previous_spec: service.previous_spec.as_deref().map(Into::into),
+            previous_spec: service.previous_spec.as_deref().map(|spec| Box::new(spec.into())),
             endpoint: Some(wire::Endpoint {
                 spec: Some(endpoint_spec_out(service.endpoint.mode, &service.spec.ports)),
                 ..(&service.endpoint).into()

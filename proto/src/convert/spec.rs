@@ -23,7 +23,7 @@ impl TryFrom<wire::TaskSpec> for TaskSpec {
         let (network_mode, networks) = networks_in(spec.networks)?;
         let restart = spec.restart.map(RestartPolicy::try_from).transpose().within("restart")?;
         Ok(Self {
-            container: container.try_into().within("container")?,
+            container: (*container).try_into().within("container")?,
             limits: resources_in(&limits).within("resources.limits")?,
             reservations: resources_in(&reservations).within("resources.reservations")?,
             generic_resources: generic::reservations_in(reservations.generic)
@@ -43,7 +43,7 @@ impl TryFrom<wire::TaskSpec> for TaskSpec {
 impl From<&TaskSpec> for wire::TaskSpec {
     fn from(spec: &TaskSpec) -> Self {
         Self {
-            runtime: Some(wire::task_spec::Runtime::Container((&spec.container).into())),
+            runtime: Some(wire::task_spec::Runtime::Container(Box::new((&spec.container).into()))),
             resources: Some(wire::ResourceRequirements {
                 limits: Some(resources_out(spec.limits)),
                 reservations: Some(wire::Resources {

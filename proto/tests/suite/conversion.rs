@@ -10,7 +10,7 @@ use proto::wire;
 fn service_spec() -> wire::ServiceSpec {
     let container = wire::ContainerSpec { image: "nginx:1".into(), ..Default::default() };
     let task = wire::TaskSpec {
-        runtime: Some(wire::task_spec::Runtime::Container(container)),
+        runtime: Some(wire::task_spec::Runtime::Container(Box::new(container))),
         resources: Some(Default::default()),
         ..Default::default()
     };
@@ -137,7 +137,7 @@ fn durations_that_nobody_can_reckon_with_are_refused() {
     let refused = service_refusal(|_, task| {
         let grace = prost_types::Duration { seconds: i64::MIN, nanos: 0 };
         let container = wire::ContainerSpec { stop_grace_period: Some(grace), ..Default::default() };
-        task.runtime = Some(wire::task_spec::Runtime::Container(container));
+        task.runtime = Some(wire::task_spec::Runtime::Container(Box::new(container)));
     });
     assert!(refused.starts_with("task.container.stop_grace_period"), "{refused}");
 }

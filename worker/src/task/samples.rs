@@ -26,7 +26,7 @@ pub(crate) fn wire_task(id: &str) -> wire::Task {
         annotations: Some(wire::Annotations { name: format!("web.2.{id}"), ..Default::default() }),
         service_annotations: Some(wire::Annotations { name: "web".into(), labels }),
         spec: Some(wire::TaskSpec {
-            runtime: Some(wire::task_spec::Runtime::Container(container)),
+            runtime: Some(wire::task_spec::Runtime::Container(Box::new(container))),
             ..Default::default()
         }),
         status: Some(wire::TaskStatus { state: wire::TaskState::Assigned.into(), ..Default::default() }),

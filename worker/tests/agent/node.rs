@@ -90,7 +90,7 @@ pub fn task(id: &str, host: u8) -> wire::Task {
         annotations: Some(wire::Annotations { name: format!("web.1.{id}"), ..Default::default() }),
         service_annotations: Some(wire::Annotations { name: "web".into(), ..Default::default() }),
         spec: Some(wire::TaskSpec {
-            runtime: Some(wire::task_spec::Runtime::Container(container)),
+            runtime: Some(wire::task_spec::Runtime::Container(Box::new(container))),
             ..Default::default()
         }),
         status: Some(wire::TaskStatus { state: wire::TaskState::Assigned.into(), ..Default::default() }),

@@ -76,7 +76,7 @@ fn value(service: &Service) -> Option<Value> {
 fn spec(name: &str, value: Value) -> ServiceSpec {
     let labels = [(LABEL.to_owned(), format!("{}.{}", value.born, value.write))].into();
     let container = ContainerSpec { image: "none.invalid/nothing".into(), ..Default::default() };
-    let runtime = Some(task_spec::Runtime::Container(container));
+    let runtime = Some(task_spec::Runtime::Container(Box::new(container)));
     ServiceSpec {
         annotations: Some(Annotations { name: name.into(), labels }),
         task: Some(TaskSpec { runtime, ..Default::default() }),

@@ -138,7 +138,7 @@ fn task(json: &Object<'_>, settings: &mut Settings<'_>) -> Result<wire::TaskSpec
     let mut container = wire::ContainerSpec { pids_limit: limits.get("Pids")?, ..container };
     settings.apply_to(&mut container)?;
     Ok(wire::TaskSpec {
-        runtime: Some(Runtime::Container(container)),
+        runtime: Some(Runtime::Container(Box::new(container))),
         resources: Some(wire::ResourceRequirements {
             limits: Some(resources(&limits)?),
             reservations: Some(resources(&needs.object("Reservations")?)?),

@@ -136,7 +136,7 @@ async fn an_update_needs_the_current_version() {
     let second = update_service(&mut control, &first, spec.clone()).await.unwrap();
     assert_eq!(second.spec_version.unwrap().index, 2);
     let previous = second.previous_spec.clone().unwrap();
-    assert_eq!(previous, first.spec.clone().unwrap());
+    assert_eq!(*previous, first.spec.clone().unwrap());
 
     let index = swarm.store.view().index();
     let late = update_service(&mut control, &first, spec.clone()).await;
@@ -181,7 +181,7 @@ async fn a_rollback_takes_the_previous_spec() {
     container(&mut spec).image = "nginx:2".into();
     let second = update_service(&mut control, &first, spec).await.unwrap();
     let back = control.update_service(rollback(&second)).await.unwrap().into_inner().service.unwrap();
-    assert_eq!((back.spec, back.previous_spec), (first.spec, second.spec));
+    assert_eq!((back.spec, back.previous_spec), (first.spec, second.spec.map(Box::new)));
     swarm.stop().await;
 }
 
