@@ -3,9 +3,9 @@
 //! Queries that can be answered at once are answered one after the other. A query that has to wait, for another server
 //! or for the directory, gets a tokio task that this server owns. Their number is limited.
 
-use std::future::pending;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use proto::model::TaskId;
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, coop};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -39,7 +39,7 @@ pub const MAX_WAITING_PER_NODE: usize = 1024;
 const MAX_CONNECTIONS: usize = 32;
 /// Names have up to 255 bytes; the rest is room for EDNS options.
 const MAX_QUERY_BYTES: usize = 4096;
-/// Queries that are read from the UDP socket before TCP connections get their turn.
+/// Queries that are read from the UDP socket at a time.
 const BATCH: usize = 32;
 /// A connection is closed if it is idle, or delivers a query, for longer than this. RFC 7766 section 6.2.3 suggests a
 /// few seconds.
@@ -88,30 +88,44 @@ pub async fn serve(
     ResolverSockets { udp, tcp }: ResolverSockets,
     stop: CancellationToken,
 ) {
-    let udp = Arc::new(udp);
+    // In tasks of their own, so that a datagram does not poll the TCP listener.
+    let mut transports = JoinSet::new();
+    transports.spawn(serve_udp(server.clone(), Arc::new(udp), stop.clone()));
+    transports.spawn(serve_tcp(server, tcp, stop));
+    transports.join_all().await;
+}
+
+async fn serve_udp(server: Arc<TaskServer>, socket: Arc<UdpSocket>, stop: CancellationToken) {
     let mut waiting = JoinSet::new();
+    let mut stopped = pin!(stop.cancelled());
+    loop {
+        tokio::select! {
+            () = &mut stopped => break,
+            ready = socket.readable() => match ready {
+                Ok(()) => read_datagrams(&server, &socket, &mut waiting),
+                Err(error) => pause_after(&server, &error).await,
+            },
+            Some(_) = waiting.join_next(), if !waiting.is_empty() => {}
+        }
+        // `readable` never yields while queries keep coming.
+        coop::consume_budget().await;
+    }
+    waiting.shutdown().await;
+}
+
+async fn serve_tcp(server: Arc<TaskServer>, listener: TcpListener, stop: CancellationToken) {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             () = stop.cancelled() => break,
-            ready = udp.readable() => match ready {
-                Ok(()) => read_datagrams(&server, &udp, &mut waiting),
+            accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
+                Ok((stream, _)) => _ = connections.spawn(serve_connection(server.clone(), stream)),
                 Err(error) => pause_after(&server, &error).await,
             },
-            accepted = accept(&tcp, connections.len() < MAX_CONNECTIONS) => match accepted {
-                Ok(stream) => _ = connections.spawn(serve_connection(server.clone(), stream)),
-                Err(error) => pause_after(&server, &error).await,
-            },
-            Some(_) = waiting.join_next() => {}
             Some(_) = connections.join_next() => {}
         }
     }
-    waiting.shutdown().await;
     connections.shutdown().await;
-}
-
-async fn accept(listener: &TcpListener, has_room: bool) -> io::Result<TcpStream> {
-    if has_room { Ok(listener.accept().await?.0) } else { pending().await }
 }
 
 async fn pause_after(server: &TaskServer, error: &io::Error) {
