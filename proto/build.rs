@@ -32,8 +32,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     std::fs::write(Path::new(&out).join("descriptors.bin"), compiler.encode_file_descriptor_set())?;
     tonic_prost_build::configure()
         .btree_map(".")
-        // These are large, and each move of a task or service would copy them.
-        .boxed(".docker.swarmkit.v1.Task.spec")
+        // These have a kilobyte and more, which each move of a task or service would copy.
         .boxed(".docker.swarmkit.v1.TaskSpec.runtime.container")
         .boxed(".docker.swarmkit.v1.Service.previous_spec")
         // What replication passes on without looking into it is not copied.

@@ -295,7 +295,7 @@ mod tests {
         let container = wire::ContainerSpec { pull_options, ..Default::default() };
         let runtime = Some(wire::task_spec::Runtime::Container(Box::new(container)));
         let spec = Some(wire::TaskSpec { runtime, ..Default::default() });
-        wire::Task { id: id.into(), spec: spec.map(Box::new), ..Default::default() }
+        wire::Task { id: id.into(), spec, ..Default::default() }
     }
 
     #[tokio::test]

@@ -19,9 +19,9 @@ type Answer<T> = BoxFuture<'static, Result<T, Status>>;
 
 /// A kind of object that the managers keep. Requests return messages, because clients differ in how they treat an object of a
 /// later release that they cannot convert.
-pub trait Object: TryFrom<Self::Message, Error = proto::convert::Error> + Send + 'static {
+pub trait Object: TryFrom<Self::Message, Error = proto::convert::Error> + Send {
     const KIND: &str;
-    type Message: Send;
+    type Message;
     type Filters: Default + Send;
 
     fn id(&self) -> &str;

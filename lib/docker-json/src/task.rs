@@ -8,11 +8,11 @@ use crate::{parts, port, service};
 
 pub fn inspect(task: &Task) -> json::Task {
     json::Task {
-        id: task.id.as_str().into(),
+        id: task.id.to_string(),
         meta: parts::meta(&task.meta),
         annotations: parts::annotations(&task.annotations),
         spec: service::task_template(&task.spec),
-        service_id: task.service.as_str().into(),
+        service_id: task.service.to_string(),
         slot: task.slot.0,
         node_id: task.node.as_ref().map(ToString::to_string).unwrap_or_default(),
         status: status(task),

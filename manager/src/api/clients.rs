@@ -54,7 +54,7 @@ impl Client {
     }
 
     pub fn task(self, mut task: wire::Task) -> wire::Task {
-        self.hide_resources(task.spec.as_deref_mut());
+        self.hide_resources(task.spec.as_mut());
         task
     }
 

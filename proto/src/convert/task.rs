@@ -19,7 +19,7 @@ impl TryFrom<wire::Task> for Task {
         Ok(Self {
             id: id("id", task.id)?,
             meta: meta_in(task.meta)?,
-            spec: Arc::new((*required("spec", task.spec)?).try_into().within("spec")?),
+            spec: Arc::new(required("spec", task.spec)?.try_into().within("spec")?),
             spec_version: version_in(task.spec_version),
             service: id("service_id", task.service_id)?,
             slot: Slot(task.slot),
@@ -45,11 +45,11 @@ impl TryFrom<wire::Task> for Task {
 impl From<&Task> for wire::Task {
     fn from(task: &Task) -> Self {
         Self {
-            id: task.id.as_str().into(),
+            id: task.id.to_string(),
             meta: meta_out(&task.meta),
-            spec: Some(Box::new(task.spec.as_ref().into())),
+            spec: Some(task.spec.as_ref().into()),
             spec_version: version_out(task.spec_version),
-            service_id: task.service.as_str().into(),
+            service_id: task.service.to_string(),
             slot: task.slot.0,
             node_id: task.node.as_ref().map(ToString::to_string).unwrap_or_default(),
             annotations: annotations_out(&task.annotations),

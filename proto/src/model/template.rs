@@ -229,10 +229,10 @@ mod tests {
             status: Some(wire::TaskStatus::default()),
             annotations: Some(wire::Annotations { name: "web.2.t1".into(), ..Default::default() }),
             service_annotations: Some(wire::Annotations { name: "web".into(), labels }),
-            spec: Some(Box::new(wire::TaskSpec {
+            spec: Some(wire::TaskSpec {
                 runtime: Some(wire::task_spec::Runtime::Container(Default::default())),
                 ..Default::default()
-            })),
+            }),
             ..Default::default()
         };
         task.try_into().unwrap()

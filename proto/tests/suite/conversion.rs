@@ -44,7 +44,7 @@ fn a_wrong_field_is_named_by_its_path() {
     assert_eq!(Task::try_from(task.clone()).unwrap_err(), Error::missing("id"));
 
     task.id = "task1".into();
-    task.spec = Some(Box::default());
+    task.spec = Some(wire::TaskSpec::default());
     assert_eq!(Task::try_from(task).unwrap_err(), Error::missing("spec.container"));
 
     let refused = service_refusal(|_, task| {

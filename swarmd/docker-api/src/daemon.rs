@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 
-use futures_util::StreamExt;
 use http::StatusCode;
 use proto::capabilities;
 use proto::local::node_client::NodeClient;
@@ -16,7 +15,6 @@ use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
 use crate::error::Error;
-use crate::in_parts::{self, ITEMS_PER_PART};
 
 #[derive(Clone)]
 pub struct Daemon {
@@ -79,19 +77,7 @@ impl Daemon {
 
     pub async fn list<T: Object>(&self, filters: T::Filters) -> Result<Vec<T>, Error> {
         let listed = T::request_list(self.control(), filters).await?;
-        let convert =
-            |part: Vec<T::Message>| part.into_iter().map(T::try_from).collect::<Result<Vec<_>, _>>();
-        if listed.len() <= ITEMS_PER_PART {
-            return Ok(convert(listed)?);
-        }
-        let mut objects = Vec::with_capacity(listed.len());
-        let mut parts = in_parts::map(listed, move |_, part| convert(part));
-        while let Some(part) = parts.next().await {
-            let part =
-                part.map_err(|error| Error::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
-            objects.extend(part?);
-        }
-        Ok(objects)
+        Ok(listed.into_iter().map(T::try_from).collect::<Result<_, _>>()?)
     }
 
     /// Finds an object by its id, its name or the beginning of its id.

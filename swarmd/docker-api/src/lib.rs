@@ -23,7 +23,6 @@ mod events;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod images;
-mod in_parts;
 mod logs;
 mod networks;
 mod nodes;

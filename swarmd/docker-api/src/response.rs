@@ -1,6 +1,7 @@
 //! Builds responses.
 
 use std::io;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use docker_json::answer::ListItem;
@@ -15,13 +16,16 @@ use proto::printable;
 use serde::Serialize;
 
 use crate::error::Error;
-use crate::in_parts::{self, ITEMS_PER_PART};
 
 pub use swarm_client::http_once::{Body, Response};
 
 pub type Answer = Result<Response, Error>;
 
 const JSON: &str = "application/json";
+/// A part of a long list takes about half a millisecond, which is much more than handing it to a thread.
+const ITEMS_PER_PART: usize = 64;
+/// One list leaves the other CPUs of a large machine to the rest of the daemon.
+const PARTS_AT_A_TIME: usize = 4;
 
 pub fn empty(status: StatusCode) -> Response {
     with_status(status, Response::new(Body::default()))
@@ -59,7 +63,7 @@ fn short_list<A>(items: impl IntoIterator<Item = A>, encode: impl Fn(&A, &mut Ve
     whole(JSON, text.into())
 }
 
-/// For lists that grow with the swarm. Their parts are sent as they are ready.
+/// For lists that grow with the swarm. Their parts are encoded side by side on blocking threads, and sent as they are ready.
 pub fn long_list<T: Send + 'static, A: ListItem>(
     items: Vec<T>,
     describe: impl Fn(&T) -> A + Send + Sync + 'static,
@@ -67,11 +71,16 @@ pub fn long_list<T: Send + 'static, A: ListItem>(
     if items.len() <= ITEMS_PER_PART {
         return short_list(items.iter().map(describe), A::append_to);
     }
-    let parts = in_parts::map(items, move |position, items| {
-        let mut text = vec![if position == 0 { b'[' } else { b',' }];
-        append(&mut text, items.iter().map(&describe), A::append_to);
-        Bytes::from(text)
+    let describe = Arc::new(describe);
+    let parts = iter(items).chunks(ITEMS_PER_PART).enumerate().map(move |(position, items)| {
+        let describe = describe.clone();
+        tokio::task::spawn_blocking(move || {
+            let mut text = vec![if position == 0 { b'[' } else { b',' }];
+            append(&mut text, items.iter().map(&*describe), A::append_to);
+            Bytes::from(text)
+        })
     });
+    let parts = parts.buffered(PARTS_AT_A_TIME).map_err(io::Error::from);
     fallible_stream(JSON, parts.chain(iter([Ok(Bytes::from_static(b"]\n"))])))
 }
 

@@ -25,10 +25,10 @@ pub(crate) fn wire_task(id: &str) -> wire::Task {
         node_id: "n1".into(),
         annotations: Some(wire::Annotations { name: format!("web.2.{id}"), ..Default::default() }),
         service_annotations: Some(wire::Annotations { name: "web".into(), labels }),
-        spec: Some(Box::new(wire::TaskSpec {
+        spec: Some(wire::TaskSpec {
             runtime: Some(wire::task_spec::Runtime::Container(Box::new(container))),
             ..Default::default()
-        })),
+        }),
         status: Some(wire::TaskStatus { state: wire::TaskState::Assigned.into(), ..Default::default() }),
         desired_state: wire::TaskState::Running.into(),
         networks: vec![wire::NetworkAttachment {

@@ -89,10 +89,10 @@ pub fn task(id: &str, host: u8) -> wire::Task {
         node_id: "n1".into(),
         annotations: Some(wire::Annotations { name: format!("web.1.{id}"), ..Default::default() }),
         service_annotations: Some(wire::Annotations { name: "web".into(), ..Default::default() }),
-        spec: Some(Box::new(wire::TaskSpec {
+        spec: Some(wire::TaskSpec {
             runtime: Some(wire::task_spec::Runtime::Container(Box::new(container))),
             ..Default::default()
-        })),
+        }),
         status: Some(wire::TaskStatus { state: wire::TaskState::Assigned.into(), ..Default::default() }),
         desired_state: wire::TaskState::Running.into(),
         networks: vec![wire::NetworkAttachment {
