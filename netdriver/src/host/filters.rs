@@ -44,8 +44,8 @@ impl Firewall {
 async fn read(host: Option<&File>, hook: Hook) -> Result<Vec<FilterTable>, nft::Error> {
     let mut tables = Vec::new();
     let number = if hook == Hook::Input { nf_tables::hook::INPUT } else { nf_tables::hook::FORWARD };
-    let has_chain = move |socket: &mut _| nf_tables::has_foreign_chain(socket, number, "swarmd_");
-    if let Ok(false) = nf_tables::with_socket(host, has_chain).await {
+    let has_filter = move |socket: &mut _| nf_tables::has_foreign_filter(socket, number, "swarmd_");
+    if let Ok(false) = nf_tables::with_socket(host, has_filter).await {
         return Ok(tables);
     }
     for table in FilterTable::parse(&nft::list_chains(host).await?) {

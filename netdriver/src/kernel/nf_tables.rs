@@ -8,7 +8,7 @@ mod messages;
 mod reconcile;
 
 pub use builder::{Rule, comment_for};
-pub use messages::{Chain, ChainSummary, Hook, TableName, Value, has_foreign_chain, read_generation};
+pub use messages::{Chain, ChainSummary, Hook, TableName, Value, has_foreign_filter, read_generation};
 pub use reconcile::{Elements, Generation, Plan, Table, reconcile};
 
 use std::fs::File;
@@ -74,6 +74,9 @@ pub mod chain {
     pub const TABLE: u16 = 1;
     pub const NAME: u16 = 3;
     pub const HOOK: u16 = 4;
+    pub const POLICY: u16 = 5;
+    /// The number of rules in the chain, plus that of jumps to it.
+    pub const USE: u16 = 6;
     pub const TYPE: u16 = 7;
 }
 

@@ -72,15 +72,24 @@ pub fn read_generation(socket: &mut BlockingSocket) -> Result<u32, NetlinkError>
     Ok(replies.iter().find_map(|reply| number(reply, &[generation::ID])).ok_or(Errno::EPROTO)?)
 }
 
-/// Returns whether a table whose name does not begin with `own` has a chain at the hook.
-pub fn has_foreign_chain(socket: &mut BlockingSocket, at: u32, own: &str) -> Result<bool, NetlinkError> {
+/// Returns whether a table whose name does not begin with `own` has a chain at the hook. A table does not count if it has
+/// only empty base chains that accept all packets, like that of Debian's `/etc/nftables.conf`.
+pub fn has_foreign_filter(socket: &mut BlockingSocket, at: u32, own: &str) -> Result<bool, NetlinkError> {
     let all =
         Message { kind: message::GET_CHAIN, flags: NLM_F_DUMP, family: 0, attributes: Attributes::default() };
-    let is_foreign = |found: &Vec<u8>| {
-        number(found, &[chain::HOOK, hook::NUMBER]) == Some(at)
-            && !text(found, &[chain::TABLE]).starts_with(own)
-    };
-    Ok(socket.request(&all)?.iter().any(is_foreign))
+    let (mut hooked, mut in_use) = (BTreeSet::new(), BTreeSet::new());
+    for found in socket.request(&all)? {
+        let table = text(&found, &[chain::TABLE]);
+        if number(&found, &[chain::HOOK, hook::NUMBER]) == Some(at) {
+            hooked.insert(table.clone());
+        }
+        let accepts = number(&found, &[chain::POLICY]) == Some(verdict::ACCEPT);
+        let is_empty = number(&found, &[chain::USE]) == Some(0);
+        if !(accepts && is_empty) {
+            in_use.insert(table);
+        }
+    }
+    Ok(hooked.intersection(&in_use).any(|table| !table.starts_with(own)))
 }
 
 impl TableName {
