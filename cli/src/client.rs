@@ -73,7 +73,7 @@ impl Client {
 
     /// Returns false also if the daemon does not say.
     pub async fn is_manager(&self) -> bool {
-        self.node().info(InfoRequest {}).await.is_ok_and(|info| info.get_ref().control_available)
+        self.node().info(InfoRequest::QUICK).await.is_ok_and(|info| info.get_ref().control_available)
     }
 
     pub fn node(&self) -> NodeClient<Channel> {

@@ -60,3 +60,10 @@ pub use dial::Dial;
 /// The beginnings of the refusals of a node that serves no manager. Docker's clients look for these words.
 pub const NOT_A_MANAGER: &str = "this node is not a swarm manager";
 pub const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used";
+
+impl local::InfoRequest {
+    /// For callers that show the node's warnings.
+    pub const FULL: Self = Self { skip_packet_filters: false };
+    /// For callers that need a fact about the node, such as its ID or its role.
+    pub const QUICK: Self = Self { skip_packet_filters: true };
+}

@@ -122,10 +122,12 @@ impl Node for LocalApi {
         Ok(Response::new(LeaveResponse {}))
     }
 
-    async fn info(&self, _: Request<InfoRequest>) -> Result<Response<InfoResponse>, Status> {
+    async fn info(&self, request: Request<InfoRequest>) -> Result<Response<InfoResponse>, Status> {
         let status = self.membership.status();
         let mut info = self.machine.describe(&status);
-        info.warnings.extend(self.obstacles(&status).await);
+        if !request.get_ref().skip_packet_filters {
+            info.warnings.extend(self.obstacles(&status).await);
+        }
         Ok(Response::new(info))
     }
 

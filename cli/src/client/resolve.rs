@@ -124,7 +124,7 @@ pub fn fail_with(failures: &[String]) -> Result<()> {
 /// Finds a node; `self` is the node whose daemon answers.
 pub async fn node(client: &Client, wanted: &str) -> Result<Node> {
     if wanted == "self" {
-        let info = client.node().info(proto::local::InfoRequest {}).await.answer()?;
+        let info = client.node().info(proto::local::InfoRequest::QUICK).await.answer()?;
         return find(client, &info.node_id).await;
     }
     find(client, wanted).await

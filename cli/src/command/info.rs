@@ -20,7 +20,7 @@ pub struct Info {
 
 impl Info {
     pub async fn run(self, client: &Client) -> Result<()> {
-        let info = client.node().info(InfoRequest {}).await.answer()?;
+        let info = client.node().info(InfoRequest::FULL).await.answer()?;
         // The node's own state is shown even if the manager cannot answer.
         let cluster = if info.control_available { resolve::cluster(client).await.ok() } else { None };
         self.format.print(&lines(&info, cluster.as_ref()), &as_json(&info, cluster.as_ref()))

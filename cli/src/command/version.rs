@@ -28,7 +28,7 @@ impl Version {
 }
 
 async fn daemon(host: &str) -> Result<Value> {
-    let info = Client::connect(host).await?.node().info(InfoRequest {}).await.answer()?;
+    let info = Client::connect(host).await?.node().info(InfoRequest::QUICK).await.answer()?;
     Ok(json!({
         "Version": info.version, "Containerd": info.containerd_version,
         "Os": info.os, "Arch": info.architecture, "KernelVersion": info.kernel_version,

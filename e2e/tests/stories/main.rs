@@ -41,6 +41,7 @@ mod names;
 mod network_attacks;
 mod other_clients;
 mod overlay_basics;
+mod packet_filters;
 mod pasted_commands;
 mod placement;
 mod published_ports;

@@ -31,7 +31,7 @@ pub fn ping() -> Response {
 }
 
 pub async fn version(daemon: &Daemon, engine: &Engine) -> Answer {
-    let info = daemon.node().info(InfoRequest {}).await?.into_inner();
+    let info = daemon.node().info(InfoRequest::QUICK).await?.into_inner();
     let runtime = engine.runtime_info();
     let oci = runtime.oci_runtime_version().await;
     let details = json::VersionDetails {
@@ -78,7 +78,7 @@ pub async fn info(daemon: &Daemon, engine: &Engine) -> Answer {
     let containers = containers::all(engine).await?;
     let count = |status| containers.iter().filter(|container| container.state.status == status).count();
     let (running, paused) = (count(Status::Running), count(Status::Paused));
-    let info = daemon.node().info(InfoRequest {}).await?.into_inner();
+    let info = daemon.node().info(InfoRequest::FULL).await?.into_inner();
     let names = daemon.node().list_images(ListImagesRequest {}).await?.into_inner().images;
     let images = BTreeSet::from_iter(names.into_iter().map(|image| image.digest));
     Ok(response::json(&json::Info {

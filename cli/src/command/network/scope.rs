@@ -32,7 +32,7 @@ pub enum Role {
 /// Returns the role of a node that has no networks of a swarm to show. `None`: the node is a manager, or may be one
 /// that cannot answer now.
 pub async fn role_without_manager(client: &Client) -> Option<Role> {
-    let info = client.node().info(InfoRequest {}).await.answer().ok()?;
+    let info = client.node().info(InfoRequest::QUICK).await.answer().ok()?;
     match info.state() {
         State::Inactive => Some(Role::Standalone),
         State::Active if !info.control_available => Some(Role::Worker),

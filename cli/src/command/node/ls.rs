@@ -35,7 +35,7 @@ impl Ls {
         let mut nodes = Node::list(client, vec![], vec![]).await?;
         nodes.retain(|node| matches(node, &conditions));
         nodes.sort_by(|a, b| (a.hostname(), &a.id).cmp(&(b.hostname(), &b.id)));
-        let own = client.node().info(InfoRequest {}).await.answer()?.node_id;
+        let own = client.node().info(InfoRequest::QUICK).await.answer()?.node_id;
         let root_ca = resolve::cluster(client).await?.root_ca;
         let mut rows = Vec::from_iter(nodes.iter().map(|node| row(node, node.id.as_str() == own, &root_ca)));
         if self.format.is_table() {

@@ -53,7 +53,7 @@ impl JoinToken {
             try_println!("{token}")?;
             return Ok(());
         }
-        let info = client.node().info(InfoRequest {}).await.answer()?;
+        let info = client.node().info(InfoRequest::QUICK).await.answer()?;
         try_println!("To add a {role} to this swarm, run the following command:\n")?;
         try_println!("{}\n", join_command(token, info.manager_addrs.first().map_or("", String::as_str)))?;
         Ok(())

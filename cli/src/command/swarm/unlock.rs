@@ -16,7 +16,7 @@ pub struct Unlock {}
 
 impl Unlock {
     pub async fn run(self, client: &Client) -> Result<()> {
-        let info = client.node().info(InfoRequest {}).await.answer()?;
+        let info = client.node().info(InfoRequest::QUICK).await.answer()?;
         match info.state() {
             State::Locked => {}
             State::Inactive => bail!("this node is not part of a swarm"),

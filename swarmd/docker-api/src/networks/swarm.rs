@@ -42,7 +42,7 @@ pub async fn find(daemon: &Daemon, wanted: &str) -> Result<Network, Error> {
 }
 
 async fn is_manager(daemon: &Daemon) -> Result<bool, Error> {
-    Ok(daemon.node().info(InfoRequest {}).await?.into_inner().control_available)
+    Ok(daemon.node().info(InfoRequest::QUICK).await?.into_inner().control_available)
 }
 
 /// All objects that may use a network.
