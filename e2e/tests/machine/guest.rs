@@ -11,6 +11,8 @@ use parking_lot::Mutex;
 pub const ADDRESS: &str = "192.168.77.10";
 /// The time limit of everything, since emulation is slow.
 pub const TIMEOUT: Duration = Duration::from_secs(420);
+/// Scripts that take longer are printed, so that the output explains a slow chapter.
+const SLOW: Duration = Duration::from_secs(60);
 
 pub struct Guest {
     /// The folder with the kernel, the initramfs and the key.
@@ -85,7 +87,11 @@ impl Guest {
 
     /// Runs a script as root, up to the first command that fails.
     pub fn sh(&self, script: &str) -> Output {
-        Output { command: script.to_owned(), ..self.ssh(&[], &format!("set -e\n{script}")) }
+        let output = Output { command: script.to_owned(), ..self.ssh(&[], &format!("set -e\n{script}")) };
+        if output.took > SLOW {
+            println!("slow: {output}");
+        }
+        output
     }
 
     /// Repeats a script until it succeeds, and returns its output.
