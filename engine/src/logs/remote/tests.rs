@@ -292,14 +292,12 @@ fn a_destination_that_comes_back_gets_the_buffer_and_one_report() {
     (0..100).for_each(|number| forwarder.push(Stdout, time(), format!("{number}\n").as_bytes()));
     let socket = unixgram(&path);
     let next = || text(|buffer| socket.recv(buffer)).split_once("]: ").unwrap().1.to_owned();
-    let mut sent = 0;
-    let report = loop {
-        match next() {
-            line if line == format!("{sent}\n") => sent += 1,
-            line => break line,
-        }
+    (0..5).for_each(|number| assert_eq!(next(), format!("{number}\n")));
+    // The sender takes the first line out of the buffer at any moment, which may make room for any later one.
+    let (sent, report) = match next() {
+        line if line.trim_end().parse().is_ok_and(|number: u8| number >= 5) => (6, next()),
+        line => (5, line),
     };
-    assert!((5..=6).contains(&sent), "{sent}");
     assert!(
         report.starts_with(&format!("swarm-logger: {} lines were not sent to unix://", 100 - sent)),
         "{report}"
