@@ -1,8 +1,10 @@
 //! Compiles the `.proto` files without needing `protoc`.
 
+use std::collections::HashSet;
 use std::error::Error;
 use std::path::Path;
 
+use prost_build::{Service, ServiceGenerator};
 use protox::prost_reflect::{DescriptorPool, FieldDescriptor};
 
 const FILES: [&str; 15] = [
@@ -23,6 +25,15 @@ const FILES: [&str; 15] = [
     "swarm/node.proto",
 ];
 
+/// The expressions with which tonic's code makes and serves a unary call, and their replacements.
+const UNARY_CALLS: [(&str, &str); 2] = [
+    (
+        "self.inner.unary(req, path, codec).await",
+        "crate::grpc::decode_response(self.inner.unary(crate::grpc::encode_request(req), path, codec).await)",
+    ),
+    ("grpc.unary(method, req)", "grpc.unary(crate::grpc::Method::new(method), req)"),
+];
+
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=proto");
     let mut compiler = protox::Compiler::new(["proto"])?;
@@ -30,19 +41,53 @@ fn main() -> Result<(), Box<dyn Error>> {
     // For the test that keeps numbers and names as they are.
     let out = std::env::var("OUT_DIR")?;
     std::fs::write(Path::new(&out).join("descriptors.bin"), compiler.encode_file_descriptor_set())?;
-    tonic_prost_build::configure()
-        .btree_map(".")
+    let tonic = tonic_prost_build::configure().codec_path("crate::grpc::Codec").service_generator();
+    prost_build::Config::new()
+        .service_generator(Box::new(Services { tonic, payloads: HashSet::new() }))
+        .btree_map(["."])
         // These have a kilobyte and more, which each move of a task or service would copy.
         .boxed(".docker.swarmkit.v1.TaskSpec.runtime.container")
         .boxed(".docker.swarmkit.v1.Service.previous_spec")
         // What replication passes on without looking into it is not copied.
-        .bytes(".swarm.store.v1.Entry")
-        .bytes(".swarm.raft.v1")
-        .bytes(".swarm.requests.v1")
+        .bytes([".swarm.store.v1.Entry", ".swarm.raft.v1", ".swarm.requests.v1"])
         .skip_debug(with_secrets(&compiler.descriptor_pool()))
         .include_file("protocols.rs")
         .compile_fds(compiler.file_descriptor_set())?;
     Ok(())
+}
+
+/// Generates tonic's clients and servers, and connects them to `src/grpc.rs`.
+struct Services {
+    tonic: Box<dyn ServiceGenerator>,
+    /// The messages that already implement `Payload`.
+    payloads: HashSet<String>,
+}
+
+impl ServiceGenerator for Services {
+    fn generate(&mut self, service: Service, out: &mut String) {
+        for method in &service.methods {
+            for (name, rust_type) in [
+                (&method.input_proto_type, &method.input_type),
+                (&method.output_proto_type, &method.output_type),
+            ] {
+                if self.payloads.insert(name.clone()) {
+                    out.push_str(&format!("crate::grpc::payload!({rust_type});\n"));
+                }
+            }
+        }
+        let unary = service
+            .methods
+            .iter()
+            .filter(|method| !method.client_streaming && !method.server_streaming)
+            .count();
+        let mut code = String::new();
+        self.tonic.generate(service, &mut code);
+        for (call, replacement) in UNARY_CALLS {
+            assert_eq!(code.matches(call).count(), unary, "tonic's code has changed: update UNARY_CALLS");
+            code = code.replace(call, replacement);
+        }
+        out.push_str(&code);
+    }
 }
 
 /// Messages with a field that must not be shown. Their `Debug` is in `src/redacted.rs`; one that is missing

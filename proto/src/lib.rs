@@ -44,6 +44,7 @@ pub mod consistency;
 pub mod convert;
 mod dial;
 pub mod field;
+mod grpc;
 pub mod log_driver;
 pub mod log_order;
 pub mod long_lines;
