@@ -20,7 +20,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream, UdpSocket};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::reply::{HEADER_BYTES, Transport};
+use super::encode::{HEADER_BYTES, Transport};
 use crate::kernel::Kernel;
 
 /// Clients usually wait for 5 s. They get an error shortly before that.

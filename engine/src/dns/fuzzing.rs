@@ -7,9 +7,10 @@ use fuzz_target::Target;
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, RecordType};
 
+use super::encode::{HEADER_BYTES, Transport, max_reply_bytes};
 use super::forward::is_reply_to;
 use super::lookup::Lookup;
-use super::reply::{self, Decision, HEADER_BYTES, Transport, max_reply_bytes};
+use super::reply::{self, Decision};
 use super::search;
 use super::zones::Zone;
 use crate::endpoints::{NetworkEndpoints, VirtualIp};

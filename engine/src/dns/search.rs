@@ -11,8 +11,8 @@ use hickory_proto::rr::rdata::CNAME;
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use tokio::time::Instant;
 
+use super::encode::{TTL, Transport, max_reply_bytes};
 use super::forward::{Servers, TIMEOUT, response_code};
-use super::reply::{TTL, Transport, max_reply_bytes};
 
 /// Returns whether a query is for the address of a name without dots.
 pub fn is_searched(query: &[u8]) -> bool {

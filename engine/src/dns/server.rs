@@ -20,10 +20,11 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::ADDRESS;
+use super::encode::Transport;
 use super::forward::{Servers, SilentServers, Source, TIMEOUT, write_framed};
 use super::local_names::{LocalLookup, LocalNames};
 use super::lookup::Lookup;
-use super::reply::{self, Decision, Transport};
+use super::reply::{self, Decision};
 use super::search;
 use super::upstream::{NodeServers, Upstream};
 use super::zones::Zones;

@@ -11,8 +11,9 @@ use netdriver::{Peer, Subnet};
 use proptest::prelude::*;
 use proto::model::TaskId;
 
+use super::encode::Transport;
 use super::lookup::{Lookup, Names, ReverseName};
-use super::reply::{Decision, Transport, decide, failure};
+use super::reply::{Decision, decide, failure};
 use super::zones::{Zone, resolvable};
 use crate::endpoints::{Endpoint, NetworkEndpoints, VirtualIp};
 use crate::network_config::{SwarmDriver, SwarmNetwork};
