@@ -16,7 +16,6 @@ use manager::server::serve_local;
 use netdriver::Netdriver;
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
-use proto::local::node_server::NodeServer;
 use proto::with_causes;
 use tokio::net::{TcpListener, UnixListener};
 use tokio::signal::unix::{SignalKind, signal};
@@ -36,9 +35,6 @@ use crate::snapshot::Snapshots;
 use crate::swarm::Context;
 use crate::systemd::{self, ContainersUnit};
 use crate::{port_status, record, shutdown, sockets};
-
-/// Clients send archives in parts of less than this size.
-const LARGEST_REQUEST_BYTES: usize = 4 << 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
@@ -103,8 +99,9 @@ async fn run_until(terminated: CancellationToken, settings: Settings, purpose: P
         tasks.spawn(serve_port_status(listener, netdriver.clone(), membership.clone(), stop.clone()));
     }
     let api = LocalApi::new(membership.clone(), images, netdriver.clone(), machine, snapshots.clone());
-    tasks.spawn(serve(socket, api, manager, stop.clone()));
-    tasks.extend(docker_api.map(|api| api.serve(engine.clone(), stop.clone())));
+    let router = LocalRouter::new(api, manager);
+    tasks.spawn(serve(socket, router.clone(), stop.clone()));
+    tasks.extend(docker_api.map(|api| api.serve(router, engine.clone(), stop.clone())));
     tasks.spawn(tunnel_api.serve(engine.clone(), stop.clone()));
 
     let shuts_down = purpose == Purpose::ShutDown || until_terminated(&settings, &terminated).await;
@@ -310,14 +307,8 @@ fn lock(flag: &str, dir: &Path, remedy: &str) -> Result<Flock<File>> {
     })
 }
 
-async fn serve(
-    socket: UnixListener,
-    api: LocalApi,
-    manager: watch::Receiver<ManagerAvailability>,
-    stop: CancellationToken,
-) {
-    let node = NodeServer::new(api).max_decoding_message_size(LARGEST_REQUEST_BYTES);
-    let server = serve_local(socket, BoxCloneService::new(LocalRouter::new(node, manager)));
+async fn serve(socket: UnixListener, router: LocalRouter, stop: CancellationToken) {
+    let server = serve_local(socket, BoxCloneService::new(router));
     // Does not wait for open requests: some clients wait for something that may never happen.
     if let Some(Err(error)) = stop.run_until_cancelled(server).await {
         tracing::error!(error = %with_causes(&error), "the socket for clients has failed");

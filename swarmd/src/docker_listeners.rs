@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::Settings;
 use crate::docker_tcp;
+use crate::local_router::LocalRouter;
 use crate::sockets::{listen, share};
 
 /// The directory of Docker's own socket, which `/var/run` leads to.
@@ -56,9 +57,10 @@ impl DockerApi {
         &self.path
     }
 
-    pub async fn serve(self, engine: Engine, stop: CancellationToken) {
+    pub async fn serve(self, router: LocalRouter, engine: Engine, stop: CancellationToken) {
         let Self { listener, path, daemon, tcp } = self;
         let (link, tcp) = (link(&daemon), tcp.map(|tcp| tcp.serve(path.clone(), stop.clone())));
+        let daemon = docker_api::Daemon::new(daemon, router.in_process());
         tokio::join!(docker_api::serve(listener, daemon, engine, stop), OptionFuture::from(tcp));
         for file in [link, path] {
             let _ = std::fs::remove_file(file);

@@ -6,14 +6,21 @@ use std::task::{Context, Poll};
 
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
+use identity::{Connection, Peer};
+use proto::capabilities;
 use proto::local::node_server::NodeServer;
+use swarm_client::Transport;
 use tokio::sync::watch;
 use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::server::NamedService;
+use tower::ServiceExt as _;
 
 use crate::local_api::LocalApi;
 use crate::manager_availability::ManagerAvailability;
+
+/// Clients send archives in parts of less than this size.
+const LARGEST_REQUEST_BYTES: usize = 4 << 20;
 
 #[derive(Clone)]
 pub struct LocalRouter {
@@ -22,8 +29,17 @@ pub struct LocalRouter {
 }
 
 impl LocalRouter {
-    pub const fn new(node: NodeServer<LocalApi>, manager: watch::Receiver<ManagerAvailability>) -> Self {
-        Self { node, manager }
+    pub fn new(api: LocalApi, manager: watch::Receiver<ManagerAvailability>) -> Self {
+        Self { node: NodeServer::new(api).max_decoding_message_size(LARGEST_REQUEST_BYTES), manager }
+    }
+
+    /// Returns a channel for callers in this process. They have the rights of a client on the socket.
+    pub fn in_process(self) -> Transport {
+        let local = self.map_request(|mut request: Request<Body>| {
+            request.extensions_mut().insert(Connection { peer: Peer::Local, remote: None, pid: None });
+            request
+        });
+        Transport::new(capabilities::reporting(local.map_err(|never| match never {})))
     }
 }
 

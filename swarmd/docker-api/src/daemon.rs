@@ -1,9 +1,8 @@
-//! The connection to the daemon's own socket, and the search for objects through it.
+//! Calls the services that `swarmctl` uses, and searches for objects through them.
 
 use std::path::PathBuf;
 
 use http::StatusCode;
-use proto::capabilities;
 use proto::local::node_client::NodeClient;
 use proto::model::{Cluster, NodeId};
 use proto::tunnel::Tunnel;
@@ -16,32 +15,34 @@ use tonic::{Code, Streaming};
 
 use crate::error::Error;
 
+/// The daemon that serves this API.
 #[derive(Clone)]
 pub struct Daemon {
     socket: PathBuf,
     channel: Channel,
+    manager: Transport,
 }
 
 impl Daemon {
-    pub fn new(socket: PathBuf) -> Self {
-        Self { channel: socket::connect_lazily(socket.clone()), socket }
+    /// `socket` is the one that `swarmctl` uses. Most calls are for the control API, which `manager` reaches without HTTP/2.
+    pub fn new(socket: PathBuf, manager: Transport) -> Self {
+        Self { channel: socket::connect_lazily(socket.clone()), socket, manager }
     }
 
-    pub fn node(&self) -> NodeClient<Channel> {
+    pub(crate) fn node(&self) -> NodeClient<Channel> {
         NodeClient::new(self.channel.clone())
     }
 
-    pub fn control(&self) -> ControlClient<Transport> {
-        ControlClient::new(Transport::new(capabilities::reporting(self.channel.clone())))
-            .max_decoding_message_size(MAX_ANSWER_BYTES)
+    pub(crate) fn control(&self) -> ControlClient<Transport> {
+        ControlClient::new(self.manager.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
-    pub fn ca(&self) -> CaClient<Channel> {
+    pub(crate) fn ca(&self) -> CaClient<Channel> {
         CaClient::new(self.channel.clone())
     }
 
     /// Each reader of logs has a connection of its own. One that stops reading would hold up all calls on a shared one.
-    pub async fn logs(
+    pub(crate) async fn logs(
         &self,
         request: SubscribeLogsRequest,
     ) -> Result<Streaming<SubscribeLogsMessage>, Error> {
@@ -49,7 +50,7 @@ impl Daemon {
     }
 
     /// Opens a tunnel to the Engine API of a node. It has a connection of its own, like a reader of logs.
-    pub async fn tunnel(&self, node: &NodeId) -> Result<Tunnel, Error> {
+    pub(crate) async fn tunnel(&self, node: &NodeId) -> Result<Tunnel, Error> {
         Tunnel::connect(socket::connect_lazily(self.socket.clone()), node).await.map_err(
             |status| match status.code() {
                 Code::Unimplemented => Error::new(StatusCode::NOT_IMPLEMENTED, status.message()),
@@ -59,7 +60,7 @@ impl Daemon {
         )
     }
 
-    pub async fn cluster(&self) -> Result<Cluster, Error> {
+    pub(crate) async fn cluster(&self) -> Result<Cluster, Error> {
         let clusters =
             self.control().list_clusters(wire::ListClustersRequest::default()).await?.into_inner().clusters;
         let missing = || {
@@ -71,17 +72,17 @@ impl Daemon {
         Ok(clusters.into_iter().next().ok_or_else(missing)?.try_into()?)
     }
 
-    pub async fn get<T: Object>(&self, id: &str) -> Result<Option<T>, Error> {
+    pub(crate) async fn get<T: Object>(&self, id: &str) -> Result<Option<T>, Error> {
         Ok(T::request_one(self.control(), id.into()).await?.map(T::try_from).transpose()?)
     }
 
-    pub async fn list<T: Object>(&self, filters: T::Filters) -> Result<Vec<T>, Error> {
+    pub(crate) async fn list<T: Object>(&self, filters: T::Filters) -> Result<Vec<T>, Error> {
         let listed = T::request_list(self.control(), filters).await?;
         Ok(listed.into_iter().map(T::try_from).collect::<Result<_, _>>()?)
     }
 
     /// Finds an object by its id, its name or the beginning of its id.
-    pub async fn find<T: Object>(&self, wanted: &str) -> Result<T, Error> {
+    pub(crate) async fn find<T: Object>(&self, wanted: &str) -> Result<T, Error> {
         // Docker's clients mostly send whole ids, which need no search.
         if let Some(object) = self.get(wanted).await? {
             return Ok(object);

@@ -3,7 +3,7 @@
 //! `routes` is the table of all endpoints, and the place to start reading. Each row names a handler in the module of its object:
 //!
 //! ```text
-//! POST "/services/create"              → services::create   calls the daemon's own socket, as swarmctl does
+//! POST "/services/create"              → services::create   calls the control API, as swarmctl does
 //! POST "/containers/{name}/start"      → lifecycle::start   calls the engine
 //! GET  "/containers/{name}/top" tunnel → processes::top     calls the engine, or the task's node through a tunnel
 //! ```
@@ -39,7 +39,6 @@ mod tunnel;
 mod version;
 mod volumes;
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use engine::Engine;
@@ -47,15 +46,15 @@ use tokio::net::UnixListener;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use daemon::Daemon;
+pub use daemon::Daemon;
 
 const MAX_CONNECTIONS: usize = 4096;
 /// The pause after a connection could not be accepted, for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Answers until `stop`. `daemon` is the socket that `swarmctl` uses.
-pub async fn serve(listener: UnixListener, daemon: PathBuf, engine: Engine, stop: CancellationToken) {
-    accept(listener, Some(Daemon::new(daemon)), engine, stop).await;
+/// Answers until `stop`.
+pub async fn serve(listener: UnixListener, daemon: Daemon, engine: Engine, stop: CancellationToken) {
+    accept(listener, Some(daemon), engine, stop).await;
 }
 
 /// Answers the requests that managers may make through a tunnel, until `stop`. See `docs/internals/node-requests.md`.

@@ -23,7 +23,7 @@ pub struct Route {
 /// The kind of a handler decides what the router looks up for it. A `&str` is the name in the path, or empty.
 #[allow(clippy::type_complexity, reason = "the arguments are the point of each variant")]
 pub enum Handler {
-    /// Calls the daemon's own socket, as `swarmctl` does.
+    /// Calls the daemon's gRPC services, as `swarmctl` does.
     Swarm(for<'a> fn((&'a Daemon, &'a Engine, &'a str, Request)) -> BoxFuture<'a, Answer>),
     /// Needs only this machine.
     Machine(for<'a> fn((&'a Engine, &'a str, Request)) -> BoxFuture<'a, Answer>),
