@@ -29,6 +29,8 @@ pub struct Host {
     pub(crate) config: Arc<Config>,
     pub(crate) namespaces: Arc<Namespaces>,
     pub(crate) mtus: parking_lot::Mutex<HostMtus>,
+    /// The destinations last seen on the driver's own devices, by index. A device that still has them is not read again.
+    pub(crate) bridge_routes: parking_lot::Mutex<BTreeMap<u32, Vec<IpNet>>>,
 }
 
 impl Host {
@@ -43,8 +45,8 @@ impl Host {
         routes: Vec<Route>,
     ) -> Result<(BTreeSet<IpNet>, BTreeSet<IpNet>), Error> {
         let (mut bridges, mut others, mut handles) =
-            (BTreeSet::new(), BTreeSet::new(), self.namespaces.handles().await);
-        let Some(host) = handles.open(&Netns::Host).await? else { return Ok((bridges, others)) };
+            (BTreeMap::new(), BTreeSet::new(), self.namespaces.handles().await);
+        let Some(host) = handles.open(&Netns::Host).await? else { return Ok(Default::default()) };
         let mut by_device = BTreeMap::<_, Vec<IpNet>>::new();
         for route in routes {
             by_device.entry(route.index.filter(|_| route.via.is_none())).or_default().push(route.destination);
@@ -54,13 +56,19 @@ impl Host {
                 others.extend(destinations);
                 continue;
             };
-            match host.link_at(index).await.map_err(Error::read("the host's devices"))? {
-                Some(link) if link.is_ours => bridges.extend(destinations),
-                Some(_) => others.extend(destinations),
-                None => {}
+            if self.bridge_routes.lock().get(&index) != Some(&destinations) {
+                let link = host.link_at(index).await.map_err(Error::read("the host's devices"))?;
+                let Some(link) = link else { continue };
+                if !link.is_ours {
+                    others.extend(destinations);
+                    continue;
+                }
             }
+            bridges.insert(index, destinations);
         }
-        Ok((bridges, others))
+        let subnets = bridges.values().flatten().copied().collect();
+        *self.bridge_routes.lock() = bridges;
+        Ok((subnets, others))
     }
 
     /// The networks that the host reaches without the NAT bridge.

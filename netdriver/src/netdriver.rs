@@ -79,6 +79,7 @@ impl Netdriver {
             config: config.clone(),
             namespaces: namespaces.clone(),
             mtus: Default::default(),
+            bridge_routes: Default::default(),
         });
         let firewall = Arc::new(Firewall { config: config.clone(), cache: Default::default() });
         let forwarding = Arc::new(IpForwarding {
