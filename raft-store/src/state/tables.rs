@@ -12,6 +12,7 @@ mod index;
 mod objects;
 pub(crate) mod rules;
 mod subnets;
+mod task_memory;
 #[cfg(test)]
 mod tests;
 mod write;
@@ -36,6 +37,7 @@ use self::data::DataIndexes;
 use self::index::Index;
 use self::objects::Objects;
 use self::subnets::Subnets;
+pub use self::task_memory::TaskMemory;
 use super::change::Change;
 use super::object::{Kind, Object, ObjectId};
 use super::violation::AddressOwner;
@@ -84,6 +86,7 @@ pub struct Tables {
     /// Tasks whose container exists, by the sources of their volumes as their specs have them.
     tasks_by_volume: Index<Text, TaskId>,
     managers: OrdSet<NodeId>,
+    task_memory: TaskMemory,
 }
 
 impl Tables {
@@ -146,6 +149,11 @@ impl Tables {
 
     pub fn services(&self) -> impl DoubleEndedIterator<Item = &Arc<Service>> + ExactSizeIterator {
         self.objects.services.values()
+    }
+
+    /// The memory for the tasks of all services.
+    pub fn task_memory(&self) -> TaskMemory {
+        self.task_memory
     }
 
     pub fn service_by_name(&self, name: &str) -> Option<&Arc<Service>> {

@@ -102,6 +102,7 @@ fn assert_same_indexes(kept: &Tables, anew: &Tables) {
     assert!(kept.diff(anew).is_empty());
     assert_eq!(kept.service_names, anew.service_names);
     assert!(kept.services_by_dns_name.pairs().eq(anew.services_by_dns_name.pairs()));
+    assert_eq!(kept.task_memory, anew.task_memory);
     assert_eq!(kept.network_names, anew.network_names);
     assert!(kept.services_by_network.pairs().eq(anew.services_by_network.pairs()));
     assert!(kept.tasks_by_service.pairs().eq(anew.tasks_by_service.pairs()));

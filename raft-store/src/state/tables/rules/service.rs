@@ -8,7 +8,7 @@ use proto::model::{DataId, NetworkId, Port, PublishMode, Service, VirtualIp};
 use super::{Check, Rules, data};
 use crate::state::object::{Kind, Object, ObjectId};
 use crate::state::tables::addresses::HeldAddress;
-use crate::state::tables::{Tables, dns_name};
+use crate::state::tables::{Tables, TaskMemory, dns_name};
 use crate::state::violation::{AddressOwner, Violation};
 
 /// The networks in the spec of the service, those on which it has a virtual address, and that of its ports.
@@ -51,6 +51,7 @@ impl Rules for Service {
 
     fn add_to_indexes(&self, tables: &mut Tables) {
         tables.service_names.insert(self.name().into(), self.id.clone());
+        tables.task_memory += TaskMemory::of(&self.spec);
         tables.services_by_dns_name.insert(&dns_name(self.name()), self.id.clone());
         for network in networks(self) {
             tables.services_by_network.insert(network, self.id.clone());
@@ -67,6 +68,7 @@ impl Rules for Service {
         if tables.service_names.get(self.name()) == Some(&self.id) {
             tables.service_names.remove(self.name());
         }
+        tables.task_memory -= TaskMemory::of(&self.spec);
         tables.services_by_dns_name.remove(&dns_name(self.name()), &self.id);
         for network in networks(self) {
             tables.services_by_network.remove(network, &self.id);

@@ -1,0 +1,57 @@
+//! Estimates the memory that a manager needs for the tasks that services ask for.
+
+use std::ops::{AddAssign, SubAssign};
+
+use prost::Message as _;
+use proto::model::{Mode, ServiceSpec};
+use proto::wire;
+
+/// The memory of a task without its spec: the object, its entries in the indexes, and its part of a snapshot.
+const TASK_BYTES: u64 = 4 << 10;
+
+/// A slot has its live task, and by default five that have ended.
+const TASKS_PER_SLOT: u64 = 6;
+
+/// The estimate for one service, or the sum for several. It is wide enough for any number of replicas.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TaskMemory {
+    fixed_bytes: u128,
+    bytes_per_node: u128,
+}
+
+impl TaskMemory {
+    /// A service counts for at least one slot. A job keeps the tasks that have completed.
+    pub fn of(spec: &ServiceSpec) -> Self {
+        let slot = u128::from(Self::slot_bytes(spec));
+        match spec.mode {
+            Mode::Replicated { replicas: slots } | Mode::ReplicatedJob { completions: slots, .. } => {
+                Self { fixed_bytes: slot * u128::from(slots.max(1)), bytes_per_node: 0 }
+            }
+            Mode::Global | Mode::GlobalJob => Self { fixed_bytes: 0, bytes_per_node: slot },
+        }
+    }
+
+    /// A task has a copy of the spec and of the service's labels and ports, decoded and in the log.
+    pub fn slot_bytes(spec: &ServiceSpec) -> u64 {
+        TASKS_PER_SLOT * (TASK_BYTES + 2 * wire::ServiceSpec::from(spec).encoded_len() as u64)
+    }
+
+    /// The memory in a swarm of this size.
+    pub const fn bytes(self, nodes: usize) -> u128 {
+        self.fixed_bytes + self.bytes_per_node * nodes as u128
+    }
+}
+
+impl AddAssign for TaskMemory {
+    fn add_assign(&mut self, other: Self) {
+        self.fixed_bytes += other.fixed_bytes;
+        self.bytes_per_node += other.bytes_per_node;
+    }
+}
+
+impl SubAssign for TaskMemory {
+    fn sub_assign(&mut self, other: Self) {
+        self.fixed_bytes -= other.fixed_bytes;
+        self.bytes_per_node -= other.bytes_per_node;
+    }
+}
