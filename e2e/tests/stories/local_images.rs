@@ -41,6 +41,7 @@ fn containers_keep_their_volumes_and_images() {
     user.sh("docker pull $IMG").ok();
     user.sh("docker tag $IMG app").ok();
     user.fills_volumes_from_the_image();
+    user.removes_a_shared_anonymous_volume_with_its_last_container();
     user.prepares_a_subpath_after_the_creation();
     user.imports_what_was_exported();
     user.commits_containers_that_are_just_ending();
@@ -173,6 +174,18 @@ impl User<'_> {
         let output = self.host.sh_with(self.client, &format!("docker {RUN} --rm -v broken:/mnt app true"));
         assert!(output.stderr.contains("cannot mount volume broken"), "{output}");
         assert!(!output.stderr.contains("hush") && !self.host.read_log().contains("hush"));
+    }
+
+    fn removes_a_shared_anonymous_volume_with_its_last_container(&self) {
+        let volumes = || self.sh("docker volume ls --quiet").ok();
+        let before = volumes();
+        self.sh("docker create --name first --network none -v /anonymous -v pages:/www app
+            docker create --name last --network none --volumes-from first app
+            docker rm --volumes first")
+            .ok();
+        assert_eq!(volumes().lines().count(), before.lines().count() + 1);
+        self.sh("docker rm --volumes last").ok();
+        assert_eq!(volumes(), before);
     }
 
     /// Compose creates all containers, and then starts the one that prepares the volume.

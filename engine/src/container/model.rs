@@ -42,7 +42,7 @@ pub struct Spec {
     pub exposed_ports: Vec<String>,
     pub restart: RestartPolicy,
     pub auto_remove: bool,
-    /// The volumes that were created for this container without a name.
+    /// The volumes that were created without a name, for this container or for one whose volumes it shares.
     pub anonymous_volumes: Vec<String>,
     /// The settings in the words of the client's API. The engine only keeps them.
     pub description: serde_json::Value,

@@ -37,6 +37,7 @@ pub async fn create(engine: &Engine, mut request: Request) -> Answer {
 
     mounts.create_sources()?;
     spec.config.mounts = mounts.others;
+    spec.anonymous_volumes = mounts.inherited_anonymous;
     let new = NewContainer {
         name: request.parameter("name").to_owned(),
         spec,

@@ -34,6 +34,8 @@ const MAX_MOUNTS: usize = 1000;
 pub struct Mounts {
     pub volumes: Vec<VolumeMount>,
     pub others: Vec<Mount>,
+    /// The volumes from `VolumesFrom` that are anonymous in their container, and so in this one.
+    pub inherited_anonymous: Vec<String>,
     /// The sources of bind mounts that become directories if they are missing.
     created: Vec<PathBuf>,
     /// The driver of volumes that name none.
@@ -204,13 +206,18 @@ impl Mounts {
             match &mount.kind {
                 // A plugin's volume that was made for one task alone.
                 MountKind::Volume { name: None, .. } => {}
-                MountKind::Volume { name, options, .. } => self.volumes.push(VolumeMount {
-                    volume: VolumeSpec { name: name.clone(), ..VolumeSpec::default() },
-                    target: mount.target.clone(),
-                    read_only,
-                    copy: false,
-                    subpath: options.subpath.clone(),
-                }),
+                MountKind::Volume { name: Some(name), options, .. } => {
+                    if other.spec.anonymous_volumes.contains(name) {
+                        self.inherited_anonymous.push(name.clone());
+                    }
+                    self.volumes.push(VolumeMount {
+                        volume: VolumeSpec { name: Some(name.clone()), ..VolumeSpec::default() },
+                        target: mount.target.clone(),
+                        read_only,
+                        copy: false,
+                        subpath: options.subpath.clone(),
+                    });
+                }
                 MountKind::Bind { .. } => self.others.push(Mount { read_only, ..mount.clone() }),
                 MountKind::Tmpfs(_) => {}
             }
