@@ -21,7 +21,7 @@ pub(crate) mod store;
 pub(crate) mod summary;
 mod transfer;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -107,6 +107,13 @@ impl Images {
     pub async fn inspect(&self, name_or_id: &str) -> Result<ImageDetails, Error> {
         let catalog = self.store.catalog().await?;
         self.details(lookup::find(&catalog, name_or_id)?.image).await
+    }
+
+    /// Looks up many names at once, and returns the id for each name that leads to an image.
+    pub async fn ids<'a>(&self, names: BTreeSet<&'a str>) -> Result<HashMap<&'a str, String>, Error> {
+        let catalog = if names.is_empty() { Vec::new() } else { self.store.catalog().await? };
+        let with_id = |name| Some((name, lookup::find(&catalog, name).ok()?.image.id().to_owned()));
+        Ok(names.into_iter().filter_map(with_id).collect())
     }
 
     /// Users are not saved: the owner of the containers adds them again after a restart.

@@ -262,9 +262,13 @@ impl User<'_> {
         self.sh("docker create --network none --name old app env").ok();
         self.sh("docker rmi $IMG").ok();
         self.sh("docker rmi app").fails("must force");
+        let shown = || self.sh("docker ps --all --no-trunc --format {{.Image}}").ok();
+        assert_eq!(shown(), "app");
         self.sh(&format!("docker pull {}", self.lab.image("web:2"))).ok();
         self.sh(&format!("docker tag {} app", self.lab.image("web:2"))).ok();
+        assert_eq!(shown(), id, "the name leads to another image");
         self.sh("docker image prune --all --force").ok();
+        assert_eq!(shown(), id, "the name is gone");
         self.host.sh("swarmctl image prune --all --force").ok();
         assert_eq!(self.sh("docker images --quiet --no-trunc").ok(), id);
         self.sh(&format!("docker rmi --force {id}")).ok();

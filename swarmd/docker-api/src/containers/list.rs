@@ -1,6 +1,7 @@
 //! Lists the containers of this machine, the newest first.
 
 use std::cmp::Reverse;
+use std::collections::HashMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use docker_json::answer::container as json;
@@ -34,6 +35,9 @@ struct Selection {
     is_task: Option<bool>,
 }
 
+/// The ids to which the image names of users' containers lead now.
+struct ImageNames<'a>(HashMap<&'a str, String>);
+
 /// The containers of users and the swarm's tasks.
 pub async fn all(engine: &Engine) -> Result<Vec<Container>, Error> {
     let mut containers = engine.tasks.list().await?;
@@ -52,18 +56,18 @@ pub async fn list(engine: &Engine, request: Request) -> Answer {
         request.flag("size"),
         request.flag("all") || limit.is_some() || !selection.filters.values("status").is_empty(),
     );
-    let mut listed = Vec::new();
-    for container in all(engine).await? {
-        if limit == Some(listed.len())
-            || !(with_ended || container.state.status.is_active())
-            || !selection.has(&container)
-        {
-            continue;
+    let mut containers = all(engine).await?;
+    containers
+        .retain(|container| (with_ended || container.state.status.is_active()) && selection.has(container));
+    let (images, mut listed) = (ImageNames::read(engine, &containers).await?, Vec::new());
+    for container in &containers {
+        if limit == Some(listed.len()) {
+            break;
         }
-        let mut shown = summary(engine, &container).await;
+        let mut shown = summary(engine, container, &images).await;
         if selection.has_network_of(&shown) {
             if with_sizes {
-                shown.sizes = inspect::sizes(engine, &container).await?;
+                shown.sizes = inspect::sizes(engine, container).await?;
             }
             listed.push(shown);
         }
@@ -72,13 +76,28 @@ pub async fn list(engine: &Engine, request: Request) -> Answer {
 }
 
 pub async fn disk_usage(engine: &Engine) -> Result<Vec<json::Summary>, Error> {
-    let mut listed = Vec::new();
-    for container in all(engine).await? {
-        let mut shown = summary(engine, &container).await;
-        shown.sizes = inspect::sizes(engine, &container).await?;
+    let containers = all(engine).await?;
+    let (images, mut listed) = (ImageNames::read(engine, &containers).await?, Vec::new());
+    for container in &containers {
+        let mut shown = summary(engine, container, &images).await;
+        shown.sizes = inspect::sizes(engine, container).await?;
         listed.push(shown);
     }
     Ok(listed)
+}
+
+impl<'a> ImageNames<'a> {
+    async fn read(engine: &Engine, containers: &'a [Container]) -> Result<Self, Error> {
+        let of_users = containers.iter().filter(|container| !is_task(container));
+        Ok(Self(engine.images.ids(of_users.map(|container| container.spec.image.as_str()).collect()).await?))
+    }
+
+    /// The image's id replaces a name that has been moved or removed. A task keeps the name from its service.
+    fn shown(&self, container: &Container) -> String {
+        let spec = &container.spec;
+        let is_current = is_task(container) || self.0.get(spec.image.as_str()) == Some(&spec.image_id);
+        if is_current { &spec.image } else { &spec.image_id }.clone()
+    }
 }
 
 impl Selection {
@@ -159,7 +178,7 @@ fn is_port(number: u16, protocol: &str, wanted: &str) -> bool {
     }
 }
 
-async fn summary(engine: &Engine, container: &Container) -> json::Summary {
+async fn summary(engine: &Engine, container: &Container, images: &ImageNames<'_>) -> json::Summary {
     let (spec, network) = (&container.spec, super::networks_of(engine, container).await);
     let quoted = |word: &str| if word.contains(' ') { format!("'{word}'") } else { word.to_owned() };
     let exposed = if container.state.status.has_process() { &spec.exposed_ports[..] } else { &[] };
@@ -167,7 +186,7 @@ async fn summary(engine: &Engine, container: &Container) -> json::Summary {
     json::Summary {
         id: container.id.clone(),
         names: vec![format!("/{}", container.name)],
-        image: spec.image.clone(),
+        image: images.shown(container),
         image_id: spec.image_id.clone(),
         command: Vec::from_iter(inspect::program(container).into_iter().map(quoted)).join(" "),
         created: container.created.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs(),
