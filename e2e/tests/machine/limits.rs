@@ -55,6 +55,20 @@ fn a_reservation_raises_the_weight(server: &Server, runtime: &str) {
     server.sh("swarmctl service rm reserving");
 }
 
+pub fn stats_show_what_a_container_uses(server: &Server) {
+    server.sh("docker run -d --name busy -m 64m --cpus 0.1 $IMG \
+        sh -c 'dd if=/dev/zero of=/file bs=1M count=2 conv=fsync; touch /written; while :; do :; done'");
+    server.guest.wait("the file to be written", "docker exec busy test -e /written");
+    let stats = server.sh("docker stats --no-stream --format '{{json .}}' busy");
+    server.sh("docker rm -f busy");
+    let stats: serde_json::Value = serde_json::from_str(&stats).unwrap();
+    let column = |name: &str| stats[name].as_str().unwrap();
+    assert_ne!(column("CPUPerc"), "0.00%", "{stats}");
+    assert!(column("MemUsage").ends_with("/ 64MiB") && !column("MemUsage").starts_with("0B"), "{stats}");
+    assert!(column("BlockIO").ends_with("MB"), "{stats}");
+    assert_eq!(column("PIDs"), "1", "{stats}");
+}
+
 /// A stock Raspberry Pi boots like this.
 pub fn tasks_run_with_a_warning_without_the_memory_controller(server: &Server) {
     server.sh("if grep -w memory /sys/fs/cgroup/cgroup.controllers; then false; fi");

@@ -61,6 +61,7 @@ fn the_package_serves_on_a_whole_machine() {
         unit::a_start_reports_the_truth,
         unit::ports_come_back_after_the_firewall_and_the_network_restart,
         limits::they_hold_with_runc_and_crun,
+        limits::stats_show_what_a_container_uses,
         shutdown::a_reboot_stops_containers_in_order,
         shutdown::committed_data_survives_a_power_cut,
         limits::tasks_run_with_a_warning_without_the_memory_controller,
