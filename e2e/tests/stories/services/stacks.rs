@@ -12,9 +12,9 @@ pub fn a_short_name_means_the_own_stack(lab: &Lab) {
             r#"SERVICE="image: $IMG, networks: [proxy], hostname: {stack}"
             echo "{{version: '3.8', networks: {{proxy: {{external: true}}}}, services: {{
                 db: {{$SERVICE}}, app: {{$SERVICE, deploy: {{replicas: {replicas}}}}}}}}}" > {stack}.yml
-            docker stack deploy --resolve-image never -c {stack}.yml {stack}"#
+            docker stack deploy --resolve-image never -c {stack}.yml {stack} 2>&1"#
         );
-        lab.host(1).sh(&script).ok();
+        lab.host(1).sh(&script).ok()
     };
     deploy("blog", 0);
     deploy("wiki", 1);
@@ -29,5 +29,7 @@ pub fn a_short_name_means_the_own_stack(lab: &Lab) {
             lab.host(1).sh(&format!("{client} service update --detach --label-add a=b wiki_db 2>&1")).ok();
         assert_has(&warned, &["the name db means both wiki_db and blog_db"]);
     }
+    // Docker's client prints warnings only for the services that it updates.
+    assert_has(&deploy("blog", 0), &["the name db means both blog_db and wiki_db"]);
     lab.host(1).sh("docker stack rm blog wiki; swarmctl network rm proxy").ok();
 }
