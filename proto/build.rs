@@ -71,7 +71,7 @@ impl ServiceGenerator for Services {
                 (&method.output_proto_type, &method.output_type),
             ] {
                 if self.payloads.insert(name.clone()) {
-                    out.push_str(&format!("crate::grpc::payload!({rust_type});\n"));
+                    out.push_str(&format!("crate::payload::payload!({rust_type});\n"));
                 }
             }
         }

@@ -4,7 +4,7 @@ pub(crate) mod garbage;
 pub(crate) mod lease;
 
 use std::error::Error as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use containerd_api::containers::containers_client::ContainersClient;
@@ -18,13 +18,12 @@ use containerd_api::sandboxes::store_client::StoreClient;
 use containerd_api::snapshots::snapshots_client::SnapshotsClient;
 use containerd_api::tasks::tasks_client::TasksClient;
 use containerd_api::version::version_client::VersionClient;
-use proto::root_cause;
-use tokio::net::UnixStream;
+use proto::{Connector, root_cause};
 use tokio::sync::Notify;
 use tonic::metadata::MetadataValue;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
 use crate::Error;
@@ -70,9 +69,8 @@ macro_rules! services {
 impl Client {
     /// Connects at the first request, and again whenever the connection is lost.
     pub(super) fn lazy(socket: &Path) -> Self {
-        let socket: PathBuf = socket.to_owned();
         let endpoint = Endpoint::from_static("http://containerd.invalid");
-        let channel = endpoint.connect_with_connector_lazy(tower_connector(socket));
+        let channel = Connector::unix(socket.to_owned()).connect_lazily(&endpoint);
         Self { channel, headers: Headers::default(), garbage: Arc::default() }
     }
 
@@ -104,17 +102,6 @@ impl Client {
         tasks: TasksClient,
         version: VersionClient,
     }
-}
-
-fn tower_connector(
-    socket: PathBuf,
-) -> impl tower::Service<Uri, Response = hyper_util::rt::TokioIo<UnixStream>, Error = std::io::Error, Future: Send>
-+ Send
-+ 'static {
-    tower::service_fn(move |_: Uri| {
-        let socket = socket.clone();
-        async move { UnixStream::connect(socket).await.map(hyper_util::rt::TokioIo::new) }
-    })
 }
 
 /// Returns whether the request may not have reached containerd, or its answer was lost.

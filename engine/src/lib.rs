@@ -57,11 +57,11 @@ pub use container::Containers;
 pub use error::{Error, Verdict};
 pub use owner::{NotOwned, Owner};
 
+use compile_once::compile_once;
 use container::SwarmTasks;
 use container::standalone::{Parts, UserContainers};
 use events::Events;
 use exec::Processes;
-use futures_util::future::BoxFuture;
 use image::{Builder, Images};
 use logs::Logs;
 use network::Networks;
@@ -105,49 +105,46 @@ pub struct Handles {
 
 impl Engine {
     /// Reads what an earlier process has saved, and adopts the containers of users. The work of `networks` must be running.
-    pub fn open<'a>(
+    #[compile_once]
+    pub async fn open(
         runtime: Arc<Containerd>,
-        networks: &'a Networks,
-        data_root: &'a Path,
-        buildkit_host: &'a str,
-    ) -> BoxFuture<'a, Result<Self, container::Error>> {
-        // Without the box, the caller's crate would compile much of the engine again (ADR 0017).
-        Box::pin(async move {
-            let events = Events::default();
-            let services = Services::default();
-            // A node has this directory from joining a swarm until leaving it.
-            services.set_swarm_data(data_root.join("worker"));
-            let volumes = runtime.volumes().clone();
-            volumes.publish_to(events.clone());
-            volumes.keep_for(services.clone());
-            let images = runtime.images(events.clone(), services.clone());
-            let exec = Processes::new(runtime.clone(), events.clone());
-            let for_tasks =
-                Handles::new(Owner::SwarmTask, runtime.clone(), networks, events.clone(), services);
-            let tasks = SwarmTasks::new(runtime.clone(), for_tasks.networks.clone());
-            let networks = LocalNetworks::open(networks.of(Owner::User), data_root, events.clone()).await?;
-            let parts = Parts {
-                runtime: Containers::new(Owner::User, runtime.clone(), events.clone()),
-                events: events.clone(),
-                images: images.clone(),
-                networks: networks.clone(),
-                processes: exec.clone(),
-                tasks: tasks.clone(),
-                volumes: volumes.clone(),
-            };
-            Ok(Self {
-                containers: UserContainers::open(parts, data_root).await?,
-                builder: Builder::open(images.clone(), buildkit_host, data_root).await,
-                logs: runtime.logs.clone(),
-                tasks,
-                images,
-                volumes,
-                networks,
-                exec,
-                events,
-                for_tasks,
-                runtime,
-            })
+        networks: &Networks,
+        data_root: &Path,
+        buildkit_host: &str,
+    ) -> Result<Self, container::Error> {
+        let events = Events::default();
+        let services = Services::default();
+        // A node has this directory from joining a swarm until leaving it.
+        services.set_swarm_data(data_root.join("worker"));
+        let volumes = runtime.volumes().clone();
+        volumes.publish_to(events.clone());
+        volumes.keep_for(services.clone());
+        let images = runtime.images(events.clone(), services.clone());
+        let exec = Processes::new(runtime.clone(), events.clone());
+        let for_tasks = Handles::new(Owner::SwarmTask, runtime.clone(), networks, events.clone(), services);
+        let tasks = SwarmTasks::new(runtime.clone(), for_tasks.networks.clone());
+        let networks = LocalNetworks::open(networks.of(Owner::User), data_root, events.clone()).await?;
+        let parts = Parts {
+            runtime: Containers::new(Owner::User, runtime.clone(), events.clone()),
+            events: events.clone(),
+            images: images.clone(),
+            networks: networks.clone(),
+            processes: exec.clone(),
+            tasks: tasks.clone(),
+            volumes: volumes.clone(),
+        };
+        Ok(Self {
+            containers: UserContainers::open(parts, data_root).await?,
+            builder: Builder::open(images.clone(), buildkit_host, data_root).await,
+            logs: runtime.logs.clone(),
+            tasks,
+            images,
+            volumes,
+            networks,
+            exec,
+            events,
+            for_tasks,
+            runtime,
         })
     }
 

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 
 const FORMAT: u32 = 1;
@@ -102,12 +102,12 @@ impl Records {
 pub type Loaded<T> = (String, Result<T, Error>);
 
 fn read<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
-    let Versioned { format, record } =
-        serde_json::from_slice::<Versioned<serde_json::Value>>(&fs::read(path)?)?;
+    let text = fs::read(path)?;
+    let Versioned { format, record: IgnoredAny } = serde_json::from_slice(&text)?;
     if format != FORMAT {
         return Err(io::Error::other(format!("it has format {format}, which needs a newer swarmd")));
     }
-    Ok(serde_json::from_value(record)?)
+    Ok(serde_json::from_slice::<Versioned<T>>(&text)?.record)
 }
 
 fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error + use<> {

@@ -1,16 +1,15 @@
 //! The gRPC servers of a daemon: one on the managers' port, and one on the node's own socket.
-//!
-//! Both are returned in a box, so that HTTP/2 is compiled with this crate, which a release optimises for speed. An `async fn`
-//! would be compiled with its caller (ADR 0017).
 
 use std::convert::Infallible;
+use std::io;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
+use compile_once::compile_once;
+use futures_util::StreamExt as _;
+use futures_util::stream::BoxStream;
 use http::{Request, Response};
 use identity::Credentials;
-use identity::listener::{self, Limits, NodeConnections};
+use identity::listener::{self, Io, Limits, NodeConnections};
 use tokio::net::{TcpListener, UnixListener};
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
@@ -31,32 +30,41 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of concurrent requests on one connection.
 const MAX_STREAMS: u32 = 4096;
 
+type Service = BoxCloneService<Request<Body>, Response<Body>, Infallible>;
+
 /// Serves other nodes over TLS, and keeps their connections in `open`. After `stop`, it waits for the open requests.
-pub fn serve_nodes(
+#[compile_once]
+pub async fn serve_nodes(
     port: TcpListener,
     credentials: Credentials,
     open: NodeConnections,
     routes: Routes,
     stop: CancellationToken,
-) -> BoxFuture<'static, Result<(), Error>> {
-    let incoming = listener::incoming(port, credentials, Limits::default(), open);
-    Server::builder()
+) -> Result<(), Error> {
+    let server = Server::builder()
         .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-        .max_concurrent_streams(MAX_STREAMS)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .add_routes(routes)
-        .serve_with_incoming_shutdown(incoming, stop.cancelled_owned())
-        .boxed()
+        .max_concurrent_streams(MAX_STREAMS);
+    let incoming = listener::incoming(port, credentials, Limits::default(), open);
+    serve(server, incoming.boxed(), Service::new(routes.prepare()), stop).await
 }
 
 /// Serves the clients on this machine, until the future is dropped.
-pub fn serve_local(
-    socket: UnixListener,
-    service: BoxCloneService<Request<Body>, Response<Body>, Infallible>,
-) -> BoxFuture<'static, Result<(), Error>> {
-    Server::builder()
+#[compile_once]
+pub async fn serve_local(socket: UnixListener, service: Service) -> Result<(), Error> {
+    let never = CancellationToken::new();
+    serve(Server::builder(), listener::incoming_local(socket).boxed(), service, never).await
+}
+
+/// Both servers have the same types, so that HTTP/2 is compiled once (ADR 0017).
+async fn serve(
+    server: Server,
+    incoming: BoxStream<'static, io::Result<Io>>,
+    service: Service,
+    stop: CancellationToken,
+) -> Result<(), Error> {
+    server
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .serve_with_incoming(service, listener::incoming_local(socket))
-        .boxed()
+        .serve_with_incoming_shutdown(service, incoming, stop.cancelled_owned())
+        .await
 }

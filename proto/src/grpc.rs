@@ -1,8 +1,7 @@
 //! Connects the generated clients and servers to tonic, so that their code is compiled once (ADR 0017).
 //!
-//! prost and tonic are generic over the message. Used directly, they are compiled again for each method, in each crate that
-//! calls or serves it. Here, a message is encoded by a plain function of this crate, and a unary call passes through tonic
-//! as [`Bytes`]. `build.rs` inserts the calls to this module.
+//! tonic is generic over the message. Used directly, it is compiled again for each method, in each crate that calls or serves
+//! it. Here, a unary call passes through tonic as [`Bytes`]. `build.rs` inserts the calls to this module.
 
 use std::marker::PhantomData;
 
@@ -12,42 +11,11 @@ use tonic::codec::{DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::server::UnaryService;
 use tonic::{Request, Response, Status};
 
-/// The message of a request or a response.
-pub trait Payload: Sized + Send + 'static {
-    fn into_bytes(self) -> Bytes;
+use crate::Payload;
 
-    /// A malformed message has the code `Internal`, as gRPC specifies.
-    fn from_bytes(bytes: Bytes) -> Result<Self, Status>;
-}
-
-impl Payload for Bytes {
-    fn into_bytes(self) -> Bytes {
-        self
-    }
-
-    fn from_bytes(bytes: Bytes) -> Result<Self, Status> {
-        Ok(bytes)
-    }
-}
-
-/// Implements [`Payload`] for one message. A blanket implementation would be compiled by its callers.
-macro_rules! payload {
-    ($message:ty) => {
-        impl $crate::grpc::Payload for $message {
-            fn into_bytes(self) -> prost::bytes::Bytes {
-                prost::Message::encode_to_vec(&self).into()
-            }
-
-            fn from_bytes(bytes: prost::bytes::Bytes) -> Result<Self, tonic::Status> {
-                prost::Message::decode(bytes).map_err($crate::grpc::malformed)
-            }
-        }
-    };
-}
-pub(crate) use payload;
-
-pub fn malformed(error: prost::DecodeError) -> Status {
-    Status::internal(error.to_string())
+/// A malformed message has the code `Internal`, as gRPC specifies.
+fn decode<T: Payload>(bytes: Bytes) -> Result<T, Status> {
+    T::from_bytes(bytes).map_err(|error| Status::internal(error.to_string()))
 }
 
 pub fn encode_request(request: Request<impl Payload>) -> Request<Bytes> {
@@ -56,7 +24,7 @@ pub fn encode_request(request: Request<impl Payload>) -> Request<Bytes> {
 
 pub fn decode_response<T: Payload>(response: Result<Response<Bytes>, Status>) -> Result<Response<T>, Status> {
     let (metadata, bytes, extensions) = response?.into_parts();
-    Ok(Response::from_parts(metadata, T::from_bytes(bytes)?, extensions))
+    Ok(Response::from_parts(metadata, decode(bytes)?, extensions))
 }
 
 type EncodedResponse = BoxFuture<'static, Result<Response<Bytes>, Status>>;
@@ -70,7 +38,7 @@ impl Method {
     ) -> Self {
         Self(Box::new(move |request| {
             let (metadata, extensions, bytes) = request.into_parts();
-            let response = method.call(Request::from_parts(metadata, extensions, T::from_bytes(bytes)?));
+            let response = method.call(Request::from_parts(metadata, extensions, decode(bytes)?));
             Ok(Box::pin(async { Ok(response.await?.map(Payload::into_bytes)) }))
         }))
     }
@@ -124,7 +92,7 @@ impl<E, D: Payload> Decoder for Codec<E, D> {
     type Error = Status;
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<D>, Status> {
-        D::from_bytes(buffer.copy_to_bytes(buffer.remaining())).map(Some)
+        decode(buffer.copy_to_bytes(buffer.remaining())).map(Some)
     }
 }
 
@@ -136,7 +104,7 @@ mod tests {
     #[test]
     fn a_message_is_read_back_and_a_truncated_one_is_an_internal_error() {
         let bytes = InfoRequest::QUICK.into_bytes();
-        assert_eq!(InfoRequest::from_bytes(bytes.clone()).unwrap(), InfoRequest::QUICK);
-        assert_eq!(InfoRequest::from_bytes(bytes.slice(..1)).unwrap_err().code(), tonic::Code::Internal);
+        assert_eq!(decode::<InfoRequest>(bytes.clone()).unwrap(), InfoRequest::QUICK);
+        assert_eq!(decode::<InfoRequest>(bytes.slice(..1)).unwrap_err().code(), tonic::Code::Internal);
     }
 }

@@ -40,6 +40,7 @@ pub use generated::swarm::store::v1 as store;
 pub mod capabilities;
 mod causes;
 mod clock;
+mod connector;
 pub mod consistency;
 pub mod convert;
 mod dial;
@@ -49,6 +50,7 @@ pub mod log_driver;
 pub mod log_order;
 pub mod long_lines;
 pub mod model;
+mod payload;
 pub mod printable;
 mod redacted;
 pub mod tunnel;
@@ -56,7 +58,9 @@ pub mod units;
 
 pub use causes::{causes, root_cause, with_causes};
 pub use clock::Clock;
+pub use connector::{ByteStream, Connector};
 pub use dial::Dial;
+pub use payload::Payload;
 
 /// The beginnings of the refusals of a node that serves no manager. Docker's clients look for these words.
 pub const NOT_A_MANAGER: &str = "this node is not a swarm manager";

@@ -54,7 +54,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use futures_util::future::BoxFuture;
+use compile_once::compile_once;
 use proto::Clock;
 use proto::model::NodeId;
 use proto::raft::raft_server::RaftServer;
@@ -112,14 +112,12 @@ impl Store {
     ///
     /// # Errors
     /// The files cannot be read, are damaged or were written by a newer version; the error names the file.
-    pub fn open(options: Options) -> BoxFuture<'static, Result<Self, Error>> {
-        // In a box, Raft is compiled with this crate, which a release optimises for speed, and not with the caller (ADR 0017).
-        Box::pin(async move {
-            let feed = Arc::new(Feed::new(View::default()));
-            let replicated = Arc::new(Replicated::open(&options, feed.clone()).await?);
-            let clock = replicated.clock.reader();
-            Ok(Self(Arc::new(Inner { feed, clock, backend: Backend::Replicated(replicated) })))
-        })
+    #[compile_once]
+    pub async fn open(options: Options) -> Result<Self, Error> {
+        let feed = Arc::new(Feed::new(View::default()));
+        let replicated = Arc::new(Replicated::open(&options, feed.clone()).await?);
+        let clock = replicated.clock.reader();
+        Ok(Self(Arc::new(Inner { feed, clock, backend: Backend::Replicated(replicated) })))
     }
 
     /// Makes this manager the first one of a new swarm with these objects. May be called again if it was
@@ -127,6 +125,7 @@ impl Store {
     ///
     /// # Errors
     /// The store cannot be written, or the objects violate an invariant.
+    #[compile_once]
     pub async fn bootstrap(&self, objects: Vec<Object>) -> Result<(), Error> {
         if let Some(replicated) = self.replicated() {
             replicated.initialize().await?;
@@ -181,6 +180,7 @@ impl Store {
 
     /// Hands the leadership over if this manager leads, and ends the store. Updates that are still waiting return
     /// `Stopped`.
+    #[compile_once]
     pub async fn shutdown(&self) {
         self.membership().step_down().await;
         if let Some(replicated) = self.replicated() {
@@ -192,6 +192,7 @@ impl Store {
     ///
     /// # Errors
     /// The file cannot be written, and is unchanged.
+    #[compile_once]
     pub async fn seal_also(&self, seal: Option<Arc<dyn Seal>>) -> Result<(), Error> {
         self.with_key(move |key| key.add_envelope(seal)).await
     }
@@ -201,6 +202,7 @@ impl Store {
     ///
     /// # Errors
     /// The file cannot be written, and is unchanged.
+    #[compile_once]
     pub async fn seal_only(&self, seal: Option<Arc<dyn Seal>>) -> Result<(), Error> {
         self.with_key(move |key| key.replace_envelopes(seal)).await?;
         if let Some(replicated) = self.replicated() {
@@ -280,6 +282,7 @@ impl Store {
     ///
     /// # Errors
     /// No majority of the managers can be reached, or this manager does not receive the entries that it lacks.
+    #[compile_once]
     pub async fn linearize(&self) -> Result<(), ReadError> {
         match &self.0.backend {
             #[cfg(any(test, feature = "memory"))]
@@ -365,6 +368,7 @@ impl Store {
         self.0.clock.now()
     }
 
+    #[compile_once]
     pub(crate) async fn propose(&self, proposal: Proposal) -> Result<Outcome, update::Failure> {
         match &self.0.backend {
             #[cfg(any(test, feature = "memory"))]

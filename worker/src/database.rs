@@ -20,7 +20,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
-use prost::Message;
+use proto::Payload;
 use proto::model::{TaskId, TaskStatus};
 use proto::wire;
 use redb::{ReadTransaction, ReadableDatabase, ReadableTable, TableDefinition, TableError};
@@ -191,12 +191,12 @@ fn read(file: &redb::Database) -> Result<SavedState, Error> {
     let mut statuses: BTreeMap<String, Vec<u8>> = records(&read, STATUSES)?.into_iter().collect();
     let mut saved = SavedState { directory: records(&read, DIRECTORY)?, ..SavedState::default() };
     for (id, task) in records(&read, TASKS)? {
-        let status = statuses.remove(&id).map(|status| decode(&id, &status)).transpose()?;
-        saved.tasks.push((decode(&id, &task)?, status));
+        let status = statuses.remove(&id).map(|status| decode(&id, status)).transpose()?;
+        saved.tasks.push((decode(&id, task)?, status));
     }
     for (key, value) in node {
         match key.as_str() {
-            MANAGERS => saved.managers = decode::<wire::SessionMessage>(MANAGERS, &value)?.managers,
+            MANAGERS => saved.managers = decode::<wire::SessionMessage>(MANAGERS, value)?.managers,
             UNDERLAY => saved.underlay = Some(String::from_utf8_lossy(&value).into_owned()),
             _ => {}
         }
@@ -218,8 +218,8 @@ fn records(read: &ReadTransaction, table: Table) -> Result<Vec<(String, Vec<u8>)
     Ok(records)
 }
 
-fn decode<M: Message + Default>(key: &str, bytes: &[u8]) -> Result<M, Error> {
-    M::decode(bytes).map_err(|error| Error::Damaged { key: key.into(), reason: error.to_string() })
+fn decode<M: Payload>(key: &str, bytes: Vec<u8>) -> Result<M, Error> {
+    M::from_bytes(bytes.into()).map_err(|error| Error::Damaged { key: key.into(), reason: error.to_string() })
 }
 
 /// Writes the file until all handles of the database are dropped.

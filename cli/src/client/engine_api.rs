@@ -16,6 +16,7 @@ use http::{Method, StatusCode};
 use http_body_util::{BodyExt as _, Full, StreamBody};
 use hyper::body::{Bytes, Frame};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use proto::ByteStream;
 use proto::model::NodeId;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -24,7 +25,7 @@ use swarm_client::http_once::{self, Body, Reply};
 use tokio::io::AsyncReadExt as _;
 use tonic::transport::Channel;
 
-use self::route::{Connection, Route};
+use self::route::Route;
 use crate::client;
 
 /// The characters that RFC 3986 does not call unreserved.
@@ -32,7 +33,7 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 const SHORT_ID_DIGITS: usize = 12;
 
 /// A connection that carries the input and output of a process.
-pub type Stream = Box<dyn Connection>;
+pub type Stream = Box<dyn ByteStream>;
 
 #[derive(Clone, Debug)]
 pub struct EngineApi {
@@ -186,15 +187,12 @@ impl Request<'_> {
         Ok(Response { http, broken_message: api.route.broken_message() })
     }
 
-    async fn exchange(self) -> Result<Reply<Stream>> {
+    async fn exchange(self) -> Result<Reply> {
         ensure!(!self.path.iter().any(String::is_empty), "a name is empty");
         let uri = format!("/{}?{}", self.path.join("/"), self.query.join("&"));
         let request = self.head.uri(uri.trim_end_matches('?')).body(self.body)?;
         let connection = Box::pin(self.api.route.connect()).await?;
-        let http = match Box::pin(http_once::send(connection, request))
-            .await
-            .map_err(|_| self.api.broken())?
-        {
+        let http = match http_once::send(connection, request).await.map_err(|_| self.api.broken())? {
             Reply::Plain(http) if http.status().is_client_error() || http.status().is_server_error() => http,
             reply => return Ok(reply),
         };

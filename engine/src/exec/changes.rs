@@ -7,6 +7,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use compile_once::compile_once;
 use proto::with_causes;
 use tokio::sync::oneshot;
 
@@ -28,6 +29,7 @@ type Changes = BTreeMap<PathBuf, Change>;
 type Listing = HashMap<PathBuf, u64>;
 
 impl Processes {
+    #[compile_once]
     pub async fn changes(&self, target: &Target) -> Result<Changes, Error> {
         self.with_changes(target, Ok).await
     }

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
 
+use compile_once::compile_once;
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 use tokio::process::Command;
 use tokio::sync::mpsc;
@@ -90,6 +91,7 @@ impl Builder {
         Self { images, host: host.to_owned(), folder }
     }
 
+    #[compile_once]
     pub async fn prepare(
         &self,
         options: BuildOptions,
@@ -166,6 +168,7 @@ fn context_name(image: &str) -> Option<String> {
 
 impl Build {
     /// Sends the lines of BuildKit's progress to `output`. Dropping the future ends the build.
+    #[compile_once]
     pub async fn run(mut self, output: mpsc::Sender<String>) -> Result<Built, BuildError> {
         let path = self.workspace.path("image.tar");
         let file = std::fs::File::create(&path).map_err(Error::io("create", &path))?;

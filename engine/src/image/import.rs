@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{self, Cursor, Read, Seek};
 
+use compile_once::compile_once;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -15,6 +16,7 @@ const BLOCK_BYTES: u64 = 512;
 
 impl Images {
     /// `config` is the image's configuration without `rootfs`. Returns the id.
+    #[compile_once]
     pub async fn import(
         &self,
         archive: Box<dyn AsyncRead + Send + Unpin>,

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
+use compile_once::compile_once;
 use tokio::io::AsyncRead;
 use tokio::sync::watch;
 
@@ -23,6 +24,7 @@ pub struct Pulled {
 
 impl Images {
     /// Asks the registry in any case, and fails if it does not answer.
+    #[compile_once]
     pub async fn pull(
         &self,
         name: &str,
@@ -39,6 +41,7 @@ impl Images {
     }
 
     /// Pushes the image with this tag. A name without a tag means all tags in its repository.
+    #[compile_once]
     pub async fn push(
         &self,
         name: &str,
@@ -62,11 +65,13 @@ impl Images {
     }
 
     /// Asks the registry that the login names whether it accepts it. Nothing is saved.
+    #[compile_once]
     pub async fn check_login(&self, auth: &RegistryAuth) -> Result<(), RegistryError> {
         self.store.check_login(auth).await
     }
 
     /// Imports an OCI or Docker archive. Returns the short names of its images, and the ids of those without a name.
+    #[compile_once]
     pub async fn load(&self, archive: Box<dyn AsyncRead + Send + Unpin>) -> Result<Vec<String>, Error> {
         let (mut loaded, mut ids) = (Vec::new(), HashSet::new());
         for Loaded { id, names } in self.store.load_for_user(archive).await? {
@@ -87,6 +92,7 @@ impl Images {
     }
 
     /// A name without a tag means all tags in its repository. An image that is named by its id or digest has no name in the archive.
+    #[compile_once]
     pub async fn save(&self, names: &[&str]) -> Result<SavedArchive, Error> {
         let catalog = self.store.catalog().await?;
         let mut images = BTreeMap::<&str, (&CatalogEntry, BTreeSet<&str>)>::new();

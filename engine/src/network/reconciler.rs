@@ -16,6 +16,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
+use compile_once::compile_once;
 use futures_util::future::BoxFuture;
 use netdriver::{Incarnation, SandboxKey, Services};
 use proto::model::NetworkId;
@@ -149,6 +150,7 @@ impl Reconciler {
         self.confirmations.subscribe()
     }
 
+    #[compile_once]
     pub async fn run(self, requests: mpsc::UnboundedReceiver<Request>, stop: CancellationToken) {
         let losses = Losses::default();
         let (kernel, mended) = (self.kernel.clone(), self.mended.clone());

@@ -35,6 +35,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use compile_once::compile_once;
 use containerd_api::introspection::PluginsRequest;
 use containerd_api::namespaces::{CreateNamespaceRequest, Namespace};
 use lock_map::KeyedLocks;
@@ -107,6 +108,7 @@ impl Containerd {
     ///
     /// # Errors
     /// A program that is missing, or a containerd that does not answer in time.
+    #[compile_once]
     pub async fn start(mut config: Config) -> Result<Self, Error> {
         config.complete()?;
         let cgroups = Cgroups::detect(&config.cgroup_parent);

@@ -4,6 +4,7 @@ use std::future::pending;
 use std::io;
 
 use bytes::Bytes;
+use compile_once::compile_once;
 use futures_util::FutureExt as _;
 use futures_util::future::maybe_done;
 use http::{HeaderMap, StatusCode, header};
@@ -12,25 +13,26 @@ use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Body as _;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncWrite};
+use proto::ByteStream;
 
 pub type Body = UnsyncBoxBody<Bytes, io::Error>;
 pub type Response = http::Response<Body>;
 
-pub enum Reply<C> {
+pub enum Reply {
     Plain(Response),
     /// The server has handed the connection over. `unread` is its output that came with the head.
     Upgraded {
         headers: HeaderMap,
-        connection: C,
+        connection: Box<dyn ByteStream>,
         unread: Bytes,
     },
 }
 
-pub async fn send<C>(connection: C, request: http::Request<Body>) -> Result<Reply<C>, hyper::Error>
-where
-    C: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-{
+#[compile_once]
+pub async fn send(
+    connection: Box<dyn ByteStream>,
+    request: http::Request<Body>,
+) -> Result<Reply, hyper::Error> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(connection)).await?;
     let mut connection = Box::pin(maybe_done(connection.without_shutdown().boxed()));
     let (mut head, mut body) = serving(&mut connection, sender.send_request(request)).await?.into_parts();
@@ -79,7 +81,7 @@ mod tests {
         received.len()
     }
 
-    async fn exchange(body: Body, end: &[u8], answer: &[u8]) -> (Reply<DuplexStream>, DuplexStream, usize) {
+    async fn exchange(body: Body, end: &[u8], answer: &[u8]) -> (Reply, DuplexStream, usize) {
         let (client, mut server) = duplex(4096);
         let answering = async {
             let bytes = read_until(&mut server, end).await;
@@ -87,7 +89,7 @@ mod tests {
             bytes
         };
         let (reply, bytes) =
-            tokio::join!(send(client, http::Request::put("/").body(body).unwrap()), answering);
+            tokio::join!(send(Box::new(client), http::Request::put("/").body(body).unwrap()), answering);
         (reply.unwrap(), server, bytes)
     }
 
@@ -119,6 +121,6 @@ mod tests {
     #[tokio::test]
     async fn a_connection_that_ends_before_the_answer_is_an_error() {
         let (client, _) = duplex(4096);
-        assert!(send(client, http::Request::new(Body::default())).await.is_err());
+        assert!(send(Box::new(client), http::Request::new(Body::default())).await.is_err());
     }
 }

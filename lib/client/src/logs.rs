@@ -1,6 +1,6 @@
 //! Subscribes to the output of tasks.
 
-use futures_util::future::BoxFuture;
+use compile_once::compile_once;
 use proto::wire::logs_client::LogsClient;
 use proto::wire::{SubscribeLogsMessage, SubscribeLogsRequest};
 use tonic::transport::Channel;
@@ -9,10 +9,11 @@ use tonic::{Status, Streaming};
 use crate::MAX_ANSWER_BYTES;
 
 /// Returns the batches of lines, in the order of time.
-pub fn subscribe(
+#[compile_once]
+pub async fn subscribe(
     channel: Channel,
     request: SubscribeLogsRequest,
-) -> BoxFuture<'static, Result<Streaming<SubscribeLogsMessage>, Status>> {
+) -> Result<Streaming<SubscribeLogsMessage>, Status> {
     let mut client = LogsClient::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES);
-    Box::pin(async move { Ok(client.subscribe_logs(request).await?.into_inner()) })
+    Ok(client.subscribe_logs(request).await?.into_inner())
 }

@@ -9,8 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyper_util::rt::TokioIo;
-use proto::{Dial, causes, root_cause, with_causes};
+use proto::{Connector, Dial, causes, root_cause, with_causes};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::AsyncBufReadExt as _;
@@ -18,7 +17,6 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint, Uri};
-use tower::service_fn;
 
 use crate::coalescing_writer::CoalescingWriter;
 use crate::credentials::Credentials;
@@ -76,16 +74,16 @@ impl Dialer {
     /// credentials. A call that cannot connect fails, and [`reason`] returns the cause.
     pub fn channel(&self, addr: &str) -> Channel {
         let (dialer, target) = (self.clone(), addr.to_owned());
-        let connector = service_fn(move |_: Uri| {
+        let connector = Connector::new(move || {
             let (dialer, addr) = (dialer.clone(), target.clone());
             async move {
                 let config = || dialer.credentials.current().client();
-                connect(&addr, config, tls::manager_name()).await.map(for_http2)
+                connect(&addr, config, tls::manager_name()).await.map(CoalescingWriter::new)
             }
         });
         // The connector refuses an invalid address, so that the first call returns the reason.
         let uri = uri(addr).unwrap_or_else(|_| Uri::from_static("http://unusable.invalid"));
-        endpoint(uri).connect_with_connector_lazy(connector)
+        connector.connect_lazily(&endpoint(uri))
     }
 }
 
@@ -139,15 +137,11 @@ pub(crate) fn certificate_error(error: &io::Error) -> Option<String> {
 /// Returns a channel over an existing connection, and ends with it.
 pub fn channel_over(addr: &str, stream: TlsStream<TcpStream>) -> Result<Channel, Error> {
     let mut stream = Some(stream);
-    let connector = service_fn(move |_: Uri| {
+    let connector = Connector::new(move || {
         let stream = stream.take().ok_or_else(|| io::Error::from(io::ErrorKind::ConnectionAborted));
-        async move { stream.map(for_http2) }
+        async move { stream.map(CoalescingWriter::new) }
     });
-    Ok(endpoint(uri(addr)?).connect_with_connector_lazy(connector))
-}
-
-fn for_http2(stream: TlsStream<TcpStream>) -> TokioIo<CoalescingWriter<TlsStream<TcpStream>>> {
-    TokioIo::new(CoalescingWriter::new(stream))
+    Ok(connector.connect_lazily(&endpoint(uri(addr)?)))
 }
 
 /// The scheme is http, since the connector adds TLS.

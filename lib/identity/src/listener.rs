@@ -17,12 +17,12 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::stream::{self, Stream};
+use proto::ByteStream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
 
 use crate::certificate::Subject;
@@ -36,8 +36,8 @@ use lease::{Lease, Leases};
 use node_connections::NodeConnection;
 pub use node_connections::NodeConnections;
 
-/// The pause after an error, such as a lack of file descriptors or memory. Accepting again at once would only use the
-/// processor.
+/// The pause after an error, such as a lack of file descriptors or memory. Accepting again at once would only waste
+/// CPU time.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The shortest time between two warnings about refused certificates.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
@@ -71,7 +71,7 @@ pub fn incoming(
     credentials: Credentials,
     limits: Limits,
     open: NodeConnections,
-) -> impl Stream<Item = io::Result<Io<TlsStream<TcpStream>>>> + Send {
+) -> impl Stream<Item = io::Result<Io>> + Send {
     let (handshakes, order) = (JoinSet::new(), FairQueue::new(limits.max_handshakes));
     let leases = Leases::new(limits.anonymous_time, limits.max_anonymous);
     let accepting =
@@ -83,15 +83,14 @@ pub fn incoming(
 }
 
 /// Returns the connections of local processes. The mode of the socket decides which users may connect.
-pub fn incoming_local(listener: UnixListener) -> impl Stream<Item = io::Result<Io<UnixStream>>> + Send {
+pub fn incoming_local(listener: UnixListener) -> impl Stream<Item = io::Result<Io>> + Send {
     stream::unfold(listener, |listener| async move {
         loop {
             match listener.accept().await {
                 Ok((stream, _)) => {
                     let pid = stream.peer_cred().ok().and_then(|peer| peer.pid());
                     let connection = Connection { peer: Peer::Local, remote: None, pid };
-                    let stream = CoalescingWriter::new(stream);
-                    return Some((Ok(Io { stream, connection, lease: None, node: None }), listener));
+                    return Some((Ok(Io::new(Box::new(stream), connection)), listener));
                 }
                 Err(error) => pause(&error).await,
             }
@@ -103,7 +102,7 @@ struct Acceptor {
     listener: TcpListener,
     credentials: Credentials,
     limits: Limits,
-    handshakes: JoinSet<Result<Io<TlsStream<TcpStream>>, FailedHandshake>>,
+    handshakes: JoinSet<Result<Io, FailedHandshake>>,
     /// The handshakes in progress. Some of them may have ended.
     order: FairQueue<AbortHandle>,
     leases: Leases,
@@ -119,7 +118,7 @@ struct FailedHandshake {
 }
 
 impl Acceptor {
-    async fn next(&mut self) -> Io<TlsStream<TcpStream>> {
+    async fn next(&mut self) -> Io {
         loop {
             tokio::select! {
                 Some(ended) = self.handshakes.join_next() => match ended {
@@ -179,11 +178,7 @@ impl MayEnd for AbortHandle {
     }
 }
 
-async fn perform_handshake(
-    acceptor: TlsAcceptor,
-    stream: TcpStream,
-    remote: SocketAddr,
-) -> io::Result<Io<TlsStream<TcpStream>>> {
+async fn perform_handshake(acceptor: TlsAcceptor, stream: TcpStream, remote: SocketAddr) -> io::Result<Io> {
     socket::tune(&stream)?;
     let stream = acceptor.accept(stream).await?;
     let peer = match stream.get_ref().1.peer_certificates() {
@@ -191,7 +186,7 @@ async fn perform_handshake(
         _ => Peer::Anonymous,
     };
     let connection = Connection { peer, remote: Some(remote), pid: None };
-    Ok(Io { stream: CoalescingWriter::new(stream), connection, lease: None, node: None })
+    Ok(Io::new(Box::new(stream), connection))
 }
 
 async fn pause(error: &io::Error) {
@@ -200,9 +195,8 @@ async fn pause(error: &io::Error) {
 }
 
 /// A byte stream with the identity of its peer.
-#[derive(Debug)]
-pub struct Io<S> {
-    stream: CoalescingWriter<S>,
+pub struct Io {
+    stream: CoalescingWriter<Box<dyn ByteStream>>,
     connection: Connection,
     /// The time limit of a connection without a certificate.
     lease: Option<Lease>,
@@ -210,7 +204,11 @@ pub struct Io<S> {
     node: Option<NodeConnection>,
 }
 
-impl<S> Io<S> {
+impl Io {
+    fn new(stream: Box<dyn ByteStream>, connection: Connection) -> Self {
+        Self { stream: CoalescingWriter::new(stream), connection, lease: None, node: None }
+    }
+
     pub const fn connection(&self) -> &Connection {
         &self.connection
     }
@@ -221,7 +219,7 @@ impl<S> Io<S> {
     }
 }
 
-impl<S> Connected for Io<S> {
+impl Connected for Io {
     type ConnectInfo = Connection;
 
     fn connect_info(&self) -> Connection {
@@ -229,7 +227,7 @@ impl<S> Connected for Io<S> {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Io<S> {
+impl AsyncRead for Io {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -249,7 +247,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Io<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Io<S> {
+impl AsyncWrite for Io {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }

@@ -3,15 +3,18 @@
 //! Unwanted sandboxes are removed first and unwanted networks last, so that no task loses its network. Networks are
 //! created before the sandboxes that are attached to them.
 
+use std::collections::BTreeSet;
+
+use compile_once::compile_once;
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, StreamExt, stream};
+
 use super::Netdriver;
 use crate::desired::{Desired, Scope};
 use crate::ensure::Covered;
 use crate::error::Error;
 use crate::key::Netns;
 use crate::report::{Report, Subject};
-use futures_util::future::BoxFuture;
-use futures_util::{FutureExt, StreamExt, stream};
-use std::collections::BTreeSet;
 
 /// The number of networks or sandboxes that one call works on at the same time. Each has a few file descriptors open
 /// meanwhile.
@@ -24,18 +27,16 @@ impl Netdriver {
     /// the same one and desire different states, the one that starts on it later wins, so the caller must order such
     /// calls. In particular, [`Scope::All`] removes what its `desired` does not name: no other call may add anything
     /// from the moment at which `desired` was made until the call returns.
-    pub fn ensure<'a>(&'a self, desired: &'a Desired, scope: Scope) -> BoxFuture<'a, Report> {
-        // Without the box, each crate that calls this would compile most of the driver again (ADR 0017).
-        Box::pin(async move {
-            let report = match self.covered(desired, scope) {
-                Ok(covered) => self.ensure_covered(desired, &covered).await,
-                Err(error) => Report::new(&Subject::Host, Err(error)),
-            };
-            for action in &report.changes {
-                tracing::debug!("{action}");
-            }
-            report
-        })
+    #[compile_once]
+    pub async fn ensure(&self, desired: &Desired, scope: Scope) -> Report {
+        let report = match self.covered(desired, scope) {
+            Ok(covered) => self.ensure_covered(desired, &covered).await,
+            Err(error) => Report::new(&Subject::Host, Err(error)),
+        };
+        for action in &report.changes {
+            tracing::debug!("{action}");
+        }
+        report
     }
 
     fn covered(&self, desired: &Desired, scope: Scope) -> Result<Covered, Error> {

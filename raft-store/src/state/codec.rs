@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-use prost::Message;
 use prost::bytes::Bytes;
+use proto::Payload as _;
 use proto::store as wire;
 
 use super::change_set::{Proposal, ProposalId, Write};
@@ -107,11 +107,11 @@ pub(crate) fn encode_proposal(proposal: &Proposal) -> Bytes {
         writes: proposal.writes.iter().map(put_write).collect(),
         expected: proposal.expected.iter().map(put_versioned).collect(),
     };
-    message.encode_to_vec().into()
+    message.into_bytes()
 }
 
-pub(crate) fn decode_proposal(bytes: &[u8]) -> Result<Proposal, Malformed> {
-    let message = wire::Proposal::decode(bytes).map_err(Malformed::bad)?;
+pub(crate) fn decode_proposal(bytes: &Bytes) -> Result<Proposal, Malformed> {
+    let message = wire::Proposal::from_bytes(bytes.clone()).map_err(Malformed::bad)?;
     let at = message.at.ok_or(Malformed::Missing("proposal.at"))?;
     let expected = message.expected.into_iter().map(|e| Ok((get_id(e.id)?, e.version)));
     let writes: Vec<Write> = message.writes.into_iter().map(get_write).collect::<Result<_, _>>()?;

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use prost::Message;
+use proto::Payload as _;
 use proto::wire;
 
 use super::{Change, DIRECTORY, Error, FORMAT, FORMAT_VERSION, MANAGERS, NODE, STATUSES, TASKS, UNDERLAY};
@@ -27,11 +27,11 @@ impl Unwritten {
         failpoint::reached(format_args!("database: write {}", change.kind()));
         match change {
             Change::Task(task) => {
-                self.tasks.insert(task.id.clone(), Some(without_credentials(*task).encode_to_vec()));
+                self.tasks.insert(task.id.clone(), Some(without_credentials(*task).into_bytes().into()));
             }
             Change::Status(id, status) => {
                 let status = wire::TaskStatus::from(&*status);
-                self.statuses.insert(id.to_string(), Some(status.encode_to_vec()));
+                self.statuses.insert(id.to_string(), Some(status.into_bytes().into()));
             }
             Change::Remove(id) => {
                 self.tasks.insert(id.to_string(), None);
@@ -39,7 +39,7 @@ impl Unwritten {
             }
             Change::Managers(managers) => {
                 let list = wire::SessionMessage { managers, ..Default::default() };
-                self.node.insert(MANAGERS.to_owned(), Some(list.encode_to_vec()));
+                self.node.insert(MANAGERS.to_owned(), Some(list.into_bytes().into()));
             }
             Change::Underlay(text) => {
                 self.node.insert(UNDERLAY.to_owned(), Some(text.into_bytes()));

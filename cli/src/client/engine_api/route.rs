@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
+use proto::ByteStream;
 use proto::model::NodeId;
 use proto::tunnel::Tunnel;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixStream;
 use tonic::Code;
 use tonic::transport::Channel;
@@ -17,10 +17,6 @@ use crate::client;
 const TUNNEL_TIMEOUT: Duration = Duration::from_secs(20);
 const BROKEN_TUNNEL: &str =
     "the connection through the managers broke: check whether the command took effect before you repeat it";
-
-pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 
 #[derive(Clone, Debug)]
 pub enum Route {
@@ -55,7 +51,7 @@ impl Route {
         }
     }
 
-    pub async fn connect(&self) -> Result<Box<dyn Connection>> {
+    pub async fn connect(&self) -> Result<Box<dyn ByteStream>> {
         match self {
             Self::Socket { daemon_socket, socket } => Ok(Box::new(open_socket(daemon_socket, socket).await?)),
             Self::Tunnel { channel, node } => Ok(Box::new(open_tunnel(channel, node).await?)),

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use compile_once::compile_once;
+
 use super::registry::Progress;
 use super::{UserContainers, VolumeMount, names, warn_if_failed};
 use crate::container::{Container, Error, RestartPolicy, Spec, State};
@@ -21,6 +23,7 @@ pub struct NewContainer {
 
 impl UserContainers {
     /// Returns the id.
+    #[compile_once]
     pub async fn create(&self, new: NewContainer) -> Result<String, Error> {
         if new.spec.auto_remove && new.spec.restart != RestartPolicy::No {
             return Err(Error::RestartAndRemove);

@@ -2,12 +2,15 @@
 
 use std::sync::Arc;
 
+use compile_once::compile_once;
+
 use super::registry::Entry;
 use super::{UserContainers, names};
 use crate::container::{Error, RestartPolicy, Spec, Status};
 use crate::network::local::EndpointConfig;
 
 impl UserContainers {
+    #[compile_once]
     pub async fn connect(&self, id: &str, endpoint: EndpointConfig) -> Result<(), Error> {
         self.operate(id, |this, entry| async move {
             let _lock = entry.lock().await?;
@@ -19,6 +22,7 @@ impl UserContainers {
         .await
     }
 
+    #[compile_once]
     pub async fn disconnect(&self, id: &str, network: String) -> Result<(), Error> {
         self.operate(id, |this, entry| async move {
             let _lock = entry.lock().await?;
@@ -44,6 +48,7 @@ impl UserContainers {
         .await
     }
 
+    #[compile_once]
     pub async fn rename(&self, id: &str, name: &str) -> Result<(), Error> {
         let name = names::checked(name)?.to_owned();
         self.operate(id, |this, entry| async move {

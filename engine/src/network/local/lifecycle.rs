@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use compile_once::compile_once;
 use ipnet::IpNet;
 use proto::with_causes;
 
@@ -15,11 +16,13 @@ use crate::network_config::LocalDriver;
 const MAX_NAMED: usize = 5;
 
 impl LocalNetworks {
+    #[compile_once]
     pub async fn create(&self, spec: NetworkSpec) -> Result<Arc<Network>, Error> {
         self.complete("", |shared, _| async move { shared.create(spec).await }).await
     }
 
     /// Refused while containers run on the network. Stopped ones can start again when a network has its name.
+    #[compile_once]
     pub async fn remove(&self, network: &str) -> Result<(), Error> {
         self.complete(network, |shared, network| async move { shared.remove(&network).await }).await
     }

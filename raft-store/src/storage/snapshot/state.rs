@@ -1,6 +1,7 @@
 //! Converts the replicated state to records of a snapshot and back.
 
-use prost::Message;
+use prost::bytes::Bytes;
+use proto::Payload as _;
 use proto::store::snapshot_record::Kind;
 use proto::store::{Answered, LastAddress, SnapshotRecord};
 
@@ -13,13 +14,12 @@ use crate::state::machine::{Answer, ReplicatedState};
 const CHUNK_BYTES: usize = if cfg!(test) { 1 << 10 } else { 512 << 10 };
 
 pub(super) fn write(writer: &mut Writer, meta: &SnapshotMeta, state: &ReplicatedState) -> Result<(), Error> {
-    writer.push(
-        &record(Kind::Meta(raft_types::codec::put_snapshot_meta(meta))).encode_length_delimited_to_vec(),
-    )?;
     let mut chunk = Vec::with_capacity(CHUNK_BYTES);
+    put_record(&mut chunk, record(Kind::Meta(raft_types::codec::put_snapshot_meta(meta))));
+    writer.push(&chunk)?;
+    chunk.clear();
     for record in records(state) {
-        // A vector grows as needed.
-        record.encode_length_delimited(&mut chunk).expect("a vector has room");
+        put_record(&mut chunk, record);
         if chunk.len() >= CHUNK_BYTES {
             writer.push(&chunk)?;
             chunk.clear();
@@ -49,11 +49,25 @@ fn record(kind: Kind) -> SnapshotRecord {
     SnapshotRecord { kind: Some(kind) }
 }
 
+/// Each record is preceded by its length.
+fn put_record(chunk: &mut Vec<u8>, record: SnapshotRecord) {
+    let bytes = record.into_bytes();
+    prost::encode_length_delimiter(bytes.len(), chunk).expect("a vector has room");
+    chunk.extend_from_slice(&bytes);
+}
+
+fn take_record(chunk: &mut Bytes) -> Result<SnapshotRecord, Malformed> {
+    let length = prost::decode_length_delimiter(&mut *chunk).map_err(Malformed::bad)?;
+    if length > chunk.len() {
+        return Err(Malformed::bad("a record is cut off"));
+    }
+    SnapshotRecord::from_bytes(chunk.split_to(length)).map_err(Malformed::bad)
+}
+
 pub(super) fn read_meta(reader: &mut Reader) -> Result<SnapshotMeta, Error> {
     let path = reader.path().to_owned();
-    let chunk = reader.next()?.unwrap_or_default();
-    let record = SnapshotRecord::decode_length_delimited(&chunk[..]).map_err(Malformed::bad);
-    let meta = record.and_then(|record| match record.kind {
+    let mut chunk = Bytes::from(reader.next()?.unwrap_or_default());
+    let meta = take_record(&mut chunk).and_then(|record| match record.kind {
         Some(Kind::Meta(meta)) => raft_types::codec::get_snapshot_meta(meta),
         _ => Err(Malformed::Missing("meta")),
     });
@@ -65,9 +79,9 @@ pub(super) fn read(reader: &mut Reader) -> Result<(SnapshotMeta, ReplicatedState
     let meta = read_meta(reader)?;
     let mut state = ReplicatedState::default();
     while let Some(chunk) = reader.next()? {
-        let mut rest = &chunk[..];
+        let mut rest = Bytes::from(chunk);
         while !rest.is_empty() {
-            let record = SnapshotRecord::decode_length_delimited(&mut rest).map_err(Malformed::bad);
+            let record = take_record(&mut rest);
             record.and_then(|record| restore_record(&mut state, record)).map_err(Error::content(&path))?;
         }
     }

@@ -8,15 +8,12 @@ use bytes::Bytes;
 use engine::logs::live::STALL_TIMEOUT;
 use futures_util::FutureExt as _;
 use futures_util::future::FusedFuture as _;
+use proto::ByteStream;
 use proto::tunnel::MAX_CHUNK_BYTES;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
 
-pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
-
 pub struct Relay {
-    pub node: Box<dyn Connection>,
+    pub node: Box<dyn ByteStream>,
     /// The output that came with the node's answer.
     pub unread: Bytes,
 }

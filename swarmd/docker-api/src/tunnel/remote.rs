@@ -100,13 +100,13 @@ async fn pass(tunnel: Tunnel, method: &str, [kind, id, action]: [&str; 3], mut r
     let passed = head
         .body(body.unwrap_or_default())
         .map_err(|error| Error::invalid(format!("invalid request: {error}")))?;
-    match http_once::send(tunnel, passed).await.map_err(|error| broken(&error))? {
+    match http_once::send(Box::new(tunnel), passed).await.map_err(|error| broken(&error))? {
         Reply::Plain(response) => Ok(response),
         Reply::Upgraded { mut headers, connection, unread } => {
             let media_type = headers
                 .remove(header::CONTENT_TYPE)
                 .unwrap_or(HeaderValue::from_static("application/octet-stream"));
-            Ok(Relay { node: Box::new(connection), unread }.into_response(media_type, &request))
+            Ok(Relay { node: connection, unread }.into_response(media_type, &request))
         }
     }
 }
