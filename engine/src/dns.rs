@@ -6,6 +6,7 @@
 //!
 //! Invariant: once [`Resolver::stop_serving`] has returned, nothing here keeps the task's network namespace open.
 
+mod datagrams;
 mod encode;
 mod forward;
 #[cfg(any(test, feature = "fuzzing"))]

@@ -4,7 +4,6 @@
 //! or for the directory, gets a tokio task that this server owns. Their number is limited.
 
 use std::io;
-use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::ADDRESS;
+use super::datagrams;
 use super::encode::Transport;
 use super::forward::{Servers, SilentServers, Source, TIMEOUT, write_framed};
 use super::local_names::{LocalLookup, LocalNames};
@@ -137,17 +137,20 @@ async fn pause_after(server: &TaskServer, error: &io::Error) {
 /// Handles the queries that have arrived. The buffer is on the stack, so that a task without queries needs none.
 fn read_datagrams(server: &Arc<TaskServer>, socket: &Arc<UdpSocket>, waiting: &mut JoinSet<()>) {
     let mut buffer = [0; MAX_QUERY_BYTES];
-    for _ in 0..BATCH {
+    let mut replies = Vec::new();
+    for position in 0..BATCH {
         // An error is either that nothing has arrived, or `readable` returns it as well.
-        let Ok((length, client)) = socket.try_recv_from(&mut buffer) else { return };
+        let Ok((length, client)) = socket.try_recv_from(&mut buffer) else { break };
         let query = &buffer[..length];
         match server.next_step(query, Transport::Udp) {
-            NextStep::Reply(reply) => send(socket, &reply, client),
+            // A query usually comes alone, and its reply should not wait for the next read.
+            NextStep::Reply(reply) if position == 0 => datagrams::send(socket, &reply, client),
+            NextStep::Reply(reply) => replies.push((reply, client)),
             NextStep::Wait(permits) => {
                 let (server, socket, query) = (server.clone(), socket.clone(), query.to_vec());
                 waiting.spawn(async move {
                     if let Some(reply) = server.wait_for_reply(&query, Transport::Udp).await {
-                        send(&socket, &reply, client);
+                        datagrams::send(&socket, &reply, client);
                     }
                     drop(permits);
                 });
@@ -155,13 +158,7 @@ fn read_datagrams(server: &Arc<TaskServer>, socket: &Arc<UdpSocket>, waiting: &m
             NextStep::Ignore => {}
         }
     }
-}
-
-/// A client that gets no reply repeats the query, so errors are ignored.
-fn send(socket: &UdpSocket, reply: &[u8], client: SocketAddr) {
-    if let Err(error) = socket.try_send_to(reply, client) {
-        tracing::debug!(%client, %error, "cannot send a DNS reply");
-    }
+    datagrams::send_all(socket, &replies);
 }
 
 async fn serve_connection(server: Arc<TaskServer>, mut stream: TcpStream) {
