@@ -50,7 +50,6 @@ mod orphaned_task;
 mod placement;
 mod published_ports;
 pub mod reconcile;
-pub mod server;
 mod store_wait;
 pub mod validate;
 pub mod volume_affinity;

@@ -12,7 +12,7 @@ use engine::runtime::containerd::Containerd;
 use engine::runtime::{Controller, Runtime};
 use engine::{Engine, Owner};
 use identity::CertificateDir;
-use manager::server::serve_local;
+use identity::server::serve_local;
 use netdriver::Netdriver;
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use engine::events::Events;
 use futures_util::FutureExt as _;
+use identity::server::serve_nodes;
 use identity::{CertificateDir, Credentials, Dialer, Signers, listener};
 use manager::Manager;
-use manager::server::serve_nodes;
 use proto::model::NodeId;
 use proto::wire::raft_membership_client::RaftMembershipClient;
 use proto::wire::{JoinRequest, LeaveRequest};

@@ -20,6 +20,7 @@ use tonic::transport::{Channel, Endpoint, Uri};
 
 use crate::coalescing_writer::CoalescingWriter;
 use crate::credentials::Credentials;
+use crate::socket::CONNECTION_WINDOW_BYTES;
 use crate::{certificate_error, socket, tls};
 
 /// The time limit from resolving the name to the end of the handshake.
@@ -159,8 +160,7 @@ fn endpoint(uri: Uri) -> Endpoint {
         .http2_keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT)
         .keep_alive_while_idle(true)
-        // Each call has a window of its own. With a small one for the connection, calls that stall would block the others.
-        .initial_connection_window_size(i32::MAX.unsigned_abs())
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
 }
 
 async fn open(addr: &str) -> Result<TcpStream, Error> {

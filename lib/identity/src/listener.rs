@@ -1,4 +1,4 @@
-//! Accepts connections for `serve_with_incoming_shutdown` of tonic, and identifies the peer of each.
+//! Accepts connections for [`server`](crate::server), and identifies the peer of each.
 //!
 //! This module decides which peers pass the handshake; each request is authorised separately. Handshakes run side by
 //! side in tasks that end with the stream. Their time and number are limited. When there are too many, the oldest one

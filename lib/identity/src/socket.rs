@@ -1,9 +1,15 @@
-//! Options of TCP connections between nodes.
+//! Options of the connections between nodes.
 
 use std::io;
 
 use nix::sys::socket::{setsockopt, sockopt};
 use tokio::net::TcpStream;
+
+/// The HTTP/2 window for each connection: the largest one (RFC 9113, section 6.9.1).
+///
+/// The unread data of a stalled tunnel or log count against it. With the default, one of them would hold up all calls on its
+/// connection, among them heartbeats. The window of each call still bounds the memory.
+pub const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
 
 /// The seconds of silence before the first TCP probe, the seconds between probes, and their number. Together a peer
 /// that has vanished is noticed after 25 s.

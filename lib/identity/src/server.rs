@@ -8,8 +8,6 @@ use compile_once::compile_once;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use http::{Request, Response};
-use identity::Credentials;
-use identity::listener::{self, Io, Limits, NodeConnections};
 use tokio::net::{TcpListener, UnixListener};
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
@@ -17,11 +15,9 @@ use tonic::service::Routes;
 use tonic::transport::{Error, Server};
 use tower::util::BoxCloneService;
 
-/// The HTTP/2 window for each connection: the largest one (RFC 9113, section 6.9.1).
-///
-/// The unread data of a stalled tunnel or log count against it. With the default, one of them would hold up all calls on its
-/// connection, among them heartbeats. The window of each call still bounds the memory.
-pub const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
+use crate::Credentials;
+use crate::listener::{self, Io, Limits, NodeConnections};
+use crate::socket::CONNECTION_WINDOW_BYTES;
 
 /// The server pings a silent peer after the interval, and closes the connection if there is no answer within the
 /// timeout.
