@@ -8,7 +8,7 @@
 
 mod call_limits;
 pub(crate) mod caller;
-mod layer;
+mod guard;
 pub(crate) mod request_size;
 mod table;
 
@@ -16,7 +16,7 @@ use proto::model::{ClusterId, NodeId, Role};
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
-pub use layer::{Guard, layer};
+pub use guard::Guard;
 pub use table::{Callers, Rule, paths, rule};
 
 use identity::Peer;

@@ -44,6 +44,7 @@ mod logbroker;
 pub mod loops;
 mod managers;
 mod membership;
+mod middleware;
 mod node_requests;
 mod node_streams;
 mod orphaned_task;
@@ -56,7 +57,6 @@ pub mod volume_affinity;
 
 use std::sync::Arc;
 
-use axum::middleware::{from_fn, from_fn_with_state};
 use proto::model::{ClusterId, NodeId};
 use proto::network::confirmations_server::ConfirmationsServer;
 use proto::network::diagnosis_server::DiagnosisServer;
@@ -94,6 +94,7 @@ use logbroker::Logs;
 use loops::leader::ControlLoop;
 use managers::Connections;
 use membership::Membership;
+use middleware::Middleware;
 use node_requests::{NodeRequests, Registry, Tunnels};
 
 /// A client without a certificate can only request one, which takes some KiB.
@@ -116,7 +117,7 @@ pub struct Config {
 
 pub struct Manager {
     services: Services,
-    guard: access::Guard,
+    middleware: Arc<Middleware>,
     store: Store,
     tasks: TaskTracker,
     stop: CancellationToken,
@@ -185,6 +186,7 @@ impl Manager {
             liveness: LivenessServer::new(liveness::Listener(Arc::clone(&liveness))),
         };
         let guard = access::Guard::new(store.clone(), cluster);
+        let middleware = Arc::new(Middleware { guard, store: store.clone() });
 
         let token = stop.clone();
         tasks.spawn(async move { dispatcher_tasks.run(&token).await });
@@ -196,7 +198,7 @@ impl Manager {
         tasks.spawn(async move { liveness.run(&liveness_store, &connections, &*ping, &token).await });
         tasks.spawn(loops::leader::run(store.clone(), store.clock(), control_loops(&store), stop.clone()));
         tasks.close();
-        Self { services, guard, store, tasks, stop }
+        Self { services, middleware, store, tasks, stop }
     }
 
     /// The services for other nodes, over TLS.
@@ -217,7 +219,7 @@ impl Manager {
             .add_service(services.membership.clone())
             .add_service(services.liveness.clone())
             .add_service(self.store.raft_service(access::caller::sender));
-        self.guarded(routes)
+        self.middleware.wrap(routes)
     }
 
     /// The services for clients on this machine, over the unix socket.
@@ -229,19 +231,7 @@ impl Manager {
             .add_service(services.ca.clone())
             .add_service(services.node_requests.clone())
             .add_service(services.logs.clone());
-        self.guarded(routes)
-    }
-
-    fn guarded(&self, routes: Routes) -> Routes {
-        let consistency = from_fn_with_state(self.store.clone(), api::consistency::layer);
-        let access = from_fn_with_state(self.guard.clone(), access::layer);
-        // The layer that is added last sees a call first.
-        let router = routes
-            .into_axum_router()
-            .layer(consistency)
-            .layer(from_fn(access::request_size::layer))
-            .layer(access);
-        Routes::from(router).prepare()
+        self.middleware.wrap(routes)
     }
 
     /// Ends sessions and loops and waits for them. Nodes move to other managers.

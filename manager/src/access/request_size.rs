@@ -6,8 +6,6 @@
 
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
-use axum::middleware::Next;
-use axum::response::Response;
 use tonic::Status;
 
 use crate::error::Error;
@@ -23,22 +21,19 @@ const WITH_FILES: [&str; 2] = ["Secret", "Config"];
 /// gRPC puts a flag and the length before each message.
 const PREFIX_BYTES: usize = 5;
 
-/// The layer, in the form that `axum::middleware` takes.
-pub async fn layer(request: Request, next: Next) -> Response {
+/// Returns the request unchanged, unless it is too large.
+pub async fn check(request: Request) -> Result<Request, Status> {
     let path = request.uri().path();
     if !SERVICES.iter().any(|name| path.starts_with(name))
         || WITH_FILES.iter().any(|name| path.ends_with(name))
     {
-        return next.run(request).await;
+        return Ok(request);
     }
     let (head, body) = request.into_parts();
-    match check(body).await {
-        Ok(body) => next.run(Request::from_parts(head, body)).await,
-        Err(refusal) => refusal.into_http(),
-    }
+    Ok(Request::from_parts(head, check_body(body).await?))
 }
 
-async fn check(body: Body) -> Result<Body, Status> {
+async fn check_body(body: Body) -> Result<Body, Status> {
     let too_large =
         |_| Status::out_of_range(format!("the request is cut off, or has more than {MAX_BYTES} bytes"));
     let bytes = to_bytes(body, PREFIX_BYTES + MAX_BYTES).await.map_err(too_large)?;

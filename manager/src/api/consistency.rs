@@ -1,11 +1,11 @@
 //! Read consistency: brings the store up to date before a call that requests a linearizable read, and marks answers
 //! that may be stale.
 //!
-//! This layer runs after the access table, so only permitted calls cause a round of messages between the managers.
+//! This step runs after the access table, so only permitted calls cause a round of messages between the managers.
 //!
 //! Invariant: if an answer of `Control` has no mark, its manager was in contact with a leader, or led a majority.
 
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::Response;
 use http::HeaderValue;
@@ -18,17 +18,14 @@ use crate::error::Error;
 /// The service whose answers are shown to users. Only they are marked.
 const CONTROL: &str = "/docker.swarmkit.v1.Control/";
 
-/// The layer, in the form that `axum::middleware` takes.
-pub async fn layer(State(store): State<Store>, request: Request, next: Next) -> Response {
-    if let Err(refusal) = prepare(&store, request.headers().get(ASKED)).await {
-        return refusal.into_http();
-    }
+pub async fn serve(store: &Store, request: Request, next: Next) -> Result<Response, Status> {
+    prepare(store, request.headers().get(ASKED)).await?;
     let is_control = request.uri().path().starts_with(CONTROL);
     let mut response = next.run(request).await;
     if is_control && store.leadership().borrow().leader.is_none() {
         response.headers_mut().insert(STALE, HeaderValue::from_static(NO_QUORUM));
     }
-    response
+    Ok(response)
 }
 
 /// Waits until the store may answer with the requested consistency.

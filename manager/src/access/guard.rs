@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{Request, State};
-use axum::middleware::Next;
+use axum::extract::Request;
 use axum::response::Response;
 use identity::{Connection, Peer};
 use proto::model::{ClusterId, NodeId, Role};
@@ -15,16 +14,10 @@ use super::call_limits::{ANONYMOUS_CALL_TIMEOUT, CallLimits};
 use super::{Denied, caller, check, check_member};
 use crate::store_wait::until_found;
 
-/// The layer, in the form that `axum::middleware` takes.
-pub async fn layer(State(guard): State<Guard>, request: Request, next: Next) -> Response {
-    guard.call(request, next).await.unwrap_or_else(Status::into_http)
-}
-
 /// A node that is not in the replica may have just been admitted by another manager. Its call waits this long for the
 /// replica to catch up.
 const REPLICA_LAG: Duration = Duration::from_secs(2);
 
-#[derive(Clone)]
 pub struct Guard {
     store: Store,
     cluster: Arc<ClusterId>,
@@ -36,7 +29,15 @@ impl Guard {
         Self { store, cluster: Arc::new(cluster), limits: CallLimits::default() }
     }
 
-    async fn call(&self, request: Request, next: Next) -> Result<Response, Status> {
+    /// Passes the request to `serve` if its sender may make the call.
+    pub async fn call<F>(
+        &self,
+        request: Request,
+        serve: impl FnOnce(Request) -> F,
+    ) -> Result<Response, Status>
+    where
+        F: Future<Output = Result<Response, Status>>,
+    {
         let peer = Peer::of(request.extensions()).clone();
         let _call =
             self.limits.begin(&peer, Connection::of(request.extensions()).and_then(caller::address))?;
@@ -44,12 +45,12 @@ impl Guard {
             tracing::debug!(%denied, "refused a call");
             return Err(denied.into());
         }
-        let call = next.run(request);
+        let call = serve(request);
         if peer != Peer::Anonymous {
-            return Ok(call.await);
+            return call.await;
         }
         let late = |_| Status::deadline_exceeded("the call took too long");
-        tokio::time::timeout(ANONYMOUS_CALL_TIMEOUT, call).await.map_err(late)
+        tokio::time::timeout(ANONYMOUS_CALL_TIMEOUT, call).await.map_err(late)?
     }
 
     async fn admit(&self, path: &str, peer: &Peer) -> Result<(), Denied> {
