@@ -65,8 +65,7 @@ pub fn reply<'a>(
     reply.resize(HEADER_BYTES, 0);
     let question = &query.queries[0];
     put_name(&mut reply, &question.name);
-    put_word(&mut reply, question.query_type.into());
-    put_word(&mut reply, question.query_class.into());
+    put_words(&mut reply, [question.query_type.into(), question.query_class.into()]);
 
     let max_bytes = max_reply_bytes(query, transport) - OPT_BYTES;
     let (mut count, mut is_truncated) = (0, false);
@@ -117,11 +116,9 @@ fn put_answer(out: &mut Vec<u8>, answer: &Answer<'_>) {
 }
 
 fn put_record(out: &mut Vec<u8>, name: &[u8], kind: RecordType, class: u16, ttl: u32, data: &[u8]) {
+    let length = u16::try_from(data.len()).expect("a name has at most 255 bytes");
     out.extend_from_slice(name);
-    put_word(out, kind.into());
-    put_word(out, class);
-    out.extend_from_slice(&ttl.to_be_bytes());
-    put_word(out, u16::try_from(data.len()).expect("a name has at most 255 bytes"));
+    put_words(out, [kind.into(), class, (ttl >> 16) as u16, ttl as u16, length]);
     out.extend_from_slice(data);
 }
 
@@ -133,8 +130,8 @@ fn put_name(out: &mut Vec<u8>, name: &Name) {
     out.extend_from_slice(&ROOT_NAME);
 }
 
-fn put_word(out: &mut Vec<u8>, word: u16) {
-    out.extend_from_slice(&word.to_be_bytes());
+fn put_words<const N: usize>(out: &mut Vec<u8>, words: [u16; N]) {
+    out.extend_from_slice(words.map(u16::to_be_bytes).as_flattened());
 }
 
 #[cfg(test)]
