@@ -39,7 +39,7 @@ macro_rules! payload {
 }
 pub(crate) use payload;
 
-// The stored messages. `build.rs` adds those of requests and responses.
+// Stored messages are listed here. `build.rs` implements the trait for requests and responses.
 payload!(crate::store::Proposal);
 payload!(crate::store::SnapshotRecord);
 payload!(crate::wire::Task);

@@ -4,7 +4,7 @@
 //! that one cannot replace another.
 //!
 //! The cipher is ring's ChaCha20-Poly1305, which TLS uses too, with the derived key of draft-irtf-cfrg-xchacha-03. Every entry of
-//! Raft's log is sealed, and the crate `chacha20poly1305` is much slower with such short texts.
+//! Raft's log is sealed, and ring needs less CPU time for that than the crate `chacha20poly1305`.
 
 use chacha20::{R20, hchacha};
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
