@@ -63,9 +63,8 @@ pub struct Tables {
     index: u64,
     mark: u64,
     objects: Objects,
-    service_names: OrdMap<Text, ServiceId>,
-    /// By their names in lower case. Earlier versions allowed names that differ only in case.
-    services_by_dns_name: Index<Text, ServiceId>,
+    /// The names are in lower case. Earlier versions allowed names that differ only in case, so one can occur twice.
+    service_names: OrdSet<(Text, ServiceId)>,
     network_names: OrdMap<Text, NetworkId>,
     services_by_network: Index<NetworkId, ServiceId>,
     tasks_by_service: Index<ServiceId, (Slot, TaskId)>,
@@ -157,7 +156,7 @@ impl Tables {
     }
 
     pub fn service_by_name(&self, name: &str) -> Option<&Arc<Service>> {
-        self.objects.services.get(self.service_names.get(name)?)
+        self.services_by_dns_name(name).find(|service| service.name() == name)
     }
 
     /// The services whose name is this one in any letter case.
@@ -165,8 +164,9 @@ impl Tables {
         &'a self,
         name: &str,
     ) -> impl Iterator<Item = &'a Arc<Service>> + use<'a> {
-        let ids = self.services_by_dns_name.get(&dns_name(name)).into_iter().flatten();
-        ids.filter_map(|id| self.objects.services.get(id))
+        let name = dns_name(name);
+        let names = self.service_names.range((name.clone(), ServiceId::from(""))..);
+        names.take_while(move |(found, _)| *found == name).filter_map(|(_, id)| self.service(id))
     }
 
     pub fn services_by_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Arc<Service>> {

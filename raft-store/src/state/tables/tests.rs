@@ -101,7 +101,6 @@ fn recomputed(tables: &Tables) -> Tables {
 fn assert_same_indexes(kept: &Tables, anew: &Tables) {
     assert!(kept.diff(anew).is_empty());
     assert_eq!(kept.service_names, anew.service_names);
-    assert!(kept.services_by_dns_name.pairs().eq(anew.services_by_dns_name.pairs()));
     assert_eq!(kept.task_memory, anew.task_memory);
     assert_eq!(kept.network_names, anew.network_names);
     assert!(kept.services_by_network.pairs().eq(anew.services_by_network.pairs()));
@@ -141,13 +140,27 @@ fn assert_invariants(tables: &Tables) {
     }
     let vnis: Vec<_> = tables.networks().filter_map(|n| n.vni()).collect();
     assert_eq!(vnis.len(), tables.vnis.len());
-    assert_eq!(tables.service_names.len(), tables.objects.services.len());
+    assert!(tables.services().all(|service| tables.service_by_name(service.name()) == Some(service)));
     assert_eq!(tables.network_names.len(), tables.objects.networks.len());
     for service in tables.services() {
         for network in networks_of_service(service) {
             assert!(tables.network(network).is_some(), "{network} of {} is gone", service.id);
         }
     }
+}
+
+#[test]
+fn names_that_differ_only_in_case_belong_to_different_services() {
+    let mut state = ReplicatedState::default();
+    let steps = ["we", "Web", "web", "web2"].map(|name| Step::Put(make::service(name, &[]).into()));
+    apply(&mut state, &steps, 1);
+    assert_invariants(&state.tables);
+    assert_eq!(state.tables.service_by_name("WEB"), None);
+    assert!(state.tables.services_by_dns_name("WEB").map(|service| service.name()).eq(["Web", "web"]));
+
+    apply(&mut state, &[Step::Remove(ObjectId::Service("web".into()))], 2);
+    assert_eq!(state.tables.service_by_name("web"), None);
+    assert!(state.tables.services_by_dns_name("web").map(|service| service.name()).eq(["Web"]));
 }
 
 proptest! {

@@ -50,9 +50,8 @@ impl Rules for Service {
     }
 
     fn add_to_indexes(&self, tables: &mut Tables) {
-        tables.service_names.insert(self.name().into(), self.id.clone());
+        tables.service_names.insert((dns_name(self.name()), self.id.clone()));
         tables.task_memory += TaskMemory::of(&self.spec);
-        tables.services_by_dns_name.insert(&dns_name(self.name()), self.id.clone());
         for network in networks(self) {
             tables.services_by_network.insert(network, self.id.clone());
         }
@@ -65,11 +64,8 @@ impl Rules for Service {
     }
 
     fn remove_from_indexes(&self, tables: &mut Tables) {
-        if tables.service_names.get(self.name()) == Some(&self.id) {
-            tables.service_names.remove(self.name());
-        }
+        tables.service_names.remove(&(dns_name(self.name()), self.id.clone()));
         tables.task_memory -= TaskMemory::of(&self.spec);
-        tables.services_by_dns_name.remove(&dns_name(self.name()), &self.id);
         for network in networks(self) {
             tables.services_by_network.remove(network, &self.id);
         }
@@ -82,11 +78,11 @@ impl Rules for Service {
     }
 
     fn check_unique(&self, tables: &Tables) -> Check {
-        if let Some(by) = tables.service_names.get(self.name()) {
+        if let Some(by) = tables.service_by_name(self.name()) {
             return Err(Violation::NameTaken {
                 kind: Kind::Service,
                 name: self.name().into(),
-                by: by.into(),
+                by: ObjectId::from(&by.id),
             });
         }
         for (port, own) in ports(self) {
