@@ -64,6 +64,8 @@ async fn restore(context: &Arc<Context>, settings: RestoreSettings, backup: Back
     // Comes before the replica, so that no data of a locked swarm is ever on this disk unsealed.
     let unlock_key = cluster.unlock_key.as_ref().and_then(|key| UnlockKey::from_bytes(key.expose()).ok());
     context.certificates.seal(unlock_key, cluster.meta.version)?;
+    // The store reads its own copy of the state, so keeping this one would double the memory.
+    drop(view);
     let local_node = begin::local_node(context, &record, &credentials);
     let (addr, certificate) = (record.advertise.to_string(), identity.certificate().pem().into());
     let hostname = context.settings.hostname.clone();
