@@ -39,6 +39,10 @@ pub(crate) fn check_new_manager(tables: &Tables, name: &str, has: Capabilities) 
     if !has.has(Capability::Manager) {
         return Err(Error::Precondition(format!("node {name} {DOCKER_CANNOT_MANAGE}")));
     }
+    // Finding the needs reads every service.
+    if has.lacks(Capabilities::OWN).is_none() {
+        return Ok(());
+    }
     let missing = has.lacks(needs::to_manage(tables));
     missing.map_or(Ok(()), |missing| Err(Error::Precondition(must_upgrade("node", name, missing))))
 }
