@@ -9,7 +9,6 @@
 //! refused, and a sealed file cannot be read without its passphrase. The check distinguishes a wrong passphrase from
 //! damage.
 
-use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -92,33 +91,24 @@ impl Backup {
         View::from(self.initial.state.tables.clone())
     }
 
-    /// Writes a backup of `store`, sealed if the passphrase is not empty. `scratch` is a directory for the use of this
-    /// call, which makes it and removes it.
+    /// Writes a backup of `store`, sealed if the passphrase is not empty. It needs no space on the manager's disk.
     ///
     /// # Errors
-    /// A file cannot be written.
-    pub fn write(store: &Store, passphrase: &str, scratch: &Path, out: &mut impl Write) -> Result<(), Error> {
+    /// Writing to `out` fails.
+    pub fn write(store: &Store, passphrase: &str, out: &mut dyn Write) -> io::Result<()> {
         let (view, term, now) = (store.view(), store.term(), store.now());
         let head = head(passphrase, now);
         let derived = DerivedKey::of(&head, passphrase);
-        let scratch = ScratchDir::make(scratch)?;
-        let snapshots = Snapshots::new(&scratch.0, derived.key())?;
         let state = ReplicatedState { tables: Tables::clone(&view), ..ReplicatedState::default() };
         let last_log_id = Some(log_id(term, view.index()));
         let meta = SnapshotMeta { last_log_id, ..SnapshotMeta::default() };
-        snapshots.keep(&meta, snapshots.build(&meta, &state)?, 0)?;
-        let path = scratch.file(&meta);
-        let mut file = File::open(&path).map_err(at(&path))?;
-        let mut copy = || {
-            out.write_all(&head)?;
-            out.write_all(derived.check())?;
-            io::copy(&mut file, out)
-        };
-        copy().map_err(at(&path))?;
-        Ok(())
+        out.write_all(&head)?;
+        out.write_all(derived.check())?;
+        snapshot::stream(&derived.key(), &meta, &state, out)
     }
 
-    /// Reads a backup. `passphrase` is empty if there is none.
+    /// Reads a backup. `passphrase` is empty if there is none. `scratch` is a directory for the use of this call, which
+    /// makes it and removes it.
     ///
     /// # Errors
     /// The file is no backup, is damaged, or was sealed with another passphrase.
@@ -136,7 +126,7 @@ impl Backup {
             return Err(if sealed(&head) { Error::Passphrase } else { Error::Damaged });
         }
         let scratch = ScratchDir::make(scratch)?;
-        let path = scratch.file(&SnapshotMeta::default());
+        let path = scratch.0.join(snapshot::file_name(&SnapshotMeta::default()));
         copy(from, &path).map_err(at(&path))?;
         let snapshots = Snapshots::new(&scratch.0, derived.key())?;
         let LoadedSnapshot { meta, state, .. } = snapshots.load(0..0)?.ok_or(Error::Damaged)?;
@@ -227,10 +217,6 @@ impl ScratchDir {
         Ok(scratch)
     }
 
-    fn file(&self, meta: &SnapshotMeta) -> PathBuf {
-        self.0.join(snapshot::file_name(meta))
-    }
-
     fn remove(&self) {
         if let Err(error) = std::fs::remove_dir_all(&self.0)
             && error.kind() != io::ErrorKind::NotFound
@@ -260,7 +246,7 @@ mod tests {
         };
         store.update(create).await.unwrap();
         let (dir, mut out) = (tempfile::tempdir().unwrap(), Vec::new());
-        Backup::write(&store, passphrase, &dir.path().join("scratch"), &mut out).unwrap();
+        Backup::write(&store, passphrase, &mut out).unwrap();
         (dir, out)
     }
 

@@ -3,7 +3,7 @@
 //! The store defines the format. Snapshots are written and read on a thread of their own and one at a time, as each may
 //! take hundreds of megabytes. When the daemon stops, it aborts these threads and waits for them.
 
-use std::io::{self, BufWriter, Read, Write};
+use std::io::{self, Read, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use zeroize::Zeroizing;
 
 use crate::error::Error;
 
-/// The size of a part.
+/// The largest size of a part.
 const PART_BYTES: usize = 256 << 10;
 /// The number of parts that are buffered between the thread and the client.
 const BUFFERED_PARTS: usize = 8;
@@ -57,21 +57,23 @@ impl Snapshots {
 
     /// Begins to write a snapshot of `store`.
     pub async fn save(&self, store: Store, passphrase: Zeroizing<String>) -> Parts {
+        self.send(move |out| Backup::write(&store, &passphrase, out)).await
+    }
+
+    /// Sends the output of `write`. The stream ends with an error unless it is complete.
+    async fn send(&self, write: impl FnOnce(&mut Outgoing) -> io::Result<()> + Send + 'static) -> Parts {
         let (parts, stream) = mpsc::channel(BUFFERED_PARTS);
-        let (lock, scratch) = (self.lock().await, self.scratch.clone());
-        let outgoing = Outgoing { parts: parts.clone(), stop: self.stop.clone(), runtime: Handle::current() };
+        // A slow client leaves no other room in the channel.
+        let room_for_error = parts.clone().try_reserve_owned().expect("a new channel is empty");
+        let lock = self.lock().await;
+        let mut outgoing = Outgoing { parts, stop: self.stop.clone(), runtime: Handle::current() };
         // The thread ends with the stream at the latest, since it cannot send any more then.
         self.threads.spawn_blocking(move || {
             let _lock = lock;
-            let mut out = BufWriter::with_capacity(PART_BYTES, outgoing);
-            let written = Backup::write(&store, &passphrase, &scratch, &mut out);
-            let flushed = written
-                .map_err(Error::from)
-                .map_err(Status::from)
-                .and_then(|()| out.flush().map_err(|error| Status::internal(error.to_string())));
-            if let Err(status) = flushed {
-                // If this fails, the client has gone or does not read.
-                let _ = parts.try_send(Err(status));
+            if write(&mut outgoing).is_err() {
+                room_for_error.send(Err(Status::aborted(
+                    "swarmd stopped before the snapshot was complete: save it again",
+                )));
             }
         });
         ReceiverStream::new(stream)
@@ -131,6 +133,7 @@ struct Outgoing {
 
 impl Write for Outgoing {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        let data = &data[..data.len().min(PART_BYTES)];
         let part = SaveSnapshotResponse { data: data.to_vec() };
         let sent = self.runtime.block_on(self.stop.run_until_cancelled(self.parts.send(Ok(part))));
         match sent {
@@ -166,24 +169,26 @@ impl Read for Incoming {
 
 #[cfg(test)]
 mod tests {
+    use tokio::sync::oneshot;
+    use tokio_stream::StreamExt as _;
+
     use super::*;
 
     #[tokio::test]
-    async fn a_client_that_does_not_read_does_not_block_a_shutdown() {
+    async fn a_slow_client_does_not_block_a_shutdown_and_learns_that_its_snapshot_is_incomplete() {
         let stop = CancellationToken::new();
         let snapshots = Snapshots::new(PathBuf::new(), stop.clone());
-        let (parts, _nobody_reads) = mpsc::channel(1);
-        let runtime = Handle::current();
-        let mut outgoing = Outgoing { parts, stop: stop.clone(), runtime };
-        let writing = snapshots.threads.spawn_blocking(move || {
-            let mut written = 0;
-            while outgoing.write(&[0; 16]).is_ok() {
-                written += 1;
-            }
-            written
-        });
+        let (filled, full) = oneshot::channel();
+        let write = move |out: &mut Outgoing| {
+            out.write_all(&vec![0; out.parts.capacity() * PART_BYTES])?;
+            filled.send(out.parts.capacity()).unwrap();
+            out.write_all(b"more")
+        };
+        let parts = snapshots.send(write).await;
+        assert_eq!(full.await, Ok(0));
         stop.cancel();
         snapshots.wait().await;
-        assert!(writing.await.unwrap() <= 1);
+        let end = parts.collect::<Result<Vec<_>, _>>().await.err();
+        assert_eq!(end.map(|status| status.code()), Some(tonic::Code::Aborted));
     }
 }

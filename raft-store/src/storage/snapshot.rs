@@ -14,6 +14,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 
+use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -49,7 +50,7 @@ impl Error {
     }
 }
 
-impl From<Error> for std::io::Error {
+impl From<Error> for io::Error {
     fn from(error: Error) -> Self {
         match error {
             Error::Disk(error) => Self::new(error.source.kind(), format!("{error}: {}", error.source)),
@@ -130,7 +131,7 @@ impl Snapshots {
     /// Writes a snapshot, which is durable once this returns. It is not used before `keep`.
     pub(crate) fn build(&self, meta: &SnapshotMeta, state: &ReplicatedState) -> Result<SnapshotFile, Error> {
         let mut writer = self.writer()?;
-        state::write(&mut writer, meta, state)?;
+        state::chunks(meta, state).try_for_each(|chunk| writer.push(&chunk))?;
         writer.finish()
     }
 
@@ -189,6 +190,16 @@ impl Snapshots {
         paths.retain(|path| index_of(path).is_some());
         Ok(paths)
     }
+}
+
+/// Writes the bytes of a snapshot file to `out`, without using the disk.
+pub(crate) fn stream(
+    key: &DataKey,
+    meta: &SnapshotMeta,
+    state: &ReplicatedState,
+    out: &mut dyn io::Write,
+) -> io::Result<()> {
+    file::Encoder::new(key).stream(state::chunks(meta, state), out)
 }
 
 /// The file extension of a damaged snapshot, which is removed once there is a newer one.

@@ -194,7 +194,7 @@ async fn the_largest_configs_pass_through_followers_snapshots_and_backups() {
         assert_eq!(late.store.view().data_object(&id.into()).unwrap().spec, large("site", revision).spec);
     }
     let (mut file, scratch) = (Vec::new(), dir.path().join("scratch"));
-    Backup::write(&late.store, "", &scratch, &mut file).unwrap();
+    Backup::write(&late.store, "", &mut file).unwrap();
     let restored = Backup::read(&mut &file[..], "", &scratch).unwrap().view();
     assert_eq!(restored.data_by_name(DataKind::Config, "site").unwrap().spec, large("site", 2).spec);
 }

@@ -86,7 +86,7 @@ async fn a_swarm_is_restored_from_a_backup() {
     let managers = group(dir.path(), &["a"]).await;
     create_node(&managers[0].store, "n1").await;
     let (mut out, scratch) = (Vec::new(), dir.path().join("scratch"));
-    Backup::write(&managers[0].store, "secret", &scratch, &mut out).unwrap();
+    Backup::write(&managers[0].store, "secret", &mut out).unwrap();
     create_node(&managers[0].store, "later").await;
 
     let backup = Backup::read(&mut &out[..], "secret", &scratch).unwrap();
@@ -109,7 +109,7 @@ async fn a_later_restore_has_higher_indexes() {
     let managers = group(dir.path(), &["a"]).await;
     create_node(&managers[0].store, "n1").await;
     let (mut out, scratch) = (Vec::new(), dir.path().join("scratch"));
-    Backup::write(&managers[0].store, "", &scratch, &mut out).unwrap();
+    Backup::write(&managers[0].store, "", &mut out).unwrap();
     let mut reached = managers[0].store.view().index();
     for name in ["x", "y", "z"] {
         let backup = Backup::read(&mut &out[..], "", &scratch).unwrap();

@@ -96,46 +96,35 @@ fn purpose(frame: u64, last: bool) -> [u8; 16] {
     purpose
 }
 
-pub(crate) struct Writer {
-    /// The new file, which is removed unless it is finished.
-    target: SnapshotFile,
-    /// The frames that are not written yet.
-    pending: Vec<u8>,
-    /// The offset at which they will be written.
-    offset: u64,
+/// Turns chunks into the bytes of a snapshot file.
+pub(super) struct Encoder {
     key: Arc<KeyRing>,
     frame: u64,
+    /// The bytes that are not written yet.
+    pending: Vec<u8>,
 }
 
-impl Writer {
-    pub(super) fn create(dir: &Path, key: &DataKey) -> Result<Self, Error> {
-        let path = dir.join(format!("snapshot-{:016x}.tmp", random::<u64>()));
-        let file = Arc::new(disk::create(&path).map_err(at(&path))?);
-        let key = key.pinned();
-        let (keys, epoch) = (copied(&key), key.epoch());
-        let target = SnapshotFile { path, file, temporary: true, keys, epoch };
-        let pending = [&MAGIC[..], &FORMAT.to_le_bytes()].concat();
-        Ok(Self { target, pending, offset: 0, key, frame: 0 })
+impl Encoder {
+    pub(super) fn new(key: &DataKey) -> Self {
+        Self { key: key.pinned(), frame: 0, pending: [&MAGIC[..], &FORMAT.to_le_bytes()].concat() }
     }
 
-    /// Returns the epoch of the data key that encrypts the file.
-    pub(crate) fn epoch(&self) -> u64 {
-        self.key.epoch()
+    /// Writes the chunks to `out` as a whole file.
+    pub(super) fn stream(
+        mut self,
+        chunks: impl Iterator<Item = Vec<u8>>,
+        out: &mut dyn io::Write,
+    ) -> io::Result<()> {
+        for chunk in chunks {
+            self.put(&chunk, false);
+            out.write_all(&self.pending)?;
+            self.pending.clear();
+        }
+        self.put(&[], true);
+        out.write_all(&self.pending)
     }
 
-    pub(crate) fn push(&mut self, chunk: &[u8]) -> Result<(), Error> {
-        self.put(chunk, false)
-    }
-
-    /// Finishes the file, which is durable once this returns.
-    pub(crate) fn finish(mut self) -> Result<SnapshotFile, Error> {
-        self.put(&[], true)?;
-        self.write()?;
-        disk::sync(&self.target.file, &self.target.path).map_err(at(&self.target.path))?;
-        Ok(self.target)
-    }
-
-    fn put(&mut self, chunk: &[u8], last: bool) -> Result<(), Error> {
+    fn put(&mut self, chunk: &[u8], last: bool) {
         let body = self.key.seal(&purpose(self.frame, last), chunk);
         let length = u32::try_from(body.len()).expect("chunks are bounded far below 4 GiB");
         let checksum = crc32fast::hash(&body);
@@ -143,14 +132,50 @@ impl Writer {
         self.pending.extend_from_slice(&length.to_le_bytes());
         self.pending.extend_from_slice(&checksum.to_le_bytes());
         self.pending.extend_from_slice(&body);
-        if self.pending.len() < WRITE_BYTES { Ok(()) } else { self.write() }
+    }
+}
+
+pub(crate) struct Writer {
+    /// The new file, which is removed unless it is finished.
+    target: SnapshotFile,
+    encoder: Encoder,
+    /// The offset at which the pending bytes will be written.
+    offset: u64,
+}
+
+impl Writer {
+    pub(super) fn create(dir: &Path, key: &DataKey) -> Result<Self, Error> {
+        let path = dir.join(format!("snapshot-{:016x}.tmp", random::<u64>()));
+        let file = Arc::new(disk::create(&path).map_err(at(&path))?);
+        let encoder = Encoder::new(key);
+        let (keys, epoch) = (copied(&encoder.key), encoder.key.epoch());
+        let target = SnapshotFile { path, file, temporary: true, keys, epoch };
+        Ok(Self { target, encoder, offset: 0 })
+    }
+
+    /// Returns the epoch of the data key that encrypts the file.
+    pub(crate) fn epoch(&self) -> u64 {
+        self.target.epoch
+    }
+
+    pub(crate) fn push(&mut self, chunk: &[u8]) -> Result<(), Error> {
+        self.encoder.put(chunk, false);
+        if self.encoder.pending.len() < WRITE_BYTES { Ok(()) } else { self.write() }
+    }
+
+    /// Finishes the file, which is durable once this returns.
+    pub(crate) fn finish(mut self) -> Result<SnapshotFile, Error> {
+        self.encoder.put(&[], true);
+        self.write()?;
+        disk::sync(&self.target.file, &self.target.path).map_err(at(&self.target.path))?;
+        Ok(self.target)
     }
 
     fn write(&mut self) -> Result<(), Error> {
-        let written: io::Result<()> = self.target.file.write_all_at(&self.pending, self.offset);
-        written.map_err(at(&self.target.path))?;
-        self.offset += self.pending.len() as u64;
-        self.pending.clear();
+        let pending = &mut self.encoder.pending;
+        self.target.file.write_all_at(pending, self.offset).map_err(at(&self.target.path))?;
+        self.offset += pending.len() as u64;
+        pending.clear();
         Ok(())
     }
 }

@@ -5,7 +5,7 @@ use proto::Payload as _;
 use proto::store::snapshot_record::Kind;
 use proto::store::{Answered, LastAddress, SnapshotRecord};
 
-use super::{Error, Reader, Writer};
+use super::{Error, Reader};
 use crate::raft_types::{self, SnapshotMeta};
 use crate::state::codec::{self, Malformed};
 use crate::state::machine::{Answer, ReplicatedState};
@@ -13,19 +13,22 @@ use crate::state::machine::{Answer, ReplicatedState};
 /// The size of a chunk of records. In unit tests it is so small that every snapshot has several.
 const CHUNK_BYTES: usize = if cfg!(test) { 1 << 10 } else { 512 << 10 };
 
-pub(super) fn write(writer: &mut Writer, meta: &SnapshotMeta, state: &ReplicatedState) -> Result<(), Error> {
-    let mut chunk = Vec::with_capacity(CHUNK_BYTES);
-    put_record(&mut chunk, record(Kind::Meta(raft_types::codec::put_snapshot_meta(meta))));
-    writer.push(&chunk)?;
-    chunk.clear();
-    for record in records(state) {
-        put_record(&mut chunk, record);
-        if chunk.len() >= CHUNK_BYTES {
-            writer.push(&chunk)?;
-            chunk.clear();
+/// The first chunk holds only the metadata.
+pub(super) fn chunks(meta: &SnapshotMeta, state: &ReplicatedState) -> impl Iterator<Item = Vec<u8>> {
+    let mut first = Vec::new();
+    put_record(&mut first, record(Kind::Meta(raft_types::codec::put_snapshot_meta(meta))));
+    let mut records = records(state).fuse();
+    let rest = std::iter::from_fn(move || {
+        // The last record exceeds the size.
+        let mut chunk = Vec::with_capacity(2 * CHUNK_BYTES);
+        while chunk.len() < CHUNK_BYTES
+            && let Some(record) = records.next()
+        {
+            put_record(&mut chunk, record);
         }
-    }
-    writer.push(&chunk)
+        (!chunk.is_empty()).then_some(chunk)
+    });
+    std::iter::once(first).chain(rest)
 }
 
 fn records(state: &ReplicatedState) -> impl Iterator<Item = SnapshotRecord> {
