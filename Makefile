@@ -91,7 +91,7 @@ machine: build ## Use the Debian package on an emulated Debian 13 server: system
 	scripts/machine/run $(lastword $(FROM))
 
 # The engine's tests with a real containerd, and the stories about containers, mounts, exec and restarts.
-RUNTIME_TESTS := binary(runtime) | package(e2e) & test(/^(endurance|health|local_containers|local_processes|restart)::|^side_by_side::(on_one_host|with_secrets)/)
+RUNTIME_TESTS := binary(runtime) | package(e2e) & test(/^(services::(endurance|health)|local::(containers|processes)|swarm::restart)::|^side_by_side::(on_one_host|with_secrets)/)
 
 .PHONY: runtimes
 runtimes: build ## Test containers with containerd 1.7 and 2, the newest runc, and crun (needs nextest and micromamba)

@@ -1,13 +1,18 @@
-//! Services with secrets, volumes and schedules, and the commands that reach into their tasks.
+//! Services and their tasks: placement, health, secrets, volumes, schedules, and the commands that reach into tasks.
 //!
-//! The public functions of the modules below run side by side in `shared`, on the managers h1 and h2 and the worker h3.
+//! The public functions of the modules below share a swarm, which `side_by_side` forms.
 
+mod endurance;
 pub mod everyday;
+mod health;
 pub mod jobs;
+pub mod placement;
 pub mod reach;
 mod real_software;
+pub mod registry;
 pub mod secrets;
 pub mod stacks;
+pub mod tasks;
 pub mod text;
 pub mod volumes;
 

@@ -7,9 +7,10 @@ use std::thread;
 
 use e2e::Lab;
 
-use crate::published_ports::{self, host_mode, mesh};
-use crate::services::{everyday, jobs, reach, secrets, stacks, text, volumes};
-use crate::{addresses, bad_input, commands, engine_api, names, overlay_basics, placement, registry, tasks};
+use crate::clients::{bad_input, commands, engine_api};
+use crate::networks::published_ports::{self, host_mode, mesh};
+use crate::networks::{addresses, names, overlay_basics};
+use crate::services::{everyday, jobs, placement, reach, registry, secrets, stacks, tasks, text, volumes};
 
 type Story = (&'static str, fn(&Lab));
 

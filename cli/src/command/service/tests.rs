@@ -44,7 +44,7 @@ const UPDATE: &str = "\
     --secret-rm --stop-grace-period --stop-signal --sysctl-add --sysctl-rm -t,--tty --ulimit-add --ulimit-rm \
     --update-delay --update-failure-action --update-max-failure-ratio --update-monitor --update-order \
     --update-parallelism -u,--user --with-registry-auth -w,--workdir";
-const README_COMMANDS: &str = include_str!("../../../../e2e/tests/stories/pasted_commands/lines.tsv");
+const README_COMMANDS: &str = include_str!("../../../../e2e/tests/stories/clients/pasted_commands/lines.tsv");
 
 #[derive(Debug, Parser)]
 struct Line {

@@ -13,7 +13,7 @@ use e2e::{Host, Lab, TIMEOUT, wait};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-const REQUESTS: &str = "tests/stories/same_as_dockerd/requests.txt";
+const REQUESTS: &str = "tests/stories/clients/same_as_dockerd/requests.txt";
 const DIFFERENCES: &str = "../docs/reference/docker-api-differences.md";
 /// That of Docker 20.10.
 const API_VERSION: &str = "v1.41";

@@ -1,6 +1,6 @@
 //! A swarm whose certificates are signed by an external CA.
 
-#[path = "../../../lib/identity/tests/suite/signer.rs"]
+#[path = "../../../../lib/identity/tests/suite/signer.rs"]
 mod signer;
 
 use std::fs;

@@ -94,7 +94,8 @@ fn beside_firewalld() {
 
 /// Returns a lab of two hosts in a guest. Elsewhere it runs the story in a guest, and returns `None`.
 fn lab_in_guest(story: &str) -> Option<Lab> {
-    let has_run = guest::run_self(&["--ignored", "--nocapture", "--exact", &format!("firewalls::{story}")]);
+    let has_run =
+        guest::run_self(&["--ignored", "--nocapture", "--exact", &format!("networks::firewalls::{story}")]);
     (!has_run).then(|| Lab::new(story, 2))
 }
 

@@ -1,0 +1,9 @@
+//! The containers, images and networks that users create on one machine.
+
+mod builds;
+mod commands;
+mod containers;
+mod images;
+mod networks;
+mod overlays;
+mod processes;

@@ -1,0 +1,13 @@
+//! Overlay networks, service discovery and published ports, and the networks of the hosts below them.
+
+pub mod addresses;
+mod encryption;
+mod firewalls;
+mod load_balancing;
+mod many_networks;
+pub mod names;
+pub mod overlay_basics;
+mod packet_filters;
+pub mod published_ports;
+mod trace;
+mod underlay;

@@ -1,0 +1,13 @@
+//! Nodes join, fail, restart and are upgraded, and the managers keep their state.
+
+mod cut_off;
+mod histories;
+mod idempotency;
+mod idle;
+mod managers;
+mod membership;
+mod quorum;
+mod reads;
+mod restart;
+mod role_changes;
+mod upgrade;
