@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use e2e::bench::etcd::Etcd;
 use e2e::bench::{Table, median};
 use e2e::docker::DockerSwarm;
-use e2e::etcd::Etcd;
 use e2e::{Host, Lab, wait};
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;

@@ -4,11 +4,11 @@
 
 use std::net::IpAddr;
 
-use e2e::baseline::{Baseline, Endpoint};
+use e2e::bench::baseline::{Baseline, Endpoint};
+use e2e::bench::iperf::{self, Stream};
+use e2e::bench::round_trips::{RoundTrips, round_trips};
 use e2e::bench::{RUNS, median};
 use e2e::docker::DockerSwarm;
-use e2e::iperf::{self, Stream};
-use e2e::round_trips::{RoundTrips, round_trips};
 use e2e::{Lab, Orchestrator, Swarmd};
 
 /// The underlay's MTU of 1500, less 50 bytes for VXLAN over IPv4.

@@ -4,10 +4,10 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::thread;
 
+use e2e::bench::iperf::{self, Stream};
 use e2e::bench::{RUNS, Table, median, seconds};
 use e2e::docker::Daemon;
 use e2e::engine_api::{clients, request};
-use e2e::iperf::{self, Stream};
 use e2e::{Lab, TIMEOUT, run, wait};
 use serde_json::{Value, json};
 

@@ -2,10 +2,10 @@
 //! overlay network and over the same layout with IPsec set up by hand. The guest is emulated, so only the
 //! ratios are meaningful.
 
-use e2e::baseline::{Baseline, encrypt};
+use e2e::bench::baseline::{Baseline, encrypt};
+use e2e::bench::iperf::gigabits;
+use e2e::bench::round_trips::round_trips;
 use e2e::bench::{RUNS, Table, median};
-use e2e::iperf::gigabits;
-use e2e::round_trips::round_trips;
 use e2e::{Lab, Orchestrator, Swarmd, guest};
 
 /// The underlay's MTU of 1500, less 50 bytes for VXLAN over IPv4 and 34 for ESP.

@@ -5,9 +5,9 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use e2e::bench::poll::until_answered;
 use e2e::bench::{RUNS, Table, median, seconds};
 use e2e::docker::DockerSwarm;
-use e2e::poll::until_answered;
 use e2e::{Lab, Orchestrator, Swarmd, wait, wait_precisely};
 
 const TIMEOUT: Duration = Duration::from_secs(120);

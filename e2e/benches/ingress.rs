@@ -6,11 +6,11 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Instant;
 
+use e2e::bench::iperf::{self, Stream};
+use e2e::bench::poll::{until_answered, until_port_answers};
+use e2e::bench::web::{Server, requests, skip_time_wait};
 use e2e::bench::{RUNS, Table, median};
-use e2e::iperf::Stream;
-use e2e::poll::{until_answered, until_port_answers};
-use e2e::web::{Server, requests, skip_time_wait};
-use e2e::{Host, Lab, Orchestrator, Swarmd, TIMEOUT, iperf, wait};
+use e2e::{Host, Lab, Orchestrator, Swarmd, TIMEOUT, wait};
 
 /// The ports of nginx: on the host, in the task, and published in host mode and in the mesh. Those of iperf3 are in
 /// [`stream_port`].

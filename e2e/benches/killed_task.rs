@@ -4,9 +4,9 @@
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
+use e2e::bench::poll::{until_gone_from_dns, until_gone_from_load_balancing};
 use e2e::bench::{RUNS, Table, median};
 use e2e::docker::DockerSwarm;
-use e2e::poll::{until_gone_from_dns, until_gone_from_load_balancing};
 use e2e::{Lab, Orchestrator, Swarmd, TaskProcess, wait};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;

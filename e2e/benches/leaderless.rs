@@ -15,9 +15,9 @@ use std::time::{Duration, Instant};
 
 use cluster::{Cluster, Daemons};
 use e2e::Lab;
+use e2e::bench::etcd::Etcd;
 use e2e::bench::{RUNS, Table, median};
 use e2e::docker::DockerSwarm;
-use e2e::etcd::Etcd;
 use nix::sys::signal::Signal;
 use probe::Probes;
 use tokio::runtime::Runtime;

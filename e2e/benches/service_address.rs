@@ -5,8 +5,8 @@ use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::time::Instant;
 
+use e2e::bench::iperf::{self, Stream};
 use e2e::bench::{RUNS, Table, median};
-use e2e::iperf::{self, Stream};
 use e2e::{Lab, Swarmd, TaskProcess};
 
 /// The number of requests behind each median.

@@ -12,8 +12,8 @@ use std::fs;
 use std::time::Duration;
 
 use bulk_create::BulkCreate;
+use e2e::bench::etcd::Etcd;
 use e2e::bench::{Table, seconds};
-use e2e::etcd::Etcd;
 use e2e::{Host, Lab, peak_kib, reset_peak, resident_kib, wait, wait_precisely};
 use tokio::runtime::Runtime;
 use writers::Members;

@@ -10,8 +10,8 @@ mod engine;
 mod etcd;
 mod swarmd;
 
+use e2e::bench::etcd::Etcd;
 use e2e::docker::DockerSwarm;
-use e2e::etcd::Etcd;
 use e2e::{Host, Lab, cpu_ticks};
 use tonic::transport::{Channel, Endpoint};
 

@@ -1,4 +1,14 @@
 //! Measures and prints for the benchmarks: medians, CPU time, and a table with ratios.
+//!
+//! The modules below run the tools that measure, and the peers to compare with.
+
+pub mod baseline;
+pub mod etcd;
+pub mod iperf;
+pub(crate) mod orchestrator;
+pub mod poll;
+pub mod round_trips;
+pub mod web;
 
 use std::time::Instant;
 

@@ -1,5 +1,7 @@
 //! A host of a lab: a network namespace with an address on the bridge, folders of its own, and a `swarmd`.
 
+mod state;
+
 use std::fs;
 use std::net::{Ipv4Addr, UdpSocket};
 use std::path::{Path, PathBuf};
@@ -15,7 +17,7 @@ use crate::paths::{LabPaths, program};
 use crate::process::find_processes;
 use crate::registry;
 use crate::wait::wait;
-use crate::{clean, host_state, netns};
+use crate::{clean, netns};
 
 const READY: Duration = Duration::from_secs(30);
 
@@ -332,12 +334,12 @@ impl Host {
     /// Returns the state in the kernel that networks and tasks leave on this host, one line for each object,
     /// to compare before and after.
     pub fn kernel_state(&self) -> std::collections::BTreeSet<String> {
-        host_state::kernel_state(&self.netns(), &self.folder, &self.cgroup())
+        state::kernel_state(&self.netns(), &self.folder, &self.cgroup())
     }
 
     /// Returns what containers leave on this host beside the kernel's networking, one line for each object.
     pub fn container_state(&self) -> std::collections::BTreeSet<String> {
-        host_state::container_state(&self.folder, &self.cgroup())
+        state::container_state(&self.folder, &self.cgroup())
     }
 
     /// Returns the ids of this host's processes with the name `program`.
@@ -347,7 +349,7 @@ impl Host {
 
     /// Returns the paths of the network namespaces of tasks and overlay networks on this host.
     pub fn namespaces(&self) -> Vec<PathBuf> {
-        host_state::namespaces(&self.folder)
+        state::namespaces(&self.folder)
     }
 
     /// Runs a program on this host until the result is dropped. Its output is among the host's logs.
@@ -375,7 +377,7 @@ impl Host {
         let views = ["node ls", "service ls", "task ls --format json", "info"];
         let views =
             views.map(|view| self.sh_within(Duration::from_secs(5), &format!("swarmctl {view}")).to_string());
-        format!("{}\n{}", views.join("\n"), host_state::describe(&self.netns(), &self.folder, &self.cgroup()))
+        format!("{}\n{}", views.join("\n"), state::describe(&self.netns(), &self.folder, &self.cgroup()))
     }
 
     fn daemon(&self) -> MutexGuard<'_, Option<Child>> {

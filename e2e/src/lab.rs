@@ -4,11 +4,14 @@
 //! are the same in all of them. When a story fails, its logs and the state of the kernel stay in
 //! `target/e2e/<story>`. Every story ends with an `audit` of the swarm and of each node's kernel.
 
+mod audit;
+mod software;
+pub(crate) mod underlay;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::audit;
 use crate::clean;
 use crate::command::{Output, run, run_in_netns};
 use crate::host::Host;

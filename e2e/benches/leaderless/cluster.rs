@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use e2e::bench::etcd::Etcd;
 use e2e::docker::DockerSwarm;
-use e2e::etcd::Etcd;
 use e2e::{Lab, wait};
 use nix::sys::signal::Signal;
 use tokio::runtime::Runtime;
