@@ -51,7 +51,7 @@ pub(crate) fn container_state(folder: &Path, cgroup: &str) -> BTreeSet<String> {
     for program in ["containerd-shim", "swarm-logger", "runc"] {
         lines.extend(process::find_processes(program, &path).iter().map(|pid| format!("{program} {pid}")));
     }
-    lines.extend(process::cgroups(cgroup).iter().map(|group| format!("control group {}", group.display())));
+    lines.extend(process::cgroups(cgroup).iter().map(|group| format!("cgroup {}", group.display())));
     lines
 }
 

@@ -24,9 +24,9 @@ pub type Download = mpsc::Receiver<io::Result<Vec<u8>>>;
 pub struct PathStat {
     /// The last part of the path; `.` if that asks for the contents of a directory.
     pub name: String,
-    /// It is that of a link itself, unless the path ends with `/` or `/.`.
+    /// Symlinks are not followed, unless the path ends with `/` or `/.`.
     pub metadata: Metadata,
-    /// The file to which a link leads in the end.
+    /// The final target of a symlink.
     pub link_target: Option<PathBuf>,
 }
 
@@ -73,7 +73,7 @@ impl Processes {
         Ok(())
     }
 
-    /// `name` is that of `path` in the archive, if it is not its own.
+    /// `name` renames `path` in the archive.
     async fn pack(
         &self,
         target: &Target,

@@ -1,4 +1,4 @@
-//! Finds out what the kernel's control groups support, whether a container ran out of memory, and removes its groups.
+//! Finds out what the kernel's cgroups support, whether a container ran out of memory, and removes its groups.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -226,7 +226,7 @@ mod tests {
         let paths = cgroups.roots.iter().map(|root| cgroups.path(root, "left"));
         // A group of the cpuset hierarchy accepts processes only after it was configured.
         let paths: Vec<_> = paths.filter(|path| !path.starts_with("/sys/fs/cgroup/cpuset")).collect();
-        assert!(!paths.is_empty(), "no control groups are mounted");
+        assert!(!paths.is_empty(), "no cgroups are mounted");
         let mut child = Command::new("sleep").arg("60").spawn().unwrap();
         for path in &paths {
             std::fs::create_dir_all(path.join("within")).unwrap();

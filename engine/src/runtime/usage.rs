@@ -1,4 +1,4 @@
-//! Reads the resources that a container uses from its control groups, of version 1 or 2, and from `/proc`.
+//! Reads the resources that a container uses from its cgroups, of version 1 or 2, and from `/proc`.
 //!
 //! A counter that the kernel lacks is zero.
 

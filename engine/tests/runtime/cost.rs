@@ -11,7 +11,7 @@ use crate::node::Node;
 
 const COUNT: u32 = 20;
 
-/// A control group with this process, its children and all containers.
+/// A cgroup with this process, its children and all containers.
 struct Meter(PathBuf);
 
 impl Meter {

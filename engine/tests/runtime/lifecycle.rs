@@ -49,7 +49,7 @@ async fn a_container_runs_and_is_removed_completely() {
     assert_eq!(node.place.processes(), Vec::<u32>::new());
 }
 
-/// The state after the OCI runtime was killed when it had created only the control group.
+/// The state after the OCI runtime was killed when it had created only the cgroup.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_control_group_without_a_task_is_removed_with_its_container() {
     let node = Node::start().await;

@@ -1,4 +1,4 @@
-//! The runtime with a real containerd, runc, registry and control groups.
+//! The runtime with a real containerd, runc, registry and cgroups.
 //!
 //! Needs root and the Debian packages containerd, runc, docker-registry, busybox-static, iproute2 and procps. A missing one
 //! fails the tests.

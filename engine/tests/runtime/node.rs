@@ -137,7 +137,7 @@ impl Node {
         within_limit(self.runtime().pull(image, None, &watch::Sender::default())).await
     }
 
-    /// Reads a file of a container's control group, in version 1 or 2.
+    /// Reads a file of a container's cgroup, in version 1 or 2.
     pub fn cgroup_file(&self, id: &str, controller: &str, name: &str) -> PathBuf {
         let group = format!("{}/{id}", self.place.cgroup.trim_start_matches('/'));
         let first = Path::new("/sys/fs/cgroup").join(controller).join(&group).join(name);

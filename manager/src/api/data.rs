@@ -83,7 +83,7 @@ async fn create(
     Ok(api.store.view().data_object(&id).cloned())
 }
 
-/// Returns the version that is the present one after the update, and the ids of the services that have followed to it.
+/// Returns the current version after the update, and the ids of the services that were updated to it.
 async fn update(
     api: &Control,
     id: &str,

@@ -272,8 +272,7 @@ impl Overlays {
     }
 }
 
-/// The script of the table with these chains, if the present table is the one of that script; otherwise
-/// the present table, as `nft` prints it.
+/// Returns the script for `chains` if the kernel's table matches it, and otherwise the table as `nft` lists it.
 async fn find_table(
     handles: &mut NetnsHandles<'_>,
     netns: &Netns,

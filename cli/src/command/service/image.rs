@@ -141,7 +141,7 @@ mod tests {
             (login("a.example"), "b.example/app", false),
             (login("a.example"), "app", false),
             (login("b.example"), "b.example/app", true),
-            // It does not say for which registry it is, so it is for that of the image before.
+            // A login without a registry belongs to the previous image's registry.
             (URL_SAFE.encode("{}"), "a.example/other", true),
             (URL_SAFE.encode("{}"), "b.example/app", false),
         ] {

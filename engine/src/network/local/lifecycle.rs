@@ -21,7 +21,7 @@ impl LocalNetworks {
         self.complete("", |shared, _| async move { shared.create(spec).await }).await
     }
 
-    /// Refused while containers run on the network. Stopped ones can start again when a network has its name.
+    /// Refused while containers run on the network. Stopped ones can start again once a network of that name exists.
     #[compile_once]
     pub async fn remove(&self, network: &str) -> Result<(), Error> {
         self.complete(network, |shared, network| async move { shared.remove(&network).await }).await
@@ -74,7 +74,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Frees what the kernel and the plugins have of a network that is not in the state.
+    /// Releases a removed network's devices and pools.
     async fn uninstall(&self, entry: &Entry) {
         self.keep_networks().await;
         if entry.settings.is_plugin() {

@@ -58,7 +58,7 @@ impl Containerd {
         }
     }
 
-    /// Saves how the container has ended, and removes its task with shim, logger and control group. If another call has
+    /// Saves how the container has ended, and removes its task with shim, logger and cgroup. If another call has
     /// saved an exit before, that stays.
     async fn finish_container(&self, id: &str, exit: Exit) -> Result<Exit, Error> {
         let record = self.inventory.existing_record(id).await?;

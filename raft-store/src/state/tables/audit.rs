@@ -31,7 +31,7 @@ pub enum AllocationError {
     SharedVni { vni: u32, network: NetworkId, other: NetworkId },
     #[error("network {network} has the VXLAN network identifier {vni}, which is not valid")]
     InvalidVni { vni: u32, network: NetworkId },
-    #[error("VXLAN network identifier {vni} counts as that of network {network}, which does not have it")]
+    #[error("VXLAN network identifier {vni} is reserved for network {network}, which does not use it")]
     LeakedVni { vni: u32, network: NetworkId },
     #[error("the last address of {0} is kept, and it does not exist")]
     LeakedCursor(ObjectId),
