@@ -47,8 +47,8 @@ pub enum Error {
 }
 
 impl Error {
-    pub fn invalid(field: impl Into<String>, value: impl Display, remedy: impl Into<String>) -> Self {
-        Self::Invalid { field: field.into(), value: value.to_string(), remedy: remedy.into() }
+    pub fn invalid(field: impl Display, value: impl Display, remedy: impl Into<String>) -> Self {
+        Self::Invalid { field: field.to_string(), value: value.to_string(), remedy: remedy.into() }
     }
 
     pub fn unsupported(field: impl Into<String>, what: &'static str) -> Self {

@@ -43,11 +43,11 @@ fn check_name(field: &str, name: &str, marks: &str, max_length: usize) -> Result
 }
 
 pub fn labels(field: &str, annotations: &Annotations) -> Result<(), Error> {
-    let field = format!("{field}.labels");
+    let field = format_args!("{field}.labels");
     if annotations.labels.contains_key("") {
         return Err(Error::invalid(field, "", "a label needs a name"));
     }
-    limits::map(&field, &annotations.labels)
+    limits::map(field, &annotations.labels)
 }
 
 #[cfg(test)]

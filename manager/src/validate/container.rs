@@ -1,6 +1,8 @@
 //! Checks the container of a service against the managers' own limits and conventions. Settings that no node accepts
 //! are left to `runnable`, and rules that depend on the machine to the node's runtime.
 
+use std::fmt::{self, Display};
+
 use proto::model::{ContainerSpec, ImageReference};
 
 use super::{health, limits, mount, name_resolution};
@@ -17,12 +19,12 @@ pub fn check(field: &str, container: &ContainerSpec) -> Result<(), Error> {
         registry_auth: _, init: _, tty: _, open_stdin: _, stop_signal: _, stop_grace_period: _, read_only: _,
         privileged: _, pids_limit: _,
     } = container;
-    let at = |name: &str| format!("{field}.{name}");
+    let at = |name: &'static str| fmt::from_fn(move |f| write!(f, "{field}.{name}"));
     image
         .parse::<ImageReference>()
         .map_err(|remedy| Error::invalid(at("image"), image, remedy.to_string()))?;
-    limits::map(&at("labels"), labels)?;
-    limits::map(&at("sysctls"), sysctls)?;
+    limits::map(at("labels"), labels)?;
+    limits::map(at("sysctls"), sysctls)?;
     for (name, entries) in [
         ("command", command.len()),
         ("args", args.len()),
@@ -34,30 +36,30 @@ pub fn check(field: &str, container: &ContainerSpec) -> Result<(), Error> {
         ("ulimits", ulimits.len()),
         ("devices", devices.len()),
     ] {
-        limits::count(&at(name), entries)?;
+        limits::count(at(name), entries)?;
     }
-    check_env(&at("env"), env)?;
+    check_env(at("env"), env)?;
     for (name, texts) in [("command", command), ("args", args), ("env", env), ("groups", groups)] {
-        texts.iter().try_for_each(|text| check_no_nul(&at(name), text))?;
+        texts.iter().try_for_each(|text| check_no_nul(at(name), text))?;
     }
-    check_no_nul(&at("dir"), dir)?;
-    check_no_nul(&at("user"), user)?;
+    check_no_nul(at("dir"), dir)?;
+    check_no_nul(at("user"), user)?;
     if !dir.is_empty() && !dir.starts_with('/') {
         return Err(Error::invalid(at("dir"), dir, "an absolute path is needed"));
     }
     if let Some(dns) = dns {
-        name_resolution::check_dns(&at("dns_config"), dns)?;
+        name_resolution::check_dns(&format!("{field}.dns_config"), dns)?;
     }
     if let Some(health_check) = health_check {
-        health::check(&at("healthcheck"), health_check)?;
+        health::check(&format!("{field}.healthcheck"), health_check)?;
     }
     for (i, device) in devices.iter().enumerate() {
-        limits::length(&at(&format!("devices[{i}]")), device.text())?;
+        limits::length(format_args!("{field}.devices[{i}]"), device.text())?;
     }
-    mount::check(&at("mounts"), mounts)
+    mount::check(at("mounts"), mounts)
 }
 
-fn check_env(field: &str, env: &[String]) -> Result<(), Error> {
+fn check_env(field: impl Display, env: &[String]) -> Result<(), Error> {
     let without_name = env.iter().position(|variable| variable.is_empty() || variable.starts_with('='));
     without_name.map_or(Ok(()), |i| {
         Err(Error::invalid(format!("{field}[{i}]"), &env[i], "NAME=VALUE or NAME is needed"))
@@ -65,7 +67,7 @@ fn check_env(field: &str, env: &[String]) -> Result<(), Error> {
 }
 
 /// The kernel accepts no string with a zero byte.
-fn check_no_nul(field: &str, text: &str) -> Result<(), Error> {
+fn check_no_nul(field: impl Display, text: &str) -> Result<(), Error> {
     if text.contains('\0') {
         return Err(Error::invalid(field, text.escape_debug(), "a zero byte is not allowed"));
     }

@@ -79,9 +79,9 @@ pub(super) fn check_references(container: &ContainerSpec) -> Result<(), Error> {
                 reason: format!("the name or the id of a {kind} is needed"),
             });
         }
-        limits::length(&format!("{field}.{kind}_id"), reference.id.as_str())?;
-        limits::length(&format!("{field}.{kind}_name"), &reference.name)?;
-        limits::length(&format!("{field}.file.name"), &reference.file)?;
+        limits::length(format_args!("{field}.{kind}_id"), reference.id.as_str())?;
+        limits::length(format_args!("{field}.{kind}_name"), &reference.name)?;
+        limits::length(format_args!("{field}.file.name"), &reference.file)?;
         if reference.mode > MAX_MODE {
             let mode = format!("0{:o}", reference.mode);
             return Err(Error::invalid(format!("{field}.file.mode"), mode, "at most 07777 is allowed"));

@@ -1,6 +1,9 @@
 //! Limits for the size of requests: every manager keeps their contents in memory and on disk.
+//!
+//! The path of a field is formatted only for an error, so callers pass `format_args!`.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use prost::Message;
 
@@ -31,15 +34,15 @@ pub fn size(field: &str, bytes: usize, max_bytes: usize) -> Result<(), Error> {
     Err(Error::Refused { field: field.into(), reason })
 }
 
-pub fn count(field: &str, entries: usize) -> Result<(), Error> {
+pub fn count(field: impl Display, entries: usize) -> Result<(), Error> {
     if entries <= MAX_ENTRIES {
         return Ok(());
     }
     let reason = format!("it has {entries} entries, at most {MAX_ENTRIES} are allowed");
-    Err(Error::Refused { field: field.into(), reason })
+    Err(Error::Refused { field: field.to_string(), reason })
 }
 
-pub fn length(field: &str, text: &str) -> Result<(), Error> {
+pub fn length(field: impl Display, text: &str) -> Result<(), Error> {
     if text.len() <= MAX_TEXT_BYTES {
         return Ok(());
     }
@@ -51,11 +54,11 @@ pub fn length(field: &str, text: &str) -> Result<(), Error> {
     ))
 }
 
-pub fn map(field: &str, map: &BTreeMap<String, String>) -> Result<(), Error> {
-    count(field, map.len())?;
+pub fn map(field: impl Display, map: &BTreeMap<String, String>) -> Result<(), Error> {
+    count(&field, map.len())?;
     map.iter().try_for_each(|(key, value)| {
-        length(field, key)?;
-        length(&format!("{field}[{key}]"), value)
+        length(&field, key)?;
+        length(format_args!("{field}[{key}]"), value)
     })
 }
 

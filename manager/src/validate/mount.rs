@@ -1,6 +1,7 @@
 //! Checks the mounts of a container.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 
 use proto::model::{BindOptions, Driver, Mount, MountType, VolumeOptions};
 
@@ -12,13 +13,13 @@ pub const LOCAL_VOLUME_DRIVER: &str = "local";
 /// The name of a volume is that of a directory.
 const MAX_VOLUME_NAME_BYTES: usize = 255;
 
-pub fn check(field: &str, mounts: &[Mount]) -> Result<(), Error> {
-    limits::count(field, mounts.len())?;
+pub fn check(field: impl Display, mounts: &[Mount]) -> Result<(), Error> {
+    limits::count(&field, mounts.len())?;
     let mut targets = BTreeSet::new();
     for (i, mount) in mounts.iter().enumerate() {
-        let field = format!("{field}[{i}]");
-        limits::length(&format!("{field}.source"), &mount.source)?;
-        limits::length(&format!("{field}.target"), &mount.target)?;
+        let field = format_args!("{field}[{i}]");
+        limits::length(format_args!("{field}.source"), &mount.source)?;
+        limits::length(format_args!("{field}.target"), &mount.target)?;
         if !targets.insert(mount.target.trim_end_matches('/')) {
             let remedy = "two mounts have this target: give each its own";
             return Err(Error::invalid(format!("{field}.target"), &mount.target, remedy));
@@ -82,7 +83,7 @@ fn check_volume_name(field: &str, name: &str) -> Result<(), Error> {
 
 fn check_volume(field: &str, options: &VolumeOptions, source: &str) -> Result<(), Error> {
     let VolumeOptions { labels, driver, subpath, no_copy: _ } = options;
-    limits::map(&format!("{field}.labels"), labels)?;
+    limits::map(format_args!("{field}.labels"), labels)?;
     if let Some(affinity) = labels.get(AFFINITY_LABEL)
         && !["required", "preferred", "none"].contains(&affinity.as_str())
     {
@@ -102,12 +103,12 @@ fn check_volume(field: &str, options: &VolumeOptions, source: &str) -> Result<()
 
 /// No error shows the value of an option, which may hold a password. Only a plugin knows its own options.
 fn check_driver(field: &str, Driver { name, options }: &Driver) -> Result<(), Error> {
-    limits::length(&format!("{field}.name"), name)?;
+    limits::length(format_args!("{field}.name"), name)?;
     if !name.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err(Error::invalid(format!("{field}.name"), name, "local or the name of a plugin is needed"));
     }
-    limits::count(&format!("{field}.options"), options.len())?;
-    options.keys().try_for_each(|option| limits::length(&format!("{field}.options"), option))?;
+    limits::count(format_args!("{field}.options"), options.len())?;
+    options.keys().try_for_each(|option| limits::length(format_args!("{field}.options"), option))?;
     if options.is_empty() || !["", LOCAL_VOLUME_DRIVER].contains(&name.as_str()) {
         return Ok(());
     }

@@ -12,7 +12,7 @@ const MAX_SEARCH_DOMAINS: usize = 32;
 
 pub fn check_dns(field: &str, dns: &DnsConfig) -> Result<(), Error> {
     let at = |name: &str| format!("{field}.{name}");
-    limits::count(&at("nameservers"), dns.nameservers.len())?;
+    limits::count(format_args!("{field}.nameservers"), dns.nameservers.len())?;
     if dns.search.len() > MAX_SEARCH_DOMAINS {
         let given = format!("({} domains)", dns.search.len());
         return Err(Error::invalid(
@@ -22,7 +22,7 @@ pub fn check_dns(field: &str, dns: &DnsConfig) -> Result<(), Error> {
         ));
     }
     check_words(&at("search"), &dns.search, "a domain such as example.com, or . for none, is needed")?;
-    limits::count(&at("options"), dns.options.len())?;
+    limits::count(format_args!("{field}.options"), dns.options.len())?;
     check_words(&at("options"), &dns.options, "an option of resolv.conf such as ndots:1 is needed")
 }
 

@@ -18,8 +18,8 @@ pub fn check(spec: &ServiceSpec) -> Result<(), Error> {
     }
     let (mut published, mut dynamic) = (BTreeSet::new(), BTreeSet::new());
     for config in &spec.ports {
-        limits::length(&format!("{FIELD}.name"), &config.name)?;
-        limits::count(&format!("{FIELD}.allow"), config.allow.len())?;
+        limits::length(format_args!("{FIELD}.name"), &config.name)?;
+        limits::count(format_args!("{FIELD}.allow"), config.allow.len())?;
         let is_new = match config.port() {
             Some(port) => published.insert(port),
             None => dynamic.insert((config.protocol, config.target, config.mode)),

@@ -1,6 +1,7 @@
 //! Checks the spec of a service. Its networks are looked up when it is written to the store, and `runnable` finds
 //! settings with which it could never run.
 
+use std::fmt::Display;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -132,11 +133,11 @@ fn check_reservations(field: &str, reservations: Resources) -> Result<(), Error>
 }
 
 fn check_update_config(field: &str, config: &UpdateConfig) -> Result<(), Error> {
-    check_time(&format!("{field}.delay"), config.delay)?;
-    check_time(&format!("{field}.monitor"), config.monitor)
+    check_time(format_args!("{field}.delay"), config.delay)?;
+    check_time(format_args!("{field}.monitor"), config.monitor)
 }
 
-fn check_time(field: &str, time: Duration) -> Result<(), Error> {
+fn check_time(field: impl Display, time: Duration) -> Result<(), Error> {
     if time <= MAX_TIME {
         return Ok(());
     }
@@ -144,9 +145,9 @@ fn check_time(field: &str, time: Duration) -> Result<(), Error> {
 }
 
 fn check_placement(field: &str, placement: &Placement) -> Result<(), Error> {
-    limits::count(&format!("{field}.constraints"), placement.constraints.len())?;
-    limits::count(&format!("{field}.preferences"), placement.preferences.len())?;
-    limits::count(&format!("{field}.platforms"), placement.platforms.len())?;
+    limits::count(format_args!("{field}.constraints"), placement.constraints.len())?;
+    limits::count(format_args!("{field}.preferences"), placement.preferences.len())?;
+    limits::count(format_args!("{field}.platforms"), placement.platforms.len())?;
     for (i, expression) in placement.constraints.iter().enumerate() {
         let field = format!("{field}.constraints[{i}]");
         constraint::parse(expression).map_err(|error| Error::Refused { field, reason: error.to_string() })?;
@@ -164,7 +165,7 @@ fn check_attachments(field: &str, configs: &[AttachmentConfig]) -> Result<(), Er
     limits::count(field, configs.len())?;
     for (i, config) in configs.iter().enumerate() {
         let field = format!("{field}[{i}]");
-        limits::count(&format!("{field}.aliases"), config.aliases.len())?;
+        limits::count(format_args!("{field}.aliases"), config.aliases.len())?;
         if let Some((name, value)) = config.options.first_key_value() {
             let remedy = "the attachments of tasks have no options";
             return Err(Error::invalid(format!("{field}.driver_attachment_opts[{name}]"), value, remedy));
