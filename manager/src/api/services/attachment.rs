@@ -15,9 +15,9 @@ use crate::error::Error;
 
 /// Replaces the names of networks in the spec by their ids.
 pub(super) fn resolve(tables: &Tables, own: &ServiceId, spec: &ServiceSpec) -> Result<ServiceSpec, Error> {
-    let mut task = TaskSpec::clone(&spec.task);
+    let mut resolved = spec.clone();
     let mut seen = BTreeSet::new();
-    for (i, config) in task.networks.iter_mut().enumerate() {
+    for (i, config) in spec.task.networks.iter().enumerate() {
         let field = format!("spec.task.networks[{i}]");
         let network = find(tables, config.network.as_str())
             .ok_or_else(|| Error::not_found("network", config.network.as_str()))?;
@@ -30,10 +30,10 @@ pub(super) fn resolve(tables: &Tables, own: &ServiceId, spec: &ServiceSpec) -> R
             check_address(tables, own, network, address)
                 .map_err(|reason| Error::invalid(format!("{field}.addresses"), address, reason))?;
         }
-        config.network = network.id.clone();
+        Arc::make_mut(&mut resolved.task).networks[i].network = network.id.clone();
     }
-    check_host_gateway(tables, &task)?;
-    Ok(ServiceSpec { task: Arc::new(task), ..spec.clone() })
+    check_host_gateway(tables, &resolved.task)?;
+    Ok(resolved)
 }
 
 /// Version 0.1 allowed networks named `host` and `none`. A task that is meant for one of them must not get the network of
