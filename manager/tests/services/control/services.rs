@@ -293,14 +293,14 @@ async fn no_order_asks_for_more_tasks_than_the_managers_have_memory_for() {
     let mut large = replicated("large", 1);
     container(&mut large).env = vec![format!("A={}", "a".repeat(4000)); 10];
     for (refusal, limit) in [
-        (update_service(&mut control, &web, replicated("web", 1_000_000)).await, 20),
-        (create_service(&mut control, replicated("second", 11)).await, 10),
-        (create_service(&mut control, job).await, 10),
+        (update_service(&mut control, &web, replicated("web", 1_000_000)).await, 21),
+        (create_service(&mut control, replicated("second", 12)).await, 11),
+        (create_service(&mut control, job).await, 11),
         (create_service(&mut control, large).await, 0),
     ] {
         let says = format!("memory for at most {limit} tasks of this service, since manager host1 has 1");
         assert!(refusal.as_ref().is_err_and(|status| status.message().contains(&says)), "{refusal:?}");
     }
-    create_service(&mut control, replicated("second", 10)).await.unwrap();
+    create_service(&mut control, replicated("second", 11)).await.unwrap();
     swarm.stop().await;
 }

@@ -31,9 +31,12 @@ impl TaskMemory {
         }
     }
 
-    /// A task has a copy of the spec and of the service's labels and ports, decoded and in the log.
+    /// A task has a copy of its spec and of the service's labels and ports, decoded and in the log.
     pub fn slot_bytes(spec: &ServiceSpec) -> u64 {
-        TASKS_PER_SLOT * (TASK_BYTES + 2 * wire::ServiceSpec::from(spec).encoded_len() as u64)
+        let task = wire::TaskSpec::from(&*spec.task).encoded_len();
+        let labels: usize = spec.annotations.labels.iter().map(|(key, value)| key.len() + value.len()).sum();
+        let ports: usize = spec.ports.iter().map(|port| wire::PortConfig::from(port).encoded_len()).sum();
+        TASKS_PER_SLOT * (TASK_BYTES + 2 * (task + labels + ports) as u64)
     }
 
     /// The memory in a swarm of this size.
@@ -53,5 +56,23 @@ impl SubAssign for TaskMemory {
     fn sub_assign(&mut self, other: Self) {
         self.fixed_bytes -= other.fixed_bytes;
         self.bytes_per_node -= other.bytes_per_node;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::fixtures::service;
+
+    #[test]
+    fn a_slot_counts_what_its_tasks_copy() {
+        let mut spec = ServiceSpec::clone(&service("web", &[]).spec);
+        let plain = TaskMemory::slot_bytes(&spec);
+        spec.annotations.labels.insert("k".into(), "v".repeat(999));
+        assert_eq!(TaskMemory::slot_bytes(&spec), plain + 12_000);
+        Arc::make_mut(&mut spec.task).container.env.push("v".repeat(1000));
+        assert!(TaskMemory::slot_bytes(&spec) >= plain + 24_000);
     }
 }
