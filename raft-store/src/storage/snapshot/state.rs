@@ -1,5 +1,9 @@
 //! Converts the replicated state to records of a snapshot and back.
 
+use std::panic::resume_unwind;
+use std::sync::mpsc::{self, SyncSender};
+use std::thread;
+
 use prost::bytes::Bytes;
 use proto::Payload as _;
 use proto::store::snapshot_record::Kind;
@@ -77,20 +81,39 @@ pub(super) fn read_meta(reader: &mut Reader) -> Result<SnapshotMeta, Error> {
     meta.map_err(Error::content(&path))
 }
 
+/// A manager that starts or joins waits for this, so a second thread fills the tables while this one decodes the file.
 pub(super) fn read(reader: &mut Reader) -> Result<(SnapshotMeta, ReplicatedState), Error> {
-    let path = reader.path().to_owned();
     let meta = read_meta(reader)?;
-    let mut state = ReplicatedState::default();
-    while let Some(chunk) = reader.next()? {
-        let mut rest = Bytes::from(chunk);
-        while !rest.is_empty() {
-            let record = take_record(&mut rest);
-            record.and_then(|record| restore_record(&mut state, record)).map_err(Error::content(&path))?;
-        }
-    }
+    let (sender, chunks) = mpsc::sync_channel(1);
+    let (decoded, restored) = thread::scope(|scope| {
+        let restoring = scope.spawn(|| restore(chunks.into_iter().flatten()));
+        (decode_chunks(reader, sender), restoring.join().unwrap_or_else(|panic| resume_unwind(panic)))
+    });
+    // If both have failed, this error is the earlier one in the file.
+    let mut state = restored.map_err(Error::content(reader.path()))?;
+    decoded?;
     state.tables.set_index(meta.last_log_id.map_or(0, |last| last.index));
     state.tables.set_mark(state.answered.mark());
     Ok((meta, state))
+}
+
+/// Sends the records of each chunk, until the file ends or the receiver stops.
+fn decode_chunks(reader: &mut Reader, sender: SyncSender<Vec<SnapshotRecord>>) -> Result<(), Error> {
+    while let Some(chunk) = reader.next()? {
+        let mut rest = Bytes::from(chunk);
+        let records = std::iter::from_fn(|| (!rest.is_empty()).then(|| take_record(&mut rest)));
+        let records = records.collect::<Result<_, _>>().map_err(Error::content(reader.path()))?;
+        if sender.send(records).is_err() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn restore(mut records: impl Iterator<Item = SnapshotRecord>) -> Result<ReplicatedState, Malformed> {
+    let mut state = ReplicatedState::default();
+    records.try_for_each(|record| restore_record(&mut state, record))?;
+    Ok(state)
 }
 
 fn restore_record(state: &mut ReplicatedState, record: SnapshotRecord) -> Result<(), Malformed> {

@@ -100,6 +100,24 @@ fn a_damaged_or_cut_snapshot_is_refused_and_nothing_in_it_is_readable() {
     assert!(matches!(restore(&newer), Err(Error::Format { found: 2, .. })));
 }
 
+#[test]
+fn an_invalid_record_refuses_the_snapshot_however_many_chunks_follow() {
+    let dir = tempfile::tempdir().unwrap();
+    let (snapshots, state) = (snapshots(dir.path()), state());
+    let chunks = Vec::from_iter(state::chunks(&meta(&state), &state));
+    let (second_meta, cut_record) = (&chunks[0][..], &[9, 0][..]);
+    for (invalid, expected) in [(second_meta, "a second meta record"), (cut_record, "a record is cut off")] {
+        for place in [1, chunks.len()] {
+            let mut parts = Vec::from_iter(chunks.iter().map(Vec::as_slice));
+            parts.insert(place, invalid);
+            let mut writer = snapshots.writer().unwrap();
+            parts.into_iter().try_for_each(|chunk| writer.push(chunk)).unwrap();
+            let error = snapshots.restore(&writer.finish().unwrap()).unwrap_err();
+            assert!(matches!(&error, Error::Content { reason, .. } if reason.contains(expected)), "{error}");
+        }
+    }
+}
+
 /// Snapshots of the same state, one for each of these indexes.
 fn with_snapshots_at(dir: &Path, indexes: &[u64]) -> Snapshots {
     let (snapshots, mut state) = (snapshots(dir), ReplicatedState::default());
