@@ -12,13 +12,15 @@ use tonic::{Response, Status};
 
 use super::inventory::Inventory;
 use crate::Error;
-use crate::containerd::{Client, failed, lost, or_absent};
+use crate::containerd::{Client, failed, is_shim_gone, lost, or_absent};
 use crate::runtime::cgroup::Cgroups;
 use crate::runtime::{ProcessId, Resources, Signal, Usage, spec, usage};
 
 /// The pauses between attempts while containerd does not run.
 pub(super) const RETRY: ExponentialBuilder =
     backoff::between(Duration::from_millis(100), Duration::from_secs(2));
+/// The repetitions of a signal while containerd cleans up after the container's shim.
+const SIGNAL_RETRIES: usize = 5;
 /// The exit code of a container that was killed.
 pub(super) const KILLED: u32 = 137;
 const RESOURCES_TYPE: &str = "types.containerd.io/opencontainers/runtime-spec/1/LinuxResources";
@@ -43,7 +45,16 @@ impl Control {
             signal: signal.number().into(),
             ..KillRequest::default()
         };
-        match or_absent(self.client.tasks().kill(request).await).map_err(failed("signal the container"))? {
+        let mut sent = self.client.tasks().kill(request.clone()).await;
+        // The shim ends after its process, which may just have exited. containerd then finds no task.
+        for pause in RETRY.build().take(SIGNAL_RETRIES) {
+            if !sent.as_ref().is_err_and(|status| is_shim_gone(status.message())) {
+                break;
+            }
+            tokio::time::sleep(pause).await;
+            sent = self.client.tasks().kill(request.clone()).await;
+        }
+        match or_absent(sent).map_err(failed("signal the container"))? {
             Some(_) => Ok(()),
             None if self.inventory.record(id).await?.is_some() => {
                 Err(Error::NotRunning { id: id.to_owned() })
