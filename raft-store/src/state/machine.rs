@@ -10,7 +10,8 @@
 #[cfg(test)]
 mod tests;
 
-use imbl::OrdMap;
+use std::collections::{HashMap, VecDeque};
+
 use proto::model::Meta;
 
 use super::change::Change;
@@ -28,7 +29,7 @@ const MAX_REMEMBERED_PROPOSALS: usize = 8192;
 /// time of the tests.
 const AUDIT_INTERVAL: u64 = 64;
 
-/// The replicated state. It is cheap to clone.
+/// The replicated state. A clone shares its tables, so it costs the same however many objects there are.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReplicatedState {
     pub(crate) tables: Tables,
@@ -39,8 +40,9 @@ pub(crate) struct ReplicatedState {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AnsweredProposals {
     pub(crate) horizon: u64,
-    by_index: OrdMap<u64, Answer>,
-    indexes: OrdMap<ProposalId, u64>,
+    /// With the index of each, in the order of the log.
+    in_order: VecDeque<(u64, Answer)>,
+    by_id: HashMap<ProposalId, (u64, Answer)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -214,28 +216,28 @@ fn mark_of(id: ProposalId) -> u64 {
 impl AnsweredProposals {
     /// Returns the mark of the last change, or zero if it is no longer remembered.
     pub(crate) fn mark(&self) -> u64 {
-        let last = self.by_index.values().rev().find(|answer| answer.applied);
-        last.map_or(0, |answer| mark_of(answer.id))
+        let last = self.in_order.iter().rfind(|(_, answer)| answer.applied);
+        last.map_or(0, |(_, answer)| mark_of(answer.id))
     }
 
     fn find(&self, id: ProposalId) -> Option<(u64, Answer)> {
-        let index = *self.indexes.get(&id)?;
-        Some((index, *self.by_index.get(&index)?))
+        self.by_id.get(&id).copied()
     }
 
     /// Returns the answers in the order of the log.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, Answer)> {
-        self.by_index.iter().map(|(index, answer)| (*index, *answer))
+        self.in_order.iter().copied()
     }
 
+    /// Answers must be added in the order of the log.
     pub(crate) fn remember(&mut self, index: u64, answer: Answer) {
-        self.by_index.insert(index, answer);
-        self.indexes.insert(answer.id, index);
-        while self.by_index.len() > MAX_REMEMBERED_PROPOSALS {
-            let Some((index, answer)) = self.by_index.get_min().copied() else { return };
-            self.by_index.remove(&index);
-            self.indexes.remove(&answer.id);
+        if self.in_order.len() == MAX_REMEMBERED_PROPOSALS
+            && let Some((index, oldest)) = self.in_order.pop_front()
+        {
+            self.by_id.remove(&oldest.id);
             self.horizon = index;
         }
+        self.in_order.push_back((index, answer));
+        self.by_id.insert(answer.id, (index, answer));
     }
 }
