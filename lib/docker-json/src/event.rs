@@ -38,7 +38,7 @@ pub fn service(before: Option<&Service>, after: Option<&Service>) -> Option<Even
             ("jobstate", state),
         ]
     };
-    Some(event(after.or(before)?.name(), before.map(values), after.map(values)))
+    Some(event(after.or(before)?.name(), before, after, values))
 }
 
 pub fn node(before: Option<&Node>, after: Option<&Node>) -> Option<Event> {
@@ -57,7 +57,7 @@ pub fn node(before: Option<&Node>, after: Option<&Node>) -> Option<Event> {
     };
     let node = after.or(before)?;
     let name = Some(node.spec.annotations.name.as_str()).filter(|name| !name.is_empty());
-    Some(event(name.unwrap_or(node.hostname()), before.map(values), after.map(values)))
+    Some(event(name.unwrap_or(node.hostname()), before, after, values))
 }
 
 fn looks_the_same(one: &Node, other: &Node) -> bool {
@@ -66,7 +66,7 @@ fn looks_the_same(one: &Node, other: &Node) -> bool {
 }
 
 pub fn network(before: Option<&Network>, after: Option<&Network>) -> Option<Event> {
-    Some(event(after.or(before)?.name(), before.map(|_| Vec::new()), after.map(|_| Vec::new())))
+    Some(event(after.or(before)?.name(), before, after, |_| Vec::new()))
 }
 
 /// A new version is an update of the secret or config, although the store has another object for it. `is_replaced` says that
@@ -80,14 +80,12 @@ pub fn data_object(
     let revision = |number: u64| vec![("revision", Some(number.to_string()))];
     match (before.filter(is_present), after.filter(is_present)) {
         (None, None) => None,
-        (Some(before), None) => (!is_replaced).then(|| event(before.name(), Some(Vec::new()), None)),
+        (Some(before), None) => {
+            (!is_replaced).then(|| event(before.name(), Some(before.revision), None, revision))
+        }
         (before, Some(after)) => {
             let earlier = before.map_or(after.revision - 1, |before| before.revision);
-            Some(event(
-                after.name(),
-                (earlier > 0).then(|| revision(earlier)),
-                Some(revision(after.revision)),
-            ))
+            Some(event(after.name(), (earlier > 0).then_some(earlier), Some(after.revision), revision))
         }
     }
 }
@@ -100,11 +98,12 @@ pub fn task(before: Option<&Task>, after: Option<&Task>) -> Option<Event> {
             ("desiredstate", Some(task.desired.name().to_owned())),
         ]
     };
-    let (task, before, after) = (after.or(before)?, before.map(values), after.map(values));
-    if before == after {
+    let states = |task: &Task| (task.status.state, task.desired);
+    if before.map(states) == after.map(states) {
         return None;
     }
-    let mut event = event(&task.annotations.name, before, after);
+    let task = after.or(before)?;
+    let mut event = event(&task.annotations.name, before, after, values);
     let ended = task.status.container.as_ref().filter(|_| task.status.state.is_terminal());
     let details = [
         ("service", Some(task.service_annotations.name.clone())),
@@ -117,13 +116,14 @@ pub fn task(before: Option<&Task>, after: Option<&Task>) -> Option<Event> {
     Some(event)
 }
 
-fn event(name: &str, before: Option<Values>, after: Option<Values>) -> Event {
+fn event<T>(name: &str, before: Option<T>, after: Option<T>, values: impl Fn(T) -> Values) -> Event {
     let mut attributes = BTreeMap::from([("name".to_owned(), name.to_owned())]);
     let action = match (before, after) {
         (None, _) => "create",
         (_, None) => "remove",
         (Some(before), Some(after)) => {
-            for ((name, old), (_, new)) in before.into_iter().zip(after).filter(|(old, new)| old != new) {
+            let pairs = values(before).into_iter().zip(values(after));
+            for ((name, old), (_, new)) in pairs.filter(|(old, new)| old != new) {
                 attributes.extend(old.map(|old| (format!("{name}.old"), old)));
                 attributes.extend(new.map(|new| (format!("{name}.new"), new)));
             }
@@ -139,16 +139,16 @@ mod tests {
 
     #[test]
     fn an_update_names_only_the_values_that_differ() {
-        let values = |replicas: &str, update: Option<&str>| {
+        let values = |(replicas, update): (&str, Option<&str>)| {
             let values = [("image", Some("web")), ("replicas", Some(replicas)), ("updatestate", update)];
-            Some(values.map(|(name, value)| (name, value.map(str::to_owned))).into())
+            values.map(|(name, value)| (name, value.map(str::to_owned))).into()
         };
-        let update = event("web", values("1", None), values("2", Some("updating")));
+        let update = event("web", Some(("1", None)), Some(("2", Some("updating"))), values);
         let attributes =
             Vec::from_iter(update.attributes.iter().map(|(name, value)| format!("{name}={value}")));
         assert_eq!(update.action, "update");
         assert_eq!(attributes, ["name=web", "replicas.new=2", "replicas.old=1", "updatestate.new=updating"]);
-        let removal = event("web", values("1", None), None);
+        let removal = event("web", Some(("1", None)), None, values);
         assert_eq!((removal.action, removal.attributes.len()), ("remove", 1));
     }
 }
