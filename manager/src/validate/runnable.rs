@@ -40,10 +40,12 @@ fn in_container(field: &str, spec: &ServiceSpec) -> Vec<Error> {
     let mounts = filled.mounts.iter().enumerate();
     let mounts =
         mounts.filter_map(|(i, entry)| mount::check_options(&format!("{field}.mounts[{i}]"), entry).err());
+    // `service::check` has seen the container as it is written.
+    let changed = (filled != spec.task.container).then(|| container::check(field, &filled).err());
     placeholders
         .chain(settings)
         .chain(name_resolution::check_hostname(&format!("{field}.hostname"), &filled.hostname).err())
-        .chain(container::check(field, &filled).err())
+        .chain(changed.flatten())
         .chain(mounts)
         .chain(invalid_seccomp(field, &filled))
         .collect()
