@@ -254,11 +254,14 @@ impl NatGateway {
         gateway: &Gateway<'_>,
         cache: &mut GatewayCache,
     ) -> Result<Outcome, Error> {
-        let wanted = gateway.wanted();
+        let mut wanted = gateway.wanted();
         let mut handles = self.namespaces.handles().await;
         let (found, foreign_links) = self.observe_gateway(&mut handles, Some(gateway), cache).await?;
         if let Some(name) = foreign_links.into_iter().next() {
             return Err(Error::NameInUse { name });
+        }
+        if found.rules.is_none() {
+            wanted.rules = Some(gateway::TABLE.creation(&gateway.chains()));
         }
         let mut outcome = plan_and_apply(&mut handles, &host(wanted), &host(found)).await;
         cache.is_ready = false;

@@ -174,7 +174,8 @@ async fn set_table(
     let script = match (&chains, comments) {
         (None, None) => return Ok(None),
         (Some(chains), Some(comments)) if table.has_rules(chains, &comments) => return Ok(None),
-        (Some(chains), _) => table.script(chains),
+        (Some(chains), Some(_)) => table.script(chains),
+        (Some(chains), None) => table.creation(chains),
         (None, Some(_)) => table.removal(),
     };
     nft::run(host, script).await?;

@@ -104,7 +104,7 @@ impl nf_tables::Table for WantedTable {
         // An empty table is written again too: a process was killed before it had filled it.
         let needs_chains = before.is_empty() && !self.elements.is_empty();
         if needs_chains {
-            let script = TABLE.script(CHAINS);
+            let script = if exists { TABLE.script(CHAINS) } else { TABLE.creation(CHAINS) };
             nft::run_here(&script)?;
             changes.push(Change::SetRules(script));
         }

@@ -22,8 +22,14 @@ pub struct OwnedTable {
 impl OwnedTable {
     /// The script that creates the table with these chains, or replaces it. The chains contain `MARK` as a comment.
     pub fn script(&self, chains: &str) -> String {
+        self.removal() + &self.creation(chains)
+    }
+
+    /// Like [`script`](Self::script), for a table that is known to be missing. It removes nothing, so `nft` does not
+    /// wait for a grace period.
+    pub fn creation(&self, chains: &str) -> String {
         let text = self.text(chains);
-        format!("{}{}", self.removal(), text.replace(MARK, &name::rules_comment(text.as_bytes())))
+        text.replace(MARK, &name::rules_comment(text.as_bytes()))
     }
 
     /// The script that removes the table, whether it exists or not.
