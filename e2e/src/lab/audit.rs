@@ -17,6 +17,8 @@ use crate::host::Host;
 /// A manager that can answer does so well within this time.
 const TIMEOUT: Duration = Duration::from_secs(5);
 const ATTEMPTS: usize = 3;
+/// A command is one argument of the shell, which Linux limits to 128 KiB.
+const IDS_PER_COMMAND: usize = 1000;
 
 /// States in which a task no longer holds its addresses.
 const ENDED: [&str; 6] = ["complete", "shutdown", "failed", "rejected", "remove", "orphaned"];
@@ -80,11 +82,8 @@ fn read(host: &Host, command: &str) -> Option<Vec<Value>> {
 fn read_all(host: &Host, object: &str) -> Option<Vec<Value>> {
     let rows = read(host, &format!("swarmctl {object} ls"))?;
     let ids: Vec<&str> = rows.iter().filter_map(|row| row["ID"].as_str()).collect();
-    if ids.is_empty() {
-        Some(Vec::new())
-    } else {
-        read(host, &format!("swarmctl {object} inspect {}", ids.join(" ")))
-    }
+    let inspect = |ids: &[&str]| read(host, &format!("swarmctl {object} inspect {}", ids.join(" ")));
+    Some(ids.chunks(IDS_PER_COMMAND).map(inspect).collect::<Option<Vec<_>>>()?.concat())
 }
 
 impl Swarm {
