@@ -123,7 +123,7 @@ async fn apply_one(handles: &mut NetnsHandles<'_>, action: &Action) -> Result<()
             create_link(handles, netns, name, link, peer.as_deref()).await.map_err(failed)
         }
         Change::Link { name, change } => change_link(handle, name, change).await.map_err(failed),
-        Change::SetRules(script) => Ok(nft::run(handle.file.as_ref(), script.clone()).await?),
+        Change::SetRules(rules) => Ok(nft::write(handle.file.as_ref(), rules.clone()).await?),
         Change::RemoveRules => Ok(nft::run(handle.file.as_ref(), gateway::TABLE.removal()).await?),
         Change::AddDefaultRoute(default) => {
             let index = index(handle, &default.link).await.map_err(failed)?;

@@ -105,7 +105,7 @@ mod tests {
     #[test]
     fn networks_are_parsed_from_the_names_of_chains() {
         let networks = EncryptedNetworks::from([(4097, 4789), (16_777_215, 4790)]);
-        assert_eq!(parse_networks(&TABLE.script(&chains(&networks))), networks);
+        assert_eq!(parse_networks(&TABLE.with_chains(chains(&networks)).creation()), networks);
         assert!(parse_networks("table ip other {\n chain arrive_now {\n").is_empty());
     }
 }

@@ -52,7 +52,7 @@ impl Gateway<'_> {
         };
         NetnsState {
             links: [(self.bridge.to_owned(), bridge)].into(),
-            rules: Some(TABLE.script(&self.chains())),
+            rules: Some(TABLE.with_chains(self.chains())),
             ..NetnsState::default()
         }
     }
@@ -154,7 +154,7 @@ mod tests {
     #[test]
     fn rules_of_another_subnet_are_not_current() {
         let (one, other) = (gateway("172.18.0.0/16"), gateway("172.19.0.0/16"));
-        let listing = TABLE.script(&one.chains());
+        let listing = TABLE.with_chains(one.chains()).creation();
         assert!(TABLE.is_current(&one.chains(), &listing, None));
         assert!(!TABLE.is_current(&other.chains(), &listing, None));
     }

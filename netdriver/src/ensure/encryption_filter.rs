@@ -197,12 +197,15 @@ impl EncryptionFilter {
     ) -> Result<Action, Error> {
         let mut handles = self.namespaces.handles().await;
         let chains = encryption_filter::chains(&networks);
-        let script = if networks.is_empty() { TABLE.removal() } else { TABLE.script(&chains) };
         failpoint::reached(format_args!("host: filter {} encrypted networks", networks.len()));
         // An error leaves the cache empty.
         (cache.networks, cache.listing) = (None, None);
         let host = handles.open(&Netns::Host).await?;
-        nft::run(host.and_then(|host| host.file.as_ref()), script).await?;
+        let file = host.and_then(|host| host.file.as_ref());
+        match networks.is_empty() {
+            true => nft::run(file, TABLE.removal()).await?,
+            false => nft::write(file, TABLE.with_chains(&chains)).await?,
+        }
         device_filter::apply(&mut handles, &networks, &mut cache.is_device_reported).await;
         // Others may have replaced the table already.
         let listing = list(&mut handles).await?;

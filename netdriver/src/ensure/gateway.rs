@@ -254,16 +254,12 @@ impl NatGateway {
         gateway: &Gateway<'_>,
         cache: &mut GatewayCache,
     ) -> Result<Outcome, Error> {
-        let mut wanted = gateway.wanted();
         let mut handles = self.namespaces.handles().await;
         let (found, foreign_links) = self.observe_gateway(&mut handles, Some(gateway), cache).await?;
         if let Some(name) = foreign_links.into_iter().next() {
             return Err(Error::NameInUse { name });
         }
-        if found.rules.is_none() {
-            wanted.rules = Some(gateway::TABLE.creation(&gateway.chains()));
-        }
-        let mut outcome = plan_and_apply(&mut handles, &host(wanted), &host(found)).await;
+        let mut outcome = plan_and_apply(&mut handles, &host(gateway.wanted()), &host(found)).await;
         cache.is_ready = false;
         let file = handles.get(&Netns::Host).and_then(|host| host.file.as_ref());
         outcome.changes.extend(self.firewall.set_exceptions(file, true).await);
@@ -307,11 +303,10 @@ impl NatGateway {
         let file = handles.get(&Netns::Host).and_then(|host| host.file.as_ref());
         let listing = nft::list(file, &gateway::TABLE).await?;
         let cached = cache.listing.as_deref();
-        found.rules = listing.map(|listing| match gateway {
-            Some(gateway) if gateway::TABLE.is_current(&gateway.chains(), &listing, cached) => {
-                gateway.wanted().rules.unwrap_or_default()
-            }
-            _ => listing,
+        found.rules = listing.map(|listing| {
+            let wanted = gateway.map(Gateway::chains);
+            let current = wanted.filter(|chains| gateway::TABLE.is_current(chains, &listing, cached));
+            gateway::TABLE.with_chains(current.unwrap_or(listing))
         });
         Ok((found, observed.foreign_links))
     }

@@ -171,14 +171,12 @@ async fn set_table(
     });
     let found = found.await.map_err(Error::read(format!("the nftables table {}", table.name)))?;
     let comments = found.map(|chains| Vec::from_iter(chains.into_values().flat_map(|chain| chain.comments)));
-    let script = match (&chains, comments) {
+    match (&chains, comments) {
         (None, None) => return Ok(None),
         (Some(chains), Some(comments)) if table.has_rules(chains, &comments) => return Ok(None),
-        (Some(chains), Some(_)) => table.script(chains),
-        (Some(chains), None) => table.creation(chains),
-        (None, Some(_)) => table.removal(),
-    };
-    nft::run(host, script).await?;
+        (Some(chains), _) => nft::write(host, table.with_chains(chains)).await?,
+        (None, Some(_)) => nft::run(host, table.removal()).await?,
+    }
     Ok(Some(on_host(Change::SetTable { name: table.name, wanted: chains.is_some() })))
 }
 

@@ -17,7 +17,7 @@ use crate::driver::vxlan_tables::VxlanTables;
 use crate::ensure::encryption_filter::EncryptionFilter;
 use crate::error::Error;
 use crate::host::Host;
-use crate::kernel::nft::{self, OwnedTable};
+use crate::kernel::nft::{self, OwnedTable, Rules};
 use crate::kernel::sockets::program_on_udp_port;
 use crate::kernel::state::{KernelState, Link, NetnsState};
 use crate::kernel::xfrm::AssociationId;
@@ -148,13 +148,12 @@ impl Overlays {
         let mtu = overlay.mtu.map_or_else(inner_mtu, u32::from);
         let netns = Netns::Network(key.clone());
         let mut wanted = overlay::wanted(overlay, mtu, self.config.vxlan_checksum_offload);
-        let table = self.bridge_table(overlay);
-        wanted.rules = table.as_ref().map(|(table, chains)| table.script(chains));
+        wanted.rules = self.bridge_table(overlay);
         let found = match observe(&mut handles, &netns, Extent::All).await? {
             Some(mut found) => {
                 self.keep_sandbox_ports(&found.state, &mut wanted)?;
-                if let Some((table, chains)) = &table {
-                    found.state.rules = find_table(&mut handles, &netns, table, chains).await?;
+                if let Some(rules) = &wanted.rules {
+                    found.state.rules = find_table(&mut handles, &netns, rules).await?;
                 }
                 one(&netns, found.state)
             }
@@ -169,14 +168,14 @@ impl Overlays {
         Ok(outcome)
     }
 
-    /// The table that sees the frames of the network's bridge, with its chains; most networks have none.
-    fn bridge_table(&self, overlay: &Overlay) -> Option<(OwnedTable, String)> {
+    /// The table that sees the frames of the network's bridge; most networks have none.
+    fn bridge_table(&self, overlay: &Overlay) -> Option<Rules> {
         let marks = (overlay.encryption.is_some() && self.marks_frames).then(|| marks(overlay.vni));
         if !overlay.ingress {
-            return Some((MARKS, marks?));
+            return Some(MARKS.with_chains(marks?));
         }
         let table = OwnedTable { family: "bridge", name: ports::TABLE };
-        Some((table, links::isolation_chain() + &marks.unwrap_or_default()))
+        Some(table.with_chains(links::isolation_chain() + &marks.unwrap_or_default()))
     }
 
     async fn ensure_ipsec(
@@ -272,18 +271,18 @@ impl Overlays {
     }
 }
 
-/// Returns the script for `chains` if the kernel's table matches it, and otherwise the table as `nft` lists it.
+/// Returns `wanted` if the kernel's table matches it, and otherwise the table as `nft` lists it.
 async fn find_table(
     handles: &mut NetnsHandles<'_>,
     netns: &Netns,
-    table: &OwnedTable,
-    chains: &str,
-) -> Result<Option<String>, Error> {
+    wanted: &Rules,
+) -> Result<Option<Rules>, Error> {
+    let Rules { table, chains } = wanted;
     let Some(handle) = handles.open(netns).await? else { return Ok(None) };
     let listing = nft::list(handle.file.as_ref(), table).await?;
     Ok(listing.map(|listing| match table.is_current(chains, &listing, None) {
-        true => table.script(chains),
-        false => listing,
+        true => wanted.clone(),
+        false => table.with_chains(listing),
     }))
 }
 

@@ -21,7 +21,7 @@ pub async fn missing() -> Vec<String> {
         Ok(xfrm) => missing_for_esp(&xfrm).await,
     };
     let chains = encryption_filter::chains(&EncryptedNetworks::from([(1, 4789)]));
-    if let Err(error) = nft::run(Some(&namespace), encryption_filter::TABLE.script(&chains)).await {
+    if let Err(error) = nft::write(Some(&namespace), encryption_filter::TABLE.with_chains(chains)).await {
         missing.push(format!("nftables rules for IPsec ({error})"));
     }
     missing.sort();
@@ -31,8 +31,8 @@ pub async fn missing() -> Vec<String> {
 /// Returns whether nftables can mark the frames on a network's bridge. Encryption works without, by other rules.
 pub async fn can_mark_frames() -> bool {
     let Ok(namespace) = netns::create_unnamed().await else { return false };
-    let script = encryption_filter::MARKS.script(&encryption_filter::marks(1));
-    nft::run(Some(&namespace), script).await.is_ok()
+    let rules = encryption_filter::MARKS.with_chains(encryption_filter::marks(1));
+    nft::write(Some(&namespace), rules).await.is_ok()
 }
 
 async fn missing_for_esp(xfrm: &Xfrm) -> Vec<String> {

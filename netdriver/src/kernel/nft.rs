@@ -5,7 +5,7 @@
 
 mod owned_table;
 
-pub use owned_table::OwnedTable;
+pub use owned_table::{OwnedTable, Rules};
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -13,6 +13,7 @@ use std::io::{self, Write};
 use std::process::{Command, Output, Stdio};
 
 use super::netlink::NetlinkError;
+use super::nfnetlink::BlockingSocket;
 use super::{netns, nf_tables};
 
 #[derive(Debug, thiserror::Error)]
@@ -37,6 +38,20 @@ pub async fn run(namespace: Option<&File>, script: String) -> Result<(), Error> 
 pub fn run_here(script: &str) -> Result<(), Error> {
     let output = nft(&["-f", "-"], script)?;
     if output.status.success() { Ok(()) } else { Err(Error::Failed(first_error(&output))) }
+}
+
+/// Creates or replaces a table in one transaction.
+pub async fn write(namespace: Option<&File>, rules: Rules) -> Result<(), Error> {
+    netns::run_in(namespace, move || write_here(&rules)).await.map_err(Error::Io)?
+}
+
+/// Like [`write()`], in the namespace of the calling thread, which it blocks.
+pub fn write_here(rules: &Rules) -> Result<(), Error> {
+    // Even the removal of a table that does not exist would wait for a grace period.
+    let is_missing = BlockingSocket::open_netfilter()
+        .is_ok_and(|mut socket| matches!(rules.table.for_netlink().exists(&mut socket), Ok(false)));
+    let removal = if is_missing { String::new() } else { rules.table.removal() };
+    run_here(&(removal + &rules.creation()))
 }
 
 /// A table as `nft` prints it; `None` if there is no such table.

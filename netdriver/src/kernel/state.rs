@@ -10,6 +10,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use ethernet::Mac;
 use ipnet::IpNet;
 
+use super::nft::Rules;
 use super::sysctl::DeviceSysctl;
 use crate::desired::{IpvlanMode, MacvlanMode};
 use crate::family::Family;
@@ -29,8 +30,8 @@ pub struct NetnsState {
     /// The further default routes of a sandbox with published ports, and the rules that choose their tables.
     pub gateway_routes: BTreeSet<GatewayRoute>,
     pub routing_rules: BTreeSet<RoutingRule>,
-    /// The `nft` script of the driver's table: the gateway's, or the one that marks the frames of an encrypted network.
-    pub rules: Option<String>,
+    /// The driver's nftables table: the gateway's, or the one that marks the frames of an encrypted network.
+    pub rules: Option<Rules>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

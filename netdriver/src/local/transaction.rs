@@ -104,9 +104,9 @@ impl nf_tables::Table for WantedTable {
         // An empty table is written again too: a process was killed before it had filled it.
         let needs_chains = before.is_empty() && !self.elements.is_empty();
         if needs_chains {
-            let script = if exists { TABLE.script(CHAINS) } else { TABLE.creation(CHAINS) };
-            nft::run_here(&script)?;
-            changes.push(Change::SetRules(script));
+            let rules = TABLE.with_chains(CHAINS);
+            nft::write_here(&rules)?;
+            changes.push(Change::SetRules(rules));
         }
         let mut elements = if self.is_complete { Elements::new() } else { before.clone() };
         elements.extend(self.elements.clone());

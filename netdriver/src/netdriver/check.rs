@@ -15,7 +15,7 @@ use netlink_packet_route::RouteNetlinkMessage;
 
 use super::Netdriver;
 use crate::desired::{Service, Services};
-use crate::driver::gateway::Gateway;
+use crate::driver::gateway::{self, Gateway};
 use crate::family::Family;
 use crate::kernel::link::{self, VethPeer};
 use crate::kernel::netlink::{Mode, Netlink, NetlinkError};
@@ -78,9 +78,9 @@ impl Netdriver {
     async fn try_nftables(&self, namespace: &File) -> Vec<FeatureCheck> {
         // Any subnet will do: this one is for documentation (RFC 5737).
         let subnet = Ipv4Net::new_assert([192, 0, 2, 0].into(), 24);
-        let rules =
-            Gateway { bridge: &self.config.gateway_bridge, subnet }.wanted().rules.unwrap_or_default();
-        let nat = nft::run(Some(namespace), rules).await.map_err(|error| error.to_string());
+        let chains = Gateway { bridge: &self.config.gateway_bridge, subnet }.chains();
+        let rules = gateway::TABLE.with_chains(chains);
+        let nat = nft::write(Some(namespace), rules).await.map_err(|error| error.to_string());
         let ports = nft::run(Some(namespace), ports::transaction::empty_tables())
             .await
             .map_err(|error| error.to_string());

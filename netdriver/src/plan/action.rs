@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use ethernet::Mac;
 use ipnet::IpNet;
 
+use crate::kernel::nft::Rules;
 use crate::kernel::state::{BridgePort, DefaultRoute, GatewayRoute, Link, RoutingRule, StaticRoute};
 use crate::kernel::sysctl::DeviceSysctl;
 use crate::kernel::xfrm::{Association, AssociationId, Policy};
@@ -34,8 +35,8 @@ pub enum Change {
         name: &'static str,
         wanted: bool,
     },
-    /// Creates or replaces the nftables table of the gateway or of an encrypted network by this script.
-    SetRules(String),
+    /// Creates or replaces the nftables table of the gateway or of an encrypted network.
+    SetRules(Rules),
     RemoveRules,
     AddDefaultRoute(DefaultRoute),
     AddGatewayRoute(GatewayRoute),

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 
 use super::{Action, Change, LinkChange, plan};
 use crate::desired::{Attachment, Overlay, Peer, Sandbox, Subnet};
-use crate::driver::gateway::Gateway;
+use crate::driver::gateway::{self, Gateway};
 use crate::driver::overlay;
 use crate::ensure::sandbox::wanted;
 use crate::kernel::state::{BridgePort, KernelState, Link, LinkKind, LinkRef, NetnsState};
@@ -316,7 +316,7 @@ fn damage(kernel: &mut KernelState, pick: usize, kind: u8) {
         9 if matches!(link.kind, LinkKind::Vxlan(_)) => {
             _ = link.vxlan_fdb.insert(Mac([2; 6]), [9, 9, 9, 9].into());
         }
-        10 => state.rules = Some("another".to_owned()),
+        10 => state.rules = Some(gateway::TABLE.with_chains("another")),
         _ => {}
     }
 }

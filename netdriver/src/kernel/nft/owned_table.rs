@@ -12,24 +12,32 @@ use crate::name;
 /// The text that stands in the chains for the comment with the hash.
 const MARK: &str = "MARK";
 
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OwnedTable {
     /// `ip`, `inet` or `bridge`.
     pub family: &'static str,
     pub name: &'static str,
 }
 
-impl OwnedTable {
-    /// The script that creates the table with these chains, or replaces it. The chains contain `MARK` as a comment.
-    pub fn script(&self, chains: &str) -> String {
-        self.removal() + &self.creation(chains)
-    }
+/// A table with all that it contains.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Rules {
+    pub table: OwnedTable,
+    /// In the language of `nft`, with `MARK` as a comment.
+    pub chains: String,
+}
 
-    /// Like [`script`](Self::script), for a table that is known to be missing. It removes nothing, so `nft` does not
-    /// wait for a grace period.
-    pub fn creation(&self, chains: &str) -> String {
-        let text = self.text(chains);
+impl Rules {
+    /// The script that creates the table, which must not exist.
+    pub fn creation(&self) -> String {
+        let text = self.table.text(&self.chains);
         text.replace(MARK, &name::rules_comment(text.as_bytes()))
+    }
+}
+
+impl OwnedTable {
+    pub fn with_chains(self, chains: impl Into<String>) -> Rules {
+        Rules { table: self, chains: chains.into() }
     }
 
     /// The script that removes the table, whether it exists or not.
@@ -82,18 +90,19 @@ mod tests {
     /// A node that was upgraded must recognise the table of the earlier release.
     #[test]
     fn the_text_never_changes() {
-        let expected = "table ip t\ndelete table ip t\n\
-                        table ip t {\n    chain a {\n        drop comment \"swarmd 652531a65168fb95\"\n    }\n}\n";
-        assert_eq!(TABLE.script(CHAINS), expected);
+        let expected =
+            "table ip t {\n    chain a {\n        drop comment \"swarmd 652531a65168fb95\"\n    }\n}\n";
+        assert_eq!(TABLE.with_chains(CHAINS).creation(), expected);
     }
 
     #[test]
     fn a_table_is_recognised_by_its_comment_or_by_an_earlier_listing() {
-        let listing = TABLE.script(CHAINS);
+        let listing = TABLE.with_chains(CHAINS).creation();
         assert!(TABLE.is_current(CHAINS, &listing, None) && !TABLE.is_current("", &listing, None));
         let two = CHAINS.to_owned() + &CHAINS.replace("chain a", "chain b");
-        let without_one = TABLE.script(&two).replacen("swarmd ", "", 1);
-        assert!(TABLE.is_current(&two, &TABLE.script(&two), None));
+        let with_both = TABLE.with_chains(&two).creation();
+        let without_one = with_both.replacen("swarmd ", "", 1);
+        assert!(TABLE.is_current(&two, &with_both, None));
         assert!(!TABLE.is_current(&two, &without_one, None), "a chain was flushed");
         assert!(TABLE.is_current(CHAINS, "as printed", Some("as printed")));
         assert!(!TABLE.is_current(CHAINS, &listing, Some("as printed")));
