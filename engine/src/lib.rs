@@ -22,6 +22,7 @@
 //!
 //! Invariant: containers and networks outlive the engine. The next process adopts them without interrupting them.
 
+mod blocking;
 pub mod container;
 mod containerd;
 pub mod dns;

@@ -29,6 +29,7 @@ pub use error::Error;
 pub use removal::Pruned;
 
 use super::events::{Events, Kind};
+use crate::blocking::blocking;
 use crate::name::{is_name, random_id};
 use crate::plugin::Plugins;
 use crate::services::Services;
@@ -373,10 +374,6 @@ impl Volumes {
 /// Waits for a plugin on the thread of a change.
 fn block_on<T>(call: impl Future<Output = T>) -> T {
     tokio::runtime::Handle::current().block_on(call)
-}
-
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    tokio::task::spawn_blocking(work).await.expect("work on a volume does not panic")
 }
 
 #[cfg(test)]

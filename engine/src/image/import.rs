@@ -11,6 +11,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use super::manifest::digest_text;
 use super::{Images, parse_tag};
 use crate::Error;
+use crate::blocking::blocking;
 
 const BLOCK_BYTES: u64 = 512;
 
@@ -25,10 +26,9 @@ impl Images {
     ) -> Result<String, Error> {
         tag.map(parse_tag).transpose()?;
         let layer = self.store.receive(archive).await?;
-        let wrapped = tokio::task::spawn_blocking(move || wrap(layer, config)).await;
+        let wrapped = blocking(move || wrap(layer, config)).await;
         let unusable = |error: io::Error| Error::Archive { reason: error.to_string() };
-        let id =
-            self.load_one(wrapped.expect("reading an archive does not panic").map_err(unusable)?).await?;
+        let id = self.load_one(wrapped.map_err(unusable)?).await?;
         if let Some(tag) = tag {
             self.tag(&id, tag).await?;
         }

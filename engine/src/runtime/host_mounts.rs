@@ -12,6 +12,7 @@ use lock_map::KeyedLocks;
 use nix::mount::{MntFlags, umount2};
 
 use crate::Error;
+use crate::blocking::blocking;
 
 pub(super) struct HostMounts {
     root: PathBuf,
@@ -40,13 +41,13 @@ impl HostMounts {
         work: impl FnOnce(&Path) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let (directory, lock) = (self.directory(id), self.locks.lock(id).await);
-        let added = tokio::task::spawn_blocking(move || {
+        blocking(move || {
             let _lock = lock;
             let created = DirBuilder::new().recursive(true).mode(0o700).create(&directory);
             created.map_err(Error::io("create", &directory))?;
             work(&directory)
-        });
-        added.await.expect("the work on mounts does not panic")
+        })
+        .await
     }
 
     /// Succeeds if the container has none.
@@ -56,13 +57,13 @@ impl HostMounts {
             return Ok(());
         }
         failpoint::reached("mounts: remove");
-        let removed = tokio::task::spawn_blocking(move || {
+        blocking(move || {
             let _lock = lock;
             let entries = fs::read_dir(&directory).map_err(Error::io("read", &directory))?;
             entries.flatten().try_for_each(|entry| remove_mount_point(&entry.path()))?;
             fs::remove_dir(&directory).map_err(Error::io("remove", directory))
-        });
-        removed.await.expect("the work on mounts does not panic")
+        })
+        .await
     }
 }
 

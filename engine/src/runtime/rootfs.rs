@@ -23,6 +23,7 @@ use tokio::sync::Semaphore;
 
 use super::spec::Accounts;
 use crate::Error;
+use crate::blocking::blocking;
 use crate::containerd::{Client, failed, new_snapshot};
 
 /// The number of images whose accounts are kept in memory.
@@ -102,8 +103,8 @@ impl RootFs {
 
 /// The threads of the pool are used again, so they must keep their namespaces.
 async fn on_new_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    let joined = tokio::task::spawn_blocking(|| std::thread::scope(|scope| scope.spawn(work).join()));
-    joined.await.ok().and_then(Result::ok).expect("the work on files does not panic")
+    let joined = blocking(|| std::thread::scope(|scope| scope.spawn(work).join())).await;
+    joined.expect("the work on files does not panic")
 }
 
 /// Must run on a new thread, whose mount namespace and working directory it changes.

@@ -11,8 +11,9 @@ use proto::with_causes;
 use sha2::{Digest, Sha256};
 
 use super::directory::Directory;
-use super::{ANONYMOUS, Error, Requester, VolumeSpec, Volumes, blocking};
+use super::{ANONYMOUS, Error, Requester, VolumeSpec, Volumes};
 use crate::Owner;
+use crate::blocking::blocking;
 
 /// A volume that a container holds.
 pub(crate) struct Held {

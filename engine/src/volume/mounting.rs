@@ -7,8 +7,9 @@ use proto::with_causes;
 
 use super::directory::{self, Directory};
 use super::options::Device;
-use super::{DRIVER, Error, Volume, Volumes, block_on, blocking};
+use super::{DRIVER, Error, Volume, Volumes, block_on};
 use crate::Owner;
+use crate::blocking::blocking;
 
 impl Volumes {
     /// Returns the directory with the files, which stay there until all containers have called [`unmount`](Self::unmount).

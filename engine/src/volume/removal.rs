@@ -9,7 +9,8 @@ use proto::with_causes;
 
 use super::directory::Directory;
 use super::plugin::VolumePlugin;
-use super::{DRIVER, Error, Volume, Volumes, block_on, blocking};
+use super::{DRIVER, Error, Volume, Volumes, block_on};
+use crate::blocking::blocking;
 use crate::services::{Unanswered, Usage};
 
 #[derive(Default)]

@@ -10,8 +10,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use backon::{BackoffBuilder, ExponentialBuilder};
+use futures_util::FutureExt as _;
 use futures_util::future::OptionFuture;
 use proto::with_causes;
+use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -57,12 +59,13 @@ impl Supervisor {
         &self,
         work: impl Future<Output = Result<T, Error>> + Send + 'static,
     ) -> Result<T, Error> {
-        let task = self.jobs.spawn(self.stop.clone().run_until_cancelled_owned(Box::pin(work)));
-        task.await.ok().flatten().unwrap_or(Err(Error::Interrupted))
+        let (outcome, completed) = oneshot::channel();
+        self.spawn(work.map(|result| drop(outcome.send(result))));
+        completed.await.unwrap_or(Err(Error::Interrupted))
     }
 
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
-        self.jobs.spawn(self.stop.clone().run_until_cancelled_owned(Box::pin(work)));
+        self.jobs.spawn(self.stop.clone().run_until_cancelled_owned(work.boxed()));
     }
 
     pub(super) async fn start_entry(&self, entry: &Arc<Entry>) -> Result<bool, Error> {

@@ -18,6 +18,7 @@ use tokio::io::AsyncWriteExt;
 
 use super::BuildError;
 use crate::Error;
+use crate::blocking::blocking;
 use crate::image::RegistryAuth;
 use crate::image::store::SavedArchive;
 
@@ -70,7 +71,7 @@ impl Workspace {
     pub async fn unpack(self: &Arc<Self>, archive: File, name: &'static str) -> Result<PathBuf, BuildError> {
         let workspace = self.clone();
         let unpacking = move || unpack(archive, &workspace.path(name));
-        let unpacked = tokio::task::spawn_blocking(unpacking).await.expect("unpacking does not panic");
+        let unpacked = blocking(unpacking).await;
         unpacked.map(|()| self.path(name)).map_err(|error| BuildError::Context(proto::with_causes(&error)))
     }
 }

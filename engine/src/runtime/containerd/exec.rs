@@ -15,6 +15,7 @@ use super::record::{Record, SavedSpec};
 use super::stdio::Stdio;
 use super::task_error::not_started;
 use crate::Error;
+use crate::blocking::blocking;
 use crate::containerd::{Client, failed, lost, or_absent};
 use crate::logs::LogSource;
 use crate::logs::live::{Chunk, Output};
@@ -120,8 +121,7 @@ impl Execs {
         if !config.user.is_empty() {
             // The container may have added users to those of its image.
             let root = format!("/proc/{}/root", self.inventory.running_pid(id).await?);
-            let accounts = tokio::task::spawn_blocking(move || rootfs::read_accounts(root.as_ref()));
-            let accounts = accounts.await.expect("reading files does not panic")?;
+            let accounts = blocking(move || rootfs::read_accounts(root.as_ref())).await?;
             user = Some(spec::resolve_user(&config.user, &Record::of(&container).groups, &accounts)?);
         }
         let unreadable = || Error::config("container", "its OCI specification cannot be read");

@@ -14,6 +14,7 @@ use proto::with_causes;
 
 use super::inventory::Inventory;
 use super::record::SavedSpec;
+use crate::blocking::blocking;
 use crate::image::manifest::ImageConfig;
 use crate::runtime::host_mounts::HostMounts;
 use crate::runtime::rootfs::RootFs;
@@ -75,12 +76,11 @@ impl Mounts {
         }
         // A volume may be on a file server that does not answer.
         let has_files = !snapshot.is_empty();
-        let without_image =
-            tokio::task::spawn_blocking(move || match has_files && volumes.iter().any(Volume::needs_image) {
-                true => ControlFlow::Continue(volumes),
-                false => ControlFlow::Break(prepare(volumes, None)),
-            });
-        match without_image.await.expect("the work on files does not panic") {
+        let without_image = blocking(move || match has_files && volumes.iter().any(Volume::needs_image) {
+            true => ControlFlow::Continue(volumes),
+            false => ControlFlow::Break(prepare(volumes, None)),
+        });
+        match without_image.await {
             ControlFlow::Continue(volumes) => {
                 self.rootfs.look(snapshot, move |image| prepare(volumes, Some(image))).await
             }

@@ -8,6 +8,7 @@ use prost_types::Any;
 use super::daemon_paths;
 use super::mounts::{self, MissingSubpath, Mounts};
 use crate::Error;
+use crate::blocking::blocking;
 use crate::image::manifest::ImageConfig;
 use crate::program::find_program;
 use crate::runtime::apparmor::AppArmor;
@@ -79,8 +80,7 @@ impl Specs {
             return Ok(Vec::new());
         }
         let (directories, names) = (self.config.cdi_dirs.clone(), config.cdi_devices.clone());
-        let resolved = tokio::task::spawn_blocking(move || spec::resolve_cdi(&directories, &names));
-        resolved.await.expect("reading files does not panic")
+        blocking(move || spec::resolve_cdi(&directories, &names)).await
     }
 }
 

@@ -15,6 +15,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use super::compression::Compression;
 use super::unusable;
 use crate::Error;
+use crate::blocking::blocking;
 use crate::image::manifest::digest_text;
 use crate::image::store::content::CHUNK_BYTES;
 
@@ -135,12 +136,6 @@ pub(in crate::image) async fn spool(
     }
     let (file, scratch) = (file.into_std().await, scratch.to_owned());
     blocking(move || decompress(file, &scratch)).await
-}
-
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, Error> + Send + 'static,
-) -> Result<T, Error> {
-    tokio::task::spawn_blocking(work).await.expect("reading an archive does not panic")
 }
 
 pub(in crate::image) fn nameless(scratch: &Path) -> Result<File, Error> {
