@@ -86,7 +86,7 @@ impl ServiceGenerator for Services {
             assert_eq!(code.matches(call).count(), unary, "tonic's code has changed: update UNARY_CALLS");
             code = code.replace(call, replacement);
         }
-        out.push_str(&code);
+        out.push_str(&code.replace("#[async_trait]", "#[compile_once::async_trait]"));
     }
 }
 

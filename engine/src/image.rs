@@ -25,7 +25,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use async_trait::async_trait;
+use compile_once::async_trait;
 use compile_once::compile_once;
 use proto::with_causes;
 use serde_json::Value;

@@ -5,7 +5,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
-use async_trait::async_trait;
+use compile_once::async_trait;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use ipnet::IpNet;

@@ -35,7 +35,7 @@ mod volumes;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use compile_once::async_trait;
 use tokio::sync::watch;
 
 pub use config::{

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use async_trait::async_trait;
+use compile_once::async_trait;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 

@@ -57,7 +57,7 @@ macro_rules! control {
         for_client { $($adapted:ident($adapted_request:ident) -> $adapted_response:ident = $adapted_function:path;)+ }
         create { $($create:ident($create_request:ident) -> $create_response:ident = $create_function:path;)+ }
     ) => {
-        #[tonic::async_trait]
+        #[compile_once::async_trait]
         impl control_server::Control for Control {
             $(async fn $call(
                 &self,

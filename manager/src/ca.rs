@@ -170,7 +170,7 @@ fn superseded() -> Status {
     Status::unavailable("the root certificate or the node's role keeps changing: try again")
 }
 
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl ca_server::Ca for Ca {
     async fn get_root_ca_certificate(
         &self,
@@ -194,7 +194,7 @@ impl ca_server::Ca for Ca {
     }
 }
 
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl node_ca_server::NodeCa for Ca {
     async fn issue_node_certificate(
         &self,

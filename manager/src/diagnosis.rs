@@ -146,7 +146,7 @@ fn explain(unanswered: &Unanswered, timeout: Duration) -> String {
     }
 }
 
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl diagnosis_server::Diagnosis for Diagnosis {
     async fn trace(&self, request: Request<TraceRequest>) -> Result<Response<TraceResponse>, Status> {
         let busy = || Status::resource_exhausted(format!("{MAX_TRACES} traces are under way: try again"));
@@ -157,7 +157,7 @@ impl diagnosis_server::Diagnosis for Diagnosis {
 
 type QuestionStream = BoxStream<'static, Result<Question, Status>>;
 
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl questions_server::Questions for Diagnosis {
     type WatchStream = QuestionStream;
 

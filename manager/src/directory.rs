@@ -107,7 +107,7 @@ impl Directory {
 
 type Updates = Pin<Box<dyn Stream<Item = Result<WatchResponse, Status>> + Send>>;
 
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl directory_server::Directory for Directory {
     type WatchStream = Updates;
 

@@ -111,7 +111,7 @@ async fn close_without_leader(sessions: &Sessions, liveness: &Liveness) {
 
 type Messages<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl wire::dispatcher_server::Dispatcher for Dispatcher {
     type SessionStream = Messages<SessionMessage>;
     type AssignmentsStream = Messages<AssignmentsMessage>;

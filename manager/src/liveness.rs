@@ -236,7 +236,7 @@ fn round(view: &Tables) -> Duration {
 /// Receives the heartbeats that other managers pass on.
 pub struct Listener(pub Arc<Liveness>);
 
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl liveness_server::Liveness for Listener {
     async fn beat(&self, request: Request<BeatRequest>) -> Result<Response<BeatResponse>, Status> {
         if self.0.record_relayed(request.into_inner().node_ids) {

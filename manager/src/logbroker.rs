@@ -65,7 +65,7 @@ impl Logs {
 
 type Messages<T> = BoxStream<'static, Result<T, Status>>;
 
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl logs_server::Logs for Logs {
     type SubscribeLogsStream = Messages<SubscribeLogsMessage>;
 
@@ -92,7 +92,7 @@ impl logs_server::Logs for Logs {
     }
 }
 
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl log_broker_server::LogBroker for Logs {
     type ListenSubscriptionsStream = Messages<SubscriptionMessage>;
 

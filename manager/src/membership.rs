@@ -70,7 +70,7 @@ impl Membership {
     }
 }
 
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl raft_membership_server::RaftMembership for Membership {
     /// Returns once the caller has caught up and has a vote. So its store must be open, and its port as well.
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {

@@ -40,7 +40,7 @@ pub struct NodeRequests {
     pub tunnels: Tunnels,
 }
 
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl node_requests_server::NodeRequests for NodeRequests {
     type WatchStream = BoxStream<'static, Result<NodeRequest, Status>>;
     type AcceptStream = Chunks;

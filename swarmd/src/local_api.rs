@@ -88,7 +88,7 @@ fn nothing_sent() -> Status {
     Status::invalid_argument("nothing was sent")
 }
 
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl Node for LocalApi {
     type SaveSnapshotStream = snapshot::Parts;
 

@@ -149,7 +149,7 @@ mod tests {
     /// A kernel with one device, whose MTU is too small.
     struct SmallMtu;
 
-    #[async_trait::async_trait]
+    #[compile_once::async_trait]
     impl Kernel for SmallMtu {
         async fn ensure(&self, _: &Desired, _: Scope) -> Outcome {
             Outcome::default()

@@ -55,7 +55,7 @@ pub struct Claim {
 pub type Outcome = Result<Vec<IpNet>, String>;
 
 /// The managers of the swarm, as one session reaches them.
-#[async_trait::async_trait]
+#[compile_once::async_trait]
 pub trait Managers: Send + Sync {
     /// Finds an attachable network by its name, its id or the beginning of that.
     async fn find(&self, network: &str) -> Result<Network, Error>;

@@ -8,7 +8,7 @@ use super::Error;
 use crate::network_config::{Attachment, LocalAttachment};
 
 /// The `attachments` are all of a task, in the order of its interfaces. Those to overlays are passed over.
-#[async_trait::async_trait]
+#[compile_once::async_trait]
 pub(crate) trait NodeLocalDrivers: Send + Sync {
     /// Creates the endpoints of a task, and returns its interfaces. After an error or a cancellation, the caller has to disconnect it.
     async fn connect_task(

@@ -34,7 +34,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use compile_once::async_trait;
 use compile_once::compile_once;
 use containerd_api::introspection::PluginsRequest;
 use containerd_api::namespaces::{CreateNamespaceRequest, Namespace};

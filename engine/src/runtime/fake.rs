@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, SystemTime};
 
-use async_trait::async_trait;
+use compile_once::async_trait;
 use futures_util::StreamExt;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;

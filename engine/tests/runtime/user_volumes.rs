@@ -25,7 +25,7 @@ use crate::plugin::{self, Plugin};
 /// Changes nothing, and gives all containers the namespace of the test.
 struct IdleKernel(PathBuf);
 
-#[async_trait::async_trait]
+#[compile_once::async_trait]
 impl Kernel for IdleKernel {
     async fn ensure(&self, _: &Desired, _: Scope) -> Outcome {
         Outcome::default()

@@ -1,14 +1,14 @@
 //! Keeps the code of an `async fn` in the crate that defines it (ADR 0017).
 //!
 //! The compiler generates an `async fn`, and all that it awaits, again in each crate that awaits it, with that crate's
-//! optimisation level. A boxed future is compiled once, where the box is made.
+//! optimisation level. A boxed future is compiled once, where the box is made. The methods of a trait object need the same box.
 
 use proc_macro::TokenStream;
 use quote::quote;
 use syn::visit_mut::{self, VisitMut};
 use syn::{
-    Error, FnArg, ItemFn, Lifetime, Pat, ReceiverKind, ReturnType, TypeReference, parse_macro_input,
-    parse_quote,
+    Block, Error, FnArg, ImplItem, Item, ItemFn, Lifetime, Pat, ReceiverKind, ReturnType, Signature,
+    TraitItem, TypeReference, parse_macro_input, parse_quote,
 };
 
 /// Boxes the future of an `async fn`, at the cost of one allocation per call.
@@ -42,41 +42,99 @@ use syn::{
 /// ```
 #[proc_macro_attribute]
 pub fn compile_once(_: TokenStream, function: TokenStream) -> TokenStream {
-    match boxed(parse_macro_input!(function)) {
-        Ok(function) => quote!(#function).into(),
-        Err(error) => error.into_compile_error().into(),
+    let mut function = parse_macro_input!(function as ItemFn);
+    let boxed = box_future(&mut function.sig, Some(&mut function.block));
+    boxed.map_or_else(Error::into_compile_error, |()| quote!(#function)).into()
+}
+
+/// Boxes the future of each `async fn` of a trait or of its implementation, so that the trait can be an object.
+///
+/// The crate `async-trait` does the same, but relates several lifetimes with bounds. Under such bounds the compiler proves
+/// that a type is `Send` again for each method, which is slow for large types such as the store.
+///
+/// ```
+/// use compile_once::async_trait;
+/// use futures_util::FutureExt as _;
+///
+/// #[async_trait]
+/// trait Names: Sync {
+///     async fn knows(&self, name: &str) -> bool;
+///
+///     async fn knows_both(&self, first: &str, second: &str) -> bool {
+///         self.knows(first).await && self.knows(second).await
+///     }
+/// }
+///
+/// #[async_trait]
+/// impl Names for Vec<&'static str> {
+///     async fn knows(&self, name: &str) -> bool {
+///         self.contains(&name)
+///     }
+/// }
+///
+/// let names: &dyn Names = &vec!["web", "db"];
+/// assert_eq!(names.knows_both("db", "web").now_or_never(), Some(true));
+/// assert_eq!(names.knows_both("db", "cache").now_or_never(), Some(false));
+/// ```
+#[proc_macro_attribute]
+pub fn async_trait(_: TokenStream, item: TokenStream) -> TokenStream {
+    let mut item = parse_macro_input!(item as Item);
+    let boxed = box_methods(&mut item);
+    boxed.map_or_else(Error::into_compile_error, |()| quote!(#item)).into()
+}
+
+fn box_methods(item: &mut Item) -> Result<(), Error> {
+    match item {
+        Item::Trait(definition) => definition.items.iter_mut().try_for_each(|item| match item {
+            TraitItem::Fn(method) if method.sig.asyncness.is_some() => {
+                box_future(&mut method.sig, method.default.as_mut())
+            }
+            _ => Ok(()),
+        }),
+        Item::Impl(implementation) => implementation.items.iter_mut().try_for_each(|item| match item {
+            ImplItem::Fn(method) if method.sig.asyncness.is_some() => {
+                box_future(&mut method.sig, Some(&mut method.block))
+            }
+            _ => Ok(()),
+        }),
+        other => Err(Error::new_spanned(other, "expected a trait or its implementation")),
     }
 }
 
-fn boxed(mut function: ItemFn) -> Result<ItemFn, Error> {
-    let signature = &mut function.sig;
+fn box_future(signature: &mut Signature, body: Option<&mut Block>) -> Result<(), Error> {
     if signature.asyncness.take().is_none() || !signature.generics.params.is_empty() {
         return Err(Error::new_spanned(signature, "expected an `async fn` without generic parameters"));
     }
     signature.generics = parse_quote!(<'future>);
     NameLifetimes.visit_signature_mut(signature);
-    let arguments = signature.inputs.iter().map(|argument| match argument {
-        FnArg::Receiver(receiver) => Ok(receiver.self_token.into()),
-        FnArg::Typed(typed) => match &*typed.pat {
-            Pat::Ident(pattern) => Ok(pattern.ident.clone()),
-            other => Err(Error::new_spanned(other, "give this argument a name")),
-        },
-    });
-    let arguments = arguments.collect::<Result<Vec<syn::Ident>, _>>()?;
     let output = match &signature.output {
         ReturnType::Default => quote!(()),
         ReturnType::Type(_, output) => quote!(#output),
     };
     signature.output = parse_quote!(-> ::std::pin::Pin<Box<dyn Future<Output = #output> + Send + 'future>>);
-    let statements = &function.block.stmts;
-    function.block = parse_quote!({
+    let Some(body) = body else { return Ok(()) };
+    let arguments = signature.inputs.iter().filter_map(|argument| match argument {
+        FnArg::Receiver(receiver) => Some(Ok(receiver.self_token.into())),
+        FnArg::Typed(typed) => match &*typed.pat {
+            Pat::Ident(pattern) => Some(Ok(pattern.ident.clone())),
+            Pat::Wild(_) => None,
+            other => Some(Err(Error::new_spanned(other, "give this argument a name"))),
+        },
+    });
+    let arguments = arguments.collect::<Result<Vec<syn::Ident>, _>>()?;
+    let statements = &body.stmts;
+    *body = parse_quote!({
         Box::pin(async move {
             // An async block would capture only what it uses.
             #(let _ = &#arguments;)*
+            // It also has no declared type to which its results are coerced, except that of its first `return`.
+            if let Some(output) = None::<#output> {
+                return output;
+            }
             #(#statements)*
         })
     });
-    Ok(function)
+    Ok(())
 }
 
 /// Gives each elided lifetime the name `'future`.

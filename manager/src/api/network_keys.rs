@@ -14,7 +14,7 @@ use crate::store_wait::until_found;
 /// A call waits for the rotation twice as long as its three phases take at most.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(180);
 
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl Keys for Control {
     async fn rotate(&self, request: Request<RotateRequest>) -> Result<Response<RotateResponse>, Status> {
         let id = NetworkId::from(request.into_inner().network_id);

@@ -99,7 +99,7 @@ pub struct ConfirmationReceiver {
     pub confirmations: Arc<Confirmations>,
 }
 
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl confirmations_server::Confirmations for ConfirmationReceiver {
     async fn tell(&self, request: Request<TellRequest>) -> Result<Response<TellResponse>, Status> {
         let entries = request.into_inner().confirmed.into_iter();

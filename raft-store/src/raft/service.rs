@@ -102,7 +102,7 @@ fn not_leader() -> wire::NotLeader {
     wire::NotLeader {}
 }
 
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl raft_server::Raft for Service {
     type AppendStream = Pin<Box<dyn Stream<Item = Result<wire::AppendResponse, Status>> + Send>>;
 

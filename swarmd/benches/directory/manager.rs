@@ -35,7 +35,7 @@ impl Dial for Leader {
 
 struct AnswersEveryHeartbeat;
 
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl Liveness for AnswersEveryHeartbeat {
     async fn beat(&self, _: Request<BeatRequest>) -> Result<Response<BeatResponse>, Status> {
         Ok(Response::new(BeatResponse {}))

@@ -30,7 +30,7 @@ struct Counted {
     spent: Mutex<Duration>,
 }
 
-#[async_trait::async_trait]
+#[compile_once::async_trait]
 impl Kernel for Counted {
     async fn ensure(&self, desired: &Desired, scope: Scope) -> Outcome {
         let begun = Instant::now();

@@ -73,7 +73,7 @@ impl FakeKernel {
     }
 }
 
-#[async_trait::async_trait]
+#[compile_once::async_trait]
 impl Kernel for FakeKernel {
     async fn ensure(&self, desired: &Desired, scope: Scope) -> Outcome {
         self.reconciliations.send_modify(|scopes| scopes.push(scope.clone()));

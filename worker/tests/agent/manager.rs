@@ -215,7 +215,7 @@ pub fn change(action: AssignmentAction, item: Item) -> wire::AssignmentChange {
     wire::AssignmentChange { assignment, action: action.into() }
 }
 
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl Dispatcher for ManagerState {
     type SessionStream = ResponseStream<wire::SessionMessage>;
 
@@ -319,7 +319,7 @@ impl Dispatcher for ManagerState {
     }
 }
 
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl Directory for ManagerState {
     type WatchStream = ResponseStream<WatchResponse>;
 

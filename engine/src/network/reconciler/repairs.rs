@@ -112,7 +112,7 @@ mod tests {
         failures: AtomicU64,
     }
 
-    #[async_trait::async_trait]
+    #[compile_once::async_trait]
     impl Kernel for Contested {
         async fn host_changes(&self) -> BoxStream<'static, HostChange> {
             stream::repeat(HostChange::Rules).take(self.reports).boxed()

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::UNIX_EPOCH;
 
-use async_trait::async_trait;
+use compile_once::async_trait;
 use compile_once::compile_once;
 use containerd_api::containers::{
     Container, GetContainerRequest, ListContainersRequest, UpdateContainerRequest,

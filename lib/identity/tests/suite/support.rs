@@ -165,7 +165,7 @@ impl CaService {
     }
 }
 
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl ca_server::Ca for CaService {
     async fn get_root_ca_certificate(
         &self,
@@ -185,7 +185,7 @@ impl ca_server::Ca for CaService {
     }
 }
 
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl node_ca_server::NodeCa for CaService {
     async fn issue_node_certificate(
         &self,
@@ -231,7 +231,7 @@ impl node_ca_server::NodeCa for CaService {
 }
 
 /// Represents any long stream.
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl logs_server::Logs for CaService {
     type SubscribeLogsStream = Pin<Box<dyn Stream<Item = Result<wire::SubscribeLogsMessage, Status>> + Send>>;
 

@@ -18,7 +18,7 @@ impl SessionManager {
     }
 }
 
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl Managers for SessionManager {
     async fn find(&self, network: &str) -> Result<Network, Error> {
         let request =

@@ -17,7 +17,7 @@ impl Client {
     }
 }
 
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl Manager for Client {
     async fn usage(&self, volumes: Vec<String>, images: Vec<String>) -> Result<Usage, String> {
         let request = GetUsageRequest { session_id: self.session_id.clone(), volumes, images };

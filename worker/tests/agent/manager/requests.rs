@@ -46,7 +46,7 @@ fn sent<T: Clone + Send + Sync + 'static>(
     WatchStream::new(latest.subscribe()).filter_map(std::future::ready)
 }
 
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl NodeRequests for ManagerState {
     type WatchStream = ResponseStream<NodeRequest>;
     type AcceptStream = ResponseStream<Chunk>;
@@ -84,7 +84,7 @@ impl NodeRequests for ManagerState {
     }
 }
 
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl LogBroker for ManagerState {
     type ListenSubscriptionsStream = ResponseStream<wire::SubscriptionMessage>;
 
@@ -111,7 +111,7 @@ impl LogBroker for ManagerState {
     }
 }
 
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl Questions for ManagerState {
     type WatchStream = ResponseStream<Question>;
 

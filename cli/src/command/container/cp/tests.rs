@@ -28,7 +28,7 @@ struct Manager {
     connections: Mutex<JoinSet<()>>,
 }
 
-#[tonic::async_trait]
+#[compile_once::async_trait]
 impl NodeRequests for Manager {
     type WatchStream = Answers<NodeRequest>;
     type AcceptStream = Answers<Chunk>;

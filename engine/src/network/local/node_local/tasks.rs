@@ -12,7 +12,7 @@ use crate::network::local::{EndpointConfig, Shared};
 use crate::network::{Error, NodeLocalDrivers};
 use crate::network_config::{Attachment, LocalAttachment, SwarmDriver, SwarmNetwork};
 
-#[async_trait::async_trait]
+#[compile_once::async_trait]
 impl NodeLocalDrivers for Shared {
     async fn connect_task(
         self: Arc<Self>,
