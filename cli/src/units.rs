@@ -33,7 +33,7 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     if text == "0" {
         return Ok(Duration::ZERO);
     }
-    let sum = time::duration(text).ok_or_else(|| {
+    let sum = proto::units::parse_duration(text).ok_or_else(|| {
         format!("{text:?} is not a duration: expected a number with a unit, such as 10s or 1h30m")
     })?;
     // The protocol has an i64 for the seconds.

@@ -18,6 +18,22 @@ pub fn duration(duration: Duration) -> String {
     if text.is_empty() { "0s".into() } else { text.concat() }
 }
 
+/// Parses a duration such as `1h30m`. The library gets one term at a time, because it panics if their sum overflows.
+pub fn parse_duration(text: &str) -> Option<Duration> {
+    let (mut sum, mut rest) = (Duration::ZERO, text.trim());
+    loop {
+        let behind = rest[rest.find(char::is_alphabetic)?..].trim_start_matches(char::is_alphabetic);
+        let term = &rest[..rest.len() - behind.len()];
+        // Docker also takes `.5s`.
+        let zero = if term.starts_with('.') { "0" } else { "" };
+        sum = sum.saturating_add(humantime::parse_duration(&format!("{zero}{term}")).ok()?);
+        rest = behind.trim_start();
+        if rest.is_empty() {
+            return Some(sum);
+        }
+    }
+}
+
 /// Prints billionths of a CPU, for example `0.5 CPU`.
 pub fn cpus(nano_cpus: u64) -> String {
     const NANOS: u64 = 1_000_000_000;

@@ -1,4 +1,4 @@
-//! Reads the points in time and the durations of flags, parameters and filters.
+//! Reads the points in time of flags, parameters and filters.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -14,25 +14,9 @@ pub fn parse(text: &str) -> Result<SystemTime, Error> {
 fn parse_at(text: &str, now: SystemTime) -> Option<SystemTime> {
     let date = || text.parse::<prost_types::Timestamp>().ok()?.try_into().ok();
     let without_zone = || humantime::parse_rfc3339_weak(text).ok();
-    let ago = || now.checked_sub(duration(text)?);
+    let ago = || now.checked_sub(proto::units::parse_duration(text)?);
     let time = unix_time(text).or_else(date).or_else(without_zone).or_else(ago)?;
     Some(time.max(UNIX_EPOCH))
-}
-
-/// Parses a duration such as `1h30m`. The library gets one term at a time, because it panics if their sum overflows.
-pub fn duration(text: &str) -> Option<Duration> {
-    let (mut sum, mut rest) = (Duration::ZERO, text.trim());
-    loop {
-        let behind = rest[rest.find(char::is_alphabetic)?..].trim_start_matches(char::is_alphabetic);
-        let term = &rest[..rest.len() - behind.len()];
-        // Docker also takes `.5s`.
-        let zero = if term.starts_with('.') { "0" } else { "" };
-        sum = sum.saturating_add(humantime::parse_duration(&format!("{zero}{term}")).ok()?);
-        rest = behind.trim_start();
-        if rest.is_empty() {
-            return Some(sum);
-        }
-    }
 }
 
 /// Reads seconds with a fraction. A floating-point number would lose the nanoseconds.
