@@ -12,6 +12,7 @@ mod network;
 mod node;
 mod prune;
 mod service;
+mod stack;
 mod swarm;
 mod task;
 mod version;
@@ -41,6 +42,9 @@ pub enum Command {
     /// Manage services
     #[command(subcommand)]
     Service(service::Command),
+    /// Show stacks, and check Compose projects
+    #[command(subcommand)]
+    Stack(stack::Command),
     /// List and inspect tasks, and run commands in them on any node
     #[command(subcommand)]
     Task(task::Command),
@@ -91,6 +95,7 @@ impl Command {
             Self::Node(command) => command.run(&Client::connect(host).await?).await,
             Self::Network(command) => command.run(&Client::connect(host).await?).await,
             Self::Service(command) => Box::pin(command.run(&Client::connect(host).await?)).await,
+            Self::Stack(command) => command.run(host).await,
             Self::Task(command) => command.run(&Client::connect(host).await?).await,
             Self::Secret(command) => command.run(&Client::connect(host).await?, DataKind::Secret).await,
             Self::Config(command) => command.run(&Client::connect(host).await?, DataKind::Config).await,

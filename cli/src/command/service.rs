@@ -3,11 +3,11 @@
 mod create;
 mod image;
 mod inspect;
-mod logs;
-mod ls;
+pub(super) mod logs;
+pub(super) mod ls;
 mod name_resolution;
 mod options;
-mod ps;
+pub(super) mod ps;
 mod rebalance;
 mod restart;
 mod rm;

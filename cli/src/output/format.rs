@@ -156,7 +156,7 @@ impl InspectFormat {
     }
 }
 
-fn print_json(out: &mut impl Write, json: &str) -> io::Result<()> {
+pub fn print_json(out: &mut impl Write, json: &str) -> io::Result<()> {
     writeln!(out, "{}", printable::json(json))
 }
 

@@ -11,6 +11,7 @@ use fuzz_target::Target;
 
 const TARGETS: &[&[Target]] = &[
     cli::fuzzing::TARGETS,
+    compose::fuzzing::TARGETS,
     docker_json::fuzzing::TARGETS,
     identity::fuzzing::TARGETS,
     manager::fuzzing::TARGETS,

@@ -13,4 +13,5 @@ mod networks;
 mod security;
 mod services;
 mod side_by_side;
+mod stacks;
 mod swarm;

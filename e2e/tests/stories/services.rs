@@ -11,7 +11,6 @@ pub mod reach;
 mod real_software;
 pub mod registry;
 pub mod secrets;
-pub mod stacks;
 pub mod tasks;
 pub mod text;
 pub mod volumes;
@@ -46,7 +45,7 @@ fn wait_error(lab: &Lab, service: &str, words: &[&str]) {
 }
 
 #[track_caller]
-fn assert_has(text: &str, words: &[&str]) {
+pub fn assert_has(text: &str, words: &[&str]) {
     assert!(words.iter().all(|word| text.contains(word)), "expected {words:?} in: {text}");
 }
 

@@ -10,7 +10,8 @@ use e2e::Lab;
 use crate::clients::{bad_input, commands, engine_api};
 use crate::networks::published_ports::{self, host_mode, mesh};
 use crate::networks::{addresses, names, overlay_basics};
-use crate::services::{everyday, jobs, placement, reach, registry, secrets, stacks, tasks, text, volumes};
+use crate::services::{everyday, jobs, placement, reach, registry, secrets, tasks, text, volumes};
+use crate::stacks::docker_client;
 
 type Story = (&'static str, fn(&Lab));
 
@@ -123,7 +124,8 @@ group! {
     secrets::secrets_that_change_together_go_back_together,
     secrets::a_stack_gets_the_new_content_of_its_files,
     secrets::wrong_secrets_are_refused,
-    stacks::a_short_name_means_the_own_stack,
+    docker_client::a_short_name_means_the_own_stack,
+    docker_client::swarmctl_shows_the_services_tasks_and_logs_of_a_stack,
     text::a_label_forges_no_lines,
     text::a_long_line_has_one_prefix,
     volumes::each_replica_finds_its_volume_again,

@@ -12,7 +12,7 @@ use anyhow::{Result, bail};
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use clap::Args;
 use proto::long_lines::LongLines;
-use proto::model::{Service, ServiceId, Task};
+use proto::model::{Service, ServiceId, Task, TaskId};
 use proto::wire::{LogSelector, LogSubscriptionOptions, SubscribeLogsMessage, SubscribeLogsRequest};
 use swarm_client::time;
 use tokio::time::Instant;
@@ -35,6 +35,15 @@ const MAX_INTERRUPTION: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
 pub struct Logs {
+    #[command(flatten)]
+    options: LogOptions,
+    /// A service or a task
+    #[arg(value_name = "SERVICE|TASK")]
+    target: String,
+}
+
+#[derive(Debug, Args)]
+pub struct LogOptions {
     /// Keep printing new output
     #[arg(short, long)]
     follow: bool,
@@ -49,9 +58,6 @@ pub struct Logs {
     until: Option<SystemTime>,
     #[command(flatten)]
     format: LineFormat,
-    /// A service or a task
-    #[arg(value_name = "SERVICE|TASK")]
-    target: String,
 }
 
 /// Value of `--tail` for the whole output.
@@ -79,15 +85,40 @@ fn since(text: &str) -> Result<SystemTime, time::Error> {
 }
 
 impl Logs {
+    /// A service takes precedence over a task.
     pub async fn run(self, client: &Client) -> Result<()> {
+        self.options.check()?;
+        if let Some(service) = resolve::find_optional::<Service>(client, &self.target).await? {
+            return self.options.print(client, vec![service.id], None).await;
+        }
+        let Some(task) = resolve::find_optional::<Task>(client, &self.target).await? else {
+            bail!("no such service or task: {}", self.target);
+        };
+        self.options.print(client, vec![task.service], Some(task.id)).await
+    }
+}
+
+impl LogOptions {
+    pub fn check(&self) -> Result<()> {
         if let Some((since, until)) = self.since.zip(self.until).filter(|(since, until)| since > until) {
             let [since, until] = [since, until].map(units::timestamp);
             bail!("--since {since} is later than --until {until}: swap them");
         }
-        let (selector, service) = self.select(client).await?;
+        Ok(())
+    }
+
+    /// Prints the output of `services`, or only of their one `task`.
+    pub async fn print(self, client: &Client, services: Vec<ServiceId>, task: Option<TaskId>) -> Result<()> {
         if self.tail == 0 && !self.follow {
             return Ok(());
         }
+        let selector = match task {
+            Some(task) => LogSelector { task_ids: vec![task.to_string()], ..Default::default() },
+            None => LogSelector {
+                service_ids: services.iter().map(ServiceId::to_string).collect(),
+                ..Default::default()
+            },
+        };
         let options = LogSubscriptionOptions {
             streams: vec![],
             follow: self.follow,
@@ -99,7 +130,7 @@ impl Logs {
         };
         let (long_lines, position) = (LongLines::default(), Position::default());
         let (mut output, mut printer) =
-            (Output { selector, options, long_lines, position }, Printer::new(self.format, service));
+            (Output { selector, options, long_lines, position }, Printer::new(self.format, services));
         let ended = Box::pin(self.print_all(client, &mut output, &mut printer)).await;
         output.long_lines.rest().try_for_each(|line| printer.push(&line))?;
         printer.flush()?;
@@ -167,20 +198,6 @@ impl Logs {
             output.options.tail = 0;
             output.options.since = Some(self.since.map_or(reached, |since| since.max(reached)).into());
         }
-    }
-
-    /// Finds the service or task whose logs are wanted, and the id of the service. A service takes
-    /// precedence.
-    async fn select(&self, client: &Client) -> Result<(LogSelector, ServiceId)> {
-        if let Some(service) = resolve::find_optional::<Service>(client, &self.target).await? {
-            let service_ids = vec![service.id.to_string()];
-            return Ok((LogSelector { service_ids, ..Default::default() }, service.id));
-        }
-        let Some(task) = resolve::find_optional::<Task>(client, &self.target).await? else {
-            bail!("no such service or task: {}", self.target);
-        };
-        let selector = LogSelector { task_ids: vec![task.id.to_string()], ..Default::default() };
-        Ok((selector, task.service))
     }
 }
 

@@ -49,10 +49,19 @@ pub struct Ls {
 
 impl Ls {
     pub async fn run(self, client: &Client) -> Result<()> {
+        self.print(client, async |client| Service::list(client, vec![], vec![]).await).await
+    }
+
+    /// Prints those services from `list` that match the filters.
+    pub async fn print(
+        self,
+        client: &Client,
+        list: impl AsyncFn(&Client) -> Result<Vec<Service>>,
+    ) -> Result<()> {
         let client = &client.for_reads(self.read_options);
         let conditions = self.filters.conditions(&FILTERS)?;
         conditions.check_words("mode", &MODES)?;
-        let mut services = Service::list(client, vec![], vec![]).await?;
+        let mut services = list(client).await?;
         services.retain(|service| {
             conditions.has_text("id", service.id.as_str())
                 && conditions.has_text("name", service.name())

@@ -23,12 +23,15 @@ pub struct Ps {
 impl Ps {
     pub async fn run(self, client: &Client) -> Result<()> {
         let client = &self.table.client(client);
-        let services: Vec<Service> = resolve::find_all(client, &self.services).await?;
-        let service_ids = services.iter().map(|service| service.id.to_string()).collect();
-        let filters = Filters { service_ids, ..Default::default() };
-        self.table.print(client, filters.clone()).await?;
-        warn_of_taken_ports(client, &services, filters).await
+        print(client, &self.table, &resolve::find_all(client, &self.services).await?).await
     }
+}
+
+pub async fn print(client: &Client, table: &TaskTable, services: &[Service]) -> Result<()> {
+    let service_ids = services.iter().map(|service| service.id.to_string()).collect();
+    let filters = Filters { service_ids, ..Default::default() };
+    table.print(client, filters.clone()).await?;
+    warn_of_taken_ports(client, services, filters).await
 }
 
 /// Names the nodes that cannot serve a port of the services, since their tasks look well all the same.

@@ -57,7 +57,7 @@ impl LineFormat {
 
 pub struct Printer {
     format: LineFormat,
-    service: ServiceId,
+    services: Vec<ServiceId>,
     /// The names of the tasks, by their ids.
     names: HashMap<String, String>,
     /// The lines that are not written yet. They belong to one stream, so that the order holds if both go to one file.
@@ -66,15 +66,16 @@ pub struct Printer {
 }
 
 impl Printer {
-    pub fn new(format: LineFormat, service: ServiceId) -> Self {
-        Self { format, service, names: HashMap::new(), buffer: Vec::new(), is_stderr: false }
+    pub fn new(format: LineFormat, services: Vec<ServiceId>) -> Self {
+        Self { format, services, names: HashMap::new(), buffer: Vec::new(), is_stderr: false }
     }
 
     pub async fn read_names(&mut self, client: &Client) -> Result<()> {
         if self.format.raw {
             return Ok(());
         }
-        let filters = Filters { service_ids: vec![self.service.to_string()], ..Default::default() };
+        let service_ids = self.services.iter().map(ServiceId::to_string).collect();
+        let filters = Filters { service_ids, ..Default::default() };
         let (nodes, tasks) = tokio::try_join!(resolve::nodes(client), resolve::tasks(client, filters))?;
         let hostnames: HashMap<_, _> = nodes.iter().map(|node| (&node.id, Node::hostname(node))).collect();
         // A task without a node has no output yet, and would keep a name without one.
@@ -155,7 +156,7 @@ mod tests {
             ..LogMessage::default()
         };
         let line = |format| {
-            let mut printer = Printer::new(format, "s1".into());
+            let mut printer = Printer::new(format, vec!["s1".into()]);
             printer.names.insert("t1".into(), "web.1@h1".into());
             printer.push(&message).unwrap();
             String::from_utf8(printer.buffer).unwrap()

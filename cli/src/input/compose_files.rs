@@ -1,0 +1,66 @@
+//! The options that select a Compose project.
+
+use std::env;
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result};
+use clap::Args;
+use compose::{MAX_FILE_BYTES, Project, STANDARD_INPUT};
+
+use super::text_file;
+use crate::output::warning::warn;
+
+#[derive(Debug, Args)]
+pub struct ComposeFiles {
+    /// Name of the stack [default: the key "name", or the name of the project's directory]
+    #[arg(value_name = "STACK")]
+    name: Option<String>,
+    /// Compose file, or - for standard input; later files override earlier ones [default: compose.yaml and
+    /// compose.override.yaml]
+    #[arg(short, long, short_alias = 'f', alias = "file", value_name = "FILE", value_delimiter = ',')]
+    compose_file: Vec<PathBuf>,
+    /// File with variables for the Compose files [default: .env]
+    #[arg(long, value_name = "FILE")]
+    env_file: Vec<PathBuf>,
+    /// Also use the services of this profile, or of all with "*"
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    profile: Vec<String>,
+    /// Directory where relative paths start [default: the directory of the first file]
+    #[arg(long, value_name = "DIR")]
+    project_directory: Option<PathBuf>,
+}
+
+impl ComposeFiles {
+    /// Prints the warnings.
+    pub fn load(self) -> Result<Project> {
+        // A variable that is not UTF-8 counts as unset, which gives a warning where a file uses it.
+        let environment = env::vars_os()
+            .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+        let options = compose::Options {
+            working_directory: env::current_dir().context("cannot find the current directory")?,
+            environment: environment.collect(),
+            files: self.compose_file,
+            env_files: self.env_file,
+            project_directory: self.project_directory,
+            profiles: self.profile,
+            name: self.name,
+        };
+        Ok(compose::load(&options, &LocalFiles, &mut |warning| warn(warning))?)
+    }
+}
+
+struct LocalFiles;
+
+impl compose::Files for LocalFiles {
+    fn read(&self, path: &Path) -> io::Result<String> {
+        let file: Box<dyn Read> =
+            if path == STANDARD_INPUT { Box::new(io::stdin()) } else { Box::new(File::open(path)?) };
+        let mut bytes = Vec::new();
+        if file.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes)? > MAX_FILE_BYTES {
+            return Err(io::Error::other(format!("it is larger than {} MiB", MAX_FILE_BYTES >> 20)));
+        }
+        text_file::decode(&bytes).map_err(io::Error::other)
+    }
+}

@@ -1,0 +1,4 @@
+//! Compose projects and stacks.
+
+mod config;
+pub mod docker_client;

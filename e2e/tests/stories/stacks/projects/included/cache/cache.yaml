@@ -1,0 +1,4 @@
+services:
+  cache:
+    image: registry.example.com/cache:$VERSION
+    volumes: ["./cache.conf:/cache.conf"]

@@ -1,0 +1,5 @@
+services:
+  app:
+    read_only: ${READ_ONLY:-true}
+    deploy:
+      replicas: $REPLICAS

@@ -1,0 +1,71 @@
+//! Reads Compose files as Docker Compose does, and knows nothing about swarms. See `docs/internals/stacks.md`.
+//!
+//! The files become a tree of nodes, each of which remembers where it was written. The table in `schema` says which keys
+//! exist, and how their values are converted, merged and printed.
+//!
+//! ```text
+//! discover      finds the files, the variables and the project's name
+//! combine       for each document: yaml → interpolate → normalize → include → extends → merge
+//! complete      adds defaults, selects services by profile, and reads their `env_file`
+//! consistency   checks what refers to what
+//! output        prints the project
+//! ```
+//!
+//! ```
+//! use std::collections::BTreeMap;
+//!
+//! let files = BTreeMap::from([
+//!     ("/shop/compose.yaml", "services: {web: {image: 'nginx:${TAG}', ports: ['8080:80']}}"),
+//!     ("/shop/.env", "TAG=1.27"),
+//! ]);
+//! let options = compose::Options { working_directory: "/shop".into(), ..Default::default() };
+//! let project = compose::load(&options, &files, &mut |warning| eprintln!("{warning}"))?.to_json();
+//! assert_eq!(project["services"]["web"]["image"], "nginx:1.27");
+//! assert_eq!(project["services"]["web"]["ports"][0]["published"], "8080");
+//! assert_eq!(project["networks"]["default"]["name"], "shop_default");
+//! # Ok::<(), compose::Diagnostic>(())
+//! ```
+
+mod combine;
+mod command;
+mod complete;
+mod consistency;
+mod diagnostic;
+mod discover;
+mod env_file;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
+mod interpolate;
+mod merge;
+mod node;
+mod normalize;
+mod output;
+mod paths;
+mod reader;
+mod references;
+mod scalar;
+mod schema;
+mod short_forms;
+mod yaml;
+
+pub use diagnostic::Diagnostic;
+pub use discover::{Options, STANDARD_INPUT};
+pub use output::Project;
+pub use reader::{Files, MAX_FILE_BYTES};
+
+/// Reads a project. `warn` gets each warning once, even if an error follows.
+pub fn load(
+    options: &Options,
+    files: &dyn Files,
+    warn: &mut dyn FnMut(&Diagnostic),
+) -> Result<Project, Diagnostic> {
+    let mut reader = reader::Reader::new(files, &options.working_directory, warn);
+    let found = discover::discover(&mut reader, options)?;
+    let mut project = combine::combine(&mut reader, found.documents, &found.scope)?;
+    complete::add_implied(&mut project, &found.name)?;
+    let disabled = complete::select_profiles(&mut project, &found.profiles);
+    consistency::check(&project, &disabled)?;
+    complete::remove_unused(&mut project);
+    complete::read_variable_files(&mut reader, &mut project, &found.scope.variables)?;
+    Ok(Project::new(project))
+}

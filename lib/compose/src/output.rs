@@ -1,0 +1,92 @@
+//! Prints a project. Each `$` in a value is doubled, so that the output is a Compose file with the same meaning.
+
+use serde_json::{Map as Object, Value as Json};
+
+use crate::node::{Map, Node, Value};
+use crate::schema::{Key, PROJECT, Shown, Type};
+
+/// A project with all its files merged, its variables replaced and its defaults added.
+pub struct Project(Node);
+
+impl Project {
+    pub(crate) fn new(tree: Node) -> Self {
+        Self(tree)
+    }
+
+    /// The project as `docker compose config --format json` prints it, which leaves out some keys and empty values.
+    pub fn to_json(&self) -> Json {
+        let mut project = shown(&self.0, PROJECT);
+        if let (Json::Object(project), Value::Map(keys)) = (&mut project, &self.0.value) {
+            let extensions = keys.iter().filter(|(key, _)| key.starts_with("x-"));
+            project.extend(extensions.map(|(key, node)| (key.clone(), complete(node))));
+        }
+        project
+    }
+
+    /// The whole project as one Compose file.
+    pub fn to_yaml(&self) -> String {
+        serde_saphyr::to_string(&complete(&self.0)).expect("YAML can express all of JSON")
+    }
+}
+
+fn complete(node: &Node) -> Json {
+    match &node.value {
+        Value::Null => Json::Null,
+        Value::Bool(value) => (*value).into(),
+        Value::Integer(value) => (*value).into(),
+        Value::Decimal(value) if value.fract() == 0.0 && value.abs() < 1e15 => (*value as i64).into(),
+        Value::Decimal(value) => (*value).into(),
+        Value::Text(text) | Value::Plain(text) => text.replace('$', "$$").into(),
+        Value::List(items) => items.iter().map(complete).collect(),
+        Value::Map(map) => map.iter().map(|(key, node)| (key.clone(), complete(node))).collect(),
+    }
+}
+
+fn shown(node: &Node, kind: Type) -> Json {
+    match (kind.long(), &node.value) {
+        (Type::Object(keys) | Type::Either(_, &Type::Object(keys)), Value::Map(map)) => object(map, keys),
+        (Type::Named(kind, _), Value::Map(map)) => {
+            map.iter().map(|(name, node)| (name.clone(), shown(node, *kind))).collect()
+        }
+        (Type::List(kind, _), Value::List(items)) => items.iter().map(|item| shown(item, *kind)).collect(),
+        _ => complete(node),
+    }
+}
+
+fn object(map: &Map, keys: &[Key]) -> Json {
+    Json::Object(Object::from_iter(keys.iter().filter_map(|key| entry(key, map.get(key.name)))))
+}
+
+fn entry(key: &Key, node: Option<&Node>) -> Option<(String, Json)> {
+    let value = match (node, key.shown, key.kind) {
+        (Some(node), ..) => shown(node, key.kind),
+        (None, Shown::Always, Type::Object(keys)) => object(&Map::new(), keys),
+        (None, Shown::Always, _) => Json::Null,
+        (None, ..) => return None,
+    };
+    match key.shown {
+        Shown::Never => None,
+        Shown::IfFalse if value != false => None,
+        Shown::UnlessEmpty | Shown::AsList if is_empty(&value, key.kind.long()) => None,
+        Shown::Capitalized => Some((key.name[..1].to_uppercase() + &key.name[1..], value)),
+        Shown::AsList => {
+            let pair = |(key, value): (&String, &Json)| match value.as_str().unwrap_or_default() {
+                "" => key.clone(),
+                value => format!("{key}={value}"),
+            };
+            Some((key.name.into(), value.as_object()?.iter().map(pair).collect()))
+        }
+        _ => Some((key.name.into(), value)),
+    }
+}
+
+fn is_empty(value: &Json, kind: Type) -> bool {
+    match (value, kind) {
+        (_, Type::Object(_)) => false,
+        (_, Type::Bytes) => value == "0",
+        (_, Type::Duration) => value == "0s",
+        (Json::Array(items), _) => items.is_empty(),
+        (Json::Object(map), _) => map.is_empty(),
+        _ => value.is_null() || value == false || value == 0 || value == "",
+    }
+}
