@@ -127,7 +127,7 @@ fn box_future(signature: &mut Signature, body: Option<&mut Block>) -> Result<(),
         Box::pin(async move {
             // An async block would capture only what it uses.
             #(let _ = &#arguments;)*
-            // It also has no declared type to which its results are coerced, except that of its first `return`.
+            // An async block has no return type, so this `return` sets the type to which the results are coerced.
             if let Some(output) = None::<#output> {
                 return output;
             }

@@ -10,7 +10,7 @@ pub(crate) type Result<T, E = Diagnostic> = std::result::Result<T, E>;
 #[error("{0}")]
 pub struct Diagnostic(pub(crate) String);
 
-/// Where a value was written. A value keeps its place when an alias or `extends` copies it.
+/// The file, line and key of a value. A value keeps its place when an alias or `extends` copies it.
 #[derive(Clone, Debug)]
 pub(crate) struct Place(Rc<Step>);
 

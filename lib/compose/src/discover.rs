@@ -32,7 +32,7 @@ pub struct Options {
     pub files: Vec<PathBuf>,
     /// Default: `COMPOSE_ENV_FILES`, or `.env`.
     pub env_files: Vec<PathBuf>,
-    /// Where relative paths in the files start. Default: the directory of the first file.
+    /// The base directory of relative paths in the files. Default: the directory of the first file.
     pub project_directory: Option<PathBuf>,
     /// Default: `COMPOSE_PROFILES`.
     pub profiles: Vec<String>,
@@ -41,7 +41,7 @@ pub struct Options {
 }
 
 pub(crate) struct Found {
-    /// At least one.
+    /// The list is never empty.
     pub documents: Vec<Node>,
     pub scope: Scope,
     pub name: String,

@@ -36,7 +36,7 @@ pub(crate) enum Tag {
     Override,
 }
 
-/// About how much memory a node takes, without its text.
+/// The approximate size of a node, without its text.
 pub(crate) const NODE_BYTES: usize = 128;
 
 impl Node {
@@ -141,7 +141,7 @@ impl Node {
         self.map_mut().entry(key.into()).or_insert_with(|| Self::from_json(default.into(), &place))
     }
 
-    /// About how much memory the tree takes.
+    /// Estimates the memory that the tree uses.
     pub fn size_bytes(&self) -> usize {
         let content = match &self.value {
             Value::Text(text) | Value::Plain(text) => text.len(),

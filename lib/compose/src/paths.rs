@@ -4,7 +4,7 @@ use std::path::{Component, Path, PathBuf};
 
 use crate::interpolate::Variables;
 
-/// What the values in a file refer to. An included project has its own.
+/// The base directory and the variables of a project. Each included project has its own scope.
 #[derive(Clone)]
 pub(crate) struct Scope {
     pub directory: PathBuf,
@@ -25,7 +25,7 @@ pub(crate) fn resolve(path: &str, directory: &Path, variables: &Variables) -> Re
     Ok(resolved.to_string_lossy().into())
 }
 
-/// Whether `path` starts like `C:\`.
+/// Returns whether `path` starts with a Windows drive, such as `C:\`.
 pub(crate) fn has_drive_letter(path: &str) -> bool {
     path.starts_with(|c: char| c.is_ascii_alphabetic()) && path[1..].starts_with(":\\")
 }
@@ -47,7 +47,7 @@ pub(crate) fn directory_of(file: &Path) -> PathBuf {
     file.parent().unwrap_or(file).into()
 }
 
-/// Whether a build context or a file is a URL, a Git repository or another service's image.
+/// Returns whether `location` is a URL, a Git repository or another service's image.
 pub(crate) fn is_remote(location: &str) -> bool {
     location.contains("://")
         || ["github.com/", "git@", "service:"].iter().any(|prefix| location.starts_with(prefix))

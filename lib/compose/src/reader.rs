@@ -12,7 +12,7 @@ use crate::diagnostic::{Diagnostic, Place, Result};
 
 pub const MAX_FILE_BYTES: usize = 4 << 20;
 const MAX_PROJECT_BYTES: usize = 128 << 20;
-/// The least that reading a file costs, so that empty files cannot be included endlessly.
+/// The fixed cost of reading a file, so that empty files cannot be included endlessly.
 const FILE_BYTES: usize = 4096;
 const MAX_WARNINGS: usize = 1000;
 /// The limit for the nesting of values, of `${…}`, and of `include` and `extends`.

@@ -84,7 +84,7 @@ pub(crate) fn file_mode(text: &str, is_number: bool) -> Result<String, String> {
         .map_err(|_| format!("expected a file mode such as 0440, found {text:?}"))
 }
 
-/// As Go prints a `float64`: `0.5`, but `1e+06`.
+/// Formats a number as Go does: `0.5`, but `1e+06`.
 fn print_decimal(number: f64) -> String {
     let scientific = format!("{number:e}");
     match scientific
@@ -96,7 +96,7 @@ fn print_decimal(number: f64) -> String {
     }
 }
 
-/// As Go prints a `Duration`: `1h0m0s`, `1.5s` or `100ms`.
+/// Formats a duration as Go does: `1h0m0s`, `1.5s` or `100ms`.
 fn print_duration(duration: Duration) -> String {
     let fraction = |nanos: u128, digits: usize| {
         let unit = 10_u128.pow(digits as u32);

@@ -220,7 +220,7 @@ const WATCH: Type = Object(&[
     key("target", Text),
 ]);
 
-/// Where something is mounted. The default is its source's name in `directory`.
+/// Returns the path at which `item` is mounted. The default is its source's name in `directory`.
 fn target(item: &Node, directory: &str) -> String {
     let default =
         || format!("{directory}/{}", item.text_of("source").unwrap_or_default().trim_start_matches('/'));

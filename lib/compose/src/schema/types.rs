@@ -3,7 +3,7 @@
 use crate::node::Node;
 use crate::short_forms::Expand;
 
-/// What a key accepts. Unless a type says otherwise, a later file replaces the value.
+/// The values that a key accepts. Unless a type says otherwise, a later file replaces the value.
 #[derive(Clone, Copy)]
 pub(crate) enum Type {
     Text,
@@ -52,7 +52,7 @@ pub(crate) enum Type {
     Short(Expand, &'static Type),
 }
 
-/// Which items of a list are the same. The later one takes the place of the earlier one.
+/// The rule for duplicates in a list. A later item replaces an earlier one with the same identity.
 #[derive(Clone, Copy)]
 pub(crate) enum Unique {
     No,
@@ -68,7 +68,7 @@ pub(crate) struct Key {
     pub shown: Shown,
 }
 
-/// What it means if no file sets a key.
+/// The result of leaving a key out: nothing, an error, or a default value.
 #[derive(Clone, Copy)]
 pub(crate) enum Missing {
     Allowed,
@@ -87,7 +87,7 @@ pub(crate) enum Merge {
     BySubnet,
 }
 
-/// When the key appears in Compose's JSON.
+/// The condition under which a key appears in Compose's JSON.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Shown {
     /// Unless it is false, zero or empty. An `Object` counts even without keys.

@@ -1,4 +1,4 @@
-//! Which files, variables and name a project gets.
+//! The loader finds a project's files, variables and name.
 
 use compose::Options;
 

@@ -1,4 +1,4 @@
-//! Tests of the loader on files in memory. The stories in `e2e` compare its results with those of Docker Compose.
+//! Tests of the loader on files in memory. The stories in `e2e` compare the loader with Docker Compose.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot continue has failed")]
 
