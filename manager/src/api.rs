@@ -17,7 +17,7 @@ mod nodes;
 mod quorum;
 mod request_id;
 mod services;
-mod task_policy;
+mod stacks;
 mod tasks;
 mod volume_placements;
 mod write;
@@ -26,6 +26,7 @@ use std::sync::Arc;
 
 use identity::Signers;
 use proto::Clock;
+use proto::stack;
 use proto::wire::{self, control_server};
 use raft_store::Store;
 use tonic::{Request, Response, Status};
@@ -56,6 +57,7 @@ macro_rules! control {
         calls { $($call:ident($request:ident) -> $response:ident = $function:path;)+ }
         for_client { $($adapted:ident($adapted_request:ident) -> $adapted_response:ident = $adapted_function:path;)+ }
         create { $($create:ident($create_request:ident) -> $create_response:ident = $create_function:path;)+ }
+        stacks { $($stack:ident($stack_request:ident) -> $stack_response:ident = $stack_function:path;)+ }
     ) => {
         #[compile_once::async_trait]
         impl control_server::Control for Control {
@@ -78,6 +80,13 @@ macro_rules! control {
             ) -> Result<Response<wire::$create_response>, Status> {
                 let id = RequestId::of(&request)?;
                 $create_function(self, id, request.into_inner()).await.map(Response::new)
+            })+
+
+            $(async fn $stack(
+                &self,
+                request: Request<stack::$stack_request>,
+            ) -> Result<Response<stack::$stack_response>, Status> {
+                $stack_function(self, request.into_inner()).await.map(Response::new)
             })+
         }
     };
@@ -122,5 +131,11 @@ control! {
         create_network(CreateNetworkRequest) -> CreateNetworkResponse = networks::create;
         create_secret(CreateSecretRequest) -> CreateSecretResponse = data::secrets::create;
         create_config(CreateConfigRequest) -> CreateConfigResponse = data::configs::create;
+    }
+    stacks {
+        deploy_stack(DeployStackRequest) -> RolloutResponse = stacks::deploy;
+        roll_back_stack(RollBackStackRequest) -> RolloutResponse = stacks::roll_back;
+        remove_stack(RemoveStackRequest) -> RemoveStackResponse = stacks::remove;
+        list_stacks(ListStacksRequest) -> ListStacksResponse = stacks::list;
     }
 }

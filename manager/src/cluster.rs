@@ -79,7 +79,7 @@ fn first_node(first: FirstNode) -> Node {
         },
         meta: Default::default(),
         description: None,
-        status: NodeStatus { state: NodeState::Unknown, message: String::new(), addr },
+        status: NodeStatus { state: NodeState::Unknown, addr, ..NodeStatus::default() },
         manager: Some(manager),
         certificate: Certificate {
             role: Role::Manager,

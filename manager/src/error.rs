@@ -59,6 +59,21 @@ impl Error {
         Self::NotFound { kind, name: name.to_string() }
     }
 
+    /// Names the object of a stack that the error is about. The field becomes `services[shop_web].spec.mode`, for example.
+    #[must_use]
+    pub fn about(self, kind: &str, name: &str) -> Self {
+        let object = format!("{kind}s[{name}]");
+        match self.field() {
+            Some(FieldError { field, value: Some(value), reason }) => {
+                Self::Invalid { field: format!("{object}.{field}"), value, remedy: reason }
+            }
+            Some(FieldError { field, reason, .. }) => {
+                Self::Refused { field: format!("{object}.{field}"), reason }
+            }
+            None => Self::Conflict { field: object, reason: self.to_string() },
+        }
+    }
+
     /// The field of the request that the error is about.
     pub fn field(&self) -> Option<FieldError> {
         let (field, value, reason) = match self.clone() {

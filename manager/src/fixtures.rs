@@ -82,6 +82,7 @@ pub fn node(number: u8) -> Node {
             ..NodeDescription::default()
         }),
         status: NodeStatus {
+            rebooted_at: None,
             state: NodeState::Ready,
             message: String::new(),
             addr: Ipv4Addr::new(192, 0, 2, number).to_string(),
@@ -177,6 +178,8 @@ pub fn service(number: u8, networks: &[u8]) -> Service {
             endpoint: EndpointMode::Vip,
             ports: Vec::new(),
             rebalance_on_join: false,
+            dependencies: Vec::new(),
+            volume_group: Vec::new(),
             schedule: None,
         }),
         spec_version: 1,
@@ -219,6 +222,7 @@ pub fn task(number: u8, of: &Service, node: u8, networks: &[u8]) -> Task {
         log_driver: None,
         generic_resources: Default::default(),
         job_iteration: 0,
+        network_owner: None,
     }
 }
 

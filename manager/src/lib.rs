@@ -32,6 +32,7 @@ pub mod cluster;
 mod diagnosis;
 mod directory;
 mod dispatcher;
+mod edit;
 mod error;
 mod fanout;
 #[cfg(test)]
@@ -51,6 +52,7 @@ mod orphaned_task;
 mod placement;
 mod published_ports;
 pub mod reconcile;
+pub mod stacks;
 mod store_wait;
 pub mod validate;
 pub mod volume_affinity;
@@ -253,5 +255,6 @@ fn control_loops(store: &Store) -> Vec<ControlLoop> {
     let store = store.clone();
     let roles =
         ControlLoop::new("role manager", move |context| loops::rolemanager::run(context, store.membership()));
-    loops::leader::control_loops().into_iter().chain([roles]).collect()
+    let rollouts = ControlLoop::new("rollouts", |context| reconcile::run(context, stacks::Rollouts));
+    loops::leader::control_loops().into_iter().chain([roles, rollouts]).collect()
 }

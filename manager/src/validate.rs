@@ -13,6 +13,7 @@ mod network_mode;
 mod ports;
 mod runnable;
 mod service;
+mod stack;
 
 pub use annotations::{labels, object_name, service_name};
 pub use cluster::{DEFAULT_CLUSTER_NAME, check as cluster, check_change as changed_cluster};
@@ -24,3 +25,4 @@ pub use network::{check as network, subnet};
 pub use ports::refusal as port_refusal;
 pub use runnable::check as runnable;
 pub use service::check as service;
+pub use stack::{data as stack_data, name as stack_name, spec as stack_spec};

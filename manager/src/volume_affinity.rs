@@ -1,12 +1,8 @@
 //! Decides which volumes of a task have a placement, which brings later tasks with that volume to the same node.
 
-use proto::model::Mount;
-use proto::model::MountType;
 use proto::model::template::Context;
-use proto::model::{NodeDescription, NodeId, Slot, Task, TaskSpec, VolumeName};
-
-/// The label of a volume by which users choose its affinity.
-pub const AFFINITY_LABEL: &str = "swarmd.affinity";
+use proto::model::{Mount, MountType, NodeDescription, NodeId, ServiceSpec, Slot, Task, VolumeName};
+use raft_store::Tables;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Affinity {
@@ -17,12 +13,30 @@ pub enum Affinity {
 }
 
 /// Returns whether the tasks of a replicated service with this spec have volumes with a placement.
-pub fn are_placed(spec: &TaskSpec) -> bool {
-    spec.container.mounts.iter().any(|mount| affinity(mount).is_some())
+pub fn are_placed(spec: &ServiceSpec) -> bool {
+    !spec.volume_group.is_empty() || spec.task.container.mounts.iter().any(|mount| affinity(mount).is_some())
 }
 
-/// The volumes of the task that have a placement, or get one with the task's node.
-pub fn of(task: &Task) -> impl Iterator<Item = (VolumeName, Affinity)> {
+/// The volumes that have a placement, or get one with the task's node: its own, and those of its service's group.
+pub fn of(view: &Tables, task: &Task) -> Vec<(VolumeName, Affinity)> {
+    let service = view.service(&task.service).filter(|_| task.slot != Slot(0));
+    let group = service.into_iter().flat_map(|service| &service.spec.volume_group);
+    of_mounts(task).chain(group.map(|name| (name.clone(), Affinity::Required))).collect()
+}
+
+/// Like [`of`], without the volumes that only other services of the group mount.
+pub fn mounted(view: &Tables, task: &Task) -> Vec<VolumeName> {
+    let own = Vec::from_iter(of_mounts(task).map(|(name, _)| name));
+    let is_mounted = |name: &VolumeName| own.contains(name) || has_mount(task, name);
+    of(view, task).into_iter().map(|(name, _)| name).filter(is_mounted).collect()
+}
+
+/// Returns whether the task mounts the volume by this very name, without placeholders.
+pub fn has_mount(task: &Task, name: &VolumeName) -> bool {
+    task.spec.container.mounts_of(MountType::Volume).any(|mount| mount.source == name.as_str())
+}
+
+fn of_mounts(task: &Task) -> impl Iterator<Item = (VolumeName, Affinity)> {
     let mounts = task.spec.container.mounts.iter().filter(|_| task.slot != Slot(0));
     mounts.filter_map(|mount| {
         let affinity = affinity(mount)?;
@@ -40,14 +54,11 @@ fn affinity(mount: &Mount) -> Option<Affinity> {
     if mount.kind != MountType::Volume || !is_found_again {
         return None;
     }
-    let is_on_node = mount.volume_driver().is_none_or(|driver| {
-        matches!(driver.name.as_str(), "" | "local") && !driver.options.contains_key("device")
-    });
-    match mount.volume.as_ref().and_then(|options| options.labels.get(AFFINITY_LABEL)).map(String::as_str) {
+    match mount.affinity_label() {
         Some("required") => Some(Affinity::Required),
         Some("preferred") => Some(Affinity::Preferred),
         Some("none") => None,
-        _ => (is_on_node && has(".Task.Slot")).then_some(Affinity::Required),
+        _ => (mount.is_on_disk_of_node() && has(".Task.Slot")).then_some(Affinity::Required),
     }
 }
 
@@ -61,6 +72,8 @@ mod tests {
     use proto::model::{Driver, VolumeOptions};
 
     use super::Affinity::{Preferred, Required};
+    use proto::model::AFFINITY_LABEL;
+
     use super::*;
 
     #[test]

@@ -77,6 +77,7 @@ capabilities! {
     Seccomp = "seccomp", "settings of seccomp";
     NoNewPrivileges = "no-new-privileges", "no-new-privileges";
     OpenStdin = "stdin", "an open stdin";
+    Stacks = "stacks", "stacks";
 }
 
 /// A set of capabilities. It is displayed as in reports: names, separated by commas.

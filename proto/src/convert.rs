@@ -20,6 +20,7 @@ mod port;
 mod scalar;
 mod service;
 mod spec;
+mod stack;
 mod task;
 mod volume;
 

@@ -25,6 +25,7 @@ mod secret;
 mod service;
 mod service_name;
 mod signal;
+mod stack;
 mod state;
 mod task;
 mod text;
@@ -35,15 +36,20 @@ pub use cluster::{
     RaftConfig, RootCa, RootRotation, TaskPolicy,
 };
 pub use container::{
-    AppArmorMode, BindOptions, Consistency, ContainerSpec, Device, DnsConfig, HealthCheck, HealthTest,
-    HostAddress, HostEntry, InvalidDevice, InvalidHostEntry, Mount, MountType, Privileges, Propagation,
-    SeLinuxContext, Seccomp, SeccompMode, Spelled, TmpfsOptions, Ulimit, VolumeOptions,
+    AFFINITY_LABEL, AppArmorMode, BindOptions, Consistency, ContainerSpec, Device, DnsConfig, HealthCheck,
+    HealthTest, HostAddress, HostEntry, InvalidDevice, InvalidHostEntry, Mount, MountType, Privileges,
+    Propagation, SeLinuxContext, Seccomp, SeccompMode, Spelled, TmpfsOptions, Ulimit, VolumeOptions,
 };
-pub use data::{DataKind, DataObject, DataReference, DataSpec, DataTarget, ENV_TARGET};
+pub use data::{
+    ARCHIVE_TARGET, DataKind, DataObject, DataReference, DataSpec, DataTarget, ENV_TARGET, MAX_UNPACKED_BYTES,
+};
 pub use generic::GenericResource;
 pub use health::{Health, HealthState, Probe};
 pub use hosts::{Family, Hosts, Usage, number};
-pub use id::{ClusterId, ContainerId, DataId, KeyringId, NetworkId, NodeId, ServiceId, TaskId, VolumeName};
+pub use id::{
+    ClusterId, ContainerId, DataId, KeyringId, NetworkId, NodeId, RevisionId, ServiceId, StackName, TaskId,
+    VolumeName,
+};
 pub use image::{ImageReference, InvalidReference};
 pub use job::{JobState, JobStatus, Missed, Overlap, Schedule};
 pub use kernel::{
@@ -68,12 +74,16 @@ pub use port::{
 pub use registry::Registry;
 pub use secret::Sensitive;
 pub use service::{
-    AttachmentConfig, Endpoint, EndpointMode, FailureAction, Mode, NetworkMode, Placement, Preference,
-    RebalanceStatus, Resources, RestartCondition, RestartPolicy, Service, ServiceSpec, TaskSpec,
-    UpdateConfig, UpdateOrder, UpdateState, UpdateStatus, VirtualIp,
+    AttachmentConfig, Condition, Dependency, Endpoint, EndpointMode, FailureAction, Mode, NetworkMode,
+    Placement, Preference, RebalanceStatus, Resources, RestartCondition, RestartPolicy, Service, ServiceSpec,
+    TaskSpec, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus, VirtualIp,
 };
 pub use service_name::default_service_name;
 pub use signal::{Signal, UnknownSignal};
+pub use stack::{
+    Effect, Failure, Obsolete, PROJECT_FILES_LABEL, Revision, RevisionStatus, Rollout, RolloutState,
+    STACK_LABEL, Stack, StackService, StackSpec, Step, StepState,
+};
 pub use state::TaskState;
 pub use task::{ContainerStatus, Slot, Task, TaskStatus};
 pub use text::Text;

@@ -37,6 +37,17 @@ impl Transaction {
         }
     }
 
+    /// Returns a transaction that starts from the present state of this one, and is never committed.
+    #[must_use]
+    pub fn trial(&self) -> Self {
+        Self::trial_on(Tables::clone(self).into(), self.now)
+    }
+
+    /// Returns a transaction that is never committed, to find out what a change would do.
+    pub fn trial_on(view: View, now: SystemTime) -> Self {
+        Self::new(view, now)
+    }
+
     /// Returns the time that the store writes into the objects.
     pub fn now(&self) -> SystemTime {
         self.now

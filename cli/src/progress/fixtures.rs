@@ -20,6 +20,8 @@ pub fn service(condition: RestartCondition, mode: Mode) -> Service {
         endpoint: EndpointMode::Vip,
         ports: Vec::new(),
         rebalance_on_join: false,
+        dependencies: Vec::new(),
+        volume_group: Vec::new(),
         schedule: None,
     };
     Service {
@@ -58,6 +60,7 @@ pub fn task(service: &Service, slot: u64, state: TaskState, exit_code: i32) -> T
         log_driver: None,
         generic_resources: Default::default(),
         job_iteration: 0,
+        network_owner: None,
     }
 }
 

@@ -65,6 +65,9 @@ pub struct ContainerConfig {
     /// These variables reach the container's processes, but no disk and no description of the container.
     #[serde(skip)]
     pub secret_env: BTreeMap<String, Arc<Sensitive<Vec<u8>>>>,
+    /// Tar archives with gzip, each by the target of the volume that it fills.
+    #[serde(skip)]
+    pub archives: BTreeMap<PathBuf, Arc<Sensitive<Vec<u8>>>>,
     #[serde(with = "signal_number")]
     pub stop_signal: Option<Signal>,
     pub stop_grace: Option<Duration>,

@@ -4,6 +4,7 @@
 //!
 //! Invariant: no container starts with a partly filled volume. An interrupted copy is repeated.
 
+pub(super) mod archive;
 mod copy;
 
 use std::fs::File;

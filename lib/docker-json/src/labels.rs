@@ -78,6 +78,23 @@ fn word<T: Default + PartialEq>(choices: &[(&str, T)], value: T) -> String {
     found.map(|(word, _)| (*word).to_owned()).unwrap_or_default()
 }
 
+/// Turns the labels of a spec into the settings that they stand for. Privileges and devices that it has already stay.
+pub fn take_settings(spec: &mut wire::ServiceSpec) -> Result<(), Error> {
+    let annotations = spec.annotations.get_or_insert_default();
+    let json = serde_json::json!({ "Labels": annotations.labels });
+    let object = Object::new(&json)?;
+    let mut settings = Settings::new(&object)?;
+    let container = spec.task.get_or_insert_default().container_mut();
+    let (privileged, devices) = (container.privileged, std::mem::take(&mut container.devices));
+    settings.apply_to(container)?;
+    container.privileged |= privileged;
+    container.devices.extend(devices);
+    spec.schedule = settings.schedule()?;
+    spec.rebalance_on_join = settings.rebalance_on_join()?;
+    annotations.labels = settings.labels;
+    Ok(())
+}
+
 /// The labels of a request, from which the settings are taken out one by one.
 pub(crate) struct Settings<'a> {
     json: &'a Object<'a>,

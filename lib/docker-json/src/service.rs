@@ -94,6 +94,8 @@ pub fn spec(spec: &ServiceSpec) -> json::ServiceSpec {
         ports,
         schedule: _,
         rebalance_on_join: _,
+        dependencies: _,
+        volume_group: _,
     } = spec;
     json::ServiceSpec {
         annotations: parts::annotations_with(annotations, labels::of_service(spec)),
@@ -148,6 +150,8 @@ pub fn task_template(spec: &TaskSpec) -> json::TaskSpec {
     let TaskSpec {
         container, limits, reservations, generic_resources, swap_bytes, swappiness, restart, placement, network_mode,
         networks, log_driver, force_update,
+        // Docker has no such setting, so an update keeps it.
+        network_owner: _,
     } = spec;
     let generic = generic_resources
         .iter()

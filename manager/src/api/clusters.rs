@@ -16,9 +16,10 @@ use zeroize::Zeroizing;
 
 use super::clients::Client;
 use super::filter::common;
-use super::{Control, task_policy, write};
+use super::{Control, write};
 use crate::ca::join_token;
 use crate::ca::settings::{self, NextRoot};
+use crate::edit::task_policy;
 use crate::error::{Error, status};
 use crate::validate::{self, limits};
 

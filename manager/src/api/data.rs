@@ -4,7 +4,6 @@
 //! Invariant: no answer has the data of a secret.
 
 mod calls;
-mod versions;
 
 use std::sync::Arc;
 
@@ -18,7 +17,7 @@ use super::filter::CommonFilters;
 use super::request_id::RequestId;
 use super::{Control, write};
 use crate::error::{Error, status};
-use crate::{capabilities, validate};
+use crate::{capabilities, edit, validate};
 
 /// Converts a version for a client.
 fn shown<M: for<'a> From<&'a DataObject>>(version: &DataObject, with_data: bool) -> M {
@@ -101,7 +100,7 @@ async fn update(
         if current.is_retired || current.meta.version != version {
             return Err(Error::OutOfSequence { kind: kind.name(), id: id.into() });
         }
-        updated = versions::update(tx, &current, &spec, DataId::from_random(request))?;
+        updated = edit::data::update(tx, &current, &spec, DataId::from_random(request))?;
         Ok(())
     });
     written.await.map_err(|error| match error {
@@ -123,7 +122,7 @@ async fn remove(api: &Control, kind: DataKind, id: &str) -> Result<(), Status> {
         if current.is_retired {
             return Err(Error::not_found(kind.name(), id));
         }
-        versions::remove(tx, &current)
+        edit::data::remove(tx, &current)
     });
     removed.await.map_err(status)
 }

@@ -1,17 +1,10 @@
 //! Creates, lists, changes and removes services.
 
-mod attachment;
-mod job;
 mod rebalance;
-mod references;
-mod task_limit;
-mod volumes;
-mod warnings;
 
 use std::sync::Arc;
-use std::time::SystemTime;
 
-use proto::model::{Service, ServiceId, ServiceSpec, Task, TaskState, UpdateState, UpdateStatus};
+use proto::model::{Service, ServiceId, Task, TaskState};
 use proto::wire::list_service_statuses_response::ServiceStatus;
 use proto::wire::update_service_request::Rollback;
 use proto::wire::{
@@ -19,18 +12,18 @@ use proto::wire::{
     ListServiceStatusesRequest, ListServiceStatusesResponse, ListServicesRequest, ListServicesResponse,
     RemoveServiceRequest, RemoveServiceResponse, UpdateServiceRequest, UpdateServiceResponse,
 };
-use raft_store::{Tables, Transaction};
+use raft_store::Tables;
 use tonic::Status;
 
 pub(super) use self::rebalance::rebalance;
 use super::clients::Client;
 use super::filter::{common, matches_any};
 use super::request_id::RequestId;
-use super::{Control, task_policy, write};
+use super::{Control, write};
+use crate::edit::{self, service::warnings};
 use crate::error::{Error, status};
 use crate::loops::orchestrator;
 use crate::validate::{self, limits};
-use crate::{capabilities, published_ports};
 
 /// The only runtime of tasks. Filters may ask for it.
 pub(super) const RUNTIME: &str = "container";
@@ -68,8 +61,7 @@ pub(super) async fn create(
     request: CreateServiceRequest,
 ) -> Result<CreateServiceResponse, Status> {
     let spec = validate::service(request.spec)?;
-    validate::runnable(&spec, None)?;
-    job::check_schedule(&spec, None, api.clock.now())?;
+    edit::service::check_new(&spec, api.clock.now())?;
     let id = ServiceId::from_random(once);
     let twin = |tables: &Tables| {
         let other = tables.services_by_dns_name(&spec.annotations.name).find(|other| other.id != id)?;
@@ -82,24 +74,7 @@ pub(super) async fn create(
         if let Some((_, name)) = twin(tx) {
             return Err(Error::Exists { kind: "service", name });
         }
-        let spec = resolve(tx, &id, &spec, None)?;
-        task_policy::check_service(tx, &spec.task)?;
-        task_limit::check(tx, &spec, None)?;
-        let job_status = job::created(&spec, tx.now());
-        let endpoint = published_ports::publish(tx, &id, &spec, None, attempt)?;
-        tx.create(Service {
-            id: id.clone(),
-            meta: Default::default(),
-            spec: Arc::new(spec),
-            spec_version: 1,
-            spec_written_after: tx.index(),
-            previous_spec: None,
-            endpoint,
-            update_status: None,
-            job_status,
-            rebalance_status: None,
-        });
-        Ok(())
+        edit::service::create(tx, &id, &spec, attempt)
     });
     created.await.map_err(status)?;
     write::yield_to_twin(&api.store, id.clone().into(), "service", twin).await?;
@@ -127,18 +102,9 @@ pub(super) async fn update(
         if !current.has_spec_of_version(version) {
             return Err(Error::OutOfSequence { kind: "service", id: id.to_string() });
         }
-        let service = match &spec {
-            Some(spec) => {
-                client.check_update(&current.spec)?;
-                with_spec(tx, current, spec)?
-            }
-            None => with_previous_spec(tx, current)?,
-        };
-        task_policy::check_service(tx, &service.spec.task)?;
-        task_limit::check(tx, &service.spec, Some(current))?;
-        let endpoint = published_ports::publish(tx, &id, &service.spec, Some(current), attempt)?;
-        tx.update(Service { endpoint, ..service });
-        Ok(())
+        let Some(spec) = &spec else { return edit::service::roll_back(tx, current, attempt) };
+        client.check_update(&current.spec)?;
+        edit::service::update(tx, current, spec, attempt)
     });
     updated.await.map_err(status)?;
     let service = api.store.view().service(&id).and_then(|service| client.service(service).ok());
@@ -189,91 +155,6 @@ fn service_status(tables: &Tables, service_id: String) -> ServiceStatus {
 
 fn find<'a>(tables: &'a Tables, id: &str) -> Result<&'a Arc<Service>, Error> {
     tables.service(&id.into()).ok_or_else(|| Error::not_found("service", id))
-}
-
-fn with_spec(tx: &Transaction, current: &Service, spec: &ServiceSpec) -> Result<Service, Error> {
-    if spec.annotations.name != current.name() {
-        let remedy = format!("a service keeps its name, which is {:?}", current.name());
-        return Err(Error::invalid("spec.annotations.name", &spec.annotations.name, remedy));
-    }
-    if std::mem::discriminant(&spec.mode) != std::mem::discriminant(&current.spec.mode) {
-        let remedy = format!(
-            "a service keeps its mode, which is {}: create another service",
-            current.spec.mode.name()
-        );
-        return Err(Error::invalid("spec.mode", spec.mode.name(), remedy));
-    }
-    validate::runnable(spec, Some(&current.spec))?;
-    job::check_schedule(spec, Some(&current.spec), tx.now())?;
-    let spec = resolve(tx, &current.id, spec, Some(current))?;
-    if spec == *current.spec {
-        return Ok(Service {
-            update_status: resume(current.update_status.as_ref(), tx.now()),
-            ..current.clone()
-        });
-    }
-    let job_status = job::updated(current, &spec, tx.now());
-    let mut next = Service { job_status, ..current.with_spec(Arc::new(spec)) };
-    // `docker stack deploy` writes new secrets and configs first, and then the service. A rollback must undo both.
-    let only_data_changed =
-        |proven: &&Arc<ServiceSpec>| references::differ_in_versions_only(proven, &current.spec);
-    if let Some(proven) = unproven_since(tx, current).filter(only_data_changed) {
-        next.previous_spec = Some(Arc::clone(proven));
-    }
-    Ok(next)
-}
-
-/// Returns the previous spec if the update from it has not succeeded yet.
-pub(super) fn unproven_since<'a>(tables: &Tables, service: &'a Service) -> Option<&'a Arc<ServiceSpec>> {
-    let is_unproven = match service.update_status.as_ref().map(|status| status.state) {
-        Some(state) => matches!(state, UpdateState::Updating | UpdateState::Paused),
-        None => !service.spec.mode.is_job() && orchestrator::is_updating(tables, service),
-    };
-    service.previous_spec.as_ref().filter(|_| is_unproven)
-}
-
-/// Checks the spec against the other objects, and gives it the ids of those that it names. `current` is the service before
-/// an update.
-fn resolve(
-    tables: &Tables,
-    id: &ServiceId,
-    spec: &ServiceSpec,
-    current: Option<&Service>,
-) -> Result<ServiceSpec, Error> {
-    let replaced = current.map(|service| &*service.spec);
-    capabilities::check_service(tables, spec, replaced)?;
-    volumes::check(tables, id, spec, replaced)?;
-    attachment::check_mode(tables, spec, replaced)?;
-    let mut spec = attachment::resolve(tables, id, spec)?;
-    references::resolve(tables, &mut spec, current)?;
-    Ok(spec)
-}
-
-/// A paused update continues when the user sends the same spec again.
-fn resume(status: Option<&UpdateStatus>, now: SystemTime) -> Option<UpdateStatus> {
-    let status = status?;
-    match status.state {
-        UpdateState::Paused => None,
-        UpdateState::RollbackPaused => Some(rollback_started(now)),
-        _ => Some(status.clone()),
-    }
-}
-
-fn rollback_started(now: SystemTime) -> UpdateStatus {
-    let message = "manually requested rollback".into();
-    UpdateStatus { state: UpdateState::RollbackStarted, started_at: Some(now), completed_at: None, message }
-}
-
-fn with_previous_spec(tx: &Transaction, current: &Service) -> Result<Service, Error> {
-    let no_previous =
-        || Error::Precondition(format!("service {:?} has no previous spec to go back to", current.name()));
-    let previous = current.previous_spec.clone().ok_or_else(no_previous)?;
-    Ok(Service {
-        // A job has no rolling updates, so nothing would end this one.
-        update_status: current.job_status.is_none().then(|| rollback_started(tx.now())),
-        job_status: job::rolled_back(current, &previous, tx.now()),
-        ..current.with_spec(previous)
-    })
 }
 
 /// Returns whether the task runs as the current spec of its service says.

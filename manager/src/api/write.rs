@@ -57,7 +57,12 @@ fn is_race(violation: &Violation) -> bool {
         violation,
         Violation::PortTaken { .. }
             | Violation::NameTaken { kind: Kind::Network | Kind::DataObject, .. }
-            | Violation::Exists { id: ObjectId::Network(_) | ObjectId::DataObject(_) }
+            | Violation::Exists {
+                id: ObjectId::Network(_)
+                    | ObjectId::DataObject(_)
+                    | ObjectId::Stack(_)
+                    | ObjectId::Revision(_)
+            }
             | Violation::Missing { missing: ObjectId::DataObject(_), .. }
             | Violation::Immutable { id: ObjectId::Cluster(_), .. }
     )

@@ -15,7 +15,7 @@ use crate::volume_affinity;
 pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
     #[rustfmt::skip]
     let ServiceSpec {
-        mode, rebalance_on_join, ports, task,
+        mode, rebalance_on_join, ports, task, dependencies, volume_group,
         // Only jobs have a schedule.
         schedule: _,
         // Every release knows these.
@@ -25,7 +25,8 @@ pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
         (mode.is_job(), Capability::Jobs),
         (*rebalance_on_join, Capability::Rebalancing),
         (!ports.is_empty(), Capability::PublishedPorts),
-        (volume_affinity::are_placed(task), Capability::VolumePlacements),
+        (volume_affinity::are_placed(spec), Capability::VolumePlacements),
+        (!dependencies.is_empty() || !volume_group.is_empty(), Capability::Stacks),
         (!task.generic_resources.is_empty(), Capability::GenericResources),
         (task.container.data_references.iter().any(|data| data.is_pinned), Capability::PinnedData),
     ]);
@@ -53,6 +54,7 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
     let of_swarm = used([
         (tables.count(Kind::DataObject) > 0, Capability::Data),
         (tables.count(Kind::VolumePlacement) > 0, Capability::VolumePlacements),
+        (tables.count(Kind::Stack) > 0, Capability::Stacks),
         (has_policy, Capability::TaskPolicy),
         (tables.ingress_network().is_some(), Capability::PublishedPorts),
         (tables.networks().any(|network| network.spec.is_node_local()), Capability::NodeLocalNetworks),
@@ -100,13 +102,16 @@ fn of_container(task: &Task) -> impl Iterator<Item = Capability> + use<> {
 fn of_task_spec(spec: &TaskSpec) -> impl Iterator<Item = Capability> + use<> {
     #[rustfmt::skip]
     let TaskSpec {
-        container, swap_bytes, swappiness, network_mode,
+        container, swap_bytes, swappiness, network_mode, network_owner,
         // See the callers.
         generic_resources: _, networks: _, log_driver: _,
         // Every release knows these.
         limits: _, reservations: _, restart: _, placement: _, force_update: _,
     } = spec;
+    let has_archive =
+        container.data_references.iter().any(|data| matches!(data.target(), DataTarget::Archive(_)));
     used([
+        (has_archive || network_owner.is_some(), Capability::Stacks),
         (!container.data_references.is_empty(), Capability::Data),
         (container.privileged, Capability::Privileged),
         (!container.devices.is_empty(), Capability::Devices),

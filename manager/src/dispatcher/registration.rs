@@ -155,6 +155,10 @@ pub async fn register(
             return Err(Error::Unavailable(reason));
         }
         let mut node = Node::clone(known);
+        let machine = known.description.as_ref().and_then(NodeDescription::machine);
+        if machine.is_some_and(|machine| Some(machine) != description.machine()) {
+            node.status.rebooted_at = Some(tx.now());
+        }
         node.description = Some(description.clone());
         if rotation::must_renew(tx, &node) {
             // The node may have lost the certificate that it was given.

@@ -115,6 +115,7 @@ fn future_task(service: &Service, spec: &ServiceSpec) -> Task {
         log_driver: None,
         generic_resources: Vec::new(),
         job_iteration: 0,
+        network_owner: None,
     }
 }
 
@@ -152,7 +153,7 @@ pub fn record_created_volumes(tx: &mut Transaction, task: &Task, state: TaskStat
     if !(TaskState::Ready..=TaskState::Complete).contains(&state) || task.status.state.is_terminal() {
         return;
     }
-    for (name, _) in volume_affinity::of(task) {
+    for name in volume_affinity::mounted(tx, task) {
         let is_new =
             |placed: &&Arc<VolumePlacement>| Some(&placed.node) == task.node.as_ref() && !placed.is_created;
         if let Some(placed) = tx.volume_placement(&name).filter(is_new) {

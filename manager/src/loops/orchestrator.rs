@@ -4,13 +4,15 @@
 //! and `global` decide which slots a service has, `restart` when a task that has ended is followed by another one, and
 //! `update` in which order tasks of an earlier spec are replaced. `rollback` takes a failed update back,
 //! `rebalance` moves tasks to other nodes, `eviction` empties a drained node, and `job` plans the services that run to an
-//! end. The `reaper`, a separate loop, removes tasks that have ended. Addresses and nodes are left to the allocator and the
+//! end. `dependencies` holds tasks back until other services are ready. The `reaper`, a separate loop, removes tasks that have ended. Addresses and nodes are left to the allocator and the
 //! scheduler.
 //!
 //! A desired state is only ever raised. Nothing is kept but the objects themselves: delays and counts are derived
 //! from the tasks of a slot, so a new leader continues where the old one stopped.
 
 mod action;
+mod convergence;
+mod dependencies;
 mod eviction;
 mod global;
 mod job;
@@ -35,8 +37,10 @@ use proto::model::{JobState, Mode, Node, Service, ServiceId, TaskState};
 use raft_store::{Change, Object, Tables, Transaction};
 
 pub use self::action::Action;
+pub use self::convergence::{Convergence, convergence};
 pub use self::reaper::Reaper;
 pub use self::slot::SlotId;
+pub(crate) use self::slot::may_still_run;
 pub use self::update::is_updating;
 pub use self::wait_reason::wait_reasons;
 use crate::placement::filter::waits_for_path;
@@ -50,12 +54,14 @@ impl Reconciler for Orchestrator {
     type Action = Action;
 
     fn affected(&self, change: &Change, view: &Tables) -> Vec<ServiceId> {
-        match change.object() {
+        let mut services = match change.object() {
             Object::Service(service) if service_matters(change) => vec![service.id.clone()],
             Object::Task(task) if task_matters(change) => vec![task.service.clone()],
             Object::Node(node) if node_matters(change) => services_on(node, view),
             _ => Vec::new(),
-        }
+        };
+        services.extend(dependencies::affected(change, view));
+        services
     }
 
     fn plan(&self, view: &Tables, items: &WorkItems<ServiceId>, now: SystemTime) -> Plan<ServiceId, Action> {

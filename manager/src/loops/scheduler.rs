@@ -1,12 +1,13 @@
 //! Chooses a node for every task that waits for one.
 //!
 //! `placement` decides which nodes fit and which of them is best. Tasks of global services and of a rebalance already
-//! have their node, and others go back to that of their `volumes`: for them only the filters are checked. A task that
+//! have their node, and others go to that of their `volumes` or their `network_owner`: for them only the filters are checked. A task that
 //! fits on no node stays PENDING and says why; it is planned again when a node, a task or a placement changes, or when
 //! a missing path is tried again.
 //!
 //! Invariant: a task that the plan has placed counts for the rest of the plan, so no node is promised more than it has.
 
+mod network_owner;
 mod plan;
 mod volumes;
 
@@ -32,10 +33,10 @@ impl Reconciler for Scheduler {
     type Item = ();
     type Action = Action;
 
-    fn affected(&self, change: &Change, _: &Tables) -> Vec<()> {
+    fn affected(&self, change: &Change, view: &Tables) -> Vec<()> {
         match change.object() {
             Object::Node(_) if node_matters(change) => vec![()],
-            Object::Task(_) if task_matters(change) => vec![()],
+            Object::Task(_) if task_matters(change) || network_owner::has_started(change, view) => vec![()],
             Object::VolumePlacement(_) if change.before.is_some() => vec![()],
             _ => Vec::new(),
         }
@@ -52,9 +53,14 @@ impl Reconciler for Scheduler {
                 let Some((mut task, node)) = pending_task::find(tx, task, INPUT_STATE).zip(node) else {
                     return;
                 };
-                if !volumes::record(tx, &task, &node) {
+                let owner =
+                    network_owner::of(tx, &task).filter(|owner| owner.node.as_ref() == Some(&node.id));
+                let owner = owner.map(|owner| owner.id.clone());
+                if owner.is_some() != task.spec.network_owner.is_some() || !volumes::record(tx, &task, &node)
+                {
                     return;
                 }
+                task.network_owner = owner;
                 task.node = Some(node.id.clone());
                 task.generic_resources.clone_from(generic_resources);
                 let configs = task.endpoint.iter_mut().flat_map(|endpoint| &mut endpoint.ports);

@@ -1,6 +1,6 @@
 //! Deletes the retired versions of secrets and configs that nothing needs any more.
 //!
-//! The API retires a version. The store knows the services and tasks that need it, and refuses to delete it before
+//! The API retires a version. The store knows the services, tasks and revisions that need it, and refuses to delete it before
 //! they are gone.
 
 use std::time::SystemTime;
@@ -24,6 +24,9 @@ impl Reconciler for DataReaper {
         let specs: Vec<&TaskSpec> = match (&change.before, change.object()) {
             (_, Object::DataObject(version)) if version.is_retired => {
                 return Vec::from_iter(is_unneeded(view, &version.id).then(|| version.id.clone()));
+            }
+            (Some(Object::Revision(before)), _) => {
+                return before.data.iter().filter(|id| is_unneeded(view, id)).cloned().collect();
             }
             (Some(Object::Service(before)), _) => {
                 std::iter::once(&before.spec).chain(&before.previous_spec).map(|spec| &*spec.task).collect()

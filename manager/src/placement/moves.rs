@@ -33,7 +33,7 @@ pub fn plan<'a>(
     limit: usize,
 ) -> Vec<Move<'a>> {
     let spec = &service.spec.task;
-    if volume_affinity::are_placed(spec) {
+    if volume_affinity::are_placed(&service.spec) || spec.network_owner.is_some() {
         return Vec::new();
     }
     // This first look reads only the service's own tasks, and mostly finds it even.

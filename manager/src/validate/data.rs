@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
 use proto::convert::{self, Within};
-use proto::model::{ContainerSpec, DataKind, DataReference, DataSpec, DataTarget};
+use proto::model::{ContainerSpec, DataKind, DataReference, DataSpec, DataTarget, MountType};
 use proto::units;
 
 use super::{annotations, labels, limits};
@@ -90,10 +90,12 @@ pub(super) fn check_references(container: &ContainerSpec) -> Result<(), Error> {
     Ok(())
 }
 
-/// Checks that each resolved reference has a file or a variable of its own.
+/// Checks that each resolved reference has a file, a variable or a volume of its own.
 pub fn targets(container: &ContainerSpec) -> Result<(), Error> {
     let mut variables: BTreeSet<&str> =
         container.env.iter().filter_map(|entry| entry.split('=').next()).collect();
+    let mut volumes: BTreeSet<&str> =
+        container.mounts_of(MountType::Volume).map(|mount| &*mount.target).collect();
     let mut paths = TakenPaths::default();
     container.mounts.iter().for_each(|mount| paths.add_with_parents(Path::new(&mount.target)));
     for (field, reference) in references(container) {
@@ -105,7 +107,10 @@ pub fn targets(container: &ContainerSpec) -> Result<(), Error> {
             DataTarget::Variable(name) if !variables.insert(name) => {
                 Err("the service already sets this environment variable: set it once")
             }
-            DataTarget::Variable(_) => Ok(()),
+            DataTarget::Archive(target) if !volumes.remove(target) => {
+                Err("archive: and the target of a volume are needed, once for each volume")
+            }
+            DataTarget::Variable(_) | DataTarget::Archive(_) => Ok(()),
             DataTarget::File(_) if !is_file(written) => Err("the path of a file, without .., is needed"),
             DataTarget::File(path) => paths.add_file(path),
         };

@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
-use proto::model::{BindOptions, Driver, Mount, MountType, VolumeOptions};
+use proto::model::{AFFINITY_LABEL, BindOptions, Driver, Mount, MountType, VolumeOptions};
 
 use super::limits;
 use crate::error::Error;
-use crate::volume_affinity::AFFINITY_LABEL;
 
 pub const LOCAL_VOLUME_DRIVER: &str = "local";
 /// The name of a volume is that of a directory.
@@ -29,7 +28,8 @@ pub fn check(field: impl Display, mounts: &[Mount]) -> Result<(), Error> {
 }
 
 /// Checks the paths and options of a mount whose placeholders are filled in. Earlier versions stored them unchecked.
-pub(super) fn check_options(field: &str, mount: &Mount) -> Result<(), Error> {
+/// `has_archive`: the volume is filled from an archive.
+pub(super) fn check_options(field: &str, mount: &Mount, has_archive: bool) -> Result<(), Error> {
     let paths = [("source", &mount.source), ("target", &mount.target)];
     if let Some((name, path)) = paths.into_iter().find(|(_, path)| path.contains('\0')) {
         return Err(Error::invalid(format!("{field}.{name}"), path, "a zero byte is not allowed"));
@@ -42,7 +42,8 @@ pub(super) fn check_options(field: &str, mount: &Mount) -> Result<(), Error> {
         (MountType::Volume, _, options) => {
             check_volume_name(&format!("{field}.source"), &mount.source)?;
             let field = format!("{field}.volume_options");
-            options.as_ref().map_or(Ok(()), |options| check_volume(&field, options, &mount.source))
+            let may_have_files = has_archive || !mount.source.is_empty();
+            options.as_ref().map_or(Ok(()), |options| check_volume(&field, options, may_have_files))
         }
         _ => Ok(()),
     }
@@ -81,7 +82,7 @@ fn check_volume_name(field: &str, name: &str) -> Result<(), Error> {
     Err(Error::invalid(field, name, remedy))
 }
 
-fn check_volume(field: &str, options: &VolumeOptions, source: &str) -> Result<(), Error> {
+fn check_volume(field: &str, options: &VolumeOptions, may_have_files: bool) -> Result<(), Error> {
     let VolumeOptions { labels, driver, subpath, no_copy: _ } = options;
     limits::map(format_args!("{field}.labels"), labels)?;
     if let Some(affinity) = labels.get(AFFINITY_LABEL)
@@ -95,7 +96,7 @@ fn check_volume(field: &str, options: &VolumeOptions, source: &str) -> Result<()
     if subpath.starts_with('/') || subpath.contains('\0') || subpath.split('/').any(|part| part == "..") {
         return Err(Error::invalid(at, subpath, "a relative path without .. is needed"));
     }
-    if !subpath.is_empty() && source.is_empty() {
+    if !subpath.is_empty() && !may_have_files {
         return Err(Error::invalid(at, subpath, "a volume without a name has no such path: give a source"));
     }
     driver.as_ref().map_or(Ok(()), |driver| check_driver(&format!("{field}.driver_config"), driver))

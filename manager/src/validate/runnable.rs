@@ -5,8 +5,8 @@
 
 use proto::model::template::Example;
 use proto::model::{
-    ContainerSpec, MIN_LIMIT_MEMORY_BYTES, MIN_LIMIT_NANO_CPUS, Resources, SeccompMode, ServiceSpec,
-    UpdateConfig,
+    ContainerSpec, DataTarget, MIN_LIMIT_MEMORY_BYTES, MIN_LIMIT_NANO_CPUS, Resources, SeccompMode,
+    ServiceSpec, UpdateConfig,
 };
 use proto::{log_driver, units};
 
@@ -38,8 +38,11 @@ fn in_container(field: &str, spec: &ServiceSpec) -> Vec<Error> {
         .map(|error| Error::Refused { field: format!("{field}.{}", error.field()), reason: error.remedy() });
     let settings = filled.defects().into_iter().map(|error| Error::from(error.within(field)));
     let mounts = filled.mounts.iter().enumerate();
-    let mounts =
-        mounts.filter_map(|(i, entry)| mount::check_options(&format!("{field}.mounts[{i}]"), entry).err());
+    let mounts = mounts.filter_map(|(i, entry)| {
+        let has_archive =
+            filled.data_references.iter().any(|data| data.target() == DataTarget::Archive(&entry.target));
+        mount::check_options(&format!("{field}.mounts[{i}]"), entry, has_archive).err()
+    });
     // `service::check` has seen the container as it is written.
     let changed = (filled != spec.task.container).then(|| container::check(field, &filled).err());
     placeholders

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use proto::convert::Within;
 use proto::model::{
-    AttachmentConfig, Family, Mode, Placement, Preference, Resources, ServiceSpec, TaskSpec, UpdateConfig,
-    UpdateOrder,
+    AttachmentConfig, Family, Mode, NetworkMode, Placement, Preference, Resources, ServiceSpec, TaskSpec,
+    UpdateConfig, UpdateOrder,
 };
 use proto::{units, wire};
 
@@ -36,6 +36,7 @@ pub fn check(spec: Option<wire::ServiceSpec>) -> Result<ServiceSpec, Error> {
         check_update_config("spec.rollback", rollback)?;
     }
     check_task(&spec.task)?;
+    check_other_services(&spec)?;
     check_chosen_addresses(&spec)?;
     network_mode::check(&spec)?;
     ports::check(&spec)?;
@@ -71,6 +72,30 @@ fn check_mode(spec: &ServiceSpec) -> Result<(), Error> {
         "only a job has a schedule, and this service is {mode}: use --mode replicated-job or global-job"
     );
     Err(Error::invalid("spec.schedule.cron", &schedule.cron, remedy))
+}
+
+/// Checks the settings that tie the service to others.
+fn check_other_services(spec: &ServiceSpec) -> Result<(), Error> {
+    limits::count("spec.dependencies", spec.dependencies.len())?;
+    limits::count("spec.volume_group", spec.volume_group.len())?;
+    spec.volume_group.iter().try_for_each(|name| limits::length("spec.volume_group", name.as_str()))?;
+    let dependencies = spec.dependencies.iter().map(|dependency| ("spec.dependencies", &dependency.service));
+    let owner = spec.task.network_owner.as_ref().map(|name| ("spec.task.network_owner", name));
+    for (field, name) in dependencies.chain(owner) {
+        service_name(field, name)?;
+        if *name == spec.annotations.name {
+            return Err(Error::invalid(field, name, "another service is needed"));
+        }
+    }
+    match owner {
+        Some((field, name)) if spec.mode.is_global() => {
+            Err(Error::invalid(field, name, "a global service cannot share the network of another service"))
+        }
+        Some((field, name)) if spec.task.network_mode != NetworkMode::None => {
+            Err(Error::invalid(field, name, "it needs the network none"))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Only one task at a time can have an address that the user has chosen.

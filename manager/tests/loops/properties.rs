@@ -148,6 +148,7 @@ async fn build(given: &Given) -> World {
                 log_driver: None,
                 generic_resources: Default::default(),
                 job_iteration: 0,
+                network_owner: None,
             })
             .await;
     }

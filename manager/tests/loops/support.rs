@@ -201,6 +201,8 @@ pub fn service(name: &str, replicas: u64) -> Service {
             endpoint: EndpointMode::Vip,
             ports: Vec::new(),
             rebalance_on_join: false,
+            dependencies: Vec::new(),
+            volume_group: Vec::new(),
             schedule: None,
         }),
         spec_version: 1,

@@ -2,11 +2,12 @@
 
 use super::Error;
 use crate::model::{
-    AppArmorMode, Availability, Consistency, EndpointMode, FailureAction, HealthState, IssuanceState,
-    JobState, Membership, Missed, NodeState, Overlap, Propagation, Protocol, PublishMode, Reachability,
-    RestartCondition, Role, SeccompMode, TaskState, UpdateOrder, UpdateState,
+    AppArmorMode, Availability, Condition, Consistency, Effect, EndpointMode, FailureAction, HealthState,
+    IssuanceState, JobState, Membership, Missed, NodeState, Overlap, Propagation, Protocol, PublishMode,
+    Reachability, RestartCondition, Role, RolloutState, SeccompMode, StepState, TaskState, UpdateOrder,
+    UpdateState,
 };
-use crate::{health, wire};
+use crate::{health, stack, wire};
 
 /// Reads an enum field of the wire.
 pub(super) fn enum_in<W, M>(field: &str, value: i32) -> Result<M, Error>
@@ -72,6 +73,14 @@ same!(Missed, wire::schedule::Missed, { RunOnce = RunOnce, Skip = Skip });
 same!(EndpointMode, wire::endpoint_spec::ResolutionMode, { Vip = Vip, DnsRoundRobin = Dnsrr });
 same!(Protocol, wire::port_config::Protocol, { Tcp = Tcp, Udp = Udp, Sctp = Sctp });
 same!(PublishMode, wire::port_config::PublishMode, { Ingress = Ingress, Host = Host });
+same!(Condition, wire::dependency::Condition, { Started = Started, Healthy = Healthy, Completed = Completed });
+same!(Effect, stack::Effect, { Keep = Keep, Create = Create, Update = Update, Remove = Remove });
+same!(RolloutState, stack::rollout::State, {
+    Deploying = Deploying, Deployed = Deployed, Failed = Failed, Removing = Removing,
+});
+same!(StepState, stack::step::State, {
+    Waiting = Waiting, Applied = Applied, Done = Done, Failed = Failed, Skipped = Skipped,
+});
 
 /// For the enums of a container that have a variant `Unknown`.
 macro_rules! open {

@@ -16,6 +16,7 @@ impl TryFrom<wire::JobStatus> for JobStatus {
             state: enum_in::<wire::job_status::State, _>("state", status.state)?,
             message: status.message,
             scheduled_until: time_in("scheduled_until", status.scheduled_until)?,
+            has_completed: status.has_completed,
         })
     }
 }
@@ -28,6 +29,7 @@ impl From<&JobStatus> for wire::JobStatus {
             state: wire::job_status::State::from(status.state).into(),
             message: status.message.clone(),
             scheduled_until: status.scheduled_until.and_then(time_out),
+            has_completed: status.has_completed,
         }
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::enums::enum_in;
 use super::scalar::{
     amount, amount_out, annotations_in, annotations_out, each, id, meta_in, meta_out, parse, required,
+    time_in, time_out,
 };
 use super::{Error, Within};
 use crate::model::{
@@ -193,7 +194,8 @@ impl TryFrom<wire::NodeStatus> for NodeStatus {
 
     fn try_from(status: wire::NodeStatus) -> Result<Self, Error> {
         let state = enum_in::<wire::node_status::State, _>("state", status.state)?;
-        Ok(Self { state, message: status.message, addr: status.addr })
+        let rebooted_at = time_in("rebooted_at", status.rebooted_at)?;
+        Ok(Self { state, message: status.message, addr: status.addr, rebooted_at })
     }
 }
 
@@ -203,6 +205,7 @@ impl From<&NodeStatus> for wire::NodeStatus {
             state: wire::node_status::State::from(status.state).into(),
             message: status.message.clone(),
             addr: status.addr.clone(),
+            rebooted_at: status.rebooted_at.and_then(time_out),
         }
     }
 }

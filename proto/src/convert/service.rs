@@ -9,8 +9,8 @@ use super::scalar::{
 };
 use super::{Error, Within};
 use crate::model::{
-    Endpoint, EndpointMode, Mode, PortConfig, RebalanceStatus, Service, ServiceSpec, UpdateConfig,
-    UpdateStatus, VirtualIp,
+    Dependency, Endpoint, EndpointMode, Mode, PortConfig, RebalanceStatus, Service, ServiceSpec,
+    UpdateConfig, UpdateStatus, VirtualIp,
 };
 use crate::wire;
 
@@ -89,6 +89,8 @@ impl TryFrom<wire::ServiceSpec> for ServiceSpec {
             ports: each("ports", endpoint.ports, PortConfig::try_from).within("endpoint")?,
             schedule: spec.schedule.map(TryInto::try_into).transpose().within("schedule")?,
             rebalance_on_join: spec.rebalance_on_join,
+            dependencies: each("dependencies", spec.dependencies, Dependency::try_from)?,
+            volume_group: each("volume_group", spec.volume_group, |name| id("", name))?,
         })
     }
 }
@@ -104,7 +106,31 @@ impl From<&ServiceSpec> for wire::ServiceSpec {
             endpoint: Some(endpoint_spec_out(spec.endpoint, &spec.ports)),
             schedule: spec.schedule.as_ref().map(Into::into),
             rebalance_on_join: spec.rebalance_on_join,
+            dependencies: spec.dependencies.iter().map(Into::into).collect(),
+            volume_group: spec.volume_group.iter().map(ToString::to_string).collect(),
             ..Default::default()
+        }
+    }
+}
+
+impl TryFrom<wire::Dependency> for Dependency {
+    type Error = Error;
+
+    fn try_from(dependency: wire::Dependency) -> Result<Self, Error> {
+        Ok(Self {
+            service: id("service", dependency.service)?,
+            condition: enum_in::<wire::dependency::Condition, _>("condition", dependency.condition)?,
+            is_optional: dependency.optional,
+        })
+    }
+}
+
+impl From<&Dependency> for wire::Dependency {
+    fn from(dependency: &Dependency) -> Self {
+        Self {
+            service: dependency.service.clone(),
+            condition: wire::dependency::Condition::from(dependency.condition).into(),
+            optional: dependency.is_optional,
         }
     }
 }

@@ -1,7 +1,9 @@
 //! Converts the specs of tasks.
 
 use super::enums::enum_in;
-use super::scalar::{amount, amount_out, duration, duration_or_zero, duration_out, each, id, required};
+use super::scalar::{
+    amount, amount_out, duration, duration_or_zero, duration_out, each, id, optional_id, required,
+};
 use super::{Error, Within, generic};
 use crate::model::{
     AttachmentConfig, NetworkMode, Placement, Preference, Resources, RestartPolicy, TaskSpec,
@@ -34,6 +36,7 @@ impl TryFrom<wire::TaskSpec> for TaskSpec {
             placement: spec.placement.unwrap_or_default().try_into().within("placement")?,
             network_mode,
             networks,
+            network_owner: optional_id(spec.network_owner),
             log_driver: spec.log_driver.map(Into::into),
             force_update: spec.force_update,
         })
@@ -57,6 +60,7 @@ impl From<&TaskSpec> for wire::TaskSpec {
             placement: Some((&spec.placement).into()),
             log_driver: spec.log_driver.as_ref().map(Into::into),
             networks: networks_out(spec),
+            network_owner: spec.network_owner.clone().unwrap_or_default(),
             force_update: spec.force_update,
             attachment: None,
             generic: None,

@@ -32,6 +32,7 @@ impl TryFrom<wire::Task> for Task {
             endpoint: task.endpoint.map(Endpoint::try_from).transpose().within("endpoint")?,
             log_driver: task.log_driver.map(Into::into),
             job_iteration: version_in(task.job_iteration),
+            network_owner: optional_id(task.network_owner_id),
             generic_resources: each(
                 "assigned_generic_resources",
                 task.assigned_generic_resources,
@@ -60,6 +61,7 @@ impl From<&Task> for wire::Task {
             endpoint: task.endpoint.as_ref().map(Into::into),
             log_driver: task.log_driver.as_ref().map(Into::into),
             job_iteration: version_out(task.job_iteration).filter(|_| task.job_iteration > 0),
+            network_owner_id: task.network_owner.as_ref().map(ToString::to_string).unwrap_or_default(),
             assigned_generic_resources: task.generic_resources.iter().map(Into::into).collect(),
         }
     }

@@ -22,7 +22,9 @@ mod spelled;
 pub use device::{Device, InvalidDevice};
 pub use health_check::{HealthCheck, HealthTest};
 pub use host_entry::{HostAddress, HostEntry, InvalidHostEntry};
-pub use mount::{BindOptions, Consistency, Mount, MountType, Propagation, TmpfsOptions, VolumeOptions};
+pub use mount::{
+    AFFINITY_LABEL, BindOptions, Consistency, Mount, MountType, Propagation, TmpfsOptions, VolumeOptions,
+};
 pub use privileges::{AppArmorMode, Privileges, SeLinuxContext, Seccomp, SeccompMode};
 pub use spec::{ContainerSpec, DnsConfig, Ulimit};
 pub use spelled::Spelled;

@@ -7,6 +7,10 @@ use super::{Annotations, DataId, Meta, Sensitive};
 
 /// The beginning of a target that is an environment variable.
 pub const ENV_TARGET: &str = "env:";
+/// The beginning of a target that is the mount point of a volume.
+pub const ARCHIVE_TARGET: &str = "archive:";
+/// The size limit of such an archive without its compression.
+pub const MAX_UNPACKED_BYTES: u64 = 32 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum DataKind {
@@ -100,14 +104,15 @@ pub enum DataTarget<'a> {
     /// An absolute path.
     File(PathBuf),
     Variable(&'a str),
+    /// The data are a tar archive with gzip, whose files go into the volume that is mounted at this path.
+    Archive(&'a str),
 }
 
 impl<'a> DataTarget<'a> {
     pub fn new(kind: DataKind, written: &'a str) -> Self {
-        match written.strip_prefix(ENV_TARGET) {
-            Some(variable) => Self::Variable(variable),
-            None => Self::File(Path::new(kind.directory()).join(written)),
-        }
+        let variable = written.strip_prefix(ENV_TARGET).map(Self::Variable);
+        let archive = || written.strip_prefix(ARCHIVE_TARGET).map(Self::Archive);
+        variable.or_else(archive).unwrap_or_else(|| Self::File(Path::new(kind.directory()).join(written)))
     }
 }
 

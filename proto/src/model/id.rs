@@ -82,7 +82,11 @@ ids! {
     KeyringId,
     NetworkId,
     NodeId,
+    /// `<stack>/<number>`
+    RevisionId,
     ServiceId,
+    /// Users choose it.
+    StackName,
     TaskId,
     /// Users choose it.
     VolumeName,

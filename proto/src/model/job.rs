@@ -21,6 +21,8 @@ pub struct JobStatus {
     pub message: String,
     /// The times of the schedule up to this one have been dealt with.
     pub scheduled_until: Option<SystemTime>,
+    /// This run or an earlier one has completed.
+    pub has_completed: bool,
 }
 
 impl JobStatus {
@@ -32,6 +34,7 @@ impl JobStatus {
             state: JobState::Running,
             message: String::new(),
             scheduled_until: self.scheduled_until,
+            has_completed: self.has_completed,
         }
     }
 }

@@ -25,9 +25,9 @@ pub struct Annotations {
 }
 
 impl Annotations {
-    /// The stack that the object belongs to, by the label of `docker stack deploy`.
+    /// The stack that the object belongs to.
     pub fn stack(&self) -> Option<&str> {
-        self.labels.get("com.docker.stack.namespace").map(String::as_str).filter(|stack| !stack.is_empty())
+        self.labels.get(super::STACK_LABEL).map(String::as_str).filter(|stack| !stack.is_empty())
     }
 }
 

@@ -284,6 +284,8 @@ pub struct NodeStatus {
     pub message: String,
     /// IP address from which the node's session comes.
     pub addr: String,
+    /// The last time at which the node registered after a reboot. No task that ran before has survived.
+    pub rebooted_at: Option<std::time::SystemTime>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

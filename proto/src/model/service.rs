@@ -8,7 +8,7 @@ use ipnet::IpNet;
 
 use super::{
     Annotations, ContainerSpec, Driver, JobStatus, Meta, NetworkId, Platform, Port, PortConfig, Schedule,
-    ServiceId,
+    ServiceId, VolumeName,
 };
 
 #[derive(Clone, Debug, PartialEq)]
@@ -67,6 +67,28 @@ pub struct ServiceSpec {
     pub schedule: Option<Schedule>,
     /// The tasks are spread evenly again when a node becomes available.
     pub rebalance_on_join: bool,
+    /// A task starts only when these are met.
+    pub dependencies: Vec<Dependency>,
+    /// Volumes that are placed on one node, on which all tasks then run. The service need not mount them.
+    pub volume_group: Vec<VolumeName>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Dependency {
+    /// The name of the service.
+    pub service: String,
+    pub condition: Condition,
+    /// It also counts as met if the service is missing or has failed.
+    pub is_optional: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Condition {
+    Started,
+    /// A task runs, and has passed its health check if it has one.
+    Healthy,
+    /// A run of the job has completed.
+    Completed,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -159,6 +181,8 @@ pub struct TaskSpec {
     pub network_mode: NetworkMode,
     /// Empty unless the mode is `Attached`.
     pub networks: Vec<AttachmentConfig>,
+    /// The name of a service. The task joins the network namespace of one of its tasks. The mode is then `None`.
+    pub network_owner: Option<String>,
     pub log_driver: Option<Driver>,
     /// A counter; raising it replaces the tasks though nothing else changed.
     pub force_update: u64,

@@ -33,12 +33,21 @@ pub struct Task {
     pub job_iteration: u64,
     /// Set by the scheduler, for the reservations of the spec.
     pub generic_resources: Vec<GenericResource>,
+    /// The task whose network namespace this one joins. Set by the scheduler.
+    pub network_owner: Option<TaskId>,
 }
 
 impl Task {
     /// Returns whether the task has a node and has not ended, so that the node may need the task's networks.
     pub fn is_placed(&self) -> bool {
         self.status.state >= TaskState::Assigned && !self.status.state.is_terminal()
+    }
+
+    /// Returns whether the task's process runs, even if it is not healthy yet.
+    pub fn has_process(&self) -> bool {
+        let status = &self.status;
+        let is_known = status.state == TaskState::Running || status.container.is_some();
+        status.state.is_started() && is_known && !status.has_died()
     }
 
     /// Returns whether a new task of `spec` would run like this one. The login for the registry does not count once the

@@ -8,6 +8,7 @@ mod network;
 mod node;
 mod part;
 mod service;
+mod stack;
 mod task;
 
 pub use cluster::cluster;
@@ -16,4 +17,5 @@ pub use keyring::keyring;
 pub use network::network;
 pub use node::node;
 pub use service::service;
+pub use stack::{revision, stack};
 pub use task::task;

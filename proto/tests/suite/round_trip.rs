@@ -68,6 +68,12 @@ proptest! {
     }
 
     #[test]
+    fn stacks_come_back(stack in arbitrary::stack(), revision in arbitrary::revision()) {
+        comes_back::<proto::stack::Stack, _>(stack);
+        comes_back::<proto::stack::Revision, _>(revision);
+    }
+
+    #[test]
     fn services_come_back(service in arbitrary::service()) {
         comes_back::<wire::Service, _>(service);
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use proto::model::{
     Cluster, ClusterId, DataId, DataObject, Keyring, KeyringId, Meta, Network, NetworkId, Node, NodeId,
-    Service, ServiceId, Task, TaskId, VolumeName, VolumePlacement,
+    Revision, RevisionId, Service, ServiceId, Stack, StackName, Task, TaskId, VolumeName, VolumePlacement,
 };
 
 /// Passes the kinds of objects to the macro `$generate`: the type of the objects, the type of their ids, and the name
@@ -26,6 +26,8 @@ macro_rules! for_all_kinds {
             Keyring, KeyringId, keyrings;
             DataObject, DataId, data_objects;
             VolumePlacement, VolumeName, volume_placements;
+            Revision, RevisionId, revisions;
+            Stack, StackName, stacks;
             Service, ServiceId, services;
             Task, TaskId, tasks;
         }

@@ -27,7 +27,8 @@ use imbl::{OrdMap, OrdSet};
 use ipnet::IpNet;
 use proto::model::{
     Cluster, ContainerAttachment, ContainerId, Keyring, KeyringId, Network, NetworkId, Node, NodeId, Port,
-    PublishMode, Service, ServiceId, Slot, Task, TaskId, Text, VolumeName, VolumePlacement,
+    PublishMode, Revision, RevisionId, Service, ServiceId, Slot, Stack, StackName, Task, TaskId, Text,
+    VolumeName, VolumePlacement,
 };
 
 use self::addresses::Addresses;
@@ -67,6 +68,8 @@ pub struct Tables {
     service_names: OrdSet<(Text, ServiceId)>,
     network_names: OrdMap<Text, NetworkId>,
     services_by_network: Index<NetworkId, ServiceId>,
+    /// By the name of the service that they depend on, or whose network namespace they join.
+    dependents: Index<Text, ServiceId>,
     tasks_by_service: Index<ServiceId, (Slot, TaskId)>,
     tasks_by_node: Index<NodeId, TaskId>,
     tasks_by_network: Index<NetworkId, TaskId>,
@@ -140,6 +143,23 @@ impl Tables {
 
     pub fn volume_placements(&self) -> impl Iterator<Item = &Arc<VolumePlacement>> {
         self.objects.volume_placements.values()
+    }
+
+    pub fn stack(&self, name: &str) -> Option<&Arc<Stack>> {
+        self.objects.stacks.get(&StackName::from(name))
+    }
+
+    pub fn stacks(&self) -> impl Iterator<Item = &Arc<Stack>> {
+        self.objects.stacks.values()
+    }
+
+    pub fn revision(&self, id: &RevisionId) -> Option<&Arc<Revision>> {
+        self.objects.revisions.get(id)
+    }
+
+    /// The services that depend on the service with this name, or join its network namespace.
+    pub fn dependents<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a ServiceId> + use<'a> {
+        self.dependents.get(&name.into()).into_iter().flatten()
     }
 
     pub fn service(&self, id: &ServiceId) -> Option<&Arc<Service>> {

@@ -165,6 +165,7 @@ fn node(number: usize) -> Node {
             ..NodeDescription::default()
         }),
         status: NodeStatus {
+            rebooted_at: None,
             state: NodeState::Ready,
             message: String::new(),
             addr: if number == 0 { "192.0.2.1".into() } else { format!("192.0.3.{number}") },
@@ -226,6 +227,8 @@ fn service(number: usize) -> Service {
             endpoint: EndpointMode::Vip,
             ports: Vec::new(),
             rebalance_on_join: false,
+            dependencies: Vec::new(),
+            volume_group: Vec::new(),
             schedule: None,
         }),
         spec_version: 1,
@@ -269,5 +272,6 @@ fn task(id: &str, address: usize, node: usize, of: usize) -> Task {
         log_driver: None,
         generic_resources: Default::default(),
         job_iteration: 0,
+        network_owner: None,
     }
 }

@@ -23,7 +23,7 @@ impl AssignedTask {
 
     /// Returns whether the task has a network namespace of its own.
     pub fn has_sandbox(&self) -> bool {
-        self.task.spec.network_mode != NetworkMode::Host
+        self.task.spec.network_mode != NetworkMode::Host && self.task.network_owner.is_none()
     }
 
     /// Returns whether the task is on no network but reaches the outside. Its host name then stands for the address that it has for this.

@@ -66,10 +66,13 @@ const SERVICE: Setter = all_fields!(wire::ServiceSpec {
         ("", Flag("schedule")),
     ]),
     rebalance_on_join: Flag("rebalance"),
+    dependencies: NoFlag,
+    volume_group: NoFlag,
 });
 
 const TASK: Setter = all_fields!(wire::TaskSpec {
     runtime as "container": CONTAINER,
+    network_owner: NoFlag,
     resources: all_fields!(wire::ResourceRequirements {
         limits: Fields(&[("memory_bytes", Flag("limit-memory")), ("nano_cpus", Flag("limit-cpu"))]),
         reservations: all_fields!(wire::Resources {

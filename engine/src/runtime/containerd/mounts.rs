@@ -42,18 +42,26 @@ pub struct Mounts {
 }
 
 impl Mounts {
-    /// Creates, mounts and fills the volumes of a container.
+    /// Creates, mounts and fills the volumes of a container. The files of its archives get `owner`.
     pub(super) async fn provide_volumes(
         &self,
         config: &ContainerConfig,
         image: &ImageConfig,
         snapshot: &str,
         missing: MissingSubpath,
+        owner: (u32, u32),
     ) -> Result<Vec<BindMount>, Error> {
         let declared: Vec<_> = image.volumes.iter().flat_map(|volumes| volumes.keys().cloned()).collect();
         let mut placed = Vec::new();
         for (index, (spec, mount)) in volumes::wanted(&config.mounts, &declared)?.into_iter().enumerate() {
-            let held = self.volumes.acquire(spec, &config.id, &mount.target).await?;
+            let mut held = self.volumes.acquire(spec, &config.id, &mount.target).await?;
+            if let Some(archive) = config.archives.get(&mount.target).cloned() {
+                let fill = move || match volumes::archive::fill(&held, archive.expose(), owner) {
+                    Ok(()) => Ok(held),
+                    Err(error) => Err(Error::io("fill volume", &held.files)(error)),
+                };
+                held = blocking(fill).await?;
+            }
             if !mount.has_subpath() {
                 placed.push(mount.of_whole(&held));
                 continue;

@@ -48,7 +48,8 @@ impl Specs {
         let (secrets, cdi) = (Secrets::of(config)?, self.cdi_edits(config).await?);
         let apparmor_profile = self.apparmor.profile(config).await?;
         mounts::create_bind_sources(config)?;
-        let mut provided = Box::pin(self.mounts.provide_volumes(config, image, snapshot, missing)).await?;
+        let volumes = self.mounts.provide_volumes(config, image, snapshot, missing, (user.uid, user.gid));
+        let mut provided = Box::pin(volumes).await?;
         provided.extend(self.mounts.provide_shared_memory(config).await?);
         provided.extend(secrets::binds(&self.mounts.host.directory(&config.id), &config.secret_files));
         let spec = spec::write(Input {

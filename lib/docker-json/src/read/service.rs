@@ -46,6 +46,9 @@ pub fn service_spec(json: &Object<'_>, current: &wire::ServiceSpec) -> Result<wi
     let endpoint = json.object("EndpointSpec")?;
     let mut settings = Settings::new(json)?;
     let mut task = wire::TaskSpec { networks, ..task(&template, &mut settings)? };
+    if task.networks == attached {
+        task.network_owner = current.task.as_ref().map(|task| task.network_owner.clone()).unwrap_or_default();
+    }
     let current_runtime = current.task.as_ref().and_then(|task| task.runtime.as_ref());
     if let (Some(Runtime::Container(new)), Some(Runtime::Container(old))) =
         (&mut task.runtime, current_runtime)
@@ -56,6 +59,8 @@ pub fn service_spec(json: &Object<'_>, current: &wire::ServiceSpec) -> Result<wi
         task: Some(task),
         schedule: settings.schedule()?,
         rebalance_on_join: settings.rebalance_on_join()?,
+        dependencies: current.dependencies.clone(),
+        volume_group: current.volume_group.clone(),
         annotations: Some(wire::Annotations { name: json.get("Name")?, labels: settings.labels }),
         mode: Some(mode(&json.object("Mode")?, current.mode)?),
         update: json.nested("UpdateConfig", update_config)?,
@@ -138,6 +143,7 @@ fn task(json: &Object<'_>, settings: &mut Settings<'_>) -> Result<wire::TaskSpec
     let mut container = wire::ContainerSpec { pids_limit: limits.get("Pids")?, ..container };
     settings.apply_to(&mut container)?;
     Ok(wire::TaskSpec {
+        network_owner: String::new(),
         runtime: Some(Runtime::Container(Box::new(container))),
         resources: Some(wire::ResourceRequirements {
             limits: Some(resources(&limits)?),

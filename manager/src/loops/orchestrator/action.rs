@@ -199,5 +199,6 @@ fn new_task(
         log_driver: service.spec.task.log_driver.clone().or_else(default_log_driver),
         generic_resources: Vec::new(),
         job_iteration: 0,
+        network_owner: None,
     })
 }

@@ -9,7 +9,7 @@ use raft_store::Tables;
 use super::service_plan::ServicePlan;
 use super::slot::{Goal, SlotId, SlotTasks, is_up_to_date, is_viable, may_still_run, slots};
 use super::update::{self, Candidate, UpdateProgress};
-use super::{Action, eviction, global, job, rebalance, replicated, restart};
+use super::{Action, dependencies, eviction, global, job, rebalance, replicated, restart};
 
 pub(super) fn service(view: &Tables, id: &ServiceId, now: SystemTime) -> ServicePlan {
     let mut plan = ServicePlan::default();
@@ -30,7 +30,11 @@ pub(super) fn service(view: &Tables, id: &ServiceId, now: SystemTime) -> Service
     let moving = rebalance::follow_moves(view, service, &slots, now, &mut plan);
     let staying = eviction::plan(view, service, &slots, &goals, now, &mut plan);
     let progress = UpdateProgress::default();
-    Planner { view, service, now, plan, progress, stopping: Vec::new(), moving, staying }.plan(&slots, &goals)
+    let unmet = dependencies::unmet(view, service, now);
+    unmet.as_ref().and_then(|unmet| unmet.until).into_iter().for_each(|at| plan.wake_up_at(at));
+    let is_held = unmet.is_some();
+    Planner { view, service, now, plan, progress, stopping: Vec::new(), moving, staying, is_held }
+        .plan(&slots, &goals)
 }
 
 const EMPTY_SLOT: &SlotTasks<'static> = &SlotTasks { tasks: Vec::new() };
@@ -47,6 +51,8 @@ struct Planner<'a> {
     moving: HashSet<&'a TaskId>,
     /// The slots whose task keeps running on a node that it has to leave. They are left to `eviction`.
     staying: BTreeSet<&'a SlotId>,
+    /// A dependency is not met, so no task may start.
+    is_held: bool,
 }
 
 impl<'a> Planner<'a> {
@@ -193,7 +199,7 @@ impl<'a> Planner<'a> {
 
     /// Lets a task that is held back run, if it is time.
     fn start(&mut self, slot: &SlotTasks<'a>, task: &Task) {
-        if task.desired >= TaskState::Running {
+        if task.desired >= TaskState::Running || self.is_held {
             return;
         }
         let at = restart::start_of(self.view, slot, task, &self.stopping);
@@ -214,6 +220,7 @@ impl<'a> Planner<'a> {
     }
 
     fn create(&mut self, slot: &SlotId, desired: TaskState) {
+        let desired = if self.is_held { TaskState::Ready } else { desired };
         let (service, spec_version) = (self.service.id.clone(), self.service.spec_version);
         self.plan.actions.push(Action::CreateTask { service, spec_version, slot: slot.clone(), desired });
     }

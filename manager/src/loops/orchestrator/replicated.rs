@@ -23,7 +23,7 @@ pub(super) fn goals(
 ) -> BTreeMap<SlotId, Goal> {
     let replicas = usize::try_from(replicas).unwrap_or(usize::MAX);
     let mut existing = in_order_to_keep(view, slots);
-    if volume_affinity::are_placed(&service.spec.task) {
+    if volume_affinity::are_placed(&service.spec) {
         existing.sort();
     }
     let surplus = existing.split_off(replicas.min(existing.len()));

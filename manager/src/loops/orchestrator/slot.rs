@@ -132,7 +132,7 @@ impl<'a> SlotTasks<'a> {
 /// Returns whether the task can continue to run: it has not ended, and its node is neither removed, down nor drained,
 /// and still meets the task's constraints.
 pub(super) fn is_viable(view: &Tables, task: &Task) -> bool {
-    if task.status.state.is_terminal() || is_refused_move(task) {
+    if task.status.state.is_terminal() || is_refused_move(task) || has_lost_network(view, task) {
         return false;
     }
     match task.node.as_ref().map(|id| view.node(id)) {
@@ -142,6 +142,13 @@ pub(super) fn is_viable(view: &Tables, task: &Task) -> bool {
         }
         Some(None) => false,
     }
+}
+
+/// Returns whether the task has joined the network namespace of another task, which has ended or is told to.
+fn has_lost_network(view: &Tables, task: &Task) -> bool {
+    let is_live =
+        |owner: &Arc<Task>| owner.desired <= TaskState::Running && !owner.status.state.is_terminal();
+    task.network_owner.as_ref().is_some_and(|owner| !view.task(owner).is_some_and(is_live))
 }
 
 /// Returns whether a rebalance has created the task for a node, and it gets no address or no room there.
@@ -171,7 +178,7 @@ fn may_keep(node: &Node, task: &Task) -> bool {
 
 /// Returns whether the task was assigned to a node and may still run there. Tasks on a node that is down or removed
 /// count as ended, since the node does not report them.
-pub(super) fn may_still_run(view: &Tables, task: &Task) -> bool {
+pub(crate) fn may_still_run(view: &Tables, task: &Task) -> bool {
     let is_assigned = (TaskState::Assigned..=TaskState::Running).contains(&task.status.state);
     let node = task.node.as_ref().and_then(|id| view.node(id));
     is_assigned && node.is_some_and(|node| !is_lost(node, task))

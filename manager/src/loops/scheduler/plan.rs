@@ -6,8 +6,8 @@ use std::time::SystemTime;
 use proto::model::{GenericResource, NodeId, ServiceId, Slot, Task, TaskId, VolumeName};
 use raft_store::Tables;
 
-use super::is_waiting;
 use super::volumes::{PlacedVolume, Placements};
+use super::{is_waiting, network_owner};
 use crate::placement::filter::{self, Requirements};
 use crate::placement::node_set::{NodeInfo, NodeSet};
 use crate::placement::rank::Ranking;
@@ -83,9 +83,15 @@ struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
-    /// Decides about a task that was created for a node, as those of global services are. Returns false for others.
+    /// Decides about a task that was created for a node, as those of global services are, or that joins the network
+    /// namespace of another task. Returns false for others.
     fn place_on_own_node(&mut self, task: &'a Task, requirements: &Requirements<'_>) -> bool {
-        let Some(node) = &task.node else { return false };
+        let owner = network_owner::of(self.view, task);
+        let Some(node) = &owner.unwrap_or(task).node else {
+            let Some(service) = &task.spec.network_owner else { return false };
+            self.set_reason(task, &format!("no task of {service} runs, whose network it shares"));
+            return true;
+        };
         // If the node was removed, the orchestrator removes the task.
         let Some(index) = self.nodes.index_of(node) else { return true };
         if filter::fits(requirements, &self.nodes, index) {

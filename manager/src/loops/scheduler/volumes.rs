@@ -30,7 +30,7 @@ impl<'a> Placements<'a> {
 
     /// The task's volumes that have a node, the required ones first.
     pub fn of(&self, task: &Task) -> Vec<PlacedVolume<'a>> {
-        let placed = volume_affinity::of(task).filter_map(|(name, affinity)| {
+        let placed = volume_affinity::of(self.view, task).into_iter().filter_map(|(name, affinity)| {
             let stored = || self.view.volume_placement(&name).map(|placement| &placement.node);
             let known = || stored().or_else(|| self.node_before_affinity(task, &name));
             let node = self.planned.get(&name).copied().unwrap_or_else(known)?;
@@ -45,14 +45,15 @@ impl<'a> Placements<'a> {
     fn node_before_affinity(&self, task: &Task, name: &VolumeName) -> Option<&'a NodeId> {
         let earlier = self.view.tasks_by_slot(&task.service, task.slot).filter(|other| other.node.is_some());
         let last = earlier.max_by_key(|other| other.meta.created_at)?;
-        let had_it = last.spec.container.mounts.iter().any(|mount| mount.source == name.as_str())
-            && volume_affinity::of(last).all(|(placed, _)| placed != *name);
+        let had_it = volume_affinity::has_mount(last, name)
+            && !volume_affinity::mounted(self.view, last).contains(name);
         let is_there = |id: &&NodeId| self.view.node(id).is_some_and(|node| accepts_tasks(node));
         last.node.as_ref().filter(|_| had_it).filter(is_there)
     }
 
     pub fn place(&mut self, task: &Task, node: &'a NodeId) {
-        self.planned.extend(volume_affinity::of(task).map(|(name, _)| (name, Some(node))));
+        self.planned
+            .extend(volume_affinity::of(self.view, task).into_iter().map(|(name, _)| (name, Some(node))));
     }
 
     /// Drops and returns the task's placements that an earlier task has made and never used, since its node could not
@@ -62,8 +63,11 @@ impl<'a> Placements<'a> {
             let placement = self.view.volume_placement(name).filter(|_| !self.planned.contains_key(name));
             placement.is_some_and(|placement| is_unused(self.view, placement, task))
         };
-        let unused: Vec<VolumeName> =
-            volume_affinity::of(task).map(|(name, _)| name).filter(is_unused).collect();
+        let unused: Vec<VolumeName> = volume_affinity::of(self.view, task)
+            .into_iter()
+            .map(|(name, _)| name)
+            .filter(is_unused)
+            .collect();
         self.planned.extend(unused.iter().map(|name| (name.clone(), None)));
         unused
     }
@@ -93,7 +97,8 @@ fn is_unused(view: &Tables, placement: &VolumePlacement, waiting: &Task) -> bool
         task.status.state == TaskState::Rejected
             && (task.status.is_missing_path() || task.status.is_node_fault())
     };
-    let has_volume = |task: &Task| volume_affinity::of(task).any(|(name, _)| name == placement.id);
+    let has_volume =
+        |task: &Task| volume_affinity::of(view, task).iter().any(|(name, _)| *name == placement.id);
     let has_placed_it = |task: &Task| {
         was_refused(task)
             && task.node.as_ref() == Some(&placement.node)
@@ -107,14 +112,15 @@ fn is_unused(view: &Tables, placement: &VolumePlacement, waiting: &Task) -> bool
 
 /// Makes `node` the placement of the task's volumes. Writes nothing and returns false if one is required elsewhere.
 pub fn record(tx: &mut Transaction, task: &Task, node: &Node) -> bool {
-    let is_required_elsewhere = |(name, affinity): (VolumeName, Affinity)| {
-        affinity == Affinity::Required
-            && tx.volume_placement(&name).is_some_and(|placed| placed.node != node.id)
+    let volumes = volume_affinity::of(tx, task);
+    let is_required_elsewhere = |(name, affinity): &(VolumeName, Affinity)| {
+        *affinity == Affinity::Required
+            && tx.volume_placement(name).is_some_and(|placed| placed.node != node.id)
     };
-    if volume_affinity::of(task).any(is_required_elsewhere) {
+    if volumes.iter().any(is_required_elsewhere) {
         return false;
     }
-    for (id, _) in volume_affinity::of(task) {
+    for (id, _) in volumes {
         let before = tx.volume_placement(&id).map(|placed| (placed.node == node.id, placed.meta));
         let placement = VolumePlacement {
             id,

@@ -20,7 +20,21 @@ pub struct Mount {
     pub tmpfs: Option<TmpfsOptions>,
 }
 
+/// The label of a volume by which users choose whether tasks return to its node.
+pub const AFFINITY_LABEL: &str = "swarmd.affinity";
+
 impl Mount {
+    pub fn affinity_label(&self) -> Option<&str> {
+        self.volume.as_ref()?.labels.get(AFFINITY_LABEL).map(String::as_str)
+    }
+
+    /// Returns whether a volume is a directory of its node, and neither a device nor a plugin's.
+    pub fn is_on_disk_of_node(&self) -> bool {
+        self.volume_driver().is_none_or(|driver| {
+            matches!(driver.name.as_str(), "" | "local") && !driver.options.contains_key("device")
+        })
+    }
+
     /// Returns `None` if this is no volume, or if it names neither a driver nor its options.
     pub fn volume_driver(&self) -> Option<&Driver> {
         self.volume.as_ref().filter(|_| self.kind == MountType::Volume)?.driver.as_ref()

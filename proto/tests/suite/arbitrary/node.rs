@@ -3,7 +3,7 @@ use proptest::prelude::*;
 use proto::model::*;
 use proto::wire;
 
-use super::part::{amount, annotations, few, generic_resource, id, map, meta, text, value};
+use super::part::{amount, annotations, few, generic_resource, id, map, meta, text, time, value};
 use super::task::attachment;
 
 prop_compose! {
@@ -90,8 +90,9 @@ prop_compose! {
         state in value::<wire::node_status::State, _>(),
         message in text(),
         addr in text(),
+        rebooted_at in option::of(time()),
     ) -> NodeStatus {
-        NodeStatus { state, message, addr }
+        NodeStatus { state, message, addr, rebooted_at }
     }
 }
 

@@ -27,7 +27,7 @@ prop_compose! {
 }
 
 prop_compose! {
-    fn spec()(
+    pub fn spec()(
         annotations in annotations(),
         task in task_spec().boxed(),
         mode in mode(),
@@ -36,9 +36,16 @@ prop_compose! {
         endpoint in value::<wire::endpoint_spec::ResolutionMode, _>(),
         ports in few(port()),
         schedule in option::of(schedule()),
-        rebalance_on_join: bool,
+        rebalance_on_join in any::<bool>(),
+        (dependencies, volume_group) in (few(dependency()), few(id())),
     ) -> Arc<ServiceSpec> {
-        Arc::new(ServiceSpec { annotations, task, mode, update, rollback, endpoint, ports, schedule, rebalance_on_join })
+        Arc::new(ServiceSpec { annotations, task, mode, update, rollback, endpoint, ports, schedule, rebalance_on_join, dependencies, volume_group })
+    }
+}
+
+prop_compose! {
+    fn dependency()(service in id(), condition in value::<wire::dependency::Condition, _>(), is_optional: bool) -> Dependency {
+        Dependency { service, condition, is_optional }
     }
 }
 
@@ -64,12 +71,12 @@ prop_compose! {
 
 prop_compose! {
     fn job_status()(
-        iteration: u64,
+        (iteration, has_completed) in any::<(u64, bool)>(),
         (started_at, scheduled_until) in (option::of(time()), option::of(time())),
         state in value::<wire::job_status::State, _>(),
         message in text(),
     ) -> JobStatus {
-        JobStatus { iteration, started_at, state, message, scheduled_until }
+        JobStatus { iteration, started_at, state, message, scheduled_until, has_completed }
     }
 }
 
@@ -94,7 +101,7 @@ prop_compose! {
         reservations in resources(),
         restart in restart(),
         placement in placement(),
-        (network_mode, networks) in networks(),
+        ((network_mode, networks), network_owner) in (networks(), option::of(id())),
         generic_resources in btree_map(id(), amount(), 0..3),
         (swap_bytes, swappiness) in (option::of(-1..i64::MAX), option::of(0..=100u8)),
         log_driver in option::of(driver()),
@@ -111,6 +118,7 @@ prop_compose! {
             force_update,
             generic_resources,
             network_mode,
+            network_owner,
             swap_bytes,
             swappiness,
         })

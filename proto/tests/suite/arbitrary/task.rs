@@ -13,7 +13,7 @@ prop_compose! {
         spec in task_spec().boxed(),
         spec_version: u64,
         (service, slot) in (id(), any::<u64>().prop_map(Slot)),
-        node in option::of(id()),
+        (node, network_owner) in (option::of(id()), option::of(id())),
         (annotations, service_annotations) in (annotations(), annotations()),
         status in status(),
         desired in value::<wire::TaskState, _>(),
@@ -38,6 +38,7 @@ prop_compose! {
             log_driver,
             job_iteration,
             generic_resources,
+            network_owner,
         }
     }
 }

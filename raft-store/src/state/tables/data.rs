@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use proto::model::{DataId, DataKind, DataObject, DataReference, Service, ServiceId, TaskId, Text};
+use proto::model::{
+    DataId, DataKind, DataObject, DataReference, RevisionId, Service, ServiceId, TaskId, Text,
+};
 
 use super::Tables;
 use super::index::Index;
@@ -18,6 +20,7 @@ pub(super) struct DataIndexes {
     pub(super) services: Index<DataId, ServiceId>,
     /// The tasks that have a version and have not ended.
     pub(super) tasks: Index<DataId, TaskId>,
+    pub(super) revisions: Index<DataId, RevisionId>,
     /// The size of the data of all versions.
     pub(super) bytes: usize,
     /// The size of the versions that were created since the tables were read from a snapshot. It differs between managers.
@@ -51,12 +54,13 @@ impl Tables {
         self.data.retired.pairs().map(|(_, id)| id)
     }
 
-    /// Returns a service or a task that needs the version: a service for its spec or its previous spec, or a task that
-    /// has not ended.
+    /// Returns an object that needs the version: a service for its spec or its previous spec, a task that has not
+    /// ended, or the revision of a stack.
     pub fn data_user(&self, id: &DataId) -> Option<crate::ObjectId> {
         let service = self.data.services.get(id).and_then(|services| services.get_min());
         let task = self.data.tasks.get(id).and_then(|tasks| tasks.get_min());
-        service.map(Into::into).or_else(|| task.map(Into::into))
+        let revision = || self.data.revisions.get(id)?.get_min().map(Into::into);
+        service.map(Into::into).or_else(|| task.map(Into::into)).or_else(revision)
     }
 
     /// Returns each reference of a service's spec to `version` or to a retired version of the same secret or config.

@@ -6,6 +6,7 @@ mod data;
 mod network;
 mod node;
 mod service;
+mod stack;
 mod task;
 
 use proto::model::{Cluster, Keyring, VolumePlacement};

@@ -79,6 +79,8 @@ pub fn service(id: &str, networks: &[&str]) -> Service {
             endpoint: EndpointMode::Vip,
             ports: Vec::new(),
             rebalance_on_join: false,
+            dependencies: Vec::new(),
+            volume_group: Vec::new(),
             schedule: None,
         }),
         spec_version: 1,
@@ -147,6 +149,7 @@ pub fn task(id: &str, service: &str, slot: u64) -> Task {
         log_driver: None,
         generic_resources: Default::default(),
         job_iteration: 0,
+        network_owner: None,
     }
 }
 

@@ -1,4 +1,4 @@
-//! Gives a container its secrets and configs, as files and variables, and fills in those that are templates.
+//! Gives a container its secrets and configs, as files, variables and archives, and fills in those that are templates.
 //!
 //! Invariant: no error has a part of the data.
 
@@ -49,6 +49,7 @@ pub fn add_data(
                 check_variable(name, data.expose()).map_err(refuse)?;
                 config.secret_env.insert(name.to_owned(), data);
             }
+            DataTarget::Archive(target) => drop(config.archives.insert(target.into(), data)),
         }
     }
     Ok(config)

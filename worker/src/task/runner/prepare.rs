@@ -76,8 +76,10 @@ pub(super) async fn prepare(
 }
 
 async fn netns(context: &RunnerContext, assigned: &AssignedTask) -> Netns {
-    if assigned.has_sandbox() {
-        return Netns::Sandbox(context.networks.sandbox_path(&sandbox_key(assigned.id())));
+    if let Some(owner) =
+        assigned.task.network_owner.as_ref().or(assigned.has_sandbox().then_some(assigned.id()))
+    {
+        return Netns::Sandbox(context.networks.sandbox_path(&sandbox_key(owner)));
     }
     // A node need not have the file.
     let hosts = tokio::fs::read("/etc/hosts").await.unwrap_or_default();

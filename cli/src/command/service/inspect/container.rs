@@ -1,8 +1,6 @@
 //! The part of the page of a service that describes its container.
 
-use proto::model::{
-    ContainerSpec, DataKind, DataReference, DataTarget, ENV_TARGET, HealthCheck, Mount, Spelled,
-};
+use proto::model::{ContainerSpec, DataKind, DataReference, DataTarget, HealthCheck, Mount, Spelled};
 
 use super::value::{unless_zero, word};
 use crate::output::pretty::{Page, binary_size};
@@ -95,7 +93,7 @@ fn mount(page: &mut Page, mount: &Mount) {
 fn reference(page: &mut Page, reference: &DataReference) {
     match reference.target() {
         DataTarget::File(path) => page.field(" Target", path.display()),
-        DataTarget::Variable(name) => page.field(" Target", format_args!("{ENV_TARGET}{name}")),
+        DataTarget::Variable(_) | DataTarget::Archive(_) => page.field(" Target", reference.written_target()),
     }
     page.field("  Source", &reference.name);
     page.field(

@@ -44,6 +44,9 @@ pub fn page(service: &Service, networks: &[Network]) -> Page {
         known.map_or(attachment.network.as_str(), Network::name)
     });
     page.words("Networks", attached.chain(spec.task.network_mode.network()));
+    page.optional("Network Of", spec.task.network_owner.as_ref());
+    page.words("Depends On", spec.dependencies.iter().map(|dependency| &dependency.service));
+    page.words("Placed With", &spec.volume_group);
     page.field("Endpoint Mode", if spec.endpoint == EndpointMode::Vip { "vip" } else { "dnsrr" });
     let ports = if service.endpoint.ports.is_empty() { &spec.ports } else { &service.endpoint.ports };
     page.section("Ports", |page| ports.iter().for_each(|config| port(page, config)));
@@ -113,7 +116,7 @@ fn task(page: &mut Page, spec: &TaskSpec) {
     let TaskSpec {
         container, limits, reservations, generic_resources, swap_bytes, swappiness, restart, log_driver,
         // These have sections of their own.
-        placement: _, network_mode: _, networks: _,
+        placement: _, network_mode: _, network_owner: _, networks: _,
         force_update: _,
     } = spec;
     page.section("RestartPolicy", |page| {
@@ -194,6 +197,8 @@ mod tests {
             ports: Vec::new(),
             schedule: Some(Schedule { cron: "@daily".into(), ..Default::default() }),
             rebalance_on_join: false,
+            dependencies: Vec::new(),
+            volume_group: Vec::new(),
         };
         let service = Service {
             id: "s1".into(),

@@ -108,7 +108,7 @@ impl Files {
 fn target(kind: DataKind, file: Option<&wire::FileTarget>) -> String {
     match DataTarget::new(kind, file.map_or("", |file| &file.name)) {
         DataTarget::File(path) => path.display().to_string(),
-        DataTarget::Variable(name) => name.to_owned(),
+        DataTarget::Variable(name) | DataTarget::Archive(name) => name.to_owned(),
     }
 }
 

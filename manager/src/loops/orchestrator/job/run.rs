@@ -21,7 +21,7 @@ use crate::loops::orchestrator::service_plan::ServicePlan;
 use crate::loops::orchestrator::slot::{
     SlotId, SlotTasks, cause, group, is_viable, may_still_run, room_for_slots,
 };
-use crate::loops::orchestrator::{Action, global, restart, wait_phrase};
+use crate::loops::orchestrator::{Action, dependencies, global, restart, wait_phrase};
 use crate::placement::accepts_tasks;
 
 pub(super) struct Run<'a> {
@@ -84,7 +84,9 @@ impl<'a> Run<'a> {
         let next_slots = self.next_slots(room_for_slots(self.view, self.service));
         let has_ended =
             self.status.state == JobState::Running && next_slots.is_empty() && self.open_slots() == 0;
-        let may_release = self.stopping_task().is_none();
+        let unmet = dependencies::unmet(self.view, self.service, now).filter(|_| self.open_slots() > 0);
+        unmet.as_ref().and_then(|unmet| unmet.until).into_iter().for_each(|at| plan.wake_up_at(at));
+        let may_release = self.stopping_task().is_none() && unmet.is_none();
         for (id, slot) in &self.begun {
             let goes_on = self.plan_slot(id, slot, may_release, now, &mut plan) && !has_ended;
             let over = slot.tasks.live().filter(|task| !goes_on || task.id != slot.last.id);
@@ -97,8 +99,9 @@ impl<'a> Run<'a> {
 
     pub(super) fn wait_reasons(&self, now: SystemTime) -> Vec<(&'a Task, String)> {
         let stopping = self.stopping_task();
+        let unmet = dependencies::unmet(self.view, self.service, now).map(|unmet| unmet.phrase);
         let reason = |slot: &BegunSlot<'a>| match slot.progress {
-            Progress::Held => wait_phrase::for_stop(self.view, stopping?),
+            Progress::Held => unmet.clone().or_else(|| wait_phrase::for_stop(self.view, stopping?)),
             Progress::Released => match self.node_of(slot.last)? {
                 node if node.status.state == NodeState::Down => Some(format!(
                     "for node {0}, which is down and may still run it: start the node, or give it up with \
@@ -240,7 +243,7 @@ impl<'a> Run<'a> {
             None if self.service.spec.mode.is_global() && find(Progress::Complete).is_none() => {
                 "job failed since no available node meets its constraints and has its platform".into()
             }
-            None => return JobStatus { state: JobState::Complete, ..self.status },
+            None => return JobStatus { state: JobState::Complete, has_completed: true, ..self.status },
         };
         JobStatus { state: JobState::Failed, message, ..self.status }
     }

@@ -1,7 +1,7 @@
 //! Secrets and configs: a name has one present version, data never change, a version that is needed stays, and none is
 //! retired behind the back of a service that follows it.
 
-use proto::model::{DataId, DataObject, TaskSpec};
+use proto::model::{DataId, DataObject, RolloutState, Service, TaskSpec};
 
 use super::{Check, Rules};
 use crate::state::object::{Kind, Object, ObjectId};
@@ -15,6 +15,11 @@ const MAX_TOTAL_BYTES: usize = 200 << 20;
 /// The versions that a task of the spec needs.
 pub(super) fn versions(spec: &TaskSpec) -> impl Iterator<Item = DataId> {
     spec.container.data_references.iter().map(|reference| reference.id.clone())
+}
+
+fn is_rolling_out(tables: &Tables, service: &Service) -> bool {
+    let stack = service.spec.annotations.stack().and_then(|name| tables.stack(name));
+    stack.is_some_and(|stack| stack.rollout.state == RolloutState::Deploying)
 }
 
 impl Rules for DataObject {
@@ -49,7 +54,7 @@ impl Rules for DataObject {
         }
     }
 
-    /// Only the labels may change, and a present version may be retired.
+    /// Only the labels may change, and whether the version is retired.
     fn check_transition(&self, before: &Object) -> Check {
         let Some(before) = before.as_data_object() else { return Ok(()) };
         let (old, new) = (&before.spec, &self.spec);
@@ -57,7 +62,6 @@ impl Rules for DataObject {
             ("data", old.data != new.data || old.is_template != new.is_template),
             ("name", old.kind != new.kind || before.name() != self.name()),
             ("revision", before.origin != self.origin || before.revision != self.revision),
-            ("revision", before.is_retired && !self.is_retired),
         ];
         match changed.into_iter().find(|(_, has_changed)| *has_changed) {
             Some((field, _)) => Err(Violation::Immutable { id: ObjectId::from(&self.id), field }),
@@ -66,17 +70,23 @@ impl Rules for DataObject {
     }
 
     /// The manager that retires a version may not know a service that another one has just written. After an update
-    /// only pinned references to retired versions may be left, and after a removal none.
+    /// only pinned references to retired versions may be left, and after a removal none. The rollout of a stack moves its
+    /// services itself, and a rollback brings back the versions of its revision.
     fn check_references(&self, before: Option<&Object>, tables: &Tables) -> Check {
         let Some(before) = before.and_then(Object::as_data_object) else {
             let fits = tables.data.bytes <= MAX_TOTAL_BYTES;
             return if fits { Ok(()) } else { Err(Violation::TooMuchData { limit: MAX_TOTAL_BYTES }) };
         };
+        if before.is_retired && !self.is_retired && tables.data.revisions.get(&self.id).is_none() {
+            return Err(Violation::Immutable { id: ObjectId::from(&self.id), field: "revision" });
+        }
         if before.is_retired || !self.is_retired {
             return Ok(());
         }
         let is_replaced = tables.present_version(self).is_some();
-        match tables.references_to(self).find(|(_, reference)| !(is_replaced && reference.is_pinned)) {
+        let mut references =
+            tables.references_to(self).filter(|(service, _)| !is_rolling_out(tables, service));
+        match references.find(|(_, reference)| !(is_replaced && reference.is_pinned)) {
             Some((service, reference)) => Err(Violation::Missing {
                 missing: reference.id.clone().into(),
                 by: ObjectId::from(&service.id),

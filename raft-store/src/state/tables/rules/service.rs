@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use proto::model::{DataId, NetworkId, Port, PublishMode, Service, VirtualIp};
+use proto::model::{DataId, NetworkId, Port, PublishMode, Service, Text, VirtualIp};
 
 use super::{Check, Rules, data};
 use crate::state::object::{Kind, Object, ObjectId};
@@ -17,6 +17,11 @@ pub(in crate::state::tables) fn networks(service: &Service) -> impl Iterator<Ite
     requested
         .chain(service.endpoint.virtual_ips.iter().map(|vip| &vip.network))
         .chain(&service.endpoint.ingress)
+}
+
+fn needed_services(service: &Service) -> impl Iterator<Item = Text> {
+    let dependencies = service.spec.dependencies.iter().map(|dependency| &dependency.service);
+    dependencies.chain(&service.spec.task.network_owner).map(|name| name.as_str().into())
 }
 
 fn ports(service: &Service) -> impl Iterator<Item = (Port, PublishMode)> {
@@ -61,6 +66,9 @@ impl Rules for Service {
         for version in data_versions(self) {
             tables.data.services.insert(&version, self.id.clone());
         }
+        for name in needed_services(self) {
+            tables.dependents.insert(&name, self.id.clone());
+        }
     }
 
     fn remove_from_indexes(&self, tables: &mut Tables) {
@@ -74,6 +82,9 @@ impl Rules for Service {
         }
         for version in data_versions(self) {
             tables.data.services.remove(&version, &self.id);
+        }
+        for name in needed_services(self) {
+            tables.dependents.remove(&name, &self.id);
         }
     }
 

@@ -50,7 +50,7 @@ pub(super) fn check_service(tx: &mut Transaction, task: &TaskSpec) -> Result<(),
     Ok(())
 }
 
-pub(super) fn check_change(tables: &Tables, old: TaskPolicy, new: TaskPolicy) -> Result<(), Error> {
+pub(crate) fn check_change(tables: &Tables, old: TaskPolicy, new: TaskPolicy) -> Result<(), Error> {
     if new != old && new != TaskPolicy::default() {
         capabilities::check(tables, Capability::TaskPolicy)?;
     }

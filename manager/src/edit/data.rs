@@ -6,13 +6,13 @@ use std::sync::Arc;
 use proto::model::{DataId, DataObject, DataSpec, DataTarget, Service, ServiceId, ServiceSpec};
 use raft_store::{Tables, Transaction};
 
-use crate::api::services::unproven_since;
+use super::service::unproven_since;
 use crate::error::{Error, enumerate};
 use crate::validate;
 
 /// Writes the labels of `spec`, and if it has other data, a version with the id `next`. Returns the id of the present
 /// version, and those of the services that have followed to it.
-pub(super) fn update(
+pub(crate) fn update(
     tx: &mut Transaction,
     current: &DataObject,
     spec: &DataSpec,
@@ -36,12 +36,29 @@ pub(super) fn update(
         return Ok((current.id.clone(), Vec::new()));
     }
     let new = DataObject { id: next.clone(), spec, revision: current.revision + 1, ..current.clone() };
-    let followers = followers(tx, current, &new)?;
+    Ok((next, replace(tx, current, new, None)?))
+}
+
+/// Makes `new` the present version, which may be a retired one. Returns the ids of the services that have followed to it.
+/// Those of the stack `except` stay as they are.
+pub(crate) fn replace(
+    tx: &mut Transaction,
+    current: &DataObject,
+    new: DataObject,
+    except: Option<&str>,
+) -> Result<Vec<String>, Error> {
+    let mut followers = followers(tx, current, &new)?;
+    followers.retain(|service| except.is_none() || service.spec.annotations.stack() != except);
     let ids = followers.iter().map(|service| service.id.to_string()).collect();
     tx.update(DataObject { is_retired: true, ..current.clone() });
-    tx.create(new);
+    put(tx, new);
     followers.into_iter().for_each(|service| tx.update(service));
-    Ok((next, ids))
+    Ok(ids)
+}
+
+/// Writes a new version, or brings a retired one back.
+pub(crate) fn put(tx: &mut Transaction, version: DataObject) {
+    if tx.data_object(&version.id).is_some() { tx.update(version) } else { tx.create(version) }
 }
 
 /// Returns the services that follow, each with `new` in its spec. One that was rolled back to an earlier version than
@@ -81,7 +98,7 @@ fn followers(tables: &Tables, current: &DataObject, new: &DataObject) -> Result<
     Ok(followers.into_values().map(follow).collect())
 }
 
-pub(super) fn remove(tx: &mut Transaction, current: &DataObject) -> Result<(), Error> {
+pub(crate) fn remove(tx: &mut Transaction, current: &DataObject) -> Result<(), Error> {
     let users: BTreeSet<_> =
         tx.references_to(current).map(|(service, _)| service.name().to_owned()).collect();
     if !users.is_empty() {

@@ -11,7 +11,7 @@ use crate::error::enumerate;
 /// Warnings beyond this number are left out.
 const MAX_WARNINGS: usize = 20;
 
-pub(super) fn of(tables: &Tables, service: &ServiceId) -> Vec<String> {
+pub(crate) fn of(tables: &Tables, service: &ServiceId) -> Vec<String> {
     let Some(service) = tables.service(service) else { return Vec::new() };
     let names = service.spec.task.networks.iter().flat_map(|config| ambiguous_names(tables, service, config));
     names.chain(line_breaks(tables, service)).chain(without_effect(service)).take(MAX_WARNINGS).collect()

@@ -1,0 +1,161 @@
+//! Creates and changes a service.
+
+mod attachment;
+mod job;
+mod references;
+mod task_limit;
+mod volumes;
+pub(crate) mod warnings;
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use proto::model::{Service, ServiceId, ServiceSpec, UpdateState, UpdateStatus};
+use raft_store::{Tables, Transaction};
+
+use super::task_policy;
+use crate::error::Error;
+use crate::loops::orchestrator;
+use crate::published_ports::{self, Attempt};
+use crate::{capabilities, validate};
+
+/// Makes the checks for a new service that need no store.
+pub(crate) fn check_new(spec: &ServiceSpec, now: SystemTime) -> Result<(), Error> {
+    validate::runnable(spec, None)?;
+    job::check_schedule(spec, None, now)
+}
+
+/// The spec has passed [`check_new`], and its name is free.
+pub(crate) fn create(
+    tx: &mut Transaction,
+    id: &ServiceId,
+    spec: &ServiceSpec,
+    attempt: Attempt,
+) -> Result<(), Error> {
+    let spec = resolve(tx, id, spec, None)?;
+    task_policy::check_service(tx, &spec.task)?;
+    task_limit::check(tx, &spec, None)?;
+    let job_status = job::created(&spec, tx.now());
+    let endpoint = published_ports::publish(tx, id, &spec, None, attempt)?;
+    tx.create(Service {
+        id: id.clone(),
+        meta: Default::default(),
+        spec: Arc::new(spec),
+        spec_version: 1,
+        spec_written_after: tx.index(),
+        previous_spec: None,
+        endpoint,
+        update_status: None,
+        job_status,
+        rebalance_status: None,
+    });
+    Ok(())
+}
+
+pub(crate) fn update(
+    tx: &mut Transaction,
+    current: &Service,
+    spec: &ServiceSpec,
+    attempt: Attempt,
+) -> Result<(), Error> {
+    let next = with_spec(tx, current, spec)?;
+    replace(tx, current, next, attempt)
+}
+
+pub(crate) fn roll_back(tx: &mut Transaction, current: &Service, attempt: Attempt) -> Result<(), Error> {
+    let next = with_previous_spec(tx, current)?;
+    replace(tx, current, next, attempt)
+}
+
+fn replace(tx: &mut Transaction, current: &Service, next: Service, attempt: Attempt) -> Result<(), Error> {
+    task_policy::check_service(tx, &next.spec.task)?;
+    task_limit::check(tx, &next.spec, Some(current))?;
+    let endpoint = published_ports::publish(tx, &current.id, &next.spec, Some(current), attempt)?;
+    tx.update(Service { endpoint, ..next });
+    Ok(())
+}
+
+fn with_spec(tx: &Transaction, current: &Service, spec: &ServiceSpec) -> Result<Service, Error> {
+    if spec.annotations.name != current.name() {
+        let remedy = format!("a service keeps its name, which is {:?}", current.name());
+        return Err(Error::invalid("spec.annotations.name", &spec.annotations.name, remedy));
+    }
+    if std::mem::discriminant(&spec.mode) != std::mem::discriminant(&current.spec.mode) {
+        let remedy = format!(
+            "a service keeps its mode, which is {}: create another service",
+            current.spec.mode.name()
+        );
+        return Err(Error::invalid("spec.mode", spec.mode.name(), remedy));
+    }
+    validate::runnable(spec, Some(&current.spec))?;
+    job::check_schedule(spec, Some(&current.spec), tx.now())?;
+    let spec = resolve(tx, &current.id, spec, Some(current))?;
+    if spec == *current.spec {
+        return Ok(Service {
+            update_status: resume(current.update_status.as_ref(), tx.now()),
+            ..current.clone()
+        });
+    }
+    let job_status = job::updated(current, &spec, tx.now());
+    let mut next = Service { job_status, ..current.with_spec(Arc::new(spec)) };
+    // `docker stack deploy` writes new secrets and configs first, and then the service. A rollback must undo both.
+    let only_data_changed =
+        |proven: &&Arc<ServiceSpec>| references::differ_in_versions_only(proven, &current.spec);
+    if let Some(proven) = unproven_since(tx, current).filter(only_data_changed) {
+        next.previous_spec = Some(Arc::clone(proven));
+    }
+    Ok(next)
+}
+
+/// Returns the previous spec if the update from it has not succeeded yet.
+pub(super) fn unproven_since<'a>(tables: &Tables, service: &'a Service) -> Option<&'a Arc<ServiceSpec>> {
+    let is_unproven = match service.update_status.as_ref().map(|status| status.state) {
+        Some(state) => matches!(state, UpdateState::Updating | UpdateState::Paused),
+        None => !service.spec.mode.is_job() && orchestrator::is_updating(tables, service),
+    };
+    service.previous_spec.as_ref().filter(|_| is_unproven)
+}
+
+/// Checks the spec against the other objects, and gives it the ids of those that it names. `current` is the service before
+/// an update.
+pub(crate) fn resolve(
+    tables: &Tables,
+    id: &ServiceId,
+    spec: &ServiceSpec,
+    current: Option<&Service>,
+) -> Result<ServiceSpec, Error> {
+    let replaced = current.map(|service| &*service.spec);
+    capabilities::check_service(tables, spec, replaced)?;
+    volumes::check(tables, id, spec, replaced)?;
+    attachment::check_mode(tables, spec, replaced)?;
+    let mut spec = attachment::resolve(tables, id, spec)?;
+    references::resolve(tables, &mut spec, current)?;
+    Ok(spec)
+}
+
+/// A paused update continues when the user sends the same spec again.
+fn resume(status: Option<&UpdateStatus>, now: SystemTime) -> Option<UpdateStatus> {
+    let status = status?;
+    match status.state {
+        UpdateState::Paused => None,
+        UpdateState::RollbackPaused => Some(rollback_started(now)),
+        _ => Some(status.clone()),
+    }
+}
+
+fn rollback_started(now: SystemTime) -> UpdateStatus {
+    let message = "manually requested rollback".into();
+    UpdateStatus { state: UpdateState::RollbackStarted, started_at: Some(now), completed_at: None, message }
+}
+
+fn with_previous_spec(tx: &Transaction, current: &Service) -> Result<Service, Error> {
+    let no_previous =
+        || Error::Precondition(format!("service {:?} has no previous spec to go back to", current.name()));
+    let previous = current.previous_spec.clone().ok_or_else(no_previous)?;
+    Ok(Service {
+        // A job has no rolling updates, so nothing would end this one.
+        update_status: current.job_status.is_none().then(|| rollback_started(tx.now())),
+        job_status: job::rolled_back(current, &previous, tx.now()),
+        ..current.with_spec(previous)
+    })
+}

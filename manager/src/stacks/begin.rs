@@ -1,0 +1,224 @@
+//! Begins a rollout: a deploy, a rollback or a removal. After an error, the caller must discard the transaction.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use proto::capabilities::Capability;
+use proto::model::{DataId, DataSpec, Effect, Failure, Revision, Rollout, RolloutState, Stack, StackSpec};
+use proto::stack::Change;
+use raft_store::{Tables, Transaction};
+
+use super::members::Members;
+use super::obsolete::{self, Names};
+use super::trial::{Trial, change};
+use super::{compare, history, resources};
+use crate::capabilities;
+use crate::error::{Error, enumerate};
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Options {
+    /// Removes the stack's objects that the spec lacks.
+    pub prune: bool,
+    /// The first failure rolls the whole stack back.
+    pub atomic: bool,
+}
+
+#[derive(Debug)]
+pub struct Outcome {
+    pub changes: Vec<Change>,
+    pub warnings: Vec<String>,
+    pub stack: Stack,
+    pub is_first: bool,
+}
+
+/// The state to which a rollout brings a stack.
+struct Target<'a> {
+    spec: StackSpec,
+    /// Each with the version that a rollback brings back.
+    data: Vec<(DataSpec, Option<DataId>)>,
+    /// Decides by kind and name whether an object that the target lacks is removed.
+    is_pruned: &'a dyn Fn(&'static str, &str) -> bool,
+    description: String,
+    is_rollback: bool,
+    is_atomic: bool,
+    cause: Option<Failure>,
+}
+
+/// `spec` and `data` have passed [`validate`](crate::validate).
+pub fn deploy(
+    tx: &mut Transaction,
+    name: &str,
+    spec: &StackSpec,
+    data: &[DataSpec],
+    Options { prune, atomic }: Options,
+) -> Result<Outcome, Error> {
+    let target = Target {
+        spec: spec.clone(),
+        data: data.iter().map(|spec| (spec.clone(), None)).collect(),
+        is_pruned: &|_, _| prune,
+        description: "deploy".into(),
+        is_rollback: false,
+        is_atomic: atomic,
+        cause: None,
+    };
+    begin(tx, name, target)
+}
+
+/// Makes a new revision that equals an earlier one, and removes what was added since. With a `cause`, the number may be 0
+/// for no services at all.
+pub fn roll_back(
+    tx: &mut Transaction,
+    name: &str,
+    number: u64,
+    cause: Option<Failure>,
+) -> Result<Outcome, Error> {
+    let stack = tx.stack(name).ok_or_else(|| Error::not_found("stack", name))?;
+    let revision = |number| tx.revision(&stack.revision_id(number));
+    let versions =
+        |revision: &Revision| Vec::from_iter(revision.data.iter().filter_map(|id| tx.data_object(id)));
+    let (spec, data) = match revision(number) {
+        Some(revision) => (revision.spec.clone(), versions(revision)),
+        None if number == 0 && cause.is_some() => Default::default(),
+        None => {
+            let kept = Vec::from_iter(stack.history.iter().rev().map(|status| status.number.to_string()));
+            return Err(Error::invalid("revision", number, format!("stack {name} has {}", enumerate(&kept))));
+        }
+    };
+    let mut added = Names::default();
+    for later in stack.history.iter().filter(|it| it.number > number).filter_map(|it| revision(it.number)) {
+        added.add(&later.spec, versions(later).into_iter().map(|version| &version.spec));
+    }
+    let target = Target {
+        spec,
+        data: data.into_iter().map(|version| (version.spec.clone(), Some(version.id.clone()))).collect(),
+        is_pruned: &|kind, name| added.has(kind, name),
+        description: if number == 0 { "rollback to nothing".into() } else { format!("rollback to {number}") },
+        is_rollback: true,
+        is_atomic: false,
+        cause,
+    };
+    begin(tx, name, target)
+}
+
+/// Removes the services at once. The rollout removes the rest when their tasks have ended.
+pub fn remove(tx: &mut Transaction, name: &str) -> Result<(), Error> {
+    let members = Members::of(tx, name);
+    let mut stack = match tx.stack(name) {
+        Some(stack) => Stack::clone(stack),
+        None if members.is_empty() => return Err(Error::not_found("stack", name)),
+        None => history::new_stack(name, tx.now()),
+    };
+    capabilities::check(tx, Capability::Stacks)?;
+    members.services.iter().for_each(|service| tx.remove(&service.id));
+    stack.rollout =
+        Rollout { obsolete: obsolete::ids(&members), ..next_rollout(tx, &stack, RolloutState::Removing) };
+    history::save(tx, stack);
+    Ok(())
+}
+
+fn begin(tx: &mut Transaction, name: &str, mut target: Target<'_>) -> Result<Outcome, Error> {
+    let (members, is_first) = (Members::of(tx, name), tx.stack(name).is_none());
+    let mut stack = open(tx, name, &members)?;
+    let current = tx.revision(&stack.revision_id(stack.revision())).cloned();
+    current.iter().for_each(|current| inherit_images(&mut target.spec, &current.spec));
+    let (data, mut changes) = ensure_resources(tx, &target)?;
+    let is_new =
+        !current.as_ref().is_some_and(|it| it.data == data && compare::is_same_stack(&it.spec, &target.spec));
+
+    let mut wanted = Names::default();
+    wanted.add(&target.spec, target.data.iter().map(|(spec, _)| spec));
+    let left = members.services.iter().map(|service| service.name()).filter(|it| !wanted.has("service", it));
+    let left = Vec::from_iter(left.filter(|it| !(target.is_pruned)("service", it)).map(String::from));
+    let obsolete = obsolete::choose(tx, members, &wanted, target.is_pruned);
+    let mut rollout = Rollout {
+        is_rollback: target.is_rollback,
+        fallback: target.is_atomic.then(|| stack.deployed_revisions().next().unwrap_or(stack.revision())),
+        cause: target.cause.take(),
+        obsolete: obsolete::ids(&obsolete),
+        ..next_rollout(tx, &stack, RolloutState::Deploying)
+    };
+    let displaced = obsolete::displaced(tx, name, &target.spec, &obsolete);
+    displaced.iter().for_each(|service| tx.remove(service));
+    rollout.displaced.extend(displaced);
+
+    let mut trial = Trial::new(tx.trial(), &stack.rollout, is_new, target.is_rollback).run(&target.spec)?;
+    let is_under_way = stack.rollout.state == RolloutState::Deploying
+        && changes.is_empty()
+        && stack.rollout.obsolete.services.len() >= rollout.obsolete.services.len();
+    changes.append(&mut trial.changes);
+    changes.extend(obsolete::changes(&obsolete));
+    let mut warnings = trial.warnings;
+    if !left.is_empty() && !target.is_rollback {
+        warnings.push(format!("the project no longer has {}: --prune removes it", enumerate(&left)));
+    }
+    let is_done = stack.rollout.state == RolloutState::Deployed && changes.is_empty();
+    if is_new || is_first || !(is_done || is_under_way) {
+        if target.is_rollback && stack.rollout.failures().next().is_some() {
+            history::set_state(&mut stack, RolloutState::Failed);
+        }
+        match current.filter(|_| !is_new) {
+            // The logins for registries may have changed.
+            Some(same) => tx.update(Revision { spec: target.spec, ..Revision::clone(&same) }),
+            None => history::add(tx, &mut stack, target.spec, data, target.description),
+        }
+        rollout.fallback.take_if(|fallback| *fallback == stack.revision());
+        stack.rollout = Rollout { steps: trial.steps, ..rollout };
+        history::set_state(&mut stack, RolloutState::Deploying);
+        history::save(tx, stack.clone());
+    }
+    Ok(Outcome { changes, warnings, stack, is_first })
+}
+
+fn open(tx: &mut Transaction, name: &str, members: &Members) -> Result<Stack, Error> {
+    capabilities::check(tx, Capability::Stacks)?;
+    match tx.stack(name) {
+        Some(stack) if stack.rollout.state == RolloutState::Removing => Err(Error::Precondition(format!(
+            "stack {name} is being removed: try again when its tasks have stopped"
+        ))),
+        Some(stack) => Ok(Stack::clone(stack)),
+        None => Ok(history::take_over(tx, name, members)),
+    }
+}
+
+/// The new rollout still waits for the services that the last one has removed.
+fn next_rollout(tx: &Transaction, stack: &Stack, state: RolloutState) -> Rollout {
+    let last = &stack.rollout;
+    let is_stopping = |id: &&_| Tables::service(tx, id).is_none() && tx.tasks_by_service(id).next().is_some();
+    let displaced =
+        last.displaced.iter().chain(&last.obsolete.services).filter(is_stopping).cloned().collect();
+    Rollout { displaced, ..Rollout::new(last.number + 1, state, tx.now()) }
+}
+
+fn inherit_images(spec: &mut StackSpec, known: &StackSpec) {
+    let known =
+        std::collections::BTreeMap::from_iter(known.services.iter().map(|it| (it.name(), &it.spec.task)));
+    for service in &mut spec.services {
+        if let Some(known) = known.get(service.name()) {
+            compare::inherit_image(Arc::make_mut(&mut service.spec.task), known);
+        }
+    }
+}
+
+/// Returns the versions of the secrets and configs, and the changes.
+fn ensure_resources(tx: &mut Transaction, target: &Target<'_>) -> Result<(Vec<DataId>, Vec<Change>), Error> {
+    let (mut versions, mut changes) = (BTreeSet::new(), Vec::new());
+    let mut record = |kind, name: &str, effect| {
+        changes.extend((effect != Effect::Keep).then(|| change(kind, name, effect)));
+    };
+    for spec in &target.spec.networks {
+        let name = &spec.annotations.name;
+        record(
+            "network",
+            name,
+            resources::ensure_network(tx, spec).map_err(|error| error.about("network", name))?,
+        );
+    }
+    for (spec, earlier) in &target.data {
+        let (kind, name) = (spec.kind.name(), &spec.annotations.name);
+        let ensured = resources::ensure_data(tx, spec, earlier.as_ref());
+        let (version, effect) = ensured.map_err(|error| error.about(kind, name))?;
+        versions.insert(version);
+        record(kind, name, effect);
+    }
+    Ok((versions.into_iter().collect(), changes))
+}

@@ -1,0 +1,82 @@
+//! Adds revisions to a stack, and drops the oldest ones.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use proto::model::{
+    DataId, Meta, Revision, RevisionStatus, Rollout, RolloutState, Service, ServiceSpec, Stack, StackService,
+    StackSpec,
+};
+use raft_store::{Tables, Transaction};
+
+use super::members::Members;
+
+const MAX_REVISIONS: usize = 10;
+
+pub(super) fn new_stack(name: &str, now: SystemTime) -> Stack {
+    let rollout = Rollout::new(0, RolloutState::Deployed, now);
+    Stack { id: name.into(), meta: Meta::default(), history: Vec::new(), rollout }
+}
+
+/// Returns a new stack. If Docker's client has made services of it, these are its first revision.
+pub(super) fn take_over(tx: &mut Transaction, name: &str, members: &Members) -> Stack {
+    let mut stack = new_stack(name, tx.now());
+    if !members.services.is_empty() {
+        let spec = StackSpec {
+            services: members.services.iter().map(|service| by_names(tx, service)).collect(),
+            networks: members.networks.iter().map(|network| network.spec.clone()).collect(),
+        };
+        let data = members.data.iter().map(|version| version.id.clone()).collect();
+        add(tx, &mut stack, spec, data, "taken over".into());
+        set_state(&mut stack, RolloutState::Deployed);
+    }
+    stack
+}
+
+/// Returns the service's spec with the names of its networks, secrets and configs in place of their ids.
+fn by_names(tables: &Tables, service: &Service) -> StackService {
+    let mut spec = ServiceSpec::clone(&service.spec);
+    let task = Arc::make_mut(&mut spec.task);
+    for config in &mut task.networks {
+        config.network =
+            tables.network(&config.network).map_or(config.network.as_str(), |it| it.name()).into();
+    }
+    task.container.data_references.iter_mut().for_each(|reference| reference.id = "".into());
+    StackService { spec, has_default_restart: false, restarts_with: Vec::new() }
+}
+
+/// The last revision that was deployed successfully always stays, so that a rollback has a target.
+pub(super) fn add(
+    tx: &mut Transaction,
+    stack: &mut Stack,
+    spec: StackSpec,
+    data: Vec<DataId>,
+    description: String,
+) {
+    let (number, state) = (stack.revision() + 1, RolloutState::Deploying);
+    tx.create(Revision { id: stack.revision_id(number), meta: Meta::default(), spec, data });
+    stack.history.push(RevisionStatus { number, created_at: tx.now(), state, description });
+    if stack.history.len() > MAX_REVISIONS {
+        let is_needed = stack.deployed_revisions().next() == Some(stack.history[0].number);
+        let dropped = stack.history.remove(usize::from(is_needed));
+        tx.remove(stack.revision_id(dropped.number));
+    }
+}
+
+/// Sets the state of the rollout, and that of the current revision.
+pub(super) fn set_state(stack: &mut Stack, state: RolloutState) {
+    stack.rollout.state = state;
+    if let Some(current) = stack.history.last_mut() {
+        current.state = state;
+    }
+}
+
+pub(super) fn save(tx: &mut Transaction, stack: Stack) {
+    if tx.stack(stack.id.as_str()).is_some() { tx.update(stack) } else { tx.create(stack) }
+}
+
+/// Removes the stack's own object, and its revisions.
+pub(super) fn forget(tx: &mut Transaction, stack: &Stack) {
+    stack.history.iter().for_each(|status| tx.remove(stack.revision_id(status.number)));
+    tx.remove(&stack.id);
+}

@@ -1,0 +1,43 @@
+//! Finds the objects of a stack by their label, whichever client has made them.
+
+use std::sync::Arc;
+
+use proto::model::{Annotations, DataKind, DataObject, Network, Service};
+use raft_store::Tables;
+
+use crate::error::Error;
+
+pub(super) struct Members {
+    pub services: Vec<Arc<Service>>,
+    pub networks: Vec<Arc<Network>>,
+    /// The present versions.
+    pub data: Vec<Arc<DataObject>>,
+}
+
+impl Members {
+    pub fn of(tables: &Tables, stack: &str) -> Self {
+        let is_own = |annotations: &Annotations| annotations.stack() == Some(stack);
+        let data = tables.data_objects(DataKind::Secret).chain(tables.data_objects(DataKind::Config));
+        Self {
+            services: tables.services().filter(|it| is_own(&it.spec.annotations)).cloned().collect(),
+            networks: tables.networks().filter(|it| is_own(&it.spec.annotations)).cloned().collect(),
+            data: data.filter(|it| is_own(&it.spec.annotations)).cloned().collect(),
+        }
+    }
+
+    pub const fn is_empty(&self) -> bool {
+        self.services.is_empty() && self.networks.is_empty() && self.data.is_empty()
+    }
+}
+
+/// Refuses to change an object that has the name of one in `stack`, but belongs to another stack or to none.
+pub(super) fn check_owner(kind: &str, existing: &Annotations, stack: Option<&str>) -> Result<(), Error> {
+    if existing.stack() == stack {
+        return Ok(());
+    }
+    let owner = existing.stack().map_or_else(|| "no stack".into(), |other| format!("stack {other}"));
+    Err(Error::Precondition(format!(
+        "{kind} {:?} exists already, and belongs to {owner}: choose another name",
+        existing.name
+    )))
+}

@@ -1,0 +1,122 @@
+//! Chooses the objects that a rollout removes, and removes them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::discriminant;
+
+use proto::model::{
+    DataSpec, Effect, MountType, Obsolete, PROJECT_FILES_LABEL, Rollout, Service, ServiceId, ServiceSpec,
+    StackSpec,
+};
+use proto::stack::Change;
+use raft_store::{Tables, Transaction};
+
+use super::members::Members;
+use super::trial::change;
+use crate::edit;
+use crate::loops::orchestrator::may_still_run;
+
+/// The names of objects, each with its kind.
+#[derive(Default)]
+pub(super) struct Names(BTreeSet<(&'static str, String)>);
+
+impl Names {
+    pub fn add<'a>(&mut self, spec: &StackSpec, data: impl IntoIterator<Item = &'a DataSpec>) {
+        self.0.extend(spec.services.iter().map(|service| ("service", service.name().into())));
+        self.0.extend(spec.networks.iter().map(|network| ("network", network.annotations.name.clone())));
+        self.0.extend(data.into_iter().map(|data| (data.kind.name(), data.annotations.name.clone())));
+    }
+
+    pub fn has(&self, kind: &'static str, name: &str) -> bool {
+        self.0.contains(&(kind, name.into()))
+    }
+}
+
+/// Keeps the members that `wanted` lacks and `is_pruned` accepts. Configs with files of the project go as soon as no
+/// service needs them, since the user never named them.
+pub(super) fn choose(
+    tables: &Tables,
+    mut members: Members,
+    wanted: &Names,
+    is_pruned: &dyn Fn(&'static str, &str) -> bool,
+) -> Members {
+    members.services.retain(|it| !wanted.has("service", it.name()) && is_pruned("service", it.name()));
+    members.networks.retain(|it| !wanted.has("network", it.name()) && is_pruned("network", it.name()));
+    members.data.retain(|it| {
+        let kind = it.spec.kind.name();
+        let is_internal = it.spec.annotations.labels.contains_key(PROJECT_FILES_LABEL)
+            && tables.references_to(it).all(|(user, _)| wanted.has("service", user.name()));
+        !wanted.has(kind, it.name()) && (is_internal || is_pruned(kind, it.name()))
+    });
+    members
+}
+
+pub(super) fn ids(members: &Members) -> Obsolete {
+    Obsolete {
+        services: members.services.iter().map(|service| service.id.clone()).collect(),
+        networks: members.networks.iter().map(|network| network.id.clone()).collect(),
+        data: members.data.iter().map(|version| version.id.clone()).collect(),
+    }
+}
+
+pub(super) fn changes(members: &Members) -> impl Iterator<Item = Change> {
+    let services = members.services.iter().map(|service| ("service", service.name()));
+    let networks = members.networks.iter().map(|network| ("network", network.name()));
+    let data = members.data.iter().map(|version| (version.spec.kind.name(), version.name()));
+    services.chain(networks).chain(data).map(|(kind, name)| change(kind, name, Effect::Remove))
+}
+
+/// Returns the services that must go before `spec` is applied: obsolete ones that hold a port, an address or a volume of it, as
+/// after a change of name, and those whose mode changes.
+pub(super) fn displaced(
+    tables: &Tables,
+    stack: &str,
+    spec: &StackSpec,
+    obsolete: &Members,
+) -> Vec<ServiceId> {
+    let wanted = BTreeSet::from_iter(spec.services.iter().flat_map(|service| claims(&service.spec)));
+    let competing =
+        obsolete.services.iter().filter(|old| claims(&old.spec).any(|claim| wanted.contains(&claim)));
+    let modes = BTreeMap::from_iter(spec.services.iter().map(|it| (it.name(), discriminant(&it.spec.mode))));
+    let has_other_mode = |old: &Service| {
+        old.spec.annotations.stack() == Some(stack) && modes[old.name()] != discriminant(&old.spec.mode)
+    };
+    let changing =
+        modes.keys().filter_map(|name| tables.service_by_name(name)).filter(|old| has_other_mode(old));
+    competing.chain(changing).map(|service| service.id.clone()).collect()
+}
+
+fn claims(spec: &ServiceSpec) -> impl Iterator<Item = String> {
+    let ports = spec.ports.iter().filter_map(|config| config.port()).map(|port| port.to_string());
+    let addresses = spec.task.networks.iter().flat_map(|config| config.addresses.clone());
+    let volumes = spec.task.container.mounts_of(MountType::Volume).map(|mount| mount.source.clone());
+    ports.chain(addresses).chain(volumes).filter(|claim| !claim.is_empty())
+}
+
+/// Returns whether a task of these services may still run.
+pub(super) fn is_stopping(view: &Tables, services: &[ServiceId]) -> bool {
+    services.iter().flat_map(|service| view.tasks_by_service(service)).any(|task| may_still_run(view, task))
+}
+
+/// Returns whether the tasks of the removed services have ended, and have left their networks.
+pub(super) fn is_released(view: &Tables, rollout: &Rollout) -> bool {
+    let mut networks = rollout.obsolete.networks.iter().filter_map(|id| view.network(id));
+    !is_stopping(view, &rollout.displaced)
+        && !is_stopping(view, &rollout.obsolete.services)
+        && !networks.any(|network| edit::network::is_about_to_be_unused(view, network))
+}
+
+/// Removes the networks, secrets and configs. Returns why those remain that something else still uses.
+pub(super) fn remove_resources(tx: &mut Transaction, obsolete: &Obsolete) -> Vec<String> {
+    let mut errors = Vec::new();
+    for id in &obsolete.networks {
+        let Some(network) = tx.network(id).cloned() else { continue };
+        errors.extend(edit::network::remove(tx, &network, usize::MAX).err());
+    }
+    for id in &obsolete.data {
+        let Some(version) = tx.data_object(id).filter(|version| !version.is_retired).cloned() else {
+            continue;
+        };
+        errors.extend(edit::data::remove(tx, &version).err());
+    }
+    errors.iter().map(ToString::to_string).collect()
+}

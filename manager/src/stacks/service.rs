@@ -1,0 +1,94 @@
+//! Brings one service to its spec in a revision. A deploy tries this out, and the rollout then does it.
+//!
+//! Invariant: if the tasks' settings mean the same as before, the stored ones stay, so that no task restarts.
+
+use std::sync::Arc;
+
+use proto::model::{
+    DataReference, Mode, RestartCondition, Service, ServiceId, ServiceSpec, StackService, Step, TaskSpec,
+};
+use raft_store::{Tables, Transaction};
+
+use super::members::check_owner;
+use super::{compare, volume_group};
+use crate::edit;
+use crate::error::Error;
+use crate::published_ports::Attempt;
+
+/// Returns the service as it was before.
+pub(super) fn apply(
+    tx: &mut Transaction,
+    wanted: &StackService,
+    step: &Step,
+    is_rollback: bool,
+) -> Result<Option<Arc<Service>>, Error> {
+    let attempt = Attempt { id: rand::random(), is_first: true };
+    let current = tx.services_by_dns_name(wanted.name()).next().cloned();
+    let Some(current) = current else {
+        edit::service::check_new(&wanted.spec, tx.now())?;
+        volume_group::place(tx, &wanted.spec.volume_group, None)?;
+        edit::service::create(tx, &ServiceId::from_random(rand::random()), &wanted.spec, attempt)?;
+        return Ok(None);
+    };
+    check_owner("service", &current.spec.annotations, wanted.spec.annotations.stack())?;
+    let spec = merge(tx, &current, wanted, step)?;
+    volume_group::place(tx, &spec.volume_group, Some(&current))?;
+    edit::service::update(tx, &current, &spec, attempt)?;
+    // As with `service rollback`, a job does not run again.
+    if let Some(job) = tx.service(&current.id).filter(|_| is_rollback && !step.is_forced) {
+        tx.update(Service { job_status: current.job_status.clone(), ..Service::clone(job) });
+    }
+    Ok(Some(current))
+}
+
+pub(super) const fn replicas(spec: &ServiceSpec) -> Option<u64> {
+    if let Mode::Replicated { replicas } = spec.mode { Some(replicas) } else { None }
+}
+
+/// Completes the wanted spec with what the project leaves to the swarm.
+fn merge(
+    tables: &Tables,
+    current: &Service,
+    wanted: &StackService,
+    step: &Step,
+) -> Result<ServiceSpec, Error> {
+    let stored = &current.spec;
+    let mut spec = wanted.spec.clone();
+    keep_pinned_versions(Arc::make_mut(&mut spec.task), &stored.task);
+    let mut spec = edit::service::resolve(tables, &current.id, &spec, Some(current))?;
+    if replicas(stored).is_some() && replicas(&spec) == step.replicas.or(Some(1)) {
+        spec.mode = stored.mode;
+    }
+    if compare::canonical(&spec).ports == compare::canonical(stored).ports {
+        spec.ports.clone_from(&stored.ports);
+    }
+
+    let task = Arc::make_mut(&mut spec.task);
+    compare::inherit_image(task, &stored.task);
+    if wanted.has_default_restart && stored.task.restart.condition == RestartCondition::Any {
+        task.restart.condition = RestartCondition::Any;
+    }
+    task.force_update = stored.task.force_update;
+    // After a failed update, some tasks still have the previous spec.
+    let mut known = std::iter::once(stored).chain(&current.previous_spec);
+    if let Some(same) = known.find(|known| compare::is_same_task(&known.task, task)) {
+        let login = task.container.registry_auth.take();
+        task.clone_from(&same.task);
+        task.container.registry_auth = login;
+    }
+    if step.is_forced {
+        task.force_update = stored.task.force_update + 1;
+    }
+    Ok(spec)
+}
+
+fn keep_pinned_versions(task: &mut TaskSpec, stored: &TaskSpec) {
+    for reference in task.container.data_references.iter_mut().filter(|reference| reference.is_pinned) {
+        let is_same = |old: &&DataReference| {
+            old.is_pinned && (old.kind, &old.name) == (reference.kind, &reference.name)
+        };
+        if let Some(old) = stored.container.data_references.iter().find(is_same) {
+            reference.id = old.id.clone();
+        }
+    }
+}

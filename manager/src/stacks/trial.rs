@@ -1,0 +1,125 @@
+//! Applies the services of a revision to a copy of the store. That finds their errors before anything changes, and tells what
+//! the rollout will do.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto::model::{
+    Condition, Effect, JobState, Rollout, Service, StackService, StackSpec, Step, StepState, Task, TaskState,
+};
+use proto::stack::{self, Change};
+use raft_store::Transaction;
+
+use super::{compare, service};
+use crate::edit::service::warnings;
+use crate::error::Error;
+
+pub(super) struct Trial<'a> {
+    tx: Transaction,
+    last: &'a Rollout,
+    is_new_revision: bool,
+    is_rollback: bool,
+    /// The services whose tasks are replaced.
+    restarted: BTreeSet<String>,
+    findings: Findings,
+}
+
+#[derive(Default)]
+pub(super) struct Findings {
+    pub steps: BTreeMap<String, Step>,
+    pub changes: Vec<Change>,
+    pub warnings: Vec<String>,
+}
+
+pub(super) fn change(kind: &str, name: &str, effect: Effect) -> Change {
+    let effect = stack::Effect::from(effect).into();
+    Change { kind: kind.into(), name: name.into(), effect, ..Change::default() }
+}
+
+impl<'a> Trial<'a> {
+    pub fn new(tx: Transaction, last: &'a Rollout, is_new_revision: bool, is_rollback: bool) -> Self {
+        let (restarted, findings) = Default::default();
+        Self { tx, last, is_new_revision, is_rollback, restarted, findings }
+    }
+
+    pub fn run(mut self, spec: &StackSpec) -> Result<Findings, Error> {
+        let dependencies = spec.services.iter().flat_map(|service| &service.spec.dependencies);
+        let awaited = dependencies.filter(|dependency| dependency.condition == Condition::Completed);
+        let migrations = BTreeSet::from_iter(awaited.map(|dependency| dependency.service.as_str()));
+        for wanted in &spec.services {
+            let name = wanted.name();
+            self.apply(wanted, migrations.contains(name)).map_err(|error| error.about("service", name))?;
+        }
+        Ok(self.findings)
+    }
+
+    fn apply(&mut self, wanted: &StackService, is_migration: bool) -> Result<(), Error> {
+        let name = wanted.name();
+        let last = self.last.steps.get(name);
+        let forcing =
+            self.tx.service_by_name(name).and_then(|it| self.reason_to_force(it, wanted, is_migration));
+        let mut step = Step {
+            state: StepState::Waiting,
+            effect: Effect::Create,
+            is_forced: forcing.is_some(),
+            since: self.tx.now(),
+            replicas: last.and_then(|last| last.replicas),
+            failure: None,
+        };
+        let before = service::apply(&mut self.tx, wanted, &step, self.is_rollback)?;
+        let after = self.tx.service_by_name(name).ok_or_else(|| Error::not_found("service", name))?;
+        let (mut reasons, mut restarted_tasks) = (Vec::new(), Vec::new());
+        if let Some(before) = before {
+            reasons = compare::differences(&before.spec, &after.spec);
+            if reasons.is_empty() {
+                reasons.extend(forcing);
+            }
+            if reasons.is_empty() && before.spec.task != after.spec.task {
+                reasons.push("login for the registry".into());
+            }
+            step.effect = if reasons.is_empty() { Effect::Keep } else { Effect::Update };
+            restarted_tasks = self.outdated_tasks(after);
+        }
+        if step.effect != Effect::Keep {
+            self.restarted.extend((!restarted_tasks.is_empty()).then(|| name.into()));
+            self.findings.warnings.extend(warnings::of(&self.tx, &after.id));
+            self.findings.changes.push(Change {
+                reasons,
+                restarted_tasks,
+                ..change("service", name, step.effect)
+            });
+        }
+        self.findings.steps.insert(name.into(), step);
+        Ok(())
+    }
+
+    /// The reason to replace the service's tasks, or to run the job, even if its spec stays the same.
+    fn reason_to_force(
+        &self,
+        current: &Service,
+        wanted: &StackService,
+        is_migration: bool,
+    ) -> Option<String> {
+        if let Some(job) = current.job_status.as_ref().filter(|_| is_migration) {
+            let is_overdue = !job.has_completed && job.state == JobState::Failed;
+            if is_overdue || (self.is_new_revision && !self.is_rollback) {
+                return Some("it runs once for each revision".into());
+            }
+        }
+        if let Some(dependency) = wanted.restarts_with.iter().find(|name| self.restarted.contains(*name)) {
+            return Some(format!("it restarts with {dependency}"));
+        }
+        let last = self.last.steps.get(wanted.name()).filter(|_| !self.is_rollback)?;
+        let is_owed = last.is_forced && matches!(last.state, StepState::Waiting | StepState::Skipped);
+        // A new spec has its own reason, and may be the one that the old tasks still have.
+        let is_retried = last.state == StepState::Failed && !self.is_new_revision;
+        (is_owed || is_retried).then(|| "its last deploy has not succeeded".into())
+    }
+
+    fn outdated_tasks(&self, service: &Service) -> Vec<String> {
+        let is_replaced = |task: &Task| {
+            task.desired <= TaskState::Running && !task.is_current_for(service) && !service.spec.mode.is_job()
+        };
+        let outdated = self.tx.tasks_by_service(&service.id).filter(|task| is_replaced(task));
+        outdated.filter_map(|task| Some(task.annotations.name.rsplit_once('.')?.0.to_owned())).collect()
+    }
+}

@@ -1,0 +1,204 @@
+//! Converts stacks and their revisions.
+
+use std::time::SystemTime;
+
+use super::enums::enum_in;
+use super::scalar::{each, id, meta_in, meta_out, optional_id, required, time_in, time_out};
+use super::{Error, Within};
+use crate::model::{
+    Failure, Obsolete, Revision, RevisionStatus, Rollout, Stack, StackService, StackSpec, Step,
+};
+use crate::stack as wire;
+
+impl TryFrom<wire::Revision> for Revision {
+    type Error = Error;
+
+    fn try_from(revision: wire::Revision) -> Result<Self, Error> {
+        Ok(Self {
+            id: id("id", revision.id)?,
+            meta: meta_in(revision.meta)?,
+            spec: revision.spec.unwrap_or_default().try_into().within("spec")?,
+            data: ids_in(revision.data_ids),
+        })
+    }
+}
+
+impl From<&Revision> for wire::Revision {
+    fn from(revision: &Revision) -> Self {
+        Self {
+            id: revision.id.to_string(),
+            meta: meta_out(&revision.meta),
+            spec: Some((&revision.spec).into()),
+            data_ids: ids_out(&revision.data),
+        }
+    }
+}
+
+impl TryFrom<wire::StackSpec> for StackSpec {
+    type Error = Error;
+
+    fn try_from(spec: wire::StackSpec) -> Result<Self, Error> {
+        let service = |wire::StackService { spec, has_default_restart, restarts_with }| {
+            let spec = required("spec", spec)?.try_into().within("spec")?;
+            Ok(StackService { spec, has_default_restart, restarts_with })
+        };
+        Ok(Self {
+            services: each("services", spec.services, service)?,
+            networks: each("networks", spec.networks, TryInto::try_into)?,
+        })
+    }
+}
+
+impl From<&StackSpec> for wire::StackSpec {
+    fn from(spec: &StackSpec) -> Self {
+        Self {
+            services: spec.services.iter().map(Into::into).collect(),
+            networks: spec.networks.iter().map(Into::into).collect(),
+        }
+    }
+}
+
+impl From<&StackService> for wire::StackService {
+    fn from(service: &StackService) -> Self {
+        Self {
+            spec: Some((&service.spec).into()),
+            has_default_restart: service.has_default_restart,
+            restarts_with: service.restarts_with.clone(),
+        }
+    }
+}
+
+impl TryFrom<wire::Stack> for Stack {
+    type Error = Error;
+
+    fn try_from(stack: wire::Stack) -> Result<Self, Error> {
+        let status = |status: wire::RevisionStatus| {
+            Ok(RevisionStatus {
+                number: status.number,
+                created_at: time("created_at", status.created_at)?,
+                state: enum_in::<wire::rollout::State, _>("state", status.state)?,
+                description: status.description,
+            })
+        };
+        Ok(Self {
+            id: id("name", stack.name)?,
+            meta: meta_in(stack.meta)?,
+            history: each("history", stack.history, status)?,
+            rollout: required("rollout", stack.rollout)?.try_into().within("rollout")?,
+        })
+    }
+}
+
+impl From<&Stack> for wire::Stack {
+    fn from(stack: &Stack) -> Self {
+        let status = |status: &RevisionStatus| wire::RevisionStatus {
+            number: status.number,
+            created_at: time_out(status.created_at),
+            state: wire::rollout::State::from(status.state).into(),
+            description: status.description.clone(),
+        };
+        Self {
+            name: stack.id.to_string(),
+            meta: meta_out(&stack.meta),
+            history: stack.history.iter().map(status).collect(),
+            rollout: Some((&stack.rollout).into()),
+        }
+    }
+}
+
+impl TryFrom<wire::Rollout> for Rollout {
+    type Error = Error;
+
+    fn try_from(rollout: wire::Rollout) -> Result<Self, Error> {
+        let steps =
+            rollout.steps.into_iter().map(|(name, step)| Ok((name, step.try_into().within("steps")?)));
+        Ok(Self {
+            number: rollout.number,
+            state: enum_in::<wire::rollout::State, _>("state", rollout.state)?,
+            started_at: time("started_at", rollout.started_at)?,
+            is_rollback: rollout.is_rollback,
+            fallback: rollout.fallback,
+            cause: rollout.cause.map(Into::into),
+            steps: steps.collect::<Result<_, Error>>()?,
+            displaced: ids_in(rollout.displaced_service_ids),
+            obsolete: Obsolete {
+                services: ids_in(rollout.obsolete_service_ids),
+                networks: ids_in(rollout.obsolete_network_ids),
+                data: ids_in(rollout.obsolete_data_ids),
+            },
+            warnings: rollout.warnings,
+        })
+    }
+}
+
+impl From<&Rollout> for wire::Rollout {
+    fn from(rollout: &Rollout) -> Self {
+        Self {
+            number: rollout.number,
+            state: wire::rollout::State::from(rollout.state).into(),
+            started_at: time_out(rollout.started_at),
+            is_rollback: rollout.is_rollback,
+            fallback: rollout.fallback,
+            cause: rollout.cause.as_ref().map(Into::into),
+            steps: rollout.steps.iter().map(|(name, step)| (name.clone(), step.into())).collect(),
+            displaced_service_ids: ids_out(&rollout.displaced),
+            obsolete_service_ids: ids_out(&rollout.obsolete.services),
+            obsolete_network_ids: ids_out(&rollout.obsolete.networks),
+            obsolete_data_ids: ids_out(&rollout.obsolete.data),
+            warnings: rollout.warnings.clone(),
+        }
+    }
+}
+
+impl TryFrom<wire::Step> for Step {
+    type Error = Error;
+
+    fn try_from(step: wire::Step) -> Result<Self, Error> {
+        Ok(Self {
+            state: enum_in::<wire::step::State, _>("state", step.state)?,
+            effect: enum_in::<wire::Effect, _>("effect", step.effect)?,
+            is_forced: step.forced,
+            since: time("since", step.since)?,
+            replicas: step.replicas,
+            failure: step.failure.map(Into::into),
+        })
+    }
+}
+
+impl From<&Step> for wire::Step {
+    fn from(step: &Step) -> Self {
+        Self {
+            state: wire::step::State::from(step.state).into(),
+            effect: wire::Effect::from(step.effect).into(),
+            forced: step.is_forced,
+            since: time_out(step.since),
+            replicas: step.replicas,
+            failure: step.failure.as_ref().map(Into::into),
+        }
+    }
+}
+
+impl From<wire::Failure> for Failure {
+    fn from(wire::Failure { service, reason, task_id }: wire::Failure) -> Self {
+        Self { service, reason, task: optional_id(task_id) }
+    }
+}
+
+impl From<&Failure> for wire::Failure {
+    fn from(Failure { service, reason, task }: &Failure) -> Self {
+        let task_id = task.as_ref().map(ToString::to_string).unwrap_or_default();
+        Self { service: service.clone(), reason: reason.clone(), task_id }
+    }
+}
+
+fn time(field: &str, value: Option<prost_types::Timestamp>) -> Result<SystemTime, Error> {
+    required(field, time_in(field, value)?)
+}
+
+fn ids_in<T: From<String>>(ids: Vec<String>) -> Vec<T> {
+    ids.into_iter().map(Into::into).collect()
+}
+
+fn ids_out(ids: &[impl ToString]) -> Vec<String> {
+    ids.iter().map(ToString::to_string).collect()
+}

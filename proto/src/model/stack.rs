@@ -1,0 +1,188 @@
+//! Stacks, their revisions, and the progress of their rollouts. See `docs/internals/stacks.md`.
+
+use std::collections::BTreeMap;
+use std::time::SystemTime;
+
+use super::{DataId, Meta, NetworkId, NetworkSpec, RevisionId, ServiceId, ServiceSpec, StackName, TaskId};
+
+/// The label with the name of the stack that an object belongs to, as in Docker.
+pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+/// The label of a config that holds files of a project. Its value is their path.
+pub const PROJECT_FILES_LABEL: &str = "swarmd.project-files";
+
+/// Services refer to networks, secrets and configs by name.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct StackSpec {
+    /// In a revision, each service comes after its dependencies.
+    pub services: Vec<StackService>,
+    pub networks: Vec<NetworkSpec>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct StackService {
+    pub spec: ServiceSpec,
+    /// The project sets no restart policy, so a service that exists keeps its restart condition.
+    pub has_default_restart: bool,
+    /// The service restarts whenever a deploy restarts one of these dependencies.
+    pub restarts_with: Vec<String>,
+}
+
+impl StackService {
+    pub fn name(&self) -> &str {
+        &self.spec.annotations.name
+    }
+}
+
+/// One version of a stack. It never changes.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Revision {
+    pub id: RevisionId,
+    pub meta: Meta,
+    pub spec: StackSpec,
+    /// The versions of its secrets and configs. They are kept as long as the revision is.
+    pub data: Vec<DataId>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stack {
+    pub id: StackName,
+    pub meta: Meta,
+    /// The oldest first. The last one is the current revision.
+    pub history: Vec<RevisionStatus>,
+    pub rollout: Rollout,
+}
+
+impl Stack {
+    /// The number of the current revision; 0 if there is none.
+    pub fn revision(&self) -> u64 {
+        self.history.last().map_or(0, |status| status.number)
+    }
+
+    pub fn revision_id(&self, number: u64) -> RevisionId {
+        format!("{}/{number}", self.id).into()
+    }
+
+    /// The revisions that were deployed successfully, the newest first.
+    pub fn deployed_revisions(&self) -> impl Iterator<Item = u64> {
+        let deployed = self.history.iter().rev().filter(|status| status.state == RolloutState::Deployed);
+        deployed.map(|status| status.number)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RevisionStatus {
+    pub number: u64,
+    pub created_at: SystemTime,
+    /// The state of its last rollout.
+    pub state: RolloutState,
+    pub description: String,
+}
+
+/// The last deploy, rollback or removal of a stack.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rollout {
+    pub number: u64,
+    pub state: RolloutState,
+    pub started_at: SystemTime,
+    pub is_rollback: bool,
+    /// The revision to which the first failure returns. 0 stands for no services at all.
+    pub fallback: Option<u64>,
+    /// The failure of the rollout before, which has started this one.
+    pub cause: Option<Failure>,
+    /// By the name of the service.
+    pub steps: BTreeMap<String, Step>,
+    /// Services that were removed first. New services wait until their tasks have ended.
+    pub displaced: Vec<ServiceId>,
+    pub obsolete: Obsolete,
+    /// The reasons why obsolete objects could not be removed.
+    pub warnings: Vec<String>,
+}
+
+impl Rollout {
+    pub fn new(number: u64, state: RolloutState, started_at: SystemTime) -> Self {
+        Self {
+            number,
+            state,
+            started_at,
+            is_rollback: false,
+            fallback: None,
+            cause: None,
+            steps: BTreeMap::new(),
+            displaced: Vec::new(),
+            obsolete: Obsolete::default(),
+            warnings: Vec::new(),
+        }
+    }
+
+    pub const fn is_in_progress(&self) -> bool {
+        matches!(self.state, RolloutState::Deploying | RolloutState::Removing)
+    }
+
+    pub fn failures(&self) -> impl Iterator<Item = &Failure> {
+        self.steps.values().filter_map(|step| step.failure.as_ref())
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RolloutState {
+    Deploying,
+    Deployed,
+    Failed,
+    Removing,
+}
+
+/// The objects that a rollout removes at its end.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Obsolete {
+    pub services: Vec<ServiceId>,
+    pub networks: Vec<NetworkId>,
+    pub data: Vec<DataId>,
+}
+
+/// The part of a rollout that concerns one service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Step {
+    pub state: StepState,
+    pub effect: Effect,
+    /// The tasks are replaced, or the job runs, even if the spec is the same.
+    pub is_forced: bool,
+    /// The time of the last change of the state.
+    pub since: SystemTime,
+    /// The number of replicas in the last revision that was applied to the service. As long as later revisions have the
+    /// same number, the service keeps the one from `service scale`.
+    pub replicas: Option<u64>,
+    pub failure: Option<Failure>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StepState {
+    Waiting,
+    /// The service has its new spec.
+    Applied,
+    Done,
+    Failed,
+    /// A dependency has failed.
+    Skipped,
+}
+
+impl StepState {
+    pub const fn has_ended(self) -> bool {
+        !matches!(self, Self::Waiting | Self::Applied)
+    }
+}
+
+/// The effect of a rollout on one object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    Keep,
+    Create,
+    Update,
+    Remove,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure {
+    pub service: String,
+    pub reason: String,
+    pub task: Option<TaskId>,
+}

@@ -1,0 +1,72 @@
+use std::sync::Arc;
+
+use proptest::collection::btree_map;
+use proptest::option;
+use proptest::prelude::*;
+use proto::model::*;
+use proto::stack as wire;
+
+use super::network::network;
+use super::part::{few, id, meta, text, time, value};
+use super::service::spec;
+
+prop_compose! {
+    pub fn revision()(
+        (id, meta, data) in (id(), meta(), few(id())),
+        services in few(service().boxed()),
+        networks in few(network().prop_map(|network| network.spec).boxed()),
+    ) -> Revision {
+        Revision { id, meta, spec: StackSpec { services, networks }, data }
+    }
+}
+
+prop_compose! {
+    fn service()(spec in spec().boxed(), restarts_with in few(text()), has_default_restart: bool) -> StackService {
+        StackService { spec: Arc::unwrap_or_clone(spec), has_default_restart, restarts_with }
+    }
+}
+
+prop_compose! {
+    pub fn stack()(id in id(), meta in meta(), history in few(status()), rollout in rollout()) -> Stack {
+        Stack { id, meta, history, rollout }
+    }
+}
+
+prop_compose! {
+    fn status()(
+        (number, created_at, description) in (any::<u64>(), time(), text()),
+        state in value::<wire::rollout::State, _>(),
+    ) -> RevisionStatus {
+        RevisionStatus { number, created_at, state, description }
+    }
+}
+
+prop_compose! {
+    fn rollout()(
+        (number, is_rollback, fallback) in any::<(u64, bool, Option<u64>)>(),
+        state in value::<wire::rollout::State, _>(),
+        (started_at, cause, warnings) in (time(), option::of(failure()), few(text())),
+        steps in btree_map(text(), step(), 0..3),
+        (displaced, services, networks, data) in (few(id()), few(id()), few(id()), few(id())),
+    ) -> Rollout {
+        let obsolete = Obsolete { services, networks, data };
+        Rollout { number, state, started_at, is_rollback, fallback, cause, steps, displaced, obsolete, warnings }
+    }
+}
+
+prop_compose! {
+    fn step()(
+        state in value::<wire::step::State, _>(),
+        effect in value::<wire::Effect, _>(),
+        (is_forced, replicas) in any::<(bool, Option<u64>)>(),
+        (since, failure) in (time(), option::of(failure())),
+    ) -> Step {
+        Step { state, effect, is_forced, since, replicas, failure }
+    }
+}
+
+prop_compose! {
+    fn failure()(service in text(), reason in text(), task in option::of(id())) -> Failure {
+        Failure { service, reason, task }
+    }
+}

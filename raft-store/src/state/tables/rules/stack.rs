@@ -1,0 +1,33 @@
+//! Stacks and their revisions: a revision keeps the versions of its secrets and configs.
+
+use proto::model::{Revision, Stack};
+
+use super::{Check, Rules};
+use crate::state::object::{Object, ObjectId};
+use crate::state::tables::Tables;
+use crate::state::violation::Violation;
+
+impl Rules for Stack {
+    fn limit(&self) -> usize {
+        1 << 12
+    }
+}
+
+impl Rules for Revision {
+    fn add_to_indexes(&self, tables: &mut Tables) {
+        self.data.iter().for_each(|version| tables.data.revisions.insert(version, self.id.clone()));
+    }
+
+    fn remove_from_indexes(&self, tables: &mut Tables) {
+        self.data.iter().for_each(|version| tables.data.revisions.remove(version, &self.id));
+    }
+
+    fn check_references(&self, _before: Option<&Object>, tables: &Tables) -> Check {
+        match self.data.iter().find(|version| tables.data_object(version).is_none()) {
+            Some(missing) => {
+                Err(Violation::Missing { missing: missing.into(), by: ObjectId::from(&self.id) })
+            }
+            None => Ok(()),
+        }
+    }
+}
