@@ -52,6 +52,7 @@ story: build ## Run the stories whose name contains NAME, each in a lab of its o
 golden: build ## Rewrite the golden files and the generated reference from what the binaries print
 	@scripts/setup run demo
 	UPDATE_EXPECT=1 cargo test --locked --workspace --test stories -- golden::
+	UPDATE_EXPECT=1 cargo test --locked --workspace --lib -- the_reference_has_the_table_of_keys
 
 SEEDS ?= 10000..15000
 

@@ -38,6 +38,7 @@ mod input;
 mod node_choice;
 mod progress;
 mod session;
+mod translate;
 mod units;
 
 use std::io::Write;

@@ -1,4 +1,4 @@
-//! Waits for what a command has started: an update, a run of a job or a rebalance. If that does not end well, the
+//! Waits for what a command has started: an update, a run of a job, a rebalance or the rollout of a stack. If that does not end well, the
 //! command fails with the reason.
 //!
 //! This only reads. If the user interrupts it, the managers go on with the change.
@@ -12,6 +12,7 @@ pub mod fixtures;
 pub(crate) mod interrupt;
 mod job;
 mod rebalance;
+pub(crate) mod rollout;
 mod slots;
 mod update;
 
@@ -20,8 +21,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result};
 use clap::Args;
 use clap::builder::BoolishValueParser;
-use proto::model::Service;
-use proto::wire;
+use proto::model::{Service, Stack};
+use proto::{stack, wire};
 
 use crate::client::{Client, resolve};
 pub use change::Change;
@@ -56,6 +57,10 @@ pub struct WaitOptions {
 }
 
 impl Detach {
+    pub const fn is_set(self) -> bool {
+        self.detach
+    }
+
     /// Waits for the changes one after the other, unless `--detach` is set.
     pub async fn wait_for_changes(self, client: &Client, changes: &[Change]) -> Result<()> {
         for change in changes {
@@ -100,6 +105,29 @@ impl WaitOptions {
         tasks: &[String],
     ) -> Result<()> {
         self.wait(client, service, rebalance::Rebalance::new(tasks)).await
+    }
+
+    /// Waits for the rollout that a request has begun or found, unless `--detach` is set.
+    pub async fn wait_for_rollout(self, client: &Client, stack: Option<stack::Stack>) -> Result<()> {
+        let stack = Stack::try_from(stack.unwrap_or_default())?;
+        let name = &stack.id;
+        let message = if !stack.rollout.is_in_progress() {
+            format!("stack {name} is up to date")
+        } else if self.detach.detach {
+            return Ok(());
+        } else {
+            let goes_on = format!(
+                "The managers continue with stack {name}; \"swarmctl stack history {name}\" shows the result."
+            );
+            let mut display = Display::new(self.quiet);
+            unless_interrupted(Box::pin(rollout::until_ended(client, &stack, &mut display)), goes_on).await?
+        };
+        Ok(if self.quiet { Ok(()) } else { try_println!("{message}") }?)
+    }
+
+    pub async fn wait_for_removal(client: &Client, stack: &str) -> Result<()> {
+        let goes_on = format!("The managers continue to remove stack {stack}.");
+        unless_interrupted(Box::pin(rollout::until_removed(client, stack)), goes_on).await
     }
 
     async fn wait(self, client: &Client, service: &Service, awaited: impl Awaited) -> Result<()> {

@@ -1,7 +1,7 @@
 //! The `service` commands.
 
 mod create;
-mod image;
+pub(super) mod image;
 mod inspect;
 pub(super) mod logs;
 pub(super) mod ls;

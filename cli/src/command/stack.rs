@@ -1,10 +1,15 @@
 //! The `stack` commands. A service belongs to a stack by the label that Docker's client gives it.
 
+mod changes;
 mod config;
+mod deploy;
+mod history;
 mod logs;
 mod ls;
 mod members;
 mod ps;
+mod rm;
+mod rollback;
 mod services;
 
 use anyhow::Result;
@@ -15,6 +20,11 @@ use crate::client::Client;
 #[derive(Debug, Subcommand)]
 #[command(defer = true)]
 pub enum Command {
+    /// Run a Compose project on the swarm, or update it
+    #[command(visible_alias = "up")]
+    Deploy(deploy::Deploy),
+    /// Show what a deploy would change, and which tasks it would restart
+    Diff(deploy::Diff),
     /// Check a Compose project, and print it with its files merged and its variables replaced
     Config(config::Config),
     /// List stacks
@@ -26,16 +36,28 @@ pub enum Command {
     Ps(ps::Ps),
     /// Show the output of a stack's services
     Logs(logs::Logs),
+    /// List the revisions of a stack
+    History(history::History),
+    /// Bring a stack back to an earlier revision, with its secrets and configs
+    Rollback(rollback::Rollback),
+    /// Remove stacks; their volumes stay
+    #[command(visible_aliases = ["remove", "down"])]
+    Rm(rm::Rm),
 }
 
 impl Command {
     pub async fn run(self, host: &str) -> Result<()> {
         match self {
+            Self::Deploy(command) => Box::pin(command.run(host)).await,
+            Self::Diff(command) => Box::pin(command.run(host)).await,
             Self::Config(command) => command.run(),
             Self::Ls(command) => command.run(&Client::connect(host).await?).await,
             Self::Services(command) => command.run(&Client::connect(host).await?).await,
             Self::Ps(command) => command.run(&Client::connect(host).await?).await,
             Self::Logs(command) => command.run(&Client::connect(host).await?).await,
+            Self::History(command) => command.run(&Client::connect(host).await?).await,
+            Self::Rollback(command) => Box::pin(command.run(&Client::connect(host).await?)).await,
+            Self::Rm(command) => command.run(&Client::connect(host).await?).await,
         }
     }
 }

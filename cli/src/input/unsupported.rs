@@ -46,7 +46,7 @@ const FLAGS_OF_RUN: [(&str, &str); 14] = [
 ];
 
 /// Commands of Docker, and what to use here. Nothing: this version does not have the feature.
-const COMMANDS: [(&str, &str); 14] = [
+const COMMANDS: [(&str, &str); 12] = [
     ("build", ""),
     ("commit", ""),
     ("context", ""),
@@ -56,8 +56,6 @@ const COMMANDS: [(&str, &str); 14] = [
     ("load", "image load"),
     ("login", ""),
     ("rmi", "image rm"),
-    ("stack deploy", ""),
-    ("stack rm", ""),
     ("system", "info"),
     ("system events", "events"),
     ("update", ""),

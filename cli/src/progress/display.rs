@@ -19,18 +19,60 @@ pub struct Display {
     terminal: Option<MultiProgress>,
     summary: Option<ProgressBar>,
     bars: BTreeMap<SlotKey, ProgressBar>,
+    /// The last phrase about each service of a stack, and its line on a terminal.
+    services: BTreeMap<String, (String, Option<ProgressBar>)>,
     last_line: String,
 }
 
 impl Display {
     pub fn new(quiet: bool) -> Self {
         let terminal = (!quiet && std::io::stderr().is_terminal()).then(MultiProgress::new);
-        Self { quiet, terminal, summary: None, bars: BTreeMap::new(), last_line: String::new() }
+        Self {
+            quiet,
+            terminal,
+            summary: None,
+            bars: BTreeMap::new(),
+            services: BTreeMap::new(),
+            last_line: String::new(),
+        }
     }
 
     /// Shows a line such as `overall progress: 1 out of 3 tasks`.
     pub fn summarize(&mut self, title: &str, done: usize, total: usize) -> Result<()> {
-        let line = format!("{title} progress: {done} out of {total} tasks");
+        self.show_summary(format!("{title} progress: {done} out of {total} tasks"))
+    }
+
+    /// Shows a phrase about each service. Without a terminal, it prints those that have changed, and no summary.
+    pub fn show_services<'a>(
+        &mut self,
+        summary: &str,
+        phrases: impl Iterator<Item = (&'a str, &'a str)>,
+    ) -> Result<()> {
+        if self.terminal.is_some() {
+            self.show_summary(summary.into())?;
+        }
+        for (service, phrase) in phrases.filter(|_| !self.quiet) {
+            let has_room = self.services.len() < MAX_LINES;
+            let (last, line) = self.services.entry(service.into()).or_insert_with(|| {
+                let line = || bar("{prefix}: {wide_msg}").with_prefix(service.to_owned());
+                (
+                    String::new(),
+                    self.terminal.as_ref().filter(|_| has_room).map(|terminal| terminal.add(line())),
+                )
+            });
+            // Otherwise a countdown would print a line each second.
+            let is_new = last.split(" in ").next() != phrase.split(" in ").next();
+            match line {
+                Some(line) => line.set_message(printable::line(phrase).into_owned()),
+                None if is_new && self.terminal.is_none() => try_println!("{service}: {phrase}")?,
+                None => {}
+            }
+            phrase.clone_into(last);
+        }
+        Ok(())
+    }
+
+    fn show_summary(&mut self, line: String) -> Result<()> {
         if self.quiet || self.last_line == line {
             return Ok(());
         }
@@ -60,7 +102,8 @@ impl Display {
     }
 
     pub fn end(&self) {
-        self.summary.iter().chain(self.bars.values()).for_each(ProgressBar::abandon);
+        let services = self.services.values().filter_map(|(_, line)| line.as_ref());
+        self.summary.iter().chain(self.bars.values()).chain(services).for_each(ProgressBar::abandon);
     }
 }
 

@@ -42,6 +42,12 @@ impl Failure {
 
     /// Prints the lines, and returns the error that follows them.
     pub fn report(self) -> Error {
+        let code = self.exit_code;
+        exit::or_code(anyhow!(self.print_output()), code)
+    }
+
+    /// Prints the lines, and returns the reason.
+    pub fn print_output(self) -> String {
         if let Some((task, lines)) = self.output {
             note(format_args!("Last lines of task {task}:"));
             for line in lines {
@@ -49,8 +55,7 @@ impl Failure {
             }
         }
         // The reason may quote the output of a health check.
-        let reason = Vec::from_iter(self.reason.lines().map(str::trim)).join(" ");
-        exit::or_code(anyhow!(reason), self.exit_code)
+        Vec::from_iter(self.reason.lines().map(str::trim)).join(" ")
     }
 }
 

@@ -11,7 +11,7 @@ use crate::clients::{bad_input, commands, engine_api};
 use crate::networks::published_ports::{self, host_mode, mesh};
 use crate::networks::{addresses, names, overlay_basics};
 use crate::services::{everyday, jobs, placement, reach, registry, secrets, tasks, text, volumes};
-use crate::stacks::docker_client;
+use crate::stacks::{deploys, docker_client, failures, machines, order};
 
 type Story = (&'static str, fn(&Lab));
 
@@ -131,4 +131,22 @@ group! {
     volumes::each_replica_finds_its_volume_again,
     volumes::other_options_for_a_volume_are_refused,
     volumes::a_task_goes_to_the_node_that_has_its_path,
+}
+
+group! {
+    with_stacks in |name| Lab::swarm(name, 1, 2);
+    deploys::variables_come_from_the_env_file_and_the_shell,
+    deploys::the_same_project_changes_nothing,
+    deploys::a_deploy_keeps_the_replicas_of_a_concurrent_scale,
+    deploys::a_printed_project_is_deployed_also_right_after_its_removal,
+    deploys::a_rollback_covers_secrets_configs_and_new_services,
+    deploys::only_prune_removes_what_has_left_the_project,
+    deploys::a_stack_of_dockers_client_is_taken_over_without_a_restart,
+    failures::a_failed_deploy_says_why_and_what_became_of_the_others,
+    failures::an_atomic_deploy_takes_the_whole_stack_back,
+    failures::a_refused_project_names_its_line_and_changes_nothing,
+    machines::services_that_share_a_volume_stay_with_their_data,
+    machines::files_travel_and_a_written_folder_is_never_overwritten,
+    machines::settings_for_one_machine_mean_what_they_mean_in_compose,
+    order::services_start_in_order_and_a_migration_runs_once_for_each_revision,
 }

@@ -23,6 +23,14 @@ pub(crate) fn add_defaults(reader: &mut Reader<'_>, project: &mut Node, scope: &
             take_variables(reader, build, "args", &scope.variables)?;
         }
     }
+    for section in ["configs", "secrets"] {
+        for (key, object) in project.entries(section) {
+            if let Some(value) = object.text_of("environment").and_then(|name| scope.variables.get(name)) {
+                reader.charge(value.len(), &object.place)?;
+                reader.contents.entry((section, key.clone())).or_insert_with(|| value.clone());
+            }
+        }
+    }
     for (_, volume) in
         project.entries_mut("volumes").filter(|(_, volume)| volume.text_of("driver") == Some("local"))
     {

@@ -36,6 +36,7 @@ mod env_file;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod interpolate;
+mod keys;
 mod merge;
 mod node;
 mod normalize;
@@ -50,6 +51,8 @@ mod yaml;
 
 pub use diagnostic::Diagnostic;
 pub use discover::{Options, STANDARD_INPUT};
+pub use keys::{all_keys, used_keys};
+pub use node::Node;
 pub use output::Project;
 pub use reader::{Files, MAX_FILE_BYTES};
 
@@ -67,5 +70,5 @@ pub fn load(
     consistency::check(&project, &disabled)?;
     complete::remove_unused(&mut project);
     complete::read_variable_files(&mut reader, &mut project, &found.scope.variables)?;
-    Ok(Project::new(project))
+    Ok(Project::new(project, found.scope.directory, reader.contents))
 }

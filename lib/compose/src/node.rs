@@ -1,18 +1,23 @@
 //! The tree of values on which all steps work.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::time::Duration;
 
 use serde_json::Value as Json;
 
-use crate::diagnostic::Place;
+use crate::diagnostic::{Diagnostic, Place};
 
 pub(crate) type Map = BTreeMap<String, Node>;
 
+/// A value of a project, which knows where it was written.
 #[derive(Clone, Debug)]
-pub(crate) struct Node {
-    pub value: Value,
-    pub place: Place,
-    pub tag: Option<Tag>,
+pub struct Node {
+    pub(crate) value: Value,
+    pub(crate) place: Place,
+    pub(crate) tag: Option<Tag>,
+    /// The value is a path that was relative in the file.
+    pub(crate) was_relative: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -40,12 +45,12 @@ pub(crate) enum Tag {
 pub(crate) const NODE_BYTES: usize = 128;
 
 impl Node {
-    pub fn new(value: Value, place: &Place) -> Self {
-        Self { value, place: place.clone(), tag: None }
+    pub(crate) fn new(value: Value, place: &Place) -> Self {
+        Self { value, place: place.clone(), tag: None, was_relative: false }
     }
 
     /// Makes a tree for something that the file implies at `place`.
-    pub fn from_json(json: Json, place: &Place) -> Self {
+    pub(crate) fn from_json(json: Json, place: &Place) -> Self {
         let child = |json| Self::from_json(json, place);
         let value = match json {
             Json::Null => Value::Null,
@@ -56,6 +61,43 @@ impl Node {
             Json::Object(map) => Value::Map(map.into_iter().map(|(key, json)| (key, child(json))).collect()),
         };
         Self::new(value, place)
+    }
+
+    /// Returns a diagnostic that names this value's file, line and key.
+    pub fn says(&self, message: impl Display) -> Diagnostic {
+        self.place.says(message)
+    }
+
+    /// Returns whether the value is a path that was relative in the file. Its text is absolute in any case.
+    pub const fn was_relative(&self) -> bool {
+        self.was_relative
+    }
+
+    /// Sizes count as numbers too.
+    pub fn integer(&self) -> Option<i64> {
+        if let Value::Integer(number) = self.value { Some(number) } else { self.text()?.parse().ok() }
+    }
+
+    pub fn decimal_of(&self, key: &str) -> Option<f64> {
+        let Value::Decimal(number) = self.get(key)?.value else { return None };
+        Some(number)
+    }
+
+    pub fn integer_of(&self, key: &str) -> Option<i64> {
+        self.get(key)?.integer()
+    }
+
+    pub fn duration_of(&self, key: &str) -> Option<Duration> {
+        proto::units::parse_duration(self.text_of(key)?)
+    }
+
+    pub fn texts_of(&self, key: &str) -> Vec<String> {
+        self.items(key).iter().filter_map(Self::text).map(String::from).collect()
+    }
+
+    /// Leaves out the keys without a value.
+    pub fn pairs_of(&self, key: &str) -> BTreeMap<String, String> {
+        self.entries(key).filter_map(|(name, node)| Some((name.clone(), node.text()?.into()))).collect()
     }
 
     pub fn is_null(&self) -> bool {
@@ -74,7 +116,7 @@ impl Node {
         map.get(key)
     }
 
-    pub fn get_mut(&mut self, key: &str) -> Option<&mut Self> {
+    pub(crate) fn get_mut(&mut self, key: &str) -> Option<&mut Self> {
         let Value::Map(map) = &mut self.value else { return None };
         map.get_mut(key)
     }
@@ -100,7 +142,7 @@ impl Node {
         }
     }
 
-    pub fn items_mut(&mut self, key: &str) -> &mut [Self] {
+    pub(crate) fn items_mut(&mut self, key: &str) -> &mut [Self] {
         match self.get_mut(key).map(|node| &mut node.value) {
             Some(Value::List(items)) => items,
             _ => &mut [],
@@ -114,7 +156,7 @@ impl Node {
         }
     }
 
-    pub fn entries_mut(&mut self, key: &str) -> impl Iterator<Item = (&String, &mut Self)> + use<'_> {
+    pub(crate) fn entries_mut(&mut self, key: &str) -> impl Iterator<Item = (&String, &mut Self)> + use<'_> {
         match self.get_mut(key).map(|node| &mut node.value) {
             Some(Value::Map(map)) => map.iter_mut(),
             _ => Default::default(),
@@ -122,7 +164,7 @@ impl Node {
     }
 
     /// Turns any other value, such as null, into an empty map first.
-    pub fn map_mut(&mut self) -> &mut Map {
+    pub(crate) fn map_mut(&mut self) -> &mut Map {
         if !matches!(self.value, Value::Map(_)) {
             self.value = Value::Map(Map::new());
         }
@@ -130,19 +172,19 @@ impl Node {
         map
     }
 
-    pub fn remove(&mut self, key: &str) -> Option<Self> {
+    pub(crate) fn remove(&mut self, key: &str) -> Option<Self> {
         let Value::Map(map) = &mut self.value else { return None };
         map.remove(key)
     }
 
     /// Returns the value of `key`, after setting it to `default` if it was missing.
-    pub fn or_insert(&mut self, key: &str, default: impl Into<Json>) -> &mut Self {
+    pub(crate) fn or_insert(&mut self, key: &str, default: impl Into<Json>) -> &mut Self {
         let place = self.place.clone();
         self.map_mut().entry(key.into()).or_insert_with(|| Self::from_json(default.into(), &place))
     }
 
     /// Estimates the memory that the tree uses.
-    pub fn size_bytes(&self) -> usize {
+    pub(crate) fn size_bytes(&self) -> usize {
         let content = match &self.value {
             Value::Text(text) | Value::Plain(text) => text.len(),
             Value::List(items) => items.iter().map(Self::size_bytes).sum(),
@@ -152,7 +194,7 @@ impl Node {
         NODE_BYTES + content
     }
 
-    pub fn depth(&self) -> usize {
+    pub(crate) fn depth(&self) -> usize {
         match &self.value {
             Value::List(items) => 1 + items.iter().map(Self::depth).max().unwrap_or(0),
             Value::Map(map) => 1 + map.values().map(Self::depth).max().unwrap_or(0),
@@ -161,7 +203,7 @@ impl Node {
     }
 
     /// Removes the tags, and the keys that were reset, once they have had their effect.
-    pub fn clear_tags(&mut self) {
+    pub(crate) fn clear_tags(&mut self) {
         self.tag = None;
         match &mut self.value {
             Value::List(items) => items.iter_mut().for_each(Self::clear_tags),

@@ -24,9 +24,12 @@ pub(crate) struct Normalizer<'a, 'r> {
 
 impl Normalizer<'_, '_> {
     pub fn node(&mut self, node: Node, kind: Type) -> Result<Node> {
-        let Node { value, place, tag } = node;
+        let is_relative = |path: &str| !path.starts_with(['/', '~']) && !paths::has_drive_letter(path);
+        let was_relative =
+            node.was_relative || (matches!(kind, Type::Path) && node.text().is_some_and(is_relative));
+        let Node { value, place, tag, .. } = node;
         let value = if tag == Some(Tag::Reset) { value } else { self.value(value, &place, kind)? };
-        Ok(Node { value, place, tag })
+        Ok(Node { value, place, tag, was_relative })
     }
 
     fn value(&mut self, value: Value, place: &Place, kind: Type) -> Result<Value> {

@@ -1,22 +1,43 @@
 //! Prints a project. Each `$` in a value is doubled, so that the output is a Compose file with the same meaning.
 
+use std::path::{Path, PathBuf};
+
 use serde_json::{Map as Object, Value as Json};
 
 use crate::node::{Map, Node, Value};
+use crate::reader::Contents;
 use crate::schema::{Key, PROJECT, Shown, Type};
 
 /// A project with all its files merged, its variables replaced and its defaults added.
-pub struct Project(Node);
+pub struct Project {
+    tree: Node,
+    directory: PathBuf,
+    contents: Contents,
+}
 
 impl Project {
-    pub(crate) fn new(tree: Node) -> Self {
-        Self(tree)
+    pub(crate) const fn new(tree: Node, directory: PathBuf, contents: Contents) -> Self {
+        Self { tree, directory, contents }
+    }
+
+    /// The top-level mapping. All values have their long form.
+    pub const fn root(&self) -> &Node {
+        &self.tree
+    }
+
+    pub fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// Returns the value of the variable that a secret or config names as its `environment`.
+    pub fn variable_of(&self, section: &'static str, key: &str) -> Option<&str> {
+        self.contents.get(&(section, key.into())).map(String::as_str)
     }
 
     /// The project as `docker compose config --format json` prints it, which leaves out some keys and empty values.
     pub fn to_json(&self) -> Json {
-        let mut project = shown(&self.0, PROJECT);
-        if let (Json::Object(project), Value::Map(keys)) = (&mut project, &self.0.value) {
+        let mut project = shown(&self.tree, PROJECT);
+        if let (Json::Object(project), Value::Map(keys)) = (&mut project, &self.tree.value) {
             let extensions = keys.iter().filter(|(key, _)| key.starts_with("x-"));
             project.extend(extensions.map(|(key, node)| (key.clone(), complete(node))));
         }
@@ -25,7 +46,7 @@ impl Project {
 
     /// The whole project as one Compose file.
     pub fn to_yaml(&self) -> String {
-        serde_saphyr::to_string(&complete(&self.0)).expect("YAML can express all of JSON")
+        serde_saphyr::to_string(&complete(&self.tree)).expect("YAML can express all of JSON")
     }
 }
 

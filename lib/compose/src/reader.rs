@@ -32,6 +32,8 @@ impl<Text: AsRef<str>> Files for BTreeMap<&str, Text> {
     }
 }
 
+pub(crate) type Contents = BTreeMap<(&'static str, String), String>;
+
 pub(crate) struct File {
     pub text: String,
     pub place: Place,
@@ -43,6 +45,9 @@ pub(crate) struct Reader<'a> {
     warn: &'a mut dyn FnMut(&Diagnostic),
     warned: HashSet<Diagnostic>,
     used_bytes: usize,
+    /// The values of the secrets and configs that come from variables, by section and key. They stay out of the tree, which is
+    /// printed.
+    pub contents: Contents,
 }
 
 impl<'a> Reader<'a> {
@@ -51,7 +56,14 @@ impl<'a> Reader<'a> {
         working_directory: &'a Path,
         warn: &'a mut dyn FnMut(&Diagnostic),
     ) -> Self {
-        Self { files, working_directory, warn, warned: HashSet::new(), used_bytes: 0 }
+        Self {
+            files,
+            working_directory,
+            warn,
+            warned: HashSet::new(),
+            used_bytes: 0,
+            contents: Contents::new(),
+        }
     }
 
     /// `named_at` is the key that names the file, if there is one.

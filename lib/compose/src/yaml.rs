@@ -72,9 +72,9 @@ impl<'a> Builder<'a, '_> {
         };
         let node = match (tag, value) {
             (Some(Tag::Reset), _) | (Some(_), Value::Null) => {
-                Node { value: Value::Null, place, tag: Some(Tag::Reset) }
+                Node { tag: Some(Tag::Reset), ..Node::new(Value::Null, &place) }
             }
-            (tag, value) => Node { value, place, tag },
+            (tag, value) => Node { tag, ..Node::new(value, &place) },
         };
         if let Some(anchor) = anchor {
             self.reader.charge(node.size_bytes(), &node.place)?;

@@ -1,0 +1,154 @@
+//! Waits for the rollout of a stack, and reports how it has ended.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, anyhow, bail};
+use proto::model::{self, Effect, Rollout, RolloutState, Stack, Step, StepState, Task};
+use proto::stack::ListStacksRequest;
+use tonic::Code;
+
+use super::display::Display;
+use super::failure::Failure;
+use super::{LONG_WAIT, SLOW_POLL_PERIOD};
+use crate::client::{Client, explain, resolve};
+use crate::output::warning::{Lines, warn};
+
+/// A stack has many tasks, so its progress changes more often than that of one service.
+const POLL_PERIOD: Duration = Duration::from_millis(100);
+/// The client outlasts a restart of its daemon.
+const MAX_OUTAGE: Duration = Duration::from_secs(60);
+/// The number of services whose failure is reported with the task's output.
+const MAX_OUTPUTS: usize = 3;
+
+type Progress = BTreeMap<String, String>;
+
+/// Returns `None` if the managers keep no object for the stack.
+pub async fn find(client: &Client, name: &str) -> Result<Option<Stack>> {
+    Ok(read(client, name, Duration::ZERO).await?.map(|(stack, _)| stack))
+}
+
+/// Repeats the request for the time `patience` if the daemon is away.
+async fn read(client: &Client, name: &str, patience: Duration) -> Result<Option<(Stack, Progress)>> {
+    let since = Instant::now();
+    loop {
+        match Box::pin(client.control().list_stacks(ListStacksRequest { name: name.into() })).await {
+            Ok(answer) => {
+                let answer = answer.into_inner();
+                return Ok(resolve::model(answer.stacks)?.pop().map(|stack| (stack, answer.progress)));
+            }
+            Err(status) if is_outage(&status) && since.elapsed() < patience => {
+                tokio::time::sleep(SLOW_POLL_PERIOD).await;
+            }
+            Err(status) => return Err(explain(status)),
+        }
+    }
+}
+
+fn is_outage(status: &tonic::Status) -> bool {
+    status.code() == Code::Unavailable || std::error::Error::source(status).is_some()
+}
+
+pub(super) async fn until_removed(client: &Client, name: &str) -> Result<()> {
+    let is_removing = |(stack, _): (Stack, Progress)| stack.rollout.state == RolloutState::Removing;
+    while read(client, name, MAX_OUTAGE).await?.is_some_and(is_removing) {
+        tokio::time::sleep(POLL_PERIOD).await;
+    }
+    Ok(())
+}
+
+/// Returns the last line for the user. `begun` is the stack as the request has left it.
+pub(super) async fn until_ended(client: &Client, begun: &Stack, display: &mut Display) -> Result<String> {
+    let (name, number, start) = (begun.id.as_str(), begun.rollout.number, Instant::now());
+    let mut cause = None;
+    let stack = loop {
+        let (stack, progress) = read(client, name, MAX_OUTAGE)
+            .await?
+            .ok_or_else(|| anyhow!("somebody has removed stack {name}"))?;
+        let rollout = &stack.rollout;
+        match rollout.cause.as_ref().filter(|_| rollout.number == number + 1) {
+            // The rollback may remove the task.
+            Some(failure) if cause.is_none() => cause = Some(with_output(client, failure).await),
+            None if rollout.number > number => bail!("another command has changed stack {name} meanwhile"),
+            _ => {}
+        }
+        // The manager on this machine may not have the rollout yet.
+        if rollout.number >= number {
+            show(display, rollout, &progress)?;
+            if !rollout.is_in_progress() {
+                break stack;
+            }
+        }
+        tokio::time::sleep(if start.elapsed() < LONG_WAIT { POLL_PERIOD } else { SLOW_POLL_PERIOD }).await;
+    };
+    display.end();
+    stack.rollout.warnings.iter().for_each(warn);
+    if cause.is_none() && stack.rollout.state == RolloutState::Deployed {
+        return Ok(format!("stack {name} is at revision {}", stack.revision()));
+    }
+    Err(report(client, &stack, cause).await.into())
+}
+
+fn show(display: &mut Display, rollout: &Rollout, progress: &Progress) -> Result<()> {
+    let ended = rollout.steps.values().filter(|step| step.state.has_ended()).count();
+    let title = if rollout.is_rollback { "rollback" } else { "overall" };
+    let lines =
+        rollout.steps.iter().filter(|(_, step)| step.effect != Effect::Keep || step.failure.is_some());
+    let lines = lines.map(|(name, step)| {
+        let phrase = progress.get(name).filter(|phrase| !phrase.is_empty());
+        (name.as_str(), phrase.map_or_else(|| fate(step, rollout.is_rollback), String::as_str))
+    });
+    display
+        .show_services(&format!("{title} progress: {ended} out of {} services", rollout.steps.len()), lines)
+}
+
+const fn fate(step: &Step, is_rollback: bool) -> &'static str {
+    match (step.state, step.effect) {
+        (StepState::Failed, _) => "failed",
+        (_, Effect::Keep) => "unchanged",
+        (StepState::Skipped, Effect::Create) => "not started",
+        (StepState::Skipped, _) => "not updated",
+        _ if is_rollback => "rolled back",
+        (_, Effect::Create) => "created",
+        _ => "updated",
+    }
+}
+
+async fn with_output(client: &Client, failure: &model::Failure) -> Failure {
+    let task = match &failure.task {
+        Some(id) => resolve::find_optional::<Task>(client, id.as_str()).await.ok().flatten(),
+        None => None,
+    };
+    Failure::new(format!("service {} has failed: {}", failure.service, failure.reason))
+        .with_output(client, task.as_ref())
+        .await
+}
+
+/// Prints the output of the failed tasks. The result says why they have failed, and what has become of the other services.
+async fn report(client: &Client, stack: &Stack, cause: Option<Failure>) -> Lines {
+    let (name, rollout) = (&stack.id, &stack.rollout);
+    let last_line = match (&cause, rollout.state, stack.history.last()) {
+        (Some(_), RolloutState::Deployed, _) if rollout.steps.is_empty() => {
+            format!("the services of stack {name} were removed again")
+        }
+        (Some(_), RolloutState::Deployed, Some(last)) => {
+            format!("stack {name} was taken back by a {}", last.description)
+        }
+        _ if rollout.is_rollback => format!("the rollback of stack {name} has failed"),
+        _ if stack.deployed_revisions().next().is_some() => {
+            format!("\"swarmctl stack rollback {name}\" takes the stack back")
+        }
+        _ => format!("the services stay as they are until the next deploy, or \"swarmctl stack rm {name}\""),
+    };
+    let mut failures = Vec::from_iter(cause);
+    for (index, failure) in rollout.failures().enumerate() {
+        let task = failure.task.clone().filter(|_| index < MAX_OUTPUTS);
+        failures.push(with_output(client, &model::Failure { task, ..failure.clone() }).await);
+    }
+    let mut others = BTreeMap::<&str, Vec<&str>>::new();
+    for (service, step) in rollout.steps.iter().filter(|(_, step)| step.failure.is_none()) {
+        others.entry(fate(step, rollout.is_rollback)).or_default().push(service);
+    }
+    let others = others.into_iter().map(|(fate, services)| format!("{fate}: {}", services.join(", ")));
+    Lines(failures.into_iter().map(Failure::print_output).chain(others).chain([last_line]).collect())
+}

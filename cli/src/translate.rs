@@ -1,0 +1,203 @@
+//! Translates a Compose project into the specs of a stack. See `docs/internals/stacks.md`.
+//!
+//! Compose assumes one machine. Wherever that matters, the translation makes a *decision*, which it words for the user.
+//!
+//! Invariant: the result does not depend on who translates, or in which folder.
+
+mod archive;
+mod container;
+mod data;
+mod dependencies;
+mod deploy;
+mod keys;
+mod mounts;
+mod networks;
+mod places;
+mod project_files;
+mod volume_groups;
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use compose::{Diagnostic, Node, Project};
+use proto::model::{Annotations, DataKind, DataSpec, STACK_LABEL, ServiceSpec, StackService, TaskSpec};
+use proto::stack::{self, DeployStackRequest};
+
+use self::dependencies::Dependencies;
+use self::networks::Links;
+use self::project_files::ProjectFiles;
+pub use places::locate;
+
+type Result<T> = std::result::Result<T, Diagnostic>;
+
+/// The label with the image as the project names it, as in Docker.
+const IMAGE_LABEL: &str = "com.docker.stack.image";
+
+pub struct Translation {
+    pub request: DeployStackRequest,
+    /// One line for each decision, with the way to override it.
+    pub decisions: Vec<String>,
+}
+
+/// It reads the files that the project mounts, and those of its secrets and configs.
+pub fn translate(project: &Project, warn: &mut dyn FnMut(Diagnostic)) -> Result<Translation> {
+    keys::check(project, warn)?;
+    let root = project.root();
+    let stack = root.text_of("name").unwrap_or_default();
+    let mut context = Context { project, stack, warn, decisions: Vec::new() };
+    let networks = networks::specs(&mut context)?;
+    let files = ProjectFiles::read(&mut context)?;
+    let (links, dependencies) = (Links::of(root), Dependencies::of(root));
+    let mut services = BTreeMap::new();
+    for (key, node) in root.entries("services") {
+        let service = Service { key, node, name: context.service_name(key) };
+        services.insert(key.as_str(), service.translate(&mut context, &files, &links, &dependencies)?);
+    }
+    volume_groups::assign(&mut context, &mut services);
+
+    let data = Vec::from_iter(data::specs(&context)?.into_iter().chain(files.into_configs()));
+    let of_kind = |kind| data.iter().filter(move |spec: &&DataSpec| spec.kind == kind);
+    let services = services.iter().map(|(key, service)| with_label_settings(root, key, service));
+    let request = DeployStackRequest {
+        name: stack.into(),
+        spec: Some(stack::StackSpec {
+            services: services.collect::<Result<_>>()?,
+            networks: networks.iter().map(Into::into).collect(),
+        }),
+        secrets: of_kind(DataKind::Secret).map(Into::into).collect(),
+        configs: of_kind(DataKind::Config).map(Into::into).collect(),
+        ..DeployStackRequest::default()
+    };
+    Ok(Translation { request, decisions: context.decisions })
+}
+
+struct Context<'a> {
+    project: &'a Project,
+    stack: &'a str,
+    warn: &'a mut dyn FnMut(Diagnostic),
+    decisions: Vec<String>,
+}
+
+impl<'a> Context<'a> {
+    const fn root(&self) -> &'a Node {
+        self.project.root()
+    }
+
+    fn service_name(&self, key: &str) -> String {
+        format!("{}_{key}", self.stack)
+    }
+
+    /// Returns a network, volume, secret or config by its key, with its name in the swarm.
+    fn object(&self, section: &str, key: &'a str) -> (&'a str, Option<&'a Node>) {
+        let node = self.root().at(&[section, key]);
+        (node.and_then(|node| node.text_of("name")).unwrap_or(key), node)
+    }
+
+    /// The `labels` of `node`, and the one of the stack.
+    fn labels(&self, node: Option<&Node>) -> BTreeMap<String, String> {
+        let mut labels = node.map(|node| node.pairs_of("labels")).unwrap_or_default();
+        labels.insert(STACK_LABEL.into(), self.stack.into());
+        labels
+    }
+
+    fn annotations(&self, node: &Node) -> Annotations {
+        Annotations { name: node.text_of("name").unwrap_or_default().into(), labels: self.labels(Some(node)) }
+    }
+
+    fn decide(&mut self, subject: &str, decision: &str, alternative: &str) {
+        self.decisions.push(format!("{subject}: {decision} ({alternative})"));
+    }
+}
+
+struct Service<'a> {
+    /// The name in the project.
+    key: &'a str,
+    /// The name in the swarm.
+    name: String,
+    node: &'a Node,
+}
+
+impl<'a> Service<'a> {
+    fn translate(
+        &self,
+        context: &mut Context<'a>,
+        files: &ProjectFiles,
+        links: &Links<'_>,
+        dependencies: &Dependencies<'_>,
+    ) -> Result<StackService> {
+        let deploy = self.node.get("deploy");
+        let mut task = TaskSpec { container: container::spec(context, self.node)?, ..TaskSpec::default() };
+        data::grant(context, self.node, &mut task.container)?;
+        mounts::add(context, self, files, &mut task.container)?;
+        networks::attach(context, self, links, &mut task)?;
+        deploy::limit(self.node, &mut task)?;
+        let mut labels = context.labels(deploy);
+        labels.insert(IMAGE_LABEL.into(), task.container.image.clone());
+
+        let mode = deploy::mode(context, self, dependencies.waiter_for(self.key))?;
+        let restart = deploy::restart_policy(self.node, mode)?;
+        let has_default_restart = restart.is_none();
+        task.restart = restart.unwrap_or_else(|| deploy::default_restart_policy(mode));
+        let (update, rollback) = deploy::update_configs(context, self.node, mode)?;
+        let spec = ServiceSpec {
+            annotations: Annotations { name: self.name.clone(), labels },
+            mode,
+            update,
+            rollback,
+            endpoint: deploy::endpoint_mode(self.node)?,
+            ports: networks::ports(context, self, &task)?,
+            task: Arc::new(task),
+            schedule: None,
+            rebalance_on_join: false,
+            dependencies: dependencies.of_service(context, self.key),
+            volume_group: Vec::new(),
+        };
+        Ok(StackService {
+            spec,
+            has_default_restart,
+            restarts_with: dependencies.restarts_with(context, self.node),
+        })
+    }
+}
+
+/// Turns the labels that stand for swarmd's own settings into these settings, as Docker's API does.
+fn with_label_settings(root: &Node, key: &str, service: &StackService) -> Result<stack::StackService> {
+    let mut converted = stack::StackService::from(service);
+    let place = root.at(&["services", key, "deploy", "labels"]).unwrap_or(root);
+    let taken = docker_json::labels::take_settings(converted.spec.get_or_insert_default());
+    taken.map(|()| converted).map_err(|error| place.says(error))
+}
+
+/// Parses the text of `key`, if it has one.
+fn parsed<T: FromStr>(node: &Node, key: &str, expected: &str) -> Result<Option<T>> {
+    let value = node.get(key).filter(|value| value.text() != Some(""));
+    value.map(|value| parse(value, value.text().unwrap_or_default(), expected)).transpose()
+}
+
+fn parse<T: FromStr>(place: &Node, text: &str, expected: &str) -> Result<T> {
+    text.parse().map_err(|_| place.says(format!("expected {expected}, found {text:?}")))
+}
+
+/// Reads the text of `key` as one of the `words`, in any letter case and with `_` for `-`.
+fn choice<T: Copy>(node: &Node, key: &str, words: &[(&str, T)]) -> Result<Option<T>> {
+    let (Some(place), Some(text)) = (node.get(key), node.text_of(key)) else { return Ok(None) };
+    let found = words.iter().find(|(word, _)| word.eq_ignore_ascii_case(&text.replace('_', "-")));
+    found.map(|(_, value)| Some(*value)).ok_or_else(|| {
+        let words = Vec::from_iter(words.iter().map(|(word, _)| *word)).join(", ");
+        place.says(format!("expected one of {words}, found {text:?}"))
+    })
+}
+
+/// Reads a number or a size that must not be negative.
+fn amount(node: &Node, key: &str) -> Result<Option<u64>> {
+    let Some((place, number)) = node.get(key).zip(node.integer_of(key)) else { return Ok(None) };
+    u64::try_from(number).map(Some).map_err(|_| place.says(format!("{number} is negative")))
+}
+
+fn is_set(node: &Node, key: &str) -> bool {
+    node.bool_of(key) == Some(true)
+}
+
+#[cfg(test)]
+mod tests;

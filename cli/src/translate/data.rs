@@ -1,0 +1,78 @@
+//! Translates secrets and configs, and reads their content.
+
+use std::fs::File;
+use std::io::Read as _;
+use std::sync::Arc;
+
+use compose::Node;
+use proto::model::{ContainerSpec, DataKind, DataReference, DataSpec, Sensitive};
+
+use super::{Context, Result, choice, is_set, parsed};
+
+const SECTIONS: [(&str, DataKind); 2] = [("secrets", DataKind::Secret), ("configs", DataKind::Config)];
+
+pub(super) fn specs(context: &Context<'_>) -> Result<Vec<DataSpec>> {
+    let mut specs = Vec::new();
+    for (section, kind) in SECTIONS {
+        let grants = context.root().entries("services").flat_map(|(_, service)| service.items(section));
+        // The others are for builds.
+        let granted =
+            std::collections::BTreeSet::from_iter(grants.filter_map(|grant| grant.text_of("source")));
+        for (key, node) in context.root().entries(section) {
+            if granted.contains(key.as_str()) && !is_set(node, "external") {
+                specs.push(DataSpec {
+                    kind,
+                    annotations: context.annotations(node),
+                    data: Arc::new(Sensitive::new(content(context, (section, kind), key, node)?)),
+                    is_template: choice(node, "template_driver", &[("golang", ())])?.is_some(),
+                });
+            }
+        }
+    }
+    Ok(specs)
+}
+
+fn content(
+    context: &Context<'_>,
+    (section, kind): (&'static str, DataKind),
+    key: &str,
+    node: &Node,
+) -> Result<Vec<u8>> {
+    if let Some(name) = node.text_of("environment") {
+        let value = context.project.variable_of(section, key);
+        return value.map(Into::into).ok_or_else(|| node.says(format!("the variable {name} is not set")));
+    }
+    let Some((place, path)) = node.get("file").zip(node.text_of("file")) else {
+        return Ok(node.text_of("content").unwrap_or_default().into());
+    };
+    let (mut bytes, limit) = (Vec::new(), kind.max_bytes());
+    match File::open(path).and_then(|file| file.take(limit as u64 + 1).read_to_end(&mut bytes)) {
+        Ok(size) if size > limit => {
+            Err(place.says(format!("{path} is larger than {}", proto::units::bytes(limit as u64))))
+        }
+        Ok(_) => Ok(bytes),
+        Err(error) => Err(place.says(format!("cannot read {path}: {error}"))),
+    }
+}
+
+pub(super) fn grant<'a>(
+    context: &Context<'a>,
+    service: &'a Node,
+    container: &mut ContainerSpec,
+) -> Result<()> {
+    for (section, kind) in SECTIONS {
+        for grant in service.items(section) {
+            let key = grant.text_of("source").unwrap_or_default();
+            let default = DataReference::new(kind, "".into(), context.object(section, key).0.into());
+            let mode = grant.text_of("mode").and_then(|mode| u32::from_str_radix(mode, 8).ok());
+            container.data_references.push(DataReference {
+                file: grant.text_of("target").unwrap_or(key).into(),
+                uid: parsed(grant, "uid", "a number")?.unwrap_or(default.uid),
+                gid: parsed(grant, "gid", "a number")?.unwrap_or(default.gid),
+                mode: mode.unwrap_or(default.mode),
+                ..default
+            });
+        }
+    }
+    Ok(())
+}

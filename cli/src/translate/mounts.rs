@@ -1,0 +1,146 @@
+//! Translates the mounts of a service. Those of the project's own files are left to `project_files`.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use compose::Node;
+use proto::model::{
+    BindOptions, ContainerSpec, Driver, Mount, MountType, Propagation, TmpfsOptions, VolumeOptions,
+};
+
+use super::project_files::ProjectFiles;
+use super::{Context, Result, Service, amount, choice, is_set};
+
+const PROPAGATIONS: [(&str, Propagation); 6] = [
+    ("rprivate", Propagation::Rprivate),
+    ("private", Propagation::Private),
+    ("rshared", Propagation::Rshared),
+    ("shared", Propagation::Shared),
+    ("rslave", Propagation::Rslave),
+    ("slave", Propagation::Slave),
+];
+
+pub(super) fn add<'a>(
+    context: &mut Context<'a>,
+    service: &Service<'a>,
+    files: &ProjectFiles,
+    container: &mut ContainerSpec,
+) -> Result<()> {
+    let kinds = [("volume", MountType::Volume), ("bind", MountType::Bind), ("tmpfs", MountType::Tmpfs)];
+    for (target, (node, read_only)) in with_inherited(context, service.node)? {
+        let kind = choice(node, "type", &kinds)?.unwrap_or_default();
+        let source = node.text_of("source").unwrap_or_default().into();
+        let mut mount = Mount { kind, source, target: target.into(), read_only, ..Mount::default() };
+        match kind {
+            MountType::Volume => volume(context, node, &mut mount),
+            MountType::Bind if ProjectFiles::has(node) => {
+                container.data_references.push(files.mount(context, &mut mount));
+            }
+            MountType::Bind => {
+                mount.bind = node.get("bind").map(bind_options).transpose()?;
+                let decision =
+                    format!("{} is a path on the node, so tasks run only where it exists", mount.source);
+                context.decide(service.key, &decision, "a relative path travels with the stack");
+            }
+            MountType::Tmpfs => mount.tmpfs = node.get("tmpfs").map(tmpfs_options).transpose()?,
+        }
+        container.mounts.push(mount);
+    }
+    for entry in service.node.items("tmpfs") {
+        container.mounts.push(short_tmpfs(entry)?);
+    }
+    if let Some(size_bytes) = amount(service.node, "shm_size")?.filter(|bytes| *bytes > 0) {
+        container.mounts.push(tmpfs("/dev/shm", TmpfsOptions { size_bytes, ..TmpfsOptions::default() }));
+    }
+    Ok(())
+}
+
+/// The service's own mounts and those of `volumes_from`, by their targets, each with whether it is read-only.
+fn with_inherited<'a>(
+    context: &mut Context<'a>,
+    service: &'a Node,
+) -> Result<BTreeMap<&'a str, (&'a Node, bool)>> {
+    let (mut mounts, mut seen) = (BTreeMap::new(), BTreeSet::new());
+    let mut unread = VecDeque::from([(service, false)]);
+    while let Some((service, read_only)) = unread.pop_front() {
+        for mount in service.items("volumes") {
+            let target = mount.text_of("target").unwrap_or_default();
+            mounts.entry(target).or_insert((mount, read_only || is_set(mount, "read_only")));
+        }
+        for source in service.items("volumes_from") {
+            let text = source.text().unwrap_or_default();
+            let (key, access) = text.split_once(':').unwrap_or((text, "rw"));
+            let other = context.root().at(&["services", key]).filter(|_| key != "container");
+            let other = other
+                .ok_or_else(|| source.says("it cannot work on a swarm: name a service of the project"))?;
+            let named = other.items("volumes");
+            if named.is_empty() || named.iter().any(|mount| mount.text_of("source").is_none()) {
+                (context.warn)(
+                    source.says("volumes without a name, such as those of the image, are not shared"),
+                );
+            }
+            unread.extend(seen.insert(key).then_some((other, read_only || access == "ro")));
+        }
+    }
+    Ok(mounts)
+}
+
+fn volume<'a>(context: &Context<'a>, node: &'a Node, mount: &mut Mount) {
+    let mut options = node.get("volume").map_or_else(VolumeOptions::default, |options| VolumeOptions {
+        no_copy: is_set(options, "nocopy"),
+        labels: options.pairs_of("labels"),
+        driver: None,
+        subpath: options.text_of("subpath").unwrap_or_default().into(),
+    });
+    if let Some(key) = node.text_of("source") {
+        let (name, volume) = context.object("volumes", key);
+        mount.source = name.into();
+        if let Some(volume) = volume.filter(|volume| !is_set(volume, "external")) {
+            let name = volume.text_of("driver").unwrap_or_default().into();
+            let driver = Driver { name, options: volume.pairs_of("driver_opts") };
+            options.driver = Some(driver).filter(|driver| *driver != Driver::default());
+            options.labels.extend(context.labels(Some(volume)));
+        }
+    }
+    mount.volume = Some(options);
+}
+
+fn bind_options(options: &Node) -> Result<BindOptions> {
+    let recursive = options.text_of("recursive");
+    Ok(BindOptions {
+        propagation: choice(options, "propagation", &PROPAGATIONS)?.unwrap_or_default(),
+        non_recursive: recursive == Some("disabled"),
+        create_source: is_set(options, "create_host_path"),
+        read_only_non_recursive: recursive == Some("writable"),
+        read_only_force_recursive: recursive == Some("readonly"),
+    })
+}
+
+fn tmpfs_options(options: &Node) -> Result<TmpfsOptions> {
+    let mode = amount(options, "mode")?.map_or(0, |mode| mode.try_into().unwrap_or(u32::MAX));
+    Ok(TmpfsOptions { size_bytes: amount(options, "size")?.unwrap_or(0), mode, options: String::new() })
+}
+
+/// `TARGET[:OPTION,…]`
+fn short_tmpfs(entry: &Node) -> Result<Mount> {
+    let text = entry.text().unwrap_or_default();
+    let (target, list) = text.split_once(':').unwrap_or((text, ""));
+    let (mut options, mut others, mut read_only) = (TmpfsOptions::default(), Vec::new(), false);
+    for option in list.split_terminator(',') {
+        match option.split_once('=').unwrap_or((option, "")) {
+            ("size", size) => {
+                options.size_bytes = proto::units::parse_bytes(size).map_err(|error| entry.says(error))?;
+            }
+            ("mode", mode) => {
+                let invalid = |_| entry.says(format!("expected a mode such as 1777, found {mode:?}"));
+                options.mode = u32::from_str_radix(mode, 8).map_err(invalid)?;
+            }
+            ("ro" | "rw", _) => read_only = option == "ro",
+            _ => others.push(option),
+        }
+    }
+    Ok(Mount { read_only, ..tmpfs(target, TmpfsOptions { options: others.join(","), ..options }) })
+}
+
+fn tmpfs(target: &str, options: TmpfsOptions) -> Mount {
+    Mount { kind: MountType::Tmpfs, target: target.into(), tmpfs: Some(options), ..Mount::default() }
+}

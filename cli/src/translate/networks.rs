@@ -1,0 +1,177 @@
+//! Translates networks, the attachments of services, and their ports.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use compose::Node;
+use proto::model::{
+    AttachmentConfig, Driver, IpamConfig, NetworkMode, NetworkSpec, OVERLAY_DRIVER, PortConfig, Protocol,
+    PublishMode, TaskSpec, parse_address_or_subnet,
+};
+
+use super::{Context, Result, Service, choice, is_set, parse, parsed};
+
+/// The beginning of the options that only a bridge has.
+const BRIDGE_OPTIONS: &str = "com.docker.network.bridge.";
+
+pub(super) fn specs(context: &mut Context<'_>) -> Result<Vec<NetworkSpec>> {
+    let own = context.root().entries("networks").filter(|(_, node)| !is_set(node, "external"));
+    own.map(|(key, node)| spec(context, key, node)).collect()
+}
+
+fn spec(context: &mut Context<'_>, key: &str, node: &Node) -> Result<NetworkSpec> {
+    if let Some(place) = node.get("enable_ipv4").filter(|_| !is_set(node, "enable_ipv4")) {
+        return Err(place.says("it cannot work on a swarm: its networks always have IPv4"));
+    }
+    let mut driver = Driver {
+        name: node.text_of("driver").unwrap_or("bridge").into(),
+        options: node.pairs_of("driver_opts"),
+    };
+    if driver.name == "bridge" {
+        driver.name = OVERLAY_DRIVER.into();
+        for (name, option) in node.entries("driver_opts").filter(|(name, _)| name.starts_with(BRIDGE_OPTIONS))
+        {
+            (context.warn)(option.says("it has no effect: the network becomes an overlay"));
+            driver.options.remove(name);
+        }
+        context.decide(
+            &format!("network {key}"),
+            "becomes an overlay, which spans the nodes",
+            "set another \"driver\"",
+        );
+    }
+    let ipam = node.get("ipam");
+    ipam.map(|ipam| choice(ipam, "driver", &[("default", ())])).transpose()?;
+    Ok(NetworkSpec {
+        annotations: context.annotations(node),
+        driver,
+        ipv6: is_set(node, "enable_ipv6"),
+        internal: is_set(node, "internal"),
+        attachable: is_set(node, "attachable"),
+        ipam: ipam.into_iter().flat_map(|ipam| ipam.items("config")).map(pool).collect::<Result<_>>()?,
+        ingress: false,
+        config_from: None,
+    })
+}
+
+fn pool(pool: &Node) -> Result<IpamConfig> {
+    const SUBNET: &str = "a subnet such as 10.0.9.0/24";
+    let reserved = pool.entries("aux_addresses").map(|(name, address)| {
+        Ok((name.clone(), parse(address, address.text().unwrap_or_default(), "an IP address")?))
+    });
+    Ok(IpamConfig {
+        subnet: parsed(pool, "subnet", SUBNET)?.ok_or_else(|| pool.says("the key \"subnet\" is missing"))?,
+        range: parsed(pool, "ip_range", SUBNET)?,
+        gateway: parsed(pool, "gateway", "an IP address")?,
+        reserved: reserved.collect::<Result<_>>()?,
+    })
+}
+
+/// The names that `links` give to each service, with the service that has the link.
+pub(super) struct Links<'a>(BTreeMap<&'a str, Vec<(&'a str, &'a Node)>>);
+
+impl<'a> Links<'a> {
+    pub fn of(root: &'a Node) -> Self {
+        let mut links = BTreeMap::<_, Vec<_>>::new();
+        for (_, service) in root.entries("services") {
+            for (target, alias) in
+                service.items("links").iter().filter_map(|link| link.text()?.split_once(':'))
+            {
+                links.entry(target).or_default().push((alias, service));
+            }
+        }
+        Self(links)
+    }
+
+    fn aliases(&self, service: &str, network: &str) -> impl Iterator<Item = &'a str> {
+        let links = self.0.get(service).into_iter().flatten();
+        links
+            .filter(move |(_, linking)| linking.at(&["networks", network]).is_some())
+            .map(|(alias, _)| *alias)
+    }
+}
+
+pub(super) fn attach<'a>(
+    context: &mut Context<'a>,
+    service: &Service<'a>,
+    links: &Links<'_>,
+    task: &mut TaskSpec,
+) -> Result<()> {
+    if let Some((place, mode)) = service.node.get("network_mode").zip(service.node.text_of("network_mode")) {
+        task.network_mode = NetworkMode::of_network(mode);
+        if let Some(owner) = mode.strip_prefix("service:") {
+            (task.network_mode, task.network_owner) = (NetworkMode::None, Some(context.service_name(owner)));
+            let decision = format!("runs beside the first task of {owner}, and is replaced with it");
+            context.decide(service.key, &decision, "use \"networks\" instead of network_mode");
+        } else if !["host", "none", "bridge", "default"].contains(&mode) {
+            return Err(place.says(format!("expected host, none, bridge or service:<name>, found {mode:?}")));
+        }
+    }
+    let mut attachments = Vec::from_iter(service.node.entries("networks"));
+    attachments.sort_by_key(|(_, node)| Reverse(node.integer_of("priority").unwrap_or(0)));
+    for (key, node) in attachments {
+        let listed = node.items("aliases").iter().filter_map(Node::text);
+        let implied = [service.key].into_iter().chain(service.node.text_of("container_name"));
+        let aliases = BTreeSet::from_iter(listed.chain(implied).chain(links.aliases(service.key, key)));
+        let addresses = ["ipv4_address", "ipv6_address"].into_iter().filter_map(|key| node.text_of(key));
+        task.networks.push(AttachmentConfig {
+            network: context.object("networks", key).0.into(),
+            aliases: aliases.into_iter().map(String::from).collect(),
+            addresses: addresses.map(String::from).collect(),
+            options: BTreeMap::new(),
+        });
+    }
+    Ok(())
+}
+
+pub(super) fn ports(
+    context: &mut Context<'_>,
+    service: &Service<'_>,
+    task: &TaskSpec,
+) -> Result<Vec<PortConfig>> {
+    if let Some(place) = service.node.get("ports").filter(|_| task.network_mode == NetworkMode::Host) {
+        (context.warn)(
+            place.says("it has no effect: with network_mode host, the task listens on its node itself"),
+        );
+        return Ok(Vec::new());
+    }
+    let mut ports: Vec<PortConfig> = Vec::new();
+    let mut positions = BTreeMap::new();
+    for node in service.node.items("ports") {
+        let port = port(context, node)?;
+        let index = *positions.entry((port.protocol, port.published, port.target)).or_insert(ports.len());
+        let is_family = |port: &PortConfig| port.host_ip.is_none_or(|net| net.prefix_len() == 0);
+        match ports.get_mut(index) {
+            // Projects often list a port once for each address family.
+            Some(earlier) if is_family(earlier) && is_family(&port) => earlier.host_ip = None,
+            _ => ports.push(port),
+        }
+    }
+    if ports.iter().any(PortConfig::is_in_mesh) {
+        let place =
+            if ports.iter().any(|port| port.host_ip.is_some()) { " that has their address" } else { "" };
+        let decision = format!("its ports are published on every node{place}");
+        context.decide(service.key, &decision, "\"mode: host\" publishes one only on the nodes of the tasks");
+    }
+    Ok(ports)
+}
+
+fn port(context: &mut Context<'_>, node: &Node) -> Result<PortConfig> {
+    let published = node.text_of("published").unwrap_or("0");
+    let first = published.split('-').next().unwrap_or_default();
+    if first != published {
+        (context.warn)(
+            node.says(format!("a swarm does not choose from a range, so it publishes port {first}")),
+        );
+    }
+    let modes = [PublishMode::Ingress, PublishMode::Host].map(|mode| (mode.name(), mode));
+    Ok(PortConfig {
+        name: node.text_of("name").unwrap_or_default().into(),
+        protocol: choice(node, "protocol", &Protocol::ALL.map(|it| (it.name(), it)))?.unwrap_or_default(),
+        target: node.integer_of("target").and_then(|number| number.try_into().ok()).unwrap_or_default(),
+        published: Some(parse(node, first, "a port up to 65535")?).filter(|number| *number != 0),
+        mode: choice(node, "mode", &modes)?.unwrap_or_default(),
+        host_ip: node.text_of("host_ip").and_then(parse_address_or_subnet),
+        allow: Vec::new(),
+    })
+}

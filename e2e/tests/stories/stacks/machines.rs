@@ -1,0 +1,122 @@
+//! Projects that were written for one machine run on three.
+
+use e2e::Lab;
+
+use super::{Project, wait_page};
+use crate::services::assert_has;
+
+pub fn services_that_share_a_volume_stay_with_their_data(lab: &Lab) {
+    let project = Project::new(
+        lab,
+        "sharing",
+        "
+        services:
+          a: {<<: *quick, volumes: ['one:/one']}
+          b: {<<: *quick, volumes: ['one:/one', 'two:/two']}
+          c: {<<: *quick, volumes: ['two:/two'], deploy: {placement: {constraints: [$PLACE]}}}
+        volumes: {one: , two: }",
+    );
+
+    let said = project.sh("PLACE=node.hostname==h3 swarmctl stack deploy").ok();
+
+    assert_has(
+        &said,
+        &["a, b, c: always run on the one node that has sharing_one, sharing_two (the volume label"],
+    );
+    project.exec("b", "echo 1 >/one/file; echo 2 >/two/file").ok();
+    project.sh("swarmctl stack rm sharing; PLACE=node.platform.os==linux swarmctl stack deploy").ok();
+    assert_eq!(
+        [project.exec("a", "cat /one/file").ok(), project.exec("c", "cat /two/file").ok()],
+        ["1", "2"]
+    );
+    project.remove();
+}
+
+pub fn files_travel_and_a_written_folder_is_never_overwritten(lab: &Lab) {
+    let project = Project::new(
+        lab,
+        "files",
+        "
+        services:
+          web:
+            <<: *quick
+            volumes: ['./site.conf:/etc/site.conf', './pages:/pages:ro']
+            deploy: {mode: global, update_config: {monitor: 1s, parallelism: 0}}
+          wiki: {<<: *quick, user: web, environment: [PORT=8000], volumes: ['./data:/data']}",
+    );
+    for file in ["site.conf", "pages/deep/index.html", "data/start"] {
+        project.write(file, "old ");
+    }
+    let on_all_nodes = |expected: &str| {
+        for task in lab.host(1).wait_running("files_web", 3) {
+            assert_eq!(lab.enter(&task).sh("cat /etc/site.conf /pages/deep/index.html").ok(), expected);
+        }
+    };
+
+    assert_has(
+        &project.deploy(""),
+        &["./pages: travels with the stack", "./data: is copied into the volume files_data-"],
+    );
+    on_all_nodes("old old");
+
+    project.write("site.conf", "new ");
+    project.write("data/start", "new");
+    assert_has(&project.deploy(""), &["update service files_web: files at /etc/site.conf; restarts"]);
+    on_all_nodes("new old");
+    project
+        .sh("swarmctl task exec files_wiki.1 sh -c 'grep new /data/start && echo written >/data/start'")
+        .ok();
+
+    project.write("data/start", "newest");
+    project.deploy("");
+    assert_eq!(project.exec("wiki", "cat /data/start").ok(), "written");
+    project.remove();
+}
+
+pub fn settings_for_one_machine_mean_what_they_mean_in_compose(lab: &Lab) {
+    let project = Project::new(
+        lab,
+        "classic",
+        "
+        services:
+          db:
+            <<: *quick
+            container_name: the-database
+            hostname: db-host
+            networks: {default: {ipv4_address: 10.1.190.77}}
+            ports: ['192.168.77.12:8107:80']
+            deploy: {placement: {constraints: [node.hostname==h3]}, update_config: {monitor: 1s}}
+          sidecar: {<<: *quick, network_mode: 'service:db', command: sleep 1000}
+          app: {<<: *quick, links: ['db:legacy'], shm_size: 100m, mem_limit: 64m, cpus: 0.5, restart: unless-stopped}
+          alone: {<<: *quick, network_mode: none}
+        networks:
+          default: {driver: bridge, ipam: {config: [{subnet: 10.1.190.0/24}]}}",
+    );
+
+    assert_has(
+        &project.deploy(""),
+        &["network default: becomes an overlay", "sidecar: runs beside the first task of db"],
+    );
+
+    for name in ["db", "the-database", "legacy", "10.1.190.77"] {
+        wait_page("hostname=db-host", || lab.enter(&project.task("app")).get(name));
+    }
+    wait_page("hostname=db-host", || lab.host(1).sh("curl -sS 192.168.77.12:8107"));
+    assert!(!lab.host(1).sh("curl -sS 192.168.77.13:8107").succeeded());
+    project.exec("app", "df -m /dev/shm").prints(" 100 ");
+    assert_eq!(project.exec("alone", "ip -o link | wc -l").ok(), "1");
+    let task = &lab.host(1).inspect("service", "classic_app")["Spec"]["TaskTemplate"];
+    assert_eq!(
+        task["Resources"]["Limits"],
+        serde_json::json!({ "NanoCPUs": 500_000_000, "MemoryBytes": 64 << 20 })
+    );
+    assert_eq!(task["RestartPolicy"]["Condition"], "any");
+
+    wait_page("hostname=db-host", || lab.enter(&project.task("sidecar")).get("127.0.0.1"));
+    let before = project.task("sidecar");
+    project.edit("compose.yaml", "db-host", "new-host");
+    project.deploy("");
+    let after = lab.host(1).wait_running_without(&before, "classic_sidecar", 1);
+    wait_page("hostname=new-host", || lab.enter(&after[0]).get("127.0.0.1"));
+    project.remove();
+}
