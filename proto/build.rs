@@ -7,7 +7,7 @@ use std::path::Path;
 use prost_build::{Service, ServiceGenerator};
 use protox::prost_reflect::{DescriptorPool, FieldDescriptor};
 
-const FILES: [&str; 16] = [
+const FILES: [&str; 17] = [
     "types.proto",
     "specs.proto",
     "objects.proto",
@@ -20,6 +20,7 @@ const FILES: [&str; 16] = [
     "swarm/network.proto",
     "swarm/diagnosis.proto",
     "swarm/requests.proto",
+    "swarm/image.proto",
     "swarm/stack.proto",
     "swarm/store.proto",
     "swarm/raft.proto",

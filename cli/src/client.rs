@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, anyhow};
 use nix::unistd::{Gid, Group};
 use proto::field::FieldError;
+use proto::image::images_client::ImagesClient;
 use proto::local::InfoRequest;
 use proto::local::node_client::NodeClient;
 use proto::model::NodeId;
@@ -86,6 +87,10 @@ impl Client {
 
     pub fn ca(&self) -> CaClient<Channel> {
         CaClient::new(self.channel.clone())
+    }
+
+    pub fn images(&self) -> ImagesClient<Channel> {
+        ImagesClient::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
     pub fn keys(&self) -> KeysClient<Channel> {

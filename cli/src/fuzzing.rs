@@ -27,6 +27,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "times", seeds: || texts(TIMES), check: point_in_time },
     Target { name: "copy-arguments", seeds: || texts(&["web.1:/a:b\n./c:d", "-\ndb:/"]), check: transfer },
     registry_auth::fuzzing::CONFIG_JSON,
+    crate::build::ignore::IGNORE_FILES,
 ];
 
 const MOUNTS: &[&str] = &[

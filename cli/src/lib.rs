@@ -27,6 +27,7 @@
 #[macro_use]
 mod output;
 
+mod build;
 mod client;
 mod command;
 mod exit;

@@ -5,6 +5,7 @@
 //! Invariant: the result does not depend on who translates, or in which folder.
 
 mod archive;
+mod builds;
 mod container;
 mod data;
 mod dependencies;
@@ -27,6 +28,7 @@ use proto::stack::{self, DeployStackRequest};
 use self::dependencies::Dependencies;
 use self::networks::Links;
 use self::project_files::ProjectFiles;
+use crate::build::Build;
 pub use places::locate;
 
 type Result<T> = std::result::Result<T, Diagnostic>;
@@ -36,16 +38,24 @@ const IMAGE_LABEL: &str = "com.docker.stack.image";
 
 pub struct Translation {
     pub request: DeployStackRequest,
+    /// By the names of their images.
+    pub builds: BTreeMap<String, Build>,
     /// One line for each decision, with the way to override it.
     pub decisions: Vec<String>,
 }
 
-/// It reads the files that the project mounts, and those of its secrets and configs.
-pub fn translate(project: &Project, warn: &mut dyn FnMut(Diagnostic)) -> Result<Translation> {
-    keys::check(project, warn)?;
+/// It reads the files that the project mounts, and those of its secrets and configs. Unless it `may_build`, it ignores
+/// the key `build`.
+pub fn translate(
+    project: &Project,
+    may_build: bool,
+    warn: &mut dyn FnMut(Diagnostic),
+) -> Result<Translation> {
+    keys::check(project, may_build, warn)?;
     let root = project.root();
     let stack = root.text_of("name").unwrap_or_default();
     let mut context = Context { project, stack, warn, decisions: Vec::new() };
+    let builds = if may_build { builds::all(&mut context)? } else { BTreeMap::new() };
     let networks = networks::specs(&mut context)?;
     let files = ProjectFiles::read(&mut context)?;
     let (links, dependencies) = (Links::of(root), Dependencies::of(root));
@@ -69,7 +79,7 @@ pub fn translate(project: &Project, warn: &mut dyn FnMut(Diagnostic)) -> Result<
         configs: of_kind(DataKind::Config).map(Into::into).collect(),
         ..DeployStackRequest::default()
     };
-    Ok(Translation { request, decisions: context.decisions })
+    Ok(Translation { request, builds, decisions: context.decisions })
 }
 
 struct Context<'a> {
@@ -127,7 +137,8 @@ impl<'a> Service<'a> {
         dependencies: &Dependencies<'_>,
     ) -> Result<StackService> {
         let deploy = self.node.get("deploy");
-        let mut task = TaskSpec { container: container::spec(context, self.node)?, ..TaskSpec::default() };
+        let mut task =
+            TaskSpec { container: container::spec(context, self.key, self.node)?, ..TaskSpec::default() };
         data::grant(context, self.node, &mut task.container)?;
         mounts::add(context, self, files, &mut task.container)?;
         networks::attach(context, self, links, &mut task)?;

@@ -19,6 +19,8 @@ pub enum Error {
     ImageInUse { image: String },
     #[error("image {image} is in the spec or previous spec of service {service}; remove it with --force")]
     ImageNeeded { image: String, service: String },
+    #[error("this node holds image {image} for the swarm; see \"swarmctl image ls --swarm\"")]
+    ImageHeld { image: String },
     #[error("no image was removed: {0}; try again, or remove single images with --force")]
     Unanswered(crate::services::Unanswered),
     #[error("access to image {image} denied: {reason}")]
@@ -133,6 +135,7 @@ impl Error {
             | Self::Exists { .. }
             | Self::ImageInUse { .. }
             | Self::ImageNeeded { .. }
+            | Self::ImageHeld { .. }
             | Self::Unanswered(_)
             | Self::NotRunning { .. }
             | Self::Containerd { .. }

@@ -91,6 +91,7 @@ pub struct ImageDetails {
 
 impl Images {
     pub(crate) fn new(store: Arc<Store>, users: Arc<dyn Users>, events: Events, services: Services) -> Self {
+        store.read_through(services.clone());
         Self { store, users, events, services }
     }
 

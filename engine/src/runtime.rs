@@ -36,6 +36,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use compile_once::async_trait;
+use proto::requests::Blob;
 use tokio::sync::watch;
 
 pub use config::{
@@ -61,6 +62,7 @@ use crate::Error;
 use crate::health::{HealthCheck, Probed};
 use crate::image::{PullProgress, RegistryAuth, ResolvedImage};
 use crate::logs::{LogQuery, LogStream};
+use crate::services::Bytes;
 
 /// Is called with the exit of a container's process.
 pub type OnExit<'a> = dyn Fn(&Exit) + Sync + 'a;
@@ -82,6 +84,16 @@ pub trait Runtime: Send + Sync + 'static {
         auth: Option<&RegistryAuth>,
         progress: &watch::Sender<PullProgress>,
     ) -> Result<ResolvedImage, Error>;
+
+    /// Like `pull`, for an image that the swarm holds. `image` has a digest.
+    async fn pull_from_swarm(
+        &self,
+        image: &str,
+        progress: &watch::Sender<PullProgress>,
+    ) -> Result<ResolvedImage, Error>;
+
+    /// Reads a part of an image of this node, for another node.
+    async fn read_blob(&self, blob: &Blob) -> Result<Bytes, Error>;
 
     /// Creates the container without starting it. The image must be present. The network namespace does not have to
     /// exist before [`start`](Runtime::start).

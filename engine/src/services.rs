@@ -1,4 +1,5 @@
-//! Asks the managers which of this machine's volumes and images the services of its swarm need.
+//! Asks the managers which of this machine's volumes and images the services of its swarm need, and reads the images
+//! that the swarm holds.
 //!
 //! A service may need them while it has no container here, so everything that deletes one asks first. Nothing is cached: an
 //! outdated answer would delete data.
@@ -10,6 +11,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use compile_once::async_trait;
+use futures_util::stream::BoxStream;
+use proto::requests::Blob;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -25,6 +28,20 @@ pub trait Manager: Send + Sync {
     /// Each of `images` is a digest, or a full name with a tag.
     async fn usage(&self, volumes: Vec<String>, images: Vec<String>) -> Result<Usage, String>;
     async fn report_removed(&self, volumes: Vec<String>) -> Result<(), String>;
+
+    /// Returns the digest, if the swarm holds an image of this name.
+    async fn find_image(&self, name: String) -> Result<Option<String>, String>;
+
+    async fn read_blob(&self, blob: Blob) -> Result<Bytes, Refusal>;
+}
+
+/// The parts of a blob.
+pub type Bytes = BoxStream<'static, Result<prost::bytes::Bytes, String>>;
+
+/// The reason why a blob cannot be read.
+pub struct Refusal {
+    pub reason: String,
+    pub may_pass: bool,
 }
 
 #[derive(Debug, Clone, thiserror::Error)]
@@ -84,6 +101,18 @@ impl Services {
         {
             tracing::warn!(%error, "the placements of removed volumes stay until \"swarmctl volume release\"");
         }
+    }
+
+    /// Returns the digest, if the swarm holds an image of this name. Users can still pull while no manager answers.
+    pub(crate) async fn find_image(&self, name: &str) -> Option<String> {
+        let name = self.is_node().then(|| name.to_owned())?;
+        self.ask(|manager| async move { manager.find_image(name).await }).await.ok()?
+    }
+
+    pub(crate) async fn read_blob(&self, blob: Blob) -> Result<Bytes, Refusal> {
+        let unreachable =
+            || Refusal { reason: "this node has no session with a manager".into(), may_pass: true };
+        self.manager().await.ok_or_else(unreachable)?.read_blob(blob).await
     }
 
     async fn usage(&self, volumes: Vec<String>, images: Vec<String>) -> Result<Usage, Unanswered> {
@@ -150,6 +179,14 @@ pub(crate) mod fake {
 
         async fn report_removed(&self, volumes: Vec<String>) -> Result<(), String> {
             Err(format!("{volumes:?} have no placement"))
+        }
+
+        async fn find_image(&self, _: String) -> Result<Option<String>, String> {
+            Ok(None)
+        }
+
+        async fn read_blob(&self, _: Blob) -> Result<Bytes, Refusal> {
+            Err(Refusal { reason: "it holds no images".into(), may_pass: false })
         }
     }
 }

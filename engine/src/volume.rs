@@ -25,6 +25,7 @@ use parking_lot::Mutex;
 use proto::with_causes;
 
 pub(crate) use containers::{Held, digest};
+pub(crate) use directory::size_bytes;
 pub use error::Error;
 pub use removal::Pruned;
 

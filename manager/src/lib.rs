@@ -40,6 +40,7 @@ mod fixtures;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod heartbeat;
+pub mod images;
 mod liveness;
 mod logbroker;
 pub mod loops;
@@ -59,6 +60,7 @@ pub mod volume_affinity;
 
 use std::sync::Arc;
 
+use proto::image::images_server::ImagesServer;
 use proto::model::{ClusterId, NodeId};
 use proto::network::confirmations_server::ConfirmationsServer;
 use proto::network::diagnosis_server::DiagnosisServer;
@@ -137,6 +139,7 @@ struct Services {
     diagnosis: DiagnosisServer<Diagnosis>,
     questions: QuestionsServer<Diagnosis>,
     node_requests: NodeRequestsServer<NodeRequests>,
+    images: ImagesServer<images::Images>,
     ca: CaServer<Ca>,
     node_ca: NodeCaServer<Ca>,
     membership: RaftMembershipServer<Membership>,
@@ -166,7 +169,8 @@ impl Manager {
         // Logs and tunnels have connections of their own, so that their data do not delay the other calls between managers.
         let bulk = Connections::new(dial);
         let logs = Logs::new(node.clone(), store.clone(), registry.clone(), bulk.clone(), stop.clone());
-        let tunnels = Tunnels::new(node, store.clone(), registry.clone(), bulk, stop.clone());
+        let tunnels =
+            Arc::new(Tunnels::new(node.clone(), store.clone(), registry.clone(), bulk, stop.clone()));
         let ca = Ca::new(store.clone(), clock.clone(), Arc::clone(&signers));
         let control = Control::new(store.clone(), clock, signers);
         let services = Services {
@@ -180,6 +184,11 @@ impl Manager {
             confirmations: ConfirmationsServer::new(directory_tasks.receiver),
             diagnosis: DiagnosisServer::new(diagnosis.clone()),
             questions: QuestionsServer::new(diagnosis),
+            images: ImagesServer::new(images::Images {
+                own: node,
+                store: store.clone(),
+                tunnels: tunnels.clone(),
+            }),
             node_requests: NodeRequestsServer::new(NodeRequests { sessions, registry, tunnels })
                 .max_decoding_message_size(node_requests::MAX_MESSAGE_BYTES),
             ca: CaServer::new(ca.clone()).max_decoding_message_size(MAX_ANONYMOUS_REQUEST_BYTES),
@@ -216,6 +225,7 @@ impl Manager {
             .add_service(services.diagnosis.clone())
             .add_service(services.questions.clone())
             .add_service(services.node_requests.clone())
+            .add_service(services.images.clone())
             .add_service(services.ca.clone())
             .add_service(services.node_ca.clone())
             .add_service(services.membership.clone())
@@ -232,6 +242,7 @@ impl Manager {
             .add_service(services.diagnosis.clone())
             .add_service(services.ca.clone())
             .add_service(services.node_requests.clone())
+            .add_service(services.images.clone())
             .add_service(services.logs.clone());
         self.middleware.wrap(routes)
     }
@@ -256,5 +267,6 @@ fn control_loops(store: &Store) -> Vec<ControlLoop> {
     let roles =
         ControlLoop::new("role manager", move |context| loops::rolemanager::run(context, store.membership()));
     let rollouts = ControlLoop::new("rollouts", |context| reconcile::run(context, stacks::Rollouts));
-    loops::leader::control_loops().into_iter().chain([roles, rollouts]).collect()
+    let holders = ControlLoop::new("image holders", |context| reconcile::run(context, images::Holders));
+    loops::leader::control_loops().into_iter().chain([roles, rollouts, holders]).collect()
 }

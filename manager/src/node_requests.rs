@@ -18,11 +18,10 @@ use tonic::{Request, Response, Status, Streaming};
 
 pub use pending::{Pending, Ticket};
 pub use registry::{Registry, Scope};
-pub use tunnels::{MAX_MESSAGE_BYTES, Tunnels};
+pub use tunnels::{Chunks, MAX_MESSAGE_BYTES, Tunnels};
 
 use crate::access::caller;
 use crate::dispatcher::Sessions;
-use tunnels::Chunks;
 
 /// The reason why a node has not replied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +36,7 @@ pub enum Unanswered {
 pub struct NodeRequests {
     pub sessions: Arc<Sessions>,
     pub registry: Arc<Registry>,
-    pub tunnels: Tunnels,
+    pub tunnels: Arc<Tunnels>,
 }
 
 #[compile_once::async_trait]

@@ -78,6 +78,7 @@ capabilities! {
     NoNewPrivileges = "no-new-privileges", "no-new-privileges";
     OpenStdin = "stdin", "an open stdin";
     Stacks = "stacks", "stacks";
+    SwarmImages = "swarm-images", "images that the swarm holds";
 }
 
 /// A set of capabilities. It is displayed as in reports: names, separated by commas.

@@ -21,6 +21,7 @@ mod scalar;
 mod service;
 mod spec;
 mod stack;
+mod swarm_image;
 mod task;
 mod volume;
 

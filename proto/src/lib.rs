@@ -1,6 +1,6 @@
 //! The wire protocol, the typed model of the objects, and the conversion between them.
 //!
-//! [`wire`], [`health`], [`network`], [`requests`], [`stack`], [`raft`] and [`local`] are generated from `proto/*.proto`, and travel between
+//! [`wire`], [`health`], [`network`], [`requests`], [`image`], [`stack`], [`raft`] and [`local`] are generated from `proto/*.proto`, and travel between
 //! processes. [`store`] is the format of the managers' files. In these messages, any field may be missing or wrong. So decisions are
 //! made on [`model`], in which required fields are not optional. [`convert`] checks a message once, where it enters a process:
 //!
@@ -26,6 +26,8 @@ mod generated {
 pub use generated::docker::swarmkit::v1 as wire;
 /// Health checks of tasks, within the SwarmKit protocol.
 pub use generated::swarm::health::v1 as health;
+/// The images that the swarm holds.
+pub use generated::swarm::image::v1 as image;
 /// The network directory.
 pub use generated::swarm::network::v1 as network;
 /// The node's own API on its unix socket.

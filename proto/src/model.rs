@@ -27,6 +27,7 @@ mod service_name;
 mod signal;
 mod stack;
 mod state;
+mod swarm_image;
 mod task;
 mod text;
 mod volume;
@@ -47,8 +48,8 @@ pub use generic::GenericResource;
 pub use health::{Health, HealthState, Probe};
 pub use hosts::{Family, Hosts, Usage, number};
 pub use id::{
-    ClusterId, ContainerId, DataId, KeyringId, NetworkId, NodeId, RevisionId, ServiceId, StackName, TaskId,
-    VolumeName,
+    ClusterId, ContainerId, DataId, ImageDigest, KeyringId, NetworkId, NodeId, RevisionId, ServiceId,
+    StackName, TaskId, VolumeName,
 };
 pub use image::{ImageReference, InvalidReference};
 pub use job::{JobState, JobStatus, Missed, Overlap, Schedule};
@@ -85,6 +86,7 @@ pub use stack::{
     STACK_LABEL, Stack, StackService, StackSpec, Step, StepState,
 };
 pub use state::TaskState;
+pub use swarm_image::{Holder, SwarmImage};
 pub use task::{ContainerStatus, Slot, Task, TaskStatus};
 pub use text::Text;
 pub use volume::VolumePlacement;

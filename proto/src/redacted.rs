@@ -46,7 +46,7 @@ redacted! {
     local::ResolveImageRequest { image; registry_auth }
     raft::SnapshotPart { part }
     network::NetworkKey { generation; secret }
-    requests::Chunk { target, end; data }
+    requests::Chunk { target, end, blob; data }
     store::Entry { log_id, payload }
     store::NetworkKey { generation; secret }
 }

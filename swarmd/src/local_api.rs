@@ -212,6 +212,12 @@ impl Node for LocalApi {
         request: Request<ResolveImageRequest>,
     ) -> Result<Response<ResolveImageResponse>, Status> {
         let request = request.into_inner();
+        if let Ok(store) = self.membership.store()
+            && let Some(image) = manager::images::find(&store.view(), &request.image)
+        {
+            let platforms = vec![(&image.platform).into()];
+            return Ok(Response::new(ResolveImageResponse { digest: image.id.to_string(), platforms }));
+        }
         let auth = RegistryAuth::parse(&request.registry_auth).map_err(refused)?;
         let image = self.images.resolve(&request.image, auth.as_ref()).await.map_err(refused)?;
         // The managers know no variants.

@@ -228,6 +228,7 @@ impl Worker {
         SessionContext {
             dial,
             local_manager: config.local_manager.clone(),
+            containers: config.engine.containers.clone(),
             services,
             node,
             tunnel_address: TunnelAddressMonitor::new(
@@ -242,6 +243,7 @@ impl Worker {
             logs,
             tunnels: Tunnels::new(
                 config.tunnel_socket.clone(),
+                config.engine.containers.clone(),
                 self.tracker.clone(),
                 self.stop_agent.clone(),
             ),

@@ -1,7 +1,7 @@
 //! The node's end of the tunnels that operators open through the managers. See `docs/internals/node-requests.md`.
 //!
 //! The bytes of a tunnel are copied to and from a unix socket, whose server decides what a tunnel may do. A tunnel
-//! outlives the session that has asked for it.
+//! outlives the session that has asked for it. A manager also opens tunnels that only carry a blob of an image.
 //!
 //! Invariant: a tunnel is dropped only when it has broken, or when the manager has read all that the server wrote.
 
@@ -10,9 +10,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::StreamExt;
-use proto::requests::Chunk;
+use engine::Containers;
+use futures_util::{StreamExt, TryStreamExt as _};
 use proto::requests::node_requests_client::NodeRequestsClient;
+use proto::requests::{BlobTunnel, Chunk};
 use proto::tunnel::{MAX_CHUNK_BYTES, Tunnel};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::UnixStream;
@@ -34,6 +35,7 @@ const LINGER: Duration = Duration::from_secs(30);
 
 pub(crate) struct Tunnels {
     socket: PathBuf,
+    containers: Containers,
     tunnels: Arc<Semaphore>,
     refusals: Arc<Semaphore>,
     tracker: TaskTracker,
@@ -42,9 +44,14 @@ pub(crate) struct Tunnels {
 
 impl Tunnels {
     /// The tunnels end at `socket`. They run on `tracker` until `stop`.
-    pub fn new(socket: PathBuf, tracker: TaskTracker, stop: CancellationToken) -> Self {
+    pub fn new(
+        socket: PathBuf,
+        containers: Containers,
+        tracker: TaskTracker,
+        stop: CancellationToken,
+    ) -> Self {
         let (tunnels, refusals) = (Semaphore::new(MAX_TUNNELS), Semaphore::new(MAX_REFUSALS));
-        Self { socket, tunnels: tunnels.into(), refusals: refusals.into(), tracker, stop }
+        Self { socket, containers, tunnels: tunnels.into(), refusals: refusals.into(), tracker, stop }
     }
 
     /// Begins to serve the tunnel that a manager has announced.
@@ -61,13 +68,41 @@ impl Tunnels {
             drop(permit);
         }));
     }
+
+    /// Begins to send a blob. If the node lacks it or is busy, the manager gets no answer and asks another holder.
+    pub fn send_blob(&self, request: BlobTunnel, connection: Channel) {
+        let Ok(permit) = self.tunnels.clone().try_acquire_owned() else { return };
+        let containers = self.containers.clone();
+        self.tracker.spawn(self.stop.clone().run_until_cancelled_owned(async move {
+            if let Err(error) = send_blob(&containers, request, connection).await {
+                tracing::warn!(error, "cannot send a part of an image to another node");
+            }
+            drop(permit);
+        }));
+    }
+}
+
+async fn send_blob(containers: &Containers, request: BlobTunnel, connection: Channel) -> Result<(), String> {
+    let parts = containers.read_blob(&request.blob.unwrap_or_default()).await;
+    let mut parts = parts.map_err(|error| proto::with_causes(&error))?;
+    let (mut tunnel, call_ended) = accept_in_time(&request.id, connection).await?;
+    while let Some(part) = parts.try_next().await? {
+        tunnel.write_all(&part).await.map_err(|error| error.to_string())?;
+    }
+    tunnel.shutdown().await.map_err(|error| error.to_string())?;
+    call_ended.cancelled().await;
+    Ok(())
+}
+
+async fn accept_in_time(id: &str, connection: Channel) -> Result<(Tunnel, CancellationToken), String> {
+    let accepted = timeout(OPEN_TIMEOUT, accept(id, connection)).await;
+    let accepted = accepted.map_err(|_| format!("the manager did not answer within {OPEN_TIMEOUT:?}"))?;
+    accepted.map_err(|status| identity::dial::explain(&status))
 }
 
 /// Without a `socket`, the node has no room for the tunnel.
 async fn serve(id: &str, connection: Channel, socket: Option<PathBuf>) -> Result<(), String> {
-    let accepted = timeout(OPEN_TIMEOUT, accept(id, connection)).await;
-    let accepted = accepted.map_err(|_| format!("the manager did not answer within {OPEN_TIMEOUT:?}"))?;
-    let (mut tunnel, call_ended) = accepted.map_err(|status| identity::dial::explain(&status))?;
+    let (mut tunnel, call_ended) = accept_in_time(id, connection).await?;
     let reason = match socket {
         None => format!("the node serves {MAX_TUNNELS} connections of operators already: end some of them"),
         Some(socket) => match UnixStream::connect(&socket).await {

@@ -1,7 +1,9 @@
-//! `image load`, `image ls`, `image rm` and `image prune`, for the images on this node.
+//! The `image` commands, for the images on this node and those that the swarm holds.
 
 mod ls;
 pub mod pull;
+mod push;
+pub mod swarm;
 
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
@@ -24,6 +26,8 @@ pub enum Command {
     Load(Load),
     /// Pull an image from its registry
     Pull(pull::Pull),
+    /// Push an image to its registry, or to the swarm
+    Push(push::Push),
     /// List the images on this node
     #[command(visible_alias = "list")]
     Ls(ls::Ls),
@@ -39,6 +43,7 @@ impl Command {
         match self {
             Self::Load(command) => command.run(client).await,
             Self::Pull(command) => command.run(client.engine()).await,
+            Self::Push(command) => command.run(client).await,
             Self::Ls(command) => command.run(client).await,
             Self::Rm(command) => command.run(client).await,
             Self::Prune(command) => command.run(client).await,
@@ -82,6 +87,9 @@ pub struct Rm {
     /// Also remove images that containers use; the containers keep running
     #[arg(short, long)]
     force: bool,
+    /// Remove a name that the swarm holds; the image stays while a service or a revision needs it
+    #[arg(long, conflicts_with = "force")]
+    swarm: bool,
     /// Names, or digests of at least 12 digits
     #[arg(required = true, value_name = "IMAGE")]
     images: Vec<String>,
@@ -90,6 +98,9 @@ pub struct Rm {
 impl Rm {
     async fn run(self, client: &Client) -> Result<()> {
         let remove = async |image: &str| {
+            if self.swarm {
+                return swarm::remove(client, image).await;
+            }
             let request = RemoveImageRequest { image: image.to_owned(), force: self.force };
             client.node().remove_image(request).await.answer().map(drop)
         };

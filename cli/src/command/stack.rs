@@ -4,6 +4,7 @@ mod changes;
 mod config;
 mod deploy;
 mod history;
+mod images;
 mod logs;
 mod ls;
 mod members;

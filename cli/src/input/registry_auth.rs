@@ -47,6 +47,24 @@ pub fn find(image: &str) -> Result<Option<String>> {
     Ok(login.map(|login| encode(login, &registry)))
 }
 
+/// Returns the logins for all registries that `config.json` names, as a build expects them. Those that cannot be read are left
+/// out, since the build may not need them.
+pub fn all() -> String {
+    let of_variable = std::env::var_os("DOCKER_AUTH_CONFIG").map(std::ffi::OsString::into_encoded_bytes);
+    let texts = of_variable.into_iter().chain(config_file().ok().and_then(|path| std::fs::read(path).ok()));
+    let mut logins = Map::new();
+    for config in texts.filter_map(|text| parse(&text).ok()) {
+        let listed =
+            ["auths", "credHelpers"].into_iter().filter_map(|name| member(&config, name)?.as_object());
+        for registry in listed.flat_map(Map::keys).map(|address| Registry::at(address)) {
+            if let Ok(Some(login)) = login(&config, &registry, credential_helper::ask) {
+                logins.entry(usual_address(&registry)).or_insert(login);
+            }
+        }
+    }
+    URL_SAFE.encode(Value::Object(logins).to_string())
+}
+
 /// The registry that a login in the form of the API names.
 pub fn registry_of(login: &str) -> Option<Registry> {
     let json = URL_SAFE.decode(login).or_else(|_| STANDARD.decode(login));

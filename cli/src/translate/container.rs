@@ -11,11 +11,8 @@ use super::{Context, Result, amount, is_set, parse, parsed};
 use crate::input::settings;
 use crate::input::text_file;
 
-pub(super) fn spec(context: &mut Context<'_>, service: &Node) -> Result<ContainerSpec> {
+pub(super) fn spec(context: &mut Context<'_>, key: &str, service: &Node) -> Result<ContainerSpec> {
     let text = |key| service.text_of(key).unwrap_or_default().to_owned();
-    let image = service
-        .text_of("image")
-        .ok_or_else(|| service.says("the key \"image\" is missing, and a deploy builds nothing"))?;
     let variables = service.pairs_of("environment").into_iter();
     let hosts = service.items("extra_hosts").iter().map(|entry| {
         let (host, address) = entry.text().and_then(|text| text.split_once('=')).unwrap_or_default();
@@ -23,7 +20,7 @@ pub(super) fn spec(context: &mut Context<'_>, service: &Node) -> Result<Containe
     });
     let pids = service.at(&["deploy", "resources", "limits", "pids"]).or(service.get("pids_limit"));
     Ok(ContainerSpec {
-        image: image.into(),
+        image: super::builds::image_name(context.stack, key, service),
         labels: context.labels(Some(service)),
         command: entrypoint(service),
         args: service.texts_of("command"),
@@ -105,7 +102,7 @@ fn dns(service: &Node) -> Result<Option<DnsConfig>> {
     Ok(Some(dns).filter(|dns| *dns != DnsConfig::default()))
 }
 
-fn ulimit((name, limit): (&String, &Node)) -> Ulimit {
+pub(super) fn ulimit((name, limit): (&String, &Node)) -> Ulimit {
     let value = |key| limit.integer().or(limit.integer_of(key)).unwrap_or_default();
     Ulimit { name: name.clone(), soft: value("soft"), hard: value("hard") }
 }

@@ -49,7 +49,17 @@ pub(super) const KEYS: &[(&str, &str, Support)] = &[
     (
         "services.",
         "build",
-        Warned("a deploy builds nothing; build the image, and push it under the name in \"image\""),
+        Works("The swarm holds the image. It is built again when its files or settings have changed."),
+    ),
+    (
+        "services.build.",
+        "cache_to no_cache_filter platforms provenance sbom",
+        Warned("a deploy builds for its own machine, with the classic build API"),
+    ),
+    (
+        "services.build.",
+        "additional_contexts entitlements isolation privileged secrets ssh",
+        Refused("the classic build API lacks it; build the image yourself, and deploy with --no-build"),
     ),
     ("services.", "attach develop", Warned("only \"docker compose up\" and \"watch\" use it")),
     (
@@ -91,14 +101,14 @@ pub(super) fn paths(row: &(&'static str, &'static str, Support)) -> impl Iterato
     row.1.split_whitespace().map(|end| format!("{}{end}", row.0))
 }
 
-pub(super) fn check(project: &Project, warn: &mut dyn FnMut(Diagnostic)) -> Result<()> {
+pub(super) fn check(project: &Project, may_build: bool, warn: &mut dyn FnMut(Diagnostic)) -> Result<()> {
     let verdicts = KEYS.iter().flat_map(|row| paths(row).map(|path| (path, row.2)));
     let (verdicts, mut refusal) = (std::collections::HashMap::<_, _>::from_iter(verdicts), None);
     compose::used_keys(project, &mut |path, node| {
         let is_of_service = path.strip_prefix("services.").is_some_and(|key| !key.contains('.'));
         let unknown = if is_of_service { Refused("this version does not support it") } else { Works("") };
         match verdicts.get(path).copied().unwrap_or(unknown) {
-            Works(_) => return true,
+            Works(_) => return may_build || path != "services.build",
             Warned(reason) => warn(node.says(format!("it has no effect: {reason}"))),
             Refused(reason) => {
                 _ = refusal.get_or_insert_with(|| node.says(format!("it cannot work on a swarm: {reason}")));

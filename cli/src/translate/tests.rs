@@ -30,8 +30,9 @@ fn translate_in(folder: &Path, text: &str) -> std::result::Result<Translated, St
     let project =
         compose::load(&options, &BTreeMap::from([(file.to_str().unwrap(), text)]), &mut |_| {}).unwrap();
     let mut warnings = Vec::new();
-    let Translation { request, .. } = translate(&project, &mut |warning| warnings.push(warning.to_string()))
-        .map_err(|error| error.to_string())?;
+    let Translation { request, .. } =
+        translate(&project, true, &mut |warning| warnings.push(warning.to_string()))
+            .map_err(|error| error.to_string())?;
     Ok(Translated { spec: request.spec.clone().unwrap().try_into().unwrap(), request, warnings })
 }
 

@@ -20,7 +20,7 @@ copy_libraries /usr/sbin/nginx
 echo www-data:x:33:33::/var/cache/nginx:/bin/false >>etc/passwd
 echo www-data:x:33: >>etc/group
 install -d -o 33 -g 33 var/cache/nginx var/lib/nginx
-mkdir etc/nginx
+mkdir -p etc/nginx/conf.d
 cat >etc/nginx/nginx.conf <<'END'
 daemon off;
 pid /var/cache/nginx/nginx.pid;
@@ -29,10 +29,13 @@ events {}
 http {
     access_log off;
     keepalive_timeout 0;
-    server {
-        listen 80;
-        location / { return 200 "nginx on $hostname\n"; }
-    }
+    include conf.d/*.conf;
+}
+END
+cat >etc/nginx/conf.d/default.conf <<'END'
+server {
+    listen 80;
+    location / { return 200 "nginx on $hostname\n"; }
 }
 END
 "#;

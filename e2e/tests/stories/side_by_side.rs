@@ -11,7 +11,7 @@ use crate::clients::{bad_input, commands, engine_api};
 use crate::networks::published_ports::{self, host_mode, mesh};
 use crate::networks::{addresses, names, overlay_basics};
 use crate::services::{everyday, jobs, placement, reach, registry, secrets, tasks, text, volumes};
-use crate::stacks::{deploys, docker_client, failures, machines, order};
+use crate::stacks::{deploys, docker_client, failures, images, machines, order};
 
 type Story = (&'static str, fn(&Lab));
 
@@ -145,6 +145,7 @@ group! {
     failures::a_failed_deploy_says_why_and_what_became_of_the_others,
     failures::an_atomic_deploy_takes_the_whole_stack_back,
     failures::a_refused_project_names_its_line_and_changes_nothing,
+    images::a_deploy_builds_an_image_when_its_files_have_changed,
     machines::services_that_share_a_volume_stay_with_their_data,
     machines::files_travel_and_a_written_folder_is_never_overwritten,
     machines::settings_for_one_machine_mean_what_they_mean_in_compose,

@@ -5,7 +5,9 @@
 mod config;
 pub mod deploys;
 pub mod docker_client;
+mod example;
 pub mod failures;
+pub mod images;
 pub mod machines;
 pub mod order;
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use futures_util::{StreamExt, stream};
+use proto::requests::Blob;
 use tokio::sync::watch;
 
 use super::task_events::TaskEvents;
@@ -16,6 +17,7 @@ use crate::logs::{LogQuery, LogStream};
 use crate::owner::Owner;
 use crate::runtime::containerd::Containerd;
 use crate::runtime::{ContainerConfig, ContainerState, Exit, OnExit, Resources, Runtime, Signal, Started};
+use crate::services::Bytes;
 
 /// The methods are those of [`Runtime`]. They fail with [`Error::NotOwned`] for a container of another owner.
 ///
@@ -46,6 +48,18 @@ impl<R: Runtime + ?Sized> Containers<R> {
         progress: &watch::Sender<PullProgress>,
     ) -> Result<ResolvedImage, Error> {
         self.runtime.pull(image, auth, progress).await
+    }
+
+    pub async fn pull_from_swarm(
+        &self,
+        image: &str,
+        progress: &watch::Sender<PullProgress>,
+    ) -> Result<ResolvedImage, Error> {
+        self.runtime.pull_from_swarm(image, progress).await
+    }
+
+    pub async fn read_blob(&self, blob: &Blob) -> Result<Bytes, Error> {
+        self.runtime.read_blob(blob).await
     }
 
     pub async fn create(&self, config: &ContainerConfig) -> Result<(), Error> {

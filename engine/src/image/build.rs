@@ -1,38 +1,37 @@
-//! Builds images with BuildKit, through its client `buildctl`. See `docs/guides/builds.md`.
+//! Builds images with BuildKit where it runs, and otherwise with buildah. See `docs/guides/builds.md`.
+//!
+//! Either tool gets the context as a folder and the base images that this machine has, and returns an archive.
 
+mod buildah;
+mod buildkit;
 mod dockerfile;
+mod job;
 mod workspace;
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
-use std::sync::Arc;
 
 use compile_once::compile_once;
-use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
-use tokio::process::Command;
+use tokio::io::AsyncRead;
 use tokio::sync::mpsc;
 
-use super::name::Name;
-use super::{Images, RegistryAuth, lookup, repository_of, short_name};
+use super::{Images, RegistryAuth, short_name};
 use crate::Error;
+use buildah::Buildah;
+use buildkit::BuildKit;
+use job::{Context, IMAGE_FILE, Job};
 use workspace::Workspace;
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub use dockerfile::DOCKERFILES;
 
-const PROGRAM: &str = "buildctl";
-/// BuildKit's name for the OCI layout with the base images.
-const LAYOUT: &str = "swarmd";
-
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
     #[error(
-        "swarmd builds images with BuildKit, and {0}. Install BuildKit and start buildkitd, or name its address with swarmd \
-         --buildkit-host; or build on another machine and use docker load"
+        "swarmd builds images with BuildKit or buildah, but {0}, and buildah is not installed. Run \"apt install buildah\"; or \
+         build on another machine and use docker load"
     )]
-    NoBuildKit(String),
+    NoBuilder(String),
     #[error("the build context is not usable: {0}")]
     Context(String),
     /// docker-py and other clients recognize Docker's words.
@@ -44,37 +43,55 @@ pub enum BuildError {
     Runtime(#[from] Error),
 }
 
+/// An empty text means the default.
 #[derive(Debug, Default)]
 pub struct BuildOptions {
     pub tags: Vec<String>,
-    /// The path in the context. Empty: `Dockerfile`.
+    /// The path in the context.
     pub dockerfile: String,
     /// The URL of the context. Empty: the context is the archive.
     pub remote: String,
     pub args: BTreeMap<String, String>,
+    pub labels: BTreeMap<String, String>,
+    pub target: String,
     /// Takes all base images from their registries.
     pub pull: bool,
-    /// Further options of BuildKit's Dockerfile frontend, by their names there.
-    pub frontend: BTreeMap<String, String>,
+    pub no_cache: bool,
+    pub cache_from: Vec<String>,
+    /// `host` or `none`.
+    pub network: String,
+    /// Each is `NAME=ADDRESS`.
+    pub extra_hosts: Vec<String>,
+    pub cgroup_parent: String,
+    /// In bytes.
+    pub shm_size: String,
+    /// Each is `NAME=SOFT:HARD`.
+    pub ulimits: Vec<String>,
     /// By the address of the registry.
     pub logins: BTreeMap<String, RegistryAuth>,
 }
 
-/// A handle; all clones share the same folder.
+/// A handle; all clones share the same folders.
 #[derive(Clone)]
 pub struct Builder {
     images: Images,
-    /// The address of `buildkitd`.
-    host: String,
+    buildkit: BuildKit,
+    buildah: Buildah,
     folder: PathBuf,
 }
 
 /// A build whose input is complete.
 pub struct Build {
-    images: Images,
-    command: Command,
-    tags: Vec<String>,
-    workspace: Arc<Workspace>,
+    builder: Builder,
+    tool: Tool,
+    options: BuildOptions,
+    context: Context,
+    workspace: std::sync::Arc<Workspace>,
+}
+
+enum Tool {
+    BuildKit,
+    Buildah,
 }
 
 pub struct Built {
@@ -84,132 +101,61 @@ pub struct Built {
 }
 
 impl Builder {
-    /// Removes what the builds of an earlier process have left.
+    /// Removes what the builds of an earlier process have left. `host` is the address of `buildkitd`.
     pub(crate) async fn open(images: Images, host: &str, data_root: &Path) -> Self {
         let folder = data_root.join("builds");
         let _ = tokio::fs::remove_dir_all(&folder).await;
-        Self { images, host: host.to_owned(), folder }
+        let buildah = Buildah::new(data_root.join("build-cache"));
+        Self { images, buildkit: BuildKit { host: host.to_owned() }, buildah, folder }
     }
 
     #[compile_once]
     pub async fn prepare(
         &self,
-        options: BuildOptions,
+        mut options: BuildOptions,
         context: Box<dyn AsyncRead + Send + Unpin>,
     ) -> Result<Build, BuildError> {
-        if let Some(socket) = self.host.strip_prefix("unix://").filter(|socket| !Path::new(socket).exists()) {
-            return Err(BuildError::NoBuildKit(format!("its socket {socket} does not exist")));
+        let tool = match self.buildkit.obstacle() {
+            None => Tool::BuildKit,
+            Some(_) if Buildah::is_installed() => Tool::Buildah,
+            Some(obstacle) => return Err(BuildError::NoBuilder(obstacle)),
+        };
+        for tag in &mut options.tags {
+            *tag = short_name(&super::parse_tag(tag)?.full()).to_owned();
         }
-        let tags = options.tags.iter().map(|tag| Ok(short_name(&super::parse_tag(tag)?.full()).to_owned()));
-        let tags = tags.collect::<Result<_, Error>>()?;
         let workspace = Workspace::create(&self.folder)?;
         workspace.save_logins(&options.logins)?;
-        let mut frontend = frontend_options(&options);
-        let mut command = Command::new(PROGRAM);
-        command.args(["--addr", &self.host, "build", "--frontend=dockerfile.v0", "--progress=plain"]);
-        command.arg("--output=type=docker").env("DOCKER_CONFIG", workspace.path("logins"));
-        if options.remote.is_empty() {
-            let archive = self.images.store.receive(context).await?;
-            let folder = workspace.unpack(archive, "context").await?;
-            command
-                .args(["context", "dockerfile"].map(|name| format!("--local={name}={}", folder.display())));
-            let text = dockerfile::read(&folder, &options.dockerfile).await?;
-            let names = if options.pull { Vec::new() } else { dockerfile::images(&text, &options.args) };
-            frontend.extend(self.provide_images(&names, &workspace, &mut command).await?);
-        }
-        if frontend.get("force-network-mode").is_some_and(|mode| mode == "host") {
-            command.arg("--allow=network.host");
-        }
-        command.args(frontend.iter().map(|(name, value)| format!("--opt={name}={value}")));
-        Ok(Build { images: self.images.clone(), command, tags, workspace })
+        let context = if options.remote.is_empty() {
+            let folder = workspace.unpack(self.images.store.receive(context).await?, "context").await?;
+            Context::Folder { dockerfile: dockerfile::read(&folder, &options.dockerfile).await?, folder }
+        } else {
+            Context::Remote
+        };
+        Ok(Build { builder: self.clone(), tool, options, context, workspace })
     }
 
-    /// Writes those of the images that this machine has, and returns the options that make BuildKit use them.
-    async fn provide_images(
-        &self,
-        names: &[String],
-        workspace: &Arc<Workspace>,
-        command: &mut Command,
-    ) -> Result<BTreeMap<String, String>, BuildError> {
-        let catalog = self.images.store.catalog().await?;
-        let (mut images, mut options) = (Vec::new(), BTreeMap::new());
-        for name in names {
-            if let (Ok(found), Some(key)) = (lookup::find(&catalog, name), context_name(name)) {
-                options
-                    .insert(format!("context:{key}"), format!("oci-layout://{LAYOUT}@{}", found.image.id()));
-                images.push((found.image, Vec::new()));
-            }
-        }
-        if !images.is_empty() {
-            let archive = workspace.spool(self.images.store.save(&images).await?).await?;
-            let folder = workspace.unpack(archive, "images").await?;
-            command.arg(format!("--oci-layout={LAYOUT}={}", folder.display()));
-        }
-        Ok(options)
+    /// Empties buildah's cache, and returns its size. That of BuildKit has other users too.
+    pub async fn prune(&self) -> Result<u64, Error> {
+        self.buildah.prune().await
     }
-}
-
-fn frontend_options(options: &BuildOptions) -> BTreeMap<String, String> {
-    let pull = if options.pull { "pull" } else { "" };
-    let plain =
-        [("filename", &*options.dockerfile), ("context", &options.remote), ("image-resolve-mode", pull)];
-    let plain = plain.into_iter().filter(|(_, value)| !value.is_empty());
-    let mut all = options.frontend.clone();
-    all.extend(plain.map(|(name, value)| (name.to_owned(), value.to_owned())));
-    all.extend(options.args.iter().map(|(name, value)| (format!("build-arg:{name}"), value.clone())));
-    all
-}
-
-/// The name under which BuildKit looks for a replacement of an image: the short one, without `:latest`.
-fn context_name(image: &str) -> Option<String> {
-    let (full, version) = (Name::parse(image).ok()?.full(), &image[repository_of(image).len()..]);
-    Some(format!("{}{}", short_name(repository_of(&full)), if version == ":latest" { "" } else { version }))
 }
 
 impl Build {
-    /// Sends the lines of BuildKit's progress to `output`. Dropping the future ends the build.
+    /// Sends the lines of the tool's progress to `output`. Dropping the future ends the build.
     #[compile_once]
-    pub async fn run(mut self, output: mpsc::Sender<String>) -> Result<Built, BuildError> {
-        let path = self.workspace.path("image.tar");
-        let file = std::fs::File::create(&path).map_err(Error::io("create", &path))?;
-        self.command.stdin(Stdio::null()).stdout(file).stderr(Stdio::piped()).kill_on_drop(true);
-        let mut child = self.command.spawn().map_err(|error| match error.kind() {
-            ErrorKind::NotFound => {
-                BuildError::NoBuildKit(format!("its client {PROGRAM} is not on swarmd's PATH"))
-            }
-            _ => Error::io("execute", PROGRAM)(error).into(),
-        })?;
-        let (mut lines, mut reason) =
-            (BufReader::new(child.stderr.take().expect("it is a pipe")).split(b'\n'), None);
-        while let Ok(Some(line)) = lines.next_segment().await {
-            let line = String::from_utf8_lossy(&line).into_owned();
-            reason = line.strip_prefix("error: ").map(str::to_owned).or(reason);
-            // The caller may want no output.
-            let _ = output.send(line).await;
+    pub async fn run(self, output: mpsc::Sender<String>) -> Result<Built, BuildError> {
+        let Self { builder, tool, options, context, workspace } = self;
+        let job = Job { images: &builder.images, options: &options, context, workspace, output };
+        match tool {
+            Tool::BuildKit => builder.buildkit.build(&job).await?,
+            Tool::Buildah => builder.buildah.build(&job).await?,
         }
-        let status = child.wait().await.map_err(Error::io("execute", PROGRAM))?;
-        if !status.success() {
-            return Err(BuildError::Failed(
-                reason.unwrap_or_else(|| format!("{PROGRAM} has ended with {status}")),
-            ));
-        }
+        let path = job.workspace.path(IMAGE_FILE);
         let archive = tokio::fs::File::open(&path).await.map_err(Error::io("open", &path))?;
-        let id = self.images.load_one(Box::new(archive)).await?;
-        for tag in &self.tags {
-            self.images.tag(&id, tag).await?;
+        let id = builder.images.load_one(Box::new(archive)).await?;
+        for tag in &options.tags {
+            builder.images.tag(&id, tag).await?;
         }
-        Ok(Built { id, tags: self.tags })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_image_is_replaced_under_its_short_name() {
-        let names =
-            ["docker.io/library/web:latest", "library/web", "web:1", "host:5000/web"].map(context_name);
-        assert_eq!(names.map(Option::unwrap), ["web", "web", "web:1", "host:5000/web"]);
+        Ok(Built { id, tags: options.tags })
     }
 }

@@ -89,6 +89,7 @@ async fn check_unused(images: &[ImageSummary], services: &Services) -> Result<()
     }
     let usage = usage(images, services).await?;
     images.iter().try_for_each(|image| match service_of(image, &usage) {
+        Some(service) if service.is_empty() => Err(Error::ImageHeld { image: image.name().to_owned() }),
         Some(service) => Err(Error::ImageNeeded { image: image.name().to_owned(), service: service.clone() }),
         None => Ok(()),
     })

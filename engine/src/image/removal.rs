@@ -191,6 +191,7 @@ fn lost_names(image: &CatalogEntry, plan: &Plan<'_>) -> Vec<String> {
 fn check_unneeded(name: &str, usage: Result<Usage, Unanswered>) -> Result<(), String> {
     let reason = match usage.map(|mut usage| usage.images.pop_first()) {
         Ok(None) => return Ok(()),
+        Ok(Some((_, service))) if service.is_empty() => "this node holds the image for the swarm".into(),
         Ok(Some((_, service))) => {
             format!("image is being used by service {service}, in its spec or previous spec")
         }

@@ -20,11 +20,13 @@ mod pull_policy;
 mod push;
 mod save;
 mod shared_pulls;
+mod source;
+mod swarm;
 pub(super) mod unpack;
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use containerd_api::Descriptor;
@@ -49,6 +51,7 @@ use super::registry::{Registries, remote};
 use super::{ImageSummary, PullProgress, RegistryAuth, RemoteImage, ResolvedImage, manifest};
 use crate::containerd::lease::{self, Leases};
 use crate::containerd::{Client, failed, or_absent};
+use crate::services::Services;
 use crate::{Error, go_json};
 use shared_pulls::SharedPulls;
 
@@ -76,6 +79,7 @@ struct Shared {
     client: Client,
     snapshotter: String,
     registries: Registries,
+    services: OnceLock<Services>,
     /// Images that are present and unpacked, by their digest.
     infos: Mutex<HashMap<String, Arc<ImageInfo>>>,
     descriptions: Mutex<HashMap<String, Arc<Description>>>,
@@ -93,8 +97,9 @@ impl Store {
         scratch: PathBuf,
     ) -> Result<Self, Error> {
         lease::release_stale(&client).await?;
-        let (infos, descriptions, users) = Default::default();
-        let shared = Shared { client, snapshotter, registries, infos, descriptions, users, scratch };
+        let (services, infos, descriptions, users) = Default::default();
+        let shared =
+            Shared { client, snapshotter, registries, services, infos, descriptions, users, scratch };
         Ok(Self {
             shared: Arc::new(shared),
             pulls: SharedPulls::default(),

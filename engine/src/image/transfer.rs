@@ -23,7 +23,7 @@ pub struct Pulled {
 }
 
 impl Images {
-    /// Asks the registry in any case, and fails if it does not answer.
+    /// Asks the registry in any case, and fails if it does not answer. An image that the swarm holds comes from there.
     #[compile_once]
     pub async fn pull(
         &self,
@@ -33,11 +33,27 @@ impl Images {
     ) -> Result<Pulled, Error> {
         let full = Name::parse(name)?.full();
         let catalog = self.store.catalog().await?;
-        let digest = self.store.pull(name, auth, Requester::User, progress).await?.digest;
+        let digest = match self.services.find_image(&full).await {
+            Some(digest) => self.pull_from_swarm(&full, digest, progress).await?,
+            None => self.store.pull(name, auth, Requester::User, progress).await?.digest,
+        };
         let is_new = !lookup::find(&catalog, &full).is_ok_and(|before| before.image.id() == digest);
         let name = short_name(&full).to_owned();
         self.publish("pull", &name, repository_of(&name));
         Ok(Pulled { name, digest, is_new })
+    }
+
+    async fn pull_from_swarm(
+        &self,
+        name: &str,
+        digest: String,
+        progress: &watch::Sender<PullProgress>,
+    ) -> Result<String, Error> {
+        self.store.pull_from_swarm(&format!("{}@{digest}", repository_of(name)), progress).await?;
+        if !name.contains('@') {
+            self.tag(&digest, name).await?;
+        }
+        Ok(digest)
     }
 
     /// Pushes the image with this tag. A name without a tag means all tags in its repository.

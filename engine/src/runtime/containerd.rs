@@ -40,6 +40,7 @@ use containerd_api::introspection::PluginsRequest;
 use containerd_api::namespaces::{CreateNamespaceRequest, Namespace};
 use lock_map::KeyedLocks;
 use parking_lot::Mutex;
+use proto::requests::Blob;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tonic::Code;
@@ -60,6 +61,7 @@ use crate::health::{HealthCheck, Probed};
 use crate::image::store::{Requester, Store};
 use crate::image::{Images, PullProgress, RegistryAuth, ResolvedImage};
 use crate::logs::{LogQuery, LogStream, Logs};
+use crate::services::Bytes;
 use crate::services::Services;
 use crate::volume::Volumes;
 use control::Control;
@@ -259,6 +261,18 @@ impl Runtime for Containerd {
         progress: &watch::Sender<PullProgress>,
     ) -> Result<ResolvedImage, Error> {
         self.images.pull(image, auth, Requester::Swarm, progress).await
+    }
+
+    async fn pull_from_swarm(
+        &self,
+        image: &str,
+        progress: &watch::Sender<PullProgress>,
+    ) -> Result<ResolvedImage, Error> {
+        self.images.pull_from_swarm(image, progress).await
+    }
+
+    async fn read_blob(&self, blob: &Blob) -> Result<Bytes, Error> {
+        self.images.read_blob(blob).await
     }
 
     async fn create(&self, config: &ContainerConfig) -> Result<(), Error> {

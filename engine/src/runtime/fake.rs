@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use compile_once::async_trait;
 use futures_util::StreamExt;
 use parking_lot::{Mutex, MutexGuard};
+use proto::requests::Blob;
 use tokio::sync::watch;
 
 use super::{ContainerConfig, ContainerState, Controller, Exit, OnExit, Runtime, Signal, Started, Status};
@@ -13,6 +14,7 @@ use crate::Error;
 use crate::health::{HealthCheck, HealthSettings, Probed};
 use crate::image::{PullPhase, PullProgress, RegistryAuth, ResolvedImage};
 use crate::logs::{LogLine, LogQuery, LogStream};
+use crate::services::Bytes;
 
 /// A method of [`Runtime`] that can be made to fail or to hang.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -236,6 +238,18 @@ impl Runtime for Fake {
         self.act(Call::Pull, &subject, |_| Ok(())).await?;
         progress.send_replace(PullProgress { phase: PullPhase::Done, ..PullProgress::default() });
         Ok(resolved)
+    }
+
+    async fn pull_from_swarm(
+        &self,
+        image: &str,
+        progress: &watch::Sender<PullProgress>,
+    ) -> Result<ResolvedImage, Error> {
+        self.pull(image, None, progress).await
+    }
+
+    async fn read_blob(&self, blob: &Blob) -> Result<Bytes, Error> {
+        Err(Error::NoSuchImage { image: blob.image.clone() })
     }
 
     async fn create(&self, config: &ContainerConfig) -> Result<(), Error> {

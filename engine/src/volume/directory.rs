@@ -277,7 +277,7 @@ fn is_done<T>(outcome: io::Result<T>, needless: ErrorKind) -> io::Result<bool> {
 }
 
 /// The bytes of the files in a directory, on its own file system. A file with several names counts once.
-pub(super) fn size_bytes(directory: &Path) -> u64 {
+pub(crate) fn size_bytes(directory: &Path) -> u64 {
     let Ok(device) = directory.metadata().map(|metadata| metadata.dev()) else { return 0 };
     let (mut bytes, mut linked, mut pending) = (0_u64, HashSet::new(), vec![directory.to_owned()]);
     while let Some(directory) = pending.pop() {

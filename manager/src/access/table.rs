@@ -140,6 +140,8 @@ const TABLE: &[Service] = &[
     ("swarm.network.v1.Questions", MANAGERS, &["Relay"]),
     ("swarm.requests.v1.NodeRequests", NODES, &["Watch", "Accept"]),
     ("swarm.requests.v1.NodeRequests", OPERATORS, &["Open"]),
+    ("swarm.image.v1.Images", OPERATORS, &["Push", "List", "Remove"]),
+    ("swarm.image.v1.Images", NODES, &["Find", "Read", "Report"]),
     ("docker.swarmkit.v1.CA", EVERYONE, &["GetRootCACertificate"]),
     ("docker.swarmkit.v1.CA", OPERATORS, &["GetUnlockKey"]),
     ("docker.swarmkit.v1.NodeCA", EVERYONE, &["IssueNodeCertificate", "NodeCertificateStatus"]),

@@ -55,6 +55,7 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         (tables.count(Kind::DataObject) > 0, Capability::Data),
         (tables.count(Kind::VolumePlacement) > 0, Capability::VolumePlacements),
         (tables.count(Kind::Stack) > 0, Capability::Stacks),
+        (tables.count(Kind::SwarmImage) > 0, Capability::SwarmImages),
         (has_policy, Capability::TaskPolicy),
         (tables.ingress_network().is_some(), Capability::PublishedPorts),
         (tables.networks().any(|network| network.spec.is_node_local()), Capability::NodeLocalNetworks),
@@ -95,6 +96,7 @@ fn of_container(task: &Task) -> impl Iterator<Item = Capability> + use<> {
         (seccomp.is_some_and(|seccomp| seccomp.mode != SeccompMode::Default), Capability::Seccomp),
         (privileges.is_some_and(|privileges| privileges.no_new_privileges), Capability::NoNewPrivileges),
         (*open_stdin, Capability::OpenStdin),
+        (task.swarm_image.is_some(), Capability::SwarmImages),
     ])
 }
 

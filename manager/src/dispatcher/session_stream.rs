@@ -1,9 +1,9 @@
-//! The messages of a session: the node as the managers see it, the list of managers, and the root certificate.
+//! The messages of a session: the node as the managers see it, the images that it holds, the list of managers, and the root certificate.
 
 use std::collections::BTreeSet;
 
 use futures_util::Stream;
-use proto::model::{Node, NodeId, NodeState};
+use proto::model::{Holder, Node, NodeId, NodeState};
 use proto::wire::{self, SessionMessage};
 use raft_store::{Commit, Object, Tables};
 use tonic::Status;
@@ -62,7 +62,9 @@ pub fn messages(
 }
 
 fn message(tables: &Tables, session: &Session, node: &Node, managers: &Managers) -> SessionMessage {
-    let mut node = wire::Node::from(node);
+    let held = tables.swarm_images_by_holder(&node.id);
+    let held = held.map(|it| (format!("{}@{}", it.repository, it.id), it.holders[&node.id] == Holder::Has));
+    let (held_images, mut node) = (held.collect(), wire::Node::from(node));
     // The metadata changes with every write to the node, also with those that change nothing for it.
     node.meta = None;
     // The port is a setting of the cluster. Workers look for it in the node.
@@ -72,6 +74,7 @@ fn message(tables: &Tables, session: &Session, node: &Node, managers: &Managers)
         node: Some(node),
         managers: managers.weighted_peers(),
         network_bootstrap_keys: Vec::new(),
+        held_images,
         root_ca: tables.cluster().map(|cluster| cluster.root_ca.cert.clone()).unwrap_or_default(),
     }
 }
@@ -95,6 +98,12 @@ impl PendingChanges for NodeChanged {
         for change in &commit.changes {
             match change.object() {
                 Object::Node(node) => _ = affected.nodes.insert(node.id.clone()),
+                Object::SwarmImage(image) => {
+                    affected.nodes.extend(image.holders.keys().cloned());
+                    if let Some(Object::SwarmImage(before)) = &change.before {
+                        affected.nodes.extend(before.holders.keys().cloned());
+                    }
+                }
                 Object::Cluster(_) => affected.all = true,
                 _ => {}
             }

@@ -27,6 +27,7 @@ struct Needs<'a> {
     volumes: HashMap<String, &'a str>,
     /// Names with a slot, as the texts around its number.
     slot_volumes: Vec<(Vec<String>, &'a str)>,
+    /// The name is empty for an image that the node only holds for the swarm.
     images: HashMap<String, &'a str>,
 }
 
@@ -63,6 +64,9 @@ impl<'a> Needs<'a> {
             if let Some(service) = view.service(&task.service) {
                 needs.add(view, node, task, service.name());
             }
+        }
+        for image in view.swarm_images_by_holder(node) {
+            needs.images.entry(image.id.to_string()).or_insert("");
         }
         needs
     }
@@ -116,6 +120,7 @@ fn future_task(service: &Service, spec: &ServiceSpec) -> Task {
         generic_resources: Vec::new(),
         job_iteration: 0,
         network_owner: None,
+        swarm_image: None,
     }
 }
 

@@ -11,9 +11,9 @@ use futures_util::stream::{self, BoxStream, FuturesUnordered};
 use futures_util::{FutureExt as _, StreamExt as _};
 use proto::capabilities::Capability;
 use proto::model::{Node, NodeId, NodeState, id};
-use proto::requests::Chunk;
 use proto::requests::node_request::Kind;
 use proto::requests::node_requests_client::NodeRequestsClient;
+use proto::requests::{Blob, BlobTunnel, Chunk};
 use proto::tunnel::MAX_CHUNK_BYTES;
 use raft_store::{Store, Tables};
 use tokio::sync::oneshot;
@@ -78,37 +78,54 @@ impl Tunnels {
         mut from_operator: Streaming<Chunk>,
         is_relayed: bool,
     ) -> Result<Chunks, Status> {
-        let id = NodeId::from(target(&mut from_operator).await?);
+        let Chunk { target, blob, .. } = first_chunk(&mut from_operator).await?;
+        let id = NodeId::from(target);
         let node = self.store.view().node(&id).cloned().ok_or_else(|| Error::not_found("node", &id))?;
         let unable = |reason| Status::unimplemented(format!("cannot reach node {}: {reason}", node.name()));
         node.require(Capability::Tunnels).map_err(unable)?;
-        let reaching = async { if is_relayed { self.ask_here(&id).await } else { self.reach(&id).await } };
-        let end = self.stop.run_until_cancelled(reaching).await.ok_or_else(stopping)?;
-        let end = end.map_err(|why| explain(&self.store.view(), &node, why, is_relayed))?;
+        let end = self.connect(&node, blob.as_ref(), is_relayed).await?;
         // If the node has gone already, its chunks say so.
         let _ = end.to_node.send(self.forward(from_operator, "the client".into(), None));
         Ok(self.forward(end.from_node, format!("node {}", node.name()), end.held))
     }
 
+    /// Returns the bytes of a blob that the node has.
+    pub async fn read(&self, id: &NodeId, blob: &Blob) -> Result<Chunks, Status> {
+        let node = self.store.view().node(id).cloned().ok_or_else(|| Error::not_found("node", id))?;
+        let NodeEnd { from_node, to_node, held } = self.connect(&node, Some(blob), false).await?;
+        // Nothing is sent to the node, but its call would end with that direction.
+        Ok(self.forward(from_node, format!("node {}", node.name()), Some(Box::new((to_node, held)))))
+    }
+
     /// Returns the chunks from the operator.
     pub async fn accept(&self, node: &NodeId, mut from_node: Streaming<Chunk>) -> Result<Chunks, Status> {
         let unknown = || Status::not_found("no client waits for this tunnel");
-        let operator = self.pending.take(node, &target(&mut from_node).await?).ok_or_else(unknown)?;
+        let operator =
+            self.pending.take(node, &first_chunk(&mut from_node).await?.target).ok_or_else(unknown)?;
         let (to_node, chunks) = later();
         operator.send(NodeEnd { from_node, to_node, held: None }).map_err(|_| unknown())?;
         Ok(chunks)
     }
 
+    /// Without a `blob`, the tunnel leads to the node's Engine API.
+    async fn connect(&self, node: &Node, blob: Option<&Blob>, is_relayed: bool) -> Result<NodeEnd, Status> {
+        let id = &node.id;
+        let reaching =
+            async { if is_relayed { self.ask_here(id, blob).await } else { self.reach(id, blob).await } };
+        let end = self.stop.run_until_cancelled(reaching).await.ok_or_else(stopping)?;
+        end.map_err(|why| explain(&self.store.view(), node, why, is_relayed))
+    }
+
     /// Waits for a node that may be between two managers, but not for one that is known to be away.
-    async fn reach(&self, node: &NodeId) -> Result<NodeEnd, Unanswered> {
+    async fn reach(&self, node: &NodeId, blob: Option<&Blob>) -> Result<NodeEnd, Unanswered> {
         let may_come = || {
             let state = self.store.view().node(node).map(|node| node.status.state);
             matches!(state, Some(NodeState::Ready | NodeState::Unknown))
         };
         let trying = async {
             loop {
-                let end = match self.ask_here(node).await {
-                    Err(Unanswered::NotConnected | Unanswered::TimedOut) => self.ask_others(node).await,
+                let end = match self.ask_here(node, blob).await {
+                    Err(Unanswered::NotConnected | Unanswered::TimedOut) => self.ask_others(node, blob).await,
                     end => end,
                 };
                 if matches!(end, Ok(_) | Err(Unanswered::Busy)) || !may_come() {
@@ -121,13 +138,17 @@ impl Tunnels {
         timeout(OPEN_TIMEOUT, trying).await.unwrap_or(Err(Unanswered::TimedOut))
     }
 
-    async fn ask_here(&self, node: &NodeId) -> Result<NodeEnd, Unanswered> {
+    async fn ask_here(&self, node: &NodeId, blob: Option<&Blob>) -> Result<NodeEnd, Unanswered> {
         let (id, (operator, accepted)) = (id::encode(rand::random()), oneshot::channel());
         let ticket = self.pending.insert(node, &id, operator);
         if self.pending.count(node) > MAX_OF_NODE {
             return Err(Unanswered::Busy);
         }
-        let ended = self.registry.send(node, Kind::Tunnel(id))?;
+        let request = match blob {
+            Some(blob) => Kind::Blob(BlobTunnel { id, blob: Some(blob.clone()) }),
+            None => Kind::Tunnel(id),
+        };
+        let ended = self.registry.send(node, request)?;
         match timeout(ACCEPT_TIMEOUT, ended.run_until_cancelled(accepted)).await {
             Ok(Some(Ok(end))) => Ok(NodeEnd { held: Some(Box::new(ticket)), ..end }),
             Ok(_) => Err(Unanswered::NotConnected),
@@ -136,9 +157,10 @@ impl Tunnels {
     }
 
     /// No manager knows which of the others has the stream of a node, so all are asked at once.
-    async fn ask_others(&self, node: &NodeId) -> Result<NodeEnd, Unanswered> {
+    async fn ask_others(&self, node: &NodeId, blob: Option<&Blob>) -> Result<NodeEnd, Unanswered> {
         let others = Managers::of(&self.store).other_addrs(&self.own);
-        let calls = others.iter().map(|addr| relay(self.connections.channel(addr), node.to_string()).boxed());
+        let first = Chunk { target: node.to_string(), blob: blob.cloned(), ..Chunk::default() };
+        let calls = others.iter().map(|addr| relay(self.connections.channel(addr), first.clone()).boxed());
         let mut calls = FuturesUnordered::from_iter(calls);
         while let Some(answer) = calls.next().await {
             match answer {
@@ -170,21 +192,20 @@ impl Tunnels {
     }
 }
 
-/// Reads the first chunk of a call.
-async fn target(chunks: &mut Streaming<Chunk>) -> Result<String, Status> {
+async fn first_chunk(chunks: &mut Streaming<Chunk>) -> Result<Chunk, Status> {
     let late = |_| Status::deadline_exceeded("the first chunk has not arrived");
     match timeout(OPEN_TIMEOUT, chunks.message()).await.map_err(late)?? {
-        Some(Chunk { target, data, end: false }) if data.is_empty() && target.len() <= MAX_TARGET_BYTES => {
-            Ok(target)
+        Some(first) if !first.end && first.data.is_empty() && first.target.len() <= MAX_TARGET_BYTES => {
+            Ok(first)
         }
         _ => Err(Status::invalid_argument("the first chunk must have an id as its target, and nothing else")),
     }
 }
 
 /// The operator's chunks go only to the manager whose node accepts.
-async fn relay(manager: Channel, node: String) -> Result<NodeEnd, Status> {
+async fn relay(manager: Channel, first: Chunk) -> Result<NodeEnd, Status> {
     let (to_node, chunks) = later();
-    let first = stream::iter([Chunk { target: node, ..Chunk::default() }]);
+    let first = stream::iter([first]);
     let chunks: BoxStream<'static, Chunk> = first.chain(chunks.filter_map(|chunk| ready(chunk.ok()))).boxed();
     let mut request = Request::new(chunks);
     request.metadata_mut().insert(RELAYED, MetadataValue::from_static("1"));

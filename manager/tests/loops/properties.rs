@@ -149,6 +149,7 @@ async fn build(given: &Given) -> World {
                 generic_resources: Default::default(),
                 job_iteration: 0,
                 network_owner: None,
+                swarm_image: None,
             })
             .await;
     }

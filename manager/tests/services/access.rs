@@ -70,6 +70,9 @@ fn workers_may_call_only_the_services_for_nodes() {
         ".Questions/Answer",
         ".NodeRequests/Watch",
         ".NodeRequests/Accept",
+        ".Images/Find",
+        ".Images/Read",
+        ".Images/Report",
     ];
     for path in paths() {
         let open = rule(&path).unwrap().callers.contains(Callers::of(Role::Worker));

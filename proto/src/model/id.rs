@@ -79,6 +79,8 @@ ids! {
     ContainerId,
     /// One version of a secret or config.
     DataId,
+    /// `sha256:…`
+    ImageDigest,
     KeyringId,
     NetworkId,
     NodeId,

@@ -28,6 +28,16 @@ impl ImageReference {
     pub fn with_digest(&self, digest: &str) -> Self {
         Self { tag: None, digest: Some(digest.to_owned()), ..self.clone() }
     }
+
+    /// The registry and the repository.
+    pub fn without_tag(&self) -> String {
+        format!("{}/{}", self.registry, self.repository)
+    }
+
+    /// The full name without a digest.
+    pub fn with_tag(&self) -> String {
+        format!("{}:{}", self.without_tag(), self.tag.as_deref().unwrap_or("latest"))
+    }
 }
 
 impl FromStr for ImageReference {

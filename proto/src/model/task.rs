@@ -35,6 +35,8 @@ pub struct Task {
     pub generic_resources: Vec<GenericResource>,
     /// The task whose network namespace this one joins. Set by the scheduler.
     pub network_owner: Option<TaskId>,
+    /// Set if the swarm holds the image, so that no registry is asked for it.
+    pub swarm_image: Option<super::ImageDigest>,
 }
 
 impl Task {

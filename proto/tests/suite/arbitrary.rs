@@ -9,6 +9,7 @@ mod node;
 mod part;
 mod service;
 mod stack;
+mod swarm_image;
 mod task;
 
 pub use cluster::cluster;
@@ -18,4 +19,5 @@ pub use network::network;
 pub use node::node;
 pub use service::service;
 pub use stack::{revision, stack};
+pub use swarm_image::swarm_image;
 pub use task::task;

@@ -68,6 +68,11 @@ proptest! {
     }
 
     #[test]
+    fn images_come_back(image in arbitrary::swarm_image()) {
+        comes_back::<proto::image::SwarmImage, _>(image);
+    }
+
+    #[test]
     fn stacks_come_back(stack in arbitrary::stack(), revision in arbitrary::revision()) {
         comes_back::<proto::stack::Stack, _>(stack);
         comes_back::<proto::stack::Revision, _>(revision);

@@ -8,8 +8,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use proto::model::{
-    Cluster, ClusterId, DataId, DataObject, Keyring, KeyringId, Meta, Network, NetworkId, Node, NodeId,
-    Revision, RevisionId, Service, ServiceId, Stack, StackName, Task, TaskId, VolumeName, VolumePlacement,
+    Cluster, ClusterId, DataId, DataObject, ImageDigest, Keyring, KeyringId, Meta, Network, NetworkId, Node,
+    NodeId, Revision, RevisionId, Service, ServiceId, Stack, StackName, SwarmImage, Task, TaskId, VolumeName,
+    VolumePlacement,
 };
 
 /// Passes the kinds of objects to the macro `$generate`: the type of the objects, the type of their ids, and the name
@@ -26,6 +27,7 @@ macro_rules! for_all_kinds {
             Keyring, KeyringId, keyrings;
             DataObject, DataId, data_objects;
             VolumePlacement, VolumeName, volume_placements;
+            SwarmImage, ImageDigest, swarm_images;
             Revision, RevisionId, revisions;
             Stack, StackName, stacks;
             Service, ServiceId, services;
@@ -178,6 +180,7 @@ impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::DataObject => f.write_str("secret or config"),
+            Self::SwarmImage => f.write_str("image"),
             Self::VolumePlacement => f.write_str("placement of volume"),
             _ => f.write_str(&format!("{self:?}").to_lowercase()),
         }

@@ -26,9 +26,9 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use ipnet::IpNet;
 use proto::model::{
-    Cluster, ContainerAttachment, ContainerId, Keyring, KeyringId, Network, NetworkId, Node, NodeId, Port,
-    PublishMode, Revision, RevisionId, Service, ServiceId, Slot, Stack, StackName, Task, TaskId, Text,
-    VolumeName, VolumePlacement,
+    Cluster, ContainerAttachment, ContainerId, ImageDigest, Keyring, KeyringId, Network, NetworkId, Node,
+    NodeId, Port, PublishMode, Revision, RevisionId, Service, ServiceId, Slot, Stack, StackName, SwarmImage,
+    Task, TaskId, Text, VolumeName, VolumePlacement,
 };
 
 use self::addresses::Addresses;
@@ -70,6 +70,8 @@ pub struct Tables {
     services_by_network: Index<NetworkId, ServiceId>,
     /// By the name of the service that they depend on, or whose network namespace they join.
     dependents: Index<Text, ServiceId>,
+    images_by_tag: Index<Text, ImageDigest>,
+    images_by_holder: Index<NodeId, ImageDigest>,
     tasks_by_service: Index<ServiceId, (Slot, TaskId)>,
     tasks_by_node: Index<NodeId, TaskId>,
     tasks_by_network: Index<NetworkId, TaskId>,
@@ -155,6 +157,33 @@ impl Tables {
 
     pub fn revision(&self, id: &RevisionId) -> Option<&Arc<Revision>> {
         self.objects.revisions.get(id)
+    }
+
+    pub fn revisions(&self) -> impl Iterator<Item = &Arc<Revision>> {
+        self.objects.revisions.values()
+    }
+
+    pub fn swarm_image(&self, id: &ImageDigest) -> Option<&Arc<SwarmImage>> {
+        self.objects.swarm_images.get(id)
+    }
+
+    pub fn swarm_images(&self) -> impl Iterator<Item = &Arc<SwarmImage>> {
+        self.objects.swarm_images.values()
+    }
+
+    /// `tag` is a full name. There are several images only if two managers have added the name at the same time.
+    pub fn swarm_images_by_tag<'a>(
+        &'a self,
+        tag: &str,
+    ) -> impl Iterator<Item = &'a Arc<SwarmImage>> + use<'a> {
+        self.images_by_tag.get(&tag.into()).into_iter().flatten().filter_map(|id| self.swarm_image(id))
+    }
+
+    pub fn swarm_images_by_holder<'a>(
+        &'a self,
+        node: &NodeId,
+    ) -> impl Iterator<Item = &'a Arc<SwarmImage>> + use<'a> {
+        self.images_by_holder.get(node).into_iter().flatten().filter_map(|id| self.swarm_image(id))
     }
 
     /// The services that depend on the service with this name, or join its network namespace.

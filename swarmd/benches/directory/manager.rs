@@ -273,5 +273,6 @@ fn task(id: &str, address: usize, node: usize, of: usize) -> Task {
         generic_resources: Default::default(),
         job_iteration: 0,
         network_owner: None,
+        swarm_image: None,
     }
 }

@@ -110,7 +110,7 @@ routes! {
         DELETE "/images/{name..}"            => images::remove(engine, name, request).await;
         POST   "/commit"                     => commit::commit(engine, request).await;
         POST   "/build"                      => build::build(engine, request).await;
-        POST   "/build/prune"                => Ok(build::prune());
+        POST   "/build/prune"                => build::prune(engine, &request).await;
 
         GET    "/volumes"             tunnel => volumes::list(engine, request).await;
         POST   "/volumes/create"             => volumes::create(engine, request).await;

@@ -9,6 +9,7 @@ mod containers;
 mod departure;
 mod directory;
 mod drain_requests;
+mod held_images;
 mod registered_routes;
 mod requests;
 mod status_reporter;
@@ -21,7 +22,7 @@ use std::time::Duration;
 
 use engine::network::{DirectoryError, Networks, Underlay};
 use engine::services::Services;
-use futures_util::TryFutureExt;
+use futures_util::{FutureExt as _, TryFutureExt};
 use proto::model::{ContainerAttachment, DEFAULT_VXLAN_PORT, MTU_LABEL, Node, SHUTDOWN_LABEL, TlsInfo};
 use proto::wire::dispatcher_client::DispatcherClient;
 use proto::wire::{AssignmentsRequest, HeartbeatRequest, SessionMessage, SessionRequest};
@@ -127,6 +128,7 @@ pub(crate) struct SessionContext {
     pub tunnel_address: TunnelAddressMonitor,
     pub statuses: TaskStatuses,
     pub instructions: mpsc::Sender<Instruction>,
+    pub containers: engine::Containers,
     pub networks: Networks,
     pub services: Services,
     pub draining: DrainingTasks,
@@ -155,6 +157,7 @@ pub(super) struct Session<'a> {
     channel: Channel,
     /// The containers that the managers have attached to networks on this node.
     containers: watch::Sender<Vec<Arc<ContainerAttachment>>>,
+    held_images: watch::Sender<held_images::Held>,
 }
 
 impl<'a> Session<'a> {
@@ -216,6 +219,7 @@ impl<'a> Session<'a> {
             dispatcher,
             channel,
             containers,
+            held_images: watch::Sender::new(first.held_images.clone()),
         };
         Ok((session, first))
     }
@@ -234,10 +238,16 @@ impl<'a> Session<'a> {
             dispatcher,
             channel,
             containers,
+            held_images,
         } = self;
-        let _connected = context.services.connect(Arc::new(usage::Client::new(channel.clone(), &id)));
+        // Logs, tunnels and images have a connection of their own, so that their data cannot delay a heartbeat. It opens at its
+        // first use.
+        let transfers = context.dial.channel(&dialed);
+        let _connected =
+            context.services.connect(Arc::new(usage::Client::new(channel.clone(), transfers.clone(), &id)));
         let networks = &context.networks;
-        let messages = follow_session(&mut stream, &containers, on_message);
+        let messages = follow_session(&mut stream, &containers, &held_images, on_message);
+        let images = held_images::keep(&context.containers, channel.clone(), held_images.subscribe()).map(Ok);
         let heartbeats = send_heartbeats(dispatcher.clone(), &id);
         let assignments = follow_assignments(context, dispatcher.clone(), &id);
         let statuses = status_reporter::report(&context.statuses, dispatcher, &id);
@@ -248,7 +258,7 @@ impl<'a> Session<'a> {
         let drains = async { Ok(drain_requests::serve(&context.draining, channel.clone(), &id).await) };
         let manager_of_claims = Arc::new(SessionManager::new(channel.clone(), &id));
         let claims = async { Ok(networks.claims().serve(manager_of_claims, containers.subscribe()).await) };
-        let requests = Box::pin(requests::serve(context, &dialed, channel.clone(), &id)).err_into();
+        let requests = Box::pin(requests::serve(context, transfers, channel.clone(), &id)).err_into();
         let address_change = context.tunnel_address.until_changed(&manager, tunnel_end).err_into();
         let renewal = async {
             if tls.changed().await.is_err() {
@@ -259,7 +269,8 @@ impl<'a> Session<'a> {
         };
         let network =
             async { tokio::try_join!(directory, confirmations, keys, ports, drains, claims, address_change) };
-        let others = async { tokio::try_join!(requests, renewal, routes.until_new(&context.route_reports)) };
+        let others =
+            async { tokio::try_join!(requests, images, renewal, routes.until_new(&context.route_reports)) };
         tokio::try_join!(messages, heartbeats, assignments, statuses, network, others)
             .map(|(never, ..)| never)
     }
@@ -305,6 +316,7 @@ pub(super) fn node(message: &SessionMessage) -> Result<Node, Error> {
 async fn follow_session(
     stream: &mut Streaming<SessionMessage>,
     containers: &watch::Sender<Vec<Arc<ContainerAttachment>>>,
+    held_images: &watch::Sender<held_images::Held>,
     mut on_message: impl FnMut(SessionMessage),
 ) -> Result<Infallible, Error> {
     loop {
@@ -313,6 +325,9 @@ async fn follow_session(
             && node.containers != *containers.borrow()
         {
             containers.send_replace(node.containers);
+        }
+        if message.held_images != *held_images.borrow() {
+            held_images.send_replace(message.held_images.clone());
         }
         on_message(message);
     }

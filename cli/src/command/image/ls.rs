@@ -22,10 +22,16 @@ pub struct Ls {
     filters: Filters,
     #[command(flatten)]
     format: ListFormat,
+    /// List the images that the swarm holds
+    #[arg(long, conflicts_with = "filter")]
+    swarm: bool,
 }
 
 impl Ls {
     pub async fn run(self, client: &Client) -> Result<()> {
+        if self.swarm {
+            return super::swarm::print(client, &self.format).await;
+        }
         let mut images = client.node().list_images(ListImagesRequest {}).await.answer()?.images;
         // Only the Engine API knows the labels and the patterns.
         if let Some(filters) = self.filters.parameter() {
@@ -45,7 +51,7 @@ fn is_listed(image: &Image, listed: &Summary, by_name: bool) -> bool {
     listed.id == image.digest && (!by_name || image.name.contains('@') || has_tag())
 }
 
-fn without_hub(name: &str) -> &str {
+pub(super) fn without_hub(name: &str) -> &str {
     name.strip_prefix("docker.io/").map_or(name, |name| name.strip_prefix("library/").unwrap_or(name))
 }
 

@@ -7,7 +7,7 @@ use clap::Args;
 use console::Term;
 use docker_json::answer::image::Message;
 
-use crate::client::engine_api::EngineApi;
+use crate::client::engine_api::{EngineApi, Request};
 use crate::input::registry_auth;
 use crate::output::warning::warn;
 use crate::{image_name, units};
@@ -35,11 +35,15 @@ impl Pull {
 pub async fn pull(api: &EngineApi, image: &str, platform: Option<&str>, output: Option<Term>) -> Result<()> {
     let (repository, version) = image_name::split(image);
     let request = api.post(&["images", "create"]).query("fromImage", repository).query("tag", version);
-    let mut request = request.optional("platform", platform);
+    transfer(request.optional("platform", platform), image, output).await
+}
+
+/// Sends the request for a pull or a push.
+pub(super) async fn transfer(mut request: Request<'_>, image: &str, output: Option<Term>) -> Result<()> {
     match registry_auth::find(image) {
         Ok(Some(login)) => request = request.header("X-Registry-Auth", &login),
         Ok(None) => {}
-        Err(error) => warn(format!("pulling without a login: {error:#}")),
+        Err(error) => warn(format!("continuing without a login: {error:#}")),
     }
     let mut progress = output.map(|output| Progress { output, has_counter: false });
     let show = |message: Message| {

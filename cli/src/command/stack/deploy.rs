@@ -1,16 +1,13 @@
 //! `stack deploy` and `stack diff`, which sends the same request as a dry run.
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
 use clap::Args;
 use compose::Project;
-use futures_util::{StreamExt as _, stream};
 use proto::model::RolloutState;
 use proto::stack::{DeployStackRequest, Effect, RolloutResponse};
-use proto::wire::TaskSpec;
 
 use super::changes;
+use super::images::{self, Building};
 use crate::client::refusal::Refusal;
 use crate::client::{Client, idempotent};
 use crate::command::service::image::ImageOptions;
@@ -20,9 +17,6 @@ use crate::output::warning::{note, warn};
 use crate::progress::{WaitOptions, rollout};
 use crate::translate::{self, Translation};
 
-/// The number of images whose digests are looked up at a time.
-const CONCURRENT_LOOKUPS: usize = 8;
-
 #[derive(Debug, Args)]
 struct Source {
     #[command(flatten)]
@@ -30,6 +24,9 @@ struct Source {
     /// Remove the services, networks, secrets and configs that the project no longer has
     #[arg(long)]
     prune: bool,
+    /// Build no images; use those that the swarm or their registries have
+    #[arg(long)]
+    no_build: bool,
     #[command(flatten)]
     images: ImageOptions,
 }
@@ -41,6 +38,9 @@ pub struct Deploy {
     /// Roll the whole stack back if a service fails
     #[arg(long)]
     atomic: bool,
+    /// Build the images even if their files have not changed
+    #[arg(long, conflicts_with = "no_build")]
+    build: bool,
     #[command(flatten)]
     wait_options: WaitOptions,
 }
@@ -56,7 +56,9 @@ pub struct Diff {
 
 impl Deploy {
     pub async fn run(self, host: &str) -> Result<()> {
-        let (client, project, Translation { request, decisions }) = self.source.prepare(host).await?;
+        let building = Building::Real { is_forced: self.build, is_quiet: self.wait_options.is_quiet() };
+        let (client, project, Translation { request, decisions, .. }) =
+            self.source.prepare(host, building).await?;
         let name = &request.name;
         if rollout::find(&client, name).await?.is_some_and(|it| it.rollout.state == RolloutState::Removing) {
             note(format_args!("waiting until stack {name} is removed"));
@@ -75,7 +77,8 @@ impl Deploy {
 
 impl Diff {
     pub async fn run(self, host: &str) -> Result<()> {
-        let (client, project, Translation { request, decisions }) = self.source.prepare(host).await?;
+        let (client, project, Translation { request, decisions, .. }) =
+            self.source.prepare(host, Building::DryRun).await?;
         let answer = send(&client, &project, DeployStackRequest { dry_run: true, ..request }).await?;
         decisions.iter().try_for_each(|line| try_println!("{line}"))?;
         if answer.changes.is_empty() {
@@ -88,49 +91,20 @@ impl Diff {
 
 impl Source {
     /// An error in the project needs no daemon to be found.
-    async fn prepare(self, host: &str) -> Result<(Client, Project, Translation)> {
+    async fn prepare(self, host: &str, building: Building) -> Result<(Client, Project, Translation)> {
         let project = self.files.load()?;
-        let mut translation = translate::translate(&project, &mut warn)?;
+        let mut translation = translate::translate(&project, !self.no_build, &mut warn)?;
         translation.request.prune = self.prune;
         let client = Client::connect(host).await?;
+        let built = Box::pin(images::build(&client, &translation.builds, building)).await?;
         let services = translation.request.spec.iter_mut().flat_map(|spec| &mut spec.services);
         let keys = project.root().entries("services");
         let tasks = services.zip(keys).filter_map(|(service, (_, node))| {
             Some((service.spec.as_mut()?.task.as_mut()?, node.text_of("pull_policy") != Some("never")))
         });
-        resolve_images(&client, self.images, tasks.collect()).await?;
+        images::resolve(&client, self.images, &built, tasks.collect()).await?;
         Ok((client, project, translation))
     }
-}
-
-/// Looks up each image once. Each task comes with whether its registry may be asked.
-async fn resolve_images(
-    client: &Client,
-    options: ImageOptions,
-    tasks: Vec<(&mut TaskSpec, bool)>,
-) -> Result<()> {
-    let mut users = BTreeMap::<_, Vec<_>>::new();
-    for (task, may_ask) in tasks {
-        users.entry((task.container_mut().image.clone(), may_ask)).or_default().push(task);
-    }
-    let resolve = async |((_, may_ask), mut tasks): ((String, bool), Vec<&mut TaskSpec>)| {
-        let container = tasks[0].container_mut();
-        options.set_login(container)?;
-        let login = container.pull_options.clone();
-        let resolved = if may_ask { Some(options.resolve(client, container, "").await) } else { None };
-        for task in tasks {
-            task.container_mut().pull_options.clone_from(&login);
-            let chosen = std::mem::take(&mut task.placement.get_or_insert_default().platforms);
-            resolved.iter().for_each(|resolved| resolved.apply(task));
-            if !chosen.is_empty() {
-                task.placement.get_or_insert_default().platforms = chosen;
-            }
-        }
-        resolved.into_iter().for_each(|resolved| resolved.show_warning());
-        Ok(())
-    };
-    let results = stream::iter(users).map(resolve).buffered(CONCURRENT_LOOKUPS);
-    results.collect::<Vec<Result<()>>>().await.into_iter().collect()
 }
 
 async fn send(client: &Client, project: &Project, request: DeployStackRequest) -> Result<RolloutResponse> {

@@ -1,7 +1,7 @@
-//! Users build images with Docker's clients and its SDK for Python. `buildctl.py` stands in for BuildKit.
+//! Users build images with Docker's clients and its SDK for Python. buildah is real, and `buildctl.py` stands in for BuildKit.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Lines, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
@@ -18,6 +18,59 @@ assert image.tags == ['of-python:latest'], image.tags
 ";
 
 #[test]
+fn buildah_builds_a_real_dockerfile() {
+    let lab = Lab::new("builds with buildah", 1);
+    let (host, client) = (lab.host(1), &clients().pop().unwrap());
+    host.start();
+    host.sh("docker pull $IMG; docker tag $IMG local.invalid/base").ok();
+    let dockerfile = format!(
+        "FROM {} AS tools
+         ARG WORD
+         COPY greeting /
+         RUN echo $(cat /greeting) $WORD $VERSION $(grep -c db /etc/hosts) >/result
+         FROM local.invalid/base
+         COPY --from=tools /result /
+         HEALTHCHECK CMD true
+         CMD cat /result",
+        lab.image("web:2")
+    );
+    let (app, flags) = (
+        context(&lab, "app", &dockerfile),
+        "-t app --build-arg WORD=a,b --label b=c --add-host db:192.0.2.1",
+    );
+    let before = host.kernel_state();
+
+    assert!(build(host, client, flags, &app).ok().ends_with("Successfully tagged app:latest"));
+
+    assert_eq!(host.kernel_state(), before);
+    assert_eq!(host.sh("docker run --rm --network none app").ok(), "hello a,b 2 1");
+    let image = host.request("GET /images/app/json", "").1;
+    assert_eq!([&image["Config"]["Labels"]["b"], &image["Config"]["Healthcheck"]["Test"][1]], ["c", "true"]);
+    assert_eq!(image["Id"], build(host, client, &format!("--quiet {flags}"), &app).ok());
+    let pinned = format!(
+        "FROM local.invalid/base@{}\nRUN echo no compiler; exit 3",
+        host.sh("docker inspect -f {{.Id}} $IMG").ok()
+    );
+    let failed = build(host, client, "", &context(&lab, "broken", &pinned));
+    assert!(failed.stdout.contains("\nno compiler") && failed.stderr.contains("exit status 3"), "{failed}");
+
+    let is_sleeping = || run("pgrep", &["-f", &format!("^sleep {}d", host.pid())]).succeeded();
+    let endless = context(
+        &lab,
+        "endless",
+        &format!("FROM local.invalid/base\nRUN echo started; exec sleep {}d", host.pid()),
+    );
+    let mut lines = start_build(host, &endless);
+    assert!(lines.any(|line| line.unwrap().contains("\"started")));
+    wait("the step to run", TIMEOUT, || is_sleeping().then_some(()).ok_or("no process"));
+    drop(lines);
+    wait("the step to end with its client", TIMEOUT, || (!is_sleeping()).then_some(()).ok_or("it runs"));
+
+    assert!(host.request("POST /build/prune", "").1["SpaceReclaimed"].as_u64() > Some(0));
+    assert!(!host.data_root().join("build-cache").exists());
+}
+
+#[test]
 fn images_are_built_if_buildkit_is_there() {
     let lab = Lab::new("builds", 1);
     let (host, programs, socket) =
@@ -29,11 +82,6 @@ fn images_are_built_if_buildkit_is_there() {
     fs::set_permissions(programs.join("buildctl"), fs::Permissions::from_mode(0o755)).unwrap();
     let (clients, app) = (clients(), context(&lab, "app", "FROM base\nCOPY . /context"));
     host.wait_ready();
-    let refused = build(host, &clients[0], "", &app).stderr;
-    assert!(
-        refused.contains("buildkitd.sock does not exist") && refused.contains("docker load"),
-        "{refused}"
-    );
 
     let _buildkitd = UnixListener::bind(socket).unwrap();
     host.sh_with(&clients[0], "docker pull $IMG").ok();
@@ -94,14 +142,19 @@ fn an_image_is_built_from_one_of_this_machine(host: &Host, client: &str, context
     assert_eq!(image["Id"], build(host, client, &format!("--quiet {flags}"), context).ok());
 }
 
-fn a_build_ends_with_its_client(host: &Host, context: &Path) {
+/// Dropping the lines of the answer disconnects the client.
+fn start_build(host: &Host, context: &Path) -> Lines<impl BufRead + use<>> {
     let file = context.with_extension("tar");
     run("tar", &["-cf", &file.display().to_string(), "-C", &context.display().to_string(), "."]).ok();
     let archive = fs::read(file).unwrap();
     let mut client =
         host.send_to_api(&format!("POST /build HTTP/1.1\r\nContent-Length: {}\r\n\r\n", archive.len()));
     client.write_all(&archive).unwrap();
-    let mut lines = BufReader::new(client).lines();
+    BufReader::new(client).lines()
+}
+
+fn a_build_ends_with_its_client(host: &Host, context: &Path) {
+    let mut lines = start_build(host, context);
     assert!(lines.any(|line| line.unwrap().contains("#1 [internal]")));
     assert_eq!(host.processes("buildctl").len(), 1);
     drop(lines);

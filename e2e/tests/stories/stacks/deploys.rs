@@ -91,7 +91,7 @@ pub fn a_printed_project_is_deployed_also_right_after_its_removal(lab: &Lab) {
     wait_page("version=1", || lab.host(2).sh("curl -sS 192.168.77.11:8103"));
     assert_eq!(project.history(), ["1 Deployed deploy"]);
     project.remove();
-    assert_eq!(lab.host(1).sh("swarmctl stack rm printed").refused(), "Error: no such stack: printed");
+    lab.host(1).sh("swarmctl stack rm printed").fails("stack \"printed\" was not found");
     assert!(lab.host(1).networks().iter().all(|network| network.name != "printed_default"));
 }
 

@@ -1,11 +1,12 @@
 //! Finds the images that a Dockerfile names.
 //!
-//! BuildKit reads the file itself and reports its mistakes. An image that is overlooked here comes from its registry.
+//! The builder reads the file itself and reports its mistakes. An image that is overlooked here comes from its registry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use super::{BuildError, context_name};
+use super::BuildError;
+use crate::image::name::{Name, repository_of, short_name};
 
 /// BuildKit refuses larger files.
 const MAX_BYTES: u64 = 16 << 20;
@@ -60,6 +61,12 @@ pub fn images(text: &str, args: &Variables) -> Vec<String> {
         name.parse::<usize>().is_err() && context_name(name).is_some_and(|name| !stages.contains(&name))
     };
     images.into_iter().filter(is_image).collect()
+}
+
+/// The name under which BuildKit looks for a replacement of an image: the short one, without `:latest`.
+pub fn context_name(image: &str) -> Option<String> {
+    let (full, version) = (Name::parse(image).ok()?.full(), &image[repository_of(image).len()..]);
+    Some(format!("{}{}", short_name(repository_of(&full)), if version == ":latest" { "" } else { version }))
 }
 
 /// Drops the comments, and joins the lines that are continued.

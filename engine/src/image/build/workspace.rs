@@ -56,9 +56,15 @@ impl Workspace {
         written.map_err(Error::io("write to", &folder))
     }
 
-    pub async fn spool(&self, mut archive: SavedArchive) -> Result<File, Error> {
-        let path = self.path("images.tar");
-        let opened = tokio::fs::File::options().read(true).write(true).create_new(true).open(&path).await;
+    /// The file in memory, for a tool that does not see swarmd's process.
+    pub fn logins(&self) -> Result<File, Error> {
+        self.logins.try_clone().map_err(Error::io("open the logins of", &self.folder))
+    }
+
+    pub async fn spool(&self, mut archive: SavedArchive, name: &str) -> Result<File, Error> {
+        let path = self.path(name);
+        let opened =
+            tokio::fs::File::options().read(true).write(true).create(true).truncate(true).open(&path).await;
         let mut file = opened.map_err(Error::io("create", &path))?;
         while let Some(chunk) = archive.chunks.try_next().await? {
             file.write_all(&chunk).await.map_err(Error::io("write", &path))?;

@@ -122,15 +122,16 @@ pub(super) async fn get(client: &Client, digest: &str) -> Result<Option<Vec<u8>>
     read(client, ReadContentRequest { digest: digest.to_owned(), offset: 0, size: 0 }).await
 }
 
-/// Reads a blob of any size. Each chunk is a request of its own: an answer that waits for a slow reader would fill the window
+/// Reads a blob of any size from the byte `start` on. Each chunk is a request of its own: an answer that waits for a slow reader would fill the window
 /// of the connection, which all requests to containerd share.
 pub(super) fn chunks(
     client: Client,
     blob: manifest::Descriptor,
+    start: u64,
 ) -> impl Stream<Item = Result<Vec<u8>, Error>> + Send {
-    let size = i64::try_from(blob.size).unwrap_or(i64::MAX);
+    let [start, size] = [start, blob.size].map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
     try_stream! {
-        for offset in (0..size).step_by(CHUNK_BYTES) {
+        for offset in (start..size).step_by(CHUNK_BYTES) {
             let size = (size - offset).min(CHUNK_BYTES as i64);
             let chunk = read(&client, ReadContentRequest { digest: blob.digest.clone(), offset, size }).await?;
             let incomplete = || Error::Containerd { action: READ, reason: format!("{} is incomplete", blob.digest) };

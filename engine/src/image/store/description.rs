@@ -61,6 +61,7 @@ const fn plain(name: &'static str) -> Field {
 pub struct Description {
     /// The whole configuration file (OCI image specification, "Image Configuration").
     pub file: Value,
+    pub config_digest: String,
     pub created: Option<SystemTime>,
     pub labels: BTreeMap<String, String>,
     /// The lowest first.
@@ -115,7 +116,13 @@ pub(super) async fn read(client: &Client, snapshotter: &str, id: &str) -> Result
         layers.push(Layer { diff_id, chain_id, size_bytes });
     }
     let labels = BTreeMap::deserialize(&file["config"]["Labels"]).unwrap_or_default();
-    Ok(Some(Description { created: time(&file["created"]), labels, layers, file }))
+    Ok(Some(Description {
+        created: time(&file["created"]),
+        config_digest: documents.parsed.config.digest,
+        labels,
+        layers,
+        file,
+    }))
 }
 
 /// Reads RFC 3339 with any offset.

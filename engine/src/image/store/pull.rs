@@ -1,18 +1,17 @@
-//! Downloads the documents and layers of an image from its registry to the content store, and unpacks the layers.
+//! Downloads the documents and layers of an image from its source to the content store, and unpacks the layers.
 
 use futures_util::TryStreamExt;
-use proto::root_cause;
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 
 use super::content::{self, CHUNK_BYTES, Ingest, Labels};
 use super::info::{self, ImageInfo, damaged};
+use super::source::Source;
 use super::unpack::unpack;
 use crate::Error;
 use crate::containerd::Client;
 use crate::image::manifest::{self, Descriptor, Document, Fetched, Manifest};
 use crate::image::name::Name;
-use crate::image::registry::Session;
 use crate::image::registry::retry::Retry;
 use crate::image::{PullPhase, PullProgress};
 use crate::timed::timed;
@@ -25,7 +24,7 @@ pub(super) struct Pull<'a> {
     /// A client with a lease.
     pub client: Client,
     pub snapshotter: &'a str,
-    pub session: Session,
+    pub source: Source,
     pub name: &'a Name,
     pub progress: &'a watch::Sender<PullProgress>,
 }
@@ -38,7 +37,7 @@ impl Pull<'_> {
             Document::Manifest(_) => (None, top),
             Document::Index(manifests) => {
                 let chosen = info::choose(&image, &manifests)?.clone();
-                let request = || self.session.manifest(Some(&chosen.digest));
+                let request = || self.source.manifest(&chosen.digest);
                 (Some(top), Retry::new(self.progress).repeat(request).await?)
             }
         };
@@ -132,7 +131,7 @@ impl Pull<'_> {
         if ingest.offset() == blob.size {
             return Ok(());
         }
-        let mut stream = self.session.blob(&blob.digest, ingest.offset()).await?;
+        let mut stream = self.source.blob(&blob.digest, ingest.offset()).await?;
         let mut chunk = Vec::with_capacity(CHUNK_BYTES.min(blob.size as usize));
         loop {
             let read = stream.read(&mut chunk).await;
@@ -152,7 +151,7 @@ impl Pull<'_> {
                 Ok(false) if end == blob.size => return Ok(()),
                 Ok(false) => return Err(self.broken(blob, "is shorter than announced")),
                 Err(error) => {
-                    return Err(self.broken(blob, &format!("breaks off: {}", root_cause(&error))));
+                    return Err(self.broken(blob, &format!("breaks off: {error}")));
                 }
             }
         }

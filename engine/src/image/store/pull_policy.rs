@@ -8,6 +8,7 @@ use proto::with_causes;
 
 use super::pull::Pull;
 use super::shared_pulls::PullHandle;
+use super::source::Source;
 use super::{Requester, Shared, labels, target};
 use crate::Error;
 use crate::containerd::lease::Lease;
@@ -76,13 +77,13 @@ impl Shared {
         if present == Some(&*digest) && self.info(name, &digest).await?.is_some() {
             return Ok(digest);
         }
-        self.download(name, session, top, handle, requester).await.map(|()| digest)
+        self.download(name, Source::Registry(session), top, handle, requester).await.map(|()| digest)
     }
 
-    async fn download(
+    pub(super) async fn download(
         &self,
         name: &Name,
-        session: Session,
+        source: Source,
         top: Fetched,
         handle: &PullHandle,
         requester: Requester,
@@ -90,7 +91,7 @@ impl Shared {
         let lease = Lease::take(&self.client).await?;
         let progress = handle.progress();
         let (client, snapshotter) = (lease.client(), &*self.snapshotter);
-        let pull = Pull { client, snapshotter, session, name, progress };
+        let pull = Pull { client, snapshotter, source, name, progress };
         let outcome = tokio::select! {
             outcome = self.fetch_and_name(pull, top, requester) => outcome,
             () = handle.until_cancelled() => Err(cancelled(name)),
@@ -126,11 +127,11 @@ impl Shared {
     }
 }
 
-fn cancelled(name: &Name) -> Error {
+pub(super) fn cancelled(name: &Name) -> Error {
     Error::Pull { image: name.full(), reason: "it was cancelled".to_owned(), retry: true }
 }
 
-fn done(name: &Name, digest: &str, handle: &PullHandle) -> ResolvedImage {
+pub(super) fn done(name: &Name, digest: &str, handle: &PullHandle) -> ResolvedImage {
     handle.progress().send_modify(|progress| progress.phase = PullPhase::Done);
     ResolvedImage { reference: name.full(), digest: digest.to_owned() }
 }

@@ -128,7 +128,7 @@ impl Push<'_> {
     async fn send(&self, blob: &Descriptor, report: impl Fn(u64)) -> Result<(), Error> {
         let (counter, mut sent_bytes) = watch::channel(0);
         let count = move |chunk: &Vec<u8>| counter.send_modify(|bytes| *bytes += chunk.len() as u64);
-        let chunks = content::chunks(self.client.clone(), blob.clone()).inspect_ok(count).boxed();
+        let chunks = content::chunks(self.client.clone(), blob.clone(), 0).inspect_ok(count).boxed();
         let mut sending = Box::pin(self.upload.blob(blob, chunks));
         loop {
             tokio::select! {

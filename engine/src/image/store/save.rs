@@ -104,7 +104,7 @@ fn write(files: BTreeMap<String, File>, lease: LeaseGuard) -> Result<SavedArchiv
             yield header;
             match file {
                 File::Document(document) => yield document,
-                File::Layer(layer) => for await chunk in content::chunks(lease.client().clone(), layer) {
+                File::Layer(layer) => for await chunk in content::chunks(lease.client().clone(), layer, 0) {
                     yield chunk?;
                 },
             }

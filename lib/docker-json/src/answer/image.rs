@@ -22,6 +22,7 @@ answers! {
         containers: i64 = "Containers",
     }
 
+    #[derive(Deserialize)]
     pub struct Image {
         id: String = "Id",
         repo_tags: Vec<String> = "RepoTags",
@@ -43,11 +44,13 @@ answers! {
         metadata: Metadata = "Metadata",
     }
 
+    #[derive(Deserialize)]
     pub struct RootFs {
         kind: String = "Type",
         layers: Vec<String> = "Layers",
     }
 
+    #[derive(Deserialize)]
     pub struct Metadata {
         last_tag_time: String = "LastTagTime",
     }

@@ -200,5 +200,6 @@ fn new_task(
         generic_resources: Vec::new(),
         job_iteration: 0,
         network_owner: None,
+        swarm_image: crate::images::find(tables, &service.spec.task.container.image).map(|it| it.id.clone()),
     })
 }

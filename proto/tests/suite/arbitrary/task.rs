@@ -13,7 +13,7 @@ prop_compose! {
         spec in task_spec().boxed(),
         spec_version: u64,
         (service, slot) in (id(), any::<u64>().prop_map(Slot)),
-        (node, network_owner) in (option::of(id()), option::of(id())),
+        (node, network_owner, swarm_image) in (option::of(id()), option::of(id()), option::of(id())),
         (annotations, service_annotations) in (annotations(), annotations()),
         status in status(),
         desired in value::<wire::TaskState, _>(),
@@ -39,6 +39,7 @@ prop_compose! {
             job_iteration,
             generic_resources,
             network_owner,
+            swarm_image,
         }
     }
 }

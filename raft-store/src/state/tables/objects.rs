@@ -5,8 +5,9 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use proto::model::{
-    Cluster, ClusterId, DataId, DataObject, Keyring, KeyringId, Network, NetworkId, Node, NodeId, Revision,
-    RevisionId, Service, ServiceId, Stack, StackName, Task, TaskId, VolumeName, VolumePlacement,
+    Cluster, ClusterId, DataId, DataObject, ImageDigest, Keyring, KeyringId, Network, NetworkId, Node,
+    NodeId, Revision, RevisionId, Service, ServiceId, Stack, StackName, SwarmImage, Task, TaskId, VolumeName,
+    VolumePlacement,
 };
 
 use crate::state::change::Change;

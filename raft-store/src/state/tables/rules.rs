@@ -7,6 +7,7 @@ mod network;
 mod node;
 mod service;
 mod stack;
+mod swarm_image;
 mod task;
 
 use proto::model::{Cluster, Keyring, VolumePlacement};

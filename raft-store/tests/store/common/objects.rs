@@ -150,6 +150,7 @@ pub fn task(id: &str, service: &str, slot: u64) -> Task {
         generic_resources: Default::default(),
         job_iteration: 0,
         network_owner: None,
+        swarm_image: None,
     }
 }
 

@@ -71,9 +71,16 @@ pub async fn build(engine: &Engine, mut request: Request) -> Answer {
     progress::begin(messages).await
 }
 
-/// Removes nothing, because BuildKit's cache has other users too. `docker system prune` ends with this request.
-pub fn prune() -> Response {
-    response::json(&Pruned { caches: Some(Vec::new()), space_reclaimed: Some(0), ..Pruned::default() })
+/// `docker system prune` ends with this request. The cache is emptied as a whole, so a filter spares all of it.
+pub async fn prune(engine: &Engine, request: &Request) -> Answer {
+    if !["", "{}", "null"].contains(&request.parameter("filters")) {
+        return Ok(pruned(0));
+    }
+    Ok(pruned(engine.builder.prune().await?))
+}
+
+fn pruned(bytes: u64) -> Response {
+    response::json(&Pruned { caches: Some(Vec::new()), space_reclaimed: Some(bytes), ..Pruned::default() })
 }
 
 /// The answer to the endpoints by which clients talk to a BuildKit inside of the daemon.
@@ -109,18 +116,6 @@ fn options(request: &Request) -> Result<BuildOptions, Error> {
     }
     // An argument without a value keeps the default of the Dockerfile.
     let args: BTreeMap<String, Option<String>> = parameter(request, "buildargs")?;
-    Ok(BuildOptions {
-        tags: request.parameters("t").map(str::to_owned).collect(),
-        dockerfile: request.parameter("dockerfile").to_owned(),
-        remote: request.parameter("remote").to_owned(),
-        args: args.into_iter().filter_map(|(name, value)| Some((name, value?))).collect(),
-        pull: request.flag("pull"),
-        frontend: frontend_options(request)?,
-        logins: logins(request)?,
-    })
-}
-
-fn frontend_options(request: &Request) -> Result<BTreeMap<String, String>, Error> {
     let network = match request.parameter("networkmode") {
         "" | "default" | "bridge" => "",
         mode @ ("host" | "none") => mode,
@@ -130,22 +125,23 @@ fn frontend_options(request: &Request) -> Result<BTreeMap<String, String>, Error
     let ulimit = |limit: &Value| {
         format!("{}={}:{}", limit["Name"].as_str().unwrap_or_default(), limit["Soft"], limit["Hard"])
     };
-    let given = [
-        ("add-hosts", Vec::from_iter(request.parameters("extrahosts").map(host)).join(",")),
-        ("cache-from", parameter::<Vec<String>>(request, "cachefrom")?.join(",")),
-        ("cgroup-parent", request.parameter("cgroupparent").to_owned()),
-        ("force-network-mode", network.to_owned()),
-        ("shm-size", request.parameter("shmsize").trim_start_matches('0').to_owned()),
-        ("target", request.parameter("target").to_owned()),
-        ("ulimit", Vec::from_iter(parameter::<Vec<Value>>(request, "ulimits")?.iter().map(ulimit)).join(",")),
-    ];
-    let given = given.into_iter().filter(|(_, value)| !value.is_empty());
-    let mut options = BTreeMap::from_iter(given.map(|(name, value)| (name.to_owned(), value)));
-    // Without a value, it means all stages.
-    options.extend(request.flag("nocache").then(|| ("no-cache".to_owned(), String::new())));
-    let labels: BTreeMap<String, String> = parameter(request, "labels")?;
-    options.extend(labels.into_iter().map(|(name, value)| (format!("label:{name}"), value)));
-    Ok(options)
+    Ok(BuildOptions {
+        tags: request.parameters("t").map(str::to_owned).collect(),
+        dockerfile: request.parameter("dockerfile").to_owned(),
+        remote: request.parameter("remote").to_owned(),
+        args: args.into_iter().filter_map(|(name, value)| Some((name, value?))).collect(),
+        labels: parameter(request, "labels")?,
+        target: request.parameter("target").to_owned(),
+        pull: request.flag("pull"),
+        no_cache: request.flag("nocache"),
+        cache_from: parameter(request, "cachefrom")?,
+        network: network.to_owned(),
+        extra_hosts: request.parameters("extrahosts").map(host).collect(),
+        cgroup_parent: request.parameter("cgroupparent").to_owned(),
+        shm_size: request.parameter("shmsize").trim_start_matches('0').to_owned(),
+        ulimits: parameter::<Vec<Value>>(request, "ulimits")?.iter().map(ulimit).collect(),
+        logins: logins(request)?,
+    })
 }
 
 /// Reads a parameter in JSON.
@@ -177,7 +173,7 @@ impl From<BuildError> for Error {
     fn from(error: BuildError) -> Self {
         let status = match error {
             BuildError::Runtime(error) => return error.into(),
-            BuildError::NoBuildKit(_) => StatusCode::NOT_IMPLEMENTED,
+            BuildError::NoBuilder(_) => StatusCode::NOT_IMPLEMENTED,
             BuildError::Context(_) | BuildError::NoDockerfile(_) => StatusCode::BAD_REQUEST,
             BuildError::Failed(_) => StatusCode::INTERNAL_SERVER_ERROR,
         };

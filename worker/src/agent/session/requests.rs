@@ -30,15 +30,13 @@ struct Handlers<'a> {
     transfers: &'a Channel,
 }
 
-/// Serves until the manager at `manager` (`host:port`) ends the stream of requests.
+/// Serves until the manager ends the stream of requests. The data of the answers travel on `transfers`.
 pub(super) async fn serve(
     context: &SessionContext,
-    manager: &str,
+    transfers: Channel,
     channel: Channel,
     session_id: &str,
 ) -> Result<Infallible, Error> {
-    // Logs and tunnels have a connection of their own, so that their data cannot delay a heartbeat. It opens at its first use.
-    let transfers = context.dial.channel(manager);
     let (subscriptions, queued_subscriptions) = mpsc::channel(MAX_QUEUED);
     let (questions, queued_questions) = mpsc::channel(MAX_QUEUED);
     let handlers = Handlers { subscriptions, questions, tunnels: &context.tunnels, transfers: &transfers };
@@ -59,6 +57,7 @@ impl Handlers<'_> {
                     tracing::warn!("too many questions for traces at once: this one gets no answer");
                 }
             }
+            Kind::Blob(request) => self.tunnels.send_blob(request, self.transfers.clone()),
             Kind::Tunnel(id) => self.tunnels.start(id, self.transfers.clone()),
         }
     }

@@ -1,6 +1,10 @@
-//! Asks the manager of a session which volumes and images the services need.
+//! Asks the manager of a session which volumes and images the services need, and reads the swarm's images through it.
 
-use engine::services::{Manager, Usage};
+use engine::services::{Bytes, Manager, Refusal, Usage};
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use proto::image::FindRequest;
+use proto::image::images_client::ImagesClient;
+use proto::requests::Blob;
 use proto::wire::dispatcher_client::DispatcherClient;
 use proto::wire::{GetUsageRequest, ReportRemovedVolumesRequest};
 use tonic::transport::Channel;
@@ -8,12 +12,17 @@ use tonic::{Code, Status};
 
 pub(super) struct Client {
     dispatcher: DispatcherClient<Channel>,
+    images: ImagesClient<Channel>,
     session_id: String,
 }
 
 impl Client {
-    pub fn new(channel: Channel, session_id: &str) -> Self {
-        Self { dispatcher: DispatcherClient::new(channel), session_id: session_id.to_owned() }
+    pub fn new(channel: Channel, transfers: Channel, session_id: &str) -> Self {
+        Self {
+            dispatcher: DispatcherClient::new(channel),
+            images: ImagesClient::new(transfers),
+            session_id: session_id.to_owned(),
+        }
     }
 }
 
@@ -33,6 +42,24 @@ impl Manager for Client {
             .await
             .map(drop)
             .map_err(|status| reason(&status))
+    }
+
+    async fn find_image(&self, name: String) -> Result<Option<String>, String> {
+        let answer =
+            self.images.clone().find(FindRequest { name }).await.map_err(|status| reason(&status))?;
+        Ok(Some(answer.into_inner().digest).filter(|digest| !digest.is_empty()))
+    }
+
+    async fn read_blob(&self, blob: Blob) -> Result<Bytes, Refusal> {
+        let chunks = self.images.clone().read(blob).await.map_err(|status| Refusal {
+            reason: identity::dial::explain(&status),
+            may_pass: !matches!(status.code(), Code::PermissionDenied | Code::NotFound),
+        })?;
+        Ok(chunks
+            .into_inner()
+            .map_ok(|chunk| chunk.data)
+            .map_err(|status| identity::dial::explain(&status))
+            .boxed())
     }
 }
 

@@ -10,7 +10,7 @@ use engine::image::{PullPhase, PullProgress, RegistryAuth};
 use engine::runtime::{ContainerConfig, HostEntry, Status};
 use engine::timed::timed;
 use engine::{Verdict, network};
-use proto::model::{TaskState, TaskStatus};
+use proto::model::{Task, TaskState, TaskStatus};
 use proto::with_causes;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Instant, sleep_until};
@@ -152,7 +152,7 @@ async fn pull(context: &RunnerContext, assigned: &AssignedTask) -> Result<String
     let auth = spec.registry_auth.as_ref().map_or("", |auth| auth.expose());
     let auth = RegistryAuth::parse(auth).map_err(|error| Failure::rejected(with_causes(&error)))?;
     let (progress, receiver) = watch::channel(PullProgress::default());
-    let pulling = pull_with_retries(context, &spec.image, auth.as_ref(), &progress);
+    let pulling = pull_with_retries(context, &assigned.task, auth.as_ref(), &progress);
     tokio::select! {
         pulled = pulling => pulled,
         never = report_progress(context, assigned, receiver) => match never {},
@@ -161,14 +161,21 @@ async fn pull(context: &RunnerContext, assigned: &AssignedTask) -> Result<String
 
 async fn pull_with_retries(
     context: &RunnerContext,
-    image: &str,
+    task: &Task,
     auth: Option<&RegistryAuth>,
     progress: &watch::Sender<PullProgress>,
 ) -> Result<String, Failure> {
     let mut pauses = RETRY.build();
-    let mut left = PULL_ATTEMPTS;
+    let (mut left, image) = (PULL_ATTEMPTS, &task.spec.container.image);
     loop {
-        let error = match context.containers.pull(image, auth, progress).await {
+        let pulled = match &task.swarm_image {
+            Some(digest) => {
+                let name = image.split('@').next().unwrap_or_default();
+                context.containers.pull_from_swarm(&format!("{name}@{digest}"), progress).await
+            }
+            None => context.containers.pull(image, auth, progress).await,
+        };
+        let error = match pulled {
             Ok(resolved) => return Ok(resolved.reference),
             Err(error) => error,
         };

@@ -1,0 +1,94 @@
+//! Translates the key `build`.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use compose::Node;
+use serde_json::json;
+
+use super::{Context, Result, amount, container, is_set};
+use crate::build::{Build, Source};
+use crate::input::text_file;
+
+/// As in Compose, a service without `image` gets its name from the project.
+pub(super) fn image_name(stack: &str, key: &str, service: &Node) -> String {
+    service.text_of("image").map_or_else(|| format!("{stack}-{key}").to_ascii_lowercase(), Into::into)
+}
+
+/// Returns whether the service's image is built. If its context is missing, a service with `image` can do without.
+pub(super) fn is_built(service: &Node) -> bool {
+    let Some(build) = service.get("build") else { return false };
+    let folder = Path::new(build.text_of("context").unwrap_or_default());
+    let is_missing =
+        folder.is_absolute() && !folder.join(build.text_of("dockerfile").unwrap_or_default()).exists();
+    service.text_of("image").is_none() || !(is_missing || service.text_of("pull_policy") == Some("always"))
+}
+
+/// Returns the builds by the names of their images.
+pub(super) fn all(context: &mut Context<'_>) -> Result<BTreeMap<String, Build>> {
+    let mut builds = BTreeMap::new();
+    for (key, service) in context.root().entries("services") {
+        let Some(node) = service.get("build") else { continue };
+        let image = image_name(context.stack, key, service);
+        if !is_built(service) {
+            let alternative = "it is built if its Dockerfile exists, unless pull_policy is \"always\"";
+            context.decide(key, &format!("{image} is pulled, not built"), alternative);
+            continue;
+        }
+        let build = Build { source: source(node)?, parameters: parameters(service, node)? };
+        if builds.insert(image.clone(), build.clone()).is_some_and(|other| other != build) {
+            return Err(node.says(format!("another service builds a different image with the name {image}")));
+        }
+        let decision = format!("{image} is built here when its files have changed, and the swarm holds it");
+        context.decide(key, &decision, "--no-build uses the image that the swarm or its registry has");
+    }
+    Ok(builds)
+}
+
+fn source(build: &Node) -> Result<Source> {
+    let (location, file) = (build.text_of("context").unwrap_or_default(), build.text_of("dockerfile"));
+    let folder = Path::new(location);
+    let inline = build.text_of("dockerfile_inline");
+    if !folder.is_absolute() {
+        let file = file.filter(|_| inline.is_none());
+        let file = file.ok_or_else(|| build.says("a context that is a URL must have its own Dockerfile"))?;
+        return Ok(Source::Remote { url: location.into(), dockerfile: file.into() });
+    }
+    let file = file.unwrap_or_default();
+    let dockerfile = match inline {
+        Some(text) => text.into(),
+        None => text_file::read(&folder.join(file)).map_err(|error| build.says(format!("{error:#}")))?,
+    };
+    let own = Some(folder.join(format!("{file}.dockerignore"))).filter(|path| path.exists());
+    Ok(Source::Folder {
+        folder: folder.into(),
+        dockerfile,
+        ignore_file: own.unwrap_or_else(|| folder.join(".dockerignore")),
+    })
+}
+
+fn parameters(service: &Node, build: &Node) -> Result<Vec<(&'static str, String)>> {
+    let ulimits = build.entries("ulimits").map(container::ulimit);
+    let ulimits =
+        Vec::from_iter(ulimits.map(|it| json!({ "Name": it.name, "Soft": it.soft, "Hard": it.hard })));
+    let mut parameters = vec![
+        ("buildargs", json!(build.pairs_of("args")).to_string()),
+        ("labels", json!(build.pairs_of("labels")).to_string()),
+        ("cachefrom", json!(build.texts_of("cache_from")).to_string()),
+        ("ulimits", json!(ulimits).to_string()),
+    ];
+    let texts = [
+        ("target", build.text_of("target")),
+        ("networkmode", build.text_of("network")),
+        ("platform", service.text_of("platform")),
+    ];
+    parameters.extend(texts.into_iter().filter_map(|(name, text)| Some((name, text?.into()))));
+    let flags = [("nocache", "no_cache"), ("pull", "pull")].into_iter().filter(|(_, key)| is_set(build, key));
+    parameters.extend(flags.map(|(name, _)| (name, "1".into())));
+    parameters.extend(amount(build, "shm_size")?.map(|bytes| ("shmsize", bytes.to_string())));
+    for (name, key) in [("t", "tags"), ("extrahosts", "extra_hosts")] {
+        let texts = std::collections::BTreeSet::from_iter(build.texts_of(key));
+        parameters.extend(texts.into_iter().map(|text| (name, text)));
+    }
+    Ok(parameters)
+}

@@ -1,0 +1,103 @@
+//! The swarm holds images itself: those that users push to it, and those that a deploy builds.
+
+use e2e::{Host, Lab, TIMEOUT, wait};
+
+use super::Project;
+use crate::services::assert_has;
+
+fn has_image(host: &Host, digest: &str) -> bool {
+    host.sh("swarmctl image ls --format {{.Digest}}").ok().contains(digest)
+}
+
+#[track_caller]
+fn wait_holders(manager: &Host, expected: &[&str]) {
+    wait(&format!("{expected:?} to hold the image"), TIMEOUT, || {
+        let holders = manager.sh("swarmctl image ls --swarm --format {{.HeldBy}} | tr , '\\n' | sort");
+        if Vec::from_iter(holders.stdout.lines()) == expected { Ok(()) } else { Err(holders) }
+    });
+}
+
+#[test]
+fn a_pushed_image_reaches_only_its_tasks_and_survives_its_node() {
+    let lab = Lab::swarm("images without a registry", 3, 2);
+    let [h1, h2, h4, h5] = [1, 2, 4, 5].map(|number| lab.host(number));
+    // The registry has version 1 under this name, so a node that asked it would run that.
+    let (name, archive) = (lab.web_image(), lab.archive(&lab.web_image()));
+    h1.sh(&format!("swarmctl image load -i {}", archive.display())).ok();
+    let pushed = h1.sh("swarmctl image push --swarm $IMG").ok();
+    let digest = pushed.strip_prefix(&format!("{name}@")).unwrap();
+    let second = if has_image(h2, digest) { h2 } else { lab.host(3) };
+    let third = lab.host(if second.name() == "h2" { 3 } else { 2 });
+    wait_holders(h1, &["h1", second.name()]);
+
+    second.sh("swarmctl image prune --all --force").ok();
+    second.sh(&format!("swarmctl image rm {digest}")).fails("for the swarm");
+    h4.sh("swarmctl image pull $IMG").fails("a worker gets only the images of its own tasks");
+    let create = |service: &str, flags: &str| {
+        second.sh(&format!("swarmctl service create --detach --name {service} {flags} $IMG")).ok();
+        let task = &second.wait_running(service, 1)[0];
+        second.sh(&format!("swarmctl task exec {} env", task.id)).prints("VERSION=2");
+    };
+    create("pinned", "--constraint node.hostname==h4");
+    assert!(has_image(second, digest) && !has_image(h5, digest) && !has_image(third, digest));
+
+    h1.power_off();
+
+    wait_holders(second, &[second.name(), "h4"]);
+    create("by-tag", "--no-resolve-image --constraint node.hostname==h5");
+    third.sh("docker run --rm --network none $IMG env").prints("VERSION=2");
+    h1.power_on();
+    h1.start();
+    second.sh("swarmctl image rm --swarm $IMG").fails("service by-tag finds its image by the name");
+    second
+        .sh("swarmctl service rm by-tag; swarmctl image rm --swarm $IMG; swarmctl image ls --swarm")
+        .prints(":<none>");
+    second.sh("swarmctl image push --swarm missing.invalid/app").fails("No such image");
+    h5.sh("swarmctl image push --swarm $IMG").fails("manager");
+}
+
+pub fn a_deploy_builds_an_image_when_its_files_have_changed(lab: &Lab) {
+    let project = Project::new(
+        lab,
+        "built",
+        "
+        services:
+          app:
+            <<: *quick
+            image: !reset
+            build: {context: app, dockerfile: ../Appfile, args: {BASE: $IMG}}
+            deploy: {mode: global, update_config: {monitor: 1s, parallelism: 0}}",
+    );
+    project.write("Appfile", "ARG BASE\nFROM $BASE\nCOPY . /app\nRUN echo files: $(ls -A /app) >/built");
+    project.write("app/.dockerignore", "*.log");
+    project.write("app/one", "");
+    let on_all_nodes = |expected: &str| {
+        for task in lab.host(1).wait_running("built_app", 3) {
+            assert_eq!(lab.enter(&task).sh("cat /built").ok(), expected);
+        }
+    };
+
+    assert_has(
+        &project.deploy(""),
+        &["building built-app", "RUN echo files", "app: built-app is built here"],
+    );
+    on_all_nodes("files: one");
+
+    project.write("app/debug.log", "");
+    assert_eq!(
+        project.sh("touch app/one; docker builder prune -f >&2; swarmctl stack deploy").ok(),
+        "stack built is up to date"
+    );
+    project.write("app/two", "");
+    let diff = project.sh("swarmctl stack diff").ok();
+    assert_has(&diff, &["build image built-app", "update service built_app: image; restarts"]);
+    project.deploy("");
+    on_all_nodes("files: one two");
+
+    project.edit("Appfile", "RUN", "RUN echo no compiler; false\nRUN");
+    project.sh("swarmctl stack deploy --quiet").fails("no compiler");
+    lab.host(3).sh("swarmctl image prune --all --force").ok();
+    project.sh("swarmctl stack rollback built").ok();
+    on_all_nodes("files: one");
+    project.remove();
+}

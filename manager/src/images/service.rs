@@ -1,0 +1,163 @@
+//! The calls about the swarm's images: operators push, list and remove them, and nodes read them from their holders.
+
+use std::sync::Arc;
+
+use proto::image::{
+    FindRequest, FindResponse, ListRequest, ListResponse, Listed, PushRequest, PushResponse, RemoveRequest,
+    RemoveResponse, ReportRequest, ReportResponse, images_server,
+};
+use proto::model::{Holder, ImageReference, NodeId, Role, SwarmImage};
+use proto::requests::Blob;
+use raft_store::{Store, Tables};
+use rand::seq::SliceRandom as _;
+use tonic::{Request, Response, Status};
+
+use super::{Pushed, find, holders, sources};
+use crate::access::caller;
+use crate::error::{Error, status};
+use crate::node_requests::{Chunks, Tunnels};
+
+/// The longest digest, and the longest name of an architecture or an operating system.
+const MAX_WORD_BYTES: usize = 160;
+
+pub struct Images {
+    /// The node on which this manager runs.
+    pub own: NodeId,
+    pub store: Store,
+    pub tunnels: Arc<Tunnels>,
+}
+
+#[compile_once::async_trait]
+impl images_server::Images for Images {
+    type ReadStream = Chunks;
+
+    async fn push(&self, request: Request<PushRequest>) -> Result<Response<PushResponse>, Status> {
+        let pushed = check(request.into_inner())?;
+        self.linearize().await?;
+        self.store.update(|tx| super::push(tx, &pushed)).await.map_err(status)?;
+        Ok(Response::new(PushResponse {}))
+    }
+
+    async fn list(&self, request: Request<ListRequest>) -> Result<Response<ListResponse>, Status> {
+        let (view, name) = (self.store.view(), &request.get_ref().name);
+        let listed = |image: &Arc<SwarmImage>| Listed {
+            image: Some((&**image).into()),
+            available_on: sources(&view, image).map(|node| node.name().into()).collect(),
+            is_spreading: holders::is_spreading(&view, image, self.store.clock().now()),
+        };
+        let images = match name.is_empty() {
+            true => view.swarm_images().map(listed).collect(),
+            false => Vec::from_iter(find(&view, name).map(listed)),
+        };
+        Ok(Response::new(ListResponse { images }))
+    }
+
+    async fn remove(&self, request: Request<RemoveRequest>) -> Result<Response<RemoveResponse>, Status> {
+        let name = &request.get_ref().name;
+        let tag = parse_tag(name)?.with_tag();
+        self.linearize().await?;
+        let removed = self.store.update(|tx| {
+            let is_user = |image: &str| {
+                image.parse().is_ok_and(|it: ImageReference| it.digest.is_none() && it.with_tag() == tag)
+            };
+            if let Some(user) = tx.services().find(|service| is_user(&service.spec.task.container.image)) {
+                return Err(Error::Precondition(format!(
+                    "service {} finds its image by the name {name}",
+                    user.name()
+                )));
+            }
+            super::untag(tx, &tag).then_some(()).ok_or_else(|| Error::not_found("the swarm's image", name))
+        });
+        removed.await.map_err(status)?;
+        Ok(Response::new(RemoveResponse {}))
+    }
+
+    async fn find(&self, request: Request<FindRequest>) -> Result<Response<FindResponse>, Status> {
+        let digest = find(&self.store.view(), &request.get_ref().name).map(|image| image.id.to_string());
+        Ok(Response::new(FindResponse { digest: digest.unwrap_or_default() }))
+    }
+
+    async fn read(&self, request: Request<Blob>) -> Result<Response<Chunks>, Status> {
+        let (reader, blob) = (caller::node_id(&request)?, request.into_inner());
+        check_word("digest", &blob.digest)?;
+        let mut holders = holders_for(&self.store.view(), &reader, &blob.image)?;
+        holders.shuffle(&mut rand::rng());
+        holders.sort_by_key(|holder| *holder != self.own);
+        let mut failure =
+            Status::not_found("no node that holds it is up: start one, or push the image again");
+        for holder in holders {
+            match self.tunnels.read(&holder, &blob).await {
+                Ok(chunks) => return Ok(Response::new(chunks)),
+                Err(status) => failure = status,
+            }
+        }
+        Err(failure)
+    }
+
+    async fn report(&self, request: Request<ReportRequest>) -> Result<Response<ReportResponse>, Status> {
+        let (node, ReportRequest { digest, has_image }) = (caller::node_id(&request)?, request.into_inner());
+        let recorded = self.store.update(|tx| {
+            let image = tx.swarm_image(&digest.as_str().into());
+            let is_news = |holder: &Holder| (*holder == Holder::Has) != has_image;
+            if let Some(image) = image.filter(|image| image.holders.get(&node).is_some_and(is_news)) {
+                let mut image = SwarmImage::clone(image);
+                image.holders.insert(
+                    node.clone(),
+                    if has_image { Holder::Has } else { Holder::Lacks { since: tx.now() } },
+                );
+                tx.update(image);
+            }
+            Ok::<_, Error>(())
+        });
+        recorded.await.map_err(status)?;
+        Ok(Response::new(ReportResponse {}))
+    }
+}
+
+impl Images {
+    /// An outdated view may lack the image that has the name now.
+    async fn linearize(&self) -> Result<(), Status> {
+        self.store.linearize().await.map(drop).map_err(|error| status(error.into()))
+    }
+}
+
+/// Returns the holders from which `reader` can get the image, if it may have it.
+fn holders_for(view: &Tables, reader: &NodeId, digest: &str) -> Result<Vec<NodeId>, Error> {
+    let may_read = |image: &&Arc<SwarmImage>| {
+        let mut tasks = view.tasks_by_node(reader).filter(|task| !task.status.state.is_terminal());
+        image.holders.contains_key(reader)
+            || view.node(reader).is_some_and(|node| node.role == Role::Manager)
+            || tasks.any(|task| task.swarm_image.as_ref() == Some(&image.id))
+    };
+    let image = view.swarm_image(&digest.into()).filter(may_read);
+    let image =
+        image.ok_or_else(|| Error::Denied("a worker gets only the images of its own tasks".into()))?;
+    Ok(sources(view, image).map(|node| node.id.clone()).filter(|node| node != reader).collect())
+}
+
+fn check(request: PushRequest) -> Result<Pushed, Error> {
+    let PushRequest { name, digest, platform, node_id, build_digest } = request;
+    let platform = platform.unwrap_or_default();
+    check_word("platform.architecture", &platform.architecture)?;
+    check_word("platform.os", &platform.os)?;
+    check_word("build_digest", &build_digest)?;
+    let reference = format!("{}@{digest}", parse_tag(&name)?.with_tag()).parse();
+    let reference = reference.map_err(|error: proto::model::InvalidReference| {
+        Error::invalid("digest", &digest, error.to_string())
+    })?;
+    Ok(Pushed { reference, platform: platform.into(), node: node_id.into(), build_digest })
+}
+
+fn parse_tag(name: &str) -> Result<ImageReference, Error> {
+    match name.parse::<ImageReference>() {
+        Ok(reference) if reference.digest.is_none() => Ok(reference),
+        Ok(_) => Err(Error::invalid("name", name, "expected a name without a digest")),
+        Err(error) => Err(Error::invalid("name", name, error.to_string())),
+    }
+}
+
+fn check_word(field: &str, word: &str) -> Result<(), Error> {
+    let too_long =
+        || Error::Refused { field: field.into(), reason: format!("it has more than {MAX_WORD_BYTES} bytes") };
+    (word.len() <= MAX_WORD_BYTES).then_some(()).ok_or_else(too_long)
+}
