@@ -224,6 +224,7 @@ pub fn task(number: u8, of: &Service, node: u8, networks: &[u8]) -> Task {
         job_iteration: 0,
         network_owner: None,
         swarm_image: None,
+        healthy_dependencies: Vec::new(),
     }
 }
 

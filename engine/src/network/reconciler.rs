@@ -88,6 +88,8 @@ pub struct SandboxState {
 pub struct NetworkState {
     pub index: u64,
     pub endpoints: NetworkEndpoints,
+    /// The endpoints that the kernel has so far.
+    pub in_kernel: NetworkEndpoints,
     pub services: Services,
 }
 
@@ -244,7 +246,8 @@ impl Reconciler {
         let (attached, directory) = (self.desired.sandbox(sandbox)?.clone(), &self.desired.directory);
         let state = network.and_then(|id| {
             let (index, endpoints) = (directory.index(id)?, directory.endpoints(id)?.clone());
-            Some(NetworkState { index, endpoints, services: directory.services(id) })
+            let in_kernel = self.in_kernel.get(id).cloned().unwrap_or_default();
+            Some(NetworkState { index, endpoints, in_kernel, services: directory.services(id) })
         });
         Some(SandboxState { network: attached, underlay: self.desired.underlay, directory: state })
     }

@@ -121,6 +121,7 @@ fn future_task(service: &Service, spec: &ServiceSpec) -> Task {
         job_iteration: 0,
         network_owner: None,
         swarm_image: None,
+        healthy_dependencies: Vec::new(),
     }
 }
 

@@ -150,6 +150,7 @@ async fn build(given: &Given) -> World {
                 job_iteration: 0,
                 network_owner: None,
                 swarm_image: None,
+                healthy_dependencies: Vec::new(),
             })
             .await;
     }

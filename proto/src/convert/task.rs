@@ -34,6 +34,7 @@ impl TryFrom<wire::Task> for Task {
             job_iteration: version_in(task.job_iteration),
             network_owner: optional_id(task.network_owner_id),
             swarm_image: optional_id(task.swarm_image_digest),
+            healthy_dependencies: task.healthy_dependency_ids.into_iter().map(Into::into).collect(),
             generic_resources: each(
                 "assigned_generic_resources",
                 task.assigned_generic_resources,
@@ -62,6 +63,7 @@ impl From<&Task> for wire::Task {
             endpoint: task.endpoint.as_ref().map(Into::into),
             log_driver: task.log_driver.as_ref().map(Into::into),
             job_iteration: version_out(task.job_iteration).filter(|_| task.job_iteration > 0),
+            healthy_dependency_ids: task.healthy_dependencies.iter().map(ToString::to_string).collect(),
             swarm_image_digest: task.swarm_image.as_ref().map(ToString::to_string).unwrap_or_default(),
             network_owner_id: task.network_owner.as_ref().map(ToString::to_string).unwrap_or_default(),
             assigned_generic_resources: task.generic_resources.iter().map(Into::into).collect(),

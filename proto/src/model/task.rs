@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use super::{
-    Annotations, Attachment, Driver, Endpoint, GenericResource, Health, Meta, NetworkId, NodeId, PortConfig,
-    Service, ServiceId, TaskId, TaskSpec, TaskState,
+    Annotations, Attachment, Driver, Endpoint, GenericResource, Health, ImageDigest, Meta, NetworkId, NodeId,
+    PortConfig, Service, ServiceId, TaskId, TaskSpec, TaskState,
 };
 
 /// A task never changes its node; a replacement is another task in the same slot.
@@ -36,7 +36,9 @@ pub struct Task {
     /// The task whose network namespace this one joins. Set by the scheduler.
     pub network_owner: Option<TaskId>,
     /// Set if the swarm holds the image, so that no registry is asked for it.
-    pub swarm_image: Option<super::ImageDigest>,
+    pub swarm_image: Option<ImageDigest>,
+    /// The services on its overlay networks that had to be healthy first. Its node must reach them before it starts.
+    pub healthy_dependencies: Vec<ServiceId>,
 }
 
 impl Task {

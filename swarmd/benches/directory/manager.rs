@@ -274,5 +274,6 @@ fn task(id: &str, address: usize, node: usize, of: usize) -> Task {
         job_iteration: 0,
         network_owner: None,
         swarm_image: None,
+        healthy_dependencies: Vec::new(),
     }
 }

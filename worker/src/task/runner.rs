@@ -5,6 +5,7 @@
 //! adopts it.
 
 mod data;
+mod dependencies;
 mod health;
 mod prepare;
 
@@ -155,8 +156,13 @@ impl Runner {
     }
 
     async fn start(&mut self) {
+        let mut goal = self.goal.clone();
+        tokio::select! {
+            biased;
+            () = dependencies::until_reachable(&self.context, &self.assigned) => {}
+            () = until_it_must_end(&mut goal) => return,
+        }
         if self.permit.is_none() {
-            let mut goal = self.goal.clone();
             let acquiring = prepare::acquire_permit(&self.context);
             tokio::select! {
                 permit = timed(self.assigned.id().as_str(), "turn", acquiring) => self.permit = permit,

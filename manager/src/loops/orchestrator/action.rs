@@ -200,6 +200,7 @@ fn new_task(
         generic_resources: Vec::new(),
         job_iteration: 0,
         network_owner: None,
+        healthy_dependencies: super::dependencies::to_reach(tables, service),
         swarm_image: crate::images::find(tables, &service.spec.task.container.image).map(|it| it.id.clone()),
     })
 }

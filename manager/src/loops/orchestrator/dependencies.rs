@@ -42,6 +42,22 @@ pub(super) fn unmet(view: &Tables, service: &Service, now: SystemTime) -> Option
     })
 }
 
+/// The dependencies that must be healthy, and that the service's tasks reach through an overlay network.
+pub(super) fn to_reach(view: &Tables, service: &Service) -> Vec<ServiceId> {
+    let is_overlay = |network| view.network(network).is_some_and(|it| !it.spec.is_node_local());
+    let shares_overlay = |other: &Service| {
+        let mut own = service.spec.task.networks.iter().map(|config| &config.network);
+        own.any(|network| {
+            is_overlay(network) && other.spec.task.networks.iter().any(|it| it.network == *network)
+        })
+    };
+    let healthy = service.spec.dependencies.iter().filter(|it| it.condition == Condition::Healthy);
+    let others = healthy.filter_map(|dependency| view.service_by_name(&dependency.service));
+    let has_tasks =
+        |other: &Service| !other.spec.mode.is_job() && other.spec.mode != (Mode::Replicated { replicas: 0 });
+    others.filter(|other| has_tasks(other) && shares_overlay(other)).map(|other| other.id.clone()).collect()
+}
+
 /// The services whose dependencies the change may meet, or whose tasks it may leave without a network namespace.
 pub(super) fn affected(change: &Change, view: &Tables) -> Vec<ServiceId> {
     let progress = |task: &Task| (task.desired, task.status.state, task.has_process());

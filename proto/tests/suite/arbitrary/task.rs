@@ -12,7 +12,7 @@ prop_compose! {
         meta in meta(),
         spec in task_spec().boxed(),
         spec_version: u64,
-        (service, slot) in (id(), any::<u64>().prop_map(Slot)),
+        (service, slot, healthy_dependencies) in (id(), any::<u64>().prop_map(Slot), few(id())),
         (node, network_owner, swarm_image) in (option::of(id()), option::of(id()), option::of(id())),
         (annotations, service_annotations) in (annotations(), annotations()),
         status in status(),
@@ -40,6 +40,7 @@ prop_compose! {
             generic_resources,
             network_owner,
             swarm_image,
+            healthy_dependencies,
         }
     }
 }

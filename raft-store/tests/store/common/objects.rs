@@ -151,6 +151,7 @@ pub fn task(id: &str, service: &str, slot: u64) -> Task {
         job_iteration: 0,
         network_owner: None,
         swarm_image: None,
+        healthy_dependencies: Vec::new(),
     }
 }
 
