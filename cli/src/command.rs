@@ -4,14 +4,15 @@ mod completion;
 mod container;
 mod data;
 mod events;
-mod image;
+pub(crate) mod image;
+mod import;
 mod info;
 mod inspect;
 mod man;
 mod network;
 mod node;
 mod prune;
-mod service;
+pub(crate) mod service;
 mod stack;
 mod swarm;
 mod task;
@@ -42,7 +43,7 @@ pub enum Command {
     /// Manage services
     #[command(subcommand)]
     Service(service::Command),
-    /// Show stacks, and check Compose projects
+    /// Deploy and manage Compose projects
     #[command(subcommand)]
     Stack(stack::Command),
     /// List and inspect tasks, and run commands in them on any node
@@ -54,7 +55,7 @@ pub enum Command {
     /// Manage configs
     #[command(subcommand)]
     Config(data::Command),
-    /// Manage the images on this node
+    /// Manage the images on this node, and those that the swarm holds
     #[command(subcommand)]
     Image(image::Command),
     /// Manage the containers on this machine
@@ -63,6 +64,9 @@ pub enum Command {
     /// Manage the volumes on this machine or on other nodes
     #[command(subcommand)]
     Volume(volume::Command),
+    /// Move in from another orchestrator
+    #[command(subcommand)]
+    Import(import::Command),
     #[command(flatten)]
     OfContainers(container::Common),
     /// List the containers on this machine
@@ -100,6 +104,7 @@ impl Command {
             Self::Secret(command) => command.run(&Client::connect(host).await?, DataKind::Secret).await,
             Self::Config(command) => command.run(&Client::connect(host).await?, DataKind::Config).await,
             Self::Image(command) => command.run(&Client::connect(host).await?).await,
+            Self::Import(command) => Box::pin(command.run(host)).await,
             Self::Container(command) => command.run(&EngineApi::new(host)?).await,
             Self::OfContainers(command) => command.run(&EngineApi::new(host)?).await,
             Self::Volume(command) => command.run(&Client::connect(host).await?).await,

@@ -35,6 +35,7 @@ mod filter;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod image_name;
+mod import;
 mod input;
 mod node_choice;
 mod progress;

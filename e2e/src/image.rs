@@ -202,8 +202,8 @@ pub(super) fn image(layer: &Layer, config: Value) -> Image {
         "architecture": architecture(),
         "os": "linux",
         "config": config,
-        // buildah cannot build on an image without it.
-        "history": [{ "created_by": "ADD rootfs /" }],
+        // buildah needs it to build on the image, and its date to use the cache.
+        "history": [{ "created": "2026-01-01T00:00:00Z", "created_by": "ADD rootfs /" }],
         "rootfs": { "type": "layers", "diff_ids": [layer.diff_id] },
     }));
     let manifest = Blob::json(&json!({

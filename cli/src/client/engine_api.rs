@@ -66,6 +66,16 @@ impl EngineApi {
         Ok(Self { route: Route::beside(client::socket_path(host)?) })
     }
 
+    /// The API of a Docker daemon. Secrets travel on it, so it must be a unix socket.
+    pub fn of_docker(address: &str) -> Result<Self> {
+        let path = address.strip_prefix("unix://").unwrap_or(address);
+        ensure!(
+            path.starts_with('/'),
+            "--from {address}: expected unix://<absolute path>; \"ssh -L\" forwards the socket of another machine"
+        );
+        Ok(Self { route: Route::Docker(path.into()) })
+    }
+
     /// The API of `node`, through the manager at the end of `channel`.
     pub const fn through_tunnels(channel: Channel, node: NodeId) -> Self {
         Self { route: Route::Tunnel { channel, node } }

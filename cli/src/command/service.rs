@@ -1,7 +1,7 @@
 //! The `service` commands.
 
 mod create;
-pub(super) mod image;
+pub(crate) mod image;
 mod inspect;
 pub(super) mod logs;
 pub(super) mod ls;

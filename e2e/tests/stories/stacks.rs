@@ -8,6 +8,7 @@ pub mod docker_client;
 mod example;
 pub mod failures;
 pub mod images;
+mod import;
 pub mod machines;
 pub mod order;
 

@@ -16,6 +16,9 @@ pub(super) fn ensure_network(tx: &mut Transaction, spec: &NetworkSpec) -> Result
     if network.spec.annotations.stack() != spec.annotations.stack() {
         return Ok(Effect::Keep);
     }
+    // A project that names no subnet accepts any, such as the one that an import has kept.
+    let ipam = if spec.ipam.is_empty() { &network.spec.ipam } else { &spec.ipam };
+    let spec = &NetworkSpec { ipam: ipam.clone(), ..spec.clone() };
     if (NetworkSpec { annotations: spec.annotations.clone(), ..network.spec.clone() }) != *spec {
         return Err(Error::Precondition(
             "the network exists with other settings, and these cannot change: give it another name, or remove the stack \

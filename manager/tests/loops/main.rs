@@ -5,8 +5,10 @@
 mod addresses;
 mod allocator;
 mod chain;
+mod dependencies;
 mod driver;
 mod eviction;
+mod images;
 mod jobs;
 mod missing_paths;
 mod node_trouble;
@@ -22,6 +24,7 @@ mod scheduler;
 mod schedules;
 mod simulation;
 mod size;
+mod stacks;
 mod support;
 mod update;
 mod volumes;

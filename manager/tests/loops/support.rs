@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use manager::reconcile::{Reconciler, WorkItems};
 use proto::Clock;
+use proto::capabilities::{self, Capabilities};
 use proto::model::*;
 use proto::model::{Mount, MountType};
 use raft_store::{Object, Store, Transaction};
@@ -185,6 +186,14 @@ pub fn node(id: &str) -> Node {
         taken_ports: Vec::new(),
         containers: Vec::new(),
     }
+}
+
+/// A node of this version.
+pub fn capable_node(id: &str) -> Node {
+    let mut node = node(id);
+    let labels = &mut node.description.as_mut().unwrap().engine.labels;
+    labels.insert(capabilities::LABEL.into(), Capabilities::OWN.to_string());
+    node
 }
 
 /// Replicated; its id is its name.

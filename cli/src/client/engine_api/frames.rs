@@ -41,6 +41,15 @@ impl Printer {
     }
 }
 
+/// Splits a complete answer into the standard output and the rest.
+pub fn split(framed: &[u8]) -> (Vec<u8>, Vec<u8>) {
+    let (mut output, mut errors) = (Vec::new(), Vec::new());
+    for (stream, content) in Decoder::default().decode(framed) {
+        if stream == STDOUT { &mut output } else { &mut errors }.extend(content);
+    }
+    (output, errors)
+}
+
 async fn write(output: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
     output.write_all(bytes).await?;
     output.flush().await

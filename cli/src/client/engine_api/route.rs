@@ -30,6 +30,8 @@ pub enum Route {
         channel: Channel,
         node: NodeId,
     },
+    /// The socket of a Docker daemon.
+    Docker(PathBuf),
 }
 
 impl Route {
@@ -40,7 +42,7 @@ impl Route {
     pub fn is_served(&self) -> bool {
         match self {
             Self::Socket { socket, .. } => socket.is_symlink(),
-            Self::Tunnel { .. } => true,
+            Self::Tunnel { .. } | Self::Docker(_) => true,
         }
     }
 
@@ -48,12 +50,17 @@ impl Route {
         match self {
             Self::Socket { .. } => client::BROKEN_CONNECTION,
             Self::Tunnel { .. } => BROKEN_TUNNEL,
+            Self::Docker(_) => "the connection to Docker broke",
         }
     }
 
     pub async fn connect(&self) -> Result<Box<dyn ByteStream>> {
         match self {
             Self::Socket { daemon_socket, socket } => Ok(Box::new(open_socket(daemon_socket, socket).await?)),
+            Self::Docker(socket) => match UnixStream::connect(socket).await {
+                Ok(stream) => Ok(Box::new(stream)),
+                Err(error) => bail!("cannot connect to Docker at {} (--from): {error}", socket.display()),
+            },
             Self::Tunnel { channel, node } => Ok(Box::new(open_tunnel(channel, node).await?)),
         }
     }

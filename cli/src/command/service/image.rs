@@ -45,6 +45,10 @@ pub fn change(container: &mut ContainerSpec, image: &str) {
 }
 
 impl ImageOptions {
+    pub const fn with_login(with_registry_auth: bool) -> Self {
+        Self { with_registry_auth, no_resolve_image: false }
+    }
+
     /// Sets the login for the image's registry, if the user wants to send it.
     pub fn set_login(self, container: &mut ContainerSpec) -> Result<()> {
         if !self.with_registry_auth {

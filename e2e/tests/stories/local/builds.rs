@@ -46,7 +46,7 @@ fn buildah_builds_a_real_dockerfile() {
     assert_eq!(host.sh("docker run --rm --network none app").ok(), "hello a,b 2 1");
     let image = host.request("GET /images/app/json", "").1;
     assert_eq!([&image["Config"]["Labels"]["b"], &image["Config"]["Healthcheck"]["Test"][1]], ["c", "true"]);
-    assert_eq!(image["Id"], build(host, client, &format!("--quiet {flags}"), &app).ok());
+    build(host, client, flags, &app).prints("Using cache");
     let pinned = format!(
         "FROM local.invalid/base@{}\nRUN echo no compiler; exit 3",
         host.sh("docker inspect -f {{.Id}} $IMG").ok()

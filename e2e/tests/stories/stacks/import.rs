@@ -1,0 +1,191 @@
+//! A user moves from Docker's swarm mode on the same three machines, as `docs/start/from-docker-swarm.md` describes it.
+
+use std::time::Duration;
+
+use e2e::docker::DockerSwarm;
+use e2e::{Host, Lab, Output, TIMEOUT, wait};
+
+use super::{Project, wait_page};
+use crate::services::assert_has;
+
+const IMPORT_TIMEOUT: Duration = Duration::from_secs(300);
+const PASSWORD: &str = "only-in-memory-4711";
+
+/// Docker's virtual addresses need IPVS, which not every kernel has.
+const SHOP: &str = "
+    version: '3.8'
+    services:
+      web:
+        image: $IMG
+        environment: {PRICE: 5$$}
+        ports: ['8080:80']
+        configs: [site]
+        deploy: {replicas: 2, resources: {limits: {cpus: '0.5', memory: 64M}}}
+      db:
+        image: $POSTGRES
+        secrets: [password]
+        volumes: ['data:/var/lib/postgresql/data']
+        healthcheck: {test: pg_isready -h 127.0.0.1, interval: 1s, retries: 100}
+        deploy: {endpoint_mode: dnsrr, placement: {constraints: [node.labels.disk==ssd]}}
+      agent: {image: $IMG, deploy: {mode: global, endpoint_mode: dnsrr}}
+    volumes: {data: }
+    configs: {site: {file: site.conf}}
+    secrets: {password: {external: true}}";
+
+struct Swarms<'a> {
+    lab: &'a Lab,
+    docker: DockerSwarm<'a>,
+}
+
+impl Swarms<'_> {
+    fn docker(&self, script: &str) -> Output {
+        self.docker.daemons()[0].sh(script)
+    }
+
+    /// The lab's hosts share one file system, so each has another directory for Docker.
+    fn import(&self, arguments: &str) -> Output {
+        let roots =
+            "--docker-root h1=$PWD/h1/docker --docker-root h2=$PWD/h2/docker --docker-root $PWD/h3/docker";
+        let from = self.docker.daemons()[0].socket_path();
+        self.lab.host(1).sh_within(
+            IMPORT_TIMEOUT,
+            &format!("swarmctl import docker --from unix://{from} {roots} {arguments}"),
+        )
+    }
+
+    #[track_caller]
+    fn wait_replicas(&self, expected: &[&str]) {
+        wait(&format!("Docker to have {expected:?}"), 2 * TIMEOUT, || {
+            let listed = self.docker("docker service ls --format '{{.Name}} {{.Replicas}}'");
+            if expected.iter().all(|line| listed.stdout.lines().any(|it| it == *line)) {
+                Ok(())
+            } else {
+                Err(listed)
+            }
+        });
+    }
+
+    fn sql_in_docker(&self, query: &str) -> String {
+        self.docker.daemons()[2]
+            .sh(&format!("docker exec $(docker ps -qf name=shop_db) psql -h /tmp -Atc '{query}'"))
+            .ok()
+    }
+}
+
+#[test]
+fn a_docker_swarm_moves_in_with_its_secrets_and_its_database() {
+    let lab = Lab::new("import from docker", 3);
+    let swarms = Swarms { lab: &lab, docker: DockerSwarm::form(&lab, 1) };
+    let (h1, project) = (lab.host(1), Project::new(&lab, "shop", SHOP));
+    let third = swarms.docker.daemons()[2].sh("docker info --format {{.Swarm.NodeID}}").ok();
+    project.write("site.conf", "title=$Shop\n");
+    swarms
+        .docker(&format!(
+            "printf {PASSWORD} | docker secret create password -
+         docker node update --label-add disk=ssd {third}
+         docker service create -d --name windows --replicas 0 --credential-spec file://a.json $IMG
+         cd shop; POSTGRES={}:1 docker stack deploy -c compose.yaml shop",
+            lab.postgres_image()
+        ))
+        .ok();
+    swarms.wait_replicas(&["shop_web 2/2", "shop_db 1/1", "shop_agent 3/3"]);
+    swarms.sql_in_docker("CREATE TABLE orders AS SELECT 42 AS number");
+    join_beside_docker(&swarms);
+
+    let report = swarms.import("--dry-run");
+    assert_has(
+        &report.stdout,
+        &["shop_db: can move\n  volume shop_data is copied on h3", "windows: cannot move", "CredentialSpec"],
+    );
+    assert!(report.code == 1 && h1.services().is_empty(), "{report}");
+    swarms.import("shop").fails("--force");
+    swarms.import("--force --docker-root h3=/tmp shop").fails("shop stays in Docker");
+
+    swarms.import("--force shop").prints("shop has moved");
+
+    swarms.wait_replicas(&["shop_web 0/0", "shop_db 0/0", "shop_agent 0/0"]);
+    assert_eq!(project.task("db").node, "h3");
+    h1.sh("swarmctl task exec shop_db.1 psql -h /tmp -Atc 'SELECT number FROM orders'").prints("42");
+    assert_eq!(project.exec("db", "cat /run/secrets/password").ok(), PASSWORD);
+    assert_eq!(project.exec("web", "cat /site").ok(), "title=$Shop");
+    project.exec("web", "ping -c 1 -W 5 tasks.db").ok();
+    wait_page("version=1", || lab.bridge_sh("curl -sS -m 2 192.168.77.12:8080"));
+    let subnet = "network inspect -f '{{range .IPAM.Config}}{{.Subnet}}{{end}}' shop_default";
+    assert_eq!(h1.sh(&format!("swarmctl {subnet}")).ok(), swarms.docker(&format!("docker {subnet}")).ok());
+    let on_disk = lab
+        .hosts()
+        .iter()
+        .flat_map(|host| host.files_containing(PASSWORD))
+        .filter(|file| !file.contains("/run/"));
+    assert_eq!(Vec::from_iter(on_disk), [""; 0]);
+    assert!(!swarms.docker("docker service ls; docker images").ok().contains("import"));
+
+    both_files_describe_what_runs(&swarms, &project);
+    a_failed_move_is_taken_back_and_a_drained_manager_gives_its_secrets(&swarms, &third);
+
+    swarms.import("--force --undo shop").prints("started in Docker again");
+    swarms.wait_replicas(&["shop_web 2/2", "shop_db 1/1"]);
+    assert_eq!(swarms.sql_in_docker("SELECT number FROM orders"), "42");
+}
+
+fn join_beside_docker(swarms: &Swarms<'_>) {
+    let (lab, h1) = (swarms.lab, swarms.lab.host(1));
+    lab.hosts().iter().for_each(Host::start);
+    h1.sh("swarmctl swarm init").fails("--listen-addr");
+    swarms.import("--dry-run").fails("--listen-addr 0.0.0.0:2378 --data-path-port 4790");
+    h1.sh("swarmctl swarm init --listen-addr 0.0.0.0:2378 --data-path-port 4790").ok();
+    let join = format!(
+        "swarmctl swarm join --listen-addr 0.0.0.0:2378 --token {} {}:2378",
+        h1.token("worker"),
+        h1.addr()
+    );
+    lab.host(2).sh(&join).ok();
+    h1.wait_nodes(2);
+    assert_has(
+        &swarms.import("--dry-run shop").stdout,
+        &["shop_db: cannot move", "which has not joined this swarm"],
+    );
+    lab.host(3).sh(&join).ok();
+    h1.wait_nodes(3);
+}
+
+fn both_files_describe_what_runs(swarms: &Swarms<'_>, project: &Project<'_>) {
+    let written = swarms.import("--write written shop");
+    assert!(written.succeeded() && written.stderr.is_empty(), "{written}");
+    swarms.import("--write written shop").fails("exists");
+    let postgres = swarms.lab.image("postgres:1");
+    for file in ["compose.yaml", "../written/shop/compose.yaml"] {
+        let diff = project.sh(&format!("POSTGRES={postgres} swarmctl stack diff -c {file} shop")).ok();
+        assert!(!diff.contains("; restarts") && !diff.contains("create "), "{file}: {diff}");
+    }
+}
+
+/// The service has an image that only Docker has, and it runs only while the story allows that.
+fn a_failed_move_is_taken_back_and_a_drained_manager_gives_its_secrets(swarms: &Swarms<'_>, third: &str) {
+    let (h1, image) = (swarms.lab.host(1), swarms.lab.image("only-in-docker"));
+    swarms.docker.daemons()[2]
+        .sh(&format!("docker tag $(docker images -q --filter reference=${{IMG%:*}} | head -1) {image}"))
+        .ok();
+    swarms.docker(&format!(
+        "docker pull $IMG; docker tag $IMG {image}
+         docker node update --availability drain $(docker info --format {{{{.Swarm.NodeID}}}})
+         printf second | docker secret create token -
+         docker service create -d --name lone --secret token --constraint node.id=={third} --stop-grace-period 1s {image}"
+    )).ok();
+    swarms.wait_replicas(&["lone 1/1"]);
+    h1.sh("swarmctl service create -d --name blocker --constraint node.hostname==h3 --reserve-cpu $(nproc) $IMG").ok();
+    swarms.docker("docker service update -d --reserve-cpu 0.5 lone").ok();
+    h1.wait_running("blocker", 1);
+    wait("Docker to update the service", TIMEOUT, || {
+        let state = swarms.docker("docker service inspect -f {{.UpdateStatus.State}} lone");
+        if state.stdout.contains("completed") { Ok(()) } else { Err(state) }
+    });
+
+    swarms.import("--force --timeout 15s lone").fails("0 of the 1 tasks of lone run");
+
+    swarms.wait_replicas(&["lone 1/1"]);
+    h1.sh("swarmctl service rm blocker").ok();
+    swarms.import("--force lone").prints("lone has moved");
+    assert_eq!(h1.sh("swarmctl task exec lone.1 cat /run/secrets/token").ok(), "second");
+    h1.sh("swarmctl image ls --swarm").prints("only-in-docker");
+}

@@ -1,0 +1,108 @@
+//! The swarm keeps two copies of each image, for as long as something needs it.
+
+use std::time::Duration;
+
+use manager::images::{self, Holders, Pushed};
+use proto::model::*;
+use tokio::time::advance;
+
+use crate::support::*;
+
+const LONG: Duration = Duration::from_secs(11 * 60);
+
+fn digest(version: u8) -> String {
+    format!("sha256:{version:064}")
+}
+
+impl World {
+    /// n1 pushes a version of `app`.
+    async fn push(&self, version: u8) {
+        let pushed = Pushed {
+            reference: format!("app@{}", digest(version)).parse().unwrap(),
+            platform: Platform { architecture: "amd64".into(), os: "linux".into() },
+            node: "n1".into(),
+            build_digest: String::new(),
+        };
+        self.write(|tx| images::push(tx, &pushed).unwrap()).await;
+    }
+
+    /// The holders of `app` once the loop has run. Those that lack the image have a question mark.
+    async fn holders(&self) -> Vec<String> {
+        self.settle(&Holders).await;
+        let image = images::find(&self.store.view(), "app").unwrap().clone();
+        image
+            .holders
+            .iter()
+            .map(|(node, holder)| format!("{node}{}", if *holder == Holder::Has { "" } else { "?" }))
+            .collect()
+    }
+
+    async fn confirm(&self, node: &str) {
+        let mut image = SwarmImage::clone(images::find(&self.store.view(), "app").unwrap());
+        image.holders.insert(node.into(), Holder::Has);
+        self.write(|tx| tx.update(image.clone())).await;
+    }
+}
+
+/// n2 has another platform, and n4 is a manager.
+async fn world() -> World {
+    let world = World::new();
+    world.put(cluster()).await;
+    for name in ["n1", "n2", "n3", "n4"] {
+        let mut node = capable_node(name);
+        node.role = if name == "n4" { Role::Manager } else { Role::Worker };
+        node.description.as_mut().unwrap().platform.architecture =
+            if name == "n2" { "aarch64" } else { "x86_64" }.into();
+        world.put(node).await;
+    }
+    world.push(1).await;
+    world
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_holder_that_is_down_keeps_its_place_until_two_others_have_the_image() {
+    let world = world().await;
+    assert_eq!(world.holders().await, ["n1", "n4?"]);
+    world.confirm("n4").await;
+
+    world.change_node("n1", |node| node.status.state = NodeState::Down).await;
+    assert_eq!(world.holders().await, ["n1", "n3?", "n4"]);
+
+    world.confirm("n3").await;
+    assert_eq!(world.holders().await, ["n3", "n4"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_node_helps_out_if_a_copy_does_not_arrive() {
+    let world = world().await;
+    world.holders().await;
+
+    advance(LONG).await;
+
+    assert_eq!(world.holders().await, ["n1", "n3?", "n4?"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_image_without_a_name_stays_while_a_service_needs_it() {
+    let world = world().await;
+    let mut app = service("app", 1);
+    set_image(spec_of(&mut app), &format!("app:latest@{}", digest(1)));
+    world.put(app).await;
+    world.work().await;
+    assert_eq!(world.live("app")[0].swarm_image, Some(digest(1).into()));
+    let after_a_while = async || {
+        for _ in 0..3 {
+            world.settle(&Holders).await;
+            advance(LONG).await;
+        }
+        Vec::from_iter(world.store.view().swarm_images().map(|image| image.id.to_string()))
+    };
+
+    world.push(2).await;
+    world.push(3).await;
+    assert_eq!(after_a_while().await, [1, 3].map(digest));
+
+    world.write(|tx| tx.remove(ServiceId::from("app"))).await;
+    world.work().await;
+    assert_eq!(after_a_while().await, [digest(3)]);
+}

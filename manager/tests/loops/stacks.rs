@@ -1,0 +1,138 @@
+//! Rollouts of stacks, with simulated workers.
+
+use manager::stacks::{self, Options, Rollouts};
+use proto::model::*;
+use tokio::time::advance;
+
+use crate::simulation::EXITS;
+use crate::support::*;
+
+/// Each service is `<name>=<image>`, and depends on the one before it. The image `broken` fails.
+fn stack(services: &str) -> StackSpec {
+    let mut spec = StackSpec::default();
+    for (name, image) in services.split_whitespace().filter_map(|word| word.split_once('=')) {
+        let mut new = ServiceSpec::clone(&service(name, 2).spec);
+        set_image(&mut new, image);
+        new.annotations.labels.insert(STACK_LABEL.into(), "shop".into());
+        let before = spec.services.last().map(|before| before.name().to_owned());
+        new.dependencies.extend(before.map(|service| Dependency {
+            service,
+            condition: Condition::Healthy,
+            is_optional: false,
+        }));
+        spec.services.push(StackService { spec: new, has_default_restart: false, restarts_with: Vec::new() });
+    }
+    spec
+}
+
+impl World {
+    async fn for_stacks() -> Self {
+        let world = Self::with_nodes(0).await;
+        world.put(capable_node("n1")).await;
+        world
+    }
+
+    async fn begin(&self, services: &str, options: Options) {
+        self.write(|tx| drop(stacks::deploy(tx, "shop", &stack(services), &[], options).unwrap())).await;
+    }
+
+    async fn roll_out_for(&self, seconds: u64) {
+        for _ in 0..seconds {
+            self.step(&Rollouts).await;
+            self.work_with(|task| EXITS.filter(|_| task.spec.container.image == "broken")).await;
+            advance(SECOND).await;
+        }
+    }
+
+    async fn deploy(&self, services: &str, options: Options) {
+        self.begin(services, options).await;
+        self.roll_out_for(50).await;
+    }
+
+    /// The images of all running tasks, each as `<service>=<image>`.
+    fn running_images(&self) -> String {
+        let view = self.store.view();
+        let running = view.tasks().filter(|task| task.status.state == TaskState::Running);
+        let images =
+            running.map(|task| format!("{}={}", task.service_annotations.name, task.spec.container.image));
+        Vec::from_iter(std::collections::BTreeSet::from_iter(images)).join(" ")
+    }
+
+    fn history(&self) -> Vec<(u64, RolloutState)> {
+        self.store.view().stack("shop").unwrap().history.iter().map(|it| (it.number, it.state)).collect()
+    }
+}
+
+const ATOMIC: Options = Options { atomic: true, prune: false };
+const PRUNE: Options = Options { atomic: false, prune: true };
+
+#[tokio::test(start_paused = true)]
+async fn the_same_spec_writes_nothing_while_its_rollout_runs_or_after_it() {
+    let world = World::for_stacks().await;
+    world.begin("db=1 web=1", PRUNE).await;
+    for _ in 0..20 {
+        world.roll_out_for(1).await;
+        let before = world.store.view().index();
+
+        world.begin("db=1 web=1", PRUNE).await;
+
+        assert_eq!(world.store.view().index(), before);
+    }
+    assert_eq!(world.history(), [(1, RolloutState::Deployed)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deploy_at_any_moment_of_another_one_ends_with_its_own_services() {
+    for seconds in [0, 1, 2, 6, 12, 18] {
+        let world = World::for_stacks().await;
+        world.deploy("db=1 old=1", PRUNE).await;
+        world.begin("db=2 api=broken web=2", PRUNE).await;
+        world.roll_out_for(seconds).await;
+
+        world.deploy("db=3 web=3", PRUNE).await;
+
+        assert_eq!(world.running_images(), "db=3 web=3", "after {seconds} s");
+        assert_eq!(world.history().last(), Some(&(3, RolloutState::Deployed)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_service_is_updated_only_after_its_dependency() {
+    let world = World::for_stacks().await;
+    world.deploy("db=1 web=1", PRUNE).await;
+
+    world.begin("db=2 web=2", PRUNE).await;
+
+    for _ in 0..40 {
+        world.roll_out_for(1).await;
+        let images = world.running_images();
+        assert!(!(images.contains("db=1") && images.contains("web=2")), "{images}");
+    }
+    assert_eq!(world.running_images(), "db=2 web=2");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_good_revision_outlasts_any_number_of_failed_ones() {
+    let world = World::for_stacks().await;
+    world.deploy("db=1", PRUNE).await;
+    for attempt in 0..12 {
+        world.begin(&format!("db=broken new{attempt}=1"), PRUNE).await;
+    }
+
+    world.deploy("db=broken", ATOMIC).await;
+
+    assert_eq!(world.running_images(), "db=1");
+    assert_eq!((world.history().len(), world.history()[0]), (10, (1, RolloutState::Deployed)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stack_that_dockers_client_has_emptied_is_forgotten() {
+    let world = World::for_stacks().await;
+    world.deploy("db=1", PRUNE).await;
+
+    let id = world.service("db").id.clone();
+    world.write(|tx| tx.remove(&id)).await;
+    world.roll_out_for(70).await;
+
+    assert_eq!((world.store.view().stacks().count(), world.store.view().revisions().count()), (0, 0));
+}
