@@ -61,6 +61,8 @@ pub fn task(service: &Service, slot: u64, state: TaskState, exit_code: i32) -> T
         generic_resources: Default::default(),
         job_iteration: 0,
         network_owner: None,
+        swarm_image: None,
+        healthy_dependencies: Vec::new(),
     }
 }
 
