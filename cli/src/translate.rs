@@ -17,7 +17,7 @@ mod places;
 mod project_files;
 mod volume_groups;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -51,6 +51,13 @@ pub fn translate(
     may_build: bool,
     warn: &mut dyn FnMut(Diagnostic),
 ) -> Result<Translation> {
+    // An alias or `extends` repeats a value in several services.
+    let mut seen = HashSet::new();
+    let warn = &mut |warning: Diagnostic| {
+        if seen.insert(warning.clone()) {
+            warn(warning);
+        }
+    };
     keys::check(project, may_build, warn)?;
     let root = project.root();
     let stack = root.text_of("name").unwrap_or_default();

@@ -70,10 +70,10 @@ pub(super) const KEYS: &[(&str, &str, Support)] = &[
     ),
     (
         "services.",
-        "annotations cgroup_parent domainname pull_refresh_after userns_mode ports.app_protocol volumes.consistency \
-         volumes.bind.selinux",
+        "annotations cgroup_parent domainname pull_refresh_after userns_mode ports.app_protocol volumes.consistency",
         Warned("tasks have no such setting"),
     ),
+    ("services.", "volumes.bind.selinux", Warned("the mount options z and Z do not relabel files")),
     ("services.", "external_links", Warned("attach both services to one network instead")),
     (
         "services.",
@@ -109,7 +109,11 @@ pub(super) fn check(project: &Project, may_build: bool, warn: &mut dyn FnMut(Dia
         let unknown = if is_of_service { Refused("this version does not support it") } else { Works("") };
         match verdicts.get(path).copied().unwrap_or(unknown) {
             Works(_) => return may_build || path != "services.build",
-            Warned(reason) => warn(node.says(format!("it has no effect: {reason}"))),
+            Warned(reason) => {
+                // A short form does not show the key.
+                let key = path.rsplit('.').next().unwrap_or(path);
+                warn(node.says(format!("{key} has no effect: {reason}")));
+            }
             Refused(reason) => {
                 _ = refusal.get_or_insert_with(|| node.says(format!("it cannot work on a swarm: {reason}")));
             }

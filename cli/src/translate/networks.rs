@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use compose::Node;
 use proto::model::{
-    AttachmentConfig, Driver, IpamConfig, NetworkMode, NetworkSpec, OVERLAY_DRIVER, PortConfig, Protocol,
-    PublishMode, TaskSpec, parse_address_or_subnet,
+    AttachmentConfig, Driver, ENCRYPTED, IpamConfig, NetworkMode, NetworkSpec, OVERLAY_DRIVER, PortConfig,
+    Protocol, PublishMode, TaskSpec, parse_address_or_subnet,
 };
 
 use super::{Context, Result, Service, choice, is_set, parse, parsed};
 
-/// The beginning of the options that only a bridge has.
-const BRIDGE_OPTIONS: &str = "com.docker.network.bridge.";
+/// The options that a bridge keeps when it becomes an overlay.
+const KEPT_OPTIONS: [&str; 2] = ["com.docker.network.driver.mtu", ENCRYPTED];
 
 pub(super) fn specs(context: &mut Context<'_>) -> Result<Vec<NetworkSpec>> {
     let own = context.root().entries("networks").filter(|(_, node)| !is_set(node, "external"));
@@ -29,7 +29,8 @@ fn spec(context: &mut Context<'_>, key: &str, node: &Node) -> Result<NetworkSpec
     };
     if driver.name == "bridge" {
         driver.name = OVERLAY_DRIVER.into();
-        for (name, option) in node.entries("driver_opts").filter(|(name, _)| name.starts_with(BRIDGE_OPTIONS))
+        for (name, option) in
+            node.entries("driver_opts").filter(|(name, _)| !KEPT_OPTIONS.contains(&name.as_str()))
         {
             (context.warn)(option.says("it has no effect: the network becomes an overlay"));
             driver.options.remove(name);

@@ -79,7 +79,7 @@ fn a_key_without_effect_warns_and_one_that_cannot_work_is_refused() {
     assert_eq!(
         warnings,
         [
-            "compose.yaml:4: services.a.cpuset: it has no effect: tasks have no such setting; use deploy.resources"
+            "compose.yaml:4: services.a.cpuset: cpuset has no effect: tasks have no such setting; use deploy.resources"
         ]
     );
     for (setting, error) in [
@@ -95,6 +95,23 @@ fn a_key_without_effect_warns_and_one_that_cannot_work_is_refused() {
             .unwrap();
         assert!(found.starts_with("compose.yaml:1: ") && found.contains(error), "{found}");
     }
+}
+
+#[test]
+fn a_copied_value_warns_once() {
+    let stack = translated("services:\n  a: &a {image: a, volumes: ['/etc:/etc:z']}\n  b: *a");
+    let warning = "selinux has no effect: the mount options z and Z do not relabel files";
+    assert_eq!(stack.warnings, [format!("compose.yaml:2: services.a.volumes[0]: {warning}")]);
+}
+
+#[test]
+fn a_bridge_keeps_only_the_options_that_an_overlay_has() {
+    let stack = translated(
+        "services: {a: {image: a}}\n\
+         networks: {default: {driver_opts: {com.docker.network.enable_ipv6: 'false', com.docker.network.driver.mtu: 1400}}}",
+    );
+    assert_eq!(Vec::from_iter(stack.spec.networks[0].driver.options.values()), ["1400"]);
+    assert!(matches!(&stack.warnings[..], [only] if only.contains("enable_ipv6: it has no effect")));
 }
 
 #[test]

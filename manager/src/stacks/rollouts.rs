@@ -142,12 +142,14 @@ fn apply_service(tx: &mut Transaction, stack: &mut Stack, index: usize) {
 /// Returns a phrase about each service whose step has not ended.
 pub fn progress(view: &Tables, stack: &Stack, now: SystemTime) -> BTreeMap<String, String> {
     let planner = Planner::new(view, stack, now);
+    let is_stopping = obsolete::is_stopping(view, &stack.rollout.displaced);
     let describe = |(_, wanted, step): (usize, &StackService, &Step)| {
         let phrase = match step.state {
-            StepState::Waiting => {
-                let awaited = planner.awaited(wanted, step).map_or("old tasks to stop", |it| &it.service);
-                format!("waits for {awaited}")
-            }
+            StepState::Waiting => match planner.awaited(wanted, step) {
+                Some(dependency) => format!("waits for {}", dependency.service),
+                None if is_stopping => "waits for old tasks to stop".into(),
+                None => "pending".into(),
+            },
             StepState::Applied => {
                 let service = view.service_by_name(wanted.name())?;
                 convergence(view, service, step.since, now).describe(view, service, now)

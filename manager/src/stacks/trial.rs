@@ -77,7 +77,7 @@ impl<'a> Trial<'a> {
                 reasons.push("login for the registry".into());
             }
             step.effect = if reasons.is_empty() { Effect::Keep } else { Effect::Update };
-            restarted_tasks = self.outdated_tasks(after);
+            restarted_tasks = self.restarted_tasks(&before, after);
         }
         if step.effect != Effect::Keep {
             self.restarted.extend((!restarted_tasks.is_empty()).then(|| name.into()));
@@ -115,11 +115,13 @@ impl<'a> Trial<'a> {
         (is_owed || is_retried).then(|| "its last deploy has not succeeded".into())
     }
 
-    fn outdated_tasks(&self, service: &Service) -> Vec<String> {
-        let is_replaced = |task: &Task| {
-            task.desired <= TaskState::Running && !task.is_current_for(service) && !service.spec.mode.is_job()
-        };
-        let outdated = self.tx.tasks_by_service(&service.id).filter(|task| is_replaced(task));
+    /// A job that runs again is named as a whole, because its tasks have ended.
+    fn restarted_tasks(&self, before: &Service, after: &Service) -> Vec<String> {
+        if let Some((old, new)) = before.job_status.as_ref().zip(after.job_status.as_ref()) {
+            return Vec::from_iter((old.iteration != new.iteration).then(|| after.name().into()));
+        }
+        let is_replaced = |task: &Task| task.desired <= TaskState::Running && !task.is_current_for(after);
+        let outdated = self.tx.tasks_by_service(&after.id).filter(|task| is_replaced(task));
         outdated.filter_map(|task| Some(task.annotations.name.rsplit_once('.')?.0.to_owned())).collect()
     }
 }

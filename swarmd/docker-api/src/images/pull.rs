@@ -12,6 +12,9 @@ use crate::error::Error;
 use crate::request::Request;
 use crate::response::Answer;
 
+/// The image that buildx runs when the daemon has no BuildKit built in.
+const BUILDX_IMAGE: &str = "moby/buildkit";
+
 pub async fn pull(engine: &Engine, request: Request) -> Answer {
     check_platform(&request)?;
     let name = match request.parameter("fromImage") {
@@ -27,7 +30,10 @@ pub async fn pull(engine: &Engine, request: Request) -> Answer {
     let mut report = Report { heading: Some(heading), waits_for: None, layers: LayerLines::default() };
     let (images, auth) = (engine.images.clone(), RegistryAuth::parse(request.registry_auth())?);
     let (sender, receiver) = watch::channel(PullProgress::default());
-    let work = async move { images.pull(&name, auth.as_ref(), &sender).await.map(summary).map_err(explain) };
+    let work = async move {
+        let pulled = images.pull(&name, auth.as_ref(), &sender).await;
+        pulled.map(summary).map_err(|error| explain(error, &name))
+    };
     progress::answer(receiver, move |progress| report.messages(progress), work).await
 }
 
@@ -68,7 +74,7 @@ fn summary(Pulled { name, digest, is_new }: Pulled) -> Vec<Message> {
 }
 
 /// docker-py and other clients recognize a missing image by Docker's words.
-fn explain(error: engine::Error) -> Error {
+fn explain(error: engine::Error, name: &str) -> Error {
     let message = match &error {
         engine::Error::NoSuchImage { image } => {
             format!("manifest for {} not found: manifest unknown", short_name(image))
@@ -77,7 +83,28 @@ fn explain(error: engine::Error) -> Error {
             "pull access denied for {}, repository does not exist or may require 'docker login'",
             short_name(repository_of(image))
         ),
+        _ if short_name(repository_of(name)) == BUILDX_IMAGE => {
+            let Error { status, message } = error.into();
+            let hint =
+                "buildx needs this image for a builder of its own; set DOCKER_BUILDKIT=0 to use swarmd's";
+            return Error::new(status, format!("{message} ({hint})"));
+        }
         _ => return error.into(),
     };
     Error::new(StatusCode::NOT_FOUND, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn buildx_learns_how_to_build_without_its_image() {
+        let message = |name: &str| {
+            explain(engine::Error::Pull { image: name.into(), reason: "no route".into(), retry: false }, name)
+                .message
+        };
+        assert!(message("docker.io/moby/buildkit:buildx-stable-1").contains("DOCKER_BUILDKIT=0"));
+        assert!(!message("registry.example/shop:1").contains("buildx"));
+    }
 }
