@@ -19,3 +19,4 @@ mod volume_group;
 
 pub use begin::{Options, Outcome, deploy, remove, roll_back};
 pub use rollouts::{Action, Rollouts, progress};
+pub use volume_group::{FoundVolumes, place_found_volumes};

@@ -12,6 +12,7 @@ mod ps;
 mod rm;
 mod rollback;
 mod services;
+mod volumes;
 
 use anyhow::Result;
 use clap::Subcommand;

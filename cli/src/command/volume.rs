@@ -3,7 +3,7 @@
 mod create;
 mod inspect;
 mod ls;
-mod placements;
+pub(super) mod placements;
 mod prune;
 mod rm;
 

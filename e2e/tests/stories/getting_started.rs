@@ -1,8 +1,9 @@
 //! The commands of the tutorials in `docs/start/` work as printed, and print what the pages show.
 //!
-//! The lab's hosts stand for the machines, and its web server for nginx. `make machine` covers the page on installation.
+//! The lab's hosts stand for the machines, and its web server for nginx. `make machine` covers the page on installation,
+//! and `stacks::import` the one on Docker's swarm.
 
-use e2e::{Host, Lab, TIMEOUT, wait};
+use e2e::{Host, Lab, Output, TIMEOUT, wait};
 use regex::Regex;
 
 use crate::golden::without_variable_parts;
@@ -12,11 +13,25 @@ const NETWORKS: &str = include_str!("../../../docs/start/networks.md");
 /// Commands with one of these words only read. A reader would repeat them until the swarm has caught up.
 const QUERIES: [&str; 6] = ["ls", "ps", "curl", "exec", "trace", "ip"];
 
-struct Step {
+pub struct Step {
     host: usize,
-    command: &'static str,
+    pub command: &'static str,
     /// The lines of output, without those that the page shortens.
     shown: Vec<&'static str>,
+}
+
+impl Step {
+    /// Checks that `output` has the lines that the page shows.
+    pub fn compare(&self, lab: &Lab, output: &Output) -> Result<(), String> {
+        let printed = format!("{}{}", output.stdout, output.stderr).replace(&lab.web_image(), "nginx:alpine");
+        let printed = Vec::from_iter(printed.lines().map(comparable));
+        let is_error = |line: &&str| line.contains("bad address") || line.starts_with("Error: ");
+        match self.shown.iter().find(|line| !printed.contains(&comparable(line))) {
+            Some(missing) => Err(format!("{output}\nlacks the line {missing:?}")),
+            None if output.succeeded() || self.shown.iter().any(is_error) => Ok(()),
+            None => Err(output.to_string()),
+        }
+    }
 }
 
 #[test]
@@ -31,7 +46,7 @@ fn the_tutorials_work_as_printed() {
     }
 }
 
-fn steps(page: &'static str) -> Vec<Step> {
+pub fn steps(page: &'static str) -> Vec<Step> {
     let mut steps: Vec<Step> = Vec::new();
     let blocks = page.split("```console\n").skip(1).filter_map(|rest| rest.split("```").next());
     for line in blocks.flat_map(str::lines) {
@@ -46,20 +61,9 @@ fn steps(page: &'static str) -> Vec<Step> {
     steps
 }
 
-fn follow(lab: &Lab, step: &Step) {
+pub fn follow(lab: &Lab, step: &Step) {
     let command = in_lab(lab, step.command);
-    let attempt = || {
-        let output = lab.host(step.host).sh(&command);
-        let printed = format!("{}{}", output.stdout, output.stderr).replace(&lab.web_image(), "nginx:alpine");
-        let printed = Vec::from_iter(printed.lines().map(comparable));
-        match step.shown.iter().find(|line| !printed.contains(&comparable(line))) {
-            Some(missing) => Err(format!("{output}\nlacks the line {missing:?}")),
-            None if output.succeeded() || step.shown.iter().any(|line| line.contains("bad address")) => {
-                Ok(())
-            }
-            None => Err(output.to_string()),
-        }
-    };
+    let attempt = || step.compare(lab, &lab.host(step.host).sh(&command));
     if step.command.split(' ').any(|word| QUERIES.contains(&word)) {
         wait(step.command, TIMEOUT, attempt);
     } else {

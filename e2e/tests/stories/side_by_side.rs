@@ -147,6 +147,7 @@ group! {
     failures::a_refused_project_names_its_line_and_changes_nothing,
     images::a_deploy_builds_an_image_when_its_files_have_changed,
     machines::services_that_share_a_volume_stay_with_their_data,
+    machines::a_volume_from_before_the_stack_is_found,
     machines::files_travel_and_a_written_folder_is_never_overwritten,
     machines::settings_for_one_machine_mean_what_they_mean_in_compose,
     order::services_start_in_order_and_a_migration_runs_once_for_each_revision,

@@ -9,15 +9,22 @@ use tonic::Status;
 
 use super::{Control, write};
 use crate::error::{Error, status};
-use crate::stacks::{self, Options, Outcome};
+use crate::stacks::{self, FoundVolumes, Options, Outcome};
 use crate::validate;
 
 pub(super) async fn deploy(api: &Control, request: DeployStackRequest) -> Result<RolloutResponse, Status> {
-    let DeployStackRequest { name, spec, secrets, configs, prune, atomic, dry_run } = request;
+    let DeployStackRequest { name, spec, secrets, configs, prune, atomic, dry_run, found_volumes } = request;
     validate::stack_name(&name)?;
     let spec = validate::stack_spec(&name, spec.unwrap_or_default())?;
     let data = validate::stack_data(&name, secrets, configs)?;
-    let deploy = |tx: &mut Transaction| stacks::deploy(tx, &name, &spec, &data, Options { prune, atomic });
+    let mut found = FoundVolumes::new();
+    for volume in found_volumes {
+        found.entry(volume.name.into()).or_default().push(volume.node_id.into());
+    }
+    let deploy = |tx: &mut Transaction| {
+        stacks::place_found_volumes(tx, &spec, &found)?;
+        stacks::deploy(tx, &name, &spec, &data, Options { prune, atomic })
+    };
     if dry_run {
         api.store.linearize().await.map_err(|error| Status::unavailable(error.to_string()))?;
         return Ok(response(deploy(&mut Transaction::trial_on(api.store.view(), api.store.clock().now()))?));

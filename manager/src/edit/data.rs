@@ -40,7 +40,7 @@ pub(crate) fn update(
 }
 
 /// Makes `new` the present version, which may be a retired one. Returns the ids of the services that have followed to it.
-/// Those of the stack `except` stay as they are.
+/// The services of the stack `except` stay as they are.
 pub(crate) fn replace(
     tx: &mut Transaction,
     current: &DataObject,

@@ -26,13 +26,13 @@ pub(super) fn apply(
     let current = tx.services_by_dns_name(wanted.name()).next().cloned();
     let Some(current) = current else {
         edit::service::check_new(&wanted.spec, tx.now())?;
-        volume_group::place(tx, &wanted.spec.volume_group, None)?;
+        volume_group::place(tx, &wanted.spec, None)?;
         edit::service::create(tx, &ServiceId::from_random(rand::random()), &wanted.spec, attempt)?;
         return Ok(None);
     };
     check_owner("service", &current.spec.annotations, wanted.spec.annotations.stack())?;
     let spec = merge(tx, &current, wanted, step)?;
-    volume_group::place(tx, &spec.volume_group, Some(&current))?;
+    volume_group::place(tx, &spec, Some(&current))?;
     edit::service::update(tx, &current, &spec, attempt)?;
     // As with `service rollback`, a job does not run again.
     if let Some(job) = tx.service(&current.id).filter(|_| is_rollback && !step.is_forced) {

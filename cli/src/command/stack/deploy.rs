@@ -6,8 +6,8 @@ use compose::Project;
 use proto::model::RolloutState;
 use proto::stack::{DeployStackRequest, Effect, RolloutResponse};
 
-use super::changes;
 use super::images::{self, Building};
+use super::{changes, volumes};
 use crate::client::refusal::Refusal;
 use crate::client::{Client, idempotent};
 use crate::command::service::image::ImageOptions;
@@ -103,6 +103,9 @@ impl Source {
             Some((service.spec.as_mut()?.task.as_mut()?, node.text_of("pull_policy") != Some("never")))
         });
         images::resolve(&client, self.images, &built, tasks.collect()).await?;
+        if let Some(spec) = &translation.request.spec {
+            translation.request.found_volumes = Box::pin(volumes::find(&client, spec)).await?;
+        }
         Ok((client, project, translation))
     }
 }

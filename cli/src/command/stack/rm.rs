@@ -11,6 +11,7 @@ use crate::output::warning::warn;
 use crate::progress::{Detach, WaitOptions};
 
 #[derive(Debug, Args)]
+#[command(mut_arg("detach", |flag| flag.help("Do not wait until the stacks are gone")))]
 pub struct Rm {
     #[command(flatten)]
     detach: Detach,

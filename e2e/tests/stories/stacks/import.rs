@@ -6,8 +6,10 @@ use e2e::docker::DockerSwarm;
 use e2e::{Host, Lab, Output, TIMEOUT, wait};
 
 use super::{Project, wait_page};
+use crate::getting_started::{Step, follow, steps};
 use crate::services::assert_has;
 
+const GUIDE: &str = include_str!("../../../../docs/start/from-docker-swarm.md");
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(300);
 const PASSWORD: &str = "only-in-memory-4711";
 
@@ -54,6 +56,13 @@ impl Swarms<'_> {
     }
 
     #[track_caller]
+    fn import_as_printed(&self, step: &Step) -> Output {
+        let output = self.import(&step.command.replace("swarmctl import docker", "--force"));
+        assert_eq!(step.compare(self.lab, &output), Ok(()));
+        output
+    }
+
+    #[track_caller]
     fn wait_replicas(&self, expected: &[&str]) {
         wait(&format!("Docker to have {expected:?}"), 2 * TIMEOUT, || {
             let listed = self.docker("docker service ls --format '{{.Name}} {{.Replicas}}'");
@@ -90,18 +99,18 @@ fn a_docker_swarm_moves_in_with_its_secrets_and_its_database() {
         .ok();
     swarms.wait_replicas(&["shop_web 2/2", "shop_db 1/1", "shop_agent 3/3"]);
     swarms.sql_in_docker("CREATE TABLE orders AS SELECT 42 AS number");
-    join_beside_docker(&swarms);
+    let [joins @ .., report, import, undo] = &steps(GUIDE)[..] else {
+        panic!("the guide lacks its commands")
+    };
+    join_beside_docker(&swarms, joins);
 
-    let report = swarms.import("--dry-run");
-    assert_has(
-        &report.stdout,
-        &["shop_db: can move\n  volume shop_data is copied on h3", "windows: cannot move", "CredentialSpec"],
-    );
+    let report = swarms.import_as_printed(report);
+    assert_has(&report.stdout, &["shop_db: can move\n  volume shop_data is copied on h3", "CredentialSpec"]);
     assert!(report.code == 1 && h1.services().is_empty(), "{report}");
     swarms.import("shop").fails("--force");
     swarms.import("--force --docker-root h3=/tmp shop").fails("shop stays in Docker");
 
-    swarms.import("--force shop").prints("shop has moved");
+    swarms.import_as_printed(import);
 
     swarms.wait_replicas(&["shop_web 0/0", "shop_db 0/0", "shop_agent 0/0"]);
     assert_eq!(project.task("db").node, "h3");
@@ -123,29 +132,25 @@ fn a_docker_swarm_moves_in_with_its_secrets_and_its_database() {
     both_files_describe_what_runs(&swarms, &project);
     a_failed_move_is_taken_back_and_a_drained_manager_gives_its_secrets(&swarms, &third);
 
-    swarms.import("--force --undo shop").prints("started in Docker again");
+    swarms.import_as_printed(undo);
     swarms.wait_replicas(&["shop_web 2/2", "shop_db 1/1"]);
     assert_eq!(swarms.sql_in_docker("SELECT number FROM orders"), "42");
 }
 
-fn join_beside_docker(swarms: &Swarms<'_>) {
+fn join_beside_docker(swarms: &Swarms<'_>, steps: &[Step]) {
+    let [init, second, third] = steps else { panic!("the guide lacks its commands") };
     let (lab, h1) = (swarms.lab, swarms.lab.host(1));
     lab.hosts().iter().for_each(Host::start);
     h1.sh("swarmctl swarm init").fails("--listen-addr");
     swarms.import("--dry-run").fails("--listen-addr 0.0.0.0:2378 --data-path-port 4790");
-    h1.sh("swarmctl swarm init --listen-addr 0.0.0.0:2378 --data-path-port 4790").ok();
-    let join = format!(
-        "swarmctl swarm join --listen-addr 0.0.0.0:2378 --token {} {}:2378",
-        h1.token("worker"),
-        h1.addr()
-    );
-    lab.host(2).sh(&join).ok();
+    follow(lab, init);
+    follow(lab, second);
     h1.wait_nodes(2);
     assert_has(
         &swarms.import("--dry-run shop").stdout,
         &["shop_db: cannot move", "which has not joined this swarm"],
     );
-    lab.host(3).sh(&join).ok();
+    follow(lab, third);
     h1.wait_nodes(3);
 }
 

@@ -32,6 +32,31 @@ pub fn services_that_share_a_volume_stay_with_their_data(lab: &Lab) {
     project.remove();
 }
 
+pub fn a_volume_from_before_the_stack_is_found(lab: &Lab) {
+    let project = Project::new(
+        lab,
+        "older",
+        "
+        services:
+          a: {<<: *quick, volumes: ['own:/data']}
+          b: {<<: *quick, volumes: ['older-external:/data']}
+        volumes: {own: , older-external: {external: true}}",
+    );
+    for (host, volume) in [(2, "older_own"), (3, "older_own"), (2, "older-external")] {
+        let write = format!(
+            "swarmctl run --rm --network none -v {volume}:/data $IMG sh -c 'echo h{host} >/data/file'"
+        );
+        lab.host(host).sh(&write).ok();
+    }
+
+    project.sh("swarmctl stack deploy").fails("these are on several nodes (older_own on h");
+    lab.host(2).sh("swarmctl volume rm older_own").ok();
+    project.deploy("");
+
+    assert_eq!(["a", "b"].map(|service| project.exec(service, "cat /data/file").ok()), ["h3", "h2"]);
+    project.remove();
+}
+
 pub fn files_travel_and_a_written_folder_is_never_overwritten(lab: &Lab) {
     let project = Project::new(
         lab,
