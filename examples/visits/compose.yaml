@@ -4,6 +4,7 @@ services:
     image: ${NGINX_IMAGE:-nginx:1.29-alpine}
     ports: ["8080:80"]
     volumes: ["./nginx.conf:/etc/nginx/conf.d/default.conf:ro"]
+    healthcheck: { test: "wget -qO- http://127.0.0.1/health", interval: 10s, start_period: 1m, start_interval: 1s }
     depends_on:
       app: { condition: service_healthy }
     deploy: &without-downtime

@@ -143,12 +143,13 @@ fn apply_service(tx: &mut Transaction, stack: &mut Stack, index: usize) {
 pub fn progress(view: &Tables, stack: &Stack, now: SystemTime) -> BTreeMap<String, String> {
     let planner = Planner::new(view, stack, now);
     let is_stopping = obsolete::is_stopping(view, &stack.rollout.displaced);
+    let has_begun = stack.rollout.steps.values().any(|step| step.state != StepState::Waiting);
     let describe = |(_, wanted, step): (usize, &StackService, &Step)| {
         let phrase = match step.state {
             StepState::Waiting => match planner.awaited(wanted, step) {
-                Some(dependency) => format!("waits for {}", dependency.service),
-                None if is_stopping => "waits for old tasks to stop".into(),
-                None => "pending".into(),
+                _ if is_stopping => "waits for old tasks to stop".into(),
+                Some(dependency) if has_begun => format!("waits for {}", dependency.service),
+                _ => "pending".into(),
             },
             StepState::Applied => {
                 let service = view.service_by_name(wanted.name())?;

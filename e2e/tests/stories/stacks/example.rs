@@ -26,7 +26,7 @@ fn the_example_is_deployed_updated_and_rolled_back_and_survives_a_power_cut() {
     let visit = || lab.host(3).sh("curl -sS 192.168.77.12:8080");
 
     run("deploy");
-    wait_page("Hello, visitor", visit);
+    wait_page("Hello, visitor 1", visit);
 
     let database = project.task("db").id;
     let load = Load::between(&[(lab.bridge_netns(), SocketAddr::new(lab.host(2).addr().into(), 8080))]);
