@@ -1,5 +1,5 @@
-//! Waits for what a command has started: an update, a run of a job, a rebalance or the rollout of a stack. If that does not end well, the
-//! command fails with the reason.
+//! Waits for what a command has started: an update, a run of a job, a rebalance or the rollout of a stack. If that does not
+//! end well, the command fails with the reason.
 //!
 //! This only reads. If the user interrupts it, the managers go on with the change.
 

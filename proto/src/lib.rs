@@ -1,8 +1,9 @@
 //! The wire protocol, the typed model of the objects, and the conversion between them.
 //!
-//! [`wire`], [`health`], [`network`], [`requests`], [`image`], [`stack`], [`raft`] and [`local`] are generated from `proto/*.proto`, and travel between
-//! processes. [`store`] is the format of the managers' files. In these messages, any field may be missing or wrong. So decisions are
-//! made on [`model`], in which required fields are not optional. [`convert`] checks a message once, where it enters a process:
+//! [`wire`], [`health`], [`network`], [`requests`], [`image`], [`stack`], [`raft`] and [`local`] are generated from
+//! `proto/*.proto`, and travel between processes. [`store`] is the format of the managers' files. In these messages, any
+//! field may be missing or wrong. So decisions are made on [`model`], in which required fields are not optional.
+//! [`convert`] checks a message once, where it enters a process:
 //!
 //! ```
 //! use proto::model::ServiceSpec;

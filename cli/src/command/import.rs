@@ -22,7 +22,8 @@ use crate::output::warning::warn;
 use crate::progress::unless_interrupted;
 use crate::units;
 
-const BESIDE_DOCKER: &str = "create one beside Docker's with \"swarmctl swarm init --listen-addr 0.0.0.0:2378 --data-path-port 4790\"";
+const BESIDE_DOCKER: &str = "create one beside Docker's with \
+    \"swarmctl swarm init --listen-addr 0.0.0.0:2378 --data-path-port 4790\"";
 
 #[derive(Debug, Subcommand)]
 #[command(defer = true)]

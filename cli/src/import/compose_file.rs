@@ -49,7 +49,10 @@ const SETTINGS: &[(&str, &str, &str)] = &[
         "Test=test Interval=~interval Timeout=~timeout Retries=retries StartPeriod=~start_period StartInterval=~start_interval",
     ),
 ];
-const UPDATE: &str = "Parallelism=parallelism Delay=~delay FailureAction=failure_action Monitor=~monitor MaxFailureRatio=max_failure_ratio Order=order";
+const UPDATE: &str = "Parallelism=parallelism Delay=~delay FailureAction=failure_action \
+    Monitor=~monitor MaxFailureRatio=max_failure_ratio Order=order";
+const NETWORK: &str = "Driver=driver Options=driver_opts Internal=internal Attachable=attachable EnableIPv6=enable_ipv6 Labels=labels";
+const POOL: &str = "Subnet=subnet IPRange=ip_range Gateway=gateway AuxiliaryAddresses=aux_addresses";
 const CONTAINER: &str = "/TaskTemplate/ContainerSpec";
 /// A deploy sets these itself.
 const IMPLIED: [&str; 8] = [
@@ -132,8 +135,8 @@ impl Project<'_> {
         let own =
             self.docker.network_named(name).filter(|network| network["Labels"][STACK_LABEL] == self.unit);
         let network = own.map(resources::network_spec).map_or(json!({ "external": true }), |mut spec| {
-            let mut network = renamed(&mut spec, "Driver=driver Options=driver_opts Internal=internal Attachable=attachable EnableIPv6=enable_ipv6 Labels=labels");
-            network["ipam"]["config"] = each(&mut spec, "/IPAM/Config", |pool| renamed(pool, "Subnet=subnet IPRange=ip_range Gateway=gateway AuxiliaryAddresses=aux_addresses"));
+            let mut network = renamed(&mut spec, NETWORK);
+            network["ipam"]["config"] = each(&mut spec, "/IPAM/Config", |pool| renamed(pool, POOL));
             network
         });
         self.declare("networks", name, network)
@@ -153,8 +156,10 @@ impl Project<'_> {
         rename(source, "/TmpfsOptions", &mut mount["tmpfs"], "SizeBytes=size Mode=mode");
         rename(source, "/VolumeOptions", &mut mount["volume"], "NoCopy=nocopy Subpath=subpath");
         if mount["type"] == "volume" && !text(&mount["source"]).is_empty() {
-            let mut volume = json!({ "external": take(source, &format!("/VolumeOptions/Labels/{STACK_LABEL}")).is_null() && source["VolumeOptions"]["DriverConfig"].is_null() });
-            if volume["external"] == false {
+            let stack = take(source, &format!("/VolumeOptions/Labels/{STACK_LABEL}"));
+            let is_external = stack.is_null() && source["VolumeOptions"]["DriverConfig"].is_null();
+            let mut volume = json!({ "external": is_external });
+            if !is_external {
                 rename(source, "/VolumeOptions", &mut volume, "Labels=labels");
                 rename(source, "/VolumeOptions/DriverConfig", &mut volume, "Name=driver Options=driver_opts");
             }
@@ -173,9 +178,11 @@ impl Project<'_> {
         };
         let written = self.docker.configs.iter().find(is_own).and_then(|config| {
             let (spec, data) = (&config["Spec"], STANDARD.decode(text(&config["Spec"]["Data"])).ok()?);
-            Some(json!({ "content": String::from_utf8(data).ok()?, "labels": spec["Labels"], "template_driver": spec["Templating"]["Name"] }))
+            let content = String::from_utf8(data).ok()?;
+            Some(json!({ "content": content, "labels": spec["Labels"], "template_driver": spec["Templating"]["Name"] }))
         });
-        let mut grant = json!({ "source": self.declare(section, text(&name), written.unwrap_or(json!({ "external": true }))) });
+        let key = self.declare(section, text(&name), written.unwrap_or(json!({ "external": true })));
+        let mut grant = json!({ "source": key });
         rename(source, "/File", &mut grant, "Name=target UID=uid GID=gid");
         grant["mode"] = take(source, "/File/Mode").as_u64().map(|mode| format!("0{mode:o}")).into();
         grant
@@ -254,18 +261,12 @@ fn without_nulls(value: Value) -> Value {
     match value {
         Value::Array(items) => items.into_iter().map(without_nulls).collect(),
         Value::Object(members) => {
-            let members = members.into_iter().map(|(key, value)| match key.as_str() {
-                "networks" if value.is_object() => (
-                    key,
-                    Value::from_iter(
-                        value
-                            .as_object()
-                            .into_iter()
-                            .flatten()
-                            .map(|(name, it)| (name.clone(), without_nulls(it.clone()))),
-                    ),
-                ),
-                _ => (key, without_nulls(value)),
+            let cleaned = |(key, value)| (key, without_nulls(value));
+            let members = members.into_iter().map(|(key, value)| match value {
+                Value::Object(networks) if key == "networks" => {
+                    (key, networks.into_iter().map(cleaned).collect())
+                }
+                value => cleaned((key, value)),
             });
             Map::from_iter(members.filter(|(_, value)| !is_blank(value))).into()
         }

@@ -270,7 +270,10 @@ mod tests {
 
     /// Docker has the nodes `a`, `b` and `c`, and this swarm the first two. Each service has one task on each of its nodes.
     fn plan_of(services: &[(&str, &str, &str)]) -> Vec<Step> {
-        let node = |prefix: &str, name: &str| json!({ "ID": format!("{prefix}{name}"), "Description": { "Hostname": name }, "Status": { "State": "ready", "Addr": name } });
+        let node = |prefix: &str, name: &str| {
+            let status = json!({ "State": "ready", "Addr": name });
+            json!({ "ID": format!("{prefix}{name}"), "Description": { "Hostname": name }, "Status": status })
+        };
         let mut docker =
             Snapshot { nodes: ["a", "b", "c"].map(|name| node("", name)).into(), ..Snapshot::default() };
         let ours =

@@ -27,7 +27,10 @@ pub async fn read(
         return Ok(values);
     }
     if let Some(node) = active_manager(docker) {
-        let grant = |secret: &&Value| json!({ "SecretID": secret["ID"], "SecretName": snapshot::name(secret), "File": { "Name": secret["ID"], "UID": "0", "GID": "0", "Mode": 0o400 } });
+        let grant = |secret: &&Value| {
+            let file = json!({ "Name": secret["ID"], "UID": "0", "GID": "0", "Mode": 0o400 });
+            json!({ "SecretID": secret["ID"], "SecretName": snapshot::name(secret), "File": file })
+        };
         let helper = Helper::in_docker(import, node, &Vec::from_iter(secrets.iter().map(grant))).await?;
         for secret in secrets {
             values.insert(text(&secret["ID"]).into(), read_file(&helper, "/run/secrets", secret).await?);

@@ -48,7 +48,10 @@ pub async fn check(import: &Import, planned: &mut Planned) -> Result<()> {
             };
             if volume["Driver"] == "local" && volume["Options"]["device"].is_null() {
                 let host = &machine.name;
-                planned.obstacles.push(format!("this swarm has a volume {name} on {host}: \"swarmctl volume rm --node {host} {name}\" deletes it"));
+                let removal = format!("swarmctl volume rm --node {host} {name}");
+                planned
+                    .obstacles
+                    .push(format!("this swarm has a volume {name} on {host}: \"{removal}\" deletes it"));
             } else {
                 planned.volumes.remove(&name);
                 planned.placed.retain(|placed| *placed != name);
@@ -123,8 +126,9 @@ impl Copies {
 
 /// The affinity makes the managers record the node as the volume's placement.
 fn mount(name: &str, is_only_copy: bool) -> Value {
-    let labels = json!({ AFFINITY_LABEL: if is_only_copy { "required" } else { "none" } });
-    json!({ "Type": "volume", "Source": name, "Target": format!("/new/{name}"), "VolumeOptions": { "NoCopy": true, "Labels": labels } })
+    let affinity = if is_only_copy { "required" } else { "none" };
+    let options = json!({ "NoCopy": true, "Labels": { AFFINITY_LABEL: affinity } });
+    json!({ "Type": "volume", "Source": name, "Target": format!("/new/{name}"), "VolumeOptions": options })
 }
 
 /// Returns the bytes of the volume, and the free ones for its copy.

@@ -1,4 +1,5 @@
-//! Says for each key of a Compose file what a swarm does with it. The table in `docs/reference/compose-keys.md` is made from this one.
+//! Says for each key of a Compose file what a swarm does with it. The table in `docs/reference/compose-keys.md` is made
+//! from this one.
 //!
 //! Invariant: no key is ignored silently. A key that the table lacks is refused.
 

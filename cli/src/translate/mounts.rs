@@ -37,8 +37,11 @@ pub(super) fn add<'a>(
             }
             MountType::Bind => {
                 mount.bind = node.get("bind").map(bind_options).transpose()?;
-                let decision =
-                    format!("{} is a path on the node, so tasks run only where it exists", mount.source);
+                let effect = match mount.bind.as_ref().is_some_and(|options| options.create_source) {
+                    true => "each node has its own",
+                    false => "tasks run only where it exists",
+                };
+                let decision = format!("{} is a path on the node, so {effect}", mount.source);
                 context.decide(service.key, &decision, "a relative path travels with the stack");
             }
             MountType::Tmpfs => mount.tmpfs = node.get("tmpfs").map(tmpfs_options).transpose()?,

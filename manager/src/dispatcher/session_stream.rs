@@ -1,4 +1,5 @@
-//! The messages of a session: the node as the managers see it, the images that it holds, the list of managers, and the root certificate.
+//! The messages of a session: the node as the managers see it, the images that it holds, the list of managers, and the root
+//! certificate.
 
 use std::collections::BTreeSet;
 

@@ -4,8 +4,8 @@
 //! and `global` decide which slots a service has, `restart` when a task that has ended is followed by another one, and
 //! `update` in which order tasks of an earlier spec are replaced. `rollback` takes a failed update back,
 //! `rebalance` moves tasks to other nodes, `eviction` empties a drained node, and `job` plans the services that run to an
-//! end. `dependencies` holds tasks back until other services are ready. The `reaper`, a separate loop, removes tasks that have ended. Addresses and nodes are left to the allocator and the
-//! scheduler.
+//! end. `dependencies` holds tasks back until other services are ready. The `reaper`, a separate loop, removes tasks that
+//! have ended. Addresses and nodes are left to the allocator and the scheduler.
 //!
 //! A desired state is only ever raised. Nothing is kept but the objects themselves: delays and counts are derived
 //! from the tasks of a slot, so a new leader continues where the old one stopped.

@@ -122,8 +122,8 @@ pub(super) async fn get(client: &Client, digest: &str) -> Result<Option<Vec<u8>>
     read(client, ReadContentRequest { digest: digest.to_owned(), offset: 0, size: 0 }).await
 }
 
-/// Reads a blob of any size from the byte `start` on. Each chunk is a request of its own: an answer that waits for a slow reader would fill the window
-/// of the connection, which all requests to containerd share.
+/// Reads a blob of any size from the byte `start` on. Each chunk is a request of its own: an answer that waits for a slow
+/// reader would fill the window of the connection, which all requests to containerd share.
 pub(super) fn chunks(
     client: Client,
     blob: manifest::Descriptor,
