@@ -8,10 +8,15 @@ use e2e::{Lab, Orchestrator, Swarmd, TIMEOUT, wait, wait_precisely};
 
 const IMAGE_BYTES: usize = 200_000_000;
 
+/// Arguments name the parts to run. Without any, all run.
 fn main() {
-    deploys();
-    large_projects();
-    images();
+    let chosen = Vec::from_iter(std::env::args().skip(1).filter(|argument| !argument.starts_with('-')));
+    for (name, part) in [("deploys", deploys as fn()), ("large-projects", large_projects), ("images", images)]
+    {
+        if chosen.is_empty() || chosen.iter().any(|it| it == name) {
+            part();
+        }
+    }
 }
 
 /// Writes a project, and returns its path. `more` gives further keys to the service of each number.
