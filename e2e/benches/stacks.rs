@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use e2e::bench::{RUNS, Table, cpu_seconds, median, seconds};
 use e2e::docker::DockerSwarm;
+use e2e::registry::Options;
 use e2e::{Lab, Orchestrator, Swarmd, TIMEOUT, wait, wait_precisely};
 
 const IMAGE_BYTES: usize = 200_000_000;
@@ -84,13 +85,17 @@ fn large_projects() {
     table.compare("stack deploy of an unchanged one", "ms", large[1], small[1]);
 }
 
-/// The image is in the registry, or on the two managers, before the time starts.
+/// The image is in the registry, or on the two managers, before the time starts. Both ways use TLS.
 fn images() {
     let lab = Lab::swarm("bench images", 2, 3);
     let (swarm, mut times, mut busy) = (Swarmd(&lab), [vec![], vec![]], [vec![], vec![]]);
+    let registry = lab.second_registry(Options { tls: true, password: false });
+    lab.hosts().iter().for_each(|host| host.trust(&registry));
     for run in 0..RUNS {
         for (at, place) in ["swarm", "registry"].into_iter().enumerate() {
-            let image = lab.large_image(&format!("{place}{run}"), IMAGE_BYTES);
+            let name = format!("{place}{run}");
+            lab.large_image(&name, IMAGE_BYTES);
+            let image = registry.image(&name);
             if place == "swarm" {
                 lab.host(1)
                     .sh(&format!("swarmctl image pull {image}; swarmctl image push --swarm {image}"))

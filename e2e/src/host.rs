@@ -68,6 +68,14 @@ impl Host {
         self.folder.join("data")
     }
 
+    /// Installs the CA of a registry with TLS.
+    pub fn trust(&self, registry: &registry::Registry) {
+        let folder = self.data_root().join("certs.d").join(registry.address());
+        let copied =
+            fs::create_dir_all(&folder).and_then(|()| fs::copy(registry.ca(), folder.join("ca.crt")));
+        copied.unwrap_or_else(|error| panic!("cannot write to {}: {error}", folder.display()));
+    }
+
     /// Returns the folder in which a manager keeps its log and snapshots.
     pub fn raft_folder(&self) -> PathBuf {
         self.data_root().join("raft")

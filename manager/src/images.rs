@@ -17,6 +17,7 @@ use crate::capabilities;
 use crate::error::Error;
 pub use holders::{Action, Holders};
 pub(crate) use service::Images;
+pub use service::ReadBlob;
 
 /// Returns the image that `reference` means, if the swarm holds it. A digest wins over a tag.
 pub fn find<'a>(tables: &'a Tables, reference: &str) -> Option<&'a Arc<SwarmImage>> {

@@ -117,6 +117,8 @@ pub struct Config {
     pub signers: Arc<identity::Signers>,
     /// The wall clock, for certificates. The control loops have the clock of the store.
     pub clock: Clock,
+    /// Without it, the images of this node travel through a tunnel, like those of other nodes.
+    pub own_blobs: Option<images::ReadBlob>,
 }
 
 pub struct Manager {
@@ -149,7 +151,7 @@ struct Services {
 impl Manager {
     /// Starts the services and the loops. The store must be open, but need not have caught up.
     pub fn start(config: Config) -> Self {
-        let Config { store, cluster, node, dial, ping, clock, signers } = config;
+        let Config { store, cluster, node, dial, ping, clock, signers, own_blobs } = config;
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
         let connections = Connections::new(Arc::clone(&dial));
         let registry = Arc::new(Registry::default());
@@ -188,6 +190,7 @@ impl Manager {
                 own: node,
                 store: store.clone(),
                 tunnels: tunnels.clone(),
+                own_blobs,
             }),
             node_requests: NodeRequestsServer::new(NodeRequests { sessions, registry, tunnels })
                 .max_decoding_message_size(node_requests::MAX_MESSAGE_BYTES),

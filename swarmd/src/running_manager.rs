@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::Containers;
 use engine::events::Events;
 use futures_util::FutureExt as _;
 use identity::server::serve_nodes;
@@ -48,6 +49,7 @@ pub struct LocalNode<'a> {
     pub credentials: Credentials,
     pub dialer: Dialer,
     pub events: Events,
+    pub containers: Containers,
 }
 
 pub struct RunningManager {
@@ -87,6 +89,11 @@ impl RunningManager {
         listener: TcpListener,
         manager_availability: watch::Sender<ManagerAvailability>,
     ) -> Self {
+        let containers = node.containers.clone();
+        let read_blob = move |blob| {
+            let containers = containers.clone();
+            async move { containers.read_blob(&blob).await.ok() }.boxed()
+        };
         let manager = Manager::start(manager::Config {
             store: store.clone(),
             cluster: node.credentials.current().identity().subject().cluster.clone(),
@@ -95,6 +102,7 @@ impl RunningManager {
             ping: Box::new(manager::Icmp::open()),
             signers: Arc::new(Signers::new(node.credentials.clone(), Clock::system())),
             clock: Clock::system(),
+            own_blobs: Some(Box::new(read_blob)),
         });
         let stop = CancellationToken::new();
         let (open, credentials) = (listener::NodeConnections::default(), node.credentials.clone());

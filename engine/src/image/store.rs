@@ -6,6 +6,7 @@
 //! Invariant: an image that has a name is complete, since its name is created last.
 
 mod archive;
+mod blob_file;
 mod catalog;
 mod commit;
 pub(super) mod content;

@@ -2,12 +2,16 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use prost::bytes::Bytes;
 use proto::image::{
     FindRequest, FindResponse, ListRequest, ListResponse, Listed, PushRequest, PushResponse, RemoveRequest,
     RemoveResponse, ReportRequest, ReportResponse, images_server,
 };
 use proto::model::{Holder, ImageReference, NodeId, Role, SwarmImage};
-use proto::requests::Blob;
+use proto::requests::{Blob, Chunk};
 use raft_store::{Store, Tables};
 use rand::seq::SliceRandom as _;
 use tonic::{Request, Response, Status};
@@ -25,7 +29,12 @@ pub struct Images {
     pub own: NodeId,
     pub store: Store,
     pub tunnels: Arc<Tunnels>,
+    pub own_blobs: Option<ReadBlob>,
 }
+
+/// Reads a blob of the node on which the manager runs. The result is `None` if the node lacks it.
+pub type ReadBlob =
+    Box<dyn Fn(Blob) -> BoxFuture<'static, Option<BoxStream<'static, Result<Bytes, String>>>> + Send + Sync>;
 
 #[compile_once::async_trait]
 impl images_server::Images for Images {
@@ -81,8 +90,13 @@ impl images_server::Images for Images {
         let (reader, blob) = (caller::node_id(&request)?, request.into_inner());
         check_word("digest", &blob.digest)?;
         let mut holders = holders_for(&self.store.view(), &reader, &blob.image)?;
+        if let Some(read) = self.own_blobs.as_ref().filter(|_| holders.contains(&self.own))
+            && let Some(parts) = read(blob.clone()).await
+        {
+            let chunks = parts.map_ok(|data| Chunk { data, ..Chunk::default() });
+            return Ok(Response::new(chunks.map_err(Status::unavailable).boxed()));
+        }
         holders.shuffle(&mut rand::rng());
-        holders.sort_by_key(|holder| *holder != self.own);
         let mut failure =
             Status::not_found("no node that holds it is up: start one, or push the image again");
         for holder in holders {

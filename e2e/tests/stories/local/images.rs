@@ -20,10 +20,8 @@ fn dockers_clients_work_with_images_and_volumes() {
         for (host, client) in lab.hosts().iter().zip(&clients) {
             let (user, registry) = (User { lab: &lab, host, client }, &registry);
             scope.spawn(move || {
-                let certificates = host.data_root().join("certs.d").join(registry.address());
                 host.wait_ready();
-                fs::create_dir_all(&certificates).unwrap();
-                fs::copy(registry.ca(), certificates.join("ca.crt")).unwrap();
+                host.trust(registry);
                 user.pulls_and_lists();
                 user.pushes_after_a_login(registry.address());
                 user.saves_removes_and_loads();

@@ -18,12 +18,6 @@ fn task_error(host: &Host, service: &str) -> String {
     })
 }
 
-fn trust(host: &Host, registry: &Registry) {
-    let folder = host.data_root().join("certs.d").join(registry.address());
-    fs::create_dir_all(&folder).unwrap();
-    fs::copy(registry.ca(), folder.join("ca.crt")).unwrap();
-}
-
 /// Creates a client's configuration folder as `docker login` does.
 fn logged_in(lab: &Lab, registry: &Registry, password: &str) -> PathBuf {
     let encoded = format!("printf %s '{USER}:{password}' | base64 -w0");
@@ -56,7 +50,7 @@ fn a_registry_with_its_own_ca_is_trusted_once_the_node_has_the_ca() {
     assert!(error.contains(&place.display().to_string()), "{error}");
 
     // The next task uses the CA; no restart is needed.
-    trust(h1, &registry);
+    h1.trust(&registry);
     h1.sh(&format!("swarmctl service create --name trusted {image}")).ok();
     h1.wait_running("trusted", 1);
 }
@@ -107,7 +101,7 @@ fn registry_credentials_reach_the_nodes_and_are_never_shown() {
     let lab = Lab::swarm("registry credentials", 1, 1);
     let h1 = lab.host(1);
     let registry = lab.second_registry(Options { tls: true, password: true });
-    lab.hosts().iter().for_each(|host| trust(host, &registry));
+    lab.hosts().iter().for_each(|host| host.trust(&registry));
     let (good, bad) = (logged_in(&lab, &registry, PASSWORD), logged_in(&lab, &registry, "guess"));
     let image = registry.image("web:1");
 

@@ -101,3 +101,21 @@ pub fn a_deploy_builds_an_image_when_its_files_have_changed(lab: &Lab) {
     on_all_nodes("files: one");
     project.remove();
 }
+
+#[test]
+fn a_node_refuses_a_layer_that_its_holders_have_damaged() {
+    let lab = Lab::swarm("damaged layer", 1, 2);
+    let (h1, image) = (lab.host(1), lab.large_image("damaged", 1 << 20));
+    h1.sh(&format!(
+        "swarmctl image pull {image}; swarmctl image push --swarm {image}
+         for blob in $(find h?/data/containerd/*content*/blobs -size +1M); do
+             printf damage | dd of=$blob bs=1 seek=500000 conv=notrunc
+         done
+         swarmctl service create --detach --mode global --name damaged {image}"
+    ))
+    .ok();
+
+    h1.wait_tasks("a refusal", 2 * TIMEOUT, "damaged", |tasks| {
+        tasks.iter().any(|task| task.error.contains("was damaged on its way")).then_some(())
+    });
+}

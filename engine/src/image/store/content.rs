@@ -107,6 +107,11 @@ impl Ingest {
     }
 }
 
+/// Recognises containerd's refusal to commit a blob whose content does not have the expected digest.
+pub(super) fn has_other_digest(error: &Error) -> bool {
+    matches!(error, Error::Containerd { reason, .. } if reason.contains("unexpected commit digest"))
+}
+
 /// Stores a document and returns its digest.
 pub(crate) async fn put(client: &Client, document: &[u8], labels: Labels) -> Result<String, Error> {
     let digest = manifest::digest(document);

@@ -1,7 +1,6 @@
 //! Downloads the documents and layers of an image from its source to the content store, and unpacks the layers.
 
 use futures_util::TryStreamExt;
-use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 
 use super::content::{self, CHUNK_BYTES, Ingest, Labels};
@@ -10,7 +9,7 @@ use super::source::Source;
 use super::unpack::unpack;
 use crate::Error;
 use crate::containerd::Client;
-use crate::image::manifest::{self, Descriptor, Document, Fetched, Manifest};
+use crate::image::manifest::{Descriptor, Document, Fetched, Manifest};
 use crate::image::name::Name;
 use crate::image::registry::retry::Retry;
 use crate::image::{PullPhase, PullProgress};
@@ -98,25 +97,27 @@ impl Pull<'_> {
         Ok(())
     }
 
-    /// Downloads a blob. After an interruption it goes on behind what is stored.
+    /// Downloads a blob, which containerd verifies. After an interruption it goes on behind what is stored.
     async fn download(
         &self,
         mut ingest: Ingest,
         blob: &Descriptor,
         advance: impl Fn(u64),
     ) -> Result<(), Error> {
-        let (mut hash, mut retry) = (Sha256::new(), Retry::new(self.progress));
+        let mut retry = Retry::new(self.progress);
         loop {
             let stored = ingest.offset();
-            let Err(error) = self.transfer(&mut ingest, &mut hash, blob, &advance).await else { break };
+            let Err(error) = self.transfer(&mut ingest, blob, &advance).await else { break };
             if ingest.offset() > stored {
                 retry = Retry::new(self.progress);
             }
             retry.wait(error).await?;
         }
-        match manifest::digest_text(&hash.finalize()) == blob.digest {
-            true => ingest.commit(&self.client, Labels::new()).await,
-            false => Err(self.broken(blob, "was damaged on its way")),
+        match ingest.commit(&self.client, Labels::new()).await {
+            Err(error) if content::has_other_digest(&error) => {
+                Err(self.broken(blob, "was damaged on its way"))
+            }
+            committed => committed,
         }
     }
 
@@ -124,7 +125,6 @@ impl Pull<'_> {
     async fn transfer(
         &self,
         ingest: &mut Ingest,
-        hash: &mut Sha256,
         blob: &Descriptor,
         advance: impl Fn(u64),
     ) -> Result<(), Error> {
@@ -132,7 +132,9 @@ impl Pull<'_> {
             return Ok(());
         }
         let mut stream = self.source.blob(&blob.digest, ingest.offset()).await?;
-        let mut chunk = Vec::with_capacity(CHUNK_BYTES.min(blob.size as usize));
+        // The last read may go beyond a chunk's size.
+        let buffer = || Vec::with_capacity((2 * CHUNK_BYTES).min(blob.size as usize));
+        let mut chunk = buffer();
         loop {
             let read = stream.read(&mut chunk).await;
             let end = ingest.offset() + chunk.len() as u64;
@@ -142,8 +144,7 @@ impl Pull<'_> {
             // What came before an interruption need not come again.
             if !chunk.is_empty() && (!matches!(read, Ok(true)) || chunk.len() >= CHUNK_BYTES) {
                 let bytes = chunk.len() as u64;
-                hash.update(&chunk);
-                ingest.write(std::mem::take(&mut chunk)).await?;
+                ingest.write(std::mem::replace(&mut chunk, buffer())).await?;
                 advance(bytes);
             }
             match read {

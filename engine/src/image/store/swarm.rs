@@ -10,7 +10,7 @@ use super::info::{self, Documents};
 use super::pull_policy::{cancelled, done};
 use super::shared_pulls::PullHandle;
 use super::source::Source;
-use super::{Requester, Shared, Store, content};
+use super::{Requester, Shared, Store, blob_file, content};
 use crate::Error;
 use crate::image::name::Name;
 use crate::image::registry::retry::Retry;
@@ -47,6 +47,9 @@ impl Store {
         }
         let layer = parsed.layers.into_iter().find(|layer| layer.digest == *digest);
         let layer = layer.ok_or_else(|| Error::NoSuchImage { image: digest.clone() })?;
+        if let Some(file) = blob_file::open(lease.client(), &layer.digest).await {
+            return Ok(blob_file::parts(file, *offset..layer.size));
+        }
         let chunks = content::chunks(lease.client().clone(), layer, *offset).map_ok(move |chunk| {
             let _held_until_the_end = &lease;
             chunk.into()

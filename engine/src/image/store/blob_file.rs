@@ -1,0 +1,41 @@
+//! Reads a blob from its file in containerd's content store. That takes a fraction of the CPU time that containerd's API does.
+
+use std::fs::File;
+use std::ops::Range;
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+use std::sync::Arc;
+
+use containerd_api::introspection::PluginsRequest;
+use futures_util::{StreamExt as _, stream};
+
+use crate::blocking::blocking;
+use crate::containerd::Client;
+use crate::services::Bytes;
+
+const PART_BYTES: u64 = 256 << 10;
+
+/// Returns `None` if this process does not see the file, as with a containerd in another mount namespace.
+pub(super) async fn open(client: &Client, digest: &str) -> Option<File> {
+    let digits =
+        digest.strip_prefix("sha256:").filter(|digits| digits.bytes().all(|it| it.is_ascii_hexdigit()))?;
+    let filters = vec!["type==io.containerd.content.v1".to_owned()];
+    let plugins = client.introspection().plugins(PluginsRequest { filters }).await.ok()?.into_inner().plugins;
+    let root = plugins.iter().find_map(|plugin| plugin.exports.get("root"))?;
+    let path = Path::new(root).join("blobs/sha256").join(digits);
+    blocking(move || File::open(path).ok()).await
+}
+
+pub(super) fn parts(file: File, bytes: Range<u64>) -> Bytes {
+    let (file, end) = (Arc::new(file), bytes.end);
+    let read = move |offset: u64| {
+        let (file, length) = (file.clone(), PART_BYTES.min(end - offset) as usize);
+        blocking(move || {
+            let mut part = vec![0; length];
+            file.read_exact_at(&mut part, offset)
+                .map(|()| part.into())
+                .map_err(|error| format!("cannot read it: {error}"))
+        })
+    };
+    stream::iter(bytes.step_by(PART_BYTES as usize)).then(read).boxed()
+}
