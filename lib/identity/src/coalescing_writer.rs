@@ -10,8 +10,8 @@ use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
 
-/// The size of the buffer. It holds the largest frame with its head, so that this is still one write. Only the used
-/// part takes memory.
+/// The size of the buffer. It holds a frame of the default size with its header, so that this is still one write. Only the
+/// used part takes memory.
 const BUFFER_BYTES: usize = 32 << 10;
 
 /// Written bytes are sent with the next flush at the latest.

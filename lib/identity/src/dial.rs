@@ -28,6 +28,8 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Together these limit the time until a silent interruption is noticed.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
+/// The sender makes a system call for each HTTP/2 frame, and the default of 16 KiB needs many for an image.
+const MAX_FRAME_BYTES: u32 = 128 << 10;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -161,6 +163,7 @@ fn endpoint(uri: Uri) -> Endpoint {
         .keep_alive_timeout(PING_TIMEOUT)
         .keep_alive_while_idle(true)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .max_frame_size(MAX_FRAME_BYTES)
 }
 
 async fn open(addr: &str) -> Result<TcpStream, Error> {

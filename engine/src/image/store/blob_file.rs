@@ -1,8 +1,8 @@
 //! Reads a blob from its file in containerd's content store. That takes a fraction of the CPU time that containerd's API does.
 
 use std::fs::File;
+use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::ops::Range;
-use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -26,16 +26,19 @@ pub(super) async fn open(client: &Client, digest: &str) -> Option<File> {
     blocking(move || File::open(path).ok()).await
 }
 
+/// A file that is too short ends the stream early.
 pub(super) fn parts(file: File, bytes: Range<u64>) -> Bytes {
     let (file, end) = (Arc::new(file), bytes.end);
-    let read = move |offset: u64| {
-        let (file, length) = (file.clone(), PART_BYTES.min(end - offset) as usize);
-        blocking(move || {
-            let mut part = vec![0; length];
-            file.read_exact_at(&mut part, offset)
-                .map(|()| part.into())
-                .map_err(|error| format!("cannot read it: {error}"))
-        })
+    let next = move |offset: u64| {
+        let file = file.clone();
+        blocking(move || read(&file, offset, PART_BYTES.min(end - offset)))
     };
-    stream::iter(bytes.step_by(PART_BYTES as usize)).then(read).boxed()
+    let parts = stream::iter(bytes.step_by(PART_BYTES as usize)).then(next);
+    parts.map(|part| part.map(Into::into).map_err(|error| format!("cannot read it: {error}"))).boxed()
+}
+
+fn read(mut file: &File, offset: u64, length: u64) -> io::Result<Vec<u8>> {
+    let mut part = Vec::with_capacity(length as usize);
+    file.seek(SeekFrom::Start(offset))?;
+    file.take(length).read_to_end(&mut part).map(|_| part)
 }
