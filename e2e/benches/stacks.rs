@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use e2e::bench::{RUNS, Table, cpu_seconds, median, seconds};
+use e2e::bench::{RUNS, Table, median, seconds};
 use e2e::docker::DockerSwarm;
 use e2e::registry::Options;
 use e2e::{Lab, Orchestrator, Swarmd, TIMEOUT, wait, wait_precisely};
@@ -85,37 +85,57 @@ fn large_projects() {
     table.compare("stack deploy of an unchanged one", "ms", large[1], small[1]);
 }
 
-/// The image is in the registry, or on the two managers, before the time starts. Both ways use TLS.
+/// The image is in the registry, or on the two managers, before the time starts. All ways use TLS.
 fn images() {
     let lab = Lab::swarm("bench images", 2, 3);
-    let (swarm, mut times, mut busy) = (Swarmd(&lab), [vec![], vec![]], [vec![], vec![]]);
     let registry = lab.second_registry(Options { tls: true, password: false });
     lab.hosts().iter().for_each(|host| host.trust(&registry));
+    let (swarm, mut times) = (Swarmd(&lab), [vec![], vec![], vec![]]);
+    let run_tasks = |image: &str| {
+        let create = ["service", "create", "--detach", "--mode=global", "--constraint=node.role==worker"];
+        let took = seconds(|| {
+            swarm.command(&[&create[..], &["--name=large", image]].concat()).ok();
+            swarm.wait_running("large", 3);
+        });
+        swarm.remove("large");
+        lab.host(1).sh("swarmctl image prune --all --force --all-nodes").ok();
+        took
+    };
+    let new_image = |name: String| {
+        lab.large_image(&name, IMAGE_BYTES);
+        lab.host(1).sh("sync").ok();
+        registry.image(&format!("{name}:latest"))
+    };
     for run in 0..RUNS {
-        for (at, place) in ["swarm", "registry"].into_iter().enumerate() {
-            let name = format!("{place}{run}");
-            lab.large_image(&name, IMAGE_BYTES);
-            let image = registry.image(&name);
-            if place == "swarm" {
-                lab.host(1)
-                    .sh(&format!("swarmctl image pull {image}; swarmctl image push --swarm {image}"))
-                    .ok();
-            }
-            lab.host(1).sh("sync").ok();
-            let used = cpu_seconds();
-            times[at].push(seconds(|| {
-                let create =
-                    ["service", "create", "--detach", "--mode=global", "--constraint=node.role==worker"];
-                swarm.command(&[&create[..], &["--name=large", &image]].concat()).ok();
-                swarm.wait_running("large", 3);
-            }));
-            busy[at].push(cpu_seconds() - used);
-            swarm.remove("large");
-            lab.host(1).sh("swarmctl image prune --all --force --all-nodes").ok();
-        }
+        let image = new_image(format!("swarm{run}"));
+        lab.host(1)
+            .sh(&format!("swarmctl image pull {image}; swarmctl image push --swarm {image}; sync"))
+            .ok();
+        times[0].push(run_tasks(&image));
+        times[1].push(run_tasks(&new_image(format!("registry{run}"))));
+        let image = new_image(format!("ctr{run}"));
+        let pull_and_run =
+            format!("ctr images pull -k {image}; ctr run --rm --cgroup=$CGROUP {image} floor-$$ true");
+        times[2].push(seconds(|| on_workers(&lab, &pull_and_run)));
+        on_workers(&lab, &format!("ctr images rm --sync {image}"));
     }
-    let (table, [times, busy]) =
-        (Table::new("an image of 200 MB, 3 workers", "registry"), [times, busy].map(|it| it.map(median)));
-    table.compare("until its tasks run", "s", times[0], times[1]);
-    table.compare("  CPU time of the machine", "s", busy[0], busy[1]);
+    let [ours, registry, floor] = times.map(median);
+    let title = "an image of 200 MB, 3 workers";
+    Table::new(title, "registry").compare("until its tasks run", "s", ours, registry);
+    Table::new(title, "ctr").compare("until its containers run", "s", ours, floor);
+}
+
+/// Runs a script on the three workers at the same time. Its `ctr` talks to the host's containerd, and `$CGROUP` is
+/// one that the lab cleans up.
+fn on_workers(lab: &Lab, script: &str) {
+    std::thread::scope(|scope| {
+        for host in &lab.hosts()[2..] {
+            let socket = host.exec_root().join("containerd/containerd.sock");
+            let (socket, cgroup) = (socket.display(), host.cgroup());
+            let settings = format!(
+                "export CONTAINERD_ADDRESS={socket} CONTAINERD_NAMESPACE=floor CGROUP=/{cgroup}/floor"
+            );
+            scope.spawn(move || host.sh(&format!("{settings}; exec >/dev/null; {script}")).ok());
+        }
+    });
 }

@@ -86,7 +86,7 @@ impl Host {
     }
 
     /// The cgroup that holds the host's containers, as a path relative to each cgroup hierarchy.
-    pub(crate) fn cgroup(&self) -> String {
+    pub fn cgroup(&self) -> String {
         format!("{}/{}", self.paths.name, self.name)
     }
 

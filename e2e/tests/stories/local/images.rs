@@ -1,6 +1,6 @@
 //! Users pull, tag, save and remove the images and volumes of one machine.
 
-use std::{fs, thread};
+use std::thread;
 
 use e2e::Output;
 use e2e::engine_api::clients;
