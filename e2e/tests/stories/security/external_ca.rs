@@ -69,7 +69,7 @@ fn own_root(lab: &Lab) -> (RootCa, String) {
 }
 
 fn root(host: &Host) -> String {
-    host.sh("swarmctl swarm ca").ok()
+    host.sh("swarmctl swarm ca --consistency=linearizable").ok()
 }
 
 fn wait_role(host: &Host, role: Role) {

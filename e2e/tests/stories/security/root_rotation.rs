@@ -8,8 +8,9 @@ use identity::{CertificateDir, RootCa};
 
 use crate::grpc;
 
+/// Another manager may have begun the rotation, so this one's own copy of the store may not show it yet.
 fn root(host: &Host) -> String {
-    host.sh("swarmctl swarm ca").ok()
+    host.sh("swarmctl swarm ca --consistency=linearizable").ok()
 }
 
 /// Waits until the hosts trust only `root` and have certificates that it has signed.
