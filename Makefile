@@ -136,6 +136,12 @@ bench: release ## Measure against Docker's swarm mode, etcd and a VXLAN made by 
 	cargo bench --locked -p e2e
 	cargo bench --locked -p swarmd
 
+.PHONY: fleet
+fleet: release ## Measure managers with simulated workers (NODES=100 TASKS=10000 MANAGERS=1 STEPS=<names>)
+	@scripts/setup run demo
+	SWARMD_FLEET_NODES='$(NODES)' SWARMD_FLEET_TASKS='$(TASKS)' SWARMD_FLEET_MANAGERS='$(MANAGERS)' \
+		SWARMD_FLEET_STEPS='$(STEPS)' cargo bench --locked -p e2e --bench fleet
+
 MINUTES ?= 20
 
 .PHONY: soak

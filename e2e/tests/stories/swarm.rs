@@ -10,4 +10,5 @@ mod quorum;
 mod reads;
 mod restart;
 mod role_changes;
+mod scale;
 mod upgrade;

@@ -1,0 +1,169 @@
+//! The network directory of a simulated worker.
+//!
+//! One process reads the directories of all workers. To keep up with the managers, it decodes only the fields that show
+//! whether a directory is complete, and keeps only a hash of each task's id.
+
+use std::collections::{HashMap, HashSet};
+use std::convert::Infallible;
+use std::hash::BuildHasher as _;
+
+use prost::bytes::Bytes;
+use proto::network::directory_client::DirectoryClient;
+use proto::network::{ConfirmRequest, Confirmed, Gone, Known, Moment, WatchRequest};
+use tonic::Request;
+use tonic::client::Grpc;
+use tonic::codegen::http::uri::PathAndQuery;
+use tonic_prost::ProstCodec;
+
+use super::worker::{Counts, Error, MESSAGE_BYTES, Session, State, next};
+
+const WATCH: &str = "/swarm.network.v1.Directory/Watch";
+
+#[derive(Default)]
+pub struct Directory {
+    networks: HashMap<String, Network>,
+    index: u64,
+    moment: Option<Moment>,
+    /// The index to confirm for each network.
+    unconfirmed: HashMap<String, u64>,
+}
+
+#[derive(Default)]
+struct Network {
+    ready_tasks: HashSet<u64>,
+    /// A node that is sent again counts again.
+    nodes: usize,
+}
+
+pub async fn follow(session: &Session<'_>) -> Result<Infallible, Error> {
+    let request = Request::new(session.worker.state.lock().directory.watch_request(&session.id));
+    let mut grpc = Grpc::new(session.channel.clone()).max_decoding_message_size(MESSAGE_BYTES);
+    grpc.ready().await?;
+    let stream = grpc.server_streaming(request, PathAndQuery::from_static(WATCH), ProstCodec::default());
+    let mut stream = stream.await?.into_inner();
+    loop {
+        let response: WatchResponse = next(&mut stream).await?;
+        let State { directory, counts, .. } = &mut *session.worker.state.lock();
+        directory.apply(response, counts);
+        session.worker.directory_changed.notify_one();
+    }
+}
+
+pub async fn confirm(session: &Session<'_>) -> Result<Infallible, Error> {
+    loop {
+        session.worker.directory_changed.notified().await;
+        let unconfirmed = std::mem::take(&mut session.worker.state.lock().directory.unconfirmed);
+        if !unconfirmed.is_empty() {
+            let confirmed =
+                unconfirmed.into_iter().map(|(network_id, index)| Confirmed { network_id, index });
+            let request = ConfirmRequest { session_id: session.id.clone(), confirmed: confirmed.collect() };
+            DirectoryClient::new(session.channel.clone()).confirm(request).await?;
+        }
+    }
+}
+
+impl Directory {
+    pub fn ready_tasks(&self, network: &str) -> usize {
+        self.networks.get(network).map_or(0, |network| network.ready_tasks.len())
+    }
+
+    /// Only the ingress network has nodes.
+    pub fn mesh_nodes(&self) -> usize {
+        self.networks.values().map(|network| network.nodes).sum()
+    }
+
+    fn watch_request(&self, session: &str) -> WatchRequest {
+        let known = self.networks.keys().map(|id| Known { network_id: id.clone(), moment: self.moment });
+        WatchRequest { session_id: session.to_owned(), index: self.index, known: known.collect() }
+    }
+
+    fn apply(&mut self, response: WatchResponse, counts: &mut Counts) {
+        counts.messages += 1;
+        self.moment = response.moment;
+        for update in response.updates {
+            self.index = update.index;
+            if update.confirm {
+                self.unconfirmed.insert(update.network_id.clone(), update.index);
+            }
+            if update.complete.is_some() || update.gone.is_some() {
+                self.networks.remove(&update.network_id);
+            }
+            let Some(difference) = update.complete.map(Into::into).or(update.difference) else { continue };
+            counts.received_endpoints += difference.set_endpoints.len();
+            self.networks.entry(update.network_id).or_default().apply(&difference);
+        }
+    }
+}
+
+impl Network {
+    fn apply(&mut self, difference: &NetworkDifference) {
+        let hasher = self.ready_tasks.hasher().clone();
+        for Endpoint { task_id, ready } in &difference.set_endpoints {
+            if *ready {
+                self.ready_tasks.insert(hasher.hash_one(task_id));
+            } else {
+                self.ready_tasks.remove(&hasher.hash_one(task_id));
+            }
+        }
+        for task_id in &difference.removed_endpoints {
+            self.ready_tasks.remove(&hasher.hash_one(task_id));
+        }
+        self.nodes += difference.set_nodes.len();
+    }
+}
+
+#[derive(prost::Message)]
+struct WatchResponse {
+    #[prost(message, repeated, tag = "1")]
+    updates: Vec<NetworkUpdate>,
+    #[prost(message, optional, tag = "2")]
+    moment: Option<Moment>,
+}
+
+#[derive(prost::Message)]
+struct NetworkUpdate {
+    #[prost(string, tag = "1")]
+    network_id: String,
+    #[prost(uint64, tag = "2")]
+    index: u64,
+    #[prost(message, optional, tag = "3")]
+    complete: Option<NetworkDirectory>,
+    #[prost(message, optional, tag = "4")]
+    difference: Option<NetworkDifference>,
+    #[prost(message, optional, tag = "5")]
+    gone: Option<Gone>,
+    #[prost(bool, tag = "6")]
+    confirm: bool,
+}
+
+#[derive(prost::Message)]
+struct NetworkDirectory {
+    #[prost(message, repeated, tag = "1")]
+    endpoints: Vec<Endpoint>,
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    nodes: Vec<Bytes>,
+}
+
+#[derive(prost::Message)]
+struct NetworkDifference {
+    #[prost(message, repeated, tag = "1")]
+    set_endpoints: Vec<Endpoint>,
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    removed_endpoints: Vec<Bytes>,
+    #[prost(bytes = "bytes", repeated, tag = "7")]
+    set_nodes: Vec<Bytes>,
+}
+
+#[derive(prost::Message)]
+struct Endpoint {
+    #[prost(bytes = "bytes", tag = "1")]
+    task_id: Bytes,
+    #[prost(bool, tag = "10")]
+    ready: bool,
+}
+
+impl From<NetworkDirectory> for NetworkDifference {
+    fn from(NetworkDirectory { endpoints, nodes }: NetworkDirectory) -> Self {
+        Self { set_endpoints: endpoints, removed_endpoints: Vec::new(), set_nodes: nodes }
+    }
+}
