@@ -178,6 +178,7 @@ fn put(tables: &mut Tables, proposal: Proposal, index: u64, changes: &mut [Chang
             }
             (Write::Remove { .. }, _) => continue,
         };
+        let after = tables.with_shared_spec(after, before.as_ref());
         after.rules().check_unique(tables)?;
         tables.check_addresses(&after)?;
         tables.insert(after.clone(), before.as_ref());

@@ -11,6 +11,8 @@ mod data;
 mod index;
 mod objects;
 pub(crate) mod rules;
+mod scheduling;
+mod service_tasks;
 mod subnets;
 mod task_memory;
 #[cfg(test)]
@@ -37,6 +39,9 @@ use self::cursors::Cursors;
 use self::data::DataIndexes;
 use self::index::Index;
 use self::objects::Objects;
+pub use self::scheduling::NodeLoad;
+use self::scheduling::SchedulingIndexes;
+use self::service_tasks::ServiceTasks;
 use self::subnets::Subnets;
 pub use self::task_memory::TaskMemory;
 use super::change::Change;
@@ -72,7 +77,7 @@ pub struct Tables {
     dependents: Index<Text, ServiceId>,
     images_by_tag: Index<Text, ImageDigest>,
     images_by_holder: Index<NodeId, ImageDigest>,
-    tasks_by_service: Index<ServiceId, (Slot, TaskId)>,
+    tasks_by_service: ServiceTasks,
     tasks_by_node: Index<NodeId, TaskId>,
     tasks_by_network: Index<NetworkId, TaskId>,
     /// Tasks that were assigned and have not ended.
@@ -87,6 +92,7 @@ pub struct Tables {
     addresses: Addresses,
     cursors: Cursors,
     data: DataIndexes,
+    scheduling: SchedulingIndexes,
     /// Tasks whose container exists, by the sources of their volumes as their specs have them.
     tasks_by_volume: Index<Text, TaskId>,
     managers: OrdSet<NodeId>,
@@ -254,8 +260,7 @@ impl Tables {
         &'a self,
         service: &ServiceId,
     ) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
-        let ids = self.tasks_by_service.get(service).into_iter().flatten();
-        ids.filter_map(|(_, id)| self.objects.tasks.get(id))
+        self.tasks_by_service.get(service).into_iter().flat_map(OrdMap::values)
     }
 
     pub fn tasks_by_slot<'a>(
@@ -263,9 +268,9 @@ impl Tables {
         service: &ServiceId,
         slot: Slot,
     ) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
-        let ids = self.tasks_by_service.get(service).into_iter();
-        let ids = ids.flat_map(move |ids| ids.range((slot, TaskId::from(""))..));
-        ids.take_while(move |(at, _)| *at == slot).filter_map(|(_, id)| self.objects.tasks.get(id))
+        let tasks = self.tasks_by_service.get(service).into_iter();
+        let tasks = tasks.flat_map(move |tasks| tasks.range((slot, TaskId::from(""))..));
+        tasks.take_while(move |((at, _), _)| *at == slot).map(|(_, task)| task)
     }
 
     pub fn tasks_by_node<'a>(&'a self, node: &NodeId) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {

@@ -12,6 +12,12 @@ impl<K, V> Default for Index<K, V> {
     }
 }
 
+impl<K: Ord, V: Ord> PartialEq for Index<K, V> {
+    fn eq(&self, other: &Self) -> bool {
+        self.0 == other.0
+    }
+}
+
 impl<K: Ord + Clone, V: Ord + Clone> Index<K, V> {
     pub(super) fn insert(&mut self, key: &K, value: V) {
         match self.0.get_mut(key) {
@@ -34,6 +40,10 @@ impl<K: Ord + Clone, V: Ord + Clone> Index<K, V> {
 
     pub(super) fn get(&self, key: &K) -> Option<&OrdSet<V>> {
         self.0.get(key)
+    }
+
+    pub(super) fn keys(&self) -> impl Iterator<Item = &K> {
+        self.0.keys()
     }
 
     pub(super) fn pairs(&self) -> impl Iterator<Item = (&K, &V)> {

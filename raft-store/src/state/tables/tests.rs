@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
 use proptest::prelude::*;
-use proto::model::{NetworkId, TaskState};
+use proto::model::{NetworkId, TaskSpec, TaskState};
 
 use super::rules::networks_of_service;
 use super::*;
@@ -104,7 +104,7 @@ fn assert_same_indexes(kept: &Tables, anew: &Tables) {
     assert_eq!(kept.task_memory, anew.task_memory);
     assert_eq!(kept.network_names, anew.network_names);
     assert!(kept.services_by_network.pairs().eq(anew.services_by_network.pairs()));
-    assert!(kept.tasks_by_service.pairs().eq(anew.tasks_by_service.pairs()));
+    assert!(kept.tasks_by_service == anew.tasks_by_service);
     assert!(kept.tasks_by_node.pairs().eq(anew.tasks_by_node.pairs()));
     assert!(kept.tasks_by_network.pairs().eq(anew.tasks_by_network.pairs()));
     assert!(kept.placed_tasks.pairs().eq(anew.placed_tasks.pairs()));
@@ -119,6 +119,13 @@ fn assert_same_indexes(kept: &Tables, anew: &Tables) {
             let tasks = kept.tasks_by_node(node).filter(placed).map(|task| &task.id);
             assert!(kept.placed_tasks(&network.id, node).eq(tasks));
         }
+    }
+    assert!(kept.scheduling == anew.scheduling);
+    let new = kept.tasks().filter(|task| task.status.state == TaskState::New);
+    assert_eq!(kept.waiting_tasks(TaskState::New).count(), new.count());
+    for node in kept.nodes() {
+        let placed = kept.tasks_by_node(&node.id).filter(|task| task.is_placed());
+        assert_eq!(kept.node_load(&node.id).live_tasks, placed.count() as u64);
     }
     assert_eq!(kept.vnis, anew.vnis);
     assert!(kept.subnets.iter().eq(anew.subnets.iter()));
@@ -161,6 +168,21 @@ fn names_that_differ_only_in_case_belong_to_different_services() {
     apply(&mut state, &[Step::Remove(ObjectId::Service("web".into()))], 2);
     assert_eq!(state.tables.service_by_name("web"), None);
     assert!(state.tables.services_by_dns_name("web").map(|service| service.name()).eq(["Web"]));
+}
+
+#[test]
+fn tasks_share_the_spec_of_their_service() {
+    let mut state = ReplicatedState::default();
+    let service = make::service("web", &[]);
+    let with_own_copy = |id: &str, slot| {
+        let spec = Arc::new(TaskSpec::clone(&service.spec.task));
+        Step::Put(Task { spec, ..make::task(id, "web", slot) }.into())
+    };
+    apply(&mut state, &[Step::Put(service.clone().into())], 1);
+    apply(&mut state, &[with_own_copy("a", 1), with_own_copy("b", 2)], 2);
+    apply(&mut state, &[with_own_copy("a", 1)], 3);
+    let shared = state.tables.tasks().filter(|task| Arc::ptr_eq(&task.spec, &service.spec.task));
+    assert_eq!(shared.count(), 2);
 }
 
 proptest! {

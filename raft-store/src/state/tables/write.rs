@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use ipnet::IpNet;
 use proto::model::NetworkId;
@@ -19,6 +20,20 @@ impl Tables {
 
     pub(crate) fn set_mark(&mut self, mark: u64) {
         self.mark = mark;
+    }
+
+    /// Lets a task share its spec with its earlier form or with its service. A decoded task has a copy of its own, which
+    /// would be most of its memory.
+    pub(crate) fn with_shared_spec(&self, mut object: Object, before: Option<&Object>) -> Object {
+        let Object::Task(task) = &mut object else { return object };
+        let earlier = before.and_then(Object::as_task).map(|earlier| &earlier.spec);
+        let service = self.service(&task.service).into_iter();
+        let specs = service.flat_map(|service| std::iter::once(&service.spec).chain(&service.previous_spec));
+        let same = earlier.into_iter().chain(specs.map(|spec| &spec.task)).find(|spec| **spec == task.spec);
+        if let Some(same) = same {
+            Arc::make_mut(task).spec = Arc::clone(same);
+        }
+        object
     }
 
     /// Puts `after` in the place of `before`, its earlier form, which must have been removed.
@@ -40,6 +55,9 @@ impl Tables {
         if let (None, Some(created)) = (before, after.as_data_object()) {
             self.data.created_bytes += created.spec.data.expose().len();
         }
+        if let Some(task) = after.as_task() {
+            self.tasks_by_service.insert(task);
+        }
         after.rules().add_to_indexes(self);
         self.objects.insert(after);
     }
@@ -49,6 +67,9 @@ impl Tables {
         let object = self.objects.remove(id)?;
         for held in object.rules().held_addresses() {
             self.addresses.remove(&held);
+        }
+        if let Some(task) = object.as_task() {
+            self.tasks_by_service.remove(task);
         }
         object.rules().remove_from_indexes(self);
         Some(object)

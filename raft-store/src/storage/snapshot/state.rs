@@ -121,7 +121,7 @@ fn restore_record(state: &mut ReplicatedState, record: SnapshotRecord) -> Result
         Kind::Meta(_) => return Err(Malformed::bad("a second meta record")),
         Kind::Horizon(horizon) => state.answered.horizon = horizon,
         Kind::Object(object) => {
-            let object = codec::get_object(object)?;
+            let object = state.tables.with_shared_spec(codec::get_object(object)?, None);
             // The object is its own earlier form, so that restoring it does not count as a new allocation.
             state.tables.insert(object.clone(), Some(&object));
         }

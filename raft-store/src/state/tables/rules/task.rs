@@ -59,7 +59,7 @@ impl Rules for Task {
     }
 
     fn add_to_indexes(&self, tables: &mut Tables) {
-        tables.tasks_by_service.insert(&self.service, (self.slot, self.id.clone()));
+        tables.scheduling.add(self);
         if let Some(node) = &self.node {
             tables.tasks_by_node.insert(node, self.id.clone());
         }
@@ -78,7 +78,7 @@ impl Rules for Task {
     }
 
     fn remove_from_indexes(&self, tables: &mut Tables) {
-        tables.tasks_by_service.remove(&self.service, &(self.slot, self.id.clone()));
+        tables.scheduling.remove(self);
         if let Some(node) = &self.node {
             tables.tasks_by_node.remove(node, &self.id);
         }
