@@ -4,11 +4,13 @@
 //! writes one action into a transaction. This module decides when that happens: at once after a commit that concerns
 //! the loop, at the wake-up times that a plan has set, and every 30 seconds for everything. Changes that arrive while a
 //! commit is in flight are planned together afterwards. Actions travel in log entries of bounded size; those that the
-//! store refuses are planned again later, from a newer view, and hold up no others.
+//! store refuses are planned again later, from a newer view, and hold up no others. In a large swarm, `pacing` and a
+//! longer time between full passes limit the share of the CPU that planning takes.
 //!
-//! Nothing is kept but the queue and the wake-up times: the next full pass makes up for a lost event, and a new leader
+//! Nothing is kept but the queue and these times: the next full pass makes up for a lost event, and a new leader
 //! starts with a full pass.
 
+mod pacing;
 mod wake_ups;
 
 use std::collections::BTreeSet;
@@ -20,13 +22,20 @@ use std::time::{Duration, SystemTime};
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use proto::Clock;
 use raft_store::{Change, Commit, Lagged, Object, Store, Tables, Term, Transaction, UpdateError, Watch};
-use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
+use self::pacing::Pacing;
 use self::wake_ups::WakeUps;
 
 /// The time between two passes over everything.
 const FULL_PASS_PERIOD: Duration = Duration::from_secs(30);
+/// In a large swarm, the time until the next full pass is this multiple of the time that the last one took to plan.
+const FULL_PASS_FACTOR: u32 = 100;
+
+/// With more tasks and nodes than this, a plan may take long enough to delay heartbeats.
+const LARGE_SWARM_OBJECTS: usize = 5000;
 
 /// The most actions in one entry of the log: larger entries would replicate slowly.
 const ACTIONS_PER_ENTRY: usize = 200;
@@ -109,6 +118,8 @@ pub async fn run<R: Reconciler>(context: LeaderContext, reconciler: R) {
         reconciler,
         queue: WorkItems::All,
         wake_ups: WakeUps::default(),
+        pacing: Pacing::default(),
+        next_full_pass: Instant::now() + FULL_PASS_PERIOD,
         refused: WorkItems::default(),
         retry: Retry::default(),
     };
@@ -126,6 +137,8 @@ struct Driver<R: Reconciler> {
     /// The work items to plan now.
     queue: WorkItems<R::Item>,
     wake_ups: WakeUps<R::Item>,
+    pacing: Pacing<R::Item>,
+    next_full_pass: Instant,
     /// Work items of which the store has refused an action. They are planned again at `retry.at`.
     refused: WorkItems<R::Item>,
     retry: Retry,
@@ -147,8 +160,6 @@ struct TermEnded;
 
 impl<R: Reconciler> Driver<R> {
     async fn run(mut self) {
-        let mut full_pass = interval_at(Instant::now() + FULL_PASS_PERIOD, FULL_PASS_PERIOD);
-        full_pass.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             self.queue_due_items();
             if self.queue.is_empty() {
@@ -156,7 +167,7 @@ impl<R: Reconciler> Driver<R> {
                 tokio::select! {
                     commit = self.watch.next() => self.queue_affected_items(commit),
                     () = sleep_until(wake_up) => {}
-                    _ = full_pass.tick() => self.queue = WorkItems::All,
+                    () = sleep_until(self.next_full_pass) => self.queue = WorkItems::All,
                 }
             } else if let Err(TermEnded) = self.reconcile().await {
                 return;
@@ -164,7 +175,7 @@ impl<R: Reconciler> Driver<R> {
         }
     }
 
-    /// Queues what commits, wake-up times and retries have made due meanwhile.
+    /// Queues what commits, wake-up times and retries have made due meanwhile. Paused work items get a wake-up time instead.
     fn queue_due_items(&mut self) {
         while let Some(commit) = self.watch.try_next().transpose() {
             self.queue_affected_items(commit);
@@ -175,6 +186,9 @@ impl<R: Reconciler> Driver<R> {
         if self.retry.at.is_some_and(|at| at <= Instant::now()) {
             self.retry.at = None;
             self.queue.extend(std::mem::take(&mut self.refused));
+        }
+        if let WorkItems::Only(items) = &mut self.queue {
+            self.wake_ups.add(self.pacing.take_paused(items, self.context.clock.now()));
         }
     }
 
@@ -204,7 +218,7 @@ impl<R: Reconciler> Driver<R> {
     async fn reconcile(&mut self) -> Result<(), TermEnded> {
         let items = std::mem::take(&mut self.queue);
         let now = self.context.clock.now();
-        let plan = self.reconciler.plan(&self.context.store.view(), &items, now);
+        let plan = self.plan(&items, now);
         self.wake_ups.replace(&items, plan.wake_ups);
         if self.commit(&plan.actions, now).await? {
             if self.refused.is_empty() {
@@ -216,6 +230,18 @@ impl<R: Reconciler> Driver<R> {
             self.retry.at = Some(Instant::now() + delay);
         }
         Ok(())
+    }
+
+    /// Plans the work items, and sets from the time that this took when they may be planned again.
+    fn plan(&mut self, items: &WorkItems<R::Item>, now: SystemTime) -> Plan<R::Item, R::Action> {
+        let (view, start) = (self.context.store.view(), Instant::now());
+        let plan = without_blocking_others(&view, || self.reconciler.plan(&view, items, now));
+        let took = start.elapsed();
+        match items {
+            WorkItems::All => self.next_full_pass = start + FULL_PASS_PERIOD.max(took * FULL_PASS_FACTOR),
+            WorkItems::Only(items) => self.pacing.record(items, now, took),
+        }
+        plan
     }
 
     /// Returns whether all actions were committed. A batch that is refused is split, so that a bad action holds up only
@@ -252,6 +278,16 @@ impl<R: Reconciler> Driver<R> {
             Ok(())
         };
         self.context.store.update_as_leader(self.context.term, write).await
+    }
+}
+
+/// In a large swarm, hands the runtime's other tasks to another thread while `work` runs.
+fn without_blocking_others<T>(view: &Tables, work: impl FnOnce() -> T) -> T {
+    let is_large = view.tasks().len() + view.nodes().len() > LARGE_SWARM_OBJECTS;
+    if is_large && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
+        tokio::task::block_in_place(work)
+    } else {
+        work()
     }
 }
 

@@ -14,7 +14,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use proto::model::{ManagerStatus, Node, NodeId, Reachability, Role};
-use raft_store::{Member, Membership, RaftId, Tables, UpdateError};
+use raft_store::{Change, Member, Membership, Object, RaftId, Tables, UpdateError};
 
 use crate::reconcile::LeaderContext;
 
@@ -137,7 +137,7 @@ async fn reconcile(context: &LeaderContext, group: &impl RaftGroup) {
         }
         let node_changed = async {
             while let Ok(commit) = watch.next().await {
-                if commit.changes.iter().any(|change| change.object().as_node().is_some()) {
+                if commit.changes.iter().any(concerns_a_manager) {
                     return;
                 }
             }
@@ -149,6 +149,12 @@ async fn reconcile(context: &LeaderContext, group: &impl RaftGroup) {
             tokio::time::sleep(PERIOD).await;
         }
     }
+}
+
+/// A plan reads all nodes, so the changes of workers, which are most changes, must not cause one.
+fn concerns_a_manager(change: &Change) -> bool {
+    let mut nodes = change.before.iter().chain(&change.after).filter_map(Object::as_node);
+    nodes.any(|node| [node.role, node.spec.desired_role].contains(&Role::Manager) || node.manager.is_some())
 }
 
 /// Returns whether the step succeeded.

@@ -1,10 +1,10 @@
 //! The nodes with their free resources and tasks, while a plan hands out their room.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::{Duration, SystemTime};
 
 use proto::model::{GenericResource, Node, NodeId, Resources, ServiceId, Task, TaskState};
-use raft_store::Tables;
+use raft_store::{NodeLoad, Tables};
 
 use super::generic_resources::GenericResources;
 use super::host_ports::HostPorts;
@@ -21,8 +21,6 @@ pub struct NodeSet<'a> {
     view: &'a Tables,
     nodes: Vec<NodeInfo<'a>>,
     by_id: HashMap<&'a NodeId, usize>,
-    /// The tasks of each service that has waiting tasks, by node.
-    services: HashMap<&'a ServiceId, Vec<TaskCount>>,
 }
 
 pub struct NodeInfo<'a> {
@@ -35,6 +33,8 @@ pub struct NodeInfo<'a> {
     pub live_tasks: u64,
     /// The node could not start tasks lately, and gets only those that fit on no other.
     pub is_avoided: bool,
+    /// The node's tasks of the services that are planned.
+    tasks_by_service: BTreeMap<&'a ServiceId, TaskCount>,
 }
 
 /// The tasks of one service on one node.
@@ -47,53 +47,43 @@ pub struct TaskCount {
 }
 
 impl<'a> NodeSet<'a> {
-    /// Tasks are counted by service for `services` only.
+    /// Tasks are counted by service for `services` only. The store has summed up the tasks of other services.
     pub fn new(view: &'a Tables, services: &HashSet<&'a ServiceId>, now: SystemTime) -> Self {
-        let nodes: Vec<NodeInfo<'a>> = view.nodes().map(|node| NodeInfo::new(node)).collect();
+        let nodes = Vec::from_iter(view.nodes().map(|node| NodeInfo::new(node, view.node_load(&node.id))));
         let by_id = nodes.iter().enumerate().map(|(index, info)| (&info.node.id, index)).collect();
-        let services = services.iter().map(|id| (*id, vec![TaskCount::default(); nodes.len()])).collect();
-        let mut set = Self { view, nodes, by_id, services };
-        let mut faults: Vec<NodeFaults> = set.nodes.iter().map(|_| NodeFaults::default()).collect();
-        for task in view.tasks() {
-            let Some(index) = task.node.as_ref().and_then(|node| set.index_of(node)) else { continue };
-            set.count(index, task, now);
-            faults[index].count(task);
+        let mut set = Self { view, nodes, by_id };
+        for task in view.tasks_with_exclusive_resources() {
+            let Some(info) = set.node_of(task) else { continue };
+            info.ports.reserve(task);
+            info.generic_resources.reserve(task);
         }
-        for (info, faults) in set.nodes.iter_mut().zip(faults) {
-            info.is_avoided = faults.is_avoided(now);
+        for task in services.iter().flat_map(|service| view.tasks_by_service(service)) {
+            let Some(info) = set.node_of(task) else { continue };
+            info.count_for_service(task, now);
+        }
+        for node in view.nodes_with_faults() {
+            let Some(index) = set.index_of(node) else { continue };
+            let mut faults = NodeFaults::default();
+            view.tasks_by_node(node).for_each(|task| faults.count(task));
+            set.nodes[index].is_avoided = faults.is_avoided(now);
         }
         set
     }
 
-    fn count(&mut self, index: usize, task: &'a Task, now: SystemTime) {
-        if occupies_node(task) {
-            self.nodes[index].ports.reserve(task);
-            self.nodes[index].generic_resources.reserve(task);
-            self.nodes[index].reserve(&task.spec.reservations);
-        }
-        let of_service = self.services.get_mut(&task.service).map(|counts| &mut counts[index]);
-        if occupies_node(task) && task.desired <= TaskState::Running {
-            self.nodes[index].live_tasks += 1;
-            if let Some(count) = of_service {
-                count.live += 1;
-                count.starting += u64::from(task.status.state < TaskState::Running);
-            }
-        } else if has_failed_recently(task, now)
-            && let Some(count) = of_service
-        {
-            count.recent_failures += 1;
-        }
+    fn node_of(&mut self, task: &Task) -> Option<&mut NodeInfo<'a>> {
+        let index = self.index_of(task.node.as_ref()?)?;
+        Some(&mut self.nodes[index])
     }
 
     /// Counts `task`, which the plan has placed on the node.
     pub fn place(&mut self, index: usize, task: &'a Task) {
-        self.nodes[index].ports.reserve(task);
-        self.nodes[index].reserve(&task.spec.reservations);
-        self.nodes[index].live_tasks += 1;
-        if let Some(counts) = self.services.get_mut(&task.service) {
-            counts[index].live += 1;
-            counts[index].starting += 1;
-        }
+        let info = &mut self.nodes[index];
+        info.ports.reserve(task);
+        info.reserve(&task.spec.reservations);
+        info.live_tasks += 1;
+        let count = info.tasks_by_service.entry(&task.service).or_default();
+        count.live += 1;
+        count.starting += 1;
     }
 
     /// Chooses the ports in host mode that a placed task leaves open.
@@ -119,18 +109,36 @@ impl<'a> NodeSet<'a> {
     }
 
     pub fn tasks_of(&self, service: &ServiceId, index: usize) -> TaskCount {
-        self.services.get(service).map_or(TaskCount::default(), |counts| counts[index])
+        self.nodes[index].tasks_by_service.get(service).copied().unwrap_or_default()
     }
 }
 
 impl<'a> NodeInfo<'a> {
-    fn new(node: &'a Node) -> Self {
+    fn new(node: &'a Node, load: NodeLoad) -> Self {
+        let without = |all: u64, reserved: u128| all.saturating_sub(reserved.try_into().unwrap_or(u64::MAX));
         let free = node.description.as_ref().map_or(Resources::default(), |description| Resources {
-            nano_cpus: description.nano_cpus,
-            memory_bytes: description.memory_bytes,
+            nano_cpus: without(description.nano_cpus, load.nano_cpus),
+            memory_bytes: without(description.memory_bytes, load.memory_bytes),
         });
-        let (ports, generic_resources) = (HostPorts::default(), GenericResources::of(node));
-        Self { node, free, ports, generic_resources, live_tasks: 0, is_avoided: false }
+        Self {
+            node,
+            free,
+            ports: HostPorts::default(),
+            generic_resources: GenericResources::of(node),
+            live_tasks: load.live_tasks,
+            is_avoided: false,
+            tasks_by_service: BTreeMap::new(),
+        }
+    }
+
+    fn count_for_service(&mut self, task: &'a Task, now: SystemTime) {
+        let count = self.tasks_by_service.entry(&task.service).or_default();
+        if task.is_placed() && task.desired <= TaskState::Running {
+            count.live += 1;
+            count.starting += u64::from(task.status.state < TaskState::Running);
+        } else if has_failed_recently(task, now) {
+            count.recent_failures += 1;
+        }
     }
 
     /// A node that reports no memory has no limit.
@@ -143,11 +151,6 @@ impl<'a> NodeInfo<'a> {
         self.free.nano_cpus = self.free.nano_cpus.saturating_sub(reservations.nano_cpus);
         self.free.memory_bytes = self.free.memory_bytes.saturating_sub(reservations.memory_bytes);
     }
-}
-
-/// A task occupies its node until it has ended there, whatever its desired state is.
-fn occupies_node(task: &Task) -> bool {
-    (TaskState::Assigned..=TaskState::Running).contains(&task.status.state)
 }
 
 fn has_failed_recently(task: &Task, now: SystemTime) -> bool {

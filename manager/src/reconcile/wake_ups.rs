@@ -24,6 +24,11 @@ impl<I: Ord + Clone> WakeUps<I> {
             WorkItems::All => *self = Self::default(),
             WorkItems::Only(items) => items.iter().for_each(|item| self.remove(item)),
         }
+        self.add(wake_ups);
+    }
+
+    /// An item that has a time already keeps the earlier one.
+    pub(super) fn add(&mut self, wake_ups: Vec<(SystemTime, I)>) {
         for (at, item) in wake_ups {
             if self.by_item.get(&item).is_none_or(|earliest| at < *earliest) {
                 self.remove(&item);

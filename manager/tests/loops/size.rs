@@ -73,6 +73,19 @@ async fn a_thousand_nodes_and_ten_thousand_tasks() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_large_service_grows_by_a_share_of_its_size_with_each_plan() {
+    let world = World::with_nodes(10).await;
+    world.put(service("web", 5000)).await;
+    let mut created = Vec::new();
+    while created.last() != Some(&0) {
+        created.push(world.settle(&Orchestrator).await);
+        world.settle(&Allocator).await;
+        world.settle(&Scheduler).await;
+    }
+    assert_eq!(created, [1000, 1000, 1000, 1500, 500, 0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_order_beyond_the_room_of_the_nodes_does_not_fill_the_store() {
     let count = 1_000_000;
     for mode in

@@ -10,7 +10,7 @@ use proto::model::{
 use raft_store::Tables;
 
 use super::networks::NetworkAllocator;
-use super::{Action, Item, is_waiting, mesh};
+use super::{Action, INPUT_STATE, Item, is_waiting, mesh};
 use crate::addresses::AddressAllocator;
 use crate::reconcile::WorkItems;
 
@@ -53,7 +53,7 @@ impl<'a> Worklist<'a> {
         Self {
             networks: view.networks().map(|network| &network.id).collect(),
             services: view.services().map(|service| &service.id).collect(),
-            tasks: view.tasks().map(|task| &**task).filter(|task| is_waiting(task)).collect(),
+            tasks: view.waiting_tasks(INPUT_STATE).map(|task| &**task).collect(),
             has_mesh: true,
         }
     }
@@ -65,21 +65,23 @@ impl<'a> Worklist<'a> {
                 Item::Network(id) => {
                     worklist.networks.insert(id);
                     worklist.services.extend(view.services_by_network(id).map(|service| &service.id));
-                    worklist.add_waiting(view.tasks_by_network(id).map(|task| &**task));
                 }
                 Item::Service(id) => {
                     worklist.services.insert(id);
-                    worklist.add_waiting(view.tasks_by_service(id).map(|task| &**task));
+                    worklist.tasks.extend(view.waiting_tasks_of(id, INPUT_STATE).map(|task| &**task));
                 }
                 Item::Mesh => worklist.has_mesh = true,
-                Item::Task(id) => worklist.add_waiting(view.task(id).map(|task| &**task).into_iter()),
+                Item::Task(id) => {
+                    worklist.tasks.extend(view.task(id).map(|task| &**task).filter(|task| is_waiting(task)));
+                }
             }
         }
+        if !worklist.networks.is_empty() {
+            let networks = &worklist.networks;
+            let needs_one = |task: &&Task| task.spec.networks.iter().any(|it| networks.contains(&it.network));
+            worklist.tasks.extend(view.waiting_tasks(INPUT_STATE).map(|task| &**task).filter(needs_one));
+        }
         worklist
-    }
-
-    fn add_waiting(&mut self, tasks: impl Iterator<Item = &'a Task>) {
-        self.tasks.extend(tasks.filter(|task| is_waiting(task)));
     }
 }
 

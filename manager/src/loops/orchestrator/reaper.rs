@@ -6,6 +6,7 @@
 //! task whose node was removed, or has been down for a day, becomes orphaned: its last state will never be reported,
 //! and its addresses must become free some day.
 
+use std::cell::LazyCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,6 +28,8 @@ pub struct Reaper;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Item {
     Service(ServiceId),
+    /// One slot of a service. That of a global service has a node.
+    Slot(ServiceId, Slot, Option<NodeId>),
     Node(NodeId),
 }
 
@@ -44,7 +47,14 @@ impl Reconciler for Reaper {
     fn affected(&self, change: &Change, _: &Tables) -> Vec<Item> {
         let is_removed = change.after.is_none();
         match change.object() {
-            Object::Task(task) if !is_removed && is_over(task) => vec![Item::Service(task.service.clone())],
+            // The rejection makes an earlier one needless, which may be in another slot.
+            Object::Task(task) if !is_removed && task.status.is_missing_path() => {
+                vec![Item::Service(task.service.clone())]
+            }
+            Object::Task(task) if !is_removed && is_over(task) => {
+                let (slot, node) = slot_of(task);
+                vec![Item::Slot(task.service.clone(), slot, node.cloned())]
+            }
             Object::Node(node) if is_removed || node.status.state == NodeState::Down => {
                 vec![Item::Node(node.id.clone())]
             }
@@ -60,7 +70,15 @@ impl Reconciler for Reaper {
         let mut plan = Plan::default();
         for item in items {
             match &item {
-                Item::Service(id) => plan.actions.extend(removals(view, id, now)),
+                Item::Service(id) => plan.actions.extend(removals(view, id, view.tasks_by_service(id), now)),
+                Item::Slot(id, slot, None) => {
+                    plan.actions.extend(removals(view, id, view.tasks_by_slot(id, *slot), now));
+                }
+                Item::Slot(id, slot, Some(node)) => {
+                    let tasks =
+                        view.tasks_by_node(node).filter(|task| task.service == *id && task.slot == *slot);
+                    plan.actions.extend(removals(view, id, tasks, now));
+                }
                 Item::Node(id) => match orphaned_at(view, id) {
                     Some(at) if at > now => plan.wake_ups.push((at, item)),
                     Some(_) => {
@@ -122,17 +140,27 @@ fn is_over(task: &Task) -> bool {
         || (task.desired > TaskState::Running && task.status.state < TaskState::Assigned)
 }
 
-fn removals(view: &Tables, service: &ServiceId, now: SystemTime) -> Vec<Action> {
+fn slot_of(task: &Task) -> (Slot, Option<&NodeId>) {
+    (task.slot, task.node.as_ref().filter(|_| task.slot == Slot(0)))
+}
+
+/// `tasks` are those of one or more whole slots of the service.
+fn removals<'a>(
+    view: &Tables,
+    service: &ServiceId,
+    tasks: impl Iterator<Item = &'a Arc<Task>>,
+    now: SystemTime,
+) -> Vec<Action> {
     let limit = view.cluster().map_or(0, |cluster| cluster.spec.orchestration.task_history_retention_limit);
     let mut slots: BTreeMap<(Slot, Option<&NodeId>), Vec<&Task>> = BTreeMap::new();
-    for task in view.tasks_by_service(service) {
-        let node = task.node.as_ref().filter(|_| task.slot == Slot(0));
-        slots.entry((task.slot, node)).or_default().push(task);
+    for task in tasks {
+        slots.entry(slot_of(task)).or_default().push(task);
     }
-    let tasks = view.tasks_by_service(service).map(|task| &**task);
-    let rejections = missing_paths::needed_rejections(tasks, now);
+    let of_service = view.tasks_by_service(service).map(|task| &**task);
+    let rejections = LazyCell::new(|| missing_paths::needed_rejections(of_service, now));
+    let is_needed = |task: &Task| task.status.is_missing_path() && rejections.contains(&task.id);
     let removed = slots.into_values().flat_map(|tasks| removed_of_slot(tasks, limit));
-    let removed = removed.filter(|task| task.desired == TaskState::Remove || !rejections.contains(&task.id));
+    let removed = removed.filter(|task| task.desired == TaskState::Remove || !is_needed(task));
     removed.map(|task| Action::Remove(task.id.clone())).collect()
 }
 

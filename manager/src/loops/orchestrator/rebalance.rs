@@ -15,7 +15,6 @@ use super::service_plan::ServicePlan;
 use super::slot::{SlotId, SlotTasks, cause, is_viable};
 use super::status::rebalance_started_at;
 use super::update::is_updating;
-use crate::loops::pending_task;
 use crate::placement::{accepts_tasks, moves};
 
 /// Ends the moves that have succeeded, and the rebalance if one has failed. Returns one task of each slot that moves:
@@ -120,7 +119,7 @@ fn failure(view: &Tables, new: &Task) -> Option<String> {
 }
 
 fn has_waiting_task(view: &Tables, service: &Service) -> bool {
-    view.tasks_by_service(&service.id).any(|task| pending_task::is_waiting(task, TaskState::Pending))
+    view.waiting_tasks_of(&service.id, TaskState::Pending).next().is_some()
 }
 
 fn end_of_delay(view: &Tables, service: &Service, started_at: SystemTime) -> Option<SystemTime> {

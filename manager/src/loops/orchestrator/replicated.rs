@@ -22,14 +22,17 @@ pub(super) fn goals(
     slots: &BTreeMap<SlotId, SlotTasks<'_>>,
 ) -> BTreeMap<SlotId, Goal> {
     let replicas = usize::try_from(replicas).unwrap_or(usize::MAX);
-    let mut existing = in_order_to_keep(view, slots);
-    if volume_affinity::are_placed(&service.spec) {
-        existing.sort();
+    let mut existing = Vec::from_iter(slots.iter().filter(|(_, slot)| slot.exists()).map(|(id, _)| id));
+    if existing.len() > replicas && !volume_affinity::are_placed(&service.spec) {
+        existing = in_order_to_keep(view, slots);
     }
     let surplus = existing.split_off(replicas.min(existing.len()));
     let removed = surplus.into_iter().map(|id| (id.clone(), Goal::Remove));
 
-    let missing = (replicas - existing.len()).min(room_for_slots(view, service));
+    let missing = match replicas - existing.len() {
+        0 => 0,
+        missing => missing.min(room_for_slots(view, service)),
+    };
     let vacant = (1..).map(|number| SlotId::Number(Slot(number)));
     let vacant = vacant.filter(|id| !slots.get(id).is_some_and(SlotTasks::exists));
     let filled = existing.iter().map(|id| (*id).clone()).chain(vacant.take(missing));

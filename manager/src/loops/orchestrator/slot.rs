@@ -12,8 +12,11 @@ use raft_store::Tables;
 
 use crate::placement;
 
-/// The most tasks of one service that are created ahead of the scheduler.
+/// The most tasks of a small service that are created ahead of the scheduler.
 const MAX_WAITING_TASKS: usize = 1000;
+/// A large service may have one waiting task for this many placed ones. So it grows by a share of its size with each plan,
+/// and needs few plans.
+const PLACED_PER_WAITING_TASK: usize = 2;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SlotId {
@@ -59,9 +62,10 @@ pub(super) fn slots<'a>(view: &'a Tables, service: &Service) -> BTreeMap<SlotId,
 /// The number of slots that the service may add now. A service gets further slots only as its tasks find nodes, so that
 /// an order beyond the swarm's room does not fill the store.
 pub(super) fn room_for_slots(view: &Tables, service: &Service) -> usize {
-    let waits =
-        |task: &&Arc<Task>| task.status.state <= TaskState::Pending && task.desired <= TaskState::Running;
-    MAX_WAITING_TASKS.saturating_sub(view.tasks_by_service(&service.id).filter(waits).count())
+    let placed = view.tasks_by_service(&service.id).filter(|task| task.is_placed()).count();
+    let waiting = |state| view.waiting_tasks_of(&service.id, state).count();
+    let limit = MAX_WAITING_TASKS.max(placed / PLACED_PER_WAITING_TASK);
+    limit.saturating_sub(waiting(TaskState::New) + waiting(TaskState::Pending))
 }
 
 /// Sorts tasks of the service into their slots.

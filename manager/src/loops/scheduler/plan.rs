@@ -7,7 +7,7 @@ use proto::model::{GenericResource, NodeId, ServiceId, Slot, Task, TaskId, Volum
 use raft_store::Tables;
 
 use super::volumes::{PlacedVolume, Placements};
-use super::{is_waiting, network_owner};
+use super::{INPUT_STATE, network_owner};
 use crate::placement::filter::{self, Requirements};
 use crate::placement::node_set::{NodeInfo, NodeSet};
 use crate::placement::rank::Ranking;
@@ -31,9 +31,9 @@ pub enum Action {
     Release { volume: VolumeName },
 }
 
-/// Places all waiting tasks. Takes O(tasks + groups × nodes + waiting tasks × log nodes) steps.
+/// Places all waiting tasks. Takes O(tasks of their services + groups × nodes + waiting tasks × log nodes) steps.
 pub fn plan(view: &Tables, now: SystemTime) -> Plan<(), Action> {
-    let waiting: Vec<&Task> = view.tasks().map(|task| &**task).filter(|task| is_waiting(task)).collect();
+    let waiting: Vec<&Task> = view.waiting_tasks(INPUT_STATE).map(|task| &**task).collect();
     if waiting.is_empty() {
         return Plan::default();
     }
