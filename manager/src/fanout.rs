@@ -8,6 +8,8 @@
 //! that concerns the subscriber is noted again. A commit may be in the view before it is noted: looking at the same
 //! object twice must be harmless.
 
+mod message_rate;
+
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +22,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
+use self::message_rate::MessageRate;
 use crate::node_streams::{NodeStreams, StreamHandle};
 
 /// The objects that a subscriber has to read again, since they may have changed.
@@ -78,6 +81,7 @@ pub struct Fanout<C: PendingChanges> {
     subscribers: Mutex<Subscribers<C>>,
     /// Index of the last commit that all subscribers have noted.
     processed: watch::Sender<u64>,
+    rate: MessageRate,
 }
 
 /// Both change under one lock: each commit of the history was noted by all subscribers, and no other one by any.
@@ -98,7 +102,12 @@ impl<C: PendingChanges> Fanout<C> {
         history.restart(&view);
         let subscribers = Subscribers { streams: NodeStreams::default(), history };
         let processed = watch::Sender::new(view.index());
-        Arc::new(Self { store, subscribers: Mutex::new(subscribers), processed })
+        Arc::new(Self {
+            store,
+            subscribers: Mutex::new(subscribers),
+            processed,
+            rate: MessageRate::default(),
+        })
     }
 
     /// Replaces the subscription that the node had.
@@ -183,8 +192,8 @@ impl<C: PendingChanges> Subscription<C> {
         self.subscriber.wake.notified().await;
     }
 
-    /// Returns once there are changes that were not read and the window of the last batch is over. An error is what the
-    /// stream has to end with.
+    /// Returns once there are changes that were not read, the window of the last batch is over, and it is this stream's turn.
+    /// An error is what the stream has to end with.
     pub async fn next_batch(
         &self,
         window: &mut BatchWindow,
@@ -192,7 +201,7 @@ impl<C: PendingChanges> Subscription<C> {
     ) -> Result<(), Status> {
         let next = async {
             self.changed().await;
-            window.wait().await;
+            window.wait(&self.fanout.rate).await;
         };
         tokio::select! {
             () = next => Ok(()),
@@ -229,8 +238,13 @@ impl BatchWindow {
         Self { length, over: Instant::now() }
     }
 
-    async fn wait(&mut self) {
+    async fn wait(&mut self, rate: &MessageRate) {
+        let now = Instant::now();
+        let turn = rate.next_turn(now);
         tokio::time::sleep_until(self.over).await;
+        if turn > now {
+            tokio::time::sleep_until(turn).await;
+        }
         self.over = Instant::now() + self.length;
     }
 }
