@@ -1,11 +1,10 @@
 //! Accepts connections for [`server`](crate::server), and identifies the peer of each.
 //!
 //! This module decides which peers pass the handshake; each request is authorised separately. Handshakes run side by
-//! side in tasks that end with the stream. Their time and number are limited. When there are too many, a new client
-//! displaces the oldest handshake of the address with the most, but only if that one is stalled or its address has more
-//! than its share. Otherwise the new client is refused and tries again later, so that the handshakes that have begun can
-//! finish. Connections of clients without a certificate are limited too. Connections of nodes with a valid certificate do
-//! not count for either limit.
+//! side in tasks that end with the stream. Their time and number are limited. When there are too many, the oldest one
+//! of the address with the most is aborted: a handshake takes milliseconds, so the oldest one is probably of a client
+//! that sends nothing. The same rule applies to connections of clients without a certificate. Connections of nodes with
+//! a valid certificate do not count for either limit.
 
 mod fair_queue;
 mod lease;
@@ -14,8 +13,6 @@ mod node_connections;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -44,8 +41,6 @@ pub use node_connections::NodeConnections;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The shortest time between two warnings about refused certificates.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
-/// A handshake that takes longer may be displaced. It needs two round trips.
-const STALLED_AFTER: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
@@ -77,9 +72,6 @@ pub fn incoming(
     limits: Limits,
     open: NodeConnections,
 ) -> impl Stream<Item = io::Result<Io>> + Send {
-    if let Err(error) = socket::raise_backlog(&listener) {
-        tracing::warn!(%error, "cannot raise the listen backlog: many nodes at once may need longer to connect");
-    }
     let (handshakes, order) = (JoinSet::new(), FairQueue::new(limits.max_handshakes));
     let leases = Leases::new(limits.anonymous_time, limits.max_anonymous);
     let accepting =
@@ -112,24 +104,11 @@ struct Acceptor {
     limits: Limits,
     handshakes: JoinSet<Result<Io, FailedHandshake>>,
     /// The handshakes in progress. Some of them may have ended.
-    order: FairQueue<Handshake>,
+    order: FairQueue<AbortHandle>,
     leases: Leases,
     open: NodeConnections,
     /// The time of the last warning about a refused certificate.
     last_warning: Option<Instant>,
-}
-
-struct Handshake {
-    task: AbortHandle,
-    began: Instant,
-    /// Set when the client has sent its first bytes.
-    has_data: Arc<AtomicBool>,
-}
-
-impl Handshake {
-    fn is_stalled(&self) -> bool {
-        !self.has_data.load(Ordering::Relaxed) || self.began.elapsed() > STALLED_AFTER
-    }
 }
 
 /// A handshake that has failed.
@@ -179,34 +158,23 @@ impl Acceptor {
     }
 
     fn begin(&mut self, stream: TcpStream, remote: SocketAddr) {
-        if !self.order.admits(remote.ip(), Handshake::is_stalled) {
-            tracing::debug!(%remote, "refused a connection: too many handshakes are under way");
-            return;
-        }
         let acceptor = TlsAcceptor::from(self.credentials.current().server());
         let limit = self.limits.handshake_timeout;
-        let has_data = Arc::<AtomicBool>::default();
-        let received = Arc::clone(&has_data);
         let handshake = async move {
-            stream.peek(&mut [0]).await?;
-            received.store(true, Ordering::Relaxed);
-            perform_handshake(acceptor, stream, remote).await
-        };
-        let task = self.handshakes.spawn(async move {
-            let result = tokio::time::timeout(limit, handshake).await;
+            let result = tokio::time::timeout(limit, perform_handshake(acceptor, stream, remote)).await;
             let result = result.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
             result.map_err(|error| FailedHandshake { remote, error })
-        });
-        let handshake = Handshake { task, began: Instant::now(), has_data };
-        if let Some(displaced) = self.order.push(remote.ip(), handshake) {
-            displaced.task.abort();
+        };
+        let handshake = self.handshakes.spawn(handshake);
+        if let Some(out) = self.order.push(remote.ip(), handshake) {
+            out.abort();
         }
     }
 }
 
-impl MayEnd for Handshake {
+impl MayEnd for AbortHandle {
     fn has_ended(&self) -> bool {
-        self.task.is_finished()
+        self.is_finished()
     }
 }
 

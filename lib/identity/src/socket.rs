@@ -2,8 +2,8 @@
 
 use std::io;
 
-use nix::sys::socket::{Backlog, listen, setsockopt, sockopt};
-use tokio::net::{TcpListener, TcpStream};
+use nix::sys::socket::{setsockopt, sockopt};
+use tokio::net::TcpStream;
 
 /// The HTTP/2 window for each connection: the largest one (RFC 9113, section 6.9.1).
 ///
@@ -18,11 +18,6 @@ const KEEPALIVE_INTERVAL_S: u32 = 5;
 const KEEPALIVE_PROBES: u32 = 3;
 /// The time for which sent data may stay unacknowledged.
 const USER_TIMEOUT_MS: u32 = 15_000;
-
-/// Lets as many connections wait as `net.core.somaxconn` allows. After a manager's restart, all its nodes connect at once.
-pub(crate) fn raise_backlog(listener: &TcpListener) -> io::Result<()> {
-    Ok(listen(listener, Backlog::MAXALLOWABLE)?)
-}
 
 /// Makes small messages leave at once, and detects broken connections.
 pub(crate) fn tune(stream: &TcpStream) -> io::Result<()> {

@@ -25,32 +25,16 @@ impl<T: MayEnd> FairQueue<T> {
         Self { capacity, by_address: HashMap::new(), count: 0, arrivals: 0 }
     }
 
-    /// Returns whether a client from this address may be added. In a full queue, the entry that it would displace must be
-    /// stalled, or of an address that would still have as many entries as the client's.
-    pub(super) fn admits(&mut self, from: IpAddr, is_stalled: impl Fn(&T) -> bool) -> bool {
-        if !self.is_full() {
-            return true;
-        }
-        let own = self.by_address.get(&address_group(from)).map_or(0, VecDeque::len);
-        self.heaviest().is_none_or(|(_, queue)| {
-            queue.len() >= own + 2 || queue.front().is_some_and(|(_, oldest)| is_stalled(oldest))
-        })
-    }
-
     /// Adds an entry, and returns the one that is removed for it, if any.
     pub(super) fn push(&mut self, from: IpAddr, one: T) -> Option<T> {
-        let out = if self.is_full() { self.pop() } else { None };
+        if self.count >= self.capacity {
+            self.remove_ended();
+        }
+        let out = if self.count >= self.capacity { self.pop() } else { None };
         self.arrivals += 1;
         self.by_address.entry(address_group(from)).or_default().push_back((self.arrivals, one));
         self.count += 1;
         out
-    }
-
-    fn is_full(&mut self) -> bool {
-        if self.count >= self.capacity {
-            self.remove_ended();
-        }
-        self.count >= self.capacity
     }
 
     fn remove_ended(&mut self) {
@@ -61,17 +45,14 @@ impl<T: MayEnd> FairQueue<T> {
         self.count = self.by_address.values().map(VecDeque::len).sum();
     }
 
-    /// The address with the most entries. Of two addresses with the same number, the one with the older entry is chosen.
-    fn heaviest(&self) -> Option<(&IpAddr, &VecDeque<(u64, T)>)> {
-        self.by_address.iter().max_by_key(|(_, queue)| {
+    /// Removes the oldest entry of the address with the most. Of two addresses with the same number, the one with the
+    /// older entry is chosen.
+    fn pop(&mut self) -> Option<T> {
+        let heaviest = self.by_address.iter().max_by_key(|(_, queue)| {
             let oldest = queue.front().map_or(0, |(arrival, _)| *arrival);
             (queue.len(), std::cmp::Reverse(oldest))
-        })
-    }
-
-    /// Removes the oldest entry of the address with the most.
-    fn pop(&mut self) -> Option<T> {
-        let address = *self.heaviest()?.0;
+        });
+        let address = *heaviest?.0;
         let queue = self.by_address.get_mut(&address)?;
         let (_, out) = queue.pop_front()?;
         if queue.is_empty() {
@@ -121,23 +102,6 @@ mod tests {
         assert_eq!(queue.push(other, One(100, false)), Some(One(97, false)));
         // Both addresses have two entries, and the oldest one is of the other.
         assert_eq!(queue.push(crowd, One(101, false)), Some(One(0, false)));
-    }
-
-    #[test]
-    fn a_full_queue_admits_a_client_only_in_place_of_a_stalled_one_or_of_a_crowd() {
-        let [first, second, new] = ["192.0.2.1", "192.0.2.2", "192.0.2.3"].map(ip);
-        let full = |addresses: [IpAddr; 2]| {
-            let mut queue = FairQueue::new(2);
-            for (number, from) in (0..).zip(addresses) {
-                assert!(queue.admits(from, |_| false));
-                queue.push(from, One(number, false));
-            }
-            queue
-        };
-        assert!(!full([first, second]).admits(new, |_| false));
-        assert!(full([first, second]).admits(new, |one| one.0 == 0));
-        assert!(full([first, first]).admits(new, |_| false));
-        assert!(!full([first, first]).admits(first, |_| false));
     }
 
     #[test]
