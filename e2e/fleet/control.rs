@@ -1,4 +1,4 @@
-//! Creates objects through the API. A `swarmctl` for each of thousands would take longer than the managers.
+//! Creates objects through the API. Running `swarmctl` thousands of times would dominate the measurement.
 
 use e2e::Host;
 use proto::capabilities::{Reporting, reporting};

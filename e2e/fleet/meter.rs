@@ -26,9 +26,9 @@ pub struct Measurement {
     /// Lost sessions and surplus tasks that the step does not explain.
     pub problems: Vec<String>,
     took: Duration,
-    /// Of the busiest manager, which is the leader in most steps.
+    /// The CPU time of the busiest manager, which is the leader in most steps.
     cpu_seconds: f64,
-    /// Of the largest manager.
+    /// The peak memory of the largest manager.
     peak_mib: u64,
     sent_mb: f64,
     own_cpu_seconds: f64,
@@ -109,7 +109,7 @@ fn cpu_seconds(pid: i32) -> f64 {
     cpu_ticks(pid).unwrap_or_default() as f64 / 100.0
 }
 
-/// Counts at the device of the workers' host, so with TLS and TCP.
+/// Returns the bytes that the workers' host has received, including the overhead of TLS and TCP.
 fn received_bytes(fleet: &Fleet) -> u64 {
     let link = fleet.host().sh("ip -json -statistics link show eth0").objects().remove(0);
     link["stats64"]["rx"]["bytes"].as_u64().expect("ip shows the statistics of a device")

@@ -25,7 +25,7 @@ use self::meter::Meter;
 use self::steps::STEPS;
 use self::worker::{Counts, State, Swarm, Worker};
 
-/// Below the managers' limit for connections without a certificate.
+/// The number of concurrent joins, which stays below the managers' limit for connections without a certificate.
 const JOINS_AT_A_TIME: usize = 64;
 /// A step is over when the workers have received nothing for this time.
 const QUIET_TIME: Duration = Duration::from_millis(300);
@@ -63,7 +63,7 @@ pub fn run(size: Size, names: &[&str]) -> Vec<Measurement> {
 }
 
 struct Fleet {
-    /// It is dropped before the lab, which stops the workers.
+    /// Dropping the runtime stops the workers, so it must come before `lab`.
     runtime: Runtime,
     lab: Lab,
     size: Size,

@@ -58,7 +58,7 @@ fn large_service(fleet: &mut Fleet) -> usize {
     })
 }
 
-/// Together they have a tenth of the large service's tasks.
+/// The small services together have a tenth of the large service's tasks.
 fn small_services(fleet: &mut Fleet) -> usize {
     let overlays = fleet.size.tasks.div_ceil(10 * SERVICES_PER_OVERLAY * SMALL_SERVICE_TASKS);
     let create_overlay = async |mut control: Control, overlay: usize| {

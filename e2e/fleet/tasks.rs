@@ -25,7 +25,7 @@ pub struct Tasks {
     unreported: BTreeSet<String>,
     /// The number of tasks that the managers know as running.
     pub running: usize,
-    /// The same for each network that has any.
+    /// The number of running tasks on each network that has any.
     pub running_on: HashMap<String, usize>,
 }
 

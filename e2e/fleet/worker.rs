@@ -40,7 +40,7 @@ const HEARTBEAT_TIMEOUT: (Duration, Duration) = (Duration::from_millis(2500), Du
 
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// What all workers need to join.
+/// The managers' addresses, the root certificate and the token with which workers join.
 pub struct Swarm {
     pub managers: Vec<SocketAddr>,
     pub root: RootCertificate,

@@ -117,7 +117,7 @@ pub struct Config {
     pub signers: Arc<identity::Signers>,
     /// The wall clock, for certificates. The control loops have the clock of the store.
     pub clock: Clock,
-    /// Without it, the images of this node travel through a tunnel, like those of other nodes.
+    /// Reads this node's image layers directly. If it is `None`, they are read through a tunnel.
     pub own_blobs: Option<images::ReadBlob>,
 }
 

@@ -232,7 +232,7 @@ impl<R: Reconciler> Driver<R> {
         Ok(())
     }
 
-    /// Plans the work items, and sets from the time that this took when they may be planned again.
+    /// Plans the work items. A slow plan delays their next one.
     fn plan(&mut self, items: &WorkItems<R::Item>, now: SystemTime) -> Plan<R::Item, R::Action> {
         let (view, start) = (self.context.store.view(), Instant::now());
         let plan = without_blocking_others(&view, || self.reconciler.plan(&view, items, now));

@@ -28,7 +28,7 @@ pub struct Reaper;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Item {
     Service(ServiceId),
-    /// One slot of a service. That of a global service has a node.
+    /// One slot of a service. The node identifies the slot if the service is global.
     Slot(ServiceId, Slot, Option<NodeId>),
     Node(NodeId),
 }
@@ -144,7 +144,7 @@ fn slot_of(task: &Task) -> (Slot, Option<&NodeId>) {
     (task.slot, task.node.as_ref().filter(|_| task.slot == Slot(0)))
 }
 
-/// `tasks` are those of one or more whole slots of the service.
+/// `tasks` must contain all tasks of each slot that is planned.
 fn removals<'a>(
     view: &Tables,
     service: &ServiceId,
