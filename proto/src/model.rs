@@ -17,6 +17,7 @@ mod job;
 mod kernel;
 mod keyring;
 mod meta;
+mod name_rule;
 mod network;
 mod node;
 mod port;
@@ -58,6 +59,7 @@ pub use kernel::{
 };
 pub use keyring::{INCARNATION_BYTES, Keyring, KeyringMember, NetworkKey, SECRET_BYTES};
 pub use meta::{Annotations, Driver, Meta};
+pub use name_rule::NameRule;
 pub use network::{
     Attachment, CONFIG_ONLY_DRIVER, DEFAULT_VXLAN_PORT, DriverState, ENCRYPTED, HOST_GATEWAY,
     IPV6_SUBNET_SIZE, IpamConfig, MAX_IPV4_MASK, MAX_VNI, Network, NetworkSpec, NetworkState, OVERLAY_DRIVER,

@@ -1,45 +1,25 @@
 //! Checks names and labels of objects.
 
-use proto::model::Annotations;
+use proto::model::{Annotations, NameRule};
 
 use super::limits;
 use crate::error::Error;
 
-/// The longest label in DNS (RFC 1035, section 2.3.4).
-const MAX_NAME_LENGTH: usize = 63;
-/// Docker's limit.
-const MAX_DATA_NAME_LENGTH: usize = 64;
-
-/// Services are looked up by name in DNS, so their names follow the rules of DNS labels.
 pub fn service_name(field: &str, name: &str) -> Result<(), Error> {
-    check_name(field, name, "-_", MAX_NAME_LENGTH)
+    check_name(field, name, NameRule::SERVICE)
 }
 
 pub fn object_name(field: &str, name: &str) -> Result<(), Error> {
-    check_name(field, name, "-_.", MAX_NAME_LENGTH)
+    check_name(field, name, NameRule::OBJECT)
 }
 
 /// Checks the name of a secret or config.
 pub fn data_name(field: &str, name: &str) -> Result<(), Error> {
-    check_name(field, name, "-_.", MAX_DATA_NAME_LENGTH)
+    check_name(field, name, NameRule::DATA)
 }
 
-/// `marks` are the characters that may stand between letters and digits.
-fn check_name(field: &str, name: &str, marks: &str, max_length: usize) -> Result<(), Error> {
-    let invalid = |remedy: String| Err(Error::invalid(field, name, remedy));
-    if name.is_empty() {
-        return invalid("a name is needed".into());
-    }
-    if name.len() > max_length {
-        return invalid(format!("at most {max_length} characters are allowed"));
-    }
-    let is_allowed = |c: char| c.is_ascii_alphanumeric() || marks.contains(c);
-    let has_mark_at_end = name.starts_with(|c| marks.contains(c)) || name.ends_with(|c| marks.contains(c));
-    if name.chars().all(is_allowed) && !has_mark_at_end {
-        return Ok(());
-    }
-    let marks: Vec<_> = marks.chars().map(String::from).collect();
-    invalid(format!("only letters, digits and, between them, {} are allowed", marks.join(" ")))
+fn check_name(field: &str, name: &str, rule: NameRule) -> Result<(), Error> {
+    rule.check(name).map_err(|remedy| Error::invalid(field, name, remedy))
 }
 
 pub fn labels(field: &str, annotations: &Annotations) -> Result<(), Error> {
