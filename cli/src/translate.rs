@@ -12,6 +12,7 @@ mod dependencies;
 mod deploy;
 mod keys;
 mod mounts;
+mod names;
 mod networks;
 mod places;
 mod project_files;
@@ -62,6 +63,7 @@ pub fn translate(
     let root = project.root();
     let stack = root.text_of("name").unwrap_or_default();
     let mut context = Context { project, stack, warn, decisions: Vec::new() };
+    names::announce_changes(&mut context);
     let builds = if may_build { builds::all(&mut context)? } else { BTreeMap::new() };
     let networks = networks::specs(&mut context)?;
     let files = ProjectFiles::read(&mut context)?;
@@ -102,13 +104,13 @@ impl<'a> Context<'a> {
     }
 
     fn service_name(&self, key: &str) -> String {
-        format!("{}_{key}", self.stack)
+        names::service(self.stack, key)
     }
 
     /// Returns a network, volume, secret or config by its key, with its name in the swarm.
-    fn object(&self, section: &str, key: &'a str) -> (&'a str, Option<&'a Node>) {
+    fn object(&self, section: &str, key: &str) -> (String, Option<&'a Node>) {
         let node = self.root().at(&[section, key]);
-        (node.and_then(|node| node.text_of("name")).unwrap_or(key), node)
+        (node.map_or_else(|| key.into(), |node| names::object(section, node)), node)
     }
 
     /// The `labels` of `node`, and the one of the stack.
@@ -118,8 +120,8 @@ impl<'a> Context<'a> {
         labels
     }
 
-    fn annotations(&self, node: &Node) -> Annotations {
-        Annotations { name: node.text_of("name").unwrap_or_default().into(), labels: self.labels(Some(node)) }
+    fn annotations(&self, section: &str, node: &Node) -> Annotations {
+        Annotations { name: names::object(section, node), labels: self.labels(Some(node)) }
     }
 
     fn decide(&mut self, subject: &str, decision: &str, alternative: &str) {

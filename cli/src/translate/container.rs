@@ -94,10 +94,11 @@ fn health_check(check: &Node) -> Result<HealthCheck> {
 fn dns(service: &Node) -> Result<Option<DnsConfig>> {
     let servers =
         service.items("dns").iter().map(|it| parse(it, it.text().unwrap_or_default(), "an IP address"));
+    let filled = |key| service.texts_of(key).into_iter().filter(|text| !text.is_empty()).collect();
     let dns = DnsConfig {
         nameservers: servers.collect::<Result<_>>()?,
-        search: service.texts_of("dns_search"),
-        options: service.texts_of("dns_opt"),
+        search: filled("dns_search"),
+        options: filled("dns_opt"),
     };
     Ok(Some(dns).filter(|dns| *dns != DnsConfig::default()))
 }
@@ -113,8 +114,10 @@ fn privileges(context: &mut Context<'_>, service: &Node) -> Result<Option<Privil
         let text = option.text().unwrap_or_default();
         match text.split_once(['=', ':']).unwrap_or((text, "true")) {
             ("no-new-privileges", value) => {
-                privileges.no_new_privileges = parse(option, value, "true or false")?;
+                privileges.no_new_privileges = parse(option, &value.to_ascii_lowercase(), "true or false")?;
             }
+            // Docker's names for the default profiles.
+            ("seccomp", "builtin") | ("apparmor", "docker-default") => {}
             ("seccomp", "unconfined") => {
                 privileges.seccomp = Some(Seccomp { mode: SeccompMode::Unconfined, profile: Vec::new() });
             }

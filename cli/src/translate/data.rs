@@ -22,7 +22,7 @@ pub(super) fn specs(context: &Context<'_>) -> Result<Vec<DataSpec>> {
             if granted.contains(key.as_str()) && !is_set(node, "external") {
                 specs.push(DataSpec {
                     kind,
-                    annotations: context.annotations(node),
+                    annotations: context.annotations(section, node),
                     data: Arc::new(Sensitive::new(content(context, (section, kind), key, node)?)),
                     is_template: choice(node, "template_driver", &[("golang", ())])?.is_some(),
                 });
@@ -55,15 +55,11 @@ fn content(
     }
 }
 
-pub(super) fn grant<'a>(
-    context: &Context<'a>,
-    service: &'a Node,
-    container: &mut ContainerSpec,
-) -> Result<()> {
+pub(super) fn grant(context: &Context<'_>, service: &Node, container: &mut ContainerSpec) -> Result<()> {
     for (section, kind) in SECTIONS {
         for grant in service.items(section) {
             let key = grant.text_of("source").unwrap_or_default();
-            let default = DataReference::new(kind, "".into(), context.object(section, key).0.into());
+            let default = DataReference::new(kind, "".into(), context.object(section, key).0);
             let mode = grant.text_of("mode").and_then(|mode| u32::from_str_radix(mode, 8).ok());
             container.data_references.push(DataReference {
                 file: grant.text_of("target").unwrap_or(key).into(),

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use compose::Node;
 use proto::model::{Condition, Dependency};
 
+use super::networks::namespace_owner;
 use super::{Context, is_set};
 
 pub(super) struct Dependencies<'a> {
@@ -47,7 +48,7 @@ impl<'a> Dependencies<'a> {
 
     /// A task that shares the network of another one is replaced with it in any case.
     pub fn restarts_with(&self, context: &Context<'_>, service: &Node) -> Vec<String> {
-        let owner = service.text_of("network_mode").and_then(|mode| mode.strip_prefix("service:"));
+        let owner = namespace_owner(self.root, service);
         let restarting = service.entries("depends_on").filter(|(key, node)| {
             is_set(node, "restart")
                 && Some(key.as_str()) != owner
@@ -59,15 +60,19 @@ impl<'a> Dependencies<'a> {
     /// The dependencies that the project has, each with its condition and whether it is optional.
     fn direct(&self, key: &str) -> impl Iterator<Item = (&'a str, Condition, bool)> + use<'a> {
         let root = self.root;
-        let entries =
-            root.at(&["services", key]).into_iter().flat_map(|service| service.entries("depends_on"));
-        entries.filter(move |(key, _)| root.at(&["services", key]).is_some()).map(|(key, node)| {
-            let condition = match node.text_of("condition") {
-                Some("service_healthy") => Condition::Healthy,
-                Some("service_completed_successfully") => Condition::Completed,
-                _ => Condition::Started,
-            };
-            (key.as_str(), condition, node.bool_of("required") == Some(false))
-        })
+        let service = root.at(&["services", key]);
+        let entries = service.into_iter().flat_map(|service| service.entries("depends_on"));
+        let listed =
+            entries.filter(move |(key, _)| root.at(&["services", key]).is_some()).map(|(key, node)| {
+                let condition = match node.text_of("condition") {
+                    Some("service_healthy") => Condition::Healthy,
+                    Some("service_completed_successfully") => Condition::Completed,
+                    _ => Condition::Started,
+                };
+                (key.as_str(), condition, node.bool_of("required") == Some(false))
+            });
+        // Compose lists the owner only if `network_mode` names it as a service.
+        let owner = service.and_then(|service| namespace_owner(root, service));
+        listed.chain(owner.map(|key| (key, Condition::Started, false)))
     }
 }

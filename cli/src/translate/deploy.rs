@@ -8,10 +8,14 @@ use proto::model::{
 
 use super::{Context, Result, Service, amount, choice, parse};
 
-const CONDITIONS: [(&str, RestartCondition); 3] = [
+/// Compose also takes the words of `restart` here.
+const CONDITIONS: [(&str, RestartCondition); 6] = [
     ("none", RestartCondition::None),
     ("on-failure", RestartCondition::OnFailure),
     ("any", RestartCondition::Any),
+    ("no", RestartCondition::None),
+    ("always", RestartCondition::Any),
+    ("unless-stopped", RestartCondition::Any),
 ];
 const FAILURE_ACTIONS: [(&str, FailureAction); 3] = [
     ("pause", FailureAction::Pause),
@@ -134,7 +138,8 @@ pub(super) fn limit(service: &Node, task: &mut TaskSpec) -> Result<()> {
     // Compose limits memory and swap together.
     task.swap_bytes = match service.get("memswap_limit").zip(service.integer_of("memswap_limit")) {
         None | Some((_, 0)) => None,
-        Some((_, ..0)) => Some(-1),
+        // Without a memory limit, swap is unlimited anyway.
+        Some((_, ..0)) => (task.limits.memory_bytes > 0).then_some(-1),
         Some((place, total)) => {
             let swap = total.checked_sub_unsigned(task.limits.memory_bytes).filter(|swap| *swap >= 0);
             Some(swap.ok_or_else(|| place.says("it includes the memory, so it must be at least mem_limit"))?)

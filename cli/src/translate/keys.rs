@@ -36,7 +36,11 @@ pub(super) const KEYS: &[(&str, &str, Support)] = &[
     ("services.", "container_name links", Works("They become aliases on the networks.")),
     ("services.", "devices gpus privileged", Works("The swarm must allow them.")),
     ("services.", "mem_reservation", Works("The scheduler also reserves the memory.")),
-    ("services.", "network_mode", Works("`host`, `none`, `bridge` or `service:<name>`.")),
+    (
+        "services.",
+        "network_mode",
+        Works("`host`, `none`, `bridge`, `service:<name>` or `container:<container_name>`."),
+    ),
     ("services.", "networks ports volumes", Works("")),
     ("services.", "volumes_from", Works("Only for the mounts that the project names.")),
     ("services.", "platform", Works("Tasks run only on nodes of this platform.")),
@@ -98,6 +102,9 @@ pub(super) const KEYS: &[(&str, &str, Support)] = &[
     ("secrets.", "driver driver_opts", Refused("there are no plugins for secrets")),
 ];
 
+/// Values of refused keys that ask for what every task has anyway.
+const DEFAULTS: [(&str, &str); 2] = [("services.ipc", "private"), ("services.isolation", "default")];
+
 pub(super) fn paths(row: &(&'static str, &'static str, Support)) -> impl Iterator<Item = String> {
     row.1.split_whitespace().map(|end| format!("{}{end}", row.0))
 }
@@ -115,6 +122,7 @@ pub(super) fn check(project: &Project, may_build: bool, warn: &mut dyn FnMut(Dia
                 let key = path.rsplit('.').next().unwrap_or(path);
                 warn(node.says(format!("{key} has no effect: {reason}")));
             }
+            Refused(_) if DEFAULTS.contains(&(path, node.text().unwrap_or_default())) => {}
             Refused(reason) => {
                 _ = refusal.get_or_insert_with(|| node.says(format!("it cannot work on a swarm: {reason}")));
             }

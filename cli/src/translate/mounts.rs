@@ -10,6 +10,7 @@ use proto::model::{
 use super::project_files::ProjectFiles;
 use super::{Context, Result, Service, amount, choice, is_set};
 
+const SHARED_MEMORY: &str = "/dev/shm";
 const PROPAGATIONS: [(&str, Propagation); 6] = [
     ("rprivate", Propagation::Rprivate),
     ("private", Propagation::Private),
@@ -51,8 +52,18 @@ pub(super) fn add<'a>(
     for entry in service.node.items("tmpfs") {
         container.mounts.push(short_tmpfs(entry)?);
     }
-    if let Some(size_bytes) = amount(service.node, "shm_size")?.filter(|bytes| *bytes > 0) {
-        container.mounts.push(tmpfs("/dev/shm", TmpfsOptions { size_bytes, ..TmpfsOptions::default() }));
+    match service.node.get("shm_size").zip(amount(service.node, "shm_size")?) {
+        None | Some((_, 0)) => {}
+        Some((place, _)) if container.mounts.iter().any(|mount| mount.target == SHARED_MEMORY) => {
+            (context.warn)(
+                place.says(format!("it has no effect: the service mounts its own {SHARED_MEMORY}")),
+            );
+        }
+        Some((_, size_bytes)) => {
+            container
+                .mounts
+                .push(tmpfs(SHARED_MEMORY, TmpfsOptions { size_bytes, ..TmpfsOptions::default() }));
+        }
     }
     Ok(())
 }
@@ -87,7 +98,7 @@ fn with_inherited<'a>(
     Ok(mounts)
 }
 
-fn volume<'a>(context: &Context<'a>, node: &'a Node, mount: &mut Mount) {
+fn volume(context: &Context<'_>, node: &Node, mount: &mut Mount) {
     let mut options = node.get("volume").map_or_else(VolumeOptions::default, |options| VolumeOptions {
         no_copy: is_set(options, "nocopy"),
         labels: options.pairs_of("labels"),
@@ -96,7 +107,7 @@ fn volume<'a>(context: &Context<'a>, node: &'a Node, mount: &mut Mount) {
     });
     if let Some(key) = node.text_of("source") {
         let (name, volume) = context.object("volumes", key);
-        mount.source = name.into();
+        mount.source = name;
         if let Some(volume) = volume.filter(|volume| !is_set(volume, "external")) {
             let name = volume.text_of("driver").unwrap_or_default().into();
             let driver = Driver { name, options: volume.pairs_of("driver_opts") };

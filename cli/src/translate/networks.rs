@@ -44,7 +44,7 @@ fn spec(context: &mut Context<'_>, key: &str, node: &Node) -> Result<NetworkSpec
     let ipam = node.get("ipam");
     ipam.map(|ipam| choice(ipam, "driver", &[("default", ())])).transpose()?;
     Ok(NetworkSpec {
-        annotations: context.annotations(node),
+        annotations: context.annotations("networks", node),
         driver,
         ipv6: is_set(node, "enable_ipv6"),
         internal: is_set(node, "internal"),
@@ -92,6 +92,19 @@ impl<'a> Links<'a> {
     }
 }
 
+/// Returns the key of the service whose network namespace `service` joins.
+pub(super) fn namespace_owner<'a>(root: &'a Node, service: &'a Node) -> Option<&'a str> {
+    match service.text_of("network_mode")?.split_once(':')? {
+        ("service", key) => Some(key),
+        ("container", name) => {
+            let owner =
+                root.entries("services").find(|(_, other)| other.text_of("container_name") == Some(name));
+            owner.map(|(key, _)| key.as_str())
+        }
+        _ => None,
+    }
+}
+
 pub(super) fn attach<'a>(
     context: &mut Context<'a>,
     service: &Service<'a>,
@@ -100,12 +113,14 @@ pub(super) fn attach<'a>(
 ) -> Result<()> {
     if let Some((place, mode)) = service.node.get("network_mode").zip(service.node.text_of("network_mode")) {
         task.network_mode = NetworkMode::of_network(mode);
-        if let Some(owner) = mode.strip_prefix("service:") {
+        if let Some(owner) = namespace_owner(context.root(), service.node) {
             (task.network_mode, task.network_owner) = (NetworkMode::None, Some(context.service_name(owner)));
             let decision = format!("runs beside the first task of {owner}, and is replaced with it");
             context.decide(service.key, &decision, "use \"networks\" instead of network_mode");
         } else if !["host", "none", "bridge", "default"].contains(&mode) {
-            return Err(place.says(format!("expected host, none, bridge or service:<name>, found {mode:?}")));
+            let expected =
+                "host, none, bridge, service:<name> or container:<a container_name of the project>";
+            return Err(place.says(format!("expected {expected}, found {mode:?}")));
         }
     }
     let mut attachments = Vec::from_iter(service.node.entries("networks"));

@@ -3,6 +3,8 @@
 use compose::{Diagnostic, Node, Project};
 use proto::field::FieldError;
 
+use super::names;
+
 /// The beginnings of the fields of a spec, each with the keys that may have set it.
 const KEYS: &[(&str, &str)] = &[
     ("annotations.labels", "deploy.labels labels"),
@@ -38,10 +40,11 @@ pub fn locate(project: &Project, FieldError { field, value, reason }: &FieldErro
     let root = project.root();
     let (section, rest) = field.split_once('[')?;
     let (name, field) = rest.split_once(']')?;
-    let object = match section {
-        "services" => root.at(&[section, name.strip_prefix(root.text_of("name")?)?.strip_prefix('_')?])?,
-        _ => root.entries(section).map(|(_, node)| node).find(|node| node.text_of("name") == Some(name))?,
-    };
+    let stack = root.text_of("name")?;
+    let (_, object) = root.entries(section).find(|(key, node)| match section {
+        "services" => names::service(stack, key) == name,
+        _ => names::object(section, node) == name,
+    })?;
     let place = setting(object, field.trim_start_matches(".spec.")).unwrap_or(object);
     Some(place.says(value.as_ref().map_or_else(|| reason.clone(), |value| format!("{value:?}: {reason}"))))
 }

@@ -14,9 +14,7 @@ use proto::model::{
     Sensitive, VolumeOptions,
 };
 
-use super::{Context, Result, archive, is_set};
-
-const MAX_NAME_LENGTH: usize = 64;
+use super::{Context, Result, archive, is_set, names};
 
 /// By their absolute paths.
 pub(super) struct ProjectFiles(BTreeMap<PathBuf, Packed>);
@@ -102,7 +100,7 @@ fn pack(
     let data = archive::pack(path, inner).map_err(|error| {
         format!("{shown} cannot travel with the stack: {error}; use an image, a named volume, or an absolute path on the nodes")
     })?;
-    let name = name(context.stack, &shown);
+    let name = names::project_files(context.stack, &shown);
     let (decision, alternative) = match (is_writable, &metadata) {
         (true, None) => (
             format!("does not exist, and becomes the empty volume {name}"),
@@ -139,14 +137,4 @@ fn relative(path: &Path, directory: &Path) -> String {
     let mut parts = Vec::from_iter(directory.components().skip(common).map(|_| Component::ParentDir));
     parts.extend(parts.is_empty().then_some(Component::CurDir));
     PathBuf::from_iter(parts.into_iter().chain(path.components().skip(common))).to_string_lossy().into()
-}
-
-/// The name of the config, and that of the volume if there is one. It must never change, or stacks would lose their data.
-fn name(stack: &str, path: &str) -> String {
-    let mut checksum = flate2::Crc::new();
-    checksum.update(path.as_bytes());
-    let last = path.rsplit('/').next().unwrap_or_default().chars();
-    let readable =
-        stack.chars().chain(['_']).chain(last.filter(|c| c.is_ascii_alphanumeric() || "._-".contains(*c)));
-    format!("{}-{:08x}", String::from_iter(readable.take(MAX_NAME_LENGTH - 9)), checksum.sum())
 }

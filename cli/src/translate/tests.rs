@@ -3,7 +3,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
 
-use proto::model::{Condition, DataTarget, Mode, RestartCondition, StackSpec};
+use proto::model::{Condition, DataTarget, Mode, NameRule, RestartCondition, StackSpec};
 
 use super::keys::{KEYS, Support, paths};
 use super::*;
@@ -54,7 +54,7 @@ fn the_reference_has_the_table_of_keys() {
     let mut page = "# Compose keys on a swarm\n\n\
         `swarmctl stack deploy` supports each key of the [Compose specification](compose-files.md), warns that it has no effect, or\n\
         refuses it. A row also covers the keys below, unless these have their own. A key that is false, zero or empty is\n\
-        always accepted.\n\n\
+        always accepted, and so are `ipc: private` and `isolation: default`.\n\n\
         <!-- Generated from cli/src/translate/keys.rs by `make golden`. -->\n\n\
         | Under | Keys | Result | Remark |\n|---|---|---|---|\n"
         .to_owned();
@@ -95,6 +95,37 @@ fn a_key_without_effect_warns_and_one_that_cannot_work_is_refused() {
             .unwrap();
         assert!(found.starts_with("compose.yaml:1: ") && found.contains(error), "{found}");
     }
+}
+
+#[test]
+fn other_spellings_of_a_setting_give_the_same_request() {
+    let request = |setting: &str| {
+        translated(&format!(
+            "services: {{vpn: {{image: a, container_name: gate}}, a: {{image: a, {setting}}}}}"
+        ))
+        .request
+    };
+    for (other, usual) in [
+        ("network_mode: 'container:gate'", "network_mode: 'service:vpn'"),
+        ("deploy: {restart_policy: {condition: unless-stopped}}", "restart: always"),
+        ("security_opt: ['no-new-privileges:True']", "security_opt: [no-new-privileges]"),
+        ("security_opt: [seccomp=builtin, apparmor=docker-default]", ""),
+        ("ipc: private, isolation: default, memswap_limit: -1, dns_search: '', dns_opt: ['']", ""),
+        ("shm_size: 1g, tmpfs: /dev/shm", "tmpfs: /dev/shm"),
+    ] {
+        assert_eq!(request(other), request(usual), "{other}");
+    }
+}
+
+#[test]
+fn names_that_a_swarm_refuses_become_valid_and_stay_apart() {
+    let long = "x".repeat(58);
+    let keys = ["a.b", "a..b", "ab", "ab-", &long, &format!("{long}1"), &format!("{long}2")];
+    let all = keys.map(|key| names::service("shop", key));
+    all.iter().for_each(|name| NameRule::SERVICE.check(name).unwrap());
+    assert_eq!(HashSet::<_>::from_iter(&all).len(), keys.len());
+    assert_eq!([&all[0], &all[2], &all[4]], ["shop_ab-8d14a163", "shop_ab", &format!("shop_{long}")]);
+    assert_eq!(names::project_files("visits", "./nginx.conf"), "visits_nginx.conf-d087a963");
 }
 
 #[test]

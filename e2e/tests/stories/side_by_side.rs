@@ -140,6 +140,7 @@ group! {
     deploys::a_deploy_keeps_the_replicas_of_a_concurrent_scale,
     deploys::a_printed_project_is_deployed_also_right_after_its_removal,
     deploys::a_rollback_covers_secrets_configs_and_new_services,
+    deploys::names_that_only_compose_allows_still_work,
     deploys::only_prune_removes_what_has_left_the_project,
     deploys::a_stack_of_dockers_client_is_taken_over_without_a_restart,
     failures::a_failed_deploy_says_why_and_what_became_of_the_others,

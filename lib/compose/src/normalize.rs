@@ -58,7 +58,11 @@ impl Normalizer<'_, '_> {
             (Type::Hosts, value) => self.hosts(value, place),
             (Type::Words, Value::List(words)) => self.list(words, Type::Text, Unique::No),
             (Type::List(kind, unique), Value::List(items)) => self.list(items, *kind, unique),
-            (Type::List(..), Value::Text(text)) if text.is_empty() => Ok(Value::List(Vec::new())),
+            (Type::List(kind, _), Value::Text(text))
+                if text.is_empty() && !matches!(kind, Type::TextOrEmpty) =>
+            {
+                Ok(Value::List(Vec::new()))
+            }
             (Type::List(kind, unique), value) if is_single => {
                 self.list(vec![Node::new(value, place)], *kind, unique)
             }
@@ -129,12 +133,13 @@ impl Normalizer<'_, '_> {
     }
 
     fn list(&mut self, items: Vec<Node>, kind: Type, unique: Unique) -> Result<Value> {
+        let keeps_empty = matches!(unique, Unique::No) || matches!(kind, Type::TextOrEmpty);
         let mut list = Vec::new();
         for item in items {
             match self.node(item, kind)? {
                 Node { value: Value::List(several), .. } => list.extend(several),
                 // An unset variable leaves an empty entry, as in `dns: [$DNS]`.
-                item if item.text() == Some("") && !matches!(unique, Unique::No) => {}
+                item if item.text() == Some("") && !keeps_empty => {}
                 item => list.push(item),
             }
         }
@@ -175,7 +180,7 @@ impl Normalizer<'_, '_> {
 
     fn scalar(&mut self, value: &Value, place: &Place, kind: Type) -> Result<Value> {
         let text = single(value, place)?;
-        if let (Type::Text | Type::Variable, Value::Plain(written)) = (kind, value)
+        if let (Type::Text | Type::TextOrEmpty | Type::Variable, Value::Plain(written)) = (kind, value)
             && !written.eq_ignore_ascii_case(&text)
         {
             self.reader

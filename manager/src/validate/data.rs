@@ -21,11 +21,17 @@ pub fn spec(spec: Option<impl TryInto<DataSpec, Error = convert::Error>>) -> Res
 }
 
 pub fn new(spec: &DataSpec) -> Result<(), Error> {
-    annotations::data_name("spec.annotations.name", &spec.annotations.name)?;
+    of_stack(spec)?;
     if spec.data.expose().is_empty() {
         let reason = format!("the {} is empty: give it at least one byte", spec.kind.name());
         return Err(Error::Refused { field: "spec.data".into(), reason });
     }
+    Ok(())
+}
+
+/// A stack's secret or config may be empty: Compose projects use that for a password that is not set.
+pub(super) fn of_stack(spec: &DataSpec) -> Result<(), Error> {
+    annotations::data_name("spec.annotations.name", &spec.annotations.name)?;
     changed(spec)
 }
 

@@ -51,7 +51,7 @@ pub fn data(
     let mut all = secrets.chain(configs).collect::<Result<Vec<_>, _>>()?;
     let mut members = Members::new(stack);
     for spec in &mut all {
-        data_checks::new(spec).map_err(|error| error.about(spec.kind.name(), &spec.annotations.name))?;
+        data_checks::of_stack(spec).map_err(|error| error.about(spec.kind.name(), &spec.annotations.name))?;
         members.add(spec.kind.name(), &mut spec.annotations)?;
     }
     let bytes = all.iter().map(|spec| spec.data.expose().len()).sum();

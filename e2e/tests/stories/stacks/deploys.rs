@@ -123,9 +123,31 @@ pub fn a_rollback_covers_secrets_configs_and_new_services(lab: &Lab) {
     assert_eq!(project.sh("swarmctl stack services --format {{.Name}} versions").ok(), "versions_a");
     assert_eq!(project.history(), ["1 Deployed deploy", "2 Deployed deploy", "3 Deployed rollback to 1"]);
     project.sh("swarmctl stack rollback versions 9").fails("stack versions has 3, 2, 1");
+    project.sh("PW= swarmctl stack deploy").ok();
+    assert_eq!(content(), "x=2");
     assert_eq!(lab.host(1).files_containing("second-password"), [""; 0]);
     project.remove();
     assert!(!lab.host(1).sh("swarmctl secret ls; swarmctl config ls").ok().contains("versions_"));
+}
+
+pub fn names_that_only_compose_allows_still_work(lab: &Lab) {
+    let text = "
+        services:
+          shop.test: {<<: *quick, hostname: shop, networks: [LONG]}
+          LONG: {<<: *quick, networks: [LONG], secrets: [LONG], depends_on: [shop.test]}
+        networks: {LONG: }
+        secrets: {LONG: {environment: IMG}}";
+    let long = "x".repeat(60);
+    let project = Project::new(lab, "renamed", &text.replace("LONG", &long));
+
+    assert_has(&project.deploy(""), &["shop.test: is named renamed_shoptest-"]);
+
+    let name = project.sh("swarmctl stack services --format {{.Name}} renamed | sed -n s/renamed_x/x/p").ok();
+    wait_page("hostname=shop", || lab.enter(&project.task(&name)).get("shop.test"));
+    assert_eq!(project.exec(&name, &format!("cat /run/secrets/{long}")).ok(), lab.web_image());
+    project.edit("compose.yaml", "hostname: shop", "hostname: a b");
+    project.sh("swarmctl stack deploy").fails("compose.yaml:3: services.shop.test.hostname");
+    project.remove();
 }
 
 pub fn only_prune_removes_what_has_left_the_project(lab: &Lab) {

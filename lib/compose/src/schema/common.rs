@@ -4,7 +4,8 @@ use serde_json::Value as Json;
 
 use super::types::Shown::{Always, IfSet};
 use super::types::Type::{
-    Count, Either, FileMode, Integer, List, Named, Object, Pairs, Short, ShortFor, Text, Variable, Words,
+    Count, Either, FileMode, Integer, List, Named, Object, Pairs, Short, ShortFor, Text, TextOrEmpty,
+    Variable, Words,
 };
 use super::types::{Key, Type, Unique, key};
 use crate::command;
@@ -13,6 +14,7 @@ use crate::node::Node;
 pub(super) const TEXTS: Type = List(&Text, Unique::No);
 /// Texts that are the same up to their first `=` count once.
 pub(super) const SET: Type = List(&Text, Unique::By(before_equals));
+pub(super) const SET_WITH_EMPTY: Type = List(&TextOrEmpty, Unique::By(before_equals));
 pub(super) const PAIRS: Type = Pairs(&Text);
 pub(super) const VARIABLES: Type = Pairs(&Variable);
 pub(super) const NATURAL: Type = Type::UpTo(i64::MAX);

@@ -3,7 +3,9 @@
 use serde_json::json;
 
 use super::build::BUILD;
-use super::common::{COMMAND, DEVICE_REQUESTS, GRANT, NATURAL, PAIRS, SET, TEXTS, ULIMITS, VARIABLES, named};
+use super::common::{
+    COMMAND, DEVICE_REQUESTS, GRANT, NATURAL, PAIRS, SET, SET_WITH_EMPTY, TEXTS, ULIMITS, VARIABLES, named,
+};
 use super::deploy::DEPLOY;
 use super::types::Shown::{Always, Capitalized, IfFalse, IfSet, Never};
 use super::types::Type::{
@@ -42,8 +44,8 @@ pub(crate) const SERVICE: Type = Object(&[
     key("device_cgroup_rules", TEXTS),
     key("devices", List(&DEVICE, Unique::By(|device| target(device, "")))),
     key("dns", SET),
-    key("dns_opt", SET),
-    key("dns_search", SET),
+    key("dns_opt", SET_WITH_EMPTY),
+    key("dns_search", SET_WITH_EMPTY),
     key("domainname", Text),
     Key { name: "entrypoint", ..COMMAND },
     key("env_file", List(&ENV_FILE, Unique::By(|file| file.text_of("path").unwrap_or_default().into()))),

@@ -7,6 +7,8 @@ use crate::short_forms::Expand;
 #[derive(Clone, Copy)]
 pub(crate) enum Type {
     Text,
+    /// A text that stays in its list even if it is empty.
+    TextOrEmpty,
     /// A text, or null to take the value from the variable with the same name.
     Variable,
     Choice(&'static [&'static str]),

@@ -162,7 +162,7 @@ services:
     deploy: {}
     devices: [/dev/a, "/dev/b:/dev/c", "/dev/d:/dev/e:r", example.com/gpu=all]
     dns: 192.0.2.53
-    dns_search: example.com
+    dns_search: ""
     entrypoint: ""
     extra_hosts: ["b:192.0.2.1", "a=[::1]", "c:::1", "host.docker.internal:host-gateway"]
     gpus: all

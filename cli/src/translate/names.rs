@@ -1,0 +1,58 @@
+//! Names a project's objects in the swarm, whose rules for names are stricter than those of Compose.
+//!
+//! Invariant: these names never change between releases, or a deploy would lose track of its services and volumes.
+
+use compose::Node;
+use proto::model::NameRule;
+
+use super::{Context, is_set};
+
+const SECTIONS: [(&str, NameRule); 3] =
+    [("networks", NameRule::OBJECT), ("secrets", NameRule::DATA), ("configs", NameRule::DATA)];
+
+pub(super) fn service(stack: &str, key: &str) -> String {
+    valid(NameRule::SERVICE, &format!("{stack}_{key}"))
+}
+
+/// The name of a network, volume, secret or config.
+pub(super) fn object(section: &str, node: &Node) -> String {
+    let name = node.text_of("name").unwrap_or_default();
+    match SECTIONS.iter().find(|(known, _)| *known == section) {
+        Some((_, rule)) if !is_set(node, "external") => valid(*rule, name),
+        _ => name.into(),
+    }
+}
+
+/// The name of the config that carries a path of the project, and of its volume if it has one.
+pub(super) fn project_files(stack: &str, path: &str) -> String {
+    let last = path.rsplit('/').next().unwrap_or_default();
+    with_checksum(NameRule::DATA, &format!("{stack}_{last}"), path)
+}
+
+/// Tells the user about each object that cannot have its usual name.
+pub(super) fn announce_changes(context: &mut Context<'_>) {
+    let (root, stack) = (context.root(), context.stack);
+    let services =
+        root.entries("services").map(|(key, _)| (key, format!("{stack}_{key}"), service(stack, key)));
+    let objects = SECTIONS.iter().flat_map(|(section, _)| {
+        let usual = |node: &Node| node.text_of("name").unwrap_or_default().to_owned();
+        root.entries(section).map(move |(key, node)| (key, usual(node), object(section, node)))
+    });
+    for (key, usual, name) in services.chain(objects).filter(|(_, usual, name)| usual != name) {
+        let decision = format!("is named {name}, since a swarm does not allow {usual}");
+        context.decide(key, &decision, "a shorter name with only letters, digits and inner hyphens is kept");
+    }
+}
+
+fn valid(rule: NameRule, name: &str) -> String {
+    if rule.check(name).is_ok() { name.into() } else { with_checksum(rule, name, name) }
+}
+
+/// Keeps as much of `readable` as the rule allows. The checksum of `identity` keeps similar names apart.
+fn with_checksum(rule: NameRule, readable: &str, identity: &str) -> String {
+    let mut checksum = flate2::Crc::new();
+    checksum.update(identity.as_bytes());
+    let suffix = format!("-{:08x}", checksum.sum());
+    let kept = readable.chars().skip_while(|c| !c.is_ascii_alphanumeric()).filter(|c| rule.allows(*c));
+    String::from_iter(kept.take(rule.max_length - suffix.len())) + &suffix
+}
