@@ -78,6 +78,12 @@ firewalls: build ## Run a swarm beside the real Docker, ufw and firewalld, in em
 	@scripts/setup run demo test firewalls
 	cargo test --locked --workspace --bins --lib --tests --quiet -- --ignored --test-threads=1 firewalls::
 
+.PHONY: buildkit
+buildkit: build ## Build images with the real BuildKit (needs buildkitd, buildctl and docker-buildx on the PATH)
+	@scripts/setup run demo test
+	@hash buildkitd buildctl docker-buildx
+	cargo test --locked --workspace --bins --lib --tests --quiet -- --ignored builds::buildkit::
+
 # The releases 0.1.0 and 0.2.0.
 FROM ?= b4bea57 f67cb850
 

@@ -1,6 +1,6 @@
-//! Builds images of nginx and PostgreSQL from the files of Debian's packages on this machine.
+//! Builds images of nginx, PostgreSQL and BuildKit from the files on this machine.
 //!
-//! Like the official images, they have a user, a volume, a stop signal and a health check.
+//! Like the official images, the first two have a user, a volume, a stop signal and a health check.
 
 use std::fs;
 use std::time::Duration;
@@ -64,6 +64,11 @@ END
 chmod +x bin/start-postgres
 "#;
 
+const INSTALL_BUILDKIT: &str = "
+for program in buildkitd buildctl runc; do cp $(command -v $program) bin/; done
+copy_libraries bin/runc
+";
+
 impl Lab {
     /// Adds nginx with the tags 1 and 2; returns its reference without a tag. It runs as user 33, and answers each request
     /// to port 80 with `nginx on <host name>`.
@@ -91,6 +96,11 @@ impl Lab {
             "Healthcheck": health_check(&["pg_isready", "-h", "127.0.0.1"]),
         });
         self.publish_software("postgres", INSTALL_POSTGRES, &["PGDATA=/var/lib/postgresql/data"], config)
+    }
+
+    /// Adds an image for buildx's builders, with the tags 1 and 2; returns its reference without a tag.
+    pub fn buildkit_image(&self) -> String {
+        self.publish_software("buildkit", INSTALL_BUILDKIT, &[], json!({ "Entrypoint": ["buildkitd"] }))
     }
 
     /// The script `install` runs in the root of an image that has busybox.

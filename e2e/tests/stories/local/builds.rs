@@ -1,5 +1,7 @@
 //! Users build images with Docker's clients and its SDK for Python. buildah is real, and `buildctl.py` stands in for BuildKit.
 
+mod buildkit;
+
 use std::fs;
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::os::unix::fs::PermissionsExt;
@@ -22,22 +24,30 @@ fn buildah_builds_a_real_dockerfile() {
     let lab = Lab::new("builds with buildah", 1);
     let (host, client) = (lab.host(1), &clients().pop().unwrap());
     host.start();
+
+    a_real_dockerfile_is_built(&lab, client, "Using cache", "exit status 3");
+
+    assert!(host.request("POST /build/prune", "").1["SpaceReclaimed"].as_u64() > Some(0));
+    assert!(!host.data_root().join("build-cache").exists());
+}
+
+/// `cached` and `exited` are the builder's words for a step from its cache, and for one that exits with 3.
+fn a_real_dockerfile_is_built(lab: &Lab, client: &str, cached: &str, exited: &str) {
+    let host = lab.host(1);
     host.sh("docker pull $IMG; docker tag $IMG local.invalid/base").ok();
     let dockerfile = format!(
         "FROM {} AS tools
          ARG WORD
          COPY greeting /
-         RUN echo $(cat /greeting) $WORD $VERSION $(grep -c db /etc/hosts) >/result
+         RUN echo $(cat /greeting) $WORD $VERSION $(grep -cw db /etc/hosts) >/result
          FROM local.invalid/base
          COPY --from=tools /result /
          HEALTHCHECK CMD true
          CMD cat /result",
         lab.image("web:2")
     );
-    let (app, flags) = (
-        context(&lab, "app", &dockerfile),
-        "-t app --build-arg WORD=a,b --label b=c --add-host db:192.0.2.1",
-    );
+    let (app, flags) =
+        (context(lab, "app", &dockerfile), "-t app --build-arg WORD=a,b --label b=c --add-host db:192.0.2.1");
     let before = host.kernel_state();
 
     assert!(build(host, client, flags, &app).ok().ends_with("Successfully tagged app:latest"));
@@ -46,28 +56,25 @@ fn buildah_builds_a_real_dockerfile() {
     assert_eq!(host.sh("docker run --rm --network none app").ok(), "hello a,b 2 1");
     let image = host.request("GET /images/app/json", "").1;
     assert_eq!([&image["Config"]["Labels"]["b"], &image["Config"]["Healthcheck"]["Test"][1]], ["c", "true"]);
-    build(host, client, flags, &app).prints("Using cache");
+    build(host, client, flags, &app).prints(cached);
     let pinned = format!(
-        "FROM local.invalid/base@{}\nRUN echo no compiler; exit 3",
+        "FROM local.invalid/base@{}\nRUN echo no 'compiler'; exit 3",
         host.sh("docker inspect -f {{.Id}} $IMG").ok()
     );
-    let failed = build(host, client, "", &context(&lab, "broken", &pinned));
-    assert!(failed.stdout.contains("\nno compiler") && failed.stderr.contains("exit status 3"), "{failed}");
+    let failed = build(host, client, "", &context(lab, "broken", &pinned));
+    assert!(failed.stdout.contains("no compiler") && failed.stderr.contains(exited), "{failed}");
 
     let is_sleeping = || run("pgrep", &["-f", &format!("^sleep {}d", host.pid())]).succeeded();
     let endless = context(
-        &lab,
+        lab,
         "endless",
-        &format!("FROM local.invalid/base\nRUN echo started; exec sleep {}d", host.pid()),
+        &format!("FROM local.invalid/base\nRUN echo has 'started'; exec sleep {}d", host.pid()),
     );
     let mut lines = start_build(host, &endless);
-    assert!(lines.any(|line| line.unwrap().contains("\"started")));
+    assert!(lines.any(|line| line.unwrap().contains("has started")));
     wait("the step to run", TIMEOUT, || is_sleeping().then_some(()).ok_or("no process"));
     drop(lines);
     wait("the step to end with its client", TIMEOUT, || (!is_sleeping()).then_some(()).ok_or("it runs"));
-
-    assert!(host.request("POST /build/prune", "").1["SpaceReclaimed"].as_u64() > Some(0));
-    assert!(!host.data_root().join("build-cache").exists());
 }
 
 #[test]

@@ -15,9 +15,13 @@ use crate::error::Error;
 use crate::request::Request;
 use crate::response::{self, Answer};
 
+/// The parent cgroup that buildx gives its builders by default.
+const BUILDX_CGROUP: &str = "/docker/buildx";
+
 pub async fn create(engine: &Engine, mut request: Request) -> Answer {
     check_platform(request.parameter("platform"))?;
-    let body = request.json().await?;
+    let mut body = request.json().await?;
+    let mut warnings = Vec::from_iter(discard_buildx_cgroup(&mut body));
     let json = Object::new(&body)?;
     let (image_name, host): (String, _) = (json.get("Image")?, json.object("HostConfig")?);
     if image_name.is_empty() {
@@ -27,7 +31,7 @@ pub async fn create(engine: &Engine, mut request: Request) -> Answer {
     let mut spec = Spec { image: image_name, image_id: image.id, ..Spec::default() };
     spec.config.image = image.reference;
     read_settings(&json, &image.config, &mut spec)?;
-    let mut warnings = machine::fit(&host, &mut spec.config, &engine.runtime_info())?;
+    warnings.extend(machine::fit(&host, &mut spec.config, &engine.runtime_info())?);
     namespaces::resolve(engine, &host, &mut spec).await?;
     let declared = spec.description["Config"]["Volumes"].as_object();
     let declared = declared.map(|volumes| Vec::from_iter(volumes.keys().cloned())).unwrap_or_default();
@@ -46,6 +50,12 @@ pub async fn create(engine: &Engine, mut request: Request) -> Answer {
     };
     let id = engine.containers.create(new).await?;
     Ok(response::created(&Created { id, warnings }))
+}
+
+/// Returns a warning. Any other parent cgroup is refused, but users cannot stop buildx from sending this one.
+fn discard_buildx_cgroup(body: &mut Value) -> Option<String> {
+    body.pointer_mut("/HostConfig/CgroupParent").filter(|parent| **parent == BUILDX_CGROUP)?.take();
+    Some("CgroupParent is discarded: all containers are in the cgroup of \"swarmd --cgroup-parent\"".into())
 }
 
 /// Warns of the settings that others override. Docker accepts them, and tools that copy a container send them.
@@ -116,6 +126,15 @@ mod tests {
         {
             resources::read(&Object::new(&update).unwrap(), &mut spec).unwrap();
             assert_eq!(spec.config.resources.pids, expected);
+        }
+    }
+
+    #[test]
+    fn only_the_parent_cgroup_of_buildx_is_discarded_with_a_warning() {
+        for (parent, is_accepted) in [("/docker/buildx", true), ("/docker", false)] {
+            let mut body = json!({ "HostConfig": { "CgroupParent": parent } });
+            assert_eq!(discard_buildx_cgroup(&mut body).is_some(), is_accepted);
+            assert_eq!(read(&body["HostConfig"]).is_ok(), is_accepted);
         }
     }
 
