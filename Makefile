@@ -13,11 +13,17 @@ DESTDIR ?=
 UNITDIR ?= /lib/systemd/system
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 
-# Plain `cargo test` does the same where nextest is not installed; it has no time limit for a single test.
+# The proofs that keep a core busy for a long time: guests, crashes at every step, churn, and real databases.
+SLOW_TESTS := binary(churn) | test(/(^|::)in_a_guest$$/) | test(/^(kill_points|simulation::tests|size)::/) \
+	| package(e2e) & test(/^(services::(endurance|real_software)|stacks::(example|import)|swarm::(histories|role_changes))::/)
+
+# Without nextest, `make test` includes the slow tests, and a single test has no time limit.
 ifneq ($(shell cargo nextest --version 2>/dev/null),)
-RUN_TESTS := cargo nextest run --locked --workspace
+RUN_TESTS := cargo nextest run --locked --workspace -E 'not ($(SLOW_TESTS))'
+RUN_SLOW_TESTS := cargo nextest run --locked --workspace -E '$(SLOW_TESTS)'
 else
 RUN_TESTS := cargo test --locked --workspace --bins --lib --tests
+RUN_SLOW_TESTS := $(RUN_TESTS)
 endif
 
 .PHONY: help
@@ -38,10 +44,15 @@ build: ## Build programs and tests for development
 	cargo build --locked --workspace --bins --lib --tests
 
 .PHONY: test
-test: build ## Run all tests (root: they make namespaces, devices and containers)
+test: build ## Run the tests (root: they make namespaces, devices and containers)
 	@scripts/setup run demo test
 	$(RUN_TESTS)
 	cargo test --locked --workspace --doc
+
+.PHONY: test-slow
+test-slow: build ## Run the slow tests: guests, simulations, crashes at every step, real databases
+	@scripts/setup run demo test
+	$(RUN_SLOW_TESTS)
 
 .PHONY: story
 story: build ## Run the stories whose name contains NAME, each in a lab of its own, and show their output
@@ -106,7 +117,7 @@ runtimes: build ## Test containers with containerd 1.7 and 2, the newest runc, a
 	scripts/try-runtimes cargo nextest run --locked --workspace -E '$(RUNTIME_TESTS)'
 
 .PHONY: verify
-verify: format-check lint deny test arm64 ## What CI runs: format, clippy, dependencies, tests, the check for ARM; changes no file
+verify: format-check lint deny test test-slow arm64 ## What CI runs: format, clippy, dependencies, tests, the check for ARM; changes no file
 
 .PHONY: arm64
 arm64: ## Type-check the libraries and programs for 64-bit ARM
