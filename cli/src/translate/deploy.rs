@@ -8,7 +8,7 @@ use proto::model::{
 
 use super::{Context, Result, Service, amount, choice, parse};
 
-/// Compose also takes the words of `restart` here.
+/// Compose also accepts the values of `restart` here.
 const CONDITIONS: [(&str, RestartCondition); 6] = [
     ("none", RestartCondition::None),
     ("on-failure", RestartCondition::OnFailure),

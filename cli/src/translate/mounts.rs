@@ -52,20 +52,19 @@ pub(super) fn add<'a>(
     for entry in service.node.items("tmpfs") {
         container.mounts.push(short_tmpfs(entry)?);
     }
-    match service.node.get("shm_size").zip(amount(service.node, "shm_size")?) {
-        None | Some((_, 0)) => {}
-        Some((place, _)) if container.mounts.iter().any(|mount| mount.target == SHARED_MEMORY) => {
-            (context.warn)(
-                place.says(format!("it has no effect: the service mounts its own {SHARED_MEMORY}")),
-            );
-        }
-        Some((_, size_bytes)) => {
-            container
-                .mounts
-                .push(tmpfs(SHARED_MEMORY, TmpfsOptions { size_bytes, ..TmpfsOptions::default() }));
-        }
-    }
+    container.mounts.extend(shared_memory(context, service.node, &container.mounts)?);
     Ok(())
+}
+
+/// Returns the tmpfs for `shm_size`, unless another mount has the same target.
+fn shared_memory(context: &mut Context<'_>, service: &Node, others: &[Mount]) -> Result<Option<Mount>> {
+    let size_bytes = amount(service, "shm_size")?.filter(|bytes| *bytes > 0);
+    let Some((place, size_bytes)) = service.get("shm_size").zip(size_bytes) else { return Ok(None) };
+    if others.iter().any(|mount| mount.target == SHARED_MEMORY) {
+        (context.warn)(place.says(format!("it has no effect: the service mounts its own {SHARED_MEMORY}")));
+        return Ok(None);
+    }
+    Ok(Some(tmpfs(SHARED_MEMORY, TmpfsOptions { size_bytes, ..TmpfsOptions::default() })))
 }
 
 /// The service's own mounts and those of `volumes_from`, by their targets, each with whether it is read-only.

@@ -1,4 +1,4 @@
-//! Names a project's objects in the swarm, whose rules for names are stricter than those of Compose.
+//! Turns Compose names into valid swarm names. Compose allows longer names and more punctuation.
 //!
 //! Invariant: these names never change between releases, or a deploy would lose track of its services and volumes.
 
