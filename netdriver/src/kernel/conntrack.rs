@@ -83,10 +83,14 @@ impl Entry {
     }
 
     /// Returns false if the connection has ended meanwhile.
+    ///
+    /// The request names the reply tuple, which contains the backend. If the client has reused its port since the entry
+    /// was read, the new connection has the same original tuple, and usually the same id: the kernel derives the id from
+    /// that tuple and the entry's memory address.
     pub fn delete(&self, socket: &mut BlockingSocket) -> Result<bool, NetlinkError> {
         const NESTED: u16 = 1 << 15;
         let mut attributes = Attributes::default();
-        for (kind, flags) in [(TUPLE_ORIGINAL, NESTED), (ID, 0), (ZONE, 0)] {
+        for (kind, flags) in [(TUPLE_REPLY, NESTED), (ID, 0), (ZONE, 0)] {
             if let Some(value) = find(&self.attributes, &[kind]) {
                 attributes = attributes.bytes(kind | flags, value);
             }
@@ -113,4 +117,47 @@ fn end(tuple: &[u8], [v4, v6, port]: End) -> Option<SocketAddr> {
     let address = [v4, v6].iter().find_map(|kind| from_octets(find(tuple, &[TUPLE_IP, *kind])?))?;
     let port = find(tuple, &[TUPLE_PROTOCOL, port]).and_then(<[u8]>::first_chunk);
     Some(SocketAddr::new(address, port.map_or(0, |port| u16::from_be_bytes(*port))))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read, Write};
+    use std::net::{TcpListener, TcpStream};
+    use std::process::Command;
+
+    use super::*;
+    use crate::desired::Transport;
+    use crate::kernel::{netns, nft};
+
+    /// Connects to a virtual address that leads to `backend`. Returns the client's end and the server's.
+    fn connect(listener: &TcpListener, backend: &str) -> (TcpStream, TcpStream) {
+        let chain = format!("chain output {{ type nat hook output priority -100; dnat to {backend}; }}");
+        nft::run_here(&format!("flush ruleset\ntable ip test {{\n{chain}\n}}\n")).unwrap();
+        (TcpStream::connect("127.0.0.100:80").unwrap(), listener.accept().unwrap().0)
+    }
+
+    #[tokio::test]
+    async fn deleting_an_entry_spares_a_later_connection_from_the_same_port() {
+        let story = || {
+            assert!(Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap().success());
+            std::fs::write("/proc/sys/net/ipv4/ip_local_port_range", "40000 40000").unwrap();
+            let listener = TcpListener::bind("0.0.0.0:80").unwrap();
+            let mut socket = BlockingSocket::open_netfilter().unwrap();
+
+            let (mut client, server) = connect(&listener, "127.0.0.2");
+            let reply =
+                Tuple { source: server.local_addr().unwrap(), destination: server.peer_addr().unwrap() };
+            // The end that closes last releases its port at once.
+            drop(server);
+            assert_eq!(client.read(&mut [0]).unwrap(), 0);
+            drop(client);
+            let stale = find_by_reply(&mut socket, Transport::Tcp.number(), reply).unwrap();
+
+            let (mut client, mut server) = connect(&listener, "127.0.0.3");
+            assert!(!stale.delete(&mut socket).unwrap(), "the new connection was deleted");
+            server.write_all(b"!").unwrap();
+            assert_eq!(client.read(&mut [0]).unwrap(), 1);
+        };
+        netns::run_in(Some(&netns::create_unnamed().await.unwrap()), story).await.unwrap();
+    }
 }
