@@ -87,7 +87,7 @@ fn parameters(service: &Node, build: &Node) -> Result<Vec<(&'static str, String)
     parameters.extend(flags.map(|(name, _)| (name, "1".into())));
     parameters.extend(amount(build, "shm_size")?.map(|bytes| ("shmsize", bytes.to_string())));
     for (name, key) in [("t", "tags"), ("extrahosts", "extra_hosts")] {
-        let texts = std::collections::BTreeSet::from_iter(build.texts_of(key));
+        let texts = std::collections::BTreeSet::from_iter(build.filled_texts_of(key));
         parameters.extend(texts.into_iter().map(|text| (name, text)));
     }
     Ok(parameters)

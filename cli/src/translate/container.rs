@@ -41,8 +41,8 @@ pub(super) fn spec(context: &mut Context<'_>, key: &str, service: &Node) -> Resu
         privileged: is_set(service, "privileged"),
         privileges: privileges(context, service)?,
         devices: devices(service)?,
-        capability_add: service.texts_of("cap_add"),
-        capability_drop: service.texts_of("cap_drop"),
+        capability_add: service.filled_texts_of("cap_add"),
+        capability_drop: service.filled_texts_of("cap_drop"),
         sysctls: service.pairs_of("sysctls"),
         ulimits: service.entries("ulimits").map(ulimit).collect(),
         pids_limit: pids.and_then(Node::integer).unwrap_or_default(),
@@ -94,11 +94,10 @@ fn health_check(check: &Node) -> Result<HealthCheck> {
 fn dns(service: &Node) -> Result<Option<DnsConfig>> {
     let servers =
         service.items("dns").iter().map(|it| parse(it, it.text().unwrap_or_default(), "an IP address"));
-    let filled = |key| service.texts_of(key).into_iter().filter(|text| !text.is_empty()).collect();
     let dns = DnsConfig {
         nameservers: servers.collect::<Result<_>>()?,
-        search: filled("dns_search"),
-        options: filled("dns_opt"),
+        search: service.filled_texts_of("dns_search"),
+        options: service.filled_texts_of("dns_opt"),
     };
     Ok(Some(dns).filter(|dns| *dns != DnsConfig::default()))
 }

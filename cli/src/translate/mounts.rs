@@ -49,7 +49,7 @@ pub(super) fn add<'a>(
         }
         container.mounts.push(mount);
     }
-    for entry in service.node.items("tmpfs") {
+    for entry in service.node.filled_items("tmpfs") {
         container.mounts.push(short_tmpfs(entry)?);
     }
     container.mounts.extend(shared_memory(context, service.node, &container.mounts)?);

@@ -126,7 +126,7 @@ pub(super) fn attach<'a>(
     let mut attachments = Vec::from_iter(service.node.entries("networks"));
     attachments.sort_by_key(|(_, node)| Reverse(node.integer_of("priority").unwrap_or(0)));
     for (key, node) in attachments {
-        let listed = node.items("aliases").iter().filter_map(Node::text);
+        let listed = node.filled_items("aliases").filter_map(Node::text);
         let implied = [service.key].into_iter().chain(service.node.text_of("container_name"));
         let aliases = BTreeSet::from_iter(listed.chain(implied).chain(links.aliases(service.key, key)));
         let addresses = ["ipv4_address", "ipv6_address"].into_iter().filter_map(|key| node.text_of(key));

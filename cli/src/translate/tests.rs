@@ -111,6 +111,10 @@ fn other_spellings_of_a_setting_give_the_same_request() {
         ("security_opt: ['no-new-privileges:True']", "security_opt: [no-new-privileges]"),
         ("security_opt: [seccomp=builtin, apparmor=docker-default]", ""),
         ("ipc: private, isolation: default, memswap_limit: -1, dns_search: '', dns_opt: ['']", ""),
+        (
+            "cap_add: [''], cap_drop: [''], tmpfs: '', profiles: [''], networks: {default: {aliases: ['']}}",
+            "",
+        ),
         ("shm_size: 1g, tmpfs: /dev/shm", "tmpfs: /dev/shm"),
     ] {
         assert_eq!(request(other), request(usual), "{other}");

@@ -166,7 +166,9 @@ fn request_all_devices(requests: &mut [Node]) {
 
 /// Removes and returns the services whose profiles are all inactive.
 pub(crate) fn select_profiles(project: &mut Node, active: &[String]) -> Map {
-    let active: HashSet<&str> = active.iter().map(String::as_str).collect();
+    // Compose reads an unset `COMPOSE_PROFILES` as the one profile with the empty name.
+    let active: HashSet<&str> =
+        active.iter().map(String::as_str).chain(active.is_empty().then_some("")).collect();
     let is_enabled = |service: &Node| {
         let profiles = service.items("profiles");
         profiles.is_empty()

@@ -95,6 +95,15 @@ impl Node {
         self.items(key).iter().filter_map(Self::text).map(String::from).collect()
     }
 
+    /// Like [`items`](Self::items), but without the empty entries that unset variables leave.
+    pub fn filled_items(&self, key: &str) -> impl Iterator<Item = &Self> + use<'_> {
+        self.items(key).iter().filter(|item| item.text() != Some(""))
+    }
+
+    pub fn filled_texts_of(&self, key: &str) -> Vec<String> {
+        self.filled_items(key).filter_map(Self::text).map(String::from).collect()
+    }
+
     /// Leaves out the keys without a value.
     pub fn pairs_of(&self, key: &str) -> BTreeMap<String, String> {
         self.entries(key).filter_map(|(name, node)| Some((name.clone(), node.text()?.into()))).collect()

@@ -13,8 +13,8 @@ use crate::node::Node;
 
 pub(super) const TEXTS: Type = List(&Text, Unique::No);
 /// Texts that are the same up to their first `=` count once.
-pub(super) const SET: Type = List(&Text, Unique::By(before_equals));
-pub(super) const SET_WITH_EMPTY: Type = List(&TextOrEmpty, Unique::By(before_equals));
+pub(super) const SET: Type = List(&TextOrEmpty, Unique::By(before_equals));
+pub(super) const SET_WITHOUT_EMPTY: Type = List(&Text, Unique::By(before_equals));
 pub(super) const PAIRS: Type = Pairs(&Text);
 pub(super) const VARIABLES: Type = Pairs(&Variable);
 pub(super) const NATURAL: Type = Type::UpTo(i64::MAX);

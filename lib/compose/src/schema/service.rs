@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::build::BUILD;
 use super::common::{
-    COMMAND, DEVICE_REQUESTS, GRANT, NATURAL, PAIRS, SET, SET_WITH_EMPTY, TEXTS, ULIMITS, VARIABLES, named,
+    COMMAND, DEVICE_REQUESTS, GRANT, NATURAL, PAIRS, SET, SET_WITHOUT_EMPTY, TEXTS, ULIMITS, VARIABLES, named,
 };
 use super::deploy::DEPLOY;
 use super::types::Shown::{Always, Capitalized, IfFalse, IfSet, Never};
@@ -43,9 +43,9 @@ pub(crate) const SERVICE: Type = Object(&[
     key("develop", Object(&[key("watch", List(&WATCH, Unique::No))])),
     key("device_cgroup_rules", TEXTS),
     key("devices", List(&DEVICE, Unique::By(|device| target(device, "")))),
-    key("dns", SET),
-    key("dns_opt", SET_WITH_EMPTY),
-    key("dns_search", SET_WITH_EMPTY),
+    key("dns", SET_WITHOUT_EMPTY),
+    key("dns_opt", SET),
+    key("dns_search", SET),
     key("domainname", Text),
     Key { name: "entrypoint", ..COMMAND },
     key("env_file", List(&ENV_FILE, Unique::By(|file| file.text_of("path").unwrap_or_default().into()))),
@@ -64,7 +64,7 @@ pub(crate) const SERVICE: Type = Object(&[
     key("isolation", Text),
     key("label_file", List(&Path, Unique::No)),
     key("labels", PAIRS),
-    key("links", SET),
+    key("links", SET_WITHOUT_EMPTY),
     key("logging", Object(&[key("driver", Text), key("options", PAIRS)])).merged(Merge::IfSameDriver),
     key("mac_address", Text),
     key("mem_limit", Bytes),
