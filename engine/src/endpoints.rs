@@ -9,7 +9,6 @@ mod wire;
 
 pub use wire::peer_from_wire;
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -17,7 +16,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use netdriver::Peer;
-use proto::model::{NodeId, Port, ServiceId, TaskId};
+use proto::model::{NodeId, PortConfig, ServiceId, TaskId};
 
 /// A task on the network, from its assignment to a node until its end.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,7 +39,7 @@ pub struct Endpoint {
     /// The task's node is down, and the managers have given the task up.
     pub lost: bool,
     /// The ports of the mesh for which the task has another target than its service.
-    pub earlier_targets: BTreeMap<Port, u16>,
+    pub earlier_ports: Vec<PortConfig>,
     /// The task's addresses, and the node's tunnel address through which they are reached.
     pub peer: Arc<Peer>,
 }
@@ -281,7 +280,7 @@ mod tests {
                 addresses: vec![address],
                 vtep: [192, 0, 2, 1].into(),
             }),
-            earlier_targets: Default::default(),
+            earlier_ports: Vec::new(),
         }
     }
 

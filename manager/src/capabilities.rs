@@ -7,7 +7,7 @@
 pub(crate) mod needs;
 
 use proto::capabilities::{Capabilities, Capability};
-use proto::model::ServiceSpec;
+use proto::model::{PortConfig, ServiceId, ServiceSpec};
 use raft_store::Tables;
 
 use crate::error::Error;
@@ -32,6 +32,21 @@ pub(crate) fn check_service(
     let stored = current.map(needs::to_store_service).unwrap_or_default();
     let mut new = needs::to_store_service(spec).iter().filter(|capability| !stored.has(*capability));
     new.try_for_each(|capability| check(tables, capability))
+}
+
+/// Refuses to share a mesh port among addresses while a node would serve it on only one of them.
+pub(crate) fn check_ports(tables: &Tables, service: &ServiceId, ports: &[PortConfig]) -> Result<(), Error> {
+    let needed = Capability::SharedPorts;
+    if !needs::shares_mesh_port(tables, service, ports) {
+        return Ok(());
+    }
+    check(tables, needed)?;
+    let mut mesh =
+        tables.nodes().filter(|node| node.can(Capability::RoutingMesh) && !node.stays_out_of_mesh());
+    match mesh.find(|node| !node.can(needed)) {
+        Some(node) => Err(Error::Precondition(must_upgrade("node", node.hostname(), needed))),
+        None => Ok(()),
+    }
 }
 
 /// Refuses the node `name` as a manager unless it can read everything in the store.

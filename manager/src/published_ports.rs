@@ -8,14 +8,14 @@ pub(crate) mod ingress;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::model::{
-    DYNAMIC_HOST_PORTS, DYNAMIC_MESH_PORTS, Endpoint, Mode, NetworkId, Node, Port, PortConfig, Protocol,
-    PublishMode, Service, ServiceId, ServiceSpec, Task, TaskState,
+    DYNAMIC_HOST_PORTS, DYNAMIC_MESH_PORTS, Endpoint, Mode, NetworkId, Node, Port, PortConfig, PortIndex,
+    Protocol, Service, ServiceId, ServiceSpec, Task, TaskState,
 };
 use raft_store::{Tables, Transaction};
 
 use crate::error::Error;
-use crate::placement;
 use crate::validate::port_refusal as refusal;
+use crate::{capabilities, placement};
 
 /// The choices of one attempt to write a service. They are the same on each manager that repeats the request.
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +43,7 @@ pub(crate) fn publish(
     check_managers(tx, spec)?;
     spec.ports.iter().try_for_each(|config| check_free(tx, id, config))?;
     let ports = choose_ports(tx, spec, current, attempt)?;
+    capabilities::check_ports(tx, id, &ports)?;
     let first = spec.ports.iter().find(|config| config.is_in_mesh());
     let ingress =
         first.map(|config| ingress::find_or_create(tx, NetworkId::from_random(!attempt.id), config));
@@ -73,16 +74,13 @@ fn check_managers(tables: &Tables, spec: &ServiceSpec) -> Result<(), Error> {
     Ok(())
 }
 
-/// Services can share a port only if both have it in host mode.
+/// Refuses a port that another service has published, or that the scheduler has chosen for its task.
 fn check_free(tables: &Tables, id: &ServiceId, config: &PortConfig) -> Result<(), Error> {
     let Some(port) = config.port() else { return Ok(()) };
-    let competes = |(mode, other): &(PublishMode, &Service)| {
-        other.id != *id && (config.is_in_mesh() || *mode == PublishMode::Ingress)
-    };
-    let service = tables.port_holders(port).find(competes).map(|(_, other)| other.name());
-    let was_chosen_for = |task: &&Task| {
-        task.service != *id && task.is_placed() && task.host_ports().any(|own| own.port() == Some(port))
-    };
+    let service = tables.port_conflict(id, config).map(|other| other.name());
+    let overlaps = |own: &PortConfig| own.port() == Some(port) && own.is_on(config.host_ip);
+    let was_chosen_for =
+        |task: &&Task| task.service != *id && task.is_placed() && task.host_ports().any(overlaps);
     let task = || {
         let may_be_chosen = config.is_in_mesh() && DYNAMIC_HOST_PORTS.contains(&port.number);
         let mut tasks = may_be_chosen.then(|| tables.tasks()).into_iter().flatten().map(|task| &**task);
@@ -99,16 +97,13 @@ fn check_free(tables: &Tables, id: &ServiceId, config: &PortConfig) -> Result<()
 /// Each task needs a node of its own on which no other service has its ports. Nodes that are down count, since they may
 /// come back, and if no node meets the constraints, the labels may be set next.
 fn check_room(tables: &Tables, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Error> {
-    let fixed = spec.ports.iter().filter(|config| !config.is_in_mesh());
-    let fixed: BTreeMap<Port, &PortConfig> =
-        fixed.filter_map(|config| Some((config.port()?, config))).collect();
-    let Some(first) = fixed.values().next() else { return Ok(()) };
+    let fixed = spec.ports.iter().filter(|config| !config.is_in_mesh() && config.published.is_some());
+    let Some(first) = fixed.clone().min_by_key(|config| config.port()) else { return Ok(()) };
+    let fixed = PortIndex::from_iter(fixed);
     let has_port = |task: &&Task| {
         let stays =
             task.is_placed() && task.desired <= TaskState::Running && tables.service(&task.service).is_some();
-        let competes = |own: &PortConfig| {
-            own.port().and_then(|port| fixed.get(&port)).is_some_and(|config| config.shares_address(own))
-        };
+        let competes = |own: &PortConfig| fixed.overlapping(own).next().is_some();
         stays && task.service != *id && task.host_ports().any(competes)
     };
     let eligible = tables.nodes().filter(|node| placement::is_eligible(&spec.task, node));
@@ -135,33 +130,57 @@ fn choose_ports(
     current: Option<&Service>,
     attempt: Attempt,
 ) -> Result<Vec<PortConfig>, Error> {
-    let mut taken: BTreeSet<Port> = spec.ports.iter().filter_map(PortConfig::port).collect();
-    let earlier =
-        current.into_iter().flat_map(|service| service.spec.ports.iter().zip(&service.endpoint.ports));
-    let earlier = earlier.filter(|(wanted, _)| wanted.published.is_none()).map(|(_, chosen)| chosen);
-    let earlier = earlier.filter_map(|chosen| {
-        Some(((chosen.protocol, chosen.target), chosen.port().filter(|port| !taken.contains(port))?))
-    });
-    let earlier: BTreeMap<(Protocol, u16), Port> = earlier.collect();
+    let mut ports = spec.ports.clone();
+    if let Some(current) = current {
+        keep_chosen_ports(tables, current, &mut ports);
+    }
+    let taken: BTreeSet<Port> = ports.iter().filter_map(PortConfig::port).collect();
     // Requests that have competed for the lowest free port do not meet again.
     let skipped = if attempt.is_first { 0 } else { (attempt.id % DYNAMIC_MESH_PORTS.len() as u128) as usize };
     let mut candidates =
         Protocol::ALL.map(|_| DYNAMIC_MESH_PORTS.cycle().skip(skipped).take(DYNAMIC_MESH_PORTS.len()));
-    let mut ports = spec.ports.clone();
-    for config in ports.iter_mut().filter(|config| config.is_in_mesh() && config.published.is_none()) {
+    for config in unchosen(&mut ports) {
         let protocol = config.protocol;
         let is_free = |port: &Port| !taken.contains(port) && tables.port_holders(*port).next().is_none();
         let free =
-            || candidates[protocol as usize].by_ref().map(|number| Port { protocol, number }).find(is_free);
-        let Some(port) = earlier.get(&(protocol, config.target)).copied().or_else(free) else {
+            candidates[protocol as usize].by_ref().map(|number| Port { protocol, number }).find(is_free);
+        let Some(port) = free else {
             let (first, last) = DYNAMIC_MESH_PORTS.into_inner();
             return Err(refusal(
                 config,
                 format!("all ports from {first} to {last} are in use: name a published port"),
             ));
         };
-        taken.insert(port);
         config.published = Some(port.number);
     }
     Ok(ports)
+}
+
+/// Gives each port the number that was chosen earlier for its target, preferably on the same address.
+fn keep_chosen_ports(tables: &Tables, current: &Service, ports: &mut [PortConfig]) {
+    let fixed: BTreeSet<Port> = ports.iter().filter_map(PortConfig::port).collect();
+    let mut earlier = BTreeMap::<_, Vec<&PortConfig>>::new();
+    for (wanted, chosen) in current.spec.ports.iter().zip(&current.endpoint.ports) {
+        if wanted.published.is_none() && chosen.port().is_some_and(|port| !fixed.contains(&port)) {
+            earlier.entry((chosen.protocol, chosen.target)).or_default().push(chosen);
+        }
+    }
+    for may_move in [false, true] {
+        for config in unchosen(ports) {
+            let Some(candidates) = earlier.get_mut(&(config.protocol, config.target)) else { continue };
+            let is_free = |published| {
+                tables.port_conflict(&current.id, &PortConfig { published, ..config.clone() }).is_none()
+            };
+            let fits = |chosen: &&PortConfig| {
+                chosen.host_ip == config.host_ip || (may_move && is_free(chosen.published))
+            };
+            if let Some(index) = candidates.iter().position(fits) {
+                config.published = candidates.remove(index).published;
+            }
+        }
+    }
+}
+
+fn unchosen(ports: &mut [PortConfig]) -> impl Iterator<Item = &mut PortConfig> {
+    ports.iter_mut().filter(|config| config.is_in_mesh() && config.published.is_none())
 }

@@ -79,6 +79,7 @@ capabilities! {
     OpenStdin = "stdin", "an open stdin";
     Stacks = "stacks", "stacks";
     SwarmImages = "swarm-images", "images that the swarm holds";
+    SharedPorts = "shared-ports", "mesh ports that differ only in their address";
 }
 
 /// A set of capabilities. It is displayed as in reports: names, separated by commas.

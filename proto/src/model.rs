@@ -72,7 +72,7 @@ pub use node::{
 };
 pub use port::{
     DYNAMIC_HOST_PORTS, DYNAMIC_MESH_PORTS, INGRESS_LABEL, MAX_PORTS, MESH_NODE_ADDRESSES, Port, PortConfig,
-    Protocol, PublishMode, TakenPort, address_or_subnet, parse_address_or_subnet,
+    PortIndex, Protocol, PublishMode, TakenPort, address_or_subnet, parse_address_or_subnet,
 };
 pub use registry::Registry;
 pub use secret::Sensitive;

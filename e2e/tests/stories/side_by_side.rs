@@ -151,5 +151,6 @@ group! {
     machines::a_volume_from_before_the_stack_is_found,
     machines::files_travel_and_a_written_folder_is_never_overwritten,
     machines::settings_for_one_machine_mean_what_they_mean_in_compose,
+    machines::one_port_leads_to_another_service_on_each_address,
     order::services_start_in_order_and_a_migration_runs_once_for_each_revision,
 }

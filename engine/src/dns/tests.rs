@@ -50,7 +50,7 @@ fn endpoint(service: &str, task: &str, address: [u8; 4], ready: bool) -> Endpoin
             addresses: vec![address.into()],
             vtep: [192, 0, 2, 2].into(),
         }),
-        earlier_targets: Default::default(),
+        earlier_ports: Vec::new(),
     }
 }
 

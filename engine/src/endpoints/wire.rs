@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ethernet::Mac;
 use netdriver::Peer;
-use proto::model::{Port, PortConfig};
+use proto::model::PortConfig;
 use proto::network as wire;
 
 use super::{Endpoint, VirtualIp};
@@ -14,7 +14,7 @@ impl Endpoint {
     pub fn from_wire(wire: wire::Endpoint) -> Result<Self, String> {
         let earlier = wire.earlier_ports.into_iter().filter_map(|config| PortConfig::try_from(config).ok());
         Ok(Self {
-            earlier_targets: earlier.filter_map(|config| Some((config.port()?, config.target))).collect(),
+            earlier_ports: earlier.collect(),
             peer: Arc::new(peer_from_wire(&wire.vtep, &wire.mac, &wire.addresses)?),
             node: wire.node_id.into(),
             service: wire.service_id.into(),
@@ -31,12 +31,8 @@ impl Endpoint {
 
     /// The endpoint of the task with the id `task`.
     pub fn to_wire(&self, task: &str) -> wire::Endpoint {
-        let earlier = |(port, target): (&Port, &u16)| {
-            let (protocol, published, target) = (port.protocol, Some(port.number), *target);
-            (&PortConfig { protocol, published, target, ..PortConfig::default() }).into()
-        };
         wire::Endpoint {
-            earlier_ports: self.earlier_targets.iter().map(earlier).collect(),
+            earlier_ports: self.earlier_ports.iter().map(Into::into).collect(),
             task_id: task.into(),
             node_id: self.node.to_string(),
             vtep: self.peer.vtep.to_string(),

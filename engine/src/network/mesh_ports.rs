@@ -4,10 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::Arc;
 
 use netdriver::{Frontend, MeshPorts};
-use proto::model::{PortConfig, ServiceId};
+use proto::model::{PortConfig, PortIndex, ServiceId};
 use proto::network::NetworkDifference;
 
 use super::published_ports;
@@ -38,8 +37,9 @@ impl MeshDirectory {
         let set = difference.set_ports.iter().map(|ports| &ports.service_id);
         for service in difference.removed_ports.iter().chain(set) {
             let removed = self.services.remove(service.as_str()).unwrap_or_default();
-            for port in removed.iter().filter_map(PortConfig::port) {
-                self.ports.frontends.remove(&published_ports::port(port));
+            for config in removed {
+                let Some(port) = config.port() else { continue };
+                self.ports.remove(published_ports::port(port), config.host_ip);
             }
         }
         for wire in &difference.set_ports {
@@ -67,20 +67,20 @@ impl MeshDirectory {
             self.ports.tasks.extend(new.peer.addresses.iter().copied().filter(|_| !new.lost));
         }
         for service in std::mem::take(&mut self.changed) {
-            let ready: Vec<&Endpoint> =
-                endpoints.of_service(&service).map(|(_, task)| &**task).filter(|task| task.ready).collect();
+            let ready = endpoints.of_service(&service).map(|(_, task)| &**task).filter(|task| task.ready);
+            let ready = Vec::from_iter(ready.map(|task| (task, PortIndex::from_iter(&task.earlier_ports))));
             for config in self.services.get(&service).into_iter().flatten() {
                 let Some(port) = config.port() else { continue };
-                self.ports.frontends.insert(published_ports::port(port), Arc::new(frontend(config, &ready)));
+                self.ports.insert(published_ports::port(port), frontend(config, &ready));
             }
         }
     }
 }
 
-fn frontend(config: &PortConfig, tasks: &[&Endpoint]) -> Frontend {
-    let backends = tasks.iter().flat_map(|task| {
-        let earlier = config.port().and_then(|port| task.earlier_targets.get(&port));
-        let target = earlier.copied().unwrap_or(config.target);
+/// Each task comes with the ports for which it keeps an earlier target.
+fn frontend(config: &PortConfig, tasks: &[(&Endpoint, PortIndex<'_>)]) -> Frontend {
+    let backends = tasks.iter().flat_map(|(task, earlier)| {
+        let target = earlier.overlapping(config).next().unwrap_or(config).target;
         task.peer.addresses.iter().map(move |address| SocketAddr::new(*address, target))
     });
     Frontend { restriction: published_ports::restriction(config), backends: backends.collect() }
@@ -115,10 +115,10 @@ mod tests {
     }
 
     fn backends(mesh: &MeshDirectory) -> Vec<String> {
-        let of_port = |(port, frontend): (&netdriver::Port, &Arc<Frontend>)| {
+        let of_port = |(port, frontend): (netdriver::Port, &Frontend)| {
             format!("{port} {:?}", Vec::from_iter(&frontend.backends))
         };
-        mesh.ports().frontends.iter().map(of_port).collect()
+        mesh.ports().iter().map(of_port).collect()
     }
 
     #[test]

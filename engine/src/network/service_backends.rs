@@ -111,7 +111,7 @@ mod tests {
             ready,
             starting: false,
             lost,
-            earlier_targets: Default::default(),
+            earlier_ports: Vec::new(),
         }
     }
 

@@ -65,7 +65,11 @@ impl<'a> Object<'a> {
     }
 
     /// Reads a list of objects.
-    pub fn each<T>(&self, name: &str, read: impl Fn(&Self) -> Result<T, Error>) -> Result<Vec<T>, Error> {
+    pub fn each<T>(
+        &self,
+        name: &str,
+        mut read: impl FnMut(&Self) -> Result<T, Error>,
+    ) -> Result<Vec<T>, Error> {
         let Some(list) = self.member(name)? else { return Ok(Vec::new()) };
         let items = list.as_array().ok_or_else(|| self.error(name, "expected a list"))?;
         let item = |(i, item)| read(&Self::at(format!("{}[{i}]", self.path_of(name)), Some(item))?);

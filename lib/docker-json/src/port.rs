@@ -21,7 +21,7 @@ pub fn inspect<'a>(ports: impl IntoIterator<Item = &'a PortConfig>) -> Vec<Port>
 pub fn list<'a>(ports: impl Iterator<Item = &'a PortConfig>) -> Vec<String> {
     let mut ports: Vec<(u16, &PortConfig)> =
         ports.filter_map(|config| Some((config.published?, config))).collect();
-    ports.sort_by_key(|(published, config)| (config.protocol.name(), *published));
+    ports.sort_by_key(|(published, config)| (config.protocol, config.host_ip, *published));
     let follows = |(a, one): &(u16, &PortConfig), (b, other): &(u16, &PortConfig)| {
         let is_next = |a: u16, b| a.checked_add(1) == Some(b);
         is_next(*a, *b)
@@ -45,5 +45,7 @@ pub fn list<'a>(ports: impl Iterator<Item = &'a PortConfig>) -> Vec<String> {
             config.protocol.name()
         )
     };
-    ports.chunk_by(follows).map(range).collect()
+    let mut ranges = Vec::from_iter(ports.chunk_by(follows));
+    ranges.sort_by_key(|ports| ports.first().map(|(published, config)| (config.protocol.name(), *published)));
+    ranges.into_iter().map(range).collect()
 }

@@ -4,8 +4,8 @@
 
 use proto::capabilities::{Capabilities, Capability};
 use proto::model::{
-    ContainerSpec, DataTarget, MountType, Network, NetworkMode, PortConfig, SeccompMode, ServiceSpec, Task,
-    TaskPolicy, TaskSpec,
+    ContainerSpec, DataTarget, MountType, Network, NetworkMode, PortConfig, PortIndex, SeccompMode,
+    ServiceId, ServiceSpec, Task, TaskPolicy, TaskSpec,
 };
 use raft_store::{Kind, Tables};
 
@@ -51,6 +51,8 @@ pub(crate) fn to_run(task: &Task, networks: &[&Network]) -> Capabilities {
 pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
     let has_policy =
         tables.cluster().is_some_and(|cluster| cluster.spec.task_policy != TaskPolicy::default());
+    let shares_ports =
+        tables.services().any(|service| shares_mesh_port(tables, &service.id, &service.endpoint.ports));
     let of_swarm = used([
         (tables.count(Kind::DataObject) > 0, Capability::Data),
         (tables.count(Kind::VolumePlacement) > 0, Capability::VolumePlacements),
@@ -58,12 +60,23 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         (tables.count(Kind::SwarmImage) > 0, Capability::SwarmImages),
         (has_policy, Capability::TaskPolicy),
         (tables.ingress_network().is_some(), Capability::PublishedPorts),
+        (shares_ports, Capability::SharedPorts),
         (tables.networks().any(|network| network.spec.is_node_local()), Capability::NodeLocalNetworks),
         (tables.nodes().any(|node| !node.containers.is_empty()), Capability::AttachableNetworks),
     ]);
     let specs =
         tables.services().flat_map(|service| std::iter::once(&service.spec).chain(&service.previous_spec));
     of_swarm.chain(specs.flat_map(|spec| to_store_service(spec).iter())).collect()
+}
+
+/// Returns whether only its address keeps one of the service's `ports` from conflicting with another port in the mesh.
+pub(super) fn shares_mesh_port(tables: &Tables, service: &ServiceId, ports: &[PortConfig]) -> bool {
+    let own = PortIndex::from_iter(ports);
+    ports.iter().filter(|config| config.host_ip.is_some()).any(|config| {
+        let everywhere = PortConfig { host_ip: None, ..config.clone() };
+        let is_repeated = config.is_in_mesh() && own.overlapping(&everywhere).nth(1).is_some();
+        is_repeated || tables.port_conflict(service, &everywhere).is_some()
+    })
 }
 
 /// The features that every manager can store, but not every worker can run.

@@ -53,7 +53,7 @@ impl<'a> PublishedPort<'a> {
         let (service, config) = of_tasks
             .chain(of_services)
             .filter(|(_, config)| config.port() == Some(port))
-            .min_by_key(|(_, config)| !is_on(config, to.ip()))?;
+            .min_by_key(|(_, config)| !config.is_on(Some(to.ip().into())))?;
         let tasks = tables.tasks_by_service(&service.id).filter(|task| task.is_placed());
         let tasks =
             tasks.filter(|task| config.is_in_mesh() || task.node.as_ref() == Some(&node.id)).collect();
@@ -80,7 +80,7 @@ impl<'a> PublishedPort<'a> {
                 format!("use another node, or `swarmctl node update --label-rm {INGRESS_LABEL} {name}`");
             step.wrong(format!("{name} stays out of the mesh"), remedy);
         }
-        if let Some(only) = config.host_ip.filter(|_| !is_on(config, to.ip())) {
+        if let Some(only) = config.host_ip.filter(|_| !config.is_on(Some(to.ip().into()))) {
             step.wrong(format!("port {port} is published only on {}", address_or_subnet(&only)), &change);
         }
         let is_allowed =
@@ -170,8 +170,4 @@ impl<'a> PublishedPort<'a> {
     fn name(&self, task: &Task) -> String {
         format!("{} on {}", target::display_name(self.tables, task), target::node_of(self.tables, task))
     }
-}
-
-fn is_on(config: &PortConfig, address: IpAddr) -> bool {
-    config.host_ip.is_none_or(|net| net.contains(&address))
 }

@@ -146,7 +146,7 @@ pub fn endpoint(tables: &Tables, network: &NetworkId, task: &Task) -> Option<End
     if let Some(own) = task.endpoint.as_ref().filter(|own| own.ingress.as_ref() == Some(network)) {
         let earlier = tables.service(&task.service).map(|service| own.retargeted_in(&service.endpoint));
         return Some(Endpoint {
-            earlier_ports: earlier.into_iter().flatten().map(Into::into).collect(),
+            earlier_ports: earlier.iter().flatten().map(Into::into).collect(),
             ..endpoint
         });
     }

@@ -24,7 +24,7 @@ impl<'a> HostPorts<'a> {
         }
         let is_taken = |config: &PortConfig| {
             let others = config.port().and_then(|port| self.0.get(&port));
-            others.into_iter().flatten().any(|other| other.shares_address(config))
+            others.into_iter().flatten().any(|other| other.is_on(config.host_ip))
         };
         let has_enough = |protocol| {
             let needed = open_ports(task).filter(|config| config.protocol == protocol).count();

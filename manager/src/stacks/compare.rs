@@ -98,7 +98,7 @@ fn is_without_digest(tag: &str, other: &str) -> bool {
 
 pub(super) fn canonical(spec: &ServiceSpec) -> ServiceSpec {
     let mut spec = ServiceSpec { task: Arc::new(canonical_task(&spec.task)), ..spec.clone() };
-    spec.ports.sort_by_key(|port| (port.published, port.target, port.protocol, port.mode));
+    spec.ports.sort_by_key(|port| (port.published, port.target, port.protocol, port.mode, port.host_ip));
     spec.dependencies.sort();
     spec.volume_group.sort();
     spec

@@ -1,6 +1,6 @@
 //! Checks the published ports of a spec. Whether they are free is checked when the service is written to the store.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use proto::model::{EndpointMode, MAX_PORTS, PortConfig, ServiceSpec, UpdateOrder};
 
@@ -16,17 +16,16 @@ pub fn check(spec: &ServiceSpec) -> Result<(), Error> {
         let reason = format!("there are {} ports, at most {MAX_PORTS} are allowed", spec.ports.len());
         return Err(Error::Refused { field: FIELD.into(), reason });
     }
-    let (mut published, mut dynamic) = (BTreeSet::new(), BTreeSet::new());
+    let mut addresses = BTreeMap::<_, Vec<_>>::new();
     for config in &spec.ports {
         limits::length(format_args!("{FIELD}.name"), &config.name)?;
         limits::count(format_args!("{FIELD}.allow"), config.allow.len())?;
-        let is_new = match config.port() {
-            Some(port) => published.insert(port),
-            None => dynamic.insert((config.protocol, config.target, config.mode)),
-        };
-        if !is_new {
-            return Err(refusal(config, "the service has this port twice: publish it once"));
+        let identity = config.port().ok_or((config.protocol, config.target, config.mode));
+        let earlier = addresses.entry(identity).or_default();
+        if earlier.iter().any(|host_ip| config.is_on(*host_ip)) {
+            return Err(refusal(config, "the service has this port twice: publish it once on each address"));
         }
+        earlier.push(config.host_ip);
         if config.published.is_some_and(|number| SWARM_PORTS.contains(&number)) {
             return Err(refusal(
                 config,

@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
+use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
 use ipnet::IpNet;
 
@@ -90,9 +91,39 @@ pub struct MeshMember {
 /// Persistent collections, so that two versions are compared in the time that their difference takes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MeshPorts {
-    pub frontends: OrdMap<Port, Arc<Frontend>>,
+    /// The frontends by their port and their `host_ip`. No two of them have a port on the same address.
+    frontends: OrdMap<(Port, Option<IpNet>), Arc<Frontend>>,
     /// The addresses of all tasks that keep their connections, with those that get no new ones.
     pub tasks: OrdSet<IpAddr>,
+}
+
+impl MeshPorts {
+    /// Replaces the frontend that has the same port and `host_ip`.
+    pub fn insert(&mut self, port: Port, frontend: Frontend) {
+        self.frontends.insert((port, frontend.restriction.host_ip), Arc::new(frontend));
+    }
+
+    pub fn remove(&mut self, port: Port, host_ip: Option<IpNet>) {
+        self.frontends.remove(&(port, host_ip));
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (Port, &Frontend)> {
+        self.frontends.iter().map(|((port, _), frontend)| (*port, &**frontend))
+    }
+
+    pub(crate) fn frontends(&self, port: Port) -> impl Iterator<Item = &Frontend> {
+        let following = self.frontends.range((port, None)..);
+        following.take_while(move |((other, _), _)| *other == port).map(|(_, frontend)| &**frontend)
+    }
+
+    /// The ports on which a frontend differs from `before`.
+    pub(crate) fn changes_since(&self, before: &Self) -> impl Iterator<Item = Port> {
+        before.frontends.diff(&self.frontends).map(|difference| match difference {
+            DiffItem::Add(key, _) | DiffItem::Remove(key, _) | DiffItem::Update { old: (key, _), .. } => {
+                key.0
+            }
+        })
+    }
 }
 
 /// A published port on which a program of the host listens, or for which the host has no address.

@@ -341,15 +341,13 @@ impl Ports {
 
     /// The first of the ports that a program has, so that no address is left on which it could be published.
     pub async fn find_taken_port(&self, ports: &[HostPort]) -> Result<Option<TakenPort>, Error> {
-        let ports: BTreeMap<Port, _> =
-            ports.iter().map(|port| (port.port, port.restriction.host_ip)).collect();
+        let ports: Vec<_> = ports.iter().map(|port| (port.port, port.restriction.host_ip)).collect();
         let find = move || {
             let mut listeners = programs::listeners();
             listeners.retain(|(port, listener)| {
                 let address = programs::address(listener);
-                ports
-                    .get(port)
-                    .is_some_and(|host_ip| address.is_none() || address.map(Into::into) == *host_ip)
+                let mut same_port = ports.iter().filter(|(wanted, _)| wanted == port);
+                same_port.any(|(_, host_ip)| address.is_none() || address.map(Into::into) == *host_ip)
             });
             listeners.truncate(1);
             programs::name(&listeners, &mut BTreeMap::new()).into_values().flatten().next()

@@ -15,8 +15,7 @@ pub fn restricted(served: &ServedPorts) -> Vec<(Port, IpNet)> {
     let host_mode = served.host_mode.iter().flat_map(|(port, frontends)| {
         frontends.iter().filter_map(|frontend| Some((*port, frontend.restriction.host_ip?)))
     });
-    let mesh = served.mesh.frontends.iter();
-    let mesh = mesh.filter_map(|(port, frontend)| Some((*port, frontend.restriction.host_ip?)));
+    let mesh = served.mesh.iter().filter_map(|(port, frontend)| Some((port, frontend.restriction.host_ip?)));
     host_mode.chain(mesh.filter(|(_, net)| net.prefix_len() < net.max_prefix_len())).collect()
 }
 

@@ -35,6 +35,9 @@ pub const SETS: [&str; 7] =
 const PORT: &str = "meta l4proto . th dport";
 /// Holds if a program of the host has a socket for the packet.
 const HAS_SOCKET: &str = "socket transparent <= 1";
+/// The frontends of a port number their backends in blocks of this size. A change to one frontend's backends therefore
+/// does not renumber the next frontend's, which could send a packet to the wrong service.
+const FRONTEND_NUMBERS: u32 = 1 << 16;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Chain {
@@ -179,10 +182,12 @@ impl Contents {
             .filter(|address| Family::of(address) == family)
             .collect();
         let (mut guard, mut admission, mut translation) = (Vec::new(), Vec::new(), Vec::new());
-        let mut offset = 0;
+        let mut next_offset = 0;
         for frontend in served.frontends(port) {
             let Some(to_host) = destination(family, frontend, &taken) else { continue };
+            let offset = next_offset;
             let count = self.add_backends(family, port, offset, frontend);
+            next_offset = (offset + count + 1).next_multiple_of(FRONTEND_NUMBERS);
             let allowed = frontend.restriction.allow.iter().filter(|net| Family::of(&net.addr()) == family);
             let allowed = IpNet::aggregate(&allowed.copied().collect());
             let from_outside = format!("ct direction original iif != \"lo\" {to_host}");
@@ -210,7 +215,6 @@ impl Contents {
                 // For a packet whose number a transaction removes while the packet is in this chain.
                 translation.extend((count > 1).then(|| one_of(1)));
             }
-            offset += count;
         }
         if !translation.is_empty() {
             self.elements.insert((PORTS, port_key(port)), Value::None);
@@ -273,8 +277,6 @@ pub fn backend_value(backend: &SocketAddr) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use proptest::prelude::*;
 
     use super::*;
@@ -292,7 +294,7 @@ mod tests {
 
     fn mesh(frontends: impl IntoIterator<Item = (u16, Frontend)>) -> ServedPorts {
         let mut served = ServedPorts::default();
-        served.mesh.frontends = frontends.into_iter().map(|(port, of)| (tcp(port), Arc::new(of))).collect();
+        frontends.into_iter().for_each(|(port, frontend)| served.mesh.insert(tcp(port), frontend));
         served
     }
 

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use imbl::ordmap::DiffItem;
 use ipnet::Ipv4Net;
 
 use super::links;
@@ -39,13 +38,13 @@ impl ServedPorts {
     }
 
     pub fn ports(&self) -> BTreeSet<Port> {
-        self.mesh.frontends.keys().chain(self.host_mode.keys()).copied().collect()
+        self.mesh.iter().map(|(port, _)| port).chain(self.host_mode.keys().copied()).collect()
     }
 
     /// The frontends of a port, with those in host mode first.
     pub fn published(&self, port: Port) -> impl Iterator<Item = &Frontend> {
         let host_mode = self.host_mode.get(&port).into_iter().flatten();
-        host_mode.chain(self.mesh.frontends.get(&port).map(|frontend| &**frontend))
+        host_mode.chain(self.mesh.frontends(port))
     }
 
     /// The frontends that take connections: none if a program has the port on all addresses.
@@ -72,14 +71,9 @@ impl ServedPorts {
 
     /// The ports that differ from those in `before`. The cost does not depend on the number of ports in the mesh.
     pub fn changes_since(&self, before: &Self) -> BTreeSet<Port> {
-        let mesh = before.mesh.frontends.diff(&self.mesh.frontends).map(|difference| match difference {
-            DiffItem::Add(port, _) | DiffItem::Remove(port, _) | DiffItem::Update { old: (port, _), .. } => {
-                *port
-            }
-        });
         let others =
             differences(&before.host_mode, &self.host_mode).chain(differences(&before.taken, &self.taken));
-        mesh.chain(others).collect()
+        self.mesh.changes_since(&before.mesh).chain(others).collect()
     }
 }
 

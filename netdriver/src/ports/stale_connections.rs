@@ -3,7 +3,7 @@
 //! The next packet of a deleted connection is translated anew: a datagram reaches another task, and a TCP client gets a
 //! reset instead of waiting for a time-out.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use imbl::OrdSet;
@@ -12,7 +12,7 @@ use ipnet::IpNet;
 
 use super::links;
 use super::served::ServedPorts;
-use crate::desired::Transport;
+use crate::desired::{Frontend, Transport};
 use crate::kernel::conntrack::Connection;
 
 #[derive(Debug)]
@@ -21,10 +21,11 @@ pub struct StaleConnections {
     subnets: Vec<IpNet>,
     mesh_tasks: OrdSet<IpAddr>,
     host_mode_tasks: BTreeSet<IpAddr>,
-    /// UDP ports that have got their first backend. A client that has kept sending would never reach it.
+    /// UDP ports that have got their first backend on an address. A client that has kept sending would never reach it.
     opened: BTreeSet<u16>,
-    /// UDP ports that are not served any more. Unlike a TCP connection, a flow would never end.
-    closed: BTreeSet<u16>,
+    /// UDP ports that have closed on an address, with the addresses that remain. Unlike a TCP connection, a flow would
+    /// never end.
+    closed: BTreeMap<u16, BTreeSet<Option<IpNet>>>,
 }
 
 impl StaleConnections {
@@ -34,15 +35,20 @@ impl StaleConnections {
         let before = before.unwrap_or(&nothing);
         let changed = now.changes_since(before);
         let udp = || changed.iter().copied().filter(|port| port.transport == Transport::Udp);
-        let opened = udp().filter(|port| now.has_backend(*port) && !before.has_backend(*port));
-        let closed = udp().filter(|port| now.frontends(*port).next().is_none());
+        let open = |served: &ServedPorts, port| host_ips(served.frontends(port));
+        let ready = |served: &ServedPorts, port| {
+            host_ips(served.frontends(port).filter(|it| !it.backends.is_empty()))
+        };
+        let opened = udp().filter(|port| !ready(now, *port).is_subset(&ready(before, *port)));
+        let closed = udp()
+            .filter(|port| open(now, *port).is_empty() || !open(before, *port).is_subset(&open(now, *port)));
         let ingress = before.ingress.iter().chain(&now.ingress).flat_map(|(subnets, _)| subnets);
         let stale = Self {
             subnets: ingress.map(|subnet| subnet.net).chain(links::HOST_LINK_SUBNETS).collect(),
             mesh_tasks: now.mesh.tasks.clone(),
             host_mode_tasks: host_mode_tasks(now),
             opened: opened.map(|port| port.number).collect(),
-            closed: closed.map(|port| port.number).collect(),
+            closed: closed.map(|port| (port.number, open(now, port))).collect(),
         };
         let has_lost_task =
             before.mesh.tasks.diff(&now.mesh.tasks).any(|item| matches!(item, DiffItem::Remove(_)))
@@ -58,9 +64,16 @@ impl StaleConnections {
         }
         let backend = reply.source.ip();
         let is_gone = !self.mesh_tasks.contains(&backend) && !self.host_mode_tasks.contains(&backend);
+        let covers =
+            |host_ip: &Option<IpNet>| host_ip.is_none_or(|net| net.contains(&original.destination.ip()));
+        let remaining = udp_port.and_then(|port| self.closed.get(&port));
         self.subnets.iter().any(|subnet| subnet.contains(&backend))
-            && (is_gone || udp_port.is_some_and(|port| self.closed.contains(&port)))
+            && (is_gone || remaining.is_some_and(|addresses| !addresses.iter().any(covers)))
     }
+}
+
+fn host_ips<'a>(frontends: impl Iterator<Item = &'a Frontend>) -> BTreeSet<Option<IpNet>> {
+    frontends.map(|frontend| frontend.restriction.host_ip).collect()
 }
 
 fn host_mode_tasks(served: &ServedPorts) -> BTreeSet<IpAddr> {
@@ -71,19 +84,19 @@ fn host_mode_tasks(served: &ServedPorts) -> BTreeSet<IpAddr> {
 #[cfg(test)]
 mod tests {
     use std::net::SocketAddr;
-    use std::sync::Arc;
 
     use super::*;
-    use crate::desired::{Frontend, Port, Subnet};
+    use crate::desired::{Port, Restriction, Subnet};
     use crate::kernel::conntrack::Tuple;
+
+    const DNS: Port = Port { number: 53, transport: Transport::Udp };
 
     /// Port 53/udp, with the tasks that get new connections and those that keep theirs.
     fn served(ready: &[u8], leaving: &[u8]) -> ServedPorts {
         let subnet = Subnet { net: "10.255.0.0/16".parse().unwrap(), gateway: [10, 255, 0, 1].into() };
         let mut served = ServedPorts { ingress: Some((vec![subnet], 1450)), ..ServedPorts::default() };
         let backends = ready.iter().map(|n| SocketAddr::from(([10, 255, 0, *n], 53))).collect();
-        let port = Port { number: 53, transport: Transport::Udp };
-        served.mesh.frontends.insert(port, Arc::new(Frontend { backends, ..Frontend::default() }));
+        served.mesh.insert(DNS, Frontend { backends, ..Frontend::default() });
         served.mesh.tasks = ready.iter().chain(leaving).map(|n| IpAddr::from([10, 255, 0, *n])).collect();
         served
     }
@@ -112,8 +125,30 @@ mod tests {
         let opened = StaleConnections::after_change(Some(&served(&[], &[])), &served(&[2], &[])).unwrap();
         assert!(opened.contains(&answered_by([192, 0, 2, 1])));
         let mut without_port = served(&[2], &[]);
-        without_port.mesh.frontends.clear();
+        without_port.mesh.remove(DNS, None);
         let closed = StaleConnections::after_change(Some(&served(&[2], &[])), &without_port).unwrap();
         assert!(closed.contains(&answered_by([10, 255, 0, 2])));
+    }
+
+    #[test]
+    fn flows_follow_the_addresses_of_a_port() {
+        let on = |hosts: &[u8]| {
+            let mut served = served(&[2], &[]);
+            let frontend = served.mesh.frontends(DNS).next().unwrap().clone();
+            served.mesh.remove(DNS, None);
+            for host in hosts {
+                let host_ip = Some(IpAddr::from([192, 0, 2, *host]).into());
+                served.mesh.insert(
+                    DNS,
+                    Frontend { restriction: Restriction { host_ip, allow: Vec::new() }, ..frontend.clone() },
+                );
+            }
+            served
+        };
+        let change =
+            |before: &[u8], now: &[u8]| StaleConnections::after_change(Some(&on(before)), &on(now)).unwrap();
+        assert!(change(&[2], &[1, 2]).contains(&answered_by([192, 0, 2, 1])));
+        assert!(change(&[1, 2], &[2]).contains(&answered_by([10, 255, 0, 2])));
+        assert!(!change(&[1, 2], &[1]).contains(&answered_by([10, 255, 0, 2])));
     }
 }

@@ -142,9 +142,9 @@ fn with_published_ports(hosts: &[Host], own: usize) -> Desired {
         overlay.peers.insert(PeerKey::new(format!("h{number}")), Arc::new(peer));
     }
     let backends = endpoint(10).into_iter().map(|address| SocketAddr::new(address, PORT)).collect();
-    let frontends =
-        [(port(9000), Arc::new(Frontend { backends, ..Frontend::default() }))].into_iter().collect();
-    let ports = MeshPorts { frontends, tasks: endpoint(10).into_iter().collect() };
+    let mut ports = MeshPorts::default();
+    ports.insert(port(9000), Frontend { backends, ..Frontend::default() });
+    ports.tasks.extend(endpoint(10));
     let sandbox = Sandbox {
         attachments: Vec::new(),
         outbound: true,

@@ -2,7 +2,6 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
-use std::sync::Arc;
 
 use netdriver::{
     Desired, Frontend, HostChange, HostPort, LocalAttachment, Mesh, MeshMember, MeshPorts, Overlay, Port,
@@ -22,9 +21,10 @@ pub fn published() -> Desired {
     let ports = |number| [Transport::Tcp, Transport::Udp].map(|transport| Port { number, transport });
     let tasks = || ingress.addresses.iter().map(|address| address.addr());
     let backends = tasks().map(|address| SocketAddr::new(address, 80)).collect();
-    let frontend = Arc::new(Frontend { backends, ..Frontend::default() });
-    let frontends = ports(8080).into_iter().map(|port| (port, frontend.clone())).collect();
-    let mesh = MeshPorts { frontends, tasks: tasks().collect() };
+    let frontend = Frontend { backends, ..Frontend::default() };
+    let mut mesh = MeshPorts::default();
+    ports(8080).into_iter().for_each(|port| mesh.insert(port, frontend.clone()));
+    mesh.tasks.extend(tasks());
     let task = Sandbox {
         attachments: vec![attachment("red", 9, 10)],
         outbound: true,

@@ -1,5 +1,6 @@
 //! Published ports.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 use std::ops::RangeInclusive;
@@ -98,14 +99,42 @@ impl PortConfig {
         self.mode == PublishMode::Ingress
     }
 
-    /// Returns whether both may be published on the same address of a node.
-    pub fn shares_address(&self, other: &Self) -> bool {
-        self.host_ip.zip(other.host_ip).is_none_or(|(a, b)| a.contains(&b) || b.contains(&a))
+    /// Returns whether the port is published on an address in `host_ip`. `None` stands for all addresses.
+    pub fn is_on(&self, host_ip: Option<IpNet>) -> bool {
+        self.host_ip.zip(host_ip).is_none_or(|(a, b)| a.contains(&b) || b.contains(&a))
     }
 
     /// Returns whether this port is `wanted`, or was chosen for it.
     pub fn fulfils(&self, wanted: &Self) -> bool {
         *self == Self { published: wanted.published.or(self.published), ..wanted.clone() }
+    }
+}
+
+/// Finds ports by their published port and address. It omits ports whose number has not been chosen.
+#[derive(Debug, Default)]
+pub struct PortIndex<'a>(BTreeMap<Port, Vec<&'a PortConfig>>);
+
+impl<'a> PortIndex<'a> {
+    /// The ports that are published as `port` on an address in `host_ip`.
+    pub fn on(&self, port: Port, host_ip: Option<IpNet>) -> impl Iterator<Item = &'a PortConfig> {
+        self.0.get(&port).into_iter().flatten().copied().filter(move |config| config.is_on(host_ip))
+    }
+
+    /// The ports that would take some of the same connections as `config`.
+    pub fn overlapping(&self, config: &PortConfig) -> impl Iterator<Item = &'a PortConfig> {
+        config.port().into_iter().flat_map(|port| self.on(port, config.host_ip))
+    }
+}
+
+impl<'a> FromIterator<&'a PortConfig> for PortIndex<'a> {
+    fn from_iter<I: IntoIterator<Item = &'a PortConfig>>(configs: I) -> Self {
+        let mut index = Self::default();
+        for config in configs {
+            if let Some(port) = config.port() {
+                index.0.entry(port).or_default().push(config);
+            }
+        }
+        index
     }
 }
 

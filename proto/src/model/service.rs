@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime};
 use ipnet::IpNet;
 
 use super::{
-    Annotations, ContainerSpec, Driver, JobStatus, Meta, NetworkId, Platform, Port, PortConfig, Schedule,
-    ServiceId, VolumeName,
+    Annotations, ContainerSpec, Driver, JobStatus, Meta, NetworkId, Platform, PortConfig, PortIndex,
+    Schedule, ServiceId, VolumeName,
 };
 
 #[derive(Clone, Debug, PartialEq)]
@@ -344,16 +344,18 @@ impl Endpoint {
         self.ports.iter().filter(|config| !config.is_in_mesh())
     }
 
-    /// The ports of the mesh that `later` publishes too, but for another target.
-    pub fn retargeted_in<'a>(&'a self, later: &Self) -> Vec<&'a PortConfig> {
+    /// The mesh ports of `later` that have another target here, each with the target that it has here.
+    pub fn retargeted_in(&self, later: &Self) -> Vec<PortConfig> {
         if self.ports == later.ports {
             return Vec::new();
         }
-        let targets: BTreeMap<Option<Port>, u16> =
-            later.mesh_ports().map(|config| (config.port(), config.target)).collect();
-        self.mesh_ports()
-            .filter(|config| targets.get(&config.port()).is_some_and(|target| *target != config.target))
-            .collect()
+        let own = PortIndex::from_iter(self.mesh_ports());
+        let retargeted = |config: &PortConfig| {
+            let target =
+                own.overlapping(config).map(|own| own.target).min_by_key(|own| *own != config.target)?;
+            (target != config.target).then(|| PortConfig { target, ..config.clone() })
+        };
+        later.mesh_ports().filter_map(retargeted).collect()
     }
 }
 

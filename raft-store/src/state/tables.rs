@@ -29,8 +29,8 @@ use imbl::{OrdMap, OrdSet};
 use ipnet::IpNet;
 use proto::model::{
     Cluster, ContainerAttachment, ContainerId, ImageDigest, Keyring, KeyringId, Network, NetworkId, Node,
-    NodeId, Port, PublishMode, Revision, RevisionId, Service, ServiceId, Slot, Stack, StackName, SwarmImage,
-    Task, TaskId, Text, VolumeName, VolumePlacement,
+    NodeId, Port, PortConfig, PublishMode, Revision, RevisionId, Service, ServiceId, Slot, Stack, StackName,
+    SwarmImage, Task, TaskId, Text, VolumeName, VolumePlacement,
 };
 
 use self::addresses::Addresses;
@@ -84,8 +84,8 @@ pub struct Tables {
     placed_tasks: Index<NetworkId, (NodeId, TaskId)>,
     attached_nodes: Index<NetworkId, NodeId>,
     containers: OrdMap<(NetworkId, ContainerId), (NodeId, Arc<ContainerAttachment>)>,
-    /// The services that publish each port, with that of the mesh first.
-    ports: Index<Port, (PublishMode, ServiceId)>,
+    /// The services that publish each port, with the mode and the `host_ip`. Mesh ports come first.
+    ports: Index<Port, (PublishMode, ServiceId, Option<IpNet>)>,
     ingress: Option<NetworkId>,
     vnis: OrdMap<u32, NetworkId>,
     subnets: Subnets,
@@ -237,10 +237,20 @@ impl Tables {
         ids.filter_map(|id| self.objects.services.get(id))
     }
 
-    /// The services that publish the port: one in the mesh, or any number in host mode.
+    /// The services that publish the port, once for each of their addresses.
     pub fn port_holders(&self, port: Port) -> impl Iterator<Item = (PublishMode, &Service)> {
         let holders = self.ports.get(&port).into_iter().flatten();
-        holders.filter_map(|(mode, id)| Some((*mode, &**self.objects.services.get(id)?)))
+        holders.filter_map(|(mode, id, _)| Some((*mode, &**self.objects.services.get(id)?)))
+    }
+
+    /// Another service that keeps `service` from publishing `config`. Services can share a port on different addresses,
+    /// or if both publish it in host mode.
+    pub fn port_conflict(&self, service: &ServiceId, config: &PortConfig) -> Option<&Arc<Service>> {
+        let holders = self.ports.get(&config.port()?).into_iter().flatten();
+        let (_, other, _) = holders
+            .take_while(|(mode, ..)| config.is_in_mesh() || *mode == PublishMode::Ingress)
+            .find(|(_, other, host_ip)| other != service && config.is_on(*host_ip))?;
+        self.service(other)
     }
 
     pub fn task(&self, id: &TaskId) -> Option<&Arc<Task>> {

@@ -1,10 +1,8 @@
 //! `service ps`: lists the tasks of services.
 
-use std::collections::BTreeSet;
-
 use anyhow::Result;
 use clap::Args;
-use proto::model::{Node, NodeState, Port, PortConfig, Service, Task};
+use proto::model::{Node, NodeState, PortIndex, Service, TakenPort, Task};
 use proto::wire::list_tasks_request::Filters;
 
 use crate::client::Client;
@@ -37,18 +35,19 @@ pub async fn print(client: &Client, table: &TaskTable, services: &[Service]) -> 
 /// Names the nodes that cannot serve a port of the services, since their tasks look well all the same.
 async fn warn_of_taken_ports(client: &Client, services: &[Service], tasks: Filters) -> Result<()> {
     let configs = || services.iter().flat_map(|service| &service.endpoint.ports);
-    let mut ports: BTreeSet<Port> = configs().filter_map(PortConfig::port).collect();
-    if configs().any(|config| config.published.is_none()) {
-        let tasks = resolve::tasks(client, tasks).await?;
-        let placed = tasks.iter().filter(|task| task.is_placed());
-        ports.extend(placed.flat_map(Task::host_ports).filter_map(PortConfig::port));
-    }
-    if ports.is_empty() {
+    if configs().next().is_none() {
         return Ok(());
     }
+    let has_dynamic_ports = configs().any(|config| config.published.is_none());
+    let tasks = if has_dynamic_ports { resolve::tasks(client, tasks).await? } else { Vec::new() };
+    let of_tasks = tasks.iter().filter(|task| task.is_placed()).flat_map(Task::host_ports);
+    let ports = PortIndex::from_iter(configs().chain(of_tasks));
+    let is_own = |taken: &&TakenPort| {
+        ports.on(taken.port, taken.missing_address.or(taken.address.map(Into::into))).next().is_some()
+    };
     let nodes = Node::list(client, vec![], vec![]).await?;
     for node in nodes.iter().filter(|node| node.status.state != NodeState::Down) {
-        let taken = node.taken_ports.iter().filter(|taken| ports.contains(&taken.port));
+        let taken = node.taken_ports.iter().filter(is_own);
         taken.for_each(|taken| warn(taken.describe(node.hostname())));
     }
     Ok(())

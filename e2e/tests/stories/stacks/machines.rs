@@ -1,6 +1,6 @@
 //! Projects that were written for one machine run on three.
 
-use e2e::Lab;
+use e2e::{Lab, TIMEOUT, wait};
 
 use super::{Project, wait_page};
 use crate::services::assert_has;
@@ -143,5 +143,50 @@ pub fn settings_for_one_machine_mean_what_they_mean_in_compose(lab: &Lab) {
     project.deploy("");
     let after = lab.host(1).wait_running_without(&before, "classic_sidecar", 1);
     wait_page("hostname=new-host", || lab.enter(&after[0]).get("127.0.0.1"));
+    project.remove();
+}
+
+pub fn one_port_leads_to_another_service_on_each_address(lab: &Lab) {
+    let project = Project::new(
+        lab,
+        "addresses",
+        "
+        services:
+          admin: {<<: *quick, hostname: admin, ports: ['127.0.0.1:8119:80', '[::1]:8119:80']}
+          shop: {<<: *quick, hostname: shop, ports: ['192.168.77.11:8119:80', '192.168.77.12:8119:80']}
+          direct:
+            <<: *quick
+            hostname: direct
+            ports:
+              - {host_ip: 127.0.0.2, published: 8119, target: 80, mode: host}
+              - {host_ip: 127.0.0.3, published: 8119, target: 80, mode: host}
+            deploy: {placement: {constraints: [node.hostname==h1]}, update_config: {monitor: 1s}}",
+    );
+    let get = |address: &str| lab.host(1).sh(&format!("curl -gsS -m 5 'http://{address}:8119'"));
+    let wait_served = |service: &str, addresses: [&str; 2]| {
+        for address in addresses {
+            wait_page(&format!("hostname={service}"), || get(address));
+        }
+    };
+
+    project.deploy("");
+    wait_served("admin", ["127.0.0.1", "[::1]"]);
+    wait_served("shop", ["192.168.77.11", "192.168.77.12"]);
+    wait_served("direct", ["127.0.0.2", "127.0.0.3"]);
+    assert!(!get("192.168.77.13").succeeded());
+
+    let tasks = project.task_ids();
+    project.edit("compose.yaml", "192.168.77.11", "192.168.77.13");
+    project.deploy("");
+    wait_served("shop", ["192.168.77.12", "192.168.77.13"]);
+    wait("the old address to close", TIMEOUT, || {
+        let answer = get("192.168.77.11");
+        if answer.succeeded() { Err(answer) } else { Ok(()) }
+    });
+    wait_served("admin", ["127.0.0.1", "[::1]"]);
+    assert_eq!(project.task_ids(), tasks);
+
+    project.edit("compose.yaml", "192.168.77.13", "127.0.0.1");
+    project.sh("swarmctl stack deploy").fails("port 8119/tcp is in use by service \"addresses_admin\"");
     project.remove();
 }

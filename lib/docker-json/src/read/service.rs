@@ -1,16 +1,17 @@
 //! Reads the spec of a service.
 
+mod ports;
+
 use std::collections::BTreeMap;
 
 use proto::wire::endpoint_spec::ResolutionMode;
 use proto::wire::generic_resource::Resource;
 use proto::wire::placement_preference::Preference;
-use proto::wire::port_config::{Protocol, PublishMode};
 use proto::wire::restart_policy::RestartCondition;
 use proto::wire::service_spec::Mode;
 use proto::wire::task_spec::Runtime;
 use proto::wire::update_config::{FailureAction, UpdateOrder};
-use proto::wire::{self, NetworkAttachmentConfig, PortConfig};
+use proto::wire::{self, NetworkAttachmentConfig};
 
 use super::container::container;
 use super::{Error, Object, driver};
@@ -30,10 +31,6 @@ const ORDERS: [(&str, UpdateOrder); 2] =
     [("stop-first", UpdateOrder::StopFirst), ("start-first", UpdateOrder::StartFirst)];
 const ENDPOINT_MODES: [(&str, ResolutionMode); 2] =
     [("vip", ResolutionMode::Vip), ("dnsrr", ResolutionMode::Dnsrr)];
-const PROTOCOLS: [(&str, Protocol); 3] =
-    [("tcp", Protocol::Tcp), ("udp", Protocol::Udp), ("sctp", Protocol::Sctp)];
-const PUBLISH_MODES: [(&str, PublishMode); 2] =
-    [("ingress", PublishMode::Ingress), ("host", PublishMode::Host)];
 
 /// `current` is the spec that this one replaces, or an empty one. Fields that Docker lacks keep its values if they are
 /// missing, since Docker's clients drop them: a port must not lose its list of allowed clients that way.
@@ -41,8 +38,7 @@ pub fn service_spec(json: &Object<'_>, current: &wire::ServiceSpec) -> Result<wi
     let template = json.object("TaskTemplate")?;
     let attached = current.task.as_ref().map_or(&[][..], |task| &task.networks);
     let networks = networks(json, &template, attached)?;
-    let ports = current.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
-    let ports = ports.map(|config| (identity(config), config)).collect();
+    let published = current.endpoint.as_ref().map_or(&[][..], |endpoint| &endpoint.ports);
     let endpoint = json.object("EndpointSpec")?;
     let mut settings = Settings::new(json)?;
     let mut task = wire::TaskSpec { networks, ..task(&template, &mut settings)? };
@@ -67,7 +63,7 @@ pub fn service_spec(json: &Object<'_>, current: &wire::ServiceSpec) -> Result<wi
         rollback: json.nested("RollbackConfig", update_config)?,
         endpoint: Some(wire::EndpointSpec {
             mode: endpoint.choice("Mode", &ENDPOINT_MODES)?.unwrap_or_default(),
-            ports: endpoint.each("Ports", |json| port(json, &ports))?,
+            ports: ports::ports(&endpoint, published)?,
         }),
         ..wire::ServiceSpec::default()
     })
@@ -232,30 +228,6 @@ fn attachment(
         addresses: json.optional("Addresses")?.or_else(earlier).unwrap_or_default(),
         driver_attachment_opts: json.get("DriverOpts")?,
         target,
-    })
-}
-
-/// Protocol and published port, or the target if the managers choose the published port.
-type PortIdentity = (i32, u32, Option<u32>);
-
-fn identity(config: &PortConfig) -> PortIdentity {
-    (config.protocol, config.published_port, (config.published_port == 0).then_some(config.target_port))
-}
-
-fn port(json: &Object<'_>, current: &BTreeMap<PortIdentity, &PortConfig>) -> Result<PortConfig, Error> {
-    let config = PortConfig {
-        name: json.get("Name")?,
-        protocol: json.choice("Protocol", &PROTOCOLS)?.unwrap_or_default(),
-        target_port: json.get("TargetPort")?,
-        published_port: json.get("PublishedPort")?,
-        publish_mode: json.choice("PublishMode", &PUBLISH_MODES)?.unwrap_or_default(),
-        ..PortConfig::default()
-    };
-    let earlier = current.get(&identity(&config)).copied().cloned().unwrap_or_default();
-    Ok(PortConfig {
-        host_ip: json.optional("HostIP")?.unwrap_or(earlier.host_ip),
-        allow: json.optional("Allow")?.unwrap_or(earlier.allow),
-        ..config
     })
 }
 

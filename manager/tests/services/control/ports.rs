@@ -55,6 +55,63 @@ async fn a_port_is_free_as_soon_as_its_service_has_moved() {
     swarm.stop().await;
 }
 
+/// Publishes the port once on each address.
+fn publishing_on(name: &str, published_port: u32, addresses: &[&str]) -> wire::ServiceSpec {
+    let mut spec = publishing(name, published_port);
+    let ports = &mut spec.endpoint.as_mut().unwrap().ports;
+    let on = |address: &&str| wire::PortConfig { host_ip: (*address).into(), ..ports[0].clone() };
+    *ports = addresses.iter().map(on).collect();
+    spec
+}
+
+#[tokio::test]
+async fn a_port_has_one_holder_on_each_address() {
+    let swarm = Swarm::start().await;
+    let mut control = control(&swarm);
+    create_service(&mut control, publishing_on("a", 80, &["127.0.0.1", "::1"])).await.unwrap();
+    create_service(&mut control, publishing_on("b", 80, &["192.0.2.0/24"])).await.unwrap();
+    for (addresses, expected) in [
+        (&[""][..], "is in use by service"),
+        (&["::"], "is in use by service \"a\""),
+        (&["192.0.2.9"], "is in use by service \"b\""),
+        (&["10.0.0.0/8", "10.0.0.1"], "the service has this port twice"),
+    ] {
+        let refusal = create_service(&mut control, publishing_on("c", 80, addresses)).await.unwrap_err();
+        assert!(refusal.message().contains(expected), "{addresses:?}: {refusal}");
+    }
+    swarm.stop().await;
+}
+
+#[tokio::test]
+async fn chosen_ports_stay_with_their_addresses() {
+    let swarm = Swarm::start().await;
+    let mut control = control(&swarm);
+    let web = create_service(&mut control, publishing_on("web", 0, &["::1", "::2", "::3"])).await.unwrap();
+    create_service(&mut control, publishing_on("other", 30_001, &["::4", "::5"])).await.unwrap();
+    let web =
+        update_service(&mut control, &web, publishing_on("web", 0, &["::4", "::5", "::1"])).await.unwrap();
+    let chosen = web.endpoint.unwrap().ports.into_iter().map(|config| config.published_port);
+    assert_eq!(Vec::from_iter(chosen), [30_002, 30_003, 30_000]);
+    swarm.stop().await;
+}
+
+#[tokio::test]
+async fn no_port_is_shared_while_a_node_would_serve_only_one_address() {
+    let swarm = Swarm::start().await;
+    let mut control = control(&swarm);
+    let mut old = fixtures::node(7);
+    let engine = &mut old.description.as_mut().unwrap().engine;
+    engine.version = "0.2.0".into();
+    engine.labels.clear();
+    fixtures::put(&swarm.store, [old]).await;
+    create_service(&mut control, publishing_on("a", 80, &["::1"])).await.unwrap();
+    for spec in [publishing_on("b", 80, &["::2"]), publishing_on("b", 81, &["::1", "::2"])] {
+        let refusal = create_service(&mut control, spec).await.unwrap_err();
+        assert!(refusal.message().contains("node host7 runs a version without mesh ports that"), "{refusal}");
+    }
+    swarm.stop().await;
+}
+
 #[tokio::test]
 async fn no_port_is_published_while_a_manager_could_not_read_it() {
     let swarm = Swarm::start().await;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use proto::model::{DataId, NetworkId, Port, PublishMode, Service, Text, VirtualIp};
+use proto::model::{DataId, NetworkId, Port, PortConfig, Service, Text, VirtualIp};
 
 use super::{Check, Rules, data};
 use crate::state::object::{Kind, Object, ObjectId};
@@ -24,8 +24,8 @@ fn needed_services(service: &Service) -> impl Iterator<Item = Text> {
     dependencies.chain(&service.spec.task.network_owner).map(|name| name.as_str().into())
 }
 
-fn ports(service: &Service) -> impl Iterator<Item = (Port, PublishMode)> {
-    service.endpoint.ports.iter().filter_map(|config| Some((config.port()?, config.mode)))
+fn ports(service: &Service) -> impl Iterator<Item = (Port, &PortConfig)> {
+    service.endpoint.ports.iter().filter_map(|config| Some((config.port()?, config)))
 }
 
 /// The versions of secrets and configs in the spec, and those that a rollback needs.
@@ -60,8 +60,8 @@ impl Rules for Service {
         for network in networks(self) {
             tables.services_by_network.insert(network, self.id.clone());
         }
-        for (port, mode) in ports(self) {
-            tables.ports.insert(&port, (mode, self.id.clone()));
+        for (port, config) in ports(self) {
+            tables.ports.insert(&port, (config.mode, self.id.clone(), config.host_ip));
         }
         for version in data_versions(self) {
             tables.data.services.insert(&version, self.id.clone());
@@ -77,8 +77,8 @@ impl Rules for Service {
         for network in networks(self) {
             tables.services_by_network.remove(network, &self.id);
         }
-        for (port, mode) in ports(self) {
-            tables.ports.remove(&port, &(mode, self.id.clone()));
+        for (port, config) in ports(self) {
+            tables.ports.remove(&port, &(config.mode, self.id.clone(), config.host_ip));
         }
         for version in data_versions(self) {
             tables.data.services.remove(&version, &self.id);
@@ -96,10 +96,8 @@ impl Rules for Service {
                 by: ObjectId::from(&by.id),
             });
         }
-        for (port, own) in ports(self) {
-            if let Some((mode, by)) = tables.port_holders(port).next()
-                && [own, mode].contains(&PublishMode::Ingress)
-            {
+        for (port, config) in ports(self) {
+            if let Some(by) = tables.port_conflict(&self.id, config) {
                 return Err(Violation::PortTaken { port: port.to_string(), by: by.name().into() });
             }
         }
