@@ -50,8 +50,13 @@ fn main() -> Result<(), Box<dyn Error>> {
         // These have a kilobyte and more, which each move of a task or service would copy.
         .boxed(".docker.swarmkit.v1.TaskSpec.runtime.container")
         .boxed(".docker.swarmkit.v1.Service.previous_spec")
-        // What replication passes on without looking into it is not copied.
-        .bytes([".swarm.store.v1.Entry", ".swarm.raft.v1", ".swarm.requests.v1"])
+        // Bytes that a manager passes on without reading them are not copied.
+        .bytes([
+            ".swarm.store.v1.Entry",
+            ".swarm.raft.v1",
+            ".swarm.requests.v1",
+            ".swarm.network.v1.NetworkUpdate",
+        ])
         .skip_debug(with_secrets(&compiler.descriptor_pool()))
         .include_file("protocols.rs")
         .compile_fds(compiler.file_descriptor_set())?;

@@ -1,12 +1,12 @@
 //! The network directory of a simulated worker.
 //!
 //! One process reads the directories of all workers. To keep up with the managers, it decodes only the fields that show
-//! whether a directory is complete, and keeps only a hash of each task's id.
+//! whether a directory is complete, and keeps only 64 bits of each task's id.
 
 use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
-use std::hash::BuildHasher as _;
 
+use endpoint_batch::flags;
 use prost::bytes::Bytes;
 use proto::network::directory_client::DirectoryClient;
 use proto::network::{ConfirmRequest, Confirmed, Gone, Known, Moment, WatchRequest};
@@ -31,6 +31,8 @@ pub struct Directory {
 #[derive(Default)]
 struct Network {
     ready_tasks: HashSet<u64>,
+    /// The table of tasks to which batches refer.
+    rows: Vec<u64>,
     /// A node that is sent again counts again.
     nodes: usize,
 }
@@ -67,9 +69,13 @@ impl Directory {
         self.networks.get(network).map_or(0, |network| network.ready_tasks.len())
     }
 
-    /// Only the ingress network has nodes.
-    pub fn mesh_nodes(&self) -> usize {
-        self.networks.values().map(|network| network.nodes).sum()
+    /// Returns whether the worker knows the mesh's `tasks`, and its `nodes` too if it runs one of these tasks.
+    pub fn knows_mesh(&self, tasks: usize, nodes: usize, has_task_on: impl Fn(&str) -> bool) -> bool {
+        // Only the ingress network has nodes.
+        let ingress = self.networks.iter().find(|(_, network)| network.nodes > 0);
+        ingress.is_some_and(|(id, mesh)| {
+            mesh.ready_tasks.len() == tasks && (mesh.nodes >= nodes || !has_task_on(id))
+        })
     }
 
     fn watch_request(&self, session: &str) -> WatchRequest {
@@ -90,25 +96,50 @@ impl Directory {
             }
             let Some(difference) = update.complete.map(Into::into).or(update.difference) else { continue };
             counts.received_endpoints += difference.set_endpoints.len();
-            self.networks.entry(update.network_id).or_default().apply(&difference);
+            let network = self.networks.entry(update.network_id).or_default();
+            network.apply(&difference);
+            for batch in &update.endpoint_batches {
+                counts.received_endpoints += batch.changes.len() + batch.set_endpoints.len();
+                network.apply_batch(batch);
+            }
         }
     }
 }
 
 impl Network {
     fn apply(&mut self, difference: &NetworkDifference) {
-        let hasher = self.ready_tasks.hasher().clone();
-        for Endpoint { task_id, ready } in &difference.set_endpoints {
-            if *ready {
-                self.ready_tasks.insert(hasher.hash_one(task_id));
-            } else {
-                self.ready_tasks.remove(&hasher.hash_one(task_id));
-            }
-        }
-        for task_id in &difference.removed_endpoints {
-            self.ready_tasks.remove(&hasher.hash_one(task_id));
-        }
+        self.change(&difference.set_endpoints, &difference.removed_endpoints);
         self.nodes += difference.set_nodes.len();
+    }
+
+    fn apply_batch(&mut self, batch: &EndpointBatch) {
+        if batch.reset {
+            self.rows.clear();
+        }
+        self.rows.extend(batch.task_ids.as_chunks().0.iter().map(|id| u128::from_be_bytes(*id) as u64));
+        let mut row = 0;
+        for change in &batch.changes {
+            row += (change >> flags::BITS) as usize;
+            self.set_ready(self.rows[row], change & flags::READY != 0);
+        }
+        self.change(&batch.set_endpoints, &batch.removed_endpoints);
+    }
+
+    fn change(&mut self, set: &[Endpoint], removed: &[Bytes]) {
+        let set = set.iter().map(|endpoint| (&endpoint.task_id, endpoint.ready));
+        for (id, is_ready) in set.chain(removed.iter().map(|id| (id, false))) {
+            let id =
+                u128::from_str_radix(&String::from_utf8_lossy(id), 36).expect("the fleet has only tasks");
+            self.set_ready(id as u64, is_ready);
+        }
+    }
+
+    fn set_ready(&mut self, task: u64, is_ready: bool) {
+        if is_ready {
+            self.ready_tasks.insert(task);
+        } else {
+            self.ready_tasks.remove(&task);
+        }
     }
 }
 
@@ -134,6 +165,22 @@ struct NetworkUpdate {
     gone: Option<Gone>,
     #[prost(bool, tag = "6")]
     confirm: bool,
+    #[prost(message, repeated, tag = "7")]
+    endpoint_batches: Vec<EndpointBatch>,
+}
+
+#[derive(prost::Message)]
+struct EndpointBatch {
+    #[prost(bool, tag = "1")]
+    reset: bool,
+    #[prost(bytes = "bytes", tag = "4")]
+    task_ids: Bytes,
+    #[prost(uint64, repeated, tag = "9")]
+    changes: Vec<u64>,
+    #[prost(message, repeated, tag = "10")]
+    set_endpoints: Vec<Endpoint>,
+    #[prost(bytes = "bytes", repeated, tag = "11")]
+    removed_endpoints: Vec<Bytes>,
 }
 
 #[derive(prost::Message)]

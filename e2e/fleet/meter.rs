@@ -1,9 +1,10 @@
 //! Measures one step, and prints it as a row of a table.
 
+use std::collections::HashSet;
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use e2e::{cpu_ticks, peak_kib, reset_peak};
+use e2e::{Host, cpu_ticks, peak_kib, reset_peak};
 
 use super::steps::Step;
 use super::worker::Counts;
@@ -17,13 +18,14 @@ pub struct Meter {
     managers: Vec<(i32, f64)>,
     own_cpu_seconds: f64,
     received_bytes: u64,
+    silent_workers: usize,
 }
 
 #[derive(Debug)]
 pub struct Measurement {
     pub step: &'static str,
     pub counts: Counts,
-    /// Lost sessions and surplus tasks that the step does not explain.
+    /// Lost sessions, lost nodes and surplus tasks that the step does not explain.
     pub problems: Vec<String>,
     took: Duration,
     /// The CPU time of the busiest manager, which is the leader in most steps.
@@ -41,6 +43,7 @@ impl Meter {
             managers: pids.map(|pid| (pid, cpu_seconds(pid))).collect(),
             own_cpu_seconds: cpu_seconds(std::process::id() as i32),
             received_bytes: received_bytes(fleet),
+            silent_workers: silent_workers(fleet),
             began: Instant::now(),
         }
     }
@@ -56,6 +59,10 @@ impl Meter {
             let errors = fleet.workers.iter().map(|(worker, _)| worker.state.lock().last_error.clone());
             let example = errors.max().unwrap_or_default();
             problems.push(format!("{} sessions were lost, for example: {example}", counts.lost_sessions));
+        }
+        let silent = silent_workers(fleet).saturating_sub(self.silent_workers);
+        if silent > 0 {
+            problems.push(format!("{silent} workers were declared down or disconnected"));
         }
         if counts.new_tasks > new_tasks {
             problems.push(format!("{} tasks were replaced by mistake", counts.new_tasks - new_tasks));
@@ -103,6 +110,19 @@ pub fn assert_free_memory() {
         free_kib >= MIN_FREE_KIB,
         "this machine has too little memory for the fleet: choose a smaller one"
     );
+}
+
+/// Counts how often the managers have declared a worker that is alive down or disconnected.
+fn silent_workers(fleet: &Fleet) -> usize {
+    let logs = Vec::from_iter(fleet.managers().iter().map(Host::read_log));
+    let lines = logs.iter().flat_map(|log| log.lines());
+    let verdicts =
+        lines.filter(|line| line.contains("a node was silent") || line.contains("a node is silent"));
+    let alive: HashSet<String> =
+        fleet.workers.iter().map(|(worker, _)| worker.state.lock().node.clone()).collect();
+    verdicts
+        .filter(|line| line.split([' ', '=']).any(|word| !word.is_empty() && alive.contains(word)))
+        .count()
 }
 
 fn cpu_seconds(pid: i32) -> f64 {

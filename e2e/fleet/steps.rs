@@ -95,7 +95,9 @@ fn published_port(fleet: &mut Fleet) -> usize {
         control.create_service(service).await
     });
     let nodes = fleet.workers.len();
-    fleet.wait_for_workers("the workers to know the mesh", |state| state.directory.mesh_nodes() >= nodes);
+    fleet.wait_for_workers("the workers to know the mesh", |state| {
+        state.directory.knows_mesh(replicas, nodes, |network| state.tasks.running_on.contains_key(network))
+    });
     replicas
 }
 

@@ -57,9 +57,12 @@ pub struct Worker {
 
 #[derive(Default)]
 pub struct State {
+    /// The id of the node; empty before its first session.
+    pub node: String,
     /// Set while there is a session.
     pub manager: Option<SocketAddr>,
     pub last_error: String,
+    reconnect_window: Duration,
     pub tasks: Tasks,
     pub directory: Directory,
     pub counts: Counts,
@@ -118,6 +121,9 @@ impl Worker {
             let Err(error) = Box::pin(self.attempt(&swarm, *manager, &mut identity)).await;
             if self.note_failure(&error) {
                 pauses = RETRY.build();
+            } else {
+                let window = self.state.lock().reconnect_window;
+                sleep(window.mul_f64(rand::random())).await;
             }
             backoff::sleep(&mut pauses).await;
         }
@@ -147,8 +153,9 @@ impl Worker {
             let request =
                 SessionRequest { description: Some((&self.describe()).into()), ..Default::default() };
             let mut messages = DispatcherClient::new(channel.clone()).session(request).await?.into_inner();
-            let id = next(&mut messages).await?.session_id;
-            Ok::<_, Error>((Session { worker: self, channel, id }, messages))
+            let first = next(&mut messages).await?;
+            self.state.lock().node = first.node.unwrap_or_default().id;
+            Ok::<_, Error>((Session { worker: self, channel, id: first.session_id }, messages))
         };
         let (session, messages) = timeout(REGISTRATION_TIMEOUT, Box::pin(register)).await??;
         self.state.lock().manager = Some(manager);
@@ -184,7 +191,7 @@ impl Worker {
         let stream = socket.connect(manager).await?;
         stream.set_nodelay(true)?;
         let stream = TlsConnector::from(config).connect(tls::manager_name(), stream).await?;
-        Ok(dial::channel_over(&manager.to_string(), stream)?)
+        Ok(dial::channel_over(&manager.to_string(), stream, dial::Pings::Off)?)
     }
 
     fn describe(&self) -> NodeDescription {
@@ -219,6 +226,8 @@ impl Session<'_> {
             self.count_heartbeat(sent.elapsed());
             let answer = answer.map_err(|_| "a heartbeat got no answer in time")??.into_inner();
             period = answer.period.ok_or("the answer to a heartbeat has no period")?.try_into()?;
+            self.worker.state.lock().reconnect_window =
+                answer.reconnect_window.unwrap_or_default().try_into()?;
             sleep(period).await;
         }
     }

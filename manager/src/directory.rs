@@ -8,6 +8,9 @@
 //! index catches up first, so that a node is never sent an older state. The node also says of which moment it has each
 //! network. It is sent the changes since then if `recent_changes` goes back that far, and everything otherwise.
 //!
+//! Endpoints are most of a directory, and the same for all nodes, so `feed` encodes them only once. The other entries are
+//! built for each node, and so are the endpoints for nodes of earlier releases.
+//!
 //! Invariant: applying a stream's updates in order gives, at each index, what `entry::complete` gives for that index.
 
 mod affected;
@@ -15,15 +18,18 @@ mod confirmation_relay;
 mod confirmations;
 mod containers;
 mod entry;
+mod feed;
 mod handover;
 mod members;
 mod rate_limit;
 mod recent_changes;
 mod report;
+mod shared;
 mod stream;
 mod taken_ports;
 #[cfg(test)]
 mod tests;
+mod update;
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -31,7 +37,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::Stream;
-use proto::model::{NetworkId, NodeId};
+use proto::capabilities::{self, Capability};
+use proto::model::{NetworkId, Node, NodeId};
 use proto::network::{
     AttachContainersRequest, AttachContainersResponse, ConfirmRequest, ConfirmResponse, DrainRequest,
     DrainResponse, FindAttachableRequest, FindAttachableResponse, Moment, ReportKeysRequest,
@@ -122,7 +129,9 @@ impl directory_server::Directory for Directory {
         let known: BTreeMap<NetworkId, Moment> = known.collect();
         let latest = known.values().map(|moment| moment.index).max().unwrap_or_default();
         let caught_up = catch_up(self.store.clone(), Arc::clone(&self.fanout), index, latest);
-        let subscription = self.fanout.subscribe(node.clone(), SentNetworks::new(node.clone(), known));
+        let is_compact = self.store.view().node(&node).is_some_and(|node| reads_compact_directory(node));
+        let subscription =
+            self.fanout.subscribe(node.clone(), SentNetworks::new(node.clone(), is_compact, known));
         Ok(Response::new(Box::pin(updates(caught_up, subscription, node, ended))))
     }
 
@@ -216,6 +225,13 @@ impl directory_server::Directory for Directory {
     }
 }
 
+/// The capability must be reported, and not just inferred from a version: other clients would see no endpoints at all.
+fn reads_compact_directory(node: &Node) -> bool {
+    let has_reported =
+        node.description.as_ref().is_some_and(|it| it.engine.labels.contains_key(capabilities::LABEL));
+    has_reported && node.can(Capability::CompactDirectory)
+}
+
 /// Waits until the replica has reached `index`, the newest that the node has seen, and the recent changes have reached
 /// `latest`.
 async fn catch_up(
@@ -246,13 +262,10 @@ fn updates(
         let mut window = BatchWindow::new(BATCH_WINDOW);
         let mut is_first = true;
         loop {
-            // Entries are made without holding up the fan-out.
-            let (pending, view, moment) =
-                subscription.read(|view, sent, recent| (sent.take_pending(&view, recent), view, recent.now()));
-            let updates = pending.updates(&view, &node);
+            let response = next_response(&subscription, &node);
             // The first response is sent even if it is empty: a node that has restarted keeps its ports until then.
-            if std::mem::take(&mut is_first) || !updates.is_empty() {
-                yield Ok(WatchResponse { updates, moment: Some(moment) });
+            if std::mem::take(&mut is_first) || !response.updates.is_empty() {
+                yield Ok(response);
             }
             if let Err(end) = subscription.next_batch(&mut window, &ended).await {
                 yield Err(end);
@@ -260,4 +273,12 @@ fn updates(
             }
         }
     }
+}
+
+fn next_response(subscription: &Subscription<SentNetworks>, node: &NodeId) -> WatchResponse {
+    let (pending, view, moment) =
+        subscription.read(|view, sent, shared| (sent.take_pending(&view, shared), view, shared.recent.now()));
+    // The node's own entries are built without holding up the fan-out.
+    let updates = pending.into_iter().map(|update| update.build(&view, node)).collect();
+    WatchResponse { updates, moment: Some(moment) }
 }

@@ -147,8 +147,11 @@ impl wire::dispatcher_server::Dispatcher for Dispatcher {
         self.sessions.find(&node, &request.get_ref().session_id)?;
         self.liveness.record(&node);
         registration::answer(&self.store, &self.sessions, &node, &request.get_ref().session_id).await;
-        let next = heartbeat::next(&self.store.view());
-        Ok(Response::new(HeartbeatResponse { period: prost_types::Duration::try_from(next).ok() }))
+        let view = self.store.view();
+        Ok(Response::new(HeartbeatResponse {
+            period: heartbeat::next(&view).try_into().ok(),
+            reconnect_window: heartbeat::reconnect_window(&view).try_into().ok(),
+        }))
     }
 
     async fn update_task_status(

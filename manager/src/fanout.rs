@@ -8,8 +8,6 @@
 //! that concerns the subscriber is noted again. A commit may be in the view before it is noted: looking at the same
 //! object twice must be harmless.
 
-mod message_rate;
-
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,8 +20,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use self::message_rate::MessageRate;
 use crate::node_streams::{NodeStreams, StreamHandle};
+use crate::throttle::Throttle;
+
+/// The time between two messages of all streams under load. A burst lets a single change reach 250 nodes without delay.
+const MESSAGE_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The objects that a subscriber has to read again, since they may have changed.
 pub trait PendingChanges: Send + 'static {
@@ -35,13 +36,19 @@ pub trait PendingChanges: Send + 'static {
     fn affected(commit: &Commit) -> Option<Self::Affected>;
 
     /// The only nodes that may be concerned. None if that is not known.
-    fn nodes(affected: &Self::Affected) -> Option<impl Iterator<Item = &NodeId>>;
+    fn nodes<'a>(
+        affected: &'a Self::Affected,
+        history: &'a Self::History,
+    ) -> Option<impl Iterator<Item = &'a NodeId>>;
 
     /// Notes what concerns `node`, and returns whether anything does.
     fn note(&mut self, node: &NodeId, affected: &Self::Affected) -> bool;
 
     /// Notes that commits were missed: everything has to be looked at.
     fn resync(&mut self);
+
+    /// Releases what the history keeps for this subscriber, whose stream has ended.
+    fn close(&mut self, _history: &mut Self::History) {}
 }
 
 /// Remembers the latest commits.
@@ -81,7 +88,7 @@ pub struct Fanout<C: PendingChanges> {
     subscribers: Mutex<Subscribers<C>>,
     /// Index of the last commit that all subscribers have noted.
     processed: watch::Sender<u64>,
-    rate: MessageRate,
+    throttle: Throttle,
 }
 
 /// Both change under one lock: each commit of the history was noted by all subscribers, and no other one by any.
@@ -106,7 +113,7 @@ impl<C: PendingChanges> Fanout<C> {
             store,
             subscribers: Mutex::new(subscribers),
             processed,
-            rate: MessageRate::default(),
+            throttle: Throttle::new(MESSAGE_INTERVAL),
         })
     }
 
@@ -162,7 +169,7 @@ impl<C: PendingChanges> Subscribers<C> {
     fn note(&mut self, commit: &Commit, affected: Option<C::Affected>) {
         self.history.record(commit, affected.as_ref());
         let Some(affected) = affected else { return };
-        match C::nodes(&affected) {
+        match C::nodes(&affected, &self.history) {
             Some(nodes) => {
                 let concerned = nodes.filter_map(|node| Some((node, self.streams.get(node)?)));
                 concerned.for_each(|(node, stream)| stream.state.note(node, &affected));
@@ -201,7 +208,7 @@ impl<C: PendingChanges> Subscription<C> {
     ) -> Result<(), Status> {
         let next = async {
             self.changed().await;
-            window.wait(&self.fanout.rate).await;
+            window.wait(&self.fanout.throttle).await;
         };
         tokio::select! {
             () = next => Ok(()),
@@ -214,16 +221,20 @@ impl<C: PendingChanges> Subscription<C> {
     }
 
     /// Reads the changes together with the newest view and the history. None is noted meanwhile.
-    pub fn read<R>(&self, read: impl FnOnce(View, &mut C, &C::History) -> R) -> R {
-        let subscribers = self.fanout.subscribers.lock();
+    ///
+    /// A stream must drop the view before it waits. Otherwise each idle node keeps another version of the store in memory.
+    pub fn read<R>(&self, read: impl FnOnce(View, &mut C, &mut C::History) -> R) -> R {
+        let mut subscribers = self.fanout.subscribers.lock();
         let mut changes = self.subscriber.changes.lock();
-        read(self.fanout.store.view(), &mut changes, &subscribers.history)
+        read(self.fanout.store.view(), &mut changes, &mut subscribers.history)
     }
 }
 
 impl<C: PendingChanges> Drop for Subscription<C> {
     fn drop(&mut self) {
-        self.fanout.subscribers.lock().streams.close(&self.stream);
+        let mut subscribers = self.fanout.subscribers.lock();
+        subscribers.streams.close(&self.stream);
+        self.subscriber.changes.lock().close(&mut subscribers.history);
     }
 }
 
@@ -238,13 +249,9 @@ impl BatchWindow {
         Self { length, over: Instant::now() }
     }
 
-    async fn wait(&mut self, rate: &MessageRate) {
-        let now = Instant::now();
-        let turn = rate.next_turn(now);
+    async fn wait(&mut self, throttle: &Throttle) {
+        throttle.wait_for_turn().await;
         tokio::time::sleep_until(self.over).await;
-        if turn > now {
-            tokio::time::sleep_until(turn).await;
-        }
         self.over = Instant::now() + self.length;
     }
 }

@@ -1,8 +1,10 @@
-//! The properties of the parsers for the settings of services. See `docs/internals/testing.md`.
+//! The properties of the parsers for the settings of services, and for batches of endpoints. See `docs/internals/testing.md`.
 
+use endpoint_batch::{Decoder, Encoder};
 use fuzz_target::{Target, texts};
 use prost::Message;
 use proto::model::{self, Device, Signal, template};
+use proto::network::{Endpoint, EndpointBatch};
 use proto::wire::{ContainerSpec, Mount};
 
 use crate::access::request_size::count_values;
@@ -14,6 +16,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "signals", seeds: || texts(&["SIGTERM", "9", "RTMIN+3", "rtmax-1"]), check: signal },
     Target { name: "devices", seeds: || texts(DEVICES), check: device },
     Target { name: "request-values", seeds: container_seeds, check: request_values },
+    Target { name: "endpoint-batches", seeds: batch_seeds, check: batch },
 ];
 
 const DEVICES: &[&str] = &["/dev/fuse", "/dev/sda:/dev/xvda:rw", "/dev/dri:r", "nvidia.com/gpu=0:1"];
@@ -36,6 +39,32 @@ fn placeholders(input: &[u8]) -> Option<()> {
     assert_eq!(expand(&text.replace("{{", r#"{{"{{"}}"#)).as_deref(), Some(text));
     let filled = expand(text)?;
     assert_eq!(expand(&format!("{text},{text}")), Some(format!("{filled},{filled}")));
+    Some(())
+}
+
+fn batch_seeds() -> Vec<Vec<u8>> {
+    let batch = EndpointBatch {
+        nodes: vec![Endpoint { node_id: "n".into(), vtep: "192.0.2.1".into(), ..Endpoint::default() }],
+        templates: vec![Endpoint {
+            service_name: "web".into(),
+            addresses: vec!["0.0.0.0".into()],
+            ..Endpoint::default()
+        }],
+        task_ids: vec![7; 16],
+        task_nodes: vec![0],
+        task_templates: vec![0],
+        task_slots: vec![1],
+        task_addresses: vec![10, 0, 0, 2],
+        changes: vec![endpoint_batch::flags::READY],
+        ..EndpointBatch::default()
+    };
+    vec![batch.encode_to_vec()]
+}
+
+/// Whatever a batch contains can be encoded again without loss.
+fn batch(input: &[u8]) -> Option<()> {
+    let changes = Decoder::default().decode(input.to_vec().into())?;
+    assert_eq!(Decoder::default().decode(Encoder::default().encode(changes.clone())), Some(changes));
     Some(())
 }
 

@@ -20,6 +20,11 @@ const MIN_PERIOD_PER_NODE: Duration = Duration::from_millis(5);
 /// Up to this size, the setting alone decides.
 const SMALL_SWARM_NODES: usize = 1000;
 
+/// So many nodes can register at the same moment.
+const RECONNECT_BURST_NODES: usize = 250;
+/// Further nodes register at this interval on average.
+const RECONNECT_INTERVAL: Duration = Duration::from_millis(5);
+
 /// The setting `--dispatcher-heartbeat`, or more in a large swarm. All limits for silent nodes follow from it.
 pub fn period(tables: &Tables) -> Duration {
     let default = DispatcherConfig::default().heartbeat_period;
@@ -40,6 +45,13 @@ pub fn interval(tables: &Tables) -> Duration {
 /// The time after which a node must send its next heartbeat.
 pub fn next(tables: &Tables) -> Duration {
     interval(tables).mul_f64(1.0 - rand::random::<f64>() * JITTER)
+}
+
+/// The time over which nodes spread their attempts after a failed registration. It is at most a period, so a node has several
+/// attempts before it counts as down.
+pub fn reconnect_window(tables: &Tables) -> Duration {
+    let nodes = tables.nodes().len().saturating_sub(RECONNECT_BURST_NODES);
+    period(tables).min(RECONNECT_INTERVAL * nodes as u32)
 }
 
 #[cfg(test)]

@@ -55,6 +55,7 @@ mod published_ports;
 pub mod reconcile;
 pub mod stacks;
 mod store_wait;
+mod throttle;
 pub mod validate;
 pub mod volume_affinity;
 

@@ -177,9 +177,7 @@ impl<R: Reconciler> Driver<R> {
 
     /// Queues what commits, wake-up times and retries have made due meanwhile. Paused work items get a wake-up time instead.
     fn queue_due_items(&mut self) {
-        while let Some(commit) = self.watch.try_next().transpose() {
-            self.queue_affected_items(commit);
-        }
+        self.queue_new_commits();
         for item in self.wake_ups.take_due(self.context.clock.now()) {
             self.queue.insert(item);
         }
@@ -198,6 +196,12 @@ impl<R: Reconciler> Driver<R> {
         let planned = self.wake_ups.next().map(|at| at.duration_since(now).unwrap_or_default());
         let planned = Instant::now() + planned.unwrap_or(FULL_PASS_PERIOD);
         self.retry.at.map_or(planned, |retry| retry.min(planned))
+    }
+
+    fn queue_new_commits(&mut self) {
+        while let Some(commit) = self.watch.try_next().transpose() {
+            self.queue_affected_items(commit);
+        }
     }
 
     fn queue_affected_items(&mut self, commit: Result<Arc<Commit>, Lagged>) {
@@ -246,10 +250,12 @@ impl<R: Reconciler> Driver<R> {
 
     /// Returns whether all actions were committed. A batch that is refused is split, so that a bad action holds up only
     /// itself.
-    async fn commit(&self, actions: &[R::Action], now: SystemTime) -> Result<bool, TermEnded> {
+    async fn commit(&mut self, actions: &[R::Action], now: SystemTime) -> Result<bool, TermEnded> {
         let mut all_committed = true;
         let mut batches: Vec<&[R::Action]> = actions.chunks(ACTIONS_PER_ENTRY).rev().collect();
         while let Some(batch) = batches.pop() {
+            // Each unread commit keeps its version of the store in memory.
+            self.queue_new_commits();
             let Err(error) = self.commit_batch(batch, now).await else { continue };
             match error {
                 UpdateError::LostLeadership | UpdateError::Stopped => return Err(TermEnded),

@@ -80,6 +80,7 @@ capabilities! {
     Stacks = "stacks", "stacks";
     SwarmImages = "swarm-images", "images that the swarm holds";
     SharedPorts = "shared-ports", "mesh ports that differ only in their address";
+    CompactDirectory = "compact-directory", "the compact network directory";
 }
 
 /// A set of capabilities. It is displayed as in reports: names, separated by commas.

@@ -7,4 +7,9 @@ pub trait Dial: Send + Sync + 'static {
     /// Returns a channel to `addr` (`host:port`). It connects at the first call, and again after the connection broke.
     /// If the address is invalid, calls fail with the reason.
     fn channel(&self, addr: &str) -> Channel;
+
+    /// Like [`channel`](Self::channel), for a caller that detects a silent manager by its own heartbeats.
+    fn channel_without_pings(&self, addr: &str) -> Channel {
+        self.channel(addr)
+    }
 }

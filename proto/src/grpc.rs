@@ -7,11 +7,16 @@ use std::marker::PhantomData;
 
 use futures_util::future::BoxFuture;
 use prost::bytes::{Buf, BufMut, Bytes};
-use tonic::codec::{DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::codec::{BufferSettings, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::server::UnaryService;
 use tonic::{Request, Response, Status};
 
 use crate::Payload;
+
+/// Buffers grow as needed. tonic would start with 8 KiB, for each heartbeat and each idle stream.
+const INITIAL_BUFFER_BYTES: usize = 256;
+/// tonic's default for the size at which a stream sends the messages that it has collected.
+const YIELD_BYTES: usize = 32 << 10;
 
 /// A malformed message has the code `Internal`, as gRPC specifies.
 fn decode<T: Payload>(bytes: Bytes) -> Result<T, Status> {
@@ -85,6 +90,10 @@ impl<E: Payload, D> Encoder for Codec<E, D> {
         buffer.put_slice(&message.into_bytes());
         Ok(())
     }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        BufferSettings::new(INITIAL_BUFFER_BYTES, YIELD_BYTES)
+    }
 }
 
 impl<E, D: Payload> Decoder for Codec<E, D> {
@@ -93,6 +102,10 @@ impl<E, D: Payload> Decoder for Codec<E, D> {
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<D>, Status> {
         decode(buffer.copy_to_bytes(buffer.remaining())).map(Some)
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        BufferSettings::new(INITIAL_BUFFER_BYTES, YIELD_BYTES)
     }
 }
 

@@ -39,7 +39,9 @@ macro_rules! payload {
 }
 pub(crate) use payload;
 
-// Stored messages are listed here. `build.rs` implements the trait for requests and responses.
+// Stored and embedded messages are listed here. `build.rs` implements the trait for requests and responses.
+payload!(crate::network::Endpoint);
+payload!(crate::network::EndpointBatch);
 payload!(crate::store::Proposal);
 payload!(crate::store::SnapshotRecord);
 payload!(crate::wire::Task);

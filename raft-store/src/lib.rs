@@ -69,7 +69,9 @@ pub use raft::service::Service;
 pub use read::Error as ReadError;
 pub use state::change::Change;
 pub use state::object::{Kind, Object, ObjectId};
-pub use state::tables::{AllocationError, Moment, NodeLoad, Tables, TaskMemory};
+pub use state::tables::{
+    AllocationError, Moment, NodeLoad, ServiceLoad, ServiceSnapshot, Tables, TaskMemory,
+};
 pub use state::violation::{AddressOwner, Violation};
 pub use storage::key::Seal;
 pub use transaction::Transaction;

@@ -6,7 +6,10 @@
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::ops::Deref;
+use std::sync::Arc;
 use std::time::SystemTime;
+
+use proto::model::{Node, NodeId, Service, ServiceId, Task, TaskId};
 
 use crate::state::change_set::{Proposal, ProposalId, Write};
 use crate::{Object, ObjectId, Tables, Term, View};
@@ -14,8 +17,8 @@ use crate::{Object, ObjectId, Tables, Term, View};
 pub struct Transaction {
     base: View,
     now: SystemTime,
-    /// The base with the writes so far. It is made at the first read after a write, and many transactions never need
-    /// it.
+    /// The base with the writes so far. It is made at the first read after a write, and doubles the cost of each
+    /// write. Transactions that only use `base` and the lookups by id never need it.
     written: OnceCell<Tables>,
     /// The writes in the order in which they came. An object that was created and removed again leaves a gap.
     writes: Vec<Option<Write>>,
@@ -51,6 +54,35 @@ impl Transaction {
     /// Returns the time that the store writes into the objects.
     pub fn now(&self) -> SystemTime {
         self.now
+    }
+
+    /// The tables without this transaction's writes, for reads that they do not affect.
+    pub fn base(&self) -> &Tables {
+        &self.base
+    }
+
+    pub fn get(&self, id: &ObjectId) -> Option<Object> {
+        self.written_object(id).map_or_else(|| self.base.get(id), |object| object.cloned())
+    }
+
+    pub fn task(&self, id: &TaskId) -> Option<&Arc<Task>> {
+        self.written_object(&id.into()).map_or_else(|| self.base.task(id), |object| object?.as_task())
+    }
+
+    pub fn node(&self, id: &NodeId) -> Option<&Arc<Node>> {
+        self.written_object(&id.into()).map_or_else(|| self.base.node(id), |object| object?.as_node())
+    }
+
+    pub fn service(&self, id: &ServiceId) -> Option<&Arc<Service>> {
+        self.written_object(&id.into()).map_or_else(|| self.base.service(id), |object| object?.as_service())
+    }
+
+    /// Returns `None` if the object was not written, and `Some(None)` if it was removed.
+    fn written_object(&self, id: &ObjectId) -> Option<Option<&Object>> {
+        Some(match &self.writes[*self.positions.get(id)?] {
+            Some(Write::Create(object) | Write::Update(object)) => Some(object),
+            Some(Write::Remove { .. }) | None => None,
+        })
     }
 
     /// The object's id must be new. `meta` is written by the store.

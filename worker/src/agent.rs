@@ -57,6 +57,8 @@ pub(crate) struct Agent {
     view: watch::Sender<SessionView>,
     /// Set while there is a session.
     departure: Option<Departure>,
+    /// The time over which the nodes of a large swarm spread their attempts to register.
+    reconnect_window: Duration,
 }
 
 impl Agent {
@@ -69,7 +71,7 @@ impl Agent {
     ) -> Self {
         let managers = ManagerList::new(context.node.node_id.clone(), saved, configured);
         view.send_modify(|view| view.managers = managers.other_addresses());
-        Self { context, managers, view, departure: None }
+        Self { context, managers, view, departure: None, reconnect_window: Duration::ZERO }
     }
 
     /// Runs until `stop`. If `leaves` is cancelled by then, tells the manager that the node has left the swarm.
@@ -90,7 +92,7 @@ impl Agent {
             match self.managers.choose(rand::random()) {
                 Some(manager) => {
                     let error = self.run_session(&manager, &mut pauses).await;
-                    self.departure = None;
+                    let has_registered = self.departure.take().is_some();
                     dismissals = if error.is_dismissal() { dismissals + 1 } else { 0 };
                     if error.is_intended() {
                         tracing::info!(manager, "{error}");
@@ -109,6 +111,10 @@ impl Agent {
                         view.removed = dismissals >= 2 * self.managers.all().len().max(1);
                         view.is_copy |= error.is_copy();
                     });
+                    // Managers are few, and learn of a demotion through their session.
+                    if !has_registered && self.context.local_manager.borrow().is_none() {
+                        tokio::time::sleep(self.reconnect_window.mul_f64(rand::random())).await;
+                    }
                 }
                 None => tracing::warn!("this node does not know the address of any manager"),
             }
@@ -118,7 +124,7 @@ impl Agent {
 
     /// Runs one session and returns why it ended.
     async fn run_session(&mut self, manager: &str, pauses: &mut ExponentialBackoff) -> session::Error {
-        let Self { context, managers, view, departure } = self;
+        let Self { context, managers, view, departure, reconnect_window } = self;
         let local = context.local_manager.borrow().clone().filter(|_| managers.is_local_at(manager));
         let (advertised, dialed) = match &local {
             Some(LocalManager { advertised, local }) => (advertised.as_str(), local.as_str()),
@@ -150,7 +156,7 @@ impl Agent {
             }
         };
         tokio::select! {
-            ended = Box::pin(session.serve(on_message)) => match ended {
+            ended = Box::pin(session.serve(on_message, reconnect_window)) => match ended {
                 Err(error) => error,
                 Ok(never) => match never {},
             },

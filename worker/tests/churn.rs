@@ -181,7 +181,7 @@ impl Member {
 
 fn complete_directory(network: u8, index: u64, endpoints: Vec<Endpoint>) -> WatchResponse {
     let kind = Some(Kind::Complete(NetworkDirectory { endpoints, ..Default::default() }));
-    let update = NetworkUpdate { network_id: format!("net{network}"), index, kind, confirm: false };
+    let update = NetworkUpdate { network_id: format!("net{network}"), index, kind, ..Default::default() };
     WatchResponse { updates: vec![update], moment: None }
 }
 

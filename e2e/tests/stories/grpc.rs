@@ -48,5 +48,5 @@ pub fn channel(credentials: &Credentials, to: &Host) -> Channel {
 pub async fn channel_with(config: Arc<ClientConfig>, to: &Host) -> Result<Channel, dial::Error> {
     let addr = manager_addr(to).to_string();
     let stream = dial::connect(&addr, || config, tls::manager_name()).await?;
-    dial::channel_over(&addr, stream)
+    dial::channel_over(&addr, stream, dial::Pings::On)
 }

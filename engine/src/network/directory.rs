@@ -107,7 +107,13 @@ impl Directory {
     /// The networks that a new stream can continue, with the moments to continue from.
     pub fn known(&self) -> Vec<Known> {
         let known = self.networks.iter().filter_map(|(network, entry)| {
-            Some(Known { network_id: network.to_string(), moment: Some(self.moment_of(entry)?) })
+            let mut moment = self.moment_of(entry)?;
+            // This node may lack the other nodes of the mesh, which a manager of version 0.2 does not expect. For a moment
+            // of an unknown history, every manager sends the whole network, or says that it is gone.
+            if entry.nodes.own().is_some_and(|own| own.network.ingress) {
+                moment.mark = !moment.mark;
+            }
+            Some(Known { network_id: network.to_string(), moment: Some(moment) })
         });
         known.collect()
     }
@@ -332,7 +338,7 @@ mod tests {
     }
 
     fn update(index: u64, kind: Kind) -> NetworkUpdate {
-        NetworkUpdate { network_id: "net".into(), index, kind: Some(kind), confirm: false }
+        NetworkUpdate { network_id: "net".into(), index, kind: Some(kind), ..Default::default() }
     }
 
     fn complete(endpoints: Vec<Endpoint>) -> Kind {

@@ -131,6 +131,6 @@ impl Join {
 
     async fn connect(&self, config: Arc<ClientConfig>) -> Result<Channel, Error> {
         let stream = dial::connect(&self.addr, || config, tls::manager_name()).await?;
-        Ok(dial::channel_over(&self.addr, stream)?)
+        Ok(dial::channel_over(&self.addr, stream, dial::Pings::On)?)
     }
 }

@@ -61,6 +61,13 @@ pub fn explain(status: &tonic::Status) -> String {
     status.source().map_or_else(|| status.message().to_owned(), |cause| root_cause(cause).to_string())
 }
 
+/// Whether a channel pings a silent manager, to notice that it hangs.
+#[derive(Clone, Copy, Debug)]
+pub enum Pings {
+    On,
+    Off,
+}
+
 #[derive(Clone, Debug)]
 pub struct Dialer {
     credentials: Credentials,
@@ -76,6 +83,10 @@ impl Dialer {
     /// The channel connects at the first call, and again after the connection was lost, each time with the present
     /// credentials. A call that cannot connect fails, and [`reason`] returns the cause.
     pub fn channel(&self, addr: &str) -> Channel {
+        self.channel_with(addr, Pings::On)
+    }
+
+    fn channel_with(&self, addr: &str, pings: Pings) -> Channel {
         let (dialer, target) = (self.clone(), addr.to_owned());
         let connector = Connector::new(move || {
             let (dialer, addr) = (dialer.clone(), target.clone());
@@ -86,13 +97,17 @@ impl Dialer {
         });
         // The connector refuses an invalid address, so that the first call returns the reason.
         let uri = uri(addr).unwrap_or_else(|_| Uri::from_static("http://unusable.invalid"));
-        connector.connect_lazily(&endpoint(uri))
+        connector.connect_lazily(&endpoint(uri, pings))
     }
 }
 
 impl Dial for Dialer {
     fn channel(&self, addr: &str) -> Channel {
         Self::channel(self, addr)
+    }
+
+    fn channel_without_pings(&self, addr: &str) -> Channel {
+        self.channel_with(addr, Pings::Off)
     }
 }
 
@@ -138,13 +153,13 @@ pub(crate) fn certificate_error(error: &io::Error) -> Option<String> {
 }
 
 /// Returns a channel over an existing connection, and ends with it.
-pub fn channel_over(addr: &str, stream: TlsStream<TcpStream>) -> Result<Channel, Error> {
+pub fn channel_over(addr: &str, stream: TlsStream<TcpStream>, pings: Pings) -> Result<Channel, Error> {
     let mut stream = Some(stream);
     let connector = Connector::new(move || {
         let stream = stream.take().ok_or_else(|| io::Error::from(io::ErrorKind::ConnectionAborted));
         async move { stream.map(CoalescingWriter::new) }
     });
-    Ok(connector.connect_lazily(&endpoint(uri(addr)?)))
+    Ok(connector.connect_lazily(&endpoint(uri(addr)?, pings)))
 }
 
 /// The scheme is http, since the connector adds TLS.
@@ -157,13 +172,17 @@ fn uri(addr: &str) -> Result<Uri, Error> {
     Uri::try_from(format!("http://{addr}")).map_err(|_| unusable())
 }
 
-fn endpoint(uri: Uri) -> Endpoint {
-    Endpoint::from(uri)
-        .http2_keep_alive_interval(PING_INTERVAL)
-        .keep_alive_timeout(PING_TIMEOUT)
-        .keep_alive_while_idle(true)
+fn endpoint(uri: Uri, pings: Pings) -> Endpoint {
+    let endpoint = Endpoint::from(uri)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .max_frame_size(MAX_FRAME_BYTES)
+        .max_frame_size(MAX_FRAME_BYTES);
+    match pings {
+        Pings::On => endpoint
+            .http2_keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(PING_TIMEOUT)
+            .keep_alive_while_idle(true),
+        Pings::Off => endpoint,
+    }
 }
 
 async fn open(addr: &str) -> Result<TcpStream, Error> {

@@ -5,6 +5,9 @@
 //! of the address with the most is aborted: a handshake takes milliseconds, so the oldest one is probably of a client
 //! that sends nothing. The same rule applies to connections of clients without a certificate. Connections of nodes with
 //! a valid certificate do not count for either limit.
+//!
+//! If the handshakes come from many addresses, the swarm is probably reconnecting. Newcomers then wait in the kernel's queue,
+//! so that the handshakes in progress can finish.
 
 mod fair_queue;
 mod lease;
@@ -39,6 +42,8 @@ pub use node_connections::NodeConnections;
 /// The pause after an error, such as a lack of file descriptors or memory. Accepting again at once would only waste
 /// CPU time.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// While the handshakes of many machines fill all places, a newcomer displaces one only if none has ended for this long.
+const CROWDED_PAUSE: Duration = Duration::from_millis(10);
 /// The shortest time between two warnings about refused certificates.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -120,6 +125,7 @@ struct FailedHandshake {
 impl Acceptor {
     async fn next(&mut self) -> Io {
         loop {
+            let is_crowded = self.order.is_crowded();
             tokio::select! {
                 Some(ended) = self.handshakes.join_next() => match ended {
                     Ok(Ok(mut io)) => {
@@ -133,7 +139,7 @@ impl Acceptor {
                     Ok(Err(error)) => self.note(&error),
                     Err(error) => tracing::debug!(%error, "gave up a handshake"),
                 },
-                accepted = self.listener.accept() => match accepted {
+                accepted = accept(&self.listener, is_crowded) => match accepted {
                     Ok((stream, remote)) => self.begin(stream, remote),
                     Err(error) => pause(&error).await,
                 },
@@ -176,6 +182,13 @@ impl MayEnd for AbortHandle {
     fn has_ended(&self) -> bool {
         self.is_finished()
     }
+}
+
+async fn accept(listener: &TcpListener, is_crowded: bool) -> io::Result<(TcpStream, SocketAddr)> {
+    if is_crowded {
+        tokio::time::sleep(CROWDED_PAUSE).await;
+    }
+    listener.accept().await
 }
 
 async fn perform_handshake(acceptor: TlsAcceptor, stream: TcpStream, remote: SocketAddr) -> io::Result<Io> {

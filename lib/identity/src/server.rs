@@ -20,8 +20,8 @@ use crate::listener::{self, Io, Limits, NodeConnections};
 use crate::socket::CONNECTION_WINDOW_BYTES;
 
 /// The server pings a silent peer after the interval, and closes the connection if there is no answer within the
-/// timeout.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
+/// timeout. Even in a swarm of 10,000 nodes, a node's next heartbeat comes before the ping is due.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(11);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of concurrent requests on one connection.
 const MAX_STREAMS: u32 = 4096;

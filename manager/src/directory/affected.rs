@@ -7,7 +7,7 @@ use proto::model::{
 };
 use raft_store::{Change, Commit, Object, Tables};
 
-use super::entry::{is_leaving, is_ready, is_starting};
+use super::entry::{Scope, is_leaving, is_ready, is_starting};
 use super::handover::Recipients;
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -29,16 +29,22 @@ pub struct Entries {
 }
 
 impl Entries {
-    /// Adds the changes that affect the node. Returns whether there are any.
-    pub fn merge(&mut self, other: &Self, node: &NodeId) -> bool {
-        self.tasks.extend(other.tasks.iter().cloned());
+    /// Adds the changes within the node's scope. Returns whether the node needs an update.
+    pub fn merge(&mut self, other: &Self, node: &NodeId, scope: Scope) -> bool {
+        if scope.has_endpoints {
+            self.tasks.extend(other.tasks.iter().cloned());
+        }
         self.services.extend(other.services.iter().cloned());
-        self.nodes.extend(other.nodes.iter().cloned());
+        if scope.has_other_nodes {
+            self.nodes.extend(other.nodes.iter().cloned());
+        } else {
+            self.nodes.extend(other.nodes.get(node).cloned());
+        }
         let encryption = other.encryption.has(node);
         if encryption {
             self.encryption = Recipients::All;
         }
-        encryption || !other.tasks.is_empty() || !other.services.is_empty() || !other.nodes.is_empty()
+        encryption || !other.tasks.is_empty() || !other.services.is_empty() || !self.nodes.is_empty()
     }
 }
 
@@ -132,7 +138,7 @@ impl AffectedEntries {
             let entries = self.networks.entry(attachment.network.clone()).or_default();
             entries.tasks.insert(task.id.clone());
         }
-        self.nodes.extend(task.node.clone());
+        self.nodes.extend(task.node.clone().filter(|_| !task.attachments.is_empty()));
     }
 
     fn add_service(&mut self, service: &Service, tables: &Tables) {

@@ -47,7 +47,7 @@ impl Confirmations {
             let known = known.entry(network.clone()).or_default();
             *known = (*known).max(*index);
         }
-        if confirmed.len() > tables.nodes().count() + MAX_REMOVED_NODES {
+        if confirmed.len() > tables.nodes().len() + MAX_REMOVED_NODES {
             confirmed.retain(|node, _| tables.node(node).is_some());
         }
         for node in news.keys().map(|(node, _)| node).collect::<BTreeSet<_>>() {

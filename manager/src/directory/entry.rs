@@ -16,21 +16,51 @@ use raft_store::Tables;
 
 use super::handover;
 
-/// Returns all entries of a network, for the node `recipient`.
-pub fn complete(tables: &Tables, network: &NetworkId, recipient: &NodeId) -> NetworkDirectory {
-    let endpoints = tables.tasks_by_network(network).filter_map(|task| endpoint(tables, network, task));
-    let containers = tables.containers_by_network(network);
-    let endpoints =
-        endpoints.chain(containers.filter_map(|(node, container)| container_endpoint(node, container)));
+/// The parts of a network's directory that are built for one node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Scope {
+    /// False if the node gets the endpoints from the network's feed.
+    pub has_endpoints: bool,
+    pub has_other_nodes: bool,
+}
+
+impl Scope {
+    pub const ALL: Self = Self { has_endpoints: true, has_other_nodes: true };
+
+    /// The scope of a node with the capability for the compact directory. Only the replies of tasks go to other nodes of the
+    /// mesh, so a node without such a task need not know them.
+    pub fn compact(tables: &Tables, network: &NetworkId, node: &NodeId) -> Self {
+        let has_task = tables.placed_tasks(network, node).next().is_some();
+        Self { has_endpoints: false, has_other_nodes: has_task || !Self::varies(tables, network) }
+    }
+
+    /// Returns whether the compact scope depends on the node's tasks.
+    pub fn varies(tables: &Tables, network: &NetworkId) -> bool {
+        tables.ingress_network().is_some_and(|ingress| ingress.id == *network && !ingress.is_encrypted())
+    }
+}
+
+/// Returns all entries of a network that are within the scope of the node `recipient`.
+pub fn complete(tables: &Tables, network: &NetworkId, recipient: &NodeId, scope: Scope) -> NetworkDirectory {
+    let nodes = match scope.has_other_nodes {
+        true => Vec::from_iter(tables.attached_nodes(network)),
+        false => Vec::from_iter(tables.node(recipient)),
+    };
     let virtual_ips = tables.services_by_network(network).filter_map(|service| virtual_ip(network, service));
     NetworkDirectory {
-        endpoints: endpoints.collect(),
+        endpoints: if scope.has_endpoints { endpoints(tables, network).collect() } else { Vec::new() },
         virtual_ips: virtual_ips.collect(),
         encryption: encryption(tables, network, recipient),
-        nodes: tables.attached_nodes(network).filter_map(|node| node_endpoint(network, node)).collect(),
+        nodes: nodes.into_iter().filter_map(|node| node_endpoint(network, node)).collect(),
         network: attached_network(tables, network, recipient),
         ports: tables.services_by_network(network).filter_map(|service| ports(network, service)).collect(),
     }
+}
+
+pub fn endpoints<'a>(tables: &'a Tables, network: &'a NetworkId) -> impl Iterator<Item = Endpoint> {
+    let tasks = tables.tasks_by_network(network).filter_map(|task| endpoint(tables, network, task));
+    let containers = tables.containers_by_network(network);
+    tasks.chain(containers.filter_map(|(node, container)| container_endpoint(node, container)))
 }
 
 /// Returns the network itself, if the recipient is attached to it.
@@ -196,6 +226,11 @@ pub fn is_starting(task: &Task) -> bool {
 /// Returns whether the task runs, but will stop as soon as no node sends it new connections.
 pub fn is_leaving(task: &Task) -> bool {
     task.status.state == TaskState::Running && is_ending(task)
+}
+
+/// Returns whether the endpoint's task waits until the nodes have confirmed this version of the endpoint.
+pub fn is_awaited(tables: &Tables, endpoint: &Endpoint) -> bool {
+    !endpoint.ready && tables.task(&endpoint.task_id.as_str().into()).is_some_and(|task| is_leaving(task))
 }
 
 /// Returns whether the node will stop the task, because of its desired state or because it is unhealthy.

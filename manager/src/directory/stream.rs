@@ -1,26 +1,37 @@
-//! Keeps track of what one node was sent, and works out its next updates.
+//! Keeps track of what one node was sent, and decides on its next updates.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto::model::{NetworkId, NodeId};
-use proto::network::network_update::Kind;
-use proto::network::{Gone, Moment, NetworkDifference, NetworkUpdate};
+use proto::network::Moment;
 use raft_store::{Commit, Tables};
 
 use super::affected::{AffectedEntries, Entries};
-use super::recent_changes::RecentChanges;
-use super::{entry, members};
+use super::entry::Scope;
+use super::feed::{Feed, Position};
+use super::members;
+use super::shared::Shared;
+use super::update::{Content, PendingUpdate};
 use crate::fanout::PendingChanges;
 
 /// The networks that a node was sent on one stream, and their changes since.
 #[derive(Debug)]
 pub struct SentNetworks {
     node: NodeId,
-    /// The networks that were sent, with the entries that may have changed since.
-    networks: BTreeMap<NetworkId, Entries>,
-    /// The networks that the node has from earlier streams, until this stream has sent something about them.
-    earlier: BTreeMap<NetworkId, Moment>,
+    /// The node has the capability for the compact directory.
+    is_compact: bool,
+    networks: BTreeMap<NetworkId, SentNetwork>,
+    /// The networks that the node has from earlier streams, until this stream has sent its first response.
+    earlier: Option<BTreeMap<NetworkId, Moment>>,
     needed: NeededNetworks,
+}
+
+#[derive(Debug)]
+struct SentNetwork {
+    scope: Scope,
+    /// The entries within the scope that may have changed.
+    changed: Entries,
+    position: Position,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,155 +43,134 @@ enum NeededNetworks {
     Unknown,
 }
 
-/// The next updates of a stream, without the content of their entries.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct PendingUpdates {
-    /// Networks that the node does not need any more.
-    gone: Vec<NetworkId>,
-    complete: Vec<NetworkId>,
-    /// Networks that the node has from an earlier stream: the changes since, and the index from which they follow.
-    resumed: Vec<(NetworkId, Entries, u64)>,
-    changed: Vec<(NetworkId, Entries)>,
-}
-
 impl SentNetworks {
     /// `earlier` has the networks that the node was sent on earlier streams.
-    pub fn new(node: NodeId, earlier: BTreeMap<NetworkId, Moment>) -> Self {
-        Self { node, networks: BTreeMap::new(), earlier, needed: NeededNetworks::Changed }
+    pub fn new(node: NodeId, is_compact: bool, earlier: BTreeMap<NetworkId, Moment>) -> Self {
+        Self {
+            node,
+            is_compact,
+            networks: BTreeMap::new(),
+            earlier: Some(earlier),
+            needed: NeededNetworks::Changed,
+        }
     }
 
     /// Takes the next updates. The caller must send them.
-    pub fn take_pending(&mut self, tables: &Tables, recent: &RecentChanges) -> PendingUpdates {
-        let mut pending = PendingUpdates::default();
-        let needed = std::mem::replace(&mut self.needed, NeededNetworks::Unchanged);
-        if needed != NeededNetworks::Unchanged {
-            self.add_needed_networks(tables, needed == NeededNetworks::Unknown, recent, &mut pending);
+    pub fn take_pending(&mut self, tables: &Tables, shared: &mut Shared) -> Vec<PendingUpdate> {
+        let mut updates = match std::mem::replace(&mut self.needed, NeededNetworks::Unchanged) {
+            NeededNetworks::Unchanged => Vec::new(),
+            needed => self.change_networks(tables, needed == NeededNetworks::Unknown, shared),
+        };
+        for (network, sent) in &mut self.networks {
+            updates.extend(sent.take_changes(
+                tables,
+                network,
+                shared.feed(network).filter(|_| self.is_compact),
+            ));
         }
-        for (network, entries) in &mut self.networks {
-            if *entries != Entries::default() {
-                pending.changed.push((network.clone(), std::mem::take(entries)));
-            }
-        }
-        pending
+        updates
     }
 
-    fn add_needed_networks(
+    /// Ends the networks that the node no longer needs, and begins the new ones. With `again`, it begins all of them.
+    fn change_networks(&mut self, tables: &Tables, again: bool, shared: &mut Shared) -> Vec<PendingUpdate> {
+        let needed = members::networks(tables, &self.node);
+        let known = self.networks.keys().chain(self.earlier.iter().flat_map(BTreeMap::keys));
+        let gone = known.filter(|network| !needed.contains(*network)).cloned();
+        let mut updates = Vec::from_iter(gone.map(|network| PendingUpdate {
+            network,
+            content: Content::Gone,
+            batches: Vec::new(),
+        }));
+        for (network, _) in self.networks.extract_if(.., |network, _| !needed.contains(network)) {
+            shared.remove_reader(&network, &self.node);
+        }
+        for network in needed {
+            let scope =
+                if self.is_compact { Scope::compact(tables, &network, &self.node) } else { Scope::ALL };
+            match self.networks.get(&network) {
+                Some(sent) if sent.scope == scope && !again => continue,
+                Some(_) => {}
+                None => shared.add_reader(&network, &self.node),
+            }
+            updates.push(self.begin(tables, network, scope, shared));
+        }
+        self.earlier = None;
+        updates
+    }
+
+    fn begin(
         &mut self,
         tables: &Tables,
-        again: bool,
-        recent: &RecentChanges,
-        pending: &mut PendingUpdates,
-    ) {
-        let needed = members::networks(tables, &self.node);
-        let gone = self.networks.extract_if(.., |network, _| !needed.contains(network));
-        pending.gone = gone.map(|(network, _)| network).collect();
-        let mut earlier = std::mem::take(&mut self.earlier);
-        for network in needed {
-            if !again && self.networks.contains_key(&network) {
-                continue;
+        network: NetworkId,
+        scope: Scope,
+        shared: &mut Shared,
+    ) -> PendingUpdate {
+        let resumed = self.resume(tables, &network, shared);
+        // The node's last manager may have sent it commits that the feed has not noted yet.
+        let may_be_ahead = self.earlier.is_some() && shared.recent.now().mark != tables.moment().mark;
+        let (mut batches, mut position) = (Vec::new(), 0);
+        if let Some(feed) = shared.feed(&network).filter(|_| self.is_compact) {
+            match resumed {
+                Some(_) => feed.skip_to_end(tables),
+                None if may_be_ahead => batches = feed.read_all_anew(tables),
+                None => batches = feed.read_all(tables),
             }
-            self.networks.insert(network.clone(), Entries::default());
-            match earlier.remove(&network).and_then(|then| Some((recent.since(&network, &then)?, then))) {
-                Some((entries, then)) => pending.resumed.push((network, entries, then.index)),
-                None => pending.complete.push(network),
+            position = feed.end();
+        }
+        self.networks.insert(network.clone(), SentNetwork { scope, changed: Entries::default(), position });
+        PendingUpdate { network, content: resumed.unwrap_or(Content::Complete(scope)), batches }
+    }
+
+    /// Returns the changes since the node's earlier stream, if they are known.
+    fn resume(&self, tables: &Tables, network: &NetworkId, shared: &Shared) -> Option<Content> {
+        if self.is_compact && Scope::varies(tables, network) {
+            return None;
+        }
+        let then = self.earlier.as_ref()?.get(network)?;
+        Some(Content::Resumed { changed: shared.recent.since(network, then)?, since: then.index })
+    }
+}
+
+impl SentNetwork {
+    fn take_changes(
+        &mut self,
+        tables: &Tables,
+        network: &NetworkId,
+        feed: Option<&mut Feed>,
+    ) -> Option<PendingUpdate> {
+        let has_changed = self.changed != Entries::default();
+        let mut content = Content::Changed(std::mem::take(&mut self.changed));
+        let mut batches = Vec::new();
+        if let Some(feed) = feed {
+            match feed.read_from(tables, self.position) {
+                Some(later) => batches = later,
+                None => (content, batches) = (Content::Complete(self.scope), feed.read_all(tables)),
             }
+            self.position = feed.end();
         }
-        pending.gone.extend(earlier.into_keys());
+        (has_changed || !batches.is_empty()).then(|| PendingUpdate {
+            network: network.clone(),
+            content,
+            batches,
+        })
     }
-}
-
-impl PendingUpdates {
-    /// Returns the updates with their content, for the node of the stream.
-    pub fn updates(&self, tables: &Tables, node: &NodeId) -> Vec<NetworkUpdate> {
-        let update = |network: &NetworkId, kind| NetworkUpdate {
-            network_id: network.to_string(),
-            index: tables.index(),
-            confirm: is_awaited(tables, &kind),
-            kind: Some(kind),
-        };
-        let gone = self.gone.iter().map(|network| update(network, Kind::Gone(Gone {})));
-        let complete = self.complete.iter();
-        let complete =
-            complete.map(|network| update(network, Kind::Complete(entry::complete(tables, network, node))));
-        let changed = self.changed.iter().map(|(network, entries)| {
-            update(network, Kind::Difference(difference(tables, network, entries, node)))
-        });
-        let resumed = self.resumed.iter().map(|(network, entries, since)| {
-            let difference =
-                NetworkDifference { since: *since, ..difference(tables, network, entries, node) };
-            let resumed = update(network, Kind::Difference(difference));
-            // This manager does not know whether the node has confirmed the earlier updates.
-            NetworkUpdate { confirm: resumed.confirm || has_leaving_task(tables, network), ..resumed }
-        });
-        gone.chain(complete).chain(resumed).chain(changed).collect()
-    }
-}
-
-/// Returns whether a task waits until nodes have confirmed this update.
-fn is_awaited(tables: &Tables, kind: &Kind) -> bool {
-    let endpoints = match kind {
-        Kind::Complete(all) => &all.endpoints,
-        Kind::Difference(difference) => &difference.set_endpoints,
-        Kind::Gone(_) => return false,
-    };
-    let mut tasks = endpoints.iter().filter(|endpoint| !endpoint.ready);
-    tasks.any(|endpoint| {
-        tables.task(&endpoint.task_id.as_str().into()).is_some_and(|task| entry::is_leaving(task))
-    })
-}
-
-/// Returns whether a task on the network waits until nodes have confirmed that they do not connect to it any more.
-fn has_leaving_task(tables: &Tables, network: &NetworkId) -> bool {
-    tables.tasks_by_network(network).any(|task| entry::is_leaving(task))
-}
-
-fn difference(tables: &Tables, network: &NetworkId, entries: &Entries, node: &NodeId) -> NetworkDifference {
-    let mut difference = NetworkDifference::default();
-    for task in &entries.tasks {
-        match entry::endpoint_of(tables, network, task) {
-            Some(endpoint) => difference.set_endpoints.push(endpoint),
-            None => difference.removed_endpoints.push(task.to_string()),
-        }
-    }
-    for service in &entries.services {
-        match entry::virtual_ip_of(tables, network, service) {
-            Some(vip) => difference.set_virtual_ips.push(vip),
-            None => difference.removed_virtual_ips.push(service.to_string()),
-        }
-        if tables.ingress_network().is_some_and(|ingress| ingress.id == *network) {
-            match tables.service(service).and_then(|service| entry::ports(network, service)) {
-                Some(ports) => difference.set_ports.push(ports),
-                None => difference.removed_ports.push(service.to_string()),
-            }
-        }
-    }
-    for id in &entries.nodes {
-        match tables.node(id).and_then(|node| entry::node_endpoint(network, node)) {
-            Some(endpoint) => difference.set_nodes.push(endpoint),
-            None => difference.removed_nodes.push(id.to_string()),
-        }
-    }
-    if entries.nodes.contains(node) {
-        difference.network = entry::attached_network(tables, network, node);
-    }
-    if entries.encryption.has(node) {
-        difference.encryption = entry::encryption(tables, network, node);
-    }
-    difference
 }
 
 impl PendingChanges for SentNetworks {
     type Affected = AffectedEntries;
-    type History = RecentChanges;
+    type History = Shared;
 
     fn affected(commit: &Commit) -> Option<AffectedEntries> {
         let affected = AffectedEntries::by(commit);
         (!affected.is_empty()).then_some(affected)
     }
 
-    /// Only the streams know which networks they have sent.
-    fn nodes(_: &AffectedEntries) -> Option<impl Iterator<Item = &NodeId>> {
-        None::<std::iter::Empty<&NodeId>>
+    fn nodes<'a>(
+        affected: &'a AffectedEntries,
+        shared: &'a Shared,
+    ) -> Option<impl Iterator<Item = &'a NodeId>> {
+        let readers = affected.networks.keys().flat_map(|network| shared.readers(network));
+        Some(BTreeSet::from_iter(readers.chain(&affected.nodes)).into_iter())
     }
 
     fn note(&mut self, node: &NodeId, affected: &AffectedEntries) -> bool {
@@ -189,8 +179,8 @@ impl PendingChanges for SentNetworks {
             self.needed = NeededNetworks::Changed;
         }
         for (network, entries) in &affected.networks {
-            if let Some(known) = self.networks.get_mut(network) {
-                is_affected |= known.merge(entries, node);
+            if let Some(sent) = self.networks.get_mut(network) {
+                is_affected |= sent.changed.merge(entries, node, sent.scope);
             }
         }
         is_affected
@@ -198,5 +188,11 @@ impl PendingChanges for SentNetworks {
 
     fn resync(&mut self) {
         self.needed = NeededNetworks::Unknown;
+    }
+
+    fn close(&mut self, shared: &mut Shared) {
+        std::mem::take(&mut self.networks)
+            .keys()
+            .for_each(|network| shared.remove_reader(network, &self.node));
     }
 }

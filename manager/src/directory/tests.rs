@@ -1,9 +1,11 @@
 //! A node receives the directory of its own networks only. `differences` tests that updates add up to the directory.
 
 mod differences;
+mod feeds;
 
 use std::collections::BTreeMap;
 
+use endpoint_batch::StreamDecoder;
 use proto::model::{
     ContainerStatus, ENCRYPTED, Health, HealthState, Keyring, KeyringId, Network, NetworkId, NetworkKey,
     NodeState, Sensitive, TaskState,
@@ -14,8 +16,9 @@ use proto::network::{
 };
 use raft_store::{Store, Tables};
 
+use super::entry::Scope;
 use super::rate_limit::RateLimit;
-use super::recent_changes::RecentChanges;
+use super::shared::Shared;
 use super::stream::SentNetworks;
 use super::{entry, members, report};
 use crate::fanout::{History, PendingChanges};
@@ -79,17 +82,18 @@ fn as_maps(all: NetworkDirectory) -> Entries {
 fn complete_directory(tables: &Tables, node: u8) -> ReceivedDirectory {
     let mut directory = ReceivedDirectory::default();
     for id in members::networks(tables, &node_id(node)) {
-        directory.replace(id.to_string(), entry::complete(tables, &id, &node_id(node)));
+        directory.replace(id.to_string(), entry::complete(tables, &id, &node_id(node), Scope::ALL));
     }
     directory
 }
 
-/// The stream of updates to a node.
+/// The stream of updates to a node. Nodes with odd numbers get the compact directory.
 struct Follower {
     number: u8,
     sent: SentNetworks,
-    /// The recent changes that its manager has recorded.
-    recent: RecentChanges,
+    decoder: StreamDecoder,
+    /// The state of its manager.
+    shared: Shared,
     /// The moment of the last response.
     moment: Moment,
     watch: raft_store::Watch,
@@ -100,14 +104,15 @@ struct Follower {
 
 impl Follower {
     fn new(store: &Store, number: u8) -> Self {
-        let sent = SentNetworks::new(node_id(number), BTreeMap::new());
-        let mut recent = RecentChanges::default();
-        recent.restart(&store.view());
-        let moment = recent.now();
+        let sent = SentNetworks::new(node_id(number), number % 2 == 1, BTreeMap::new());
+        let mut shared = Shared::default();
+        shared.restart(&store.view());
+        let moment = shared.recent.now();
         Self {
             number,
             sent,
-            recent,
+            decoder: StreamDecoder::default(),
+            shared,
             moment,
             watch: store.watch(),
             received: ReceivedDirectory::default(),
@@ -116,14 +121,11 @@ impl Follower {
     }
 
     /// Connects the node to a manager with these recent changes, which `watch` continues. Returns its first updates.
-    fn move_to(
-        &mut self,
-        store: &Store,
-        (recent, watch): (RecentChanges, raft_store::Watch),
-    ) -> Vec<NetworkUpdate> {
+    fn move_to(&mut self, store: &Store, (shared, watch): (Shared, raft_store::Watch)) -> Vec<NetworkUpdate> {
         let known = self.received.0.keys().map(|id| (NetworkId::from(id.as_str()), self.moment)).collect();
-        self.sent = SentNetworks::new(node_id(self.number), known);
-        (self.recent, self.watch) = (recent, watch);
+        self.sent = SentNetworks::new(node_id(self.number), self.number % 2 == 1, known);
+        self.decoder = StreamDecoder::default();
+        (self.shared, self.watch) = (shared, watch);
         self.receive_commits();
         self.send_updates(store)
     }
@@ -131,7 +133,7 @@ impl Follower {
     fn receive_commits(&mut self) {
         while let Some(commit) = self.watch.try_next().unwrap() {
             let affected = SentNetworks::affected(&commit);
-            self.recent.record(&commit, affected.as_ref());
+            self.shared.record(&commit, affected.as_ref());
             if let Some(affected) = affected {
                 self.sent.note(&node_id(self.number), &affected);
             }
@@ -140,10 +142,12 @@ impl Follower {
 
     fn send_updates(&mut self, store: &Store) -> Vec<NetworkUpdate> {
         let view = store.view();
-        let updates = self.sent.take_pending(&view, &self.recent).updates(&view, &node_id(self.number));
+        let pending = self.sent.take_pending(&view, &mut self.shared).into_iter();
+        let mut updates = Vec::from_iter(pending.map(|update| update.build(&view, &node_id(self.number))));
+        updates.iter_mut().for_each(|update| self.decoder.expand(update).unwrap());
         assert!(updates.iter().all(|update| update.index == view.index()));
         if !updates.is_empty() {
-            self.moment = self.recent.now();
+            self.moment = self.shared.recent.now();
         }
         self.must_confirm = updates.iter().any(|update| update.confirm);
         self.received.apply(updates.clone());
@@ -170,14 +174,14 @@ impl Manager {
         Self { begun: watch.view.clone(), commits: Vec::new(), watch }
     }
 
-    fn recent_changes(&mut self, store: &Store) -> (RecentChanges, raft_store::Watch) {
+    fn recent_changes(&mut self, store: &Store) -> (Shared, raft_store::Watch) {
         while let Some(commit) = self.watch.try_next().unwrap() {
             self.commits.push(commit);
         }
-        let mut recent = RecentChanges::default();
-        recent.restart(&self.begun);
-        self.commits.iter().for_each(|commit| recent.record(commit, SentNetworks::affected(commit).as_ref()));
-        (recent, store.watch())
+        let mut shared = Shared::default();
+        shared.restart(&self.begun);
+        self.commits.iter().for_each(|commit| shared.record(commit, SentNetworks::affected(commit).as_ref()));
+        (shared, store.watch())
     }
 }
 
@@ -331,6 +335,7 @@ async fn after_missed_commits_everything_is_sent_again() {
     // The stream misses this commit.
     put(&store, [in_state(task(2, &service(1, &[1]), 2, &[1]), TaskState::Failed)]).await;
     follower.watch = store.watch();
+    follower.shared.restart(&store.view());
     follower.sent.resync();
     follower.catch_up(&store);
     assert_eq!(follower.received, complete_directory(&store.view(), 1));
@@ -361,17 +366,17 @@ async fn a_node_that_reconnects_is_sent_the_changes_or_everything() {
     let Moment { index, mark } = follower.moment;
     let late = Manager::new(&store).recent_changes(&store).0;
     put(&store, [node(3)]).await;
-    let recent = other.recent_changes(&store).0;
-    for (moment, recent, resumes) in [
-        (known(index, mark), &recent, true),
-        (known(index, mark ^ 1), &recent, false),
-        (known(index + 1000, mark), &recent, false),
-        (known(index, mark), &late, true),
-        (known(index - 1, mark), &late, false),
+    let mut managers = [other.recent_changes(&store).0, late];
+    for (moment, manager, resumes) in [
+        (known(index, mark), 0, true),
+        (known(index, mark ^ 1), 0, false),
+        (known(index + 1000, mark), 0, false),
+        (known(index, mark), 1, true),
+        (known(index - 1, mark), 1, false),
     ] {
-        let updates = SentNetworks::new(node_id(1), moment.clone()).take_pending(&store.view(), recent);
-        let updates = updates.updates(&store.view(), &node_id(1));
-        let differs = matches!(updates[..], [NetworkUpdate { kind: Some(Kind::Difference(_)), .. }]);
+        let mut sent = SentNetworks::new(node_id(1), true, moment.clone());
+        let [update] = sent.take_pending(&store.view(), &mut managers[manager]).try_into().unwrap();
+        let differs = matches!(update.build(&store.view(), &node_id(1)).kind, Some(Kind::Difference(_)));
         assert_eq!(differs, resumes, "{moment:?}");
     }
 }

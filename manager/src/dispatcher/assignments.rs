@@ -185,7 +185,10 @@ impl PendingChanges for ChangedTasks {
         (!affected.0.is_empty()).then_some(affected)
     }
 
-    fn nodes(affected: &AffectedTasks) -> Option<impl Iterator<Item = &NodeId>> {
+    fn nodes<'a>(
+        affected: &'a AffectedTasks,
+        _: &'a Self::History,
+    ) -> Option<impl Iterator<Item = &'a NodeId>> {
         Some(affected.0.keys())
     }
 

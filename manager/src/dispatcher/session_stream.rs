@@ -46,6 +46,7 @@ pub fn messages(
                     return;
                 }
             };
+            drop(view);
             if last.as_ref() != Some(&message) {
                 last = Some(message.clone());
                 yield Ok(message);
@@ -112,7 +113,10 @@ impl PendingChanges for NodeChanged {
         (affected.all || !affected.nodes.is_empty()).then_some(affected)
     }
 
-    fn nodes(affected: &AffectedNodes) -> Option<impl Iterator<Item = &NodeId>> {
+    fn nodes<'a>(
+        affected: &'a AffectedNodes,
+        _: &'a Self::History,
+    ) -> Option<impl Iterator<Item = &'a NodeId>> {
         (!affected.all).then(|| affected.nodes.iter())
     }
 

@@ -5,6 +5,8 @@
 //!
 //! Invariant: reports of one node are written in the order in which they came, and a call returns after its commit.
 
+use std::time::Duration;
+
 use proto::convert::{Error as Malformed, Within};
 use proto::model::{NodeId, Task, TaskId, TaskState, TaskStatus};
 use proto::wire::update_task_status_request::TaskStatusUpdate;
@@ -14,12 +16,15 @@ use tonic::Status;
 
 use super::usage;
 use crate::error::{Error, status};
+use crate::throttle::Throttle;
 use crate::validate::limits;
 
 /// The number of reports that may wait. Further callers wait for room.
 const MAX_QUEUED: usize = 1024;
 /// The largest number of reports that are written together.
 const MAX_BATCH: usize = 256;
+/// The time between two commits under load. Each one wakes the control loops, which then commit too.
+const COMMIT_INTERVAL: Duration = Duration::from_millis(25);
 
 /// The longest message or error, in bytes. This and the following limits bound the size of a status in the store.
 const MAX_TEXT_BYTES: usize = 4096;
@@ -103,7 +108,7 @@ impl Reports {
 impl Writer {
     /// Runs until every `Reports` was dropped. May be dropped itself at any time.
     pub async fn run(mut self) {
-        let mut batch = Vec::new();
+        let (mut batch, throttle) = (Vec::new(), Throttle::new(COMMIT_INTERVAL));
         while self.reports.recv_many(&mut batch, MAX_BATCH).await > 0 {
             let updates =
                 batch.iter().flat_map(|report| report.updates.iter().map(|update| (&report.node, update)));
@@ -115,6 +120,7 @@ impl Writer {
                 // An error means that the caller has gone. Its reports are written all the same.
                 let _ = report.written.send(result.clone());
             }
+            throttle.wait_for_turn().await;
         }
     }
 

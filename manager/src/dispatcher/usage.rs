@@ -159,7 +159,7 @@ pub fn record_created_volumes(tx: &mut Transaction, task: &Task, state: TaskStat
     if !(TaskState::Ready..=TaskState::Complete).contains(&state) || task.status.state.is_terminal() {
         return;
     }
-    for name in volume_affinity::mounted(tx, task) {
+    for name in volume_affinity::mounted(tx.base(), task) {
         let is_new =
             |placed: &&Arc<VolumePlacement>| Some(&placed.node) == task.node.as_ref() && !placed.is_created;
         if let Some(placed) = tx.volume_placement(&name).filter(is_new) {

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::allocator::Allocator;
 use super::keymanager::KeyManager;
-use super::orchestrator::{Orchestrator, Reaper};
+use super::orchestrator::{IncrementalOrchestrator, Reaper};
 use super::scheduler::Scheduler;
 use super::secret_reaper::DataReaper;
 use crate::ca::rotation::Rotation;
@@ -46,7 +46,9 @@ impl ControlLoop {
 /// The loops that need nothing but the store, in the order of a task's life.
 pub fn control_loops() -> Vec<ControlLoop> {
     vec![
-        ControlLoop::new("orchestrator", |context| reconcile::run(context, Orchestrator)),
+        ControlLoop::new("orchestrator", |context| {
+            reconcile::run(context, IncrementalOrchestrator::default())
+        }),
         ControlLoop::new("allocator", |context| reconcile::run(context, Allocator)),
         ControlLoop::new("key manager", |context| {
             let key_manager = KeyManager::new(context.clock.now());

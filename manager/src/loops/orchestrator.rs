@@ -15,6 +15,7 @@ mod convergence;
 mod dependencies;
 mod eviction;
 mod global;
+mod incremental;
 mod job;
 mod plan;
 mod reaper;
@@ -24,6 +25,7 @@ mod restart;
 mod rollback;
 mod service_plan;
 mod slot;
+mod slot_index;
 mod status;
 mod update;
 mod wait_phrase;
@@ -38,7 +40,9 @@ use raft_store::{Change, Object, Tables, Transaction};
 
 pub use self::action::Action;
 pub use self::convergence::{Convergence, convergence};
+pub use self::incremental::IncrementalOrchestrator;
 pub use self::reaper::Reaper;
+use self::service_plan::ServicePlan;
 pub use self::slot::SlotId;
 pub(crate) use self::slot::may_still_run;
 pub use self::update::is_updating;
@@ -46,6 +50,7 @@ pub use self::wait_reason::wait_reasons;
 use crate::placement::filter::waits_for_path;
 use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
 
+/// Reads all slots of each service that it plans. The leader runs an [`IncrementalOrchestrator`] instead.
 pub struct Orchestrator;
 
 impl Reconciler for Orchestrator {
@@ -65,26 +70,34 @@ impl Reconciler for Orchestrator {
     }
 
     fn plan(&self, view: &Tables, items: &WorkItems<ServiceId>, now: SystemTime) -> Plan<ServiceId, Action> {
-        let services: BTreeSet<&ServiceId> = match items {
-            WorkItems::All => {
-                // Services that were removed may have left tasks behind.
-                let of_tasks = view.tasks().map(|task| &task.service);
-                view.services().map(|service| &service.id).chain(of_tasks).collect()
-            }
-            WorkItems::Only(services) => services.iter().collect(),
-        };
-        let mut plan = Plan::default();
-        for service in services {
-            let of_service = plan::service(view, service, now);
-            plan.actions.extend(of_service.actions);
-            plan.wake_ups.extend(of_service.wake_up.map(|at| (at, service.clone())));
-        }
-        plan
+        plan_services(view, items, |id| plan::service(view, id, now))
     }
 
     fn apply(&self, action: &Action, now: SystemTime, tx: &mut Transaction) {
         action::apply(action, now, tx);
     }
+}
+
+fn plan_services(
+    view: &Tables,
+    items: &WorkItems<ServiceId>,
+    plan_service: impl Fn(&ServiceId) -> ServicePlan,
+) -> Plan<ServiceId, Action> {
+    let services: BTreeSet<&ServiceId> = match items {
+        WorkItems::All => {
+            // Services that were removed may have left tasks behind.
+            let of_tasks = view.tasks().map(|task| &task.service);
+            view.services().map(|service| &service.id).chain(of_tasks).collect()
+        }
+        WorkItems::Only(services) => services.iter().collect(),
+    };
+    let mut plan = Plan::default();
+    for service in services {
+        let of_service = plan_service(service);
+        plan.actions.extend(of_service.actions);
+        plan.wake_ups.extend(of_service.wake_up.map(|at| (at, service.clone())));
+    }
+    plan
 }
 
 /// Returns how many tasks the service should have now.
@@ -115,9 +128,12 @@ fn task_matters(change: &Change) -> bool {
             && (before.status.err.is_empty() || waits_for_path(after) || slot::is_refused_move(after)))
 }
 
+/// A new session changes only the message of the status.
 fn node_matters(change: &Change) -> bool {
     let (Some(before), Some(after)) = versions(change, Object::as_node) else { return true };
-    before.status != after.status
+    before.status.state != after.status.state
+        || before.status.addr != after.status.addr
+        || before.status.rebooted_at != after.status.rebooted_at
         || before.spec != after.spec
         || before.role != after.role
         || before.description != after.description

@@ -2,7 +2,7 @@
 //! takes on tasks whose desired state is Shutdown or Remove.
 
 use proto::model::{Task, TaskId, TaskState};
-use raft_store::{Tables, Transaction};
+use raft_store::Transaction;
 
 /// Returns whether the task waits for the loop that takes tasks on in `state`.
 pub fn is_waiting(task: &Task, state: TaskState) -> bool {
@@ -10,8 +10,8 @@ pub fn is_waiting(task: &Task, state: TaskState) -> bool {
 }
 
 /// Returns a copy of the task, to be changed, if it still waits.
-pub fn find(tables: &Tables, id: &TaskId, state: TaskState) -> Option<Task> {
-    tables.task(id).filter(|task| is_waiting(task, state)).map(|task| Task::clone(task))
+pub fn find(tx: &Transaction, id: &TaskId, state: TaskState) -> Option<Task> {
+    tx.task(id).filter(|task| is_waiting(task, state)).map(|task| Task::clone(task))
 }
 
 /// Writes into the task's status why it still waits.

@@ -54,7 +54,7 @@ impl Reconciler for Scheduler {
                     return;
                 };
                 let owner =
-                    network_owner::of(tx, &task).filter(|owner| owner.node.as_ref() == Some(&node.id));
+                    network_owner::of(tx.base(), &task).filter(|owner| owner.node.as_ref() == Some(&node.id));
                 let owner = owner.map(|owner| owner.id.clone());
                 if owner.is_some() != task.spec.network_owner.is_some() || !volumes::record(tx, &task, &node)
                 {

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::{Duration, SystemTime};
 
-use proto::model::{GenericResource, Node, NodeId, Resources, ServiceId, Task, TaskState};
-use raft_store::{NodeLoad, Tables};
+use proto::model::{GenericResource, Node, NodeId, Resources, ServiceId, Task};
+use raft_store::{NodeLoad, ServiceLoad, Tables};
 
 use super::generic_resources::GenericResources;
 use super::host_ports::HostPorts;
@@ -47,7 +47,7 @@ pub struct TaskCount {
 }
 
 impl<'a> NodeSet<'a> {
-    /// Tasks are counted by service for `services` only. The store has summed up the tasks of other services.
+    /// Tasks are counted by service for `services` only.
     pub fn new(view: &'a Tables, services: &HashSet<&'a ServiceId>, now: SystemTime) -> Self {
         let nodes = Vec::from_iter(view.nodes().map(|node| NodeInfo::new(node, view.node_load(&node.id))));
         let by_id = nodes.iter().enumerate().map(|(index, info)| (&info.node.id, index)).collect();
@@ -57,10 +57,7 @@ impl<'a> NodeSet<'a> {
             info.ports.reserve(task);
             info.generic_resources.reserve(task);
         }
-        for task in services.iter().flat_map(|service| view.tasks_by_service(service)) {
-            let Some(info) = set.node_of(task) else { continue };
-            info.count_for_service(task, now);
-        }
+        services.iter().for_each(|service| set.count_tasks(service, now));
         for node in view.nodes_with_faults() {
             let Some(index) = set.index_of(node) else { continue };
             let mut faults = NodeFaults::default();
@@ -68,6 +65,20 @@ impl<'a> NodeSet<'a> {
             set.nodes[index].is_avoided = faults.is_avoided(now);
         }
         set
+    }
+
+    fn count_tasks(&mut self, service: &'a ServiceId, now: SystemTime) {
+        let view = self.view;
+        for (node, ServiceLoad { live, starting }) in view.service_loads(service) {
+            let Some(index) = self.index_of(node) else { continue };
+            self.nodes[index]
+                .tasks_by_service
+                .insert(service, TaskCount { live, starting, recent_failures: 0 });
+        }
+        for task in view.failed_tasks(service).filter(|task| counts_against_node(task, now)) {
+            let Some(info) = self.node_of(task) else { continue };
+            info.tasks_by_service.entry(service).or_default().recent_failures += 1;
+        }
     }
 
     fn node_of(&mut self, task: &Task) -> Option<&mut NodeInfo<'a>> {
@@ -131,16 +142,6 @@ impl<'a> NodeInfo<'a> {
         }
     }
 
-    fn count_for_service(&mut self, task: &'a Task, now: SystemTime) {
-        let count = self.tasks_by_service.entry(&task.service).or_default();
-        if task.is_placed() && task.desired <= TaskState::Running {
-            count.live += 1;
-            count.starting += u64::from(task.status.state < TaskState::Running);
-        } else if has_failed_recently(task, now) {
-            count.recent_failures += 1;
-        }
-    }
-
     /// A node that reports no memory has no limit.
     pub fn has_memory_for_task(&self) -> bool {
         let memory = self.node.description.as_ref().map_or(0, |description| description.memory_bytes);
@@ -153,10 +154,9 @@ impl<'a> NodeInfo<'a> {
     }
 }
 
-fn has_failed_recently(task: &Task, now: SystemTime) -> bool {
-    let has_failed = matches!(task.status.state, TaskState::Failed | TaskState::Rejected);
-    has_failed
-        && !task.status.is_node_fault()
+/// `task` has failed or was rejected.
+fn counts_against_node(task: &Task, now: SystemTime) -> bool {
+    !task.status.is_node_fault()
         && !task.status.is_missing_path()
         && now.duration_since(task.status.since()).unwrap_or_default() <= FAILURES_COUNT_FOR
 }

@@ -21,7 +21,7 @@ pub(super) const TOO_MANY_FAILURES: u64 = 5;
 /// The smallest rank is the best. The last field is the node's index.
 type Rank = (u64, u64, u64, u64, usize);
 
-/// The nodes that fit, as a tree: each placement preference is a level, and each value of its label a branch.
+/// The candidates, as a tree: each placement preference is a level, and each value of its label a branch.
 pub struct Ranking {
     root: Branch,
 }
@@ -49,7 +49,7 @@ impl Default for Children {
 }
 
 impl Ranking {
-    /// Ranks the nodes that fit and for which `is_candidate` holds.
+    /// Ranks the nodes for which `is_candidate` holds. The filters run only for a node that is about to get a task.
     pub fn new(
         requirements: &Requirements<'_>,
         nodes: &NodeSet<'_>,
@@ -58,8 +58,7 @@ impl Ranking {
         let mut root = Branch::default();
         for index in 0..nodes.len() {
             let tasks = nodes.tasks_of(requirements.service, index).live;
-            let fits = is_candidate(nodes.info(index)) && filter::fits(requirements, nodes, index);
-            let rank = fits.then(|| rank(requirements.service, nodes, index));
+            let rank = is_candidate(nodes.info(index)).then(|| rank(requirements.service, nodes, index));
             root.add(&requirements.spec.placement.preferences, nodes.info(index).node, tasks, rank);
         }
         root.set_order();
@@ -82,7 +81,7 @@ impl Ranking {
 }
 
 impl Branch {
-    /// Adds a node. One that does not fit has no rank, but its tasks still count for the branch.
+    /// Adds a node. One that is no candidate has no rank, but its tasks still count for the branch.
     fn add(&mut self, preferences: &[Preference], node: &Node, tasks: u64, rank: Option<Rank>) {
         self.tasks += tasks;
         let Some((preference, deeper)) = preferences.split_first() else {
@@ -108,7 +107,7 @@ impl Branch {
         }
     }
 
-    /// Takes the best node out. Nodes that no longer fit are dropped: within a plan nodes only get fuller.
+    /// Takes the best node out. Nodes that do not fit are dropped: within a plan nodes only get fuller.
     fn pop(&mut self, requirements: &Requirements<'_>, nodes: &NodeSet<'_>) -> Option<usize> {
         match &mut self.children {
             Children::Nodes(heap) => {

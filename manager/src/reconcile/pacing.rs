@@ -1,7 +1,7 @@
 //! Holds work items back after a slow plan, so that their next plan covers more changes.
 //!
-//! Planning a service reads all its tasks. Without a pause, a large service would be planned again after each report of a
-//! node, and its cost would grow with the square of its size. Other work items are not held back.
+//! Some plans read all nodes, or all tasks of a service. Without a pause, they would be repeated after each report of a
+//! node, and their cost would grow with the square of the size. Other work items are not held back.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};

@@ -9,6 +9,7 @@ mod dependencies;
 mod driver;
 mod eviction;
 mod images;
+mod incremental;
 mod jobs;
 mod missing_paths;
 mod node_trouble;

@@ -1,10 +1,11 @@
 //! Measures plans in a large swarm. The times are only printed, since machines differ: `cargo test -- --nocapture
 //! size`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
-use manager::loops::allocator::Allocator;
+use manager::loops::allocator::{self, Allocator};
 use manager::loops::orchestrator::{Orchestrator, Reaper};
 use manager::loops::scheduler::Scheduler;
 use manager::reconcile::{Reconciler, WorkItems};
@@ -103,4 +104,23 @@ async fn an_order_beyond_the_room_of_the_nodes_does_not_fill_the_store() {
         assert_eq!((placed.len(), waiting.len()), (10, 1000));
         assert_eq!(waiting[0].status.err, "no suitable node (too many tasks for the memory on 1 node: n1)");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_mesh_has_addresses_for_ten_thousand_nodes() {
+    let world = World::with_nodes(0).await;
+    let (mut ingress, mut web) = (network("ingress", &["10.0.0.0/24"]), service("web", 0));
+    ingress.spec.ingress = true;
+    web.endpoint.ingress = Some(ingress.id.clone());
+    world.put(ingress).await;
+    world.settle(&Allocator).await;
+    world.put(web).await;
+    for first in (0..10_000).step_by(1000) {
+        world.write(|tx| (first..first + 1000).for_each(|n| tx.create(capable_node(&format!("n{n}"))))).await;
+    }
+    let addresses = world.actions(&Allocator).into_iter().filter_map(|action| match action {
+        allocator::Action::AttachNode { attachments, .. } => Some(attachments[0].addresses[0]),
+        _ => None,
+    });
+    assert_eq!(BTreeSet::from_iter(addresses).len(), 10_000);
 }

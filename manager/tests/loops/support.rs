@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use manager::loops::orchestrator::{IncrementalOrchestrator, Orchestrator};
 use manager::reconcile::{Reconciler, WorkItems};
 use proto::Clock;
 use proto::capabilities::{self, Capabilities};
@@ -16,6 +17,8 @@ pub const SECOND: Duration = Duration::from_secs(1);
 pub struct World {
     pub store: Store,
     pub clock: Clock,
+    /// Plans beside the orchestrator in every test, and must agree with it.
+    incremental: IncrementalOrchestrator,
 }
 
 impl World {
@@ -23,7 +26,11 @@ impl World {
         let (wall, start) =
             (SystemTime::UNIX_EPOCH + Duration::from_secs(1_800_000_000), tokio::time::Instant::now());
         let clock = Clock::new(move || wall + start.elapsed());
-        Self { store: Store::in_memory_with_clock(clock.clone()), clock }
+        Self {
+            store: Store::in_memory_with_clock(clock.clone()),
+            clock,
+            incremental: IncrementalOrchestrator::with_min_replicas(0),
+        }
     }
 
     /// Makes a world with a cluster object and `count` ready nodes: n1, n2, …
@@ -130,7 +137,13 @@ impl World {
     }
 
     pub fn actions<R: Reconciler>(&self, reconciler: &R) -> Vec<R::Action> {
-        reconciler.plan(&self.store.view(), &WorkItems::All, self.now()).actions
+        let (view, now) = (self.store.view(), self.now());
+        if R::NAME == Orchestrator::NAME {
+            let expected = Orchestrator.plan(&view, &WorkItems::All, now);
+            let plan = self.incremental.plan(&view, &WorkItems::All, now);
+            assert_eq!((plan.actions, plan.wake_ups), (expected.actions, expected.wake_ups));
+        }
+        reconciler.plan(&view, &WorkItems::All, now).actions
     }
 
     /// Plans and commits once, and says how many actions there were.

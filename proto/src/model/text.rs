@@ -60,13 +60,19 @@ impl Borrow<str> for Text {
 impl PartialEq for Text {
     #[inline]
     fn eq(&self, other: &Self) -> bool {
-        self.as_bytes() == other.as_bytes()
+        match (&self.0, &other.0) {
+            (Form::Short(length, bytes), Form::Short(other_length, other)) => {
+                length == other_length && bytes == other
+            }
+            _ => self.as_bytes() == other.as_bytes(),
+        }
     }
 }
 
 impl Eq for Text {}
 
 impl PartialOrd for Text {
+    #[inline]
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
@@ -75,8 +81,20 @@ impl PartialOrd for Text {
 impl Ord for Text {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        self.as_bytes().cmp(other.as_bytes())
+        match (&self.0, &other.0) {
+            (Form::Short(length, bytes), Form::Short(other_length, other)) => {
+                (as_numbers(bytes), length).cmp(&(as_numbers(other), other_length))
+            }
+            _ => self.as_bytes().cmp(other.as_bytes()),
+        }
     }
+}
+
+/// Two overlapping halves that sort like the bytes. Comparing them is much faster than calling `memcmp`.
+#[inline]
+fn as_numbers(bytes: &[u8; SHORT]) -> (u128, u128) {
+    let number = |half: Option<&[u8; 16]>| u128::from_be_bytes(*half.expect("SHORT is at least 16"));
+    (number(bytes.first_chunk()), number(bytes.last_chunk()))
 }
 
 impl Hash for Text {
@@ -100,12 +118,14 @@ mod tests {
     #[test]
     fn texts_of_any_length_behave_as_strings() {
         let long = "x".repeat(SHORT + 1);
-        let texts = ["", "a", "a\0", "ab", "b", "\u{e9}t\u{e9}", &long[1..], &long, &"y".repeat(300)];
+        let texts =
+            ["", "a", "a\0", "ab", "b", "\u{e9}t\u{e9}", &long[2..], &long[1..], &long, &"y".repeat(300)];
         let hasher = RandomState::new();
         for one in texts {
             assert_eq!(Text::from(one).as_str(), one);
             assert_eq!(hasher.hash_one(Text::from(one)), hasher.hash_one(one));
             for other in texts {
+                assert_eq!(Text::from(one) == Text::from(other), one == other, "{one:?}, {other:?}");
                 assert_eq!(Text::from(one).cmp(&Text::from(other)), one.cmp(other), "{one:?}, {other:?}");
             }
         }

@@ -12,6 +12,7 @@ mod index;
 mod objects;
 pub(crate) mod rules;
 mod scheduling;
+mod service_snapshot;
 mod service_tasks;
 mod subnets;
 mod task_memory;
@@ -39,8 +40,9 @@ use self::cursors::Cursors;
 use self::data::DataIndexes;
 use self::index::Index;
 use self::objects::Objects;
-pub use self::scheduling::NodeLoad;
 use self::scheduling::SchedulingIndexes;
+pub use self::scheduling::{NodeLoad, ServiceLoad};
+pub use self::service_snapshot::ServiceSnapshot;
 use self::service_tasks::ServiceTasks;
 use self::subnets::Subnets;
 pub use self::task_memory::TaskMemory;
@@ -270,7 +272,7 @@ impl Tables {
         &'a self,
         service: &ServiceId,
     ) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
-        self.tasks_by_service.get(service).into_iter().flat_map(OrdMap::values)
+        self.tasks_by_service.get(service).into_iter().flat_map(OrdMap::values).map(|task| &task.0)
     }
 
     pub fn tasks_by_slot<'a>(
@@ -280,7 +282,7 @@ impl Tables {
     ) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
         let tasks = self.tasks_by_service.get(service).into_iter();
         let tasks = tasks.flat_map(move |tasks| tasks.range((slot, TaskId::from(""))..));
-        tasks.take_while(move |((at, _), _)| *at == slot).map(|(_, task)| task)
+        tasks.take_while(move |((at, _), _)| *at == slot).map(|(_, task)| &task.0)
     }
 
     pub fn tasks_by_node<'a>(&'a self, node: &NodeId) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
@@ -360,6 +362,11 @@ impl Tables {
         let placed = self.placed_tasks.get(network).into_iter();
         let placed = placed.flat_map(move |placed| placed.range((node.clone(), TaskId::from(""))..));
         placed.take_while(move |(of, _)| of == node).map(|(_, task)| task)
+    }
+
+    /// The number of tasks on the network which were assigned and have not ended.
+    pub fn placed_task_count(&self, network: &NetworkId) -> usize {
+        self.placed_tasks.get(network).map_or(0, OrdSet::len)
     }
 
     /// The keys of an encrypted network.

@@ -71,6 +71,8 @@ pub enum Error {
     Assignments(#[from] assignments::Error),
     #[error(transparent)]
     Directory(#[from] DirectoryError),
+    #[error(transparent)]
+    Endpoints(#[from] endpoint_batch::Malformed),
     #[error("this node has a new certificate and registers again")]
     CertificateRenewed,
     #[error("this node has a new route and registers again, so that new networks do not get its subnet")]
@@ -182,7 +184,7 @@ impl<'a> Session<'a> {
         manager: &str,
         dialed: &str,
     ) -> Result<(Self, SessionMessage), Error> {
-        let channel = context.dial.channel(dialed);
+        let channel = context.dial.channel_without_pings(dialed);
         let dispatcher = DispatcherClient::new(channel.clone());
         let mut dispatcher = dispatcher.max_decoding_message_size(MESSAGE_BYTES);
         let routes = RegisteredRoutes::read(context.networks.routes()).await;
@@ -224,8 +226,13 @@ impl<'a> Session<'a> {
         Ok((session, first))
     }
 
-    /// Runs the session until something fails. `on_message` gets every further session message.
-    pub async fn serve(self, on_message: impl FnMut(SessionMessage)) -> Result<Infallible, Error> {
+    /// Runs the session until something fails. `on_message` gets every further session message, and
+    /// `reconnect_window` follows the answers to heartbeats.
+    pub async fn serve(
+        self,
+        on_message: impl FnMut(SessionMessage),
+        reconnect_window: &mut Duration,
+    ) -> Result<Infallible, Error> {
         let Self {
             context,
             manager,
@@ -248,7 +255,7 @@ impl<'a> Session<'a> {
         let networks = &context.networks;
         let messages = follow_session(&mut stream, &containers, &held_images, on_message);
         let images = held_images::keep(&context.containers, channel.clone(), held_images.subscribe()).map(Ok);
-        let heartbeats = send_heartbeats(dispatcher.clone(), &id);
+        let heartbeats = send_heartbeats(dispatcher.clone(), &id, reconnect_window);
         let assignments = follow_assignments(context, dispatcher.clone(), &id);
         let statuses = status_reporter::report(&context.statuses, dispatcher, &id);
         let directory = directory::follow(networks, channel.clone(), &id, MESSAGE_BYTES);
@@ -337,6 +344,7 @@ async fn follow_session(
 async fn send_heartbeats(
     mut dispatcher: DispatcherClient<Channel>,
     session_id: &str,
+    reconnect_window: &mut Duration,
 ) -> Result<Infallible, Error> {
     const CALL: &str = "Heartbeat";
     let mut period = HEARTBEAT_PERIOD;
@@ -346,6 +354,8 @@ async fn send_heartbeats(
         let answer = tokio::time::timeout(timeout, dispatcher.heartbeat(request)).await;
         let answer = answer.map_err(|_| manager_call::Error::Timeout { call: CALL, timeout })?;
         let answer = answer.map_err(|status| manager_call::Error::failed(CALL, status))?.into_inner();
+        *reconnect_window =
+            answer.reconnect_window.and_then(|window| window.try_into().ok()).unwrap_or_default();
         let requested = answer.period.and_then(|period| Duration::try_from(period).ok());
         period = requested.filter(|period| !period.is_zero()).unwrap_or(period);
         tokio::time::sleep(period).await;

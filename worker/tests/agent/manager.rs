@@ -205,6 +205,7 @@ fn directory(
             ..Default::default()
         })),
         confirm: endpoints.iter().any(|endpoint| !endpoint.ready),
+        endpoint_batches: Vec::new(),
     };
     let moment = Some(Moment { index, mark: 1 });
     WatchResponse { updates: ids.into_iter().map(update).collect(), moment }
@@ -254,7 +255,7 @@ impl Dispatcher for ManagerState {
         }
         self.heartbeats.fetch_add(1, Ordering::Relaxed);
         let period = prost_types::Duration { seconds: 0, nanos: 100_000_000 };
-        Ok(Response::new(wire::HeartbeatResponse { period: Some(period) }))
+        Ok(Response::new(wire::HeartbeatResponse { period: Some(period), reconnect_window: None }))
     }
 
     async fn get_usage(

@@ -42,7 +42,7 @@ fn complete(peers: &[(&str, u8)]) -> WatchResponse {
     let endpoints = peers.iter().map(|(task, host)| endpoint(task, "n2", "192.0.2.2", *host)).collect();
     let directory = NetworkDirectory { endpoints, ..Default::default() };
     let kind = Some(Kind::Complete(directory));
-    let update = NetworkUpdate { network_id: "net1".into(), index: 1, kind, confirm: false };
+    let update = NetworkUpdate { network_id: "net1".into(), index: 1, kind, ..Default::default() };
     WatchResponse { updates: vec![update], moment: None }
 }
 

@@ -73,7 +73,7 @@ fn directory() -> WatchResponse {
     let endpoints = vec![endpoint("t1", "n1", "192.0.2.1", 3), other];
     let directory = NetworkDirectory { endpoints, ..Default::default() };
     let kind = Some(Kind::Complete(directory));
-    let update = NetworkUpdate { network_id: "net1".into(), index: 1, kind, confirm: false };
+    let update = NetworkUpdate { network_id: "net1".into(), index: 1, kind, ..Default::default() };
     WatchResponse { updates: vec![update], moment: None }
 }
 

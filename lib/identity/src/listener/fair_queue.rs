@@ -37,6 +37,16 @@ impl<T: MayEnd> FairQueue<T> {
         out
     }
 
+    /// Returns whether the queue is full, and most of its entries are from different addresses.
+    pub(super) fn is_crowded(&mut self) -> bool {
+        let is_crowded =
+            |queue: &Self| queue.count >= queue.capacity && queue.by_address.len() > queue.count / 2;
+        if is_crowded(self) {
+            self.remove_ended();
+        }
+        is_crowded(self)
+    }
+
     fn remove_ended(&mut self) {
         self.by_address.retain(|_, queue| {
             queue.retain(|(_, one)| !one.has_ended());
@@ -119,5 +129,19 @@ mod tests {
         assert_eq!(address_group(ip("2001:db8::1:2:3:4")), address_group(ip("2001:db8::5")));
         assert_ne!(address_group(ip("2001:db8::1")), address_group(ip("2001:db8:0:1::1")));
         assert_eq!(address_group(ip("::ffff:192.0.2.1")), ip("192.0.2.1"));
+    }
+
+    #[test]
+    fn one_machine_cannot_make_newcomers_wait() {
+        let is_crowded = |hosts: [u8; 4], first_has_ended| {
+            let mut queue = FairQueue::new(4);
+            for (number, host) in (0..).zip(hosts) {
+                queue.push([192, 0, 2, host].into(), One(number, first_has_ended && number == 0));
+            }
+            queue.is_crowded()
+        };
+        assert!(is_crowded([1, 2, 3, 3], false));
+        assert!(!is_crowded([1, 2, 3, 4], true));
+        assert!(!is_crowded([1, 1, 1, 2], false));
     }
 }

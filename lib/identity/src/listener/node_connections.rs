@@ -39,7 +39,8 @@ impl NodeConnections {
 
     pub(super) fn add(&self, node: &NodeId) -> NodeConnection {
         let mut nodes = self.nodes();
-        if !nodes.contains_key(node) {
+        // Nodes without a connection are dropped only before the map would grow, since that reads all nodes.
+        if nodes.len() == nodes.capacity() && !nodes.contains_key(node) {
             nodes.retain(|_, connections| connections.iter().any(|handle| handle.strong_count() > 0));
         }
         let connections = nodes.entry(node.clone()).or_default();

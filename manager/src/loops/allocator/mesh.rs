@@ -38,15 +38,14 @@ pub(super) fn plan(view: &Tables) -> Vec<Action> {
         return Vec::new();
     };
     let is_used = is_used(view, &network.id);
-    let last = view.last_address(&network.id, &MESH_NODE_ADDRESSES);
-    let hosts = Hosts::of_net(&MESH_NODE_ADDRESSES);
-    let mut free = hosts.after(last).filter(|address| view.address_owner(&network.id, *address).is_none());
+    let addresses = MESH_NODE_ADDRESSES.into_iter().flat_map(|block| {
+        let hosts = Hosts::of_net(&block).after(view.last_address(&network.id, &block));
+        hosts.filter_map(move |address| IpNet::new(address, block.prefix_len()).ok())
+    });
+    let mut free = addresses.filter(|address| view.address_owner(&network.id, address.addr()).is_none());
     let action = |node: &Arc<Node>| {
         let attachments = match (is_used && may_join(node, network), node.attachment(&network.id)) {
-            (true, None) => vec![attachment(
-                &network.id,
-                IpNet::new(free.next()?, MESH_NODE_ADDRESSES.prefix_len()).ok()?,
-            )],
+            (true, None) => vec![attachment(&network.id, free.next()?)],
             (false, Some(_)) => Vec::new(),
             _ => return None,
         };

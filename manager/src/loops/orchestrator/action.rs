@@ -81,7 +81,7 @@ pub(super) fn apply(action: &Action, now: SystemTime, tx: &mut Transaction) -> O
     match action {
         Action::CreateTask { service, spec_version, slot, desired } => {
             let service = find(tx, service, *spec_version).filter(|service| lacks_task(tx, service, slot))?;
-            let task = new_task(tx, &service, slot, random_id(), *desired, now)?;
+            let task = new_task(tx.base(), &service, slot, random_id(), *desired, now)?;
             tx.create(task);
         }
         Action::CreateJobTask { service, spec_version, iteration, slot, id } => {
@@ -90,7 +90,7 @@ pub(super) fn apply(action: &Action, now: SystemTime, tx: &mut Transaction) -> O
                 .job_status
                 .as_ref()
                 .filter(|run| run.iteration == *iteration && run.state == JobState::Running)?;
-            let task = new_task(tx, &service, slot, id.clone(), TaskState::Ready, now)?;
+            let task = new_task(tx.base(), &service, slot, id.clone(), TaskState::Ready, now)?;
             tx.create(Task { job_iteration: *iteration, ..task });
         }
         Action::MoveTask { service, spec_version, task, node } => {
@@ -133,8 +133,8 @@ pub(super) fn apply(action: &Action, now: SystemTime, tx: &mut Transaction) -> O
     Some(())
 }
 
-fn find(tables: &Tables, id: &ServiceId, spec_version: u64) -> Option<Arc<Service>> {
-    tables.service(id).filter(|service| service.spec_version == spec_version).cloned()
+fn find(tx: &Transaction, id: &ServiceId, spec_version: u64) -> Option<Arc<Service>> {
+    tx.service(id).filter(|service| service.spec_version == spec_version).cloned()
 }
 
 fn is_live(task: &Task) -> bool {
@@ -152,14 +152,17 @@ fn is_alone(tables: &Tables, task: &Task) -> bool {
     tables.tasks_by_slot(&task.service, task.slot).all(|other| is_live(other) == (other.id == task.id))
 }
 
-/// Returns whether the slot still lacks a task of this spec.
-fn lacks_task(tables: &Tables, service: &Service, slot: &SlotId) -> bool {
+/// Returns whether the slot still lacks a task of this spec. A plan creates at most one task in a slot, so only the
+/// tasks from before the transaction count.
+fn lacks_task(tx: &Transaction, service: &Service, slot: &SlotId) -> bool {
     let fills_slot = |task: &Arc<Task>| {
-        task.service == service.id && task.spec_version == service.spec_version && is_live(task)
+        task.service == service.id
+            && task.spec_version == service.spec_version
+            && tx.task(&task.id).is_some_and(|task| is_live(task))
     };
     match slot {
-        SlotId::Number(slot) => !tables.tasks_by_slot(&service.id, *slot).any(fills_slot),
-        SlotId::Node(node) => !tables.tasks_by_node(node).any(fills_slot),
+        SlotId::Number(slot) => !tx.base().tasks_by_slot(&service.id, *slot).any(fills_slot),
+        SlotId::Node(node) => !tx.base().tasks_by_node(node).any(fills_slot),
     }
 }
 

@@ -8,12 +8,13 @@ use raft_store::Tables;
 
 use super::service_plan::ServicePlan;
 use super::slot::{Goal, SlotId, SlotTasks, is_up_to_date, is_viable, may_still_run, slots};
+use super::slot_index::Selection;
 use super::update::{self, Candidate, UpdateProgress};
 use super::{Action, dependencies, eviction, global, job, rebalance, replicated, restart};
 
 pub(super) fn service(view: &Tables, id: &ServiceId, now: SystemTime) -> ServicePlan {
-    let mut plan = ServicePlan::default();
     let Some(service) = view.service(id) else {
+        let mut plan = ServicePlan::default();
         view.tasks_by_service(id).for_each(|task| plan.raise_desired_state(task, TaskState::Remove));
         return plan;
     };
@@ -27,14 +28,36 @@ pub(super) fn service(view: &Tables, id: &ServiceId, now: SystemTime) -> Service
         Some(replicas) => replicated::goals(view, service, replicas, &slots),
         None => global::goals(view, service, &slots),
     };
-    let moving = rebalance::follow_moves(view, service, &slots, now, &mut plan);
-    let staying = eviction::plan(view, service, &slots, &goals, now, &mut plan);
-    let progress = UpdateProgress::default();
+    plan_slots(view, service, &slots, &goals, UpdateProgress::default(), now)
+}
+
+/// Plans a replicated service from the slots that its index has selected.
+pub(super) fn selection(
+    view: &Tables,
+    service: &Service,
+    selection: Selection<'_>,
+    now: SystemTime,
+) -> ServicePlan {
+    let goals = selection.slots.keys().map(|id| (id.clone(), Goal::Run)).collect();
+    plan_slots(view, service, &selection.slots, &goals, selection.skipped, now)
+}
+
+fn plan_slots(
+    view: &Tables,
+    service: &Service,
+    slots: &BTreeMap<SlotId, SlotTasks<'_>>,
+    goals: &BTreeMap<SlotId, Goal>,
+    progress: UpdateProgress<'_>,
+    now: SystemTime,
+) -> ServicePlan {
+    let mut plan = ServicePlan::default();
+    let moving = rebalance::follow_moves(view, service, slots, now, &mut plan);
+    let staying = eviction::plan(view, service, slots, goals, now, &mut plan);
     let unmet = dependencies::unmet(view, service, now);
     unmet.as_ref().and_then(|unmet| unmet.until).into_iter().for_each(|at| plan.wake_up_at(at));
     let is_held = unmet.is_some();
     Planner { view, service, now, plan, progress, stopping: Vec::new(), moving, staying, is_held }
-        .plan(&slots, &goals)
+        .plan(slots, goals)
 }
 
 const EMPTY_SLOT: &SlotTasks<'static> = &SlotTasks { tasks: Vec::new() };

@@ -62,7 +62,7 @@ pub(super) fn slots<'a>(view: &'a Tables, service: &Service) -> BTreeMap<SlotId,
 /// The number of slots that the service may add now. A service gets further slots only as its tasks find nodes, so that
 /// an order beyond the swarm's room does not fill the store.
 pub(super) fn room_for_slots(view: &Tables, service: &Service) -> usize {
-    let placed = view.tasks_by_service(&service.id).filter(|task| task.is_placed()).count();
+    let placed = view.service_loads(&service.id).map(|(_, load)| load.live as usize).sum::<usize>();
     let waiting = |state| view.waiting_tasks_of(&service.id, state).count();
     let limit = MAX_WAITING_TASKS.max(placed / PLACED_PER_WAITING_TASK);
     limit.saturating_sub(waiting(TaskState::New) + waiting(TaskState::Pending))
@@ -95,6 +95,12 @@ fn age(task: &Task) -> impl Ord {
 }
 
 impl<'a> SlotTasks<'a> {
+    pub(super) fn read(view: &'a Tables, service: &Service, slot: Slot) -> Self {
+        let mut tasks = Vec::from_iter(view.tasks_by_slot(&service.id, slot).map(|task| &**task));
+        tasks.sort_by(|a, b| age(a).cmp(&age(b)));
+        Self { tasks }
+    }
+
     pub(super) fn without(&self, task: &Task) -> Self {
         Self { tasks: self.tasks.iter().copied().filter(|other| other.id != task.id).collect() }
     }

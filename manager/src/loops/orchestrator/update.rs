@@ -90,11 +90,7 @@ impl<'a> UpdateProgress<'a> {
         up_to_date: Option<&'a Task>,
     ) -> bool {
         self.slots += 1;
-        let started = service.update_status.as_ref().and_then(|status| status.started_at);
-        let failed = started.and_then(|started| {
-            let counts = |task: &&Task| is_up_to_date(service, task) && has_failed(service, task, started);
-            slot.attempts().into_iter().rfind(counts)
-        });
+        let failed = failed_task(service, slot);
         match up_to_date {
             Some(task) if is_alive(task) => {
                 self.running_since.push(task.status.since());
@@ -108,6 +104,11 @@ impl<'a> UpdateProgress<'a> {
 }
 
 impl UpdateProgress<'_> {
+    /// The progress of slots that a plan does not read. `starting` of them have a task of the current spec on its way.
+    pub(super) fn of_settled_slots(slots: usize, starting: usize) -> Self {
+        Self { slots, in_flight: starting, ..Self::default() }
+    }
+
     /// Counts a slot whose task of the current spec is about to run.
     pub(super) fn count_starting(&mut self, has_failed: bool) {
         let starting = if has_failed { &mut self.retrying } else { &mut self.in_flight };
@@ -277,6 +278,14 @@ fn lack_of_room(service: &Service, progress: &UpdateProgress<'_>, now: SystemTim
 
 fn kind(service: &Service) -> &'static str {
     if is_rollback(service) { "rollback" } else { "update" }
+}
+
+/// The slot's last task of the current spec that has failed during the update.
+pub(super) fn failed_task<'a>(service: &Service, slot: &SlotTasks<'a>) -> Option<&'a Task> {
+    let started = service.update_status.as_ref()?.started_at?;
+    slot.attempts()
+        .into_iter()
+        .rfind(|task| has_failed(service, task, started) && is_up_to_date(service, task))
 }
 
 /// Returns whether the task has failed during the update, so that it counts as a failure of the new spec.

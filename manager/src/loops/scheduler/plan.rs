@@ -31,7 +31,7 @@ pub enum Action {
     Release { volume: VolumeName },
 }
 
-/// Places all waiting tasks. Takes O(tasks of their services + groups × nodes + waiting tasks × log nodes) steps.
+/// Places all waiting tasks. Takes O(groups × nodes + waiting tasks × log nodes) steps.
 pub fn plan(view: &Tables, now: SystemTime) -> Plan<(), Action> {
     let waiting: Vec<&Task> = view.waiting_tasks(INPUT_STATE).map(|task| &**task).collect();
     if waiting.is_empty() {

@@ -112,7 +112,7 @@ fn is_unused(view: &Tables, placement: &VolumePlacement, waiting: &Task) -> bool
 
 /// Makes `node` the placement of the task's volumes. Writes nothing and returns false if one is required elsewhere.
 pub fn record(tx: &mut Transaction, task: &Task, node: &Node) -> bool {
-    let volumes = volume_affinity::of(tx, task);
+    let volumes = volume_affinity::of(tx.base(), task);
     let is_required_elsewhere = |(name, affinity): &(VolumeName, Affinity)| {
         *affinity == Affinity::Required
             && tx.volume_placement(name).is_some_and(|placed| placed.node != node.id)

@@ -84,7 +84,9 @@ impl Tables {
 
     /// Returns whether the address belongs to a subnet of its network, has its mask length, and can be that of a host.
     fn is_usable(&self, held: &HeldAddress) -> bool {
-        if matches!(held.owner, AddressOwner::Node(_)) && MESH_NODE_ADDRESSES.contains(&held.address) {
+        if matches!(held.owner, AddressOwner::Node(_))
+            && MESH_NODE_ADDRESSES.iter().any(|block| block.contains(&held.address))
+        {
             return true;
         }
         let state = self.network(&held.network).and_then(|network| network.state.as_ref());

@@ -18,11 +18,21 @@ pub struct NodeLoad {
     pub memory_bytes: u128,
 }
 
+/// The tasks of one service that are placed on a node, and were not told to stop.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ServiceLoad {
+    pub live: u64,
+    /// The live tasks that do not run yet.
+    pub starting: u64,
+}
+
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct SchedulingIndexes {
     waiting: Index<TaskState, (ServiceId, TaskId)>,
     /// A node without load has no entry.
     loads: OrdMap<NodeId, NodeLoad>,
+    service_loads: OrdMap<(ServiceId, NodeId), ServiceLoad>,
+    failed: Index<ServiceId, TaskId>,
     with_exclusive_resources: OrdSet<TaskId>,
     node_faults: Index<NodeId, TaskId>,
 }
@@ -38,6 +48,14 @@ impl SchedulingIndexes {
             sum.live_tasks += load.live_tasks;
             sum.nano_cpus += load.nano_cpus;
             sum.memory_bytes += load.memory_bytes;
+        }
+        if is_live(task) {
+            let sum = self.service_loads.entry((task.service.clone(), node.clone())).or_default();
+            sum.live += 1;
+            sum.starting += u64::from(task.status.state < TaskState::Running);
+        }
+        if has_failed(task) {
+            self.failed.insert(&task.service, task.id.clone());
         }
         if has_exclusive_resources(task) {
             self.with_exclusive_resources.insert(task.id.clone());
@@ -61,6 +79,19 @@ impl SchedulingIndexes {
             if *sum == NodeLoad::default() {
                 self.loads.remove(node);
             }
+        }
+        let key = (task.service.clone(), node.clone());
+        if is_live(task)
+            && let Some(sum) = self.service_loads.get_mut(&key)
+        {
+            sum.live -= 1;
+            sum.starting -= u64::from(task.status.state < TaskState::Running);
+            if sum.live == 0 {
+                self.service_loads.remove(&key);
+            }
+        }
+        if has_failed(task) {
+            self.failed.remove(&task.service, &task.id);
         }
         if has_exclusive_resources(task) {
             self.with_exclusive_resources.remove(&task.id);
@@ -93,6 +124,17 @@ impl Tables {
         self.scheduling.loads.get(node).copied().unwrap_or_default()
     }
 
+    /// The nodes with a live task of the service.
+    pub fn service_loads(&self, service: &ServiceId) -> impl Iterator<Item = (&NodeId, ServiceLoad)> {
+        let loads = self.scheduling.service_loads.range((service.clone(), NodeId::from(""))..);
+        loads.take_while(move |((of, _), _)| of == service).map(|((_, node), load)| (node, *load))
+    }
+
+    /// Tasks of the service that have failed on a node, or were rejected by it.
+    pub fn failed_tasks(&self, service: &ServiceId) -> impl Iterator<Item = &Arc<Task>> {
+        self.scheduling.failed.get(service).into_iter().flatten().filter_map(|id| self.task(id))
+    }
+
     /// Placed tasks that hold ports in host mode or generic resources.
     pub fn tasks_with_exclusive_resources(&self) -> impl Iterator<Item = &Arc<Task>> {
         self.scheduling.with_exclusive_resources.iter().filter_map(|id| self.task(id))
@@ -106,6 +148,14 @@ impl Tables {
 
 fn is_waiting(task: &Task) -> bool {
     task.status.state <= TaskState::Pending && task.desired <= TaskState::Running
+}
+
+fn is_live(task: &Task) -> bool {
+    task.is_placed() && task.desired <= TaskState::Running
+}
+
+fn has_failed(task: &Task) -> bool {
+    matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
 }
 
 /// Returns `None` if the task adds nothing to its node's load.

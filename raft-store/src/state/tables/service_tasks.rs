@@ -8,7 +8,17 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use proto::model::{ServiceId, Slot, Task, TaskId};
 
-pub(super) type TasksBySlot = OrdMap<(Slot, TaskId), Arc<Task>>;
+pub(super) type TasksBySlot = OrdMap<(Slot, TaskId), SharedTask>;
+
+/// Two versions of the tables share most tasks, so a comparison checks the pointers first.
+#[derive(Clone)]
+pub(super) struct SharedTask(pub(super) Arc<Task>);
+
+impl PartialEq for SharedTask {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0) || self.0 == other.0
+    }
+}
 
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct ServiceTasks(OrdMap<ServiceId, TasksBySlot>);
@@ -20,10 +30,7 @@ impl ServiceTasks {
 
     pub(super) fn insert(&mut self, task: &Arc<Task>) {
         let key = (task.slot, task.id.clone());
-        match self.0.get_mut(&task.service) {
-            Some(tasks) => drop(tasks.insert(key, Arc::clone(task))),
-            None => drop(self.0.insert(task.service.clone(), OrdMap::unit(key, Arc::clone(task)))),
-        }
+        self.0.entry(task.service.clone()).or_default().insert(key, SharedTask(Arc::clone(task)));
     }
 
     pub(super) fn remove(&mut self, task: &Task) {

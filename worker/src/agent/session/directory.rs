@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::pending;
 
+use endpoint_batch::StreamDecoder;
 use engine::network::{self, AppliedUpdates, Networks};
 use proto::model::{NetworkId, TakenPort};
 use proto::network::directory_client::DirectoryClient;
@@ -30,8 +31,10 @@ pub(super) async fn follow(
     let request = networks.watch_request(session_id).await;
     let stream = directory.watch(request).await;
     let mut stream = stream.map_err(|status| manager_call::Error::failed(CALL, status))?.into_inner();
+    let mut decoder = StreamDecoder::default();
     loop {
-        let response = next_message(CALL, &mut stream).await?;
+        let mut response = next_message(CALL, &mut stream).await?;
+        response.updates.iter_mut().try_for_each(|update| decoder.expand(update))?;
         networks.update(response).await?;
     }
 }

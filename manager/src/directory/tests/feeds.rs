@@ -1,0 +1,106 @@
+//! The compact directory: readers share a feed, and only nodes with a task on the ingress network learn the whole mesh.
+
+use std::collections::BTreeSet;
+
+use endpoint_batch::{Changes, Decoder};
+use proptest::prelude::*;
+use proto::model::{Node, Task, TaskId};
+
+use super::super::feed::{Feed, Position};
+use super::*;
+
+#[derive(Default)]
+struct Reader {
+    position: Option<Position>,
+    decoder: Decoder,
+    endpoints: Changes,
+}
+
+impl Reader {
+    fn catch_up(&mut self, tables: &Tables, feed: &mut Feed) {
+        let later = self.position.and_then(|position| feed.read_from(tables, position));
+        if later.is_none() {
+            *self = Self::default();
+        }
+        for batch in later.unwrap_or_else(|| feed.read_all(tables)) {
+            self.endpoints.extend(self.decoder.decode(batch.bytes).unwrap());
+        }
+        self.position = Some(feed.end());
+        assert!(self.endpoints.values().flatten().cloned().eq(entry::endpoints(tables, &network_id(1))));
+    }
+}
+
+/// Creates, starts or removes the task. It has a real id and name, so that it gets a row in the encoder's table.
+async fn advance(store: &Store, number: u8) -> TaskId {
+    let id = TaskId::from_random(number.into());
+    let mut task = Task { id: id.clone(), ..task(number, &service(1, &[1]), 1 + number % 3, &[1]) };
+    task.annotations.name = format!("svc1.{number}.{id}");
+    match store.view().task(&id).map(|task| task.status.state) {
+        None => put(store, [task]).await,
+        Some(TaskState::Running) => remove(store, id.clone()).await,
+        Some(_) => put(store, [in_state(task, TaskState::Running)]).await,
+    }
+    id
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 8, ..ProptestConfig::default() })]
+
+    /// The first reader keeps up. The others read so rarely that they often fall out of the log.
+    #[test]
+    fn readers_get_the_endpoints_however_late_they_read(steps in prop::collection::vec((10..16_u8, 0..80_usize), 400)) {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+        runtime.block_on(async {
+            let store = two_nodes_on_two_networks().await;
+            let mut feed = Feed::new(network_id(1));
+            let mut readers: [Reader; 8] = Default::default();
+            for (task, reader) in steps {
+                feed.note(&BTreeSet::from([advance(&store, task).await]));
+                readers[if reader < readers.len() { reader } else { 0 }].catch_up(&store.view(), &mut feed);
+            }
+        });
+    }
+}
+
+#[tokio::test]
+async fn readers_share_the_encoded_bytes() {
+    let store = two_nodes_on_two_networks().await;
+    let mut feed = Feed::new(network_id(1));
+    let mut early = feed.read_all(&store.view());
+    let position = feed.end();
+    feed.note(&BTreeSet::from([advance(&store, 10).await]));
+    early.extend(feed.read_from(&store.view(), position).unwrap());
+    let late = feed.read_all(&store.view());
+    let [early, late] =
+        [&early, &late].map(|all| Vec::from_iter(all.iter().map(|batch| batch.bytes.as_ptr())));
+    assert_eq!((late.len(), late), (2, early));
+}
+
+#[tokio::test]
+async fn a_node_knows_the_other_nodes_of_the_mesh_while_it_has_a_task_there() {
+    let store = store().await;
+    let (mut ingress, web) = (network(1), service(1, &[1]));
+    ingress.spec.ingress = true;
+    put(&store, [ingress]).await;
+    put(&store, [web.clone()]).await;
+    let attached =
+        |number| Node { attachments: task(100 + number, &web, number, &[1]).attachments, ..node(number) };
+    let mut followers = [1, 2].map(|number| Follower::new(&store, number));
+    let mut known_nodes = || {
+        followers.each_mut().map(|follower| {
+            follower.catch_up(&store);
+            follower.received.1["network1"].len()
+        })
+    };
+
+    put(&store, [attached(1), attached(2)]).await;
+    assert_eq!(known_nodes(), [1, 2], "the second node runs an earlier release");
+    put(&store, [attached(3)]).await;
+    assert_eq!(known_nodes(), [1, 3]);
+    put(&store, [task(1, &web, 1, &[1])]).await;
+    assert_eq!(known_nodes(), [3, 3]);
+    put(&store, [attached(4)]).await;
+    assert_eq!(known_nodes(), [4, 4]);
+    remove(&store, task_id(1)).await;
+    assert_eq!(known_nodes(), [1, 4]);
+}

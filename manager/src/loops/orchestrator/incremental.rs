@@ -1,0 +1,74 @@
+//! Makes the same plans as [`Orchestrator`], but reads only a few slots of a large replicated service.
+//!
+//! Its indexes are caches. They follow from the view alone, so a new leader starts without them.
+
+use std::collections::HashMap;
+use std::time::SystemTime;
+
+use parking_lot::Mutex;
+use proto::model::{Mode, ServiceId};
+use raft_store::{Change, Tables, Transaction};
+
+use super::service_plan::ServicePlan;
+use super::slot_index::SlotIndex;
+use super::{Action, Orchestrator, plan, plan_services};
+use crate::reconcile::{Plan, Reconciler, WorkItems};
+
+/// For a smaller service, reading all slots is about as fast as keeping an index.
+const MIN_REPLICAS: u64 = 200;
+
+pub struct IncrementalOrchestrator {
+    min_replicas: u64,
+    indexes: Mutex<HashMap<ServiceId, SlotIndex>>,
+}
+
+impl Default for IncrementalOrchestrator {
+    fn default() -> Self {
+        Self::with_min_replicas(MIN_REPLICAS)
+    }
+}
+
+impl IncrementalOrchestrator {
+    /// Keeps an index for each service with at least so many replicas.
+    pub fn with_min_replicas(min_replicas: u64) -> Self {
+        Self { min_replicas, indexes: Mutex::default() }
+    }
+
+    /// Returns `None` if all slots must be read.
+    fn plan_with_index(&self, view: &Tables, id: &ServiceId, now: SystemTime) -> Option<ServicePlan> {
+        let index = self.indexes.lock().remove(id);
+        let service = view.service(id)?;
+        let replicas = match service.spec.mode {
+            Mode::Replicated { replicas } if replicas >= self.min_replicas => replicas,
+            _ => return None,
+        };
+        let mut index = index.unwrap_or_else(|| SlotIndex::new(service));
+        index.refresh(view, service);
+        let selection = index.select(view, replicas, now);
+        self.indexes.lock().insert(id.clone(), index);
+        Some(plan::selection(view, service, selection?, now))
+    }
+}
+
+impl Reconciler for IncrementalOrchestrator {
+    const NAME: &'static str = Orchestrator::NAME;
+    type Item = ServiceId;
+    type Action = Action;
+
+    fn affected(&self, change: &Change, view: &Tables) -> Vec<ServiceId> {
+        Orchestrator.affected(change, view)
+    }
+
+    fn plan(&self, view: &Tables, items: &WorkItems<ServiceId>, now: SystemTime) -> Plan<ServiceId, Action> {
+        if *items == WorkItems::All {
+            self.indexes.lock().retain(|id, _| view.service(id).is_some());
+        }
+        plan_services(view, items, |id| {
+            self.plan_with_index(view, id, now).unwrap_or_else(|| plan::service(view, id, now))
+        })
+    }
+
+    fn apply(&self, action: &Action, now: SystemTime, tx: &mut Transaction) {
+        Orchestrator.apply(action, now, tx);
+    }
+}

@@ -1,0 +1,181 @@
+//! Sorts the slots of a replicated service by what they mean for its next plan, so that the plan can skip most of them.
+//!
+//! A slot is *settled* if it has one task that runs or starts, and needs no action. A plan must read all other slots. Of the
+//! settled ones it needs only the next to update and the last to have started, and the number of the rest.
+//!
+//! Invariant: planning the [`Selection`] gives the same result as planning all slots.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use proto::model::{Service, Slot, TaskState};
+use raft_store::{ServiceSnapshot, Tables};
+
+use super::eviction::node_to_leave;
+use super::slot::{SlotId, SlotTasks, is_up_to_date, is_viable, may_still_run, room_for_slots};
+use super::update::{self, UpdateProgress};
+
+/// Finding the slots on a changed node costs about as much as reading so many slots.
+const SLOTS_PER_NODE: usize = 100;
+
+pub(super) struct SlotIndex {
+    service: Arc<Service>,
+    snapshot: ServiceSnapshot,
+    /// The slots that exist, each with its place in `sorted`.
+    slots: BTreeMap<Slot, Vec<Key>>,
+    sorted: BTreeSet<(Key, Slot)>,
+    starting: usize,
+    /// All slots before this one exist.
+    first_vacant: Slot,
+}
+
+/// A reason for which a plan may need a slot. A slot can have several.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Key {
+    Unsettled,
+    /// A task of the current spec is on its way.
+    Starting,
+    /// The running task has this earlier version of the spec.
+    Outdated(u64),
+    /// The last change of a task that was told to stop.
+    StoppedAt(SystemTime),
+    RunningSince(SystemTime),
+}
+
+/// The slots that a plan reads, including the ones to create. All of them shall run a task.
+pub(super) struct Selection<'a> {
+    pub(super) slots: BTreeMap<SlotId, SlotTasks<'a>>,
+    /// The progress of all other slots.
+    pub(super) skipped: UpdateProgress<'a>,
+}
+
+impl SlotIndex {
+    pub(super) fn new(service: &Arc<Service>) -> Self {
+        Self {
+            service: Arc::clone(service),
+            snapshot: ServiceSnapshot::default(),
+            slots: BTreeMap::new(),
+            sorted: BTreeSet::new(),
+            starting: 0,
+            first_vacant: Slot(1),
+        }
+    }
+
+    /// Reads the slots whose tasks or nodes have changed since the last call, or all if the service has changed.
+    pub(super) fn refresh(&mut self, view: &Tables, service: &Arc<Service>) {
+        let snapshot = ServiceSnapshot::new(view, &service.id);
+        let max_nodes = self.slots.len().div_ceil(SLOTS_PER_NODE);
+        let mut nodes = Vec::from_iter(snapshot.changed_nodes(&self.snapshot).take(max_nodes + 1).cloned());
+        if nodes.len() > max_nodes || !Arc::ptr_eq(service, &self.service) {
+            *self = Self::new(service);
+            nodes.clear();
+        }
+        let on_nodes =
+            nodes.iter().flat_map(|node| view.tasks_by_node(node)).filter(|task| task.service == service.id);
+        for slot in
+            BTreeSet::from_iter(on_nodes.map(|task| task.slot).chain(snapshot.changed_slots(&self.snapshot)))
+        {
+            self.set(slot, keys(view, service, &SlotTasks::read(view, service, slot)));
+        }
+        while self.slots.contains_key(&self.first_vacant) {
+            self.first_vacant.0 += 1;
+        }
+        self.snapshot = snapshot;
+    }
+
+    fn set(&mut self, slot: Slot, keys: Vec<Key>) {
+        for key in self.slots.remove(&slot).unwrap_or_default() {
+            self.starting -= usize::from(key == Key::Starting);
+            self.sorted.remove(&(key, slot));
+        }
+        if keys.is_empty() {
+            self.first_vacant = slot.clamp(Slot(1), self.first_vacant);
+        } else {
+            self.starting += usize::from(keys.contains(&Key::Starting));
+            self.sorted.extend(keys.iter().map(|key| (*key, slot)));
+            self.slots.insert(slot, keys);
+        }
+    }
+
+    /// Returns `None` if the service has surplus slots: choosing them takes all slots into account.
+    pub(super) fn select<'a>(
+        &self,
+        view: &'a Tables,
+        replicas: u64,
+        now: SystemTime,
+    ) -> Option<Selection<'a>> {
+        let service = &*self.service;
+        let missing = usize::try_from(replicas).ok()?.checked_sub(self.slots.len())?;
+        let mut selected = BTreeSet::from_iter(self.with(Key::Unsettled));
+        let mut unsettled = self.with(Key::Unsettled).flat_map(|slot| view.tasks_by_slot(&service.id, slot));
+        // A slot that starts may hold a turn of an eviction.
+        if unsettled.any(|task| node_to_leave(view, service, task).is_some()) {
+            selected.extend(self.with(Key::Starting));
+        }
+        selected.extend(self.next_to_update().chain(self.latest(now)));
+        let starting = selected.iter().filter(|slot| self.slots[slot].contains(&Key::Starting)).count();
+        let skipped =
+            UpdateProgress::of_settled_slots(self.slots.len() - selected.len(), self.starting - starting);
+        if missing > 0 {
+            let vacant = (self.first_vacant.0..).map(Slot).filter(|slot| !self.slots.contains_key(slot));
+            selected.extend(vacant.take(missing.min(room_for_slots(view, service))));
+        }
+        let slots =
+            selected.into_iter().map(|slot| (SlotId::Number(slot), SlotTasks::read(view, service, slot)));
+        Some(Selection { slots: slots.collect(), skipped })
+    }
+
+    fn with(&self, key: Key) -> impl Iterator<Item = Slot> {
+        self.sorted.range((key, Slot(0))..=(key, Slot(u64::MAX))).map(|(_, slot)| *slot)
+    }
+
+    /// As many slots of each earlier spec as an update replaces at a time.
+    fn next_to_update(&self) -> impl Iterator<Item = Slot> {
+        let parallelism =
+            usize::try_from(update::config(&self.service).parallelism).ok().filter(|count| *count > 0);
+        let next = |key: &Key| self.sorted.range((*key, Slot(u64::MAX))..).next().map(|(key, _)| *key);
+        let specs = std::iter::successors(next(&Key::Starting), next)
+            .take_while(|key| matches!(key, Key::Outdated(_)));
+        specs.flat_map(move |key| self.with(key).take(parallelism.unwrap_or(usize::MAX)))
+    }
+
+    /// The slots from which delays and time limits count: the last in which a task has stopped, the last in which one has
+    /// started, and all whose delay is not over.
+    fn latest(&self, now: SystemTime) -> impl Iterator<Item = Slot> {
+        let delay = update::config(&self.service).delay.max(self.service.spec.update.delay);
+        let is_delayed =
+            move |(key, _): &&(Key, Slot)| matches!(key, Key::RunningSince(at) if *at + delay > now);
+        let stopped = self.sorted.range(..(Key::RunningSince(SystemTime::UNIX_EPOCH), Slot(0))).next_back();
+        self.sorted
+            .iter()
+            .rev()
+            .take_while(is_delayed)
+            .chain(self.sorted.last())
+            .chain(stopped)
+            .map(|(_, slot)| *slot)
+    }
+}
+
+/// Returns no keys for a slot that does not exist.
+fn keys(view: &Tables, service: &Service, slot: &SlotTasks<'_>) -> Vec<Key> {
+    if !slot.exists() {
+        return Vec::new();
+    }
+    let [task] = Vec::from_iter(slot.live())[..] else { return vec![Key::Unsettled] };
+    let stopped = || slot.tasks.iter().filter(|task| task.desired > TaskState::Running);
+    let is_settled = task.desired == TaskState::Running
+        && is_viable(view, task)
+        // Whether such a task is viable depends on another service.
+        && task.network_owner.is_none()
+        && !stopped().any(|task| may_still_run(view, task))
+        && update::failed_task(service, slot).is_none();
+    let running = Key::RunningSince(task.status.since());
+    let keys: &[Key] = match (is_up_to_date(service, task), update::is_alive(task)) {
+        (true, true) if is_settled => &[running],
+        (true, false) if is_settled => &[Key::Starting],
+        (false, true) if is_settled => &[running, Key::Outdated(task.spec_version)],
+        _ => return vec![Key::Unsettled],
+    };
+    [keys, stopped().map(|task| Key::StoppedAt(task.meta.updated_at)).max().as_slice()].concat()
+}

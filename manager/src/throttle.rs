@@ -1,0 +1,57 @@
+//! Spaces out messages or commits under load, after a burst.
+//!
+//! A message or a commit costs far more than a change in it. Under load, a sender therefore waits for its turn, and collects
+//! further changes meanwhile.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+/// The turns of this much time may be taken at once.
+const BURST: Duration = Duration::from_millis(500);
+/// Well below the time for which a stopping task waits for the confirmations of other nodes.
+const MAX_WAIT: Duration = Duration::from_secs(2);
+
+pub(crate) struct Throttle {
+    /// The time between two turns under load.
+    interval: Duration,
+    /// The time at which all turns so far are over, if they were spaced evenly.
+    busy_until: Mutex<Option<Instant>>,
+}
+
+impl Throttle {
+    pub(crate) fn new(interval: Duration) -> Self {
+        Self { interval, busy_until: Mutex::default() }
+    }
+
+    /// Returns at once during a burst.
+    pub(crate) async fn wait_for_turn(&self) {
+        let now = Instant::now();
+        let turn = self.next_turn(now);
+        if turn > now {
+            tokio::time::sleep_until(turn).await;
+        }
+    }
+
+    fn next_turn(&self, now: Instant) -> Instant {
+        let mut busy_until = self.busy_until.lock();
+        let backlog = busy_until.map_or(Duration::ZERO, |end| end.saturating_duration_since(now));
+        *busy_until = Some(now + (backlog + self.interval).min(BURST + MAX_WAIT));
+        now + backlog.saturating_sub(BURST)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_wait_only_beyond_a_burst_and_for_a_limited_time() {
+        const INTERVAL: Duration = Duration::from_millis(2);
+        let (rate, start) = (Throttle::new(INTERVAL), Instant::now());
+        let waits = Vec::from_iter((0..5000).map(|_| rate.next_turn(start) - start));
+        assert_eq!([waits[250], waits[251], waits[4999]], [Duration::ZERO, INTERVAL, MAX_WAIT]);
+        assert_eq!(rate.next_turn(start + MAX_WAIT), start + MAX_WAIT);
+    }
+}
