@@ -112,6 +112,28 @@ async fn no_port_is_shared_while_a_node_would_serve_only_one_address() {
     swarm.stop().await;
 }
 
+/// Two concurrent requests both pass the API's check, so the store decides.
+#[tokio::test]
+async fn the_store_refuses_a_shared_port_if_an_earlier_manager_would() {
+    let store = fixtures::store().await;
+    let mut old = fixtures::manager(7, "192.0.2.7:2377");
+    old.description.as_mut().unwrap().engine.version = "0.2.0".into();
+    fixtures::put(&store, [old]).await;
+    let [first, second] = [1, 2].map(|number| {
+        let mut service = fixtures::service(number, &[]);
+        let host_ip = format!("192.0.2.{number}/32").parse().ok();
+        service.endpoint.ports =
+            vec![proto::model::PortConfig { target: 80, published: Some(80), host_ip, ..Default::default() }];
+        service
+    });
+    fixtures::put(&store, [first]).await;
+    let created = store.update(|tx| {
+        tx.create(second.clone());
+        Ok::<_, Status>(())
+    });
+    assert!(created.await.unwrap_err().to_string().contains("80/tcp"));
+}
+
 #[tokio::test]
 async fn no_port_is_published_while_a_manager_could_not_read_it() {
     let swarm = Swarm::start().await;

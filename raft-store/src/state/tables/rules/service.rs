@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use proto::capabilities::Capability;
 use proto::model::{DataId, NetworkId, Port, PortConfig, Service, Text, VirtualIp};
 
 use super::{Check, Rules, data};
@@ -96,8 +97,12 @@ impl Rules for Service {
                 by: ObjectId::from(&by.id),
             });
         }
+        // Version 0.2 ignores the address here. An entry must have the same result on its managers, and when its log is
+        // replayed.
+        let can_share = || tables.managers().all(|manager| manager.can(Capability::SharedPorts));
         for (port, config) in ports(self) {
-            if let Some(by) = tables.port_conflict(&self.id, config) {
+            let claimed = PortConfig { host_ip: config.host_ip.filter(|_| can_share()), ..config.clone() };
+            if let Some(by) = tables.port_conflict(&self.id, &claimed) {
                 return Err(Violation::PortTaken { port: port.to_string(), by: by.name().into() });
             }
         }
