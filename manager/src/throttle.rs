@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// The turns of this much time may be taken at once.
+/// A burst may run this far ahead of the steady rate.
 const BURST: Duration = Duration::from_millis(500);
 /// Well below the time for which a stopping task waits for the confirmations of other nodes.
 const MAX_WAIT: Duration = Duration::from_secs(2);

@@ -61,7 +61,7 @@ pub fn explain(status: &tonic::Status) -> String {
     status.source().map_or_else(|| status.message().to_owned(), |cause| root_cause(cause).to_string())
 }
 
-/// Whether a channel pings a silent manager, to notice that it hangs.
+/// The setting for a channel's HTTP/2 pings, which detect a manager that hangs.
 #[derive(Clone, Copy, Debug)]
 pub enum Pings {
     On,

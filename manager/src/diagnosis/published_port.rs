@@ -49,7 +49,7 @@ impl<'a> PublishedPort<'a> {
             .flat_map(|(service, endpoint)| endpoint.host_ports().map(move |config| (service, config)));
         let of_services = tables
             .port_holders(port)
-            .flat_map(|(_, service)| service.endpoint.ports.iter().map(move |config| (service, config)));
+            .flat_map(|service| service.endpoint.ports.iter().map(move |config| (service, config)));
         let (service, config) = of_tasks
             .chain(of_services)
             .filter(|(_, config)| config.port() == Some(port))

@@ -27,8 +27,8 @@ struct Network {
 impl Shared {
     pub fn add_reader(&mut self, network: &NetworkId, node: &NodeId) {
         let new = || Network { readers: BTreeMap::new(), feed: Feed::new(network.clone()) };
-        *self.networks.entry(network.clone()).or_insert_with(new).readers.entry(node.clone()).or_default() +=
-            1;
+        let network = self.networks.entry(network.clone()).or_insert_with(new);
+        *network.readers.entry(node.clone()).or_default() += 1;
     }
 
     pub fn remove_reader(&mut self, network: &NetworkId, node: &NodeId) {

@@ -14,8 +14,8 @@ pub const DYNAMIC_HOST_PORTS: RangeInclusive<u16> = 61_000..=65_535;
 /// The most ports of a service. Each of its tasks has a copy of them.
 pub const MAX_PORTS: usize = 4096;
 
-/// The addresses of nodes on the ingress network. They are link-local, and far from those of cloud providers. The second
-/// block is used only when the first is full, since version 0.2 does not know it.
+/// The addresses of nodes on the ingress network. They are link-local, and avoid the clouds' metadata addresses.
+/// The second block is used only when the first is full, since version 0.2 does not know it.
 pub const MESH_NODE_ADDRESSES: [IpNet; 2] = [
     IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(169, 254, 192, 0), 19)),
     IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(169, 254, 224, 0), 19)),

@@ -240,9 +240,9 @@ impl Tables {
     }
 
     /// The services that publish the port, once for each of their addresses.
-    pub fn port_holders(&self, port: Port) -> impl Iterator<Item = (PublishMode, &Service)> {
+    pub fn port_holders(&self, port: Port) -> impl Iterator<Item = &Service> {
         let holders = self.ports.get(&port).into_iter().flatten();
-        holders.filter_map(|(mode, id, _)| Some((*mode, &**self.objects.services.get(id)?)))
+        holders.filter_map(|(_, id, _)| self.service(id).map(Arc::as_ref))
     }
 
     /// Another service that keeps `service` from publishing `config`. Services can share a port on different addresses,

@@ -14,7 +14,7 @@ use super::slot_index::SlotIndex;
 use super::{Action, Orchestrator, plan, plan_services};
 use crate::reconcile::{Plan, Reconciler, WorkItems};
 
-/// For a smaller service, reading all slots is about as fast as keeping an index.
+/// Smaller services are cheap to read in full, and may be too many to keep an index for each.
 const MIN_REPLICAS: u64 = 200;
 
 pub struct IncrementalOrchestrator {

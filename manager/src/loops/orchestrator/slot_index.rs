@@ -30,7 +30,7 @@ pub(super) struct SlotIndex {
     first_vacant: Slot,
 }
 
-/// A reason for which a plan may need a slot. A slot can have several.
+/// A reason for which a plan may need a slot. A slot can have several. Range queries rely on the variants' order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Key {
     Unsettled,
