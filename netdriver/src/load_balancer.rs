@@ -91,7 +91,9 @@ pub fn validate(wanted: &WantedTable, applied: Option<&AppliedTable>) -> Result<
     let changed = changes.into_iter().filter_map(|(address, (_, after))| Some((address, after?)));
     for (address, service) in changed {
         let is_of_other_family = |backend: &&IpAddr| backend.is_ipv4() != address.is_ipv4();
-        if let Some(backend) = service.backends.iter().find(is_of_other_family) {
+        // Addresses are sorted by family, so the two ends show all families.
+        let ends = [service.backends.get_min(), service.backends.get_max()];
+        if let Some(backend) = ends.into_iter().flatten().find(is_of_other_family) {
             return Err(Error::Invalid {
                 field: "backend",
                 value: format!("{backend} of {address}"),
@@ -147,10 +149,21 @@ impl nf_tables::Table for WantedTable {
 }
 
 impl AppliedTable {
-    /// Returns whether the table was last applied for the same services and resolver.
-    pub fn is_for(&self, wanted: &WantedTable) -> bool {
+    /// Takes over `wanted` and returns true, if that changes neither a rule nor a tracked connection. A task that is still
+    /// starting is such a case.
+    pub fn adopt_if_equivalent(&mut self, wanted: &WantedTable) -> bool {
         let resolver = self.table.as_ref().is_some_and(|table| table.resolver);
-        resolver == wanted.resolver && self.services == wanted.services
+        let is_equivalent = resolver == wanted.resolver
+            && wanted.services.changes_since(&self.services).into_values().all(|(before, after)| {
+                before.zip(after).is_some_and(|(before, after)| {
+                    before.backends.diff(&after.backends).next().is_none()
+                        && !stale_connections::has_lost_backend(before, after)
+                })
+            });
+        if is_equivalent {
+            self.services = wanted.services.clone();
+        }
+        is_equivalent
     }
 
     fn found(&self) -> Found {

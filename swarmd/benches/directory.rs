@@ -69,6 +69,7 @@ fn main() {
     );
     println!("memory of a new node with all: {:.1} MiB", node.mebibytes());
 
+    node.ask("connect");
     let applied: usize = node.ask("entries").parse().unwrap();
     let before = (node.busy(), manager.busy(), node.ask("passes").parse::<u64>().unwrap());
     manager.ask(&format!("change {CHANGES_PER_SECOND} {SECONDS}"));

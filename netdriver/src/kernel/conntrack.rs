@@ -22,6 +22,9 @@ const TUPLE_IP: u16 = 1;
 const TUPLE_PROTOCOL: u16 = 2;
 const PROTOCOL_NUMBER: u16 = 1;
 
+/// The number of connections in the namespace of the calling thread.
+const COUNT: &str = "/proc/sys/net/netfilter/nf_conntrack_count";
+
 /// The attributes of one end of a tuple: its IPv4 address, its IPv6 address and its port.
 type End = [u16; 3];
 const SOURCE: End = [1, 3, 2];
@@ -48,11 +51,16 @@ pub struct Entry {
     attributes: Vec<u8>,
 }
 
-/// Deletes the connections for which `is_stale` holds, and returns how many. The others are not kept in memory.
+/// Deletes the connections for which `is_stale` holds, and returns how many. The others are not kept in memory. The
+/// calling thread must be in the socket's namespace.
 pub fn delete_all(
     socket: &mut BlockingSocket,
     is_stale: impl Fn(&Connection) -> bool,
 ) -> Result<usize, NetlinkError> {
+    // A dump walks the hash table that all namespaces share, which takes milliseconds even if this one has no entry.
+    if std::fs::read(COUNT).is_ok_and(|count| count == b"0\n") {
+        return Ok(0);
+    }
     let dump = Message { kind: GET, flags: NLM_F_DUMP, family: 0, attributes: Attributes::default() };
     let stale = socket.request_only(&dump, |found| parse(found).as_ref().is_some_and(&is_stale))?;
     let mut deleted = 0;

@@ -5,8 +5,12 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::sync::Arc;
+
+use imbl::ordset::DiffItem;
 
 use super::merged_services::MergedServices;
+use crate::desired::Service;
 use crate::kernel::conntrack;
 use crate::kernel::netlink::NetlinkError;
 use crate::kernel::nfnetlink::BlockingSocket;
@@ -28,21 +32,27 @@ pub fn prune(
     };
     conntrack::delete_all(socket, |connection| {
         let (destination, backend) = (connection.original.destination.ip(), connection.reply.source.ip());
-        is_concerned(&destination) && !has_backend(services, &destination, &backend)
+        is_concerned(&destination)
+            && !services.get(&destination).is_some_and(|service| has_backend(service, &backend))
     })
 }
 
 fn addresses_that_lost_backends(before: &MergedServices, now: &MergedServices) -> BTreeSet<IpAddr> {
+    let removed = Arc::default();
     let changes = now.changes_since(before).into_iter();
-    let concerned = changes.filter(|(address, (before, _))| {
-        let mut backends = before.iter().flat_map(|before| before.backends.iter().chain(&before.leaving));
-        backends.any(|backend| !has_backend(now, address, backend))
+    let concerned = changes.filter(|(_, (before, after))| {
+        before.is_some_and(|before| has_lost_backend(before, after.unwrap_or(&removed)))
     });
     concerned.map(|(address, _)| address).collect()
 }
 
-/// Returns whether connections to the backend may go on. Those to a leaving one may.
-fn has_backend(services: &MergedServices, address: &IpAddr, backend: &IpAddr) -> bool {
-    let service = services.get(address);
-    service.is_some_and(|service| service.backends.contains(backend) || service.leaving.contains(backend))
+/// Costs as much as the two differ.
+pub fn has_lost_backend(before: &Service, after: &Service) -> bool {
+    let mut changes = before.backends.diff(&after.backends).chain(before.leaving.diff(&after.leaving));
+    changes.any(|change| matches!(change, DiffItem::Remove(backend) if !has_backend(after, backend)))
+}
+
+/// Returns whether connections to the backend may continue, which includes a leaving one.
+fn has_backend(service: &Service, backend: &IpAddr) -> bool {
+    service.backends.contains(backend) || service.leaving.contains(backend)
 }

@@ -93,6 +93,10 @@ pub fn run() {
             runtime.block_on(attach(&runtime, &networks));
             "attached".into()
         }
+        ["connect"] => {
+            runtime.block_on(track_connection(&kernel)).unwrap();
+            "connected".into()
+        }
         ["entries"] => kernel.entries.load(Ordering::Relaxed).to_string(),
         ["passes"] => kernel.passes.load(Ordering::Relaxed).to_string(),
         ["seconds"] => kernel.spent.lock().as_secs_f64().to_string(),
@@ -137,6 +141,12 @@ async fn attach(runtime: &tokio::runtime::Runtime, networks: &Networks) {
         }
     });
     networks.attach("own".into(), worker::task_network::from_task(&own()).unwrap()).await.unwrap();
+}
+
+/// Gives the task a tracked connection for 30 s. A task without any costs the node less.
+async fn track_connection(kernel: &Counted) -> io::Result<usize> {
+    let gateway = SocketAddr::from(([10, 0, 0, 1], 9));
+    kernel.udp_towards(&"own".into(), gateway).await?.send_to(b"hello", gateway).await
 }
 
 /// The task of the measured node, as the manager would assign it.

@@ -23,7 +23,8 @@ impl Sandboxes {
         let wanted = WantedTable::new(sandbox, desired);
         let cache = self.caches.get(key);
         let mut applied = cache.lock().await;
-        if applied.as_ref().is_some_and(|applied| applied.is_for(&wanted)) {
+        if applied.as_mut().is_some_and(|applied| applied.adopt_if_equivalent(&wanted)) {
+            self.watched.set_services(key, wanted);
             return Report::default();
         }
         let result = self.ensure_table(key, wanted, &mut applied).await;

@@ -48,6 +48,13 @@ impl WatchedSandboxes {
         stream::unfold(self.damaged.subscribe(), next).boxed()
     }
 
+    /// Changes the services that a watched sandbox gets when it is restored.
+    pub fn set_services(&self, key: &SandboxKey, services: WantedTable) {
+        if let Some(watched) = self.all.lock().get_mut(key) {
+            watched.services = services;
+        }
+    }
+
     /// Returns when the socket in the sandbox is closed.
     pub async fn forget(&self, key: &SandboxKey) {
         let watched = self.all.lock().remove(key);
