@@ -1,5 +1,6 @@
 //! The recent changes to this machine's objects, and on a manager to those of the swarm, for `docker events`.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -41,9 +42,11 @@ pub struct Events {
     tasks: Feed,
 }
 
+type LazyEvent = LazyCell<Arc<Event>, Box<dyn FnOnce() -> Arc<Event> + Send>>;
+
 #[derive(Clone)]
 struct Feed {
-    past: Arc<Mutex<VecDeque<Arc<Event>>>>,
+    past: Arc<Mutex<VecDeque<LazyEvent>>>,
     live: broadcast::Sender<Arc<Event>>,
 }
 
@@ -55,16 +58,24 @@ impl Default for Feed {
 
 impl Events {
     pub fn publish(&self, kind: Kind, action: &str, id: &str, attributes: BTreeMap<String, String>) {
+        let (action, id) = (action.to_owned(), id.to_owned());
+        self.publish_lazily(kind, move |time| Event { time, kind, action, id, attributes });
+    }
+
+    /// Builds the event only if a subscriber reads it. `build` gets the time of this call.
+    pub fn publish_lazily(&self, kind: Kind, build: impl FnOnce(SystemTime) -> Event + Send + 'static) {
         let feed = if kind == Kind::Task { &self.tasks } else { &self.objects };
         let mut past = feed.past.lock();
-        let (action, id) = (action.to_owned(), id.to_owned());
-        let event = Arc::new(Event { time: SystemTime::now(), kind, action, id, attributes });
+        let time = SystemTime::now();
+        let event = LazyEvent::new(Box::new(move || Arc::new(build(time))));
+        if feed.live.receiver_count() > 0 {
+            // The last subscriber may just have left.
+            let _ = feed.live.send(Arc::clone(&event));
+        }
         if past.len() == KEPT {
             past.pop_front();
         }
-        past.push_back(event.clone());
-        // There may be no subscriber.
-        let _ = feed.live.send(event);
+        past.push_back(event);
     }
 
     /// Subscribes to all events but those of tasks.
@@ -83,7 +94,7 @@ pub type Subscription = (Vec<Arc<Event>>, broadcast::Receiver<Arc<Event>>);
 impl Feed {
     fn subscribe(&self) -> Subscription {
         let past = self.past.lock();
-        (past.iter().cloned().collect(), self.live.subscribe())
+        (past.iter().map(|event| Arc::clone(event)).collect(), self.live.subscribe())
     }
 }
 

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use docker_json::event;
-use engine::events::{Events, Kind};
+use engine::events::{Event, Events, Kind};
 use proto::model::DataKind;
 use raft_store::{Change, Object, Store, Tables};
 use tokio_util::sync::CancellationToken;
@@ -38,7 +38,7 @@ fn publish(events: &Events, change: &Change, view: &Tables) {
         Object::Service(_) => (Kind::Service, describe(change, Object::as_service, event::service)),
         Object::Node(_) => (Kind::Node, describe(change, Object::as_node, event::node)),
         Object::Network(_) => (Kind::SwarmNetwork, describe(change, Object::as_network, event::network)),
-        Object::Task(_) => (Kind::Task, describe(change, Object::as_task, event::task)),
+        Object::Task(_) => return publish_task(events, change),
         Object::DataObject(object) => {
             let kind = if object.spec.kind == DataKind::Secret { Kind::Secret } else { Kind::Config };
             let is_replaced = view.present_version(object).is_some();
@@ -56,11 +56,24 @@ fn publish(events: &Events, change: &Change, view: &Tables) {
     }
 }
 
-fn describe<T>(
+/// A large swarm has thousands of these events a second, and usually nobody reads them.
+fn publish_task(events: &Events, change: &Change) {
+    if !describe(change, Object::as_task, event::is_task_event) {
+        return;
+    }
+    let change = change.clone();
+    events.publish_lazily(Kind::Task, move |time| {
+        let event::Event { action, attributes } =
+            describe(&change, Object::as_task, event::task).expect("the change is an event");
+        Event { time, kind: Kind::Task, action: action.into(), id: change.id().as_str().into(), attributes }
+    });
+}
+
+fn describe<T, R>(
     change: &Change,
     cast: fn(&Object) -> Option<&Arc<T>>,
-    event: impl Fn(Option<&T>, Option<&T>) -> Option<event::Event>,
-) -> Option<event::Event> {
+    event: impl Fn(Option<&T>, Option<&T>) -> R,
+) -> R {
     let [before, after] = [&change.before, &change.after].map(|object| object.as_ref().and_then(cast));
     event(before.map(AsRef::as_ref), after.map(AsRef::as_ref))
 }

@@ -90,6 +90,12 @@ pub fn data_object(
     }
 }
 
+/// Returns whether [`task`] has an event for this change.
+pub fn is_task_event(before: Option<&Task>, after: Option<&Task>) -> bool {
+    let states = |task: &Task| (task.status.state, task.desired);
+    before.map(states) != after.map(states)
+}
+
 /// Docker has no events of tasks.
 pub fn task(before: Option<&Task>, after: Option<&Task>) -> Option<Event> {
     let values = |task: &Task| {
@@ -98,8 +104,7 @@ pub fn task(before: Option<&Task>, after: Option<&Task>) -> Option<Event> {
             ("desiredstate", Some(task.desired.name().to_owned())),
         ]
     };
-    let states = |task: &Task| (task.status.state, task.desired);
-    if before.map(states) == after.map(states) {
+    if !is_task_event(before, after) {
         return None;
     }
     let task = after.or(before)?;
