@@ -20,6 +20,7 @@ mod files;
 mod folders;
 mod host_mounts;
 mod kill;
+mod oci_runtime;
 mod process;
 mod rootfs;
 pub(crate) mod runc_wrapper;

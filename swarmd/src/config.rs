@@ -107,7 +107,7 @@ pub struct Options {
     #[arg(long, value_name = "ADDRESS", env = "BUILDKIT_HOST")]
     buildkit_host: Option<String>,
 
-    /// OCI runtime binary [default: runc]
+    /// OCI runtime binary [default: crun where it works, otherwise runc]
     #[arg(long, value_name = "PROGRAM")]
     oci_runtime: Option<PathBuf>,
 

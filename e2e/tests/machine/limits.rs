@@ -3,12 +3,15 @@
 use crate::Server;
 
 pub fn they_hold_with_runc_and_crun(server: &Server) {
-    hold(server, "runc");
-    a_reservation_raises_the_weight(server, "runc");
-    server.sh(r#"sed -i 's|"$| --oci-runtime crun"|' /etc/default/swarmd; systemctl restart swarmd"#);
-    hold(server, "crun");
-    a_reservation_raises_the_weight(server, "crun");
-    server.sh("sed -i 's| --oci-runtime crun||' /etc/default/swarmd; systemctl restart swarmd");
+    for runtime in ["crun", "runc"] {
+        server.sh(&format!(
+            r#"sed -i 's|"$| --oci-runtime {runtime}"|' /etc/default/swarmd; systemctl restart swarmd"#
+        ));
+        hold(server, runtime);
+        a_reservation_raises_the_weight(server, runtime);
+        server.sh(&format!("sed -i 's| --oci-runtime {runtime}||' /etc/default/swarmd"));
+    }
+    server.sh("systemctl restart swarmd");
 }
 
 fn hold(server: &Server, runtime: &str) {

@@ -112,7 +112,7 @@ impl Containerd {
     /// A program that is missing, or a containerd that does not answer in time.
     #[compile_once]
     pub async fn start(mut config: Config) -> Result<Self, Error> {
-        config.complete()?;
+        config.complete().await?;
         let cgroups = Cgroups::detect(&config.cgroup_parent);
         let exits = Exits { containers: config.data_root.join("containers"), cgroups };
         let supervisor = match config.containerd {

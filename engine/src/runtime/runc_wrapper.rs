@@ -45,6 +45,11 @@ pub(super) fn install(exec_root: &Path, logger: &Path, runc: &Path) -> Result<()
     link(RUNC, &runc).and_then(|()| link(WRAPPER, logger)).map_err(Error::io("create", &wrapper))
 }
 
+/// The OCI runtime of the last [`install`], if it still exists.
+pub(super) fn installed_runtime(exec_root: &Path) -> Option<PathBuf> {
+    fs::read_link(path(exec_root).with_file_name(RUNC)).ok().filter(|runtime| runtime.is_file())
+}
+
 /// Becomes runc. `None` if this program was called by another name.
 pub(crate) fn run() -> Option<ExitCode> {
     let mut arguments = std::env::args_os();

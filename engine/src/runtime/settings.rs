@@ -2,11 +2,10 @@
 
 use std::path::PathBuf;
 
-use super::files;
+use super::{files, oci_runtime};
 use crate::image::registry::{Mirrors, Registries};
 use crate::logs::Logs;
 use crate::logs::writer::Limits;
-use crate::program::find_program;
 use crate::{Error, plugin};
 
 pub const DEFAULT_CGROUP_PARENT: &str = "/swarmd";
@@ -22,7 +21,7 @@ pub struct Config {
     pub cgroup_parent: String,
     /// The cgroup for the containerd that this process starts, and for its shims. `None`: the cgroup of this process.
     pub containerd_cgroup: Option<String>,
-    /// The OCI runtime. `None`: `runc` from the PATH.
+    /// The OCI runtime. `None`: crun where it works, and otherwise runc.
     pub runtime_binary: Option<PathBuf>,
     /// The init for containers that use one. `None`: `docker-init` or `tini` from the PATH, if it is there by then.
     pub init_binary: Option<PathBuf>,
@@ -100,7 +99,7 @@ impl Config {
     }
 
     /// Fills in missing settings, and makes all paths absolute, since other processes use them.
-    pub(super) fn complete(&mut self) -> Result<(), Error> {
+    pub(super) async fn complete(&mut self) -> Result<(), Error> {
         for path in [&mut self.data_root, &mut self.exec_root, &mut self.logger, &mut self.certs_dir] {
             *path = std::path::absolute(&*path).map_err(Error::io("find", &*path))?;
         }
@@ -114,9 +113,7 @@ impl Config {
             ));
         }
         if self.runtime_binary.is_none() {
-            let runc = find_program("runc");
-            let missing = || Error::NotInstalled { program: "runc", package: "runc" };
-            self.runtime_binary = Some(runc.ok_or_else(missing)?);
+            self.runtime_binary = Some(oci_runtime::choose(self).await?);
         }
         Ok(())
     }

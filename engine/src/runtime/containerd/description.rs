@@ -4,17 +4,13 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use oci_spec::runtime::{Linux, LinuxNamespaceType, Mount};
-use tokio::process::Command;
 
 use super::Containerd;
 use super::record::SavedSpec;
-use crate::runtime::{CgroupSupport, Config};
+use crate::runtime::{CgroupSupport, Config, oci_runtime};
 use crate::{Error, logs};
-
-const VERSION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The programs and the features of the kernel with which containers run.
 #[derive(Debug, Clone)]
@@ -59,11 +55,7 @@ impl RuntimeInfo {
 
     /// Asks the program each time, since it may be upgraded while swarmd runs.
     pub async fn oci_runtime_version(&self) -> ProgramVersion {
-        let output = Command::new(self.oci_runtime()).arg("--version").kill_on_drop(true).output();
-        let output = tokio::time::timeout(VERSION_TIMEOUT, output).await.ok().and_then(Result::ok);
-        output
-            .map(|output| ProgramVersion::parse(&String::from_utf8_lossy(&output.stdout)))
-            .unwrap_or_default()
+        ProgramVersion::parse(&oci_runtime::version_text(self.oci_runtime()).await)
     }
 }
 

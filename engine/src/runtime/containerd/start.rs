@@ -9,6 +9,7 @@ use containerd_api::tasks::{CreateTaskRequest, StartRequest};
 use tonic::Code;
 
 use super::Containerd;
+use super::options::options;
 use super::record::Record;
 use super::task_error::not_started;
 use crate::runtime::{Started, Status};
@@ -76,10 +77,13 @@ impl Containerd {
         self.pins.pin_shim(id).await?;
         failpoint::reached("container: make file system");
         let rootfs = timed(id, "snapshot", self.file_systems.snapshot(id, &record.snapshot)).await?;
+        let runtime = self.config.runtime_binary.as_ref().expect("it was settled at the start");
         let mut request = CreateTaskRequest {
             container_id: id.to_owned(),
             rootfs,
             terminal: record.tty,
+            // A user's container may have been created when the node had another OCI runtime.
+            options: Owner::User.has(id).then(|| options(runtime, &self.config.runc_root())),
             ..CreateTaskRequest::default()
         };
         let _held_pipes = self.stdio.prepare_stdio(&mut request, record).await?;
