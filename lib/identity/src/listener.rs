@@ -188,6 +188,8 @@ async fn accept(listener: &TcpListener, is_crowded: bool) -> io::Result<(TcpStre
     if is_crowded {
         tokio::time::sleep(CROWDED_PAUSE).await;
     }
+    // Each newcomer waits for the work that is ready, so a busy manager admits nodes only as fast as it can serve them.
+    tokio::task::yield_now().await;
     listener.accept().await
 }
 
