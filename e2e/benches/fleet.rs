@@ -22,10 +22,12 @@ fn main() -> ExitCode {
 }
 
 fn run() -> Result<(), String> {
+    let tasks = number("TASKS", 10_000, 10..=1_000_000)?;
     let size = fleet::Size {
         managers: number("MANAGERS", 1, 1..=7)? as u8,
         nodes: number("NODES", 100, 2..=100_000)?,
-        tasks: number("TASKS", 10_000, 10..=1_000_000)?,
+        tasks,
+        parallelism: number("PARALLELISM", tasks / 4, 1..=tasks)?,
     };
     allow_open_files((size.nodes + OTHER_FILES) as u64)?;
     let steps = setting("STEPS").unwrap_or_default();

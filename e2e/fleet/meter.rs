@@ -80,13 +80,13 @@ impl Meter {
     }
 }
 
-pub fn print_head(Size { managers, nodes, tasks }: Size) {
+pub fn print_head(Size { managers, nodes, tasks, .. }: Size) {
     println!("\nmanagers: {managers}, simulated workers: {nodes}, tasks of the large service: {tasks}\n");
     println!(
-        "| step           | new tasks |   time, s | CPU, s | peak, MiB | sent, MB | slowest heartbeat, ms | fleet's CPU, s |"
+        "| step           | new tasks |   time, s | CPU, s | peak, MiB | sent, MB | slowest heartbeat, ms | probe, ms | fleet's CPU, s |"
     );
     println!(
-        "|----------------|----------:|----------:|-------:|----------:|---------:|----------------------:|---------------:|"
+        "|----------------|----------:|----------:|-------:|----------:|---------:|----------------------:|----------:|---------------:|"
     );
 }
 
@@ -95,8 +95,9 @@ impl fmt::Display for Measurement {
         let Self { step, counts, cpu_seconds, peak_mib, sent_mb, own_cpu_seconds, .. } = self;
         let (tasks, took, heartbeat) =
             (counts.new_tasks, self.took.as_secs_f64(), counts.slowest_heartbeat.as_millis());
+        let probe = counts.slowest_probe.as_millis();
         write!(f, "| {step:<14} | {tasks:>9} | {took:>9.2} | {cpu_seconds:>6.2} | {peak_mib:>9} ")?;
-        write!(f, "| {sent_mb:>8.1} | {heartbeat:>21} | {own_cpu_seconds:>14.2} |")?;
+        write!(f, "| {sent_mb:>8.1} | {heartbeat:>21} | {probe:>9} | {own_cpu_seconds:>14.2} |")?;
         self.problems.iter().try_for_each(|problem| write!(f, " {problem}."))
     }
 }

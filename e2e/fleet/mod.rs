@@ -36,6 +36,8 @@ pub struct Size {
     pub nodes: usize,
     /// The replicas of the large service. The other steps derive their sizes from it.
     pub tasks: usize,
+    /// The number of its tasks that an update replaces at a time.
+    pub parallelism: usize,
 }
 
 /// Runs the steps with these names, or all if there are none, and prints a row for each.
@@ -63,8 +65,10 @@ pub fn run(size: Size, names: &[&str]) -> Vec<Measurement> {
 }
 
 struct Fleet {
-    /// Dropping the runtime stops the workers, so it must come before `lab`.
+    /// Dropping the runtimes stops the workers, so they must come before `lab`.
     runtime: Runtime,
+    /// Runs the probe alone, so that its heartbeats do not wait for the other workers.
+    probe_runtime: Runtime,
     lab: Lab,
     size: Size,
     swarm: Arc<Swarm>,
@@ -85,6 +89,8 @@ impl Fleet {
             manager.sh(&format!("swarmctl node update --availability drain {}", manager.name())).ok();
             manager.sh(&format!("ip route add {} via {}", worker::ADDRESSES, own.addr())).ok();
         }
+        // The managers reserve memory for the history of each slot.
+        managers[0].sh("swarmctl swarm update --task-history-limit 1").ok();
         let root = managers[0].sh("swarmctl swarm ca").ok();
         let swarm = Swarm {
             managers: managers.iter().map(|manager| (manager.addr(), 2377).into()).collect(),
@@ -92,8 +98,16 @@ impl Fleet {
             token: managers[0].token("worker").parse().expect("swarmctl prints a join token"),
             joins: Semaphore::new(JOINS_AT_A_TIME),
         };
-        let runtime = own.in_netns(Runtime::new).expect("the machine has threads to spare");
-        Self { runtime, lab, size, swarm: Arc::new(swarm), workers: Vec::new(), replicas: 0 }
+        let runtime = || own.in_netns(Runtime::new).expect("the machine has threads to spare");
+        Self {
+            runtime: runtime(),
+            probe_runtime: runtime(),
+            lab,
+            size,
+            swarm: Arc::new(swarm),
+            workers: Vec::new(),
+            replicas: 0,
+        }
     }
 
     fn managers(&self) -> &[Host] {
@@ -107,7 +121,8 @@ impl Fleet {
 
     fn start_worker(&mut self) {
         let worker = Arc::new(Worker::new(self.workers.len()));
-        let running = self.runtime.spawn(Arc::clone(&worker).run(Arc::clone(&self.swarm)));
+        let runtime = if worker.is_probe() { &self.probe_runtime } else { &self.runtime };
+        let running = runtime.spawn(Arc::clone(&worker).run(Arc::clone(&self.swarm)));
         self.workers.push((worker, running));
     }
 

@@ -101,9 +101,8 @@ fn published_port(fleet: &mut Fleet) -> usize {
     replicas
 }
 
-/// Replaces as many tasks at a time as there are nodes.
 fn update(fleet: &mut Fleet) -> usize {
-    replace_tasks(fleet, "large", fleet.size.tasks, fleet.size.nodes)
+    replace_tasks(fleet, "large", fleet.size.tasks, fleet.size.parallelism)
 }
 
 /// Each task stops only after the nodes of its overlay have confirmed.

@@ -35,6 +35,7 @@ const OVERLAY_NODES: usize = 1000;
 
 pub const MESSAGE_BYTES: usize = 64 << 20;
 const RETRY: ExponentialBuilder = backoff::between(Duration::from_millis(50), Duration::from_secs(2));
+const PROBE_PERIOD: Duration = Duration::from_millis(100);
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
 const HEARTBEAT_TIMEOUT: (Duration, Duration) = (Duration::from_millis(2500), Duration::from_secs(10));
 
@@ -74,6 +75,7 @@ pub struct Counts {
     pub lost_sessions: usize,
     pub heartbeats: usize,
     pub slowest_heartbeat: Duration,
+    pub slowest_probe: Duration,
     /// Messages with assignments or with the directory.
     pub messages: usize,
     /// A task counts each time that it is sent.
@@ -89,6 +91,7 @@ impl Counts {
             lost_sessions: self.lost_sessions + other.lost_sessions,
             heartbeats: self.heartbeats + other.heartbeats,
             slowest_heartbeat: self.slowest_heartbeat.max(other.slowest_heartbeat),
+            slowest_probe: self.slowest_probe.max(other.slowest_probe),
             messages: self.messages + other.messages,
             received_tasks: self.received_tasks + other.received_tasks,
             received_endpoints: self.received_endpoints + other.received_endpoints,
@@ -112,6 +115,11 @@ impl Worker {
     pub fn new(number: usize) -> Self {
         let (tasks_changed, directory_changed) = Default::default();
         Self { number, state: Mutex::default(), tasks_changed, directory_changed }
+    }
+
+    /// The probe sends frequent heartbeats, to measure how long its manager takes to answer.
+    pub fn is_probe(&self) -> bool {
+        self.number == 0
     }
 
     /// Tries the managers in turn, and never returns.
@@ -228,7 +236,7 @@ impl Session<'_> {
             period = answer.period.ok_or("the answer to a heartbeat has no period")?.try_into()?;
             self.worker.state.lock().reconnect_window =
                 answer.reconnect_window.unwrap_or_default().try_into()?;
-            sleep(period).await;
+            sleep(if self.worker.is_probe() { PROBE_PERIOD } else { period }).await;
         }
     }
 
@@ -236,6 +244,9 @@ impl Session<'_> {
         let counts = &mut self.worker.state.lock().counts;
         counts.heartbeats += 1;
         counts.slowest_heartbeat = counts.slowest_heartbeat.max(took);
+        if self.worker.is_probe() {
+            counts.slowest_probe = counts.slowest_heartbeat;
+        }
     }
 
     /// No step asks a node for anything, but the open stream costs the manager memory.

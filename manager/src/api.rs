@@ -14,6 +14,7 @@ mod filter;
 mod network_keys;
 mod networks;
 mod nodes;
+mod page;
 mod quorum;
 mod request_id;
 mod services;

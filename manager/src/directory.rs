@@ -262,7 +262,7 @@ fn updates(
         let mut window = BatchWindow::new(BATCH_WINDOW);
         let mut is_first = true;
         loop {
-            let response = next_response(&subscription, &node);
+            let response = next_response(&subscription, &node, &mut window);
             // The first response is sent even if it is empty: a node that has restarted keeps its ports until then.
             if std::mem::take(&mut is_first) || !response.updates.is_empty() {
                 yield Ok(response);
@@ -275,9 +275,15 @@ fn updates(
     }
 }
 
-fn next_response(subscription: &Subscription<SentNetworks>, node: &NodeId) -> WatchResponse {
-    let (pending, view, moment) =
-        subscription.read(|view, sent, shared| (sent.take_pending(&view, shared), view, shared.recent.now()));
+fn next_response(
+    subscription: &Subscription<SentNetworks>,
+    node: &NodeId,
+    window: &mut BatchWindow,
+) -> WatchResponse {
+    let (pending, view, moment) = subscription.read(|view, sent, shared| {
+        window.extend(sent.take_pause());
+        (sent.take_pending(&view, shared), view, shared.recent.now())
+    });
     // The node's own entries are built without holding up the fan-out.
     let updates = pending.into_iter().map(|update| update.build(&view, node)).collect();
     WatchResponse { updates, moment: Some(moment) }

@@ -149,7 +149,7 @@ impl wire::dispatcher_server::Dispatcher for Dispatcher {
         registration::answer(&self.store, &self.sessions, &node, &request.get_ref().session_id).await;
         let view = self.store.view();
         Ok(Response::new(HeartbeatResponse {
-            period: heartbeat::next(&view).try_into().ok(),
+            period: heartbeat::next(&view, self.store.clock().now()).try_into().ok(),
             reconnect_window: heartbeat::reconnect_window(&view).try_into().ok(),
         }))
     }

@@ -33,6 +33,9 @@ pub trait PendingChanges: Send + 'static {
     /// Remembers commits for streams that begin later.
     type History: History<Affected = Self::Affected>;
 
+    /// The longest time for which a stream waits for its turn. The default is enough for one turn of each of 10,000 nodes.
+    const MAX_WAIT: Duration = Duration::from_secs(20);
+
     fn affected(commit: &Commit) -> Option<Self::Affected>;
 
     /// The only nodes that may be concerned. None if that is not known.
@@ -113,7 +116,7 @@ impl<C: PendingChanges> Fanout<C> {
             store,
             subscribers: Mutex::new(subscribers),
             processed,
-            throttle: Throttle::new(MESSAGE_INTERVAL),
+            throttle: Throttle::new(MESSAGE_INTERVAL, C::MAX_WAIT),
         })
     }
 
@@ -247,6 +250,11 @@ pub struct BatchWindow {
 impl BatchWindow {
     pub fn new(length: Duration) -> Self {
         Self { length, over: Instant::now() }
+    }
+
+    /// Holds the next batch back for at least `length` from now.
+    pub fn extend(&mut self, length: Duration) {
+        self.over = self.over.max(Instant::now() + length);
     }
 
     async fn wait(&mut self, throttle: &Throttle) {

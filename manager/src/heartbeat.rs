@@ -1,6 +1,6 @@
 //! Returns how often nodes send heartbeats, according to the settings and the size of the swarm.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use proto::model::DispatcherConfig;
 use raft_store::Tables;
@@ -8,6 +8,8 @@ use raft_store::Tables;
 /// The next heartbeat of a node is due up to this share of the interval earlier, so that not all nodes send theirs at
 /// once.
 const JITTER: f64 = 0.2;
+/// A large swarm sends about 100 heartbeats at each tick.
+const MAX_TICK: Duration = Duration::from_millis(100);
 
 /// A node sends several heartbeats in a period, so that its death is noticed within one.
 const PER_PERIOD: u32 = 5;
@@ -43,8 +45,19 @@ pub fn interval(tables: &Tables) -> Duration {
 }
 
 /// The time after which a node must send its next heartbeat.
-pub fn next(tables: &Tables) -> Duration {
-    interval(tables).mul_f64(1.0 - rand::random::<f64>() * JITTER)
+///
+/// Heartbeats are due at the ticks of a common clock. Waking up costs a manager more than a heartbeat does, and so it
+/// answers many each time.
+pub fn next(tables: &Tables, now: SystemTime) -> Duration {
+    until_tick(interval(tables), now.duration_since(UNIX_EPOCH).unwrap_or_default(), rand::random())
+}
+
+/// Half of the jitter is `random`, which is between 0 and 1. The other half is for rounding down to a tick.
+fn until_tick(interval: Duration, now: Duration, random: f64) -> Duration {
+    let half_jitter = interval.mul_f64(JITTER / 2.0);
+    let wait = interval - half_jitter.mul_f64(random);
+    let past_tick = (now + wait).as_nanos().checked_rem(half_jitter.min(MAX_TICK).as_nanos());
+    wait - Duration::from_nanos(past_tick.unwrap_or_default() as u64)
 }
 
 /// The time over which nodes spread their attempts after a failed registration. It is at most a period, so a node has several
@@ -63,5 +76,15 @@ mod tests {
         let period = |setting, nodes| for_nodes(Duration::from_secs(setting), nodes).as_secs();
         assert_eq!([period(1, 1000), period(5, 1000), period(5, 2000), period(5, 10_000)], [1, 5, 10, 50]);
         assert_eq!(period(60, 10_000), 60);
+    }
+
+    #[test]
+    fn heartbeats_are_due_at_ticks_and_never_late() {
+        for step in 0..=100 {
+            let now = Duration::from_micros(7919) * step;
+            let wait = until_tick(MIN_INTERVAL, now, f64::from(step) / 100.0);
+            assert!((800..=1000).contains(&wait.as_millis()), "{wait:?}");
+            assert_eq!((now + wait).as_nanos() % MAX_TICK.as_nanos(), 0);
+        }
     }
 }

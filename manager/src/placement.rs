@@ -16,6 +16,8 @@ pub mod platform;
 pub mod rank;
 mod spread;
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
+
 use proto::model::{Availability, Membership, Node, NodeState, TaskSpec};
 
 use self::constraint::Constraint;
@@ -57,6 +59,11 @@ pub fn has_platform(spec: &TaskSpec, node: &Node) -> bool {
     let platforms = &spec.placement.platforms;
     let Some(description) = &node.description else { return platforms.is_empty() };
     platforms.is_empty() || platforms.iter().any(|image| platform::can_run(image, &description.platform))
+}
+
+/// A hash without a random seed, so that the same input always gives the same plan.
+pub fn stable_hash(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(value)
 }
 
 /// A constraint that cannot be parsed is met by no node.

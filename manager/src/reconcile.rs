@@ -38,7 +38,7 @@ const FULL_PASS_FACTOR: u32 = 100;
 const LARGE_SWARM_OBJECTS: usize = 5000;
 
 /// The most actions in one entry of the log: larger entries would replicate slowly.
-const ACTIONS_PER_ENTRY: usize = 200;
+const ACTIONS_PER_ENTRY: usize = 1000;
 
 /// The first retry is quick, as most refusals are conflicts; a lasting refusal costs one plan every two seconds.
 const RETRY_DELAYS: ExponentialBuilder = ExponentialBuilder::new()
@@ -243,7 +243,7 @@ impl<R: Reconciler> Driver<R> {
         let took = start.elapsed();
         match items {
             WorkItems::All => self.next_full_pass = start + FULL_PASS_PERIOD.max(took * FULL_PASS_FACTOR),
-            WorkItems::Only(items) => self.pacing.record(items, now, took),
+            WorkItems::Only(items) => self.pacing.record(items, now, took, plan.actions.len()),
         }
         plan
     }

@@ -81,6 +81,7 @@ capabilities! {
     SwarmImages = "swarm-images", "images that the swarm holds";
     SharedPorts = "shared-ports", "mesh ports that differ only in their address";
     CompactDirectory = "compact-directory", "the compact network directory";
+    ManyTasks = "many-tasks", "more than 1,048,576 tasks";
 }
 
 /// A set of capabilities. It is displayed as in reports: names, separated by commas.

@@ -71,8 +71,9 @@ pub use node::{
     NodeState, NodeStatus, Platform, ROUTES_LABEL, Reachability, Role, SHUTDOWN_LABEL, TlsInfo, VTEP_LABEL,
 };
 pub use port::{
-    DYNAMIC_HOST_PORTS, DYNAMIC_MESH_PORTS, INGRESS_LABEL, MAX_PORTS, MESH_NODE_ADDRESSES, Port, PortConfig,
-    PortIndex, Protocol, PublishMode, TakenPort, address_or_subnet, parse_address_or_subnet,
+    DYNAMIC_HOST_PORTS, DYNAMIC_MESH_PORTS, INGRESS_LABEL, MAX_MESH_NODES, MAX_PORTS, MESH_NODE_ADDRESSES,
+    Port, PortConfig, PortIndex, Protocol, PublishMode, TakenPort, address_or_subnet,
+    parse_address_or_subnet,
 };
 pub use registry::Registry;
 pub use secret::Sensitive;

@@ -374,8 +374,8 @@ impl Store {
     pub(crate) async fn propose(&self, proposal: Proposal) -> Result<Outcome, update::Failure> {
         match &self.0.backend {
             #[cfg(any(test, feature = "memory"))]
-            Backend::Memory(memory) => memory.propose(&proposal, &self.0.feed),
-            Backend::Replicated(replicated) => replicated.propose(&proposal).await,
+            Backend::Memory(memory) => memory.propose(proposal, &self.0.feed),
+            Backend::Replicated(replicated) => replicated.propose(proposal).await,
         }
     }
 }

@@ -77,7 +77,7 @@ impl Memory {
     }
 
     /// Encodes and decodes the proposal, as every replica does.
-    pub(crate) fn propose(&self, proposal: &Proposal, feed: &Feed) -> Result<Outcome, Failure> {
+    pub(crate) fn propose(&self, proposal: Proposal, feed: &Feed) -> Result<Outcome, Failure> {
         let read = update::entry(proposal)?.proposal();
         let proposal = read.map_err(|error| Failure::Unstorable(error.to_string()))?;
         let mut inner = self.state.lock();

@@ -175,7 +175,7 @@ impl Transaction {
         let base = self.base;
         let logged = |write: Write| match write {
             Write::Update(object) => match base.get(&object.id()) {
-                Some(before) if before == object => None,
+                Some(before) if is_unchanged(&before, &object) => None,
                 Some(before) => Some(Write::Update(object.without_data_of(&before))),
                 None => Some(Write::Update(object)),
             },
@@ -190,8 +190,14 @@ impl Transaction {
     }
 }
 
+fn is_unchanged(before: &Object, after: &Object) -> bool {
+    // Nearly every write of a task changes a state, which is much cheaper to compare than the spec.
+    let states = |object: &Object| object.as_task().map(|task| (task.status.state, task.desired));
+    states(before) == states(after) && before == after
+}
+
 fn put(tables: &mut Tables, object: &Object) {
-    let before = tables.remove(&object.id());
+    let before = tables.begin_update(object);
     tables.insert(object.clone(), before.as_ref());
 }
 

@@ -10,6 +10,7 @@ use crate::state::change_set::{Proposal, ProposalId};
 use crate::state::codec;
 use crate::state::command::Command;
 use crate::state::machine::Outcome;
+use crate::state::object::Kind;
 use crate::{ReadError, Store, Term, Transaction, Violation};
 
 /// The number of times that a closure runs before its update fails with a conflict.
@@ -65,10 +66,15 @@ pub(crate) enum Failure {
 }
 
 /// Makes the log entry for a proposal.
-pub(crate) fn entry(proposal: &Proposal) -> Result<Command, Failure> {
-    let bytes = codec::encode_proposal(proposal);
+pub(crate) fn entry(proposal: Proposal) -> Result<Command, Failure> {
+    let bytes = codec::encode_proposal(&proposal);
     if bytes.len() > MAX_ENTRY_BYTES {
         return Err(Failure::TooLarge { bytes: bytes.len(), max: MAX_ENTRY_BYTES });
+    }
+    // Users cannot write tasks. Their parts come from stored objects and decoded reports, so decoding would change nothing.
+    if proposal.writes.iter().all(|write| write.id().kind() == Kind::Task) {
+        debug_assert_eq!(codec::decode_proposal(&bytes).as_ref(), Ok(&proposal));
+        return Ok(Command::decoded(bytes, proposal));
     }
     Command::check(bytes).map_err(|error| Failure::Unstorable(error.to_string()))
 }

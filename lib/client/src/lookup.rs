@@ -34,8 +34,11 @@ pub trait Object: TryFrom<Self::Message, Error = proto::convert::Error> + Send {
     fn request_list(control: ControlClient<Transport>, filters: Self::Filters) -> Answer<Vec<Self::Message>>;
 }
 
+/// Managers of earlier releases ignore this, and send the whole list.
+const FIRST_PAGE: wire::Page = wire::Page { size: 2000, start: String::new() };
+
 macro_rules! object {
-    ($model:ident, $one:ident: $get:ident($get_request:ident.$id:ident), $many:ident: $list:ident($list_request:ident, $module:ident)) => {
+    ($model:ident, $one:ident: $get:ident($get_request:ident.$id:ident), $many:ident: $list:ident($list_request:ident, $module:ident) $(by $page:ident, $next_page:ident)?) => {
         impl Object for $model {
             const KIND: &str = stringify!($one);
             type Message = wire::$model;
@@ -67,17 +70,30 @@ macro_rules! object {
                 mut control: ControlClient<Transport>,
                 filters: Self::Filters,
             ) -> Answer<Vec<Self::Message>> {
-                let request = wire::$list_request { filters: Some(filters) };
-                Box::pin(async move { Ok(control.$list(request).await?.into_inner().$many) })
+                Box::pin(async move {
+                    let mut all = Vec::new();
+                    let mut next = Some(wire::$list_request { filters: Some(filters), $($page: Some(FIRST_PAGE))? });
+                    while let Some(request) = next.take() {
+                        let answer = control.$list(request.clone()).await?.into_inner();
+                        all.extend(answer.$many);
+                        $(next = answer.$next_page.map(|page| wire::$list_request { $page: Some(page), ..request });)?
+                    }
+                    Ok(all)
+                })
             }
         }
     };
 }
 
-object! { Node, node: get_node(GetNodeRequest.node_id), nodes: list_nodes(ListNodesRequest, list_nodes_request) }
-object! { Task, task: get_task(GetTaskRequest.task_id), tasks: list_tasks(ListTasksRequest, list_tasks_request) }
 object! {
-    Service, service: get_service(GetServiceRequest.service_id), services: list_services(ListServicesRequest, list_services_request)
+    Node, node: get_node(GetNodeRequest.node_id), nodes: list_nodes(ListNodesRequest, list_nodes_request) by page, next_page
+}
+object! {
+    Task, task: get_task(GetTaskRequest.task_id), tasks: list_tasks(ListTasksRequest, list_tasks_request) by page, next_page
+}
+object! {
+    Service, service: get_service(GetServiceRequest.service_id),
+    services: list_services(ListServicesRequest, list_services_request) by page, next_page
 }
 object! {
     Network, network: get_network(GetNetworkRequest.network_id), networks: list_networks(ListNetworksRequest, list_networks_request)

@@ -12,7 +12,7 @@ use raft_store::{Member, Tables, Transaction, UpdateError};
 use tonic::Status;
 
 use super::filter::{common, has_labels, matches_any};
-use super::{Control, quorum};
+use super::{Control, page, quorum};
 use crate::capabilities;
 use crate::error::{Error, status};
 use crate::orphaned_task::orphan_all;
@@ -29,8 +29,10 @@ pub(super) async fn list(api: &Control, request: ListNodesRequest) -> Result<Lis
     let members = api.managers.status().await;
     let view = api.store.view();
     let filters = request.filters.unwrap_or_default();
-    let nodes = view.nodes().filter(|node| matches(&filters, node));
-    Ok(ListNodesResponse { nodes: nodes.map(|node| with_status(&members, node)).collect() })
+    let page = request.page.unwrap_or_default();
+    let nodes = view.nodes_from(page.start.as_str().into()).filter(|node| matches(&filters, node));
+    let (nodes, next_page) = page::take(&page, nodes, |node| node.id.to_string());
+    Ok(ListNodesResponse { nodes: nodes.iter().map(|node| with_status(&members, node)).collect(), next_page })
 }
 
 /// The name of a node is its host name. `labels` are those of its engine, `node_labels` those that the operator has

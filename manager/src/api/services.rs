@@ -2,6 +2,7 @@
 
 mod rebalance;
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use proto::model::{Service, ServiceId, Task, TaskState};
@@ -19,7 +20,7 @@ pub(super) use self::rebalance::rebalance;
 use super::clients::Client;
 use super::filter::{common, matches_any};
 use super::request_id::RequestId;
-use super::{Control, write};
+use super::{Control, page, write};
 use crate::edit::{self, service::warnings};
 use crate::error::{Error, status};
 use crate::loops::orchestrator;
@@ -45,14 +46,16 @@ pub(super) async fn list(
 ) -> Result<ListServicesResponse, Status> {
     let view = api.store.view();
     let filters = request.filters.unwrap_or_default();
-    let services = view.services().filter(|service| {
+    let page = request.page.unwrap_or_default();
+    let services = view.services_from(page.start.as_str().into()).filter(|service| {
         common!(filters).matches(service.id.as_str(), service.name(), &service.spec.annotations.labels)
             && matches_any(&filters.runtimes, |runtime| runtime == RUNTIME)
     });
+    let (services, next_page) = page::take(&page, services, |service| service.id.to_string());
     // A service that the client cannot read is left out, unless the client has asked for it by name.
-    let shown = services.map(|service| client.service(service));
+    let shown = services.iter().map(|service| client.service(service));
     let shown = shown.filter(|shown| shown.is_ok() || !filters.names.is_empty());
-    Ok(ListServicesResponse { services: shown.collect::<Result<_, _>>()? })
+    Ok(ListServicesResponse { services: shown.collect::<Result<_, _>>()?, next_page })
 }
 
 pub(super) async fn create(
@@ -129,10 +132,17 @@ pub(super) async fn statuses(
     api: &Control,
     request: ListServiceStatusesRequest,
 ) -> Result<ListServiceStatusesResponse, Status> {
-    limits::count("services", request.services.len())?;
     let view = api.store.view();
+    limits::count("services", surplus_ids(&view, &request.services))?;
     let statuses = request.services.into_iter().map(|id| service_status(&view, id));
     Ok(ListServiceStatusesResponse { statuses: statuses.collect() })
+}
+
+/// Counts the ids that are repeated or unknown. A request may name all services, however many there are.
+fn surplus_ids(tables: &Tables, ids: &[String]) -> usize {
+    let known: HashSet<&String> =
+        ids.iter().filter(|id| tables.service(&id.as_str().into()).is_some()).collect();
+    ids.len() - known.len()
 }
 
 fn service_status(tables: &Tables, service_id: String) -> ServiceStatus {
@@ -141,6 +151,10 @@ fn service_status(tables: &Tables, service_id: String) -> ServiceStatus {
     let desired_tasks = service.map_or(0, |service| orchestrator::desired_tasks(tables, service));
     let present_run = service.and_then(|service| service.job_status.as_ref()).map(|job| job.iteration);
     let mut status = ServiceStatus { service_id, desired_tasks, running_tasks: 0, completed_tasks: 0 };
+    if service.is_some_and(|service| !service.spec.mode.is_job()) {
+        let load = tables.service_load(&id);
+        return ServiceStatus { running_tasks: load.live - load.starting, ..status };
+    }
     for task in tables.tasks_by_service(&id) {
         match (task.status.state, task.desired) {
             (TaskState::Running, TaskState::Running | TaskState::Complete) => status.running_tasks += 1,

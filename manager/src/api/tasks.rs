@@ -1,9 +1,8 @@
 //! Tasks. The control loops create and stop them; here they are shown, and can be removed.
 
-use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use proto::model::{Task, TaskState};
+use proto::model::{Slot, Task, TaskId, TaskState};
 use proto::wire::{
     self, GetTaskRequest, GetTaskResponse, ListTasksRequest, ListTasksResponse, RemoveTaskRequest,
     RemoveTaskResponse,
@@ -11,12 +10,12 @@ use proto::wire::{
 use raft_store::Tables;
 use tonic::Status;
 
-use super::Control;
 use super::clients::Client;
 use super::filter::{common, matches_any};
 use super::services::{RUNTIME, is_up_to_date};
+use super::{Control, page};
 use crate::error::{Error, status};
-use crate::loops::orchestrator::wait_reasons;
+use crate::loops::orchestrator::wait_reasons_of;
 
 pub(super) async fn get(
     api: &Control,
@@ -35,16 +34,25 @@ pub(super) async fn list(
 ) -> Result<ListTasksResponse, Status> {
     let view = api.store.view();
     let filters = request.filters.unwrap_or_default();
-    let tasks = candidates(&view, &filters).into_iter().filter(|task| matches(&view, &filters, task));
-    Ok(ListTasksResponse { tasks: with_wait_reasons(api, client, &view, &tasks.collect::<Vec<_>>()) })
+    let page = request.page.unwrap_or_default();
+    let tasks = candidates(&view, &filters, parse_position(&page.start)?)
+        .filter(|task| matches(&view, &filters, task));
+    let (tasks, next_page) = page::take(&page, tasks, |task| format!("{}.{}", task.slot.0, task.id));
+    Ok(ListTasksResponse { tasks: with_wait_reasons(api, client, &view, &tasks), next_page })
+}
+
+/// Reads the start of a page: `<slot>.<id>`, or nothing.
+fn parse_position(start: &str) -> Result<(Slot, TaskId), Error> {
+    if start.is_empty() {
+        return Ok((Slot(0), "".into()));
+    }
+    let position = start.split_once('.').and_then(|(slot, id)| Some((Slot(slot.parse().ok()?), id.into())));
+    position.ok_or_else(|| Error::invalid("page.start", start, "use the next_page of the last answer"))
 }
 
 /// Converts the tasks. The message of one that is held back says what it waits for.
 fn with_wait_reasons(api: &Control, client: Client, view: &Tables, tasks: &[&Arc<Task>]) -> Vec<wire::Task> {
-    let now = api.store.clock().now();
-    let services: HashSet<_> = tasks.iter().map(|task| &task.service).collect();
-    let services = services.into_iter().filter_map(|id| view.service(id));
-    let mut reasons: HashMap<_, _> = services.flat_map(|service| wait_reasons(view, service, now)).collect();
+    let mut reasons = wait_reasons_of(view, tasks, api.store.clock().now());
     let convert = |task: &Task| {
         let mut shown = wire::Task::from(task);
         if let Some((status, reason)) = shown.status.as_mut().zip(reasons.remove(&task.id)) {
@@ -56,14 +64,18 @@ fn with_wait_reasons(api: &Control, client: Client, view: &Tables, tasks: &[&Arc
 }
 
 /// The tasks among which the matching ones are, from the index that narrows them down most.
-fn candidates<'a>(tables: &'a Tables, filters: &wire::list_tasks_request::Filters) -> Vec<&'a Arc<Task>> {
-    if let [service] = filters.service_ids.as_slice() {
-        return tables.tasks_by_service(&service.as_str().into()).collect();
+fn candidates<'a>(
+    tables: &'a Tables,
+    filters: &'a wire::list_tasks_request::Filters,
+    (slot, start): (Slot, TaskId),
+) -> Box<dyn Iterator<Item = &'a Arc<Task>> + 'a> {
+    match (&filters.service_ids[..], &filters.node_ids[..]) {
+        ([service], _) => Box::new(tables.tasks_by_service_from(&service.as_str().into(), (slot, start))),
+        (_, [node]) => {
+            Box::new(tables.tasks_by_node(&node.as_str().into()).skip_while(move |task| task.id < start))
+        }
+        _ => Box::new(tables.tasks_from(start)),
     }
-    if let [node] = filters.node_ids.as_slice() {
-        return tables.tasks_by_node(&node.as_str().into()).collect();
-    }
-    tables.tasks().collect()
 }
 
 fn matches(tables: &Tables, filters: &wire::list_tasks_request::Filters, task: &Task) -> bool {

@@ -58,6 +58,7 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         (tables.count(Kind::VolumePlacement) > 0, Capability::VolumePlacements),
         (tables.count(Kind::Stack) > 0, Capability::Stacks),
         (tables.count(Kind::SwarmImage) > 0, Capability::SwarmImages),
+        (tables.has_many_tasks(), Capability::ManyTasks),
         (has_policy, Capability::TaskPolicy),
         (tables.ingress_network().is_some(), Capability::PublishedPorts),
         (shares_ports, Capability::SharedPorts),

@@ -228,9 +228,12 @@ pub fn is_leaving(task: &Task) -> bool {
     task.status.state == TaskState::Running && is_ending(task)
 }
 
-/// Returns whether the endpoint's task waits until the nodes have confirmed this version of the endpoint.
+/// Returns whether the endpoint's task waits until the nodes have confirmed this version of the endpoint. A task on a
+/// node that is down does not.
 pub fn is_awaited(tables: &Tables, endpoint: &Endpoint) -> bool {
-    !endpoint.ready && tables.task(&endpoint.task_id.as_str().into()).is_some_and(|task| is_leaving(task))
+    !endpoint.ready
+        && !endpoint.lost
+        && tables.task(&endpoint.task_id.as_str().into()).is_some_and(|task| is_leaving(task))
 }
 
 /// Returns whether the node will stop the task, because of its desired state or because it is unhealthy.

@@ -7,9 +7,8 @@ use raft_store::Tables;
 
 /// The networks to which the node, its containers or its placed tasks are attached.
 pub fn networks(tables: &Tables, node: &NodeId) -> BTreeSet<NetworkId> {
-    let tasks = tables.tasks_by_node(node).filter(|task| task.is_placed());
     let own = tables.node(node).into_iter().flat_map(|node| node.all_attachments());
-    own.chain(tasks.flat_map(|task| &task.attachments)).map(|attachment| attachment.network.clone()).collect()
+    own.map(|attachment| &attachment.network).chain(tables.networks_by_node(node)).cloned().collect()
 }
 
 /// The nodes that are attached to the network or have a container or a placed task on it.

@@ -1,6 +1,7 @@
 //! Keeps track of what one node was sent, and decides on its next updates.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use proto::model::{NetworkId, NodeId};
 use proto::network::Moment;
@@ -14,6 +15,11 @@ use super::shared::Shared;
 use super::update::{Content, PendingUpdate};
 use crate::fanout::PendingChanges;
 
+/// An update costs a node much more than an endpoint in it: it visits each of its tasks on the network. At more than 200
+/// changes a second, each pause is longer than the one before, until the node gets four updates a second.
+const PAUSE_PER_CHANGE: Duration = Duration::from_millis(5);
+const MAX_PAUSE: Duration = Duration::from_millis(250);
+
 /// The networks that a node was sent on one stream, and their changes since.
 #[derive(Debug)]
 pub struct SentNetworks {
@@ -24,6 +30,8 @@ pub struct SentNetworks {
     /// The networks that the node has from earlier streams, until this stream has sent its first response.
     earlier: Option<BTreeMap<NetworkId, Moment>>,
     needed: NeededNetworks,
+    /// The number of changes to endpoints since the last pause.
+    endpoint_changes: usize,
 }
 
 #[derive(Debug)]
@@ -32,6 +40,8 @@ struct SentNetwork {
     /// The entries within the scope that may have changed.
     changed: Entries,
     position: Position,
+    /// A commit has affected the network since its last update.
+    is_affected: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +62,7 @@ impl SentNetworks {
             networks: BTreeMap::new(),
             earlier: Some(earlier),
             needed: NeededNetworks::Changed,
+            endpoint_changes: 0,
         }
     }
 
@@ -61,7 +72,7 @@ impl SentNetworks {
             NeededNetworks::Unchanged => Vec::new(),
             needed => self.change_networks(tables, needed == NeededNetworks::Unknown, shared),
         };
-        for (network, sent) in &mut self.networks {
+        for (network, sent) in self.networks.iter_mut().filter(|(_, sent)| sent.is_affected) {
             updates.extend(sent.take_changes(
                 tables,
                 network,
@@ -69,6 +80,12 @@ impl SentNetworks {
             ));
         }
         updates
+    }
+
+    /// Returns the time for which changes are collected after the updates that were just taken.
+    pub fn take_pause(&mut self) -> Duration {
+        let changes = std::mem::take(&mut self.endpoint_changes);
+        MAX_PAUSE.min(PAUSE_PER_CHANGE * changes.try_into().unwrap_or(u32::MAX))
     }
 
     /// Ends the networks that the node no longer needs, and begins the new ones. With `again`, it begins all of them.
@@ -117,7 +134,10 @@ impl SentNetworks {
             }
             position = feed.end();
         }
-        self.networks.insert(network.clone(), SentNetwork { scope, changed: Entries::default(), position });
+        self.networks.insert(
+            network.clone(),
+            SentNetwork { scope, changed: Entries::default(), position, is_affected: false },
+        );
         PendingUpdate { network, content: resumed.unwrap_or(Content::Complete(scope)), batches }
     }
 
@@ -138,6 +158,7 @@ impl SentNetwork {
         network: &NetworkId,
         feed: Option<&mut Feed>,
     ) -> Option<PendingUpdate> {
+        self.is_affected = false;
         let has_changed = self.changed != Entries::default();
         let mut content = Content::Changed(std::mem::take(&mut self.changed));
         let mut batches = Vec::new();
@@ -160,6 +181,9 @@ impl PendingChanges for SentNetworks {
     type Affected = AffectedEntries;
     type History = Shared;
 
+    /// Well below the time for which a stopping task waits for the confirmations of other nodes.
+    const MAX_WAIT: Duration = Duration::from_secs(2);
+
     fn affected(commit: &Commit) -> Option<AffectedEntries> {
         let affected = AffectedEntries::by(commit);
         (!affected.is_empty()).then_some(affected)
@@ -178,8 +202,10 @@ impl PendingChanges for SentNetworks {
         if is_affected && self.needed == NeededNetworks::Unchanged {
             self.needed = NeededNetworks::Changed;
         }
-        for (network, entries) in &affected.networks {
-            if let Some(sent) = self.networks.get_mut(network) {
+        for (network, sent) in &mut self.networks {
+            if let Some(entries) = affected.networks.get(network) {
+                sent.is_affected = true;
+                self.endpoint_changes += entries.tasks.len();
                 is_affected |= sent.changed.merge(entries, node, sent.scope);
             }
         }

@@ -23,6 +23,8 @@ use crate::validate::limits;
 const MAX_QUEUED: usize = 1024;
 /// The largest number of reports that are written together.
 const MAX_BATCH: usize = 256;
+/// A larger entry would hold up heartbeats while it is built and applied.
+const TASKS_PER_ENTRY: usize = 1000;
 /// The time between two commits under load. Each one wakes the control loops, which then commit too.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(25);
 
@@ -108,7 +110,7 @@ impl Reports {
 impl Writer {
     /// Runs until every `Reports` was dropped. May be dropped itself at any time.
     pub async fn run(mut self) {
-        let (mut batch, throttle) = (Vec::new(), Throttle::new(COMMIT_INTERVAL));
+        let (mut batch, throttle) = (Vec::new(), Throttle::new(COMMIT_INTERVAL, COMMIT_INTERVAL));
         while self.reports.recv_many(&mut batch, MAX_BATCH).await > 0 {
             let updates =
                 batch.iter().flat_map(|report| report.updates.iter().map(|update| (&report.node, update)));
@@ -125,7 +127,7 @@ impl Writer {
     }
 
     async fn commit(&self, updates: &[Update<'_>]) -> Result<(), Status> {
-        let mut parts = vec![updates];
+        let mut parts = Vec::from_iter(updates.chunks(TASKS_PER_ENTRY).rev());
         while let Some(part) = parts.pop() {
             let written = self.store.update(|tx| {
                 part.iter().for_each(|update| apply(tx, *update));

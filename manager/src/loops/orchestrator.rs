@@ -27,6 +27,7 @@ mod service_plan;
 mod slot;
 mod slot_index;
 mod status;
+mod task_id;
 mod update;
 mod wait_phrase;
 mod wait_reason;
@@ -46,7 +47,7 @@ use self::service_plan::ServicePlan;
 pub use self::slot::SlotId;
 pub(crate) use self::slot::may_still_run;
 pub use self::update::is_updating;
-pub use self::wait_reason::wait_reasons;
+pub use self::wait_reason::{wait_reasons, wait_reasons_of};
 use crate::placement::filter::waits_for_path;
 use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
 
@@ -86,8 +87,7 @@ fn plan_services(
     let services: BTreeSet<&ServiceId> = match items {
         WorkItems::All => {
             // Services that were removed may have left tasks behind.
-            let of_tasks = view.tasks().map(|task| &task.service);
-            view.services().map(|service| &service.id).chain(of_tasks).collect()
+            view.services().map(|service| &service.id).chain(view.services_of_tasks()).collect()
         }
         WorkItems::Only(services) => services.iter().collect(),
     };

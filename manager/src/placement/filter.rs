@@ -12,7 +12,7 @@ use raft_store::Tables;
 use super::constraint::{self, Constraint};
 use super::missing_paths::{self, MissingPaths};
 use super::node_set::{NodeInfo, NodeSet, TaskCount};
-use super::{accepts_tasks, condition, has_platform};
+use super::{condition, has_platform, stable_hash};
 use crate::capabilities::needs;
 use crate::error::enumerate;
 
@@ -21,6 +21,7 @@ const NO_NODE: &str = "no suitable node";
 /// The requirements of a group of equal tasks, parsed once.
 pub struct Requirements<'a> {
     pub service: &'a ServiceId,
+    pub service_hash: u64,
     pub spec: &'a TaskSpec,
     pub missing_paths: MissingPaths<'a>,
     /// One of the tasks, for its ports.
@@ -43,6 +44,7 @@ impl<'a> Requirements<'a> {
         let networks: Vec<&Network> = networks.filter_map(|id| view.network(id)).map(|it| &**it).collect();
         Self {
             service: &task.service,
+            service_hash: stable_hash(&task.service),
             spec: &task.spec,
             missing_paths: MissingPaths::of(view, task, now),
             task,
@@ -69,7 +71,7 @@ const MISSING_PATH: usize = 6;
 /// useful reasons come first.
 const FILTERS: [Filter; 13] = [
     Filter {
-        fits: |_, info, _| accepts_tasks(info.node),
+        fits: |_, info, _| info.accepts_tasks,
         explain: |_, refused| {
             let nodes = describe(refused, |node| format!("{} {}", node.name(), condition(node)));
             format!("{} not available for new tasks: {nodes}", count_nodes(refused))

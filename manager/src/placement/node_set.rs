@@ -9,6 +9,7 @@ use raft_store::{NodeLoad, ServiceLoad, Tables};
 use super::generic_resources::GenericResources;
 use super::host_ports::HostPorts;
 use super::node_faults::NodeFaults;
+use super::{accepts_tasks, stable_hash};
 
 /// The time after which a failed task no longer counts against its node.
 const FAILURES_COUNT_FOR: Duration = Duration::from_secs(5 * 60);
@@ -21,10 +22,14 @@ pub struct NodeSet<'a> {
     view: &'a Tables,
     nodes: Vec<NodeInfo<'a>>,
     by_id: HashMap<&'a NodeId, usize>,
+    /// The tasks of the services that are planned, on each node that has any.
+    tasks_by_service: BTreeMap<&'a ServiceId, BTreeMap<usize, TaskCount>>,
 }
 
 pub struct NodeInfo<'a> {
     pub node: &'a Node,
+    pub id_hash: u64,
+    pub accepts_tasks: bool,
     /// The resources that no task has reserved.
     pub free: Resources,
     pub ports: HostPorts<'a>,
@@ -33,8 +38,6 @@ pub struct NodeInfo<'a> {
     pub live_tasks: u64,
     /// The node could not start tasks lately, and gets only those that fit on no other.
     pub is_avoided: bool,
-    /// The node's tasks of the services that are planned.
-    tasks_by_service: BTreeMap<&'a ServiceId, TaskCount>,
 }
 
 /// The tasks of one service on one node.
@@ -51,7 +54,7 @@ impl<'a> NodeSet<'a> {
     pub fn new(view: &'a Tables, services: &HashSet<&'a ServiceId>, now: SystemTime) -> Self {
         let nodes = Vec::from_iter(view.nodes().map(|node| NodeInfo::new(node, view.node_load(&node.id))));
         let by_id = nodes.iter().enumerate().map(|(index, info)| (&info.node.id, index)).collect();
-        let mut set = Self { view, nodes, by_id };
+        let mut set = Self { view, nodes, by_id, tasks_by_service: BTreeMap::default() };
         for task in view.tasks_with_exclusive_resources() {
             let Some(info) = set.node_of(task) else { continue };
             info.ports.reserve(task);
@@ -68,16 +71,14 @@ impl<'a> NodeSet<'a> {
     }
 
     fn count_tasks(&mut self, service: &'a ServiceId, now: SystemTime) {
-        let view = self.view;
-        for (node, ServiceLoad { live, starting }) in view.service_loads(service) {
-            let Some(index) = self.index_of(node) else { continue };
-            self.nodes[index]
-                .tasks_by_service
-                .insert(service, TaskCount { live, starting, recent_failures: 0 });
+        let counts = self.tasks_by_service.entry(service).or_default();
+        for (node, ServiceLoad { live, starting }) in self.view.service_loads(service) {
+            let Some(index) = self.by_id.get(node) else { continue };
+            counts.insert(*index, TaskCount { live, starting, recent_failures: 0 });
         }
-        for task in view.failed_tasks(service).filter(|task| counts_against_node(task, now)) {
-            let Some(info) = self.node_of(task) else { continue };
-            info.tasks_by_service.entry(service).or_default().recent_failures += 1;
+        for task in self.view.failed_tasks(service).filter(|task| counts_against_node(task, now)) {
+            let Some(index) = task.node.as_ref().and_then(|node| self.by_id.get(node)) else { continue };
+            counts.entry(*index).or_default().recent_failures += 1;
         }
     }
 
@@ -92,7 +93,7 @@ impl<'a> NodeSet<'a> {
         info.ports.reserve(task);
         info.reserve(&task.spec.reservations);
         info.live_tasks += 1;
-        let count = info.tasks_by_service.entry(&task.service).or_default();
+        let count = self.tasks_by_service.entry(&task.service).or_default().entry(index).or_default();
         count.live += 1;
         count.starting += 1;
     }
@@ -120,7 +121,15 @@ impl<'a> NodeSet<'a> {
     }
 
     pub fn tasks_of(&self, service: &ServiceId, index: usize) -> TaskCount {
-        self.nodes[index].tasks_by_service.get(service).copied().unwrap_or_default()
+        self.tasks_by_service.get(service).and_then(|counts| counts.get(&index)).copied().unwrap_or_default()
+    }
+
+    /// The tasks of the service on each node, in the order of the indexes.
+    pub fn tasks_on_all(&self, service: &ServiceId) -> impl Iterator<Item = TaskCount> {
+        let mut counts = self.tasks_by_service.get(service).into_iter().flatten().peekable();
+        (0..self.len()).map(move |index| {
+            counts.next_if(|(at, _)| **at == index).map(|(_, count)| *count).unwrap_or_default()
+        })
     }
 }
 
@@ -133,12 +142,13 @@ impl<'a> NodeInfo<'a> {
         });
         Self {
             node,
+            id_hash: stable_hash(&node.id),
+            accepts_tasks: accepts_tasks(node),
             free,
             ports: HostPorts::default(),
             generic_resources: GenericResources::of(node),
             live_tasks: load.live_tasks,
             is_avoided: false,
-            tasks_by_service: BTreeMap::new(),
         }
     }
 

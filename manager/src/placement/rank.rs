@@ -7,13 +7,12 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
-use std::hash::{DefaultHasher, Hash, Hasher};
 
-use proto::model::{Node, Preference, ServiceId, Task};
+use proto::model::{Node, Preference, Task};
 
 use super::constraint::Key;
 use super::filter::{self, Requirements};
-use super::node_set::{NodeInfo, NodeSet};
+use super::node_set::{NodeInfo, NodeSet, TaskCount};
 
 /// From this many recent failures on, a node is taken only if no other fits.
 pub(super) const TOO_MANY_FAILURES: u64 = 5;
@@ -56,10 +55,9 @@ impl Ranking {
         is_candidate: impl Fn(&NodeInfo<'_>) -> bool,
     ) -> Self {
         let mut root = Branch::default();
-        for index in 0..nodes.len() {
-            let tasks = nodes.tasks_of(requirements.service, index).live;
-            let rank = is_candidate(nodes.info(index)).then(|| rank(requirements.service, nodes, index));
-            root.add(&requirements.spec.placement.preferences, nodes.info(index).node, tasks, rank);
+        for (index, count) in nodes.tasks_on_all(requirements.service).enumerate() {
+            let rank = is_candidate(nodes.info(index)).then(|| rank(requirements, nodes, index, count));
+            root.add(&requirements.spec.placement.preferences, nodes.info(index).node, count.live, rank);
         }
         root.set_order();
         Self { root }
@@ -74,7 +72,7 @@ impl Ranking {
     ) -> Option<usize> {
         let index = self.root.pop(requirements, nodes)?;
         nodes.place(index, task);
-        let rank = rank(requirements.service, nodes, index);
+        let rank = rank(requirements, nodes, index, nodes.tasks_of(requirements.service, index));
         self.root.put_back(&requirements.spec.placement.preferences, nodes, rank);
         Some(index)
     }
@@ -145,12 +143,11 @@ impl Branch {
     }
 }
 
-fn rank(service: &ServiceId, nodes: &NodeSet<'_>, index: usize) -> Rank {
-    let (info, count) = (nodes.info(index), nodes.tasks_of(service, index));
+fn rank(requirements: &Requirements<'_>, nodes: &NodeSet<'_>, index: usize, count: TaskCount) -> Rank {
+    let info = nodes.info(index);
     let failures = if count.recent_failures >= TOO_MANY_FAILURES { count.recent_failures } else { 0 };
-    let mut hasher = DefaultHasher::new();
-    (service, &info.node.id).hash(&mut hasher);
-    (failures, count.live, info.live_tasks, hasher.finish(), index)
+    // An odd factor gives each service its own order of the nodes.
+    (failures, count.live, info.live_tasks, info.id_hash.wrapping_mul(requirements.service_hash | 1), index)
 }
 
 /// The node's value of what the preference spreads over. Nodes without one have the empty value and form a branch of

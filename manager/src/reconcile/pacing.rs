@@ -8,8 +8,10 @@ use std::time::{Duration, SystemTime};
 
 /// A faster plan costs less than the commit of its actions.
 const SLOW_PLAN: Duration = Duration::from_millis(5);
-/// The pause, as a multiple of the plan's duration. A work item thus takes at most a third of a core.
-const PAUSE_FACTOR: u32 = 2;
+/// This part of a plan's duration is proportional to its result, so a pause would not save it.
+const TIME_PER_ACTION: Duration = Duration::from_micros(5);
+/// The pause, as a multiple of the rest of the plan's duration, which thus takes at most a tenth of a core.
+const PAUSE_FACTOR: u32 = 9;
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 
 pub(super) struct Pacing<I> {
@@ -25,9 +27,10 @@ impl<I> Default for Pacing<I> {
 
 impl<I: Ord + Clone> Pacing<I> {
     /// Records a plan of `items` that began at `start`.
-    pub(super) fn record(&mut self, items: &BTreeSet<I>, start: SystemTime, took: Duration) {
-        if took >= SLOW_PLAN {
-            self.paused.push((start + took + (took * PAUSE_FACTOR).min(MAX_PAUSE), items.clone()));
+    pub(super) fn record(&mut self, items: &BTreeSet<I>, start: SystemTime, took: Duration, actions: usize) {
+        let overhead = took.saturating_sub(TIME_PER_ACTION * actions as u32);
+        if overhead >= SLOW_PLAN {
+            self.paused.push((start + took + (overhead * PAUSE_FACTOR).min(MAX_PAUSE), items.clone()));
         }
     }
 
@@ -53,18 +56,19 @@ mod tests {
     #[test]
     fn only_the_items_of_a_slow_plan_wait() {
         let mut pacing = Pacing::default();
-        pacing.record(&['a'].into(), at(0), Duration::from_millis(100));
-        pacing.record(&['b'].into(), at(100), Duration::from_millis(1));
+        pacing.record(&['a'].into(), at(0), Duration::from_millis(100), 0);
+        pacing.record(&['b'].into(), at(100), Duration::from_millis(1), 0);
+        pacing.record(&['c'].into(), at(0), Duration::from_millis(100), 20_000);
         let mut items = BTreeSet::from(['a', 'b', 'c']);
-        assert_eq!(pacing.take_paused(&mut items, at(101)), [(at(300), 'a')]);
+        assert_eq!(pacing.take_paused(&mut items, at(101)), [(at(1000), 'a')]);
         assert_eq!(items, ['b', 'c'].into());
-        assert_eq!(pacing.take_paused(&mut ['a'].into(), at(300)), []);
+        assert_eq!(pacing.take_paused(&mut ['a'].into(), at(1000)), []);
     }
 
     #[test]
     fn a_pause_is_limited() {
         let mut pacing = Pacing::default();
-        pacing.record(&['a'].into(), at(0), Duration::from_secs(60));
+        pacing.record(&['a'].into(), at(0), Duration::from_secs(60), 0);
         assert_eq!(pacing.take_paused(&mut ['a'].into(), at(60_000)), [(at(65_000), 'a')]);
     }
 }

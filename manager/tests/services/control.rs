@@ -6,6 +6,7 @@ mod cluster;
 mod data;
 mod networks;
 mod nodes;
+mod pages;
 mod ports;
 mod services;
 mod settings;

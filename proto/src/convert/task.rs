@@ -47,14 +47,21 @@ impl TryFrom<wire::Task> for Task {
 /// Writes only the ids of the networks. The dispatcher adds the parts that a node needs.
 impl From<&Task> for wire::Task {
     fn from(task: &Task) -> Self {
+        Self { spec: Some(task.spec.as_ref().into()), ..Self::without_spec(task) }
+    }
+}
+
+impl wire::Task {
+    /// Converts all other fields, for callers that encode a shared spec only once.
+    pub fn without_spec(task: &Task) -> Self {
         Self {
-            id: task.id.to_string(),
+            id: task.id.as_str().into(),
             meta: meta_out(&task.meta),
-            spec: Some(task.spec.as_ref().into()),
+            spec: None,
             spec_version: version_out(task.spec_version),
-            service_id: task.service.to_string(),
+            service_id: task.service.as_str().into(),
             slot: task.slot.0,
-            node_id: task.node.as_ref().map(ToString::to_string).unwrap_or_default(),
+            node_id: task.node.clone().map(String::from).unwrap_or_default(),
             annotations: annotations_out(&task.annotations),
             service_annotations: annotations_out(&task.service_annotations),
             status: Some(wire::TaskStatus { port_status: port_status(task), ..(&task.status).into() }),

@@ -10,10 +10,17 @@ pub const ID_DIGITS: usize = 25;
 /// Writes `bits` as an id: base 36, lower case, 25 digits.
 pub fn encode(mut bits: u128) -> String {
     const DIGITS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
+    // Dividing 128 bits is slow, so the digits are split off in groups that fit into 64.
+    const GROUP_DIGITS: u32 = 12;
+    const GROUP: u128 = 36_u128.pow(GROUP_DIGITS);
     let mut text = [b'0'; ID_DIGITS];
-    for digit in text.iter_mut().rev() {
-        *digit = DIGITS[(bits % 36) as usize];
-        bits /= 36;
+    for digits in text.rchunks_mut(GROUP_DIGITS as usize) {
+        let mut group = (bits % GROUP) as u64;
+        bits /= GROUP;
+        for digit in digits.iter_mut().rev() {
+            *digit = DIGITS[(group % 36) as usize];
+            group /= 36;
+        }
     }
     text.iter().map(|digit| char::from(*digit)).collect()
 }

@@ -20,6 +20,8 @@ pub const MESH_NODE_ADDRESSES: [IpNet; 2] = [
     IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(169, 254, 192, 0), 19)),
     IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(169, 254, 224, 0), 19)),
 ];
+/// The number of host addresses in [`MESH_NODE_ADDRESSES`].
+pub const MAX_MESH_NODES: usize = 2 * 8190;
 /// The node label by which an operator keeps a node out of the mesh, with the value `false`.
 pub const INGRESS_LABEL: &str = "swarm.ingress";
 

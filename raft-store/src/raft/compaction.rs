@@ -32,20 +32,25 @@ const LARGE_SNAPSHOT_OBJECTS: u64 = 10_000;
 /// data in a snapshot.
 const MAX_LOGGED_DATA_BYTES: usize = 256 << 20;
 
-/// Counts the bytes of secrets and configs that the log has behind the newest snapshot.
+/// An entry can write hundreds of objects. A snapshot is therefore also due when the log has this many writes for each object,
+/// and at least the minimum. That bounds the time to replay the log after a restart.
+const MAX_WRITES_PER_OBJECT: usize = 3;
+const MIN_WRITES: usize = 100_000;
+
+/// Follows one of the replica's counters, to find out how much it has grown since the newest snapshot.
 #[derive(Default)]
-struct LoggedData {
+struct SinceSnapshot {
     snapshot: u64,
-    /// The count of the replica when that snapshot was first seen.
-    created_bytes: usize,
+    /// The count when that snapshot was first seen.
+    count: usize,
 }
 
-impl LoggedData {
-    fn snapshot_is_due(&mut self, snapshot: u64, created_bytes: usize) -> bool {
+impl SinceSnapshot {
+    fn growth(&mut self, snapshot: u64, count: usize) -> usize {
         if snapshot != self.snapshot {
-            *self = Self { snapshot, created_bytes };
+            *self = Self { snapshot, count };
         }
-        created_bytes.saturating_sub(self.created_bytes) >= MAX_LOGGED_DATA_BYTES
+        count.saturating_sub(self.count)
     }
 }
 
@@ -61,7 +66,8 @@ pub(crate) struct Compaction {
     purging: Option<u64>,
     /// The number of older snapshots that were kept at the last removal.
     trimmed: Option<u64>,
-    logged_data: LoggedData,
+    logged_data: SinceSnapshot,
+    logged_writes: SinceSnapshot,
 }
 
 /// For each kind of progress, the index of the entry that comes next.
@@ -105,7 +111,8 @@ impl Compaction {
             is_waiting_for_space: false,
             purging: None,
             trimmed: None,
-            logged_data: LoggedData::default(),
+            logged_data: SinceSnapshot::default(),
+            logged_writes: SinceSnapshot::default(),
         }
     }
 
@@ -129,9 +136,7 @@ impl Compaction {
         if let Some(applied) = progress.applied.checked_sub(1) {
             self.incoming.forget_up_to(applied);
         }
-        let has_much_data =
-            self.logged_data.snapshot_is_due(progress.snapshot, self.replica.created_data_bytes());
-        if !has_much_data && !progress.snapshot_is_due(&config, self.replica.object_count()) {
+        if !self.snapshot_is_due(&progress, &config) {
             self.requested_at = None;
         } else if self.requested_at.is_none_or(|requested_at| requested_at.elapsed() >= RETRY_INTERVAL) {
             self.requested_at = Some(Instant::now());
@@ -147,6 +152,15 @@ impl Compaction {
             }
             None => Ok(()),
         }
+    }
+
+    fn snapshot_is_due(&mut self, progress: &LogProgress, config: &RaftConfig) -> bool {
+        let objects = self.replica.object_count();
+        let data_bytes = self.logged_data.growth(progress.snapshot, self.replica.created_data_bytes());
+        let writes = self.logged_writes.growth(progress.snapshot, self.replica.writes());
+        progress.snapshot_is_due(config, objects)
+            || data_bytes >= MAX_LOGGED_DATA_BYTES
+            || writes >= MIN_WRITES.max(MAX_WRITES_PER_OBJECT * objects as usize)
     }
 
     /// Raft stops if it cannot write a snapshot. That costs several managers nothing, since another one leads then. The
@@ -212,11 +226,10 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_is_due_after_much_data() {
-        let (mut logged, limit) = (LoggedData::default(), MAX_LOGGED_DATA_BYTES);
-        let steps = [(0, limit - 1), (0, limit), (300, limit), (300, 2 * limit - 1), (300, 2 * limit)];
-        let due = steps.map(|(snapshot, created)| logged.snapshot_is_due(snapshot, created));
-        assert_eq!(due, [false, true, false, false, true]);
+    fn a_counter_starts_again_with_each_snapshot() {
+        let mut logged = SinceSnapshot::default();
+        let steps = [(0, 9), (0, 10), (300, 10), (300, 19), (400, 0)];
+        assert_eq!(steps.map(|(snapshot, count)| logged.growth(snapshot, count)), [9, 10, 0, 9, 0]);
     }
 
     #[test]

@@ -73,6 +73,8 @@ struct Inner {
     state: ReplicatedState,
     last: Option<LogId>,
     members: StoredMembers,
+    /// The number of objects that were written since the state was read from a snapshot.
+    writes: usize,
 }
 
 impl Replica {
@@ -103,6 +105,11 @@ impl Replica {
     /// Returns the size of the secrets and configs that were created since the state was read from a snapshot.
     pub(crate) fn created_data_bytes(&self) -> usize {
         self.inner().state.tables.created_data_bytes()
+    }
+
+    /// Returns the number of objects that were written since the state was read from a snapshot.
+    pub(crate) fn writes(&self) -> usize {
+        self.inner().writes
     }
 
     /// Returns whether the disk has too little space for a snapshot.
@@ -150,6 +157,7 @@ impl Replica {
                 inner.apply_without_change(id)
             }
         };
+        inner.writes += changes.len();
         unpublished.changes.add(&inner.state.tables, changes);
         Ok(outcome)
     }
@@ -232,7 +240,7 @@ impl Inner {
         if cfg!(debug_assertions) {
             state.tables.assert_sound();
         }
-        Self { state, last: meta.last_log_id, members: meta.last_membership.clone() }
+        Self { state, last: meta.last_log_id, members: meta.last_membership.clone(), writes: 0 }
     }
 
     fn apply_without_change(&mut self, id: LogId) -> (Outcome, Vec<Change>) {

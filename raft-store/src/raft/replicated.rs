@@ -242,7 +242,8 @@ impl Replicated {
 
     /// Sends the proposal to the leader until there is an answer. It may be sent several times, since the state machine
     /// applies it once.
-    pub(crate) async fn propose(&self, proposal: &Proposal) -> Result<Outcome, Failure> {
+    pub(crate) async fn propose(&self, proposal: Proposal) -> Result<Outcome, Failure> {
+        let term = proposal.term;
         let command = update::entry(proposal)?;
         let deadline = Instant::now() + PROPOSAL_TIMEOUT;
         let mut sent = false;
@@ -259,7 +260,7 @@ impl Replicated {
                 Some(_) => deadline,
                 None => given_up.min(Instant::now() + NO_LEADER_TIMEOUT),
             };
-            if proposal.term.is_some() && leader.leading != proposal.term {
+            if term.is_some() && leader.leading != term {
                 return if sent { Err(Failure::Unknown(PROPOSAL_TIMEOUT)) } else { Ok(Outcome::Deposed) };
             }
             match self.attempt(&command, leader.leader, hint.take(), deadline).await {

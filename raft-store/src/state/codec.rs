@@ -1,5 +1,6 @@
 //! Converts objects and proposals to messages and back. The wire form of each object is defined in `proto`.
 
+mod task_writes;
 pub(crate) mod violation;
 
 use std::collections::BTreeSet;
@@ -10,6 +11,7 @@ use prost::bytes::Bytes;
 use proto::Payload as _;
 use proto::store as wire;
 
+use self::task_writes::{CREATE, TaskWrites, UPDATE};
 use super::change_set::{Proposal, ProposalId, Write};
 use super::object::{Object, ObjectId, for_all_kinds};
 use crate::Term;
@@ -104,10 +106,23 @@ pub(crate) fn encode_proposal(proposal: &Proposal) -> Bytes {
         base: proposal.base,
         at: Some(proposal.at.into()),
         term: proposal.term.map(|term| term.0),
-        writes: proposal.writes.iter().map(put_write).collect(),
+        writes: Vec::new(),
         expected: proposal.expected.iter().map(put_versioned).collect(),
     };
-    message.into_bytes()
+    let mut bytes = Vec::from(message.into_bytes());
+    let mut tasks = TaskWrites::default();
+    for write in &proposal.writes {
+        match write {
+            Write::Create(Object::Task(task)) => tasks.append(CREATE, task, &mut bytes),
+            Write::Update(Object::Task(task)) => tasks.append(UPDATE, task, &mut bytes),
+            _ => {
+                let one = wire::Proposal { writes: vec![put_write(write)], ..Default::default() };
+                bytes.extend_from_slice(&one.into_bytes());
+            }
+        }
+    }
+    // The log keeps recent entries in memory.
+    bytes.into_boxed_slice().into()
 }
 
 pub(crate) fn decode_proposal(bytes: &Bytes) -> Result<Proposal, Malformed> {

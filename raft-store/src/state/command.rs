@@ -25,7 +25,12 @@ impl Command {
     /// Checks that the bytes can be decoded. Bytes that cannot would stop every replica when the entry is applied.
     pub(crate) fn check(bytes: Bytes) -> Result<Self, Malformed> {
         let proposal = decode_proposal(&bytes)?;
-        Ok(Self { bytes, checked: Some(Arc::new(Mutex::new(Some(proposal)))) })
+        Ok(Self::decoded(bytes, proposal))
+    }
+
+    /// Wraps bytes that are known to decode to `proposal`.
+    pub(crate) fn decoded(bytes: Bytes, proposal: Proposal) -> Self {
+        Self { bytes, checked: Some(Arc::new(Mutex::new(Some(proposal)))) }
     }
 
     pub(crate) fn proposal(&self) -> Result<Proposal, Malformed> {

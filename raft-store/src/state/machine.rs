@@ -136,19 +136,22 @@ impl ReplicatedState {
     }
 }
 
-/// Makes all changes of a proposal. First the earlier forms of all objects are removed, then the new forms are added.
+/// Makes all changes of a proposal. First all objects release their names and addresses, then their new forms are added.
 /// So the order of the writes does not matter, and an address can pass from one object to another.
 ///
 /// On a violation, the changes are undone. Working on a copy of the tables would be simpler, but every change would
 /// then copy the parts that it touches.
 fn change(tables: &mut Tables, proposal: Proposal, index: u64) -> Result<Vec<Change>, Violation> {
     let cursors = tables.cursors().clone();
-    let befores = proposal.writes.iter().map(|write| tables.remove(&write.id()));
+    let befores = proposal.writes.iter().map(|write| match write {
+        Write::Update(object) => tables.begin_update(object),
+        Write::Create(_) | Write::Remove { .. } => tables.remove(&write.id()),
+    });
     let mut changes: Vec<Change> = befores.map(|before| Change { before, after: None }).collect();
     let admitted = put(tables, proposal, index, &mut changes).and_then(|()| check_all(tables, &changes));
     if let Err(violation) = admitted {
-        for after in changes.iter().filter_map(|change| change.after.as_ref()) {
-            tables.remove(&after.id());
+        for object in changes.iter().filter_map(|change| change.after.as_ref().or(change.before.as_ref())) {
+            tables.remove(&object.id());
         }
         for before in changes.into_iter().filter_map(|change| change.before) {
             tables.insert(before.clone(), Some(&before));

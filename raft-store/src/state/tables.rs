@@ -10,6 +10,7 @@ mod cursors;
 mod data;
 mod index;
 mod objects;
+mod ranges;
 pub(crate) mod rules;
 mod scheduling;
 mod service_snapshot;
@@ -84,6 +85,8 @@ pub struct Tables {
     tasks_by_network: Index<NetworkId, TaskId>,
     /// Tasks that were assigned and have not ended.
     placed_tasks: Index<NetworkId, (NodeId, TaskId)>,
+    /// The same tasks, by their node.
+    networks_by_node: Index<NodeId, (NetworkId, TaskId)>,
     attached_nodes: Index<NetworkId, NodeId>,
     containers: OrdMap<(NetworkId, ContainerId), (NodeId, Arc<ContainerAttachment>)>,
     /// The services that publish each port, with the mode and the `host_ip`. Mesh ports come first.
@@ -267,6 +270,16 @@ impl Tables {
         with_prefix(&self.objects.tasks, prefix)
     }
 
+    /// The services that tasks refer to, including removed ones.
+    pub fn services_of_tasks(&self) -> impl Iterator<Item = &ServiceId> {
+        self.tasks_by_service.services()
+    }
+
+    /// The nodes that tasks refer to, including removed ones.
+    pub fn nodes_of_tasks(&self) -> impl Iterator<Item = &NodeId> {
+        self.tasks_by_node.keys()
+    }
+
     /// Tasks of the service, in the order of their slots.
     pub fn tasks_by_service<'a>(
         &'a self,
@@ -362,6 +375,11 @@ impl Tables {
         let placed = self.placed_tasks.get(network).into_iter();
         let placed = placed.flat_map(move |placed| placed.range((node.clone(), TaskId::from(""))..));
         placed.take_while(move |(of, _)| of == node).map(|(_, task)| task)
+    }
+
+    /// The networks of the node's placed tasks, once for each task.
+    pub fn networks_by_node<'a>(&'a self, node: &NodeId) -> impl Iterator<Item = &'a NetworkId> + use<'a> {
+        self.networks_by_node.get(node).into_iter().flatten().map(|(network, _)| network)
     }
 
     /// The number of tasks on the network which were assigned and have not ended.

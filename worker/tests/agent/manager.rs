@@ -59,6 +59,7 @@ pub struct ManagerState {
     encryption: watch::Sender<Option<Encryption>>,
     /// The store index of the directory's updates.
     pub directory_index: AtomicU64,
+    pub reconnect_window: watch::Sender<Option<prost_types::Duration>>,
     pub question: watch::Sender<Option<Question>>,
 
     /// The manager has a stream for each kind of request.
@@ -255,7 +256,10 @@ impl Dispatcher for ManagerState {
         }
         self.heartbeats.fetch_add(1, Ordering::Relaxed);
         let period = prost_types::Duration { seconds: 0, nanos: 100_000_000 };
-        Ok(Response::new(wire::HeartbeatResponse { period: Some(period), reconnect_window: None }))
+        Ok(Response::new(wire::HeartbeatResponse {
+            period: Some(period),
+            reconnect_window: *self.reconnect_window.borrow(),
+        }))
     }
 
     async fn get_usage(

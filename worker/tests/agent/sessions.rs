@@ -199,3 +199,21 @@ async fn attempts_are_at_most_four_seconds_apart() {
     assert!(error.starts_with("manager 192.0.2.1:2377: the connection has failed: "), "{error}");
     worker.stop().await;
 }
+
+#[tokio::test]
+async fn a_node_of_a_large_swarm_tries_once_and_then_waits_for_its_turn() {
+    let (node, manager) = (Node::new(), Manager::start("m1").await);
+    // Any part of this window outlasts the test.
+    manager
+        .state
+        .reconnect_window
+        .send_replace(Some(prost_types::Duration { seconds: 10_000_000, nanos: 0 }));
+    let worker = node.start(&[&manager]);
+    wait_until("two heartbeats", || manager.state.heartbeats.load(Ordering::Relaxed) >= 2).await;
+    manager.state.rejects_node.store(true, Ordering::Relaxed);
+    manager.state.ignores_heartbeats.store(true, Ordering::Relaxed);
+    manager.sessions(2).await;
+    let third = tokio::time::timeout(Duration::from_secs(1), manager.sessions(3)).await;
+    assert!(third.is_err(), "the node has tried again at once");
+    worker.stop().await;
+}

@@ -6,8 +6,10 @@ use endpoint_batch::{Changes, Decoder};
 use proptest::prelude::*;
 use proto::model::{Node, Task, TaskId};
 
+use super::super::affected::{AffectedEntries, Entries};
 use super::super::feed::{Feed, Position};
 use super::*;
+use crate::fanout::PendingChanges as _;
 
 #[derive(Default)]
 struct Reader {
@@ -103,4 +105,20 @@ async fn a_node_knows_the_other_nodes_of_the_mesh_while_it_has_a_task_there() {
     assert_eq!(known_nodes(), [4, 4]);
     remove(&store, task_id(1)).await;
     assert_eq!(known_nodes(), [1, 4]);
+}
+
+#[tokio::test]
+async fn the_pause_after_an_update_grows_with_the_changes_on_the_nodes_own_networks() {
+    let store = two_nodes_on_two_networks().await;
+    put(&store, [task(20, &service(1, &[1]), 1, &[1])]).await;
+    let mut sent = SentNetworks::new(node_id(1), true, Default::default());
+    sent.take_pending(&store.view(), &mut Default::default());
+    let mut pause_ms = |network, changes| {
+        let entries = Entries { tasks: (0..changes).map(task_id).collect(), ..Entries::default() };
+        let affected =
+            AffectedEntries { networks: [(network_id(network), entries)].into(), ..Default::default() };
+        sent.note(&node_id(1), &affected);
+        sent.take_pause().as_millis()
+    };
+    assert_eq!([pause_ms(1, 20), pause_ms(1, 200), pause_ms(1, 1), pause_ms(9, 200)], [100, 250, 5, 0]);
 }

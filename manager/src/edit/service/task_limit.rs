@@ -22,7 +22,7 @@ pub(super) fn check(tables: &Tables, spec: &ServiceSpec, current: Option<&Servic
         tables.managers().filter_map(|node| Some((node.description.as_ref()?.memory_bytes, node.name())));
     let Some((memory, manager)) = memories.filter(|(bytes, _)| *bytes > 0).min() else { return Ok(()) };
     let others = tables.task_memory().bytes(nodes) - before;
-    let free = u128::from(memory / 2).saturating_sub(others);
+    let free = u128::from(memory / 2 / tasks_per_slot(tables)).saturating_sub(others);
     if needed <= free {
         return Ok(());
     }
@@ -30,10 +30,17 @@ pub(super) fn check(tables: &Tables, spec: &ServiceSpec, current: Option<&Servic
     let remedy = format!(
         "the managers have memory for at most {} tasks of this service, since manager {manager} has {}: ask for fewer, \
          scale other services down, or give the managers more memory",
-        free / u128::from(TaskMemory::slot_bytes(spec)),
+        free / u128::from(TaskMemory::task_bytes(spec)),
         units::bytes(memory),
     );
     Err(Error::invalid(format!("spec.mode.{field}"), slots, remedy))
+}
+
+/// A slot has its live task and its history. Even without a history, an update needs room for a second task. Few slots fill
+/// a history that is longer than the default of five.
+fn tasks_per_slot(tables: &Tables) -> u64 {
+    let history = tables.cluster().map(|cluster| cluster.spec.orchestration.task_history_retention_limit);
+    1 + history.unwrap_or(u64::MAX).clamp(1, 5)
 }
 
 /// The number of slots, and the field that sets it.

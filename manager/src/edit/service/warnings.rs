@@ -1,9 +1,12 @@
 //! Tells the user about the settings of a service that are accepted, but may not work as expected.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use proto::model::MountType;
-use proto::model::{AttachmentConfig, DataTarget, FailureAction, Service, ServiceId};
+use proto::model::{
+    AttachmentConfig, DataTarget, FailureAction, INGRESS_LABEL, MAX_MESH_NODES, Node, Service, ServiceId,
+};
 use raft_store::Tables;
 
 use crate::error::enumerate;
@@ -14,7 +17,24 @@ const MAX_WARNINGS: usize = 20;
 pub(crate) fn of(tables: &Tables, service: &ServiceId) -> Vec<String> {
     let Some(service) = tables.service(service) else { return Vec::new() };
     let names = service.spec.task.networks.iter().flat_map(|config| ambiguous_names(tables, service, config));
-    names.chain(line_breaks(tables, service)).chain(without_effect(service)).take(MAX_WARNINGS).collect()
+    full_mesh(tables.nodes(), service)
+        .into_iter()
+        .chain(names)
+        .chain(line_breaks(tables, service))
+        .chain(without_effect(service))
+        .take(MAX_WARNINGS)
+        .collect()
+}
+
+fn full_mesh<'a>(nodes: impl Iterator<Item = &'a Arc<Node>>, service: &Service) -> Option<String> {
+    service.endpoint.ingress.as_ref()?;
+    let nodes = nodes.filter(|node| !node.stays_out_of_mesh()).count();
+    (nodes > MAX_MESH_NODES).then(|| {
+        format!(
+            "only {MAX_MESH_NODES} of the {nodes} nodes can accept connections to published ports: exclude the others with \
+             \"swarmctl node update --label-add {INGRESS_LABEL}=false\""
+        )
+    })
 }
 
 /// A name that services of different stacks have on one network. Services of one stack, or of none, share an alias on
@@ -84,12 +104,10 @@ fn without_effect(service: &Service) -> impl Iterator<Item = String> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use proto::model::UpdateConfig;
 
     use super::*;
-    use crate::fixtures::{network, put, service, store};
+    use crate::fixtures::{network, node, put, service, store};
 
     fn db(number: u8, stack: &str, network: u8) -> Service {
         let mut service = service(number, &[network]);
@@ -121,5 +139,15 @@ mod tests {
             Vec::from_iter(without_effect(&service)),
             ["a rollback that fails is not rolled back: it pauses"]
         );
+    }
+
+    #[test]
+    fn nodes_beyond_the_addresses_of_the_mesh_are_reported() {
+        let (node, mut service) = (Arc::new(node(1)), service(1, &[]));
+        let warning = |nodes, service: &Service| full_mesh(std::iter::repeat_n(&node, nodes), service);
+        assert_eq!(warning(20_000, &service), None);
+        service.endpoint.ingress = Some("ingress".into());
+        assert_eq!(warning(MAX_MESH_NODES, &service), None);
+        assert!(warning(20_000, &service).unwrap().starts_with("only 16380 of the 20000 nodes"));
     }
 }

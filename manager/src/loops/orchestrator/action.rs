@@ -9,9 +9,9 @@ use proto::model::{
 };
 use raft_store::{Tables, Transaction};
 
-use super::rollback;
 use super::slot::SlotId;
 use super::status::{job_status, rebalance_started_at};
+use super::{rollback, task_id};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
@@ -81,7 +81,8 @@ pub(super) fn apply(action: &Action, now: SystemTime, tx: &mut Transaction) -> O
     match action {
         Action::CreateTask { service, spec_version, slot, desired } => {
             let service = find(tx, service, *spec_version).filter(|service| lacks_task(tx, service, slot))?;
-            let task = new_task(tx.base(), &service, slot, random_id(), *desired, now)?;
+            let task =
+                new_task(tx.base(), &service, slot, task_id::random(&service.id, slot), *desired, now)?;
             tx.create(task);
         }
         Action::CreateJobTask { service, spec_version, iteration, slot, id } => {
@@ -143,8 +144,8 @@ fn is_live(task: &Task) -> bool {
 
 /// Returns `None` if the slot of `first` has a second task already.
 fn second_task(tables: &Tables, service: &Service, first: &TaskId, now: SystemTime) -> Option<Task> {
-    let slot = tables.task(first).filter(|task| is_alone(tables, task))?.slot;
-    new_task(tables, service, &SlotId::Number(slot), random_id(), TaskState::Running, now)
+    let slot = SlotId::Number(tables.task(first).filter(|task| is_alone(tables, task))?.slot);
+    new_task(tables, service, &slot, task_id::random(&service.id, &slot), TaskState::Running, now)
 }
 
 /// Returns whether the task is the only live one of its slot.
@@ -164,10 +165,6 @@ fn lacks_task(tx: &Transaction, service: &Service, slot: &SlotId) -> bool {
         SlotId::Number(slot) => !tx.base().tasks_by_slot(&service.id, *slot).any(fills_slot),
         SlotId::Node(node) => !tx.base().tasks_by_node(node).any(fills_slot),
     }
-}
-
-fn random_id() -> TaskId {
-    TaskId::from_random(rand::random())
 }
 
 /// Returns `None` if the node of the slot was removed meanwhile.

@@ -119,10 +119,8 @@ impl Reconciler for Reaper {
 }
 
 fn all_items(view: &Tables) -> BTreeSet<Item> {
-    let services: BTreeSet<&ServiceId> = view.tasks().map(|task| &task.service).collect();
-    let nodes: BTreeSet<&NodeId> = view.tasks().filter_map(|task| task.node.as_ref()).collect();
-    let services = services.into_iter().cloned().map(Item::Service);
-    services.chain(nodes.into_iter().cloned().map(Item::Node)).collect()
+    let services = view.services_of_tasks().cloned().map(Item::Service);
+    services.chain(view.nodes_of_tasks().cloned().map(Item::Node)).collect()
 }
 
 /// The time from which on the node's tasks are orphaned. None while the node is up.

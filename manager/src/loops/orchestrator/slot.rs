@@ -62,10 +62,9 @@ pub(super) fn slots<'a>(view: &'a Tables, service: &Service) -> BTreeMap<SlotId,
 /// The number of slots that the service may add now. A service gets further slots only as its tasks find nodes, so that
 /// an order beyond the swarm's room does not fill the store.
 pub(super) fn room_for_slots(view: &Tables, service: &Service) -> usize {
-    let placed = view.service_loads(&service.id).map(|(_, load)| load.live as usize).sum::<usize>();
-    let waiting = |state| view.waiting_tasks_of(&service.id, state).count();
+    let placed = view.service_load(&service.id).live as usize;
     let limit = MAX_WAITING_TASKS.max(placed / PLACED_PER_WAITING_TASK);
-    limit.saturating_sub(waiting(TaskState::New) + waiting(TaskState::Pending))
+    limit.saturating_sub(view.waiting_task_count(&service.id))
 }
 
 /// Sorts tasks of the service into their slots.

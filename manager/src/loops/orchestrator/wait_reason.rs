@@ -2,12 +2,14 @@
 //!
 //! The reasons are derived when tasks are read. They change every second, and would fill the log if they were stored.
 
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 use std::time::SystemTime;
 
-use proto::model::{Node, Service, Task, TaskId, TaskState, TaskStatus};
+use proto::model::{Node, Service, ServiceId, Slot, Task, TaskId, TaskState, TaskStatus};
 use raft_store::Tables;
 
-use super::slot::{SlotTasks, may_still_run, slots};
+use super::slot::{SlotTasks, group, may_still_run};
 use super::wait_phrase::{for_node, for_restart, for_stop};
 use super::{dependencies, eviction, job, restart};
 
@@ -17,11 +19,40 @@ pub fn wait_reasons<'a>(
     service: &'a Service,
     now: SystemTime,
 ) -> impl Iterator<Item = (&'a TaskId, String)> {
+    in_slots(view, service, view.tasks_by_service(&service.id), now)
+}
+
+/// Like [`wait_reasons`], but reads only the slots of `tasks`, except in jobs.
+pub fn wait_reasons_of<'a>(
+    view: &'a Tables,
+    tasks: &[&'a Arc<Task>],
+    now: SystemTime,
+) -> HashMap<&'a TaskId, String> {
+    let mut slots: BTreeMap<&ServiceId, BTreeSet<Slot>> = BTreeMap::new();
+    for task in tasks {
+        slots.entry(&task.service).or_default().insert(task.slot);
+    }
+    let mut reasons = HashMap::new();
+    for (id, slots) in slots {
+        let Some(service) = view.service(id) else { continue };
+        let tasks = slots.into_iter().flat_map(|slot| view.tasks_by_slot(id, slot));
+        reasons.extend(in_slots(view, service, tasks, now));
+    }
+    reasons
+}
+
+/// `tasks` must contain whole slots.
+fn in_slots<'a>(
+    view: &'a Tables,
+    service: &'a Service,
+    tasks: impl Iterator<Item = &'a Arc<Task>>,
+    now: SystemTime,
+) -> impl Iterator<Item = (&'a TaskId, String)> {
     let reasons = if service.spec.mode.is_job() {
         job::wait_reasons(view, service, now)
     } else {
         let unmet = dependencies::unmet(view, service, now).map(|unmet| unmet.phrase);
-        slots(view, service)
+        group(service, tasks.map(Arc::as_ref))
             .values()
             .filter_map(|slot| of_slot(view, service, slot, unmet.clone(), now))
             .collect()

@@ -9,9 +9,9 @@ use raft_store::Tables;
 use super::volumes::{PlacedVolume, Placements};
 use super::{INPUT_STATE, network_owner};
 use crate::placement::filter::{self, Requirements};
+use crate::placement::missing_paths;
 use crate::placement::node_set::{NodeInfo, NodeSet};
 use crate::placement::rank::Ranking;
-use crate::placement::{accepts_tasks, missing_paths};
 use crate::reconcile::Plan;
 use crate::volume_affinity::Affinity;
 
@@ -115,8 +115,7 @@ impl<'a> Planner<'a> {
             self.set_reason(task, &self.placements.explain(&[first, other], Vec::new()));
             return true;
         }
-        let is_usable =
-            |info: &NodeInfo<'_>| accepts_tasks(info.node) && (is_required(first) || !info.is_avoided);
+        let is_usable = |info: &NodeInfo<'_>| info.accepts_tasks && (is_required(first) || !info.is_avoided);
         let index = self.nodes.index_of(first.node).filter(|index| is_usable(self.nodes.info(*index)));
         match index {
             Some(index) if filter::fits(requirements, &self.nodes, index) => {
@@ -147,7 +146,8 @@ impl<'a> Planner<'a> {
         let is_avoided = |info: &NodeInfo<'_>| {
             info.is_avoided || requirements.missing_paths.retry_at(&info.node.id).is_some()
         };
-        let mut sound = Ranking::new(requirements, &self.nodes, |info| !is_avoided(info));
+        let mut sound =
+            Ranking::new(requirements, &self.nodes, |info| info.accepts_tasks && !is_avoided(info));
         let (mut avoided, mut reason) = (None, None);
         for task in group {
             // This plan may have placed one of the task's volumes with another task meanwhile.

@@ -39,7 +39,8 @@ async fn an_older_client_lists_what_it_understands_and_changes_nothing_else() {
 
     let names = vec!["job".into()];
     let filters = Some(wire::list_services_request::Filters { names, ..Default::default() });
-    let refusal = control.list_services(of_0_1(wire::ListServicesRequest { filters })).await.unwrap_err();
+    let refusal =
+        control.list_services(of_0_1(wire::ListServicesRequest { filters, page: None })).await.unwrap_err();
     assert_eq!(refusal.message(), "service \"job\" needs a client that knows jobs: upgrade swarmctl");
     let update = wire::UpdateServiceRequest {
         service_id: web.id,

@@ -197,7 +197,7 @@ async fn lists_take_filters() {
     let roles = vec![wire::NodeRole::Manager.into()];
     let filters = wire::list_nodes_request::Filters { roles, ..Default::default() };
     let nodes = control
-        .list_nodes(wire::ListNodesRequest { filters: Some(filters) })
+        .list_nodes(wire::ListNodesRequest { filters: Some(filters), page: None })
         .await
         .unwrap()
         .into_inner()
@@ -207,7 +207,7 @@ async fn lists_take_filters() {
     let names = vec!["host1".into()];
     let filters = wire::list_nodes_request::Filters { names, ..Default::default() };
     let nodes = control
-        .list_nodes(wire::ListNodesRequest { filters: Some(filters) })
+        .list_nodes(wire::ListNodesRequest { filters: Some(filters), page: None })
         .await
         .unwrap()
         .into_inner()
@@ -222,7 +222,7 @@ async fn lists_take_filters() {
         ..Default::default()
     };
     let tasks = control
-        .list_tasks(wire::ListTasksRequest { filters: Some(filters) })
+        .list_tasks(wire::ListTasksRequest { filters: Some(filters), page: None })
         .await
         .unwrap()
         .into_inner()
@@ -302,5 +302,10 @@ async fn no_order_asks_for_more_tasks_than_the_managers_have_memory_for() {
         assert!(refusal.as_ref().is_err_and(|status| status.message().contains(&says)), "{refusal:?}");
     }
     create_service(&mut control, replicated("second", 11)).await.unwrap();
+
+    let mut cluster = proto::model::Cluster::clone(swarm.store.view().cluster().unwrap());
+    cluster.spec.orchestration.task_history_retention_limit = 1;
+    put(&swarm.store, [cluster]).await;
+    create_service(&mut control, replicated("third", 42)).await.expect("a shorter history makes room");
     swarm.stop().await;
 }

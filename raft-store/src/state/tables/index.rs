@@ -38,6 +38,20 @@ impl<K: Ord + Clone, V: Ord + Clone> Index<K, V> {
         }
     }
 
+    /// Replaces an object's entries. If they have not changed, nothing is copied.
+    pub(super) fn replace<T: Copy, I: IntoIterator<Item = (K, V)>>(
+        &mut self,
+        before: Option<T>,
+        after: Option<T>,
+        entries: impl Fn(T) -> I,
+    ) {
+        let of = |object: Option<T>| object.into_iter().flat_map(&entries);
+        if of(before).ne(of(after)) {
+            of(before).for_each(|(key, value)| self.remove(&key, &value));
+            of(after).for_each(|(key, value)| self.insert(&key, value));
+        }
+    }
+
     pub(super) fn get(&self, key: &K) -> Option<&OrdSet<V>> {
         self.0.get(key)
     }

@@ -27,10 +27,10 @@ macro_rules! generate_tables {
                 }
             }
 
-            /// Replaces the object of the same id.
-            pub(super) fn insert(&mut self, object: Object) {
+            /// Returns the replaced object of the same id.
+            pub(super) fn insert(&mut self, object: Object) -> Option<Object> {
                 match object {
-                    $(Object::$kind(object) => drop(self.$table.insert(object.id.clone(), object)),)+
+                    $(Object::$kind(object) => self.$table.insert(object.id.clone(), object).map(Object::$kind),)+
                 }
             }
 

@@ -1,6 +1,6 @@
 //! The rules of each kind of object: its indexes, and the invariants that the state machine checks.
 //!
-//! A check looks at tables from which the earlier forms of all objects of the change set were taken out.
+//! A check looks at tables in which all objects of the change set have released their earlier names and addresses.
 
 mod data;
 mod network;
@@ -29,7 +29,7 @@ pub(crate) trait Rules {
     ///
     /// The result of an entry depends on the limit, so it must be the same on all managers. It may be raised only
     /// together with something that makes all of them change it at the same entry.
-    fn limit(&self) -> usize {
+    fn limit(&self, _tables: &Tables) -> usize {
         1 << 17
     }
 
@@ -83,7 +83,7 @@ impl Rules for Keyring {}
 impl Rules for VolumePlacement {}
 
 impl Rules for Cluster {
-    fn limit(&self) -> usize {
+    fn limit(&self, _tables: &Tables) -> usize {
         1
     }
 
@@ -114,7 +114,7 @@ impl Rules for Cluster {
 impl Tables {
     /// Checks that there are not too many objects of a kind, now that `added` is among them.
     pub(crate) fn check_limit(&self, added: &Object) -> Check {
-        let (kind, limit) = (added.kind(), added.rules().limit());
+        let (kind, limit) = (added.kind(), added.rules().limit(self));
         if self.count(kind) <= limit { Ok(()) } else { Err(Violation::TooMany { kind, limit }) }
     }
 

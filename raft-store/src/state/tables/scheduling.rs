@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use imbl::{OrdMap, OrdSet};
+use imbl::OrdMap;
 use proto::model::{NodeId, ServiceId, Task, TaskId, TaskState};
 
 use super::Tables;
 use super::index::Index;
+use super::service_tasks::ServiceTasks;
 
 /// The sums over the tasks that are placed on a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,96 +29,132 @@ pub struct ServiceLoad {
 
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct SchedulingIndexes {
-    waiting: Index<TaskState, (ServiceId, TaskId)>,
-    /// A node without load has no entry.
+    /// The tasks that wait for addresses, and for a node.
+    new: ServiceTasks,
+    pending: ServiceTasks,
+    /// Sums that are zero have no entry.
     loads: OrdMap<NodeId, NodeLoad>,
     service_loads: OrdMap<(ServiceId, NodeId), ServiceLoad>,
+    service_totals: OrdMap<ServiceId, ServiceLoad>,
     failed: Index<ServiceId, TaskId>,
-    with_exclusive_resources: OrdSet<TaskId>,
+    with_exclusive_resources: Index<NodeId, TaskId>,
     node_faults: Index<NodeId, TaskId>,
 }
 
 impl SchedulingIndexes {
-    pub(super) fn add(&mut self, task: &Task) {
-        if is_waiting(task) {
-            self.waiting.insert(&task.status.state, (task.service.clone(), task.id.clone()));
+    pub(super) fn replace(&mut self, before: Option<&Arc<Task>>, after: Option<&Arc<Task>>) {
+        for (waiting, state) in [(&mut self.new, TaskState::New), (&mut self.pending, TaskState::Pending)] {
+            let waits = |task: &&Arc<Task>| task.status.state == state && task.desired <= TaskState::Running;
+            waiting.replace(before.filter(waits), after.filter(waits));
         }
-        let Some(node) = &task.node else { return };
-        if let Some(load) = load_of(task) {
-            let sum = self.loads.entry(node.clone()).or_default();
-            sum.live_tasks += load.live_tasks;
-            sum.nano_cpus += load.nano_cpus;
-            sum.memory_bytes += load.memory_bytes;
-        }
-        if is_live(task) {
-            let sum = self.service_loads.entry((task.service.clone(), node.clone())).or_default();
-            sum.live += 1;
-            sum.starting += u64::from(task.status.state < TaskState::Running);
-        }
-        if has_failed(task) {
-            self.failed.insert(&task.service, task.id.clone());
-        }
-        if has_exclusive_resources(task) {
-            self.with_exclusive_resources.insert(task.id.clone());
-        }
-        if task.status.is_node_fault() {
-            self.node_faults.insert(node, task.id.clone());
-        }
+        // A task never changes its node.
+        let Some(Task { id, service, node: Some(node), .. }) = after.or(before).map(Arc::as_ref) else {
+            return;
+        };
+        let [before, after] = [before, after].map(|task| task.filter(|task| task.node.is_some()));
+        update_sum(&mut self.loads, node.clone(), before, after);
+        update_sum(&mut self.service_loads, (service.clone(), node.clone()), before, after);
+        update_sum(&mut self.service_totals, service.clone(), before, after);
+
+        let on_node = || (node.clone(), id.clone());
+        self.failed.replace(before, after, |task| has_failed(task).then(|| (service.clone(), id.clone())));
+        self.with_exclusive_resources
+            .replace(before, after, |task| has_exclusive_resources(task).then(on_node));
+        self.node_faults.replace(before, after, |task| task.status.is_node_fault().then(on_node));
     }
 
-    pub(super) fn remove(&mut self, task: &Task) {
-        if is_waiting(task) {
-            self.waiting.remove(&task.status.state, &(task.service.clone(), task.id.clone()));
-        }
-        let Some(node) = &task.node else { return };
-        if let Some(load) = load_of(task)
-            && let Some(sum) = self.loads.get_mut(node)
-        {
-            sum.live_tasks -= load.live_tasks;
-            sum.nano_cpus -= load.nano_cpus;
-            sum.memory_bytes -= load.memory_bytes;
-            if *sum == NodeLoad::default() {
-                self.loads.remove(node);
-            }
-        }
-        let key = (task.service.clone(), node.clone());
-        if is_live(task)
-            && let Some(sum) = self.service_loads.get_mut(&key)
-        {
-            sum.live -= 1;
-            sum.starting -= u64::from(task.status.state < TaskState::Running);
-            if sum.live == 0 {
-                self.service_loads.remove(&key);
-            }
-        }
-        if has_failed(task) {
-            self.failed.remove(&task.service, &task.id);
-        }
-        if has_exclusive_resources(task) {
-            self.with_exclusive_resources.remove(&task.id);
-        }
-        if task.status.is_node_fault() {
-            self.node_faults.remove(node, &task.id);
+    fn waiting(&self, state: TaskState) -> Option<&ServiceTasks> {
+        match state {
+            TaskState::New => Some(&self.new),
+            TaskState::Pending => Some(&self.pending),
+            _ => None,
         }
     }
 }
 
+/// A sum over placed tasks.
+trait Load: Copy + Default + PartialEq {
+    fn of(task: &Task) -> Self;
+    fn replace(&mut self, before: Self, after: Self);
+}
+
+impl Load for NodeLoad {
+    fn of(task: &Task) -> Self {
+        Self {
+            live_tasks: (task.desired <= TaskState::Running).into(),
+            nano_cpus: task.spec.reservations.nano_cpus.into(),
+            memory_bytes: task.spec.reservations.memory_bytes.into(),
+        }
+    }
+
+    fn replace(&mut self, before: Self, after: Self) {
+        self.live_tasks = self.live_tasks - before.live_tasks + after.live_tasks;
+        self.nano_cpus = self.nano_cpus - before.nano_cpus + after.nano_cpus;
+        self.memory_bytes = self.memory_bytes - before.memory_bytes + after.memory_bytes;
+    }
+}
+
+impl Load for ServiceLoad {
+    fn of(task: &Task) -> Self {
+        let is_live = task.desired <= TaskState::Running;
+        Self { live: is_live.into(), starting: (is_live && task.status.state < TaskState::Running).into() }
+    }
+
+    fn replace(&mut self, before: Self, after: Self) {
+        self.live = self.live - before.live + after.live;
+        self.starting = self.starting - before.starting + after.starting;
+    }
+}
+
+fn update_sum<K: Ord + Clone, L: Load>(
+    sums: &mut OrdMap<K, L>,
+    key: K,
+    before: Option<&Arc<Task>>,
+    after: Option<&Arc<Task>>,
+) {
+    let load = |task: Option<&Arc<Task>>| {
+        task.filter(|task| task.is_placed()).map_or_else(L::default, |task| L::of(task))
+    };
+    let (before, after) = (load(before), load(after));
+    if before == after {
+        return;
+    }
+    let Some(sum) = sums.get_mut(&key) else {
+        sums.insert(key, after);
+        return;
+    };
+    sum.replace(before, after);
+    if *sum == L::default() {
+        sums.remove(&key);
+    }
+}
+
 impl Tables {
-    /// Tasks in `state` that were not told to stop. Those that are `New` wait for addresses, and those that are `Pending`
-    /// for a node. Other states have none.
+    /// Tasks in `state` that were not told to stop. `New` tasks wait for addresses, and `Pending` ones for a node. Other
+    /// states have none.
     pub fn waiting_tasks(&self, state: TaskState) -> impl Iterator<Item = &Arc<Task>> {
-        self.scheduling.waiting.get(&state).into_iter().flatten().filter_map(|(_, id)| self.task(id))
+        self.scheduling.waiting(state).into_iter().flat_map(ServiceTasks::tasks)
     }
 
     /// The [waiting tasks](Self::waiting_tasks) of one service.
-    pub fn waiting_tasks_of<'a>(
-        &'a self,
-        service: &'a ServiceId,
+    pub fn waiting_tasks_of(
+        &self,
+        service: &ServiceId,
         state: TaskState,
-    ) -> impl Iterator<Item = &'a Arc<Task>> {
-        let ids = self.scheduling.waiting.get(&state).into_iter();
-        let ids = ids.flat_map(|ids| ids.range((service.clone(), TaskId::from(""))..));
-        ids.take_while(move |(of, _)| of == service).filter_map(|(_, id)| self.task(id))
+    ) -> impl Iterator<Item = &Arc<Task>> + use<'_> {
+        let tasks = self.scheduling.waiting(state).and_then(|waiting| waiting.get(service));
+        tasks.into_iter().flat_map(OrdMap::values).map(|task| &task.0)
+    }
+
+    /// The number of the service's tasks that wait for addresses or for a node.
+    pub fn waiting_task_count(&self, service: &ServiceId) -> usize {
+        let SchedulingIndexes { new, pending, .. } = &self.scheduling;
+        [new, pending].iter().filter_map(|waiting| waiting.get(service)).map(OrdMap::len).sum()
+    }
+
+    /// The service's load on all nodes together.
+    pub fn service_load(&self, service: &ServiceId) -> ServiceLoad {
+        self.scheduling.service_totals.get(service).copied().unwrap_or_default()
     }
 
     pub fn node_load(&self, node: &NodeId) -> NodeLoad {
@@ -137,7 +174,7 @@ impl Tables {
 
     /// Placed tasks that hold ports in host mode or generic resources.
     pub fn tasks_with_exclusive_resources(&self) -> impl Iterator<Item = &Arc<Task>> {
-        self.scheduling.with_exclusive_resources.iter().filter_map(|id| self.task(id))
+        self.scheduling.with_exclusive_resources.pairs().filter_map(|(_, id)| self.task(id))
     }
 
     /// Nodes with a task that could not start because of its node.
@@ -146,26 +183,8 @@ impl Tables {
     }
 }
 
-fn is_waiting(task: &Task) -> bool {
-    task.status.state <= TaskState::Pending && task.desired <= TaskState::Running
-}
-
-fn is_live(task: &Task) -> bool {
-    task.is_placed() && task.desired <= TaskState::Running
-}
-
 fn has_failed(task: &Task) -> bool {
     matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
-}
-
-/// Returns `None` if the task adds nothing to its node's load.
-fn load_of(task: &Task) -> Option<NodeLoad> {
-    let load = NodeLoad {
-        live_tasks: (task.desired <= TaskState::Running).into(),
-        nano_cpus: task.spec.reservations.nano_cpus.into(),
-        memory_bytes: task.spec.reservations.memory_bytes.into(),
-    };
-    (task.is_placed() && load != NodeLoad::default()).then_some(load)
 }
 
 fn has_exclusive_resources(task: &Task) -> bool {

@@ -28,12 +28,29 @@ impl ServiceTasks {
         self.0.get(service)
     }
 
-    pub(super) fn insert(&mut self, task: &Arc<Task>) {
+    pub(super) fn services(&self) -> impl Iterator<Item = &ServiceId> {
+        self.0.keys()
+    }
+
+    pub(super) fn tasks(&self) -> impl Iterator<Item = &Arc<Task>> {
+        self.0.values().flat_map(OrdMap::values).map(|task| &task.0)
+    }
+
+    /// Both are forms of one task, which never changes its service or slot.
+    pub(super) fn replace(&mut self, before: Option<&Arc<Task>>, after: Option<&Arc<Task>>) {
+        match (before, after) {
+            (_, Some(after)) => self.insert(after),
+            (Some(before), None) => self.remove(before),
+            (None, None) => {}
+        }
+    }
+
+    fn insert(&mut self, task: &Arc<Task>) {
         let key = (task.slot, task.id.clone());
         self.0.entry(task.service.clone()).or_default().insert(key, SharedTask(Arc::clone(task)));
     }
 
-    pub(super) fn remove(&mut self, task: &Task) {
+    fn remove(&mut self, task: &Task) {
         let Some(tasks) = self.0.get_mut(&task.service) else { return };
         tasks.remove(&(task.slot, task.id.clone()));
         if tasks.is_empty() {

@@ -9,10 +9,8 @@ use proto::wire;
 /// The memory of a task without its spec: the object, its entries in the indexes, and its part of a snapshot.
 const TASK_BYTES: u64 = 4 << 10;
 
-/// A slot has its live task, and by default five that have ended.
-const TASKS_PER_SLOT: u64 = 6;
-
-/// The estimate for one service, or the sum for several. It is wide enough for any number of replicas.
+/// The estimate for one task in each slot of a service, or the sum for several services. It is wide enough for any number of
+/// replicas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TaskMemory {
     fixed_bytes: u128,
@@ -22,7 +20,7 @@ pub struct TaskMemory {
 impl TaskMemory {
     /// A service counts for at least one slot. A job keeps the tasks that have completed.
     pub fn of(spec: &ServiceSpec) -> Self {
-        let slot = u128::from(Self::slot_bytes(spec));
+        let slot = u128::from(Self::task_bytes(spec));
         match spec.mode {
             Mode::Replicated { replicas: slots } | Mode::ReplicatedJob { completions: slots, .. } => {
                 Self { fixed_bytes: slot * u128::from(slots.max(1)), bytes_per_node: 0 }
@@ -32,11 +30,11 @@ impl TaskMemory {
     }
 
     /// A task has a copy of its spec and of the service's labels and ports, decoded and in the log.
-    pub fn slot_bytes(spec: &ServiceSpec) -> u64 {
+    pub fn task_bytes(spec: &ServiceSpec) -> u64 {
         let task = wire::TaskSpec::from(&*spec.task).encoded_len();
         let labels: usize = spec.annotations.labels.iter().map(|(key, value)| key.len() + value.len()).sum();
         let ports: usize = spec.ports.iter().map(|port| wire::PortConfig::from(port).encoded_len()).sum();
-        TASKS_PER_SLOT * (TASK_BYTES + 2 * (task + labels + ports) as u64)
+        TASK_BYTES + 2 * (task + labels + ports) as u64
     }
 
     /// The memory in a swarm of this size.
@@ -67,12 +65,12 @@ mod tests {
     use crate::fixtures::service;
 
     #[test]
-    fn a_slot_counts_what_its_tasks_copy() {
+    fn a_task_counts_what_it_copies() {
         let mut spec = ServiceSpec::clone(&service("web", &[]).spec);
-        let plain = TaskMemory::slot_bytes(&spec);
+        let plain = TaskMemory::task_bytes(&spec);
         spec.annotations.labels.insert("k".into(), "v".repeat(999));
-        assert_eq!(TaskMemory::slot_bytes(&spec), plain + 12_000);
+        assert_eq!(TaskMemory::task_bytes(&spec), plain + 2000);
         Arc::make_mut(&mut spec.task).container.env.push("v".repeat(1000));
-        assert!(TaskMemory::slot_bytes(&spec) >= plain + 24_000);
+        assert!(TaskMemory::task_bytes(&spec) >= plain + 4000);
     }
 }

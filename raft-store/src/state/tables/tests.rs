@@ -108,6 +108,7 @@ fn assert_same_indexes(kept: &Tables, anew: &Tables) {
     assert!(kept.tasks_by_node.pairs().eq(anew.tasks_by_node.pairs()));
     assert!(kept.tasks_by_network.pairs().eq(anew.tasks_by_network.pairs()));
     assert!(kept.placed_tasks.pairs().eq(anew.placed_tasks.pairs()));
+    assert!(kept.networks_by_node.pairs().eq(anew.networks_by_node.pairs()));
     for network in kept.networks() {
         let nodes: BTreeSet<_> =
             kept.placed_tasks.get(&network.id).into_iter().flatten().map(|(node, _)| node).collect();

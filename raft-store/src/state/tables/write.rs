@@ -29,14 +29,35 @@ impl Tables {
         let earlier = before.and_then(Object::as_task).map(|earlier| &earlier.spec);
         let service = self.service(&task.service).into_iter();
         let specs = service.flat_map(|service| std::iter::once(&service.spec).chain(&service.previous_spec));
-        let same = earlier.into_iter().chain(specs.map(|spec| &spec.task)).find(|spec| **spec == task.spec);
+        let same = earlier
+            .into_iter()
+            .chain(specs.map(|spec| &spec.task))
+            .find(|spec| Arc::ptr_eq(spec, &task.spec) || **spec == task.spec);
         if let Some(same) = same {
             Arc::make_mut(task).spec = Arc::clone(same);
         }
         object
     }
 
-    /// Puts `after` in the place of `before`, its earlier form, which must have been removed.
+    /// Releases the unique values of the object that `after` will replace, and returns that object.
+    ///
+    /// A task's only unique values are its addresses. It stays in the tables, so that `insert` can skip most of its indexes.
+    pub(crate) fn begin_update(&mut self, after: &Object) -> Option<Object> {
+        if after.as_task().is_none() {
+            return self.remove(&after.id());
+        }
+        let before = self.get(&after.id())?;
+        self.release_addresses(&before);
+        Some(before)
+    }
+
+    fn release_addresses(&mut self, object: &Object) {
+        for held in object.rules().held_addresses() {
+            self.addresses.remove(&held);
+        }
+    }
+
+    /// Puts `after` in the place of `before`, its earlier form, which comes from `begin_update` or `remove`.
     pub(crate) fn insert(&mut self, after: Object, before: Option<&Object>) {
         let held_before = before.map(|before| before.rules().held_addresses()).unwrap_or_default();
         let key = |held: &HeldAddress| (held.network.clone(), held.address, held.is_allocated);
@@ -55,21 +76,19 @@ impl Tables {
         if let (None, Some(created)) = (before, after.as_data_object()) {
             self.data.created_bytes += created.spec.data.expose().len();
         }
-        if let Some(task) = after.as_task() {
-            self.tasks_by_service.insert(task);
-        }
         after.rules().add_to_indexes(self);
-        self.objects.insert(after);
+        let replaced = self.objects.insert(after.clone());
+        if let Some(task) = after.as_task() {
+            self.reindex_task(replaced.as_ref().and_then(Object::as_task), Some(task));
+        }
     }
 
     /// Takes an object out, to be replaced or for good.
     pub(crate) fn remove(&mut self, id: &ObjectId) -> Option<Object> {
         let object = self.objects.remove(id)?;
-        for held in object.rules().held_addresses() {
-            self.addresses.remove(&held);
-        }
+        self.release_addresses(&object);
         if let Some(task) = object.as_task() {
-            self.tasks_by_service.remove(task);
+            self.reindex_task(Some(task), None);
         }
         object.rules().remove_from_indexes(self);
         Some(object)

@@ -113,7 +113,7 @@ impl<'a> Client<'a> {
     /// Reads the service; returns whether there was an answer.
     pub async fn read(&mut self, name: &str) -> bool {
         let filters = list_services_request::Filters { names: vec![name.to_owned()], ..Default::default() };
-        let mut request = self.request(ListServicesRequest { filters: Some(filters) });
+        let mut request = self.request(ListServicesRequest { filters: Some(filters), page: None });
         if let Ok(consistency) = self.shared.consistency.parse() {
             request.metadata_mut().insert(ASKED, consistency);
         }

@@ -23,7 +23,7 @@ fn is_rolling_out(tables: &Tables, service: &Service) -> bool {
 }
 
 impl Rules for DataObject {
-    fn limit(&self) -> usize {
+    fn limit(&self, _tables: &Tables) -> usize {
         1 << 19
     }
 

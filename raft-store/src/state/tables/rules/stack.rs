@@ -8,7 +8,7 @@ use crate::state::tables::Tables;
 use crate::state::violation::Violation;
 
 impl Rules for Stack {
-    fn limit(&self) -> usize {
+    fn limit(&self, _tables: &Tables) -> usize {
         1 << 12
     }
 }

@@ -6,7 +6,7 @@ use super::Rules;
 use crate::state::tables::Tables;
 
 impl Rules for SwarmImage {
-    fn limit(&self) -> usize {
+    fn limit(&self, _tables: &Tables) -> usize {
         1 << 14
     }
 

@@ -2,16 +2,23 @@
 //! forward.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use ipnet::IpNet;
+use proto::capabilities::Capability;
 use proto::model::MountType;
-use proto::model::{DataId, NetworkId, Task, TaskState, Text};
+use proto::model::{DataId, NetworkId, Task, TaskId, TaskState, Text};
 
 use super::{Check, Rules, data};
 use crate::state::object::{Object, ObjectId};
 use crate::state::tables::Tables;
 use crate::state::tables::addresses::HeldAddress;
 use crate::state::violation::{AddressOwner, Violation};
+
+/// Room for a million slots with their history.
+const MAX_TASKS: usize = 1 << 23;
+/// The limit of earlier releases, which holds while one of their managers is in the swarm.
+const MAX_TASKS_0_2: usize = 1 << 20;
 
 /// The networks in the spec of the task, and those to which it is attached.
 fn networks(task: &Task) -> impl Iterator<Item = &NetworkId> {
@@ -38,9 +45,40 @@ fn requests(task: &Task, network: &NetworkId, address: IpAddr) -> bool {
     config.is_some_and(|config| config.addresses.iter().any(|requested| requested.parse() == Ok(address)))
 }
 
+impl Tables {
+    /// Returns whether a manager needs [`Capability::ManyTasks`] for these tables.
+    pub fn has_many_tasks(&self) -> bool {
+        self.tasks().len() > MAX_TASKS_0_2
+    }
+
+    /// Updates the indexes for a task that is created, changed or removed. Tasks change far more often than other objects, so
+    /// only the entries that differ are written.
+    pub(crate) fn reindex_task(&mut self, before: Option<&Arc<Task>>, after: Option<&Arc<Task>>) {
+        self.tasks_by_service.replace(before, after);
+        self.scheduling.replace(before, after);
+        self.tasks_by_node.replace(before, after, |task| entries(task, task.node.clone()));
+        self.tasks_by_network.replace(before, after, |task| entries(task, networks(task).cloned()));
+        self.tasks_by_volume.replace(before, after, |task| entries(task, volumes(task)));
+        self.data.tasks.replace(before, after, |task| entries(task, data_versions(task)));
+        self.placed_tasks.replace(before, after, |task| {
+            task.placements().map(|(network, node)| (network.clone(), (node.clone(), task.id.clone())))
+        });
+        self.networks_by_node.replace(before, after, |task| {
+            task.placements().map(|(network, node)| (node.clone(), (network.clone(), task.id.clone())))
+        });
+    }
+}
+
+fn entries<K>(task: &Task, keys: impl IntoIterator<Item = K>) -> impl Iterator<Item = (K, TaskId)> {
+    keys.into_iter().map(|key| (key, task.id.clone()))
+}
+
 impl Rules for Task {
-    fn limit(&self) -> usize {
-        1 << 20
+    fn limit(&self, tables: &Tables) -> usize {
+        // Capabilities are slow to read, so the count comes first.
+        let is_limited =
+            tables.has_many_tasks() && !tables.managers().all(|manager| manager.can(Capability::ManyTasks));
+        if is_limited { MAX_TASKS_0_2 } else { MAX_TASKS }
     }
 
     /// A task holds its addresses until it has ended.
@@ -56,44 +94,6 @@ impl Rules for Task {
         };
         let attachments = self.attachments.iter();
         attachments.flat_map(|a| a.addresses.iter().map(|address| held(&a.network, address))).collect()
-    }
-
-    fn add_to_indexes(&self, tables: &mut Tables) {
-        tables.scheduling.add(self);
-        if let Some(node) = &self.node {
-            tables.tasks_by_node.insert(node, self.id.clone());
-        }
-        for network in networks(self) {
-            tables.tasks_by_network.insert(network, self.id.clone());
-        }
-        for (network, node) in self.placements() {
-            tables.placed_tasks.insert(network, (node.clone(), self.id.clone()));
-        }
-        for version in data_versions(self) {
-            tables.data.tasks.insert(&version, self.id.clone());
-        }
-        for source in volumes(self) {
-            tables.tasks_by_volume.insert(&source, self.id.clone());
-        }
-    }
-
-    fn remove_from_indexes(&self, tables: &mut Tables) {
-        tables.scheduling.remove(self);
-        if let Some(node) = &self.node {
-            tables.tasks_by_node.remove(node, &self.id);
-        }
-        for network in networks(self) {
-            tables.tasks_by_network.remove(network, &self.id);
-        }
-        for (network, node) in self.placements() {
-            tables.placed_tasks.remove(network, &(node.clone(), self.id.clone()));
-        }
-        for version in data_versions(self) {
-            tables.data.tasks.remove(&version, &self.id);
-        }
-        for source in volumes(self) {
-            tables.tasks_by_volume.remove(&source, &self.id);
-        }
     }
 
     fn check_transition(&self, before: &Object) -> Check {

@@ -1,0 +1,41 @@
+//! Chooses the ids of new tasks.
+//!
+//! The store keeps tasks in a persistent tree, ordered by id, and the control loops write neighbouring slots together. With
+//! unrelated ids, each task of a commit would copy another path of that tree. In a large service, neighbouring slots therefore
+//! share the first bits of their ids.
+
+use proto::model::{ServiceId, Slot, TaskId};
+
+use super::slot::SlotId;
+use crate::placement::stable_hash;
+
+/// The number of slots with the same first bits. The first group has none, so short prefixes tell a small service's tasks apart.
+const GROUP_SLOTS: u64 = 256;
+const SHARED_BITS: u32 = 14;
+
+pub(super) fn random(service: &ServiceId, slot: &SlotId) -> TaskId {
+    let bits: u128 = rand::random();
+    let SlotId::Number(Slot(number @ GROUP_SLOTS..)) = slot else { return TaskId::from_random(bits) };
+    let group = stable_hash((service, number / GROUP_SLOTS));
+    TaskId::from_random((u128::from(group) << (u128::BITS - SHARED_BITS)) | (bits >> SHARED_BITS))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::ops::Range;
+
+    use super::*;
+
+    fn prefixes(slots: Range<u64>, digits: usize) -> usize {
+        let ids = slots.map(|slot| random(&"web".into(), &SlotId::Number(Slot(slot))));
+        BTreeSet::from_iter(ids.map(|id| id.as_str()[..digits].to_owned())).len()
+    }
+
+    #[test]
+    fn neighbours_in_a_large_service_have_close_ids_and_different_host_names() {
+        assert!(prefixes(1..256, 2) > 100);
+        assert!(prefixes(512..768, 2) <= 2);
+        assert_eq!(prefixes(512..768, 12), 256);
+    }
+}
