@@ -157,7 +157,7 @@ bench: release ## Measure against Docker's swarm mode, etcd and a VXLAN made by 
 fleet: release ## Measure managers with simulated workers (NODES=100 TASKS=10000 MANAGERS=1 STEPS=<names>)
 	@scripts/setup run demo
 	SWARMD_FLEET_NODES='$(NODES)' SWARMD_FLEET_TASKS='$(TASKS)' SWARMD_FLEET_MANAGERS='$(MANAGERS)' \
-		SWARMD_FLEET_STEPS='$(STEPS)' cargo bench --locked -p e2e --bench fleet
+		SWARMD_FLEET_PARALLELISM='$(PARALLELISM)' SWARMD_FLEET_STEPS='$(STEPS)' cargo bench --locked -p e2e --bench fleet
 
 MINUTES ?= 20
 

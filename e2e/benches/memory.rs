@@ -1,48 +1,70 @@
-//! Measures the resident memory of the daemons on a manager and on a worker, idle and with 100 tasks on three
-//! hosts.
+//! Measures the memory of a manager and a worker, idle and with tasks, and what a task costs the whole machine.
 
 use std::time::Duration;
 
 use e2e::bench::{RUNS, Table, median};
 use e2e::docker::DockerSwarm;
-use e2e::{Host, Lab, Orchestrator, Swarmd, find_processes, resident_kib};
+use e2e::{Host, Lab, Orchestrator, Swarmd, anonymous_kib, find_processes, resident_kib};
+
+const TASKS: usize = 20;
+/// The number of further tasks from which the cost of one follows.
+const MORE_TASKS: usize = 50;
+/// The lines of `/proc/meminfo` that count memory which the kernel cannot reclaim without swap.
+const IN_USE: [&str; 6] = ["AnonPages", "Shmem", "SUnreclaim", "KernelStack", "PageTables", "Percpu"];
 
 fn main() {
-    let (our_lab, their_lab) = (Lab::swarm("bench memory", 1, 2), Lab::new("bench memory, docker", 3));
+    let (our_lab, their_lab) = (Lab::quiet_swarm("bench memory", 1, 1), Lab::new("bench memory, docker", 2));
     let (ours, theirs) = (Swarmd(&our_lab), DockerSwarm::form(&their_lab, 1));
-    for side in [&ours as &dyn Orchestrator, &theirs] {
-        side.create_network("net", "10.0.8.0/22");
-    }
-
-    let table = Table::new("resident memory", theirs.name());
-    compare(&table, "idle", &our_lab, &their_lab);
-    for side in [&ours as &dyn Orchestrator, &theirs] {
-        side.create("web", "net", 100);
-        side.wait_running("web", 100);
-    }
-    compare(&table, "100 tasks", &our_lab, &their_lab);
-}
-
-fn compare(table: &Table, when: &str, ours: &Lab, theirs: &Lab) {
-    for (role, number) in [("manager", 1), ("worker", 2)] {
-        let (our_host, their_host) = (ours.host(number), theirs.host(number));
-        let daemon = (mebibytes(our_host, "swarmd"), mebibytes(their_host, "dockerd"));
-        table.compare(&format!("{role}, {when}: daemon"), "MiB", daemon.0, daemon.1);
-        let runtime = (mebibytes(our_host, "containerd"), mebibytes(their_host, "containerd"));
-        table.compare(&format!("{role}, {when}: its containerd"), "MiB", runtime.0, runtime.1);
-    }
-}
-
-/// Returns the median of `RUNS` samples, taken a second apart because the memory varies.
-fn mebibytes(host: &Host, program: &str) -> f64 {
-    let look = || {
-        let pids = find_processes(program, &format!("{}/", host.folder().display()));
-        pids.into_iter().filter_map(resident_kib).sum::<u64>() as f64 / 1024.0
+    let sides = [&ours as &dyn Orchestrator, &theirs];
+    sides.iter().for_each(|side| side.create_network("net", "10.0.8.0/22"));
+    let table = Table::new("memory", theirs.name());
+    let compare = |what: &str, number| {
+        for (kind, kib) in [("resident", resident_kib as fn(_) -> _), ("anonymous", anonymous_kib)] {
+            let ours = daemon_mib(our_lab.host(number), "swarmd", kib);
+            table.compare(
+                &format!("{what}: {kind}"),
+                "MiB",
+                ours,
+                daemon_mib(their_lab.host(number), "dockerd", kib),
+            );
+        }
     };
-    let mut looks = Vec::new();
-    for _ in 0..RUNS {
-        std::thread::sleep(Duration::from_secs(1));
-        looks.push(look());
-    }
-    median(looks)
+    compare("idle manager", 1);
+    compare("idle worker", 2);
+    sides.iter().for_each(|side| start(*side, "web", TASKS));
+    compare(&format!("worker with {TASKS} tasks"), 2);
+
+    let [our_cost, their_cost] = sides.map(|side| {
+        let before = sample_mib(machine_kib);
+        start(side, "more", MORE_TASKS);
+        (sample_mib(machine_kib) - before) / MORE_TASKS as f64
+    });
+    table.compare("the whole machine, for each task", "MiB", our_cost, their_cost);
+}
+
+fn start(side: &dyn Orchestrator, service: &str, replicas: usize) {
+    side.create_on_host(service, "net", 2, replicas);
+    side.wait_running(service, replicas);
+}
+
+fn daemon_mib(host: &Host, program: &str, kib: fn(i32) -> Option<u64>) -> f64 {
+    let pids = find_processes(program, &format!("{}/", host.folder().display()));
+    sample_mib(|| pids.iter().copied().filter_map(kib).sum())
+}
+
+/// Includes shims, loggers, the containers' own processes, and the kernel's memory for their namespaces.
+fn machine_kib() -> u64 {
+    let info = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
+    let fields =
+        info.lines().filter_map(|line| line.split_once(':')).filter(|(name, _)| IN_USE.contains(name));
+    fields.filter_map(|(_, value)| value.split_whitespace().next()?.parse::<u64>().ok()).sum()
+}
+
+/// Returns the median of `RUNS` samples, taken apart because the memory varies.
+fn sample_mib(kib: impl Fn() -> u64) -> f64 {
+    let sample = |_| {
+        std::thread::sleep(Duration::from_millis(500));
+        kib() as f64 / 1024.0
+    };
+    median((0..RUNS).map(sample).collect())
 }

@@ -191,10 +191,17 @@ impl Host {
 
     /// Starts `swarmd` with its default log level and registries, without waiting.
     pub fn launch_with_defaults(&self) {
+        self.launch_with_defaults_and(&[]);
+    }
+
+    /// Like `launch_with_defaults`, with more arguments.
+    pub fn launch_with_defaults_and(&self, more: &[&str]) {
         let (data, exec) = (self.data_root().display().to_string(), self.exec_root().display().to_string());
         let cgroup = format!("/{}", self.cgroup());
         let places = ["--data-root", &data, "--exec-root", &exec, "--cgroup-parent", &cgroup];
-        self.launch_with(&[&places[..], &["--host", &self.socket(), "--hostname", &self.name]].concat());
+        self.launch_with(
+            &[&places[..], &["--host", &self.socket(), "--hostname", &self.name], more].concat(),
+        );
     }
 
     /// Starts `swarmd` with exactly these arguments.

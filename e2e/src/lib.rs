@@ -50,7 +50,7 @@ pub use lab::underlay::LoopBack;
 pub use load::{Load, Tally};
 pub use paths::program;
 pub use ping::{Ping, PingReport};
-pub use process::{cpu_ticks, find_processes, open_files, peak_kib, reset_peak, resident_kib};
+pub use process::{anonymous_kib, cpu_ticks, find_processes, open_files, peak_kib, reset_peak, resident_kib};
 pub use rows::{NetworkRow, NodeRow, ServiceRow, TaskRow};
 pub use shell::quoted;
 pub use swarm::TIMEOUT;

@@ -148,6 +148,11 @@ pub fn resident_kib(pid: i32) -> Option<u64> {
     status(pid, "VmRSS:")
 }
 
+/// Returns the resident memory of a process in KiB, without mapped files such as its code.
+pub fn anonymous_kib(pid: i32) -> Option<u64> {
+    status(pid, "RssAnon:")
+}
+
 fn status(pid: i32, field: &str) -> Option<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix(field))?;

@@ -41,6 +41,16 @@ impl Lab {
         lab
     }
 
+    /// Forms a swarm like `swarm`, but without the cost of a debug log.
+    pub fn quiet_swarm(story: &str, managers: u8, workers: u8) -> Self {
+        let lab = Self::new(story, managers + workers);
+        for host in lab.hosts() {
+            host.launch_with_defaults_and(&["--insecure-registry", crate::registry::ADDRESS]);
+        }
+        lab.form(managers, "");
+        lab
+    }
+
     /// Forms a swarm of the hosts, on which `swarmd` has been launched.
     fn form(&self, managers: u8, init: &str) {
         self.hosts().iter().for_each(Host::wait_ready);
