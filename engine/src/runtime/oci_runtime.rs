@@ -15,8 +15,8 @@ use crate::containerd::NAMESPACE;
 use crate::program::find_program;
 
 const VERSION_TIMEOUT: Duration = Duration::from_secs(5);
-/// The oldest release that is tested.
-const MIN_CRUN: [u32; 2] = [1, 8];
+/// The oldest release that is known to pass our tests. The 1.8 of Debian 12 does not.
+const MIN_CRUN: [u32; 2] = [1, 21];
 /// Without these build options, crun would not confine containers.
 const CRUN_FEATURES: [&str; 3] = ["+CAP", "+SECCOMP", "+EBPF"];
 /// The mount point of cgroup v2 on a machine that also has v1.
@@ -92,7 +92,7 @@ mod tests {
             [check("1.21", all), check("1.100.1", all), check("2.0-rc1", all)],
             [Ok(()), Ok(()), Ok(())]
         );
-        assert!(check("0.17", all).unwrap_err().contains("0.17 is older"));
+        assert!(check("1.8.1", all).unwrap_err().contains("1.8.1 is older"));
         assert!(check("UNKNOWN", all).is_err() && check_build("").is_err());
         assert_eq!(check("1.21", "+CAP +EBPF").unwrap_err(), "it was built without +SECCOMP");
     }
