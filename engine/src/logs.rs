@@ -12,6 +12,7 @@ pub mod fuzzing;
 mod lines;
 pub mod live;
 mod origin;
+mod pipes;
 pub mod program;
 mod reader;
 pub(crate) mod record;

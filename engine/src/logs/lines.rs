@@ -1,33 +1,43 @@
 //! Splits the output of a container into lines.
 
-use std::io::{self, BufRead, Read};
+use std::io::{BufRead, ErrorKind, Read};
 
 /// Longer lines are split, as in Docker.
 pub(super) const LINE_BYTES: usize = proto::long_lines::PART_BYTES;
 pub(super) const READ_BYTES: usize = 32 << 10;
 
-/// Reads `input` to its end. After each read, `emit` gets the complete lines and the full parts of a long line.
-pub(super) fn pump(mut input: impl Read, mut emit: impl FnMut(&[u8])) {
-    let (mut buffer, mut filled) = (vec![0; READ_BYTES], 0);
-    loop {
-        let length = match input.read(&mut buffer[filled..]) {
-            Ok(0) => break,
-            Ok(length) => length,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(_) => break,
-        };
-        let newline = buffer[filled..filled + length].iter().rposition(|byte| *byte == b'\n');
-        let lines = newline.map_or(0, |index| filled + index + 1);
-        filled += length;
-        let whole = filled - (filled - lines) % LINE_BYTES;
-        if whole > 0 {
-            emit(&buffer[..whole]);
-            buffer.copy_within(whole..filled, 0);
-            filled -= whole;
-        }
+/// Holds the unfinished line of one stream between two reads.
+pub(super) struct Buffer {
+    bytes: Vec<u8>,
+    filled: usize,
+}
+
+impl Default for Buffer {
+    fn default() -> Self {
+        Self { bytes: vec![0; READ_BYTES], filled: 0 }
     }
-    if filled > 0 {
-        emit(&buffer[..filled]);
+}
+
+impl Buffer {
+    /// Reads once, and passes the complete lines and the full parts of a long line to `emit`. At the end of `input`, it passes the
+    /// rest and returns false.
+    pub(super) fn read(&mut self, mut input: impl Read, emit: impl FnOnce(&[u8])) -> bool {
+        let length = match input.read(&mut self.bytes[self.filled..]) {
+            Err(error) if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::WouldBlock) => {
+                return true;
+            }
+            read => read.unwrap_or(0),
+        };
+        let newline = self.bytes[self.filled..][..length].iter().rposition(|byte| *byte == b'\n');
+        let lines = newline.map_or(0, |index| self.filled + index + 1);
+        let filled = self.filled + length;
+        self.filled = if length == 0 { 0 } else { (filled - lines) % LINE_BYTES };
+        let whole = filled - self.filled;
+        if whole > 0 {
+            emit(&self.bytes[..whole]);
+            self.bytes.copy_within(whole..filled, 0);
+        }
+        length > 0
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::fs::File;
 use std::io::{self, Write};
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 use std::sync::Arc;
@@ -46,8 +46,6 @@ pub(super) struct Broadcast {
     listener: UnixListener,
     /// `None` after the end of the output.
     clients: Mutex<Option<Vec<Arc<UnixStream>>>>,
-    /// Keeps the frames of the two streams apart.
-    sending: Mutex<()>,
 }
 
 impl Broadcast {
@@ -56,30 +54,35 @@ impl Broadcast {
         // An earlier run of the container may have left its socket.
         let _ = std::fs::remove_file(address(&directory));
         let listener = UnixListener::bind(address(&directory))?;
-        Ok(Self { listener, clients: Mutex::new(Some(Vec::new())), sending: Mutex::new(()) })
+        Ok(Self { listener, clients: Mutex::new(Some(Vec::new())) })
+    }
+
+    /// Becomes readable when a client connects.
+    pub(super) fn listener(&self) -> BorrowedFd<'_> {
+        self.listener.as_fd()
     }
 
     /// Accepts clients as long as the process runs.
     pub(super) fn serve(&self) {
-        for client in self.listener.incoming() {
-            let Ok(mut client) = client else {
-                std::thread::sleep(ACCEPT_PAUSE);
-                continue;
-            };
-            let mut clients = self.clients.lock();
-            let Some(clients) = clients.as_mut() else { continue };
-            // A container without output would never notice the clients that have left.
-            clients.retain(|client| is_connected(client));
-            // The buffer of a new socket is empty, so this does not block.
-            let greeted = client.write_all(&frame(ATTACHED, &[]));
-            if greeted.and_then(|()| client.set_write_timeout(Some(STALL_TIMEOUT))).is_ok() {
-                clients.push(Arc::new(client));
-            }
+        loop {
+            self.accept();
+        }
+    }
+
+    pub(super) fn accept(&self) {
+        let Ok((mut client, _)) = self.listener.accept() else { return std::thread::sleep(ACCEPT_PAUSE) };
+        let mut clients = self.clients.lock();
+        let Some(clients) = clients.as_mut() else { return };
+        // A container without output would never notice the clients that have left.
+        clients.retain(|client| is_connected(client));
+        // The buffer of a new socket is empty, so this does not block.
+        let greeted = client.write_all(&frame(ATTACHED, &[]));
+        if greeted.and_then(|()| client.set_write_timeout(Some(STALL_TIMEOUT))).is_ok() {
+            clients.push(Arc::new(client));
         }
     }
 
     pub(super) fn send(&self, source: LogSource, data: &[u8]) {
-        let _sending = self.sending.lock();
         let clients = self.clients.lock().clone().unwrap_or_default();
         if clients.is_empty() {
             return;

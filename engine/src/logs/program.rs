@@ -7,27 +7,24 @@
 //! logger on named pipes, and waits for a byte on its standard output.
 
 use std::fs::File;
-use std::io::{self, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::io::{self, Write};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::signal::{SigSet, Signal};
 use parking_lot::Mutex;
 
 use super::live::Broadcast;
+use super::pipes::{self, Pipe};
 use super::remote::{self, Forwarder};
 use super::writer::{Limits, Writer};
-use super::{LogSource, files, lines};
+use super::{LogSource, files};
 
 const STDOUT: &str = "/proc/self/fd/3";
 const STDERR: &str = "/proc/self/fd/4";
 const READY: &str = "/proc/self/fd/5";
-/// The stack size of the further threads. They need much less than the default.
-const STACK_BYTES: usize = 128 << 10;
 
 #[derive(Default)]
 struct Settings {
@@ -64,28 +61,16 @@ fn run() -> io::Result<()> {
     SigSet::from_iter([Signal::SIGTERM, Signal::SIGINT]).thread_block()?;
     let settings = settings(std::env::args().skip(1))?;
     // The descriptors are opened again by their path, since only unsafe code can take them over by number.
-    let stdout = open_pipe(settings.stdout.as_deref().unwrap_or(STDOUT.as_ref()))?;
-    let stderr = open_pipe(settings.stderr.as_deref().unwrap_or(STDERR.as_ref()))?;
+    let stdout = Pipe::open(LogSource::Stdout, settings.stdout.as_deref().unwrap_or(STDOUT.as_ref()))?;
+    let stderr = Pipe::open(LogSource::Stderr, settings.stderr.as_deref().unwrap_or(STDERR.as_ref()))?;
     let output = Output::open(&settings)?;
-    let thread = || std::thread::Builder::new().stack_size(STACK_BYTES);
     let broadcast = settings.attach.as_deref().map(Broadcast::bind).transpose()?.map(Arc::new);
-    if let Some(broadcast) = broadcast.clone() {
-        thread().spawn(move || broadcast.serve())?;
-    }
     match settings.stdout {
         Some(_) => io::stdout().write_all(b"\n")?,
         None => File::options().write(true).open(READY)?.write_all(b"1")?,
     }
-    let copy = |source, pipe| {
-        lines::pump(Tee { source, pipe, broadcast: broadcast.as_deref() }, |text| output.write(source, text));
-    };
-    std::thread::scope(|scope| {
-        if !settings.has_terminal {
-            thread().spawn_scoped(scope, || copy(LogSource::Stderr, stderr))?;
-        }
-        copy(LogSource::Stdout, stdout);
-        io::Result::Ok(())
-    })?;
+    let pipes = std::iter::once(stdout).chain((!settings.has_terminal).then_some(stderr));
+    pipes::copy(pipes.collect(), broadcast.as_ref(), |source, text| output.write(source, text))?;
     broadcast.iter().for_each(|broadcast| broadcast.end());
     output.finish();
     Ok(())
@@ -120,7 +105,7 @@ impl Output {
     }
 
     fn write(&self, source: LogSource, text: &[u8]) {
-        // The time is taken under the lock, so that the lines of both streams are in the order of their times.
+        // The time is taken under the lock, so that the lines and the reports of the forwarder are in the order of their times.
         let mut writer = self.writer.lock();
         let time = SystemTime::now();
         if let Some(writer) = writer.as_mut() {
@@ -136,30 +121,6 @@ impl Output {
             forwarder.finish();
         }
         drop(self.writer.lock().take());
-    }
-}
-
-/// Does not wait for a writer, which may have ended already.
-fn open_pipe(path: &Path) -> io::Result<File> {
-    let pipe = File::options().read(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(path)?;
-    fcntl(&pipe, FcntlArg::F_SETFL(OFlag::empty()))?;
-    Ok(pipe)
-}
-
-/// Sends all that is read from a pipe to the attached clients.
-struct Tee<'a> {
-    source: LogSource,
-    pipe: File,
-    broadcast: Option<&'a Broadcast>,
-}
-
-impl Read for Tee<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let length = self.pipe.read(buffer)?;
-        if let Some(broadcast) = self.broadcast.filter(|_| length > 0) {
-            broadcast.send(self.source, &buffer[..length]);
-        }
-        Ok(length)
     }
 }
 

@@ -64,8 +64,9 @@ impl Writer {
     }
 
     #[cfg(test)]
-    pub(super) fn copy(&mut self, source: LogSource, output: &[u8]) {
-        lines::pump(output, |text| self.write(source, SystemTime::now(), text));
+    pub(super) fn copy(&mut self, source: LogSource, mut output: &[u8]) {
+        let mut buffer = lines::Buffer::default();
+        while buffer.read(&mut output, |text| self.write(source, SystemTime::now(), text)) {}
     }
 
     /// Appends complete records, and rotates the file when no more fit.
