@@ -29,6 +29,7 @@ pub struct Feed {
     log: VecDeque<(Position, Batch)>,
     end: Position,
     snapshot: Option<(Position, Batch)>,
+    has_readers: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -47,6 +48,7 @@ impl Feed {
             log: VecDeque::new(),
             end: 0,
             snapshot: None,
+            has_readers: false,
         }
     }
 
@@ -89,9 +91,12 @@ impl Feed {
 
     /// Returns all endpoints exactly as `tables` has them.
     pub fn read_all_anew(&mut self, tables: &Tables) -> Vec<Batch> {
+        let is_first_reader = !self.has_readers;
         self.skip_to_end(tables);
         let endpoints = entry::endpoints(tables, &self.network).map(|it| (it.task_id.clone(), Some(it)));
-        let snapshot = Batch::new(tables, &mut Encoder::default(), endpoints.collect());
+        // Later batches can refer to the rows of the snapshot only if every reader has it.
+        let encoder = if is_first_reader { &mut self.encoder } else { &mut Encoder::default() };
+        let snapshot = Batch::new(tables, encoder, endpoints.collect());
         self.snapshot = Some((self.end, snapshot.clone()));
         vec![snapshot]
     }
@@ -100,6 +105,7 @@ impl Feed {
     pub fn skip_to_end(&mut self, tables: &Tables) {
         self.encode_changes(tables);
         self.encoder = Encoder::default();
+        self.has_readers = true;
     }
 
     fn encode_changes(&mut self, tables: &Tables) {
