@@ -8,6 +8,8 @@
 //! that concerns the subscriber is noted again. A commit may be in the view before it is noted: looking at the same
 //! object twice must be harmless.
 
+mod batch_window;
+
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,10 +18,10 @@ use parking_lot::Mutex;
 use proto::model::NodeId;
 use raft_store::{Commit, Store, Tables, View};
 use tokio::sync::{Notify, watch};
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
+pub use self::batch_window::BatchWindow;
 use crate::node_streams::{NodeStreams, StreamHandle};
 use crate::throttle::Throttle;
 
@@ -37,6 +39,11 @@ pub trait PendingChanges: Send + 'static {
     const MAX_WAIT: Duration = Duration::from_secs(20);
 
     fn affected(commit: &Commit) -> Option<Self::Affected>;
+
+    /// Returns whether the streams may hold these changes back for some more seconds while the manager is overloaded.
+    fn can_wait(_affected: &Self::Affected) -> bool {
+        false
+    }
 
     /// The only nodes that may be concerned. None if that is not known.
     fn nodes<'a>(
@@ -103,6 +110,8 @@ struct Subscribers<C: PendingChanges> {
 struct Subscriber<C> {
     changes: Mutex<C>,
     wake: Notify,
+    /// Notified of the changes that cannot wait.
+    urgent: Notify,
 }
 
 impl<C: PendingChanges> Fanout<C> {
@@ -122,7 +131,8 @@ impl<C: PendingChanges> Fanout<C> {
 
     /// Replaces the subscription that the node had.
     pub fn subscribe(self: &Arc<Self>, node: NodeId, changes: C) -> Subscription<C> {
-        let subscriber = Arc::new(Subscriber { changes: Mutex::new(changes), wake: Notify::new() });
+        let subscriber =
+            Arc::new(Subscriber { changes: Mutex::new(changes), wake: Notify::new(), urgent: Notify::new() });
         let stream = self.subscribers.lock().streams.open(node, Arc::clone(&subscriber));
         Subscription { fanout: Arc::clone(self), stream, subscriber }
     }
@@ -162,6 +172,7 @@ impl<C: PendingChanges> Fanout<C> {
         subscribers.history.restart(view);
         for (_, stream) in subscribers.streams.iter() {
             stream.state.changes.lock().resync();
+            stream.state.urgent.notify_one();
             stream.state.wake.notify_one();
         }
         self.processed.send_replace(view.index());
@@ -185,6 +196,9 @@ impl<C: PendingChanges> Subscribers<C> {
 impl<C: PendingChanges> Subscriber<C> {
     fn note(&self, node: &NodeId, affected: &C::Affected) {
         if self.changes.lock().note(node, affected) {
+            if !C::can_wait(affected) {
+                self.urgent.notify_one();
+            }
             self.wake.notify_one();
         }
     }
@@ -211,7 +225,7 @@ impl<C: PendingChanges> Subscription<C> {
     ) -> Result<(), Status> {
         let next = async {
             self.changed().await;
-            window.wait(&self.fanout.throttle).await;
+            window.wait(&self.fanout.throttle, &self.subscriber.urgent).await;
         };
         tokio::select! {
             () = next => Ok(()),
@@ -238,28 +252,5 @@ impl<C: PendingChanges> Drop for Subscription<C> {
         let mut subscribers = self.fanout.subscribers.lock();
         subscribers.streams.close(&self.stream);
         self.subscriber.changes.lock().close(&mut subscribers.history);
-    }
-}
-
-/// Lets the first change through at once, and holds those that follow closely back, so that they go out together.
-pub struct BatchWindow {
-    length: Duration,
-    over: Instant,
-}
-
-impl BatchWindow {
-    pub fn new(length: Duration) -> Self {
-        Self { length, over: Instant::now() }
-    }
-
-    /// Holds the next batch back for at least `length` from now.
-    pub fn extend(&mut self, length: Duration) {
-        self.over = self.over.max(Instant::now() + length);
-    }
-
-    async fn wait(&mut self, throttle: &Throttle) {
-        throttle.wait_for_turn().await;
-        tokio::time::sleep_until(self.over).await;
-        self.over = Instant::now() + self.length;
     }
 }

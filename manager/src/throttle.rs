@@ -25,13 +25,19 @@ impl Throttle {
         Self { interval, max_wait, busy_until: Mutex::default() }
     }
 
-    /// Returns at once during a burst.
-    pub(crate) async fn wait_for_turn(&self) {
+    /// Returns the time that it has waited, which is zero during a burst.
+    pub(crate) async fn wait_for_turn(&self) -> Duration {
         let now = Instant::now();
         let turn = self.next_turn(now);
         if turn > now {
             tokio::time::sleep_until(turn).await;
         }
+        turn - now
+    }
+
+    /// A wait close to the limit shows that there are more senders than turns.
+    pub(crate) fn is_overload(&self, waited: Duration) -> bool {
+        waited > self.max_wait.mul_f64(0.8)
     }
 
     fn next_turn(&self, now: Instant) -> Instant {

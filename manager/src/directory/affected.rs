@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::model::{
-    ContainerAttachment, NetworkId, Node, NodeId, NodeState, Service, ServiceId, Task, TaskId,
+    ContainerAttachment, NetworkId, Node, NodeId, NodeState, Service, ServiceId, Task, TaskId, TaskState,
 };
 use raft_store::{Change, Commit, Object, Tables};
 
@@ -15,6 +15,8 @@ pub struct AffectedEntries {
     pub networks: BTreeMap<NetworkId, Entries>,
     /// Nodes that may need other networks than before.
     pub nodes: BTreeSet<NodeId>,
+    /// A node that learns of the commit late sends no connection to a task that has stopped, and keeps no stop waiting.
+    pub can_wait: bool,
 }
 
 /// Entries of a network that may have changed.
@@ -55,6 +57,8 @@ impl AffectedEntries {
             affected.add(change, &commit.view);
         }
         affected.add_members(commit);
+        affected.can_wait =
+            !affected.is_empty() && commit.changes.iter().all(|change| can_wait(change, &commit.view));
         affected
     }
 
@@ -205,6 +209,24 @@ impl AffectedEntries {
                 }
             }
         }
+    }
+}
+
+/// Returns whether the change creates an object, gives a service its first addresses, or concerns a task that serves nobody.
+fn can_wait(change: &Change, tables: &Tables) -> bool {
+    match &change.before {
+        None | Some(Object::Network(_)) => true,
+        Some(Object::Service(service)) => {
+            service.endpoint.virtual_ips.is_empty() && service.endpoint.ingress.is_none()
+        }
+        Some(Object::Task(task)) => {
+            let is_leaving =
+                change.after.as_ref().and_then(Object::as_task).is_some_and(|after| is_leaving(after));
+            let node = task.node.as_ref().and_then(|node| tables.node(node));
+            let is_lost = node.is_some_and(|node| node.status.state == NodeState::Down);
+            task.attachments.is_empty() || is_lost || task.status.state < TaskState::Running && !is_leaving
+        }
+        Some(_) => false,
     }
 }
 

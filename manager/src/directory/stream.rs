@@ -184,6 +184,10 @@ impl PendingChanges for SentNetworks {
     /// Well below the time for which a stopping task waits for the confirmations of other nodes.
     const MAX_WAIT: Duration = Duration::from_secs(2);
 
+    fn can_wait(affected: &AffectedEntries) -> bool {
+        affected.can_wait
+    }
+
     fn affected(commit: &Commit) -> Option<AffectedEntries> {
         let affected = AffectedEntries::by(commit);
         (!affected.is_empty()).then_some(affected)

@@ -122,3 +122,24 @@ async fn the_pause_after_an_update_grows_with_the_changes_on_the_nodes_own_netwo
     };
     assert_eq!([pause_ms(1, 20), pause_ms(1, 200), pause_ms(1, 1), pause_ms(9, 200)], [100, 250, 5, 0]);
 }
+
+#[tokio::test]
+async fn the_start_of_a_task_can_wait_and_its_end_cannot() {
+    let store = two_nodes_on_two_networks().await;
+    let mut watch = store.watch();
+    for can_wait in [true, true, false] {
+        advance(&store, 10).await;
+        assert_eq!(AffectedEntries::by(&watch.next().await.unwrap()).can_wait, can_wait);
+    }
+}
+
+#[tokio::test]
+async fn a_task_of_the_first_snapshot_is_not_sent_again_when_it_starts() {
+    let store = two_nodes_on_two_networks().await;
+    advance(&store, 10).await;
+    let mut feed = Feed::new(network_id(1));
+    feed.read_all(&store.view());
+    let position = feed.end();
+    feed.note(&BTreeSet::from([advance(&store, 10).await]));
+    assert_eq!(feed.read_from(&store.view(), position).unwrap()[0].bytes.len(), 3);
+}
