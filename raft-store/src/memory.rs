@@ -76,7 +76,7 @@ impl Memory {
         }
     }
 
-    /// Encodes and decodes the proposal, as every replica does.
+    /// Makes an entry of the proposal, with the same checks as a replicated store.
     pub(crate) fn propose(&self, proposal: Proposal, feed: &Feed) -> Result<Outcome, Failure> {
         let read = update::entry(proposal)?.proposal();
         let proposal = read.map_err(|error| Failure::Unstorable(error.to_string()))?;

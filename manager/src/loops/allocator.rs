@@ -113,11 +113,7 @@ impl Reconciler for Allocator {
             Action::AttachTask { task, attachments, endpoint } => {
                 let Some(mut task) = pending_task::find(tx, task, INPUT_STATE) else { return };
                 task.attachments.clone_from(attachments);
-                task.endpoint = Some(endpoint.clone());
-                task.status.state = TaskState::Pending;
-                task.status.message = "pending task scheduling".into();
-                task.status.err.clear();
-                task.status.timestamp = now;
+                set_allocated(&mut task, endpoint.clone(), now);
                 tx.update(task);
             }
             Action::AttachNode { node, attachments } => {
@@ -127,6 +123,25 @@ impl Reconciler for Allocator {
             Action::SetReason { task, reason } => pending_task::set_reason(tx, task, INPUT_STATE, reason),
         }
     }
+}
+
+/// Makes a new task PENDING at once if it needs no address, which saves a write.
+pub(super) fn skip_if_unattached(task: &mut Task, service: &Service, now: SystemTime) {
+    if task.spec.networks.is_empty() && service.endpoint.ingress.is_none() {
+        set_allocated(task, without_virtual_ips(service), now);
+    }
+}
+
+fn without_virtual_ips(service: &Service) -> Endpoint {
+    Endpoint { mode: service.spec.endpoint, virtual_ips: Vec::new(), ..service.endpoint.clone() }
+}
+
+fn set_allocated(task: &mut Task, endpoint: Endpoint, now: SystemTime) {
+    task.endpoint = Some(endpoint);
+    task.status.state = TaskState::Pending;
+    task.status.message = "pending task scheduling".into();
+    task.status.err.clear();
+    task.status.timestamp = now;
 }
 
 fn is_waiting(task: &Task) -> bool {

@@ -23,7 +23,7 @@ use crate::response::{self, Answer};
 
 const FILTERS: [&str; 5] = ["id", "name", "label", "mode", "runtime"];
 const MODES: [&str; 4] = ["replicated", "global", "replicated-job", "global-job"];
-/// The managers count the tasks of so many services in one call.
+/// Managers of 0.2 count the tasks of at most so many services in one call.
 const STATUSES_PER_CALL: usize = 1000;
 
 pub async fn list(daemon: &Daemon, request: Request) -> Answer {

@@ -31,7 +31,7 @@ const COLUMNS: [Column; 6] = [
     ("IMAGE", "Image"),
     ("PORTS", "Ports"),
 ];
-/// The managers count the tasks of so many services in one call.
+/// Managers of 0.2 count the tasks of at most so many services in one call.
 const STATUSES_PER_CALL: usize = 1000;
 
 #[derive(Debug, Args)]

@@ -143,8 +143,7 @@ impl<'a> Planner<'a> {
         if let Some(endpoint) = self.endpoints.get(&service.id) {
             return endpoint.clone();
         }
-        let mut endpoint =
-            Endpoint { mode: service.spec.endpoint, virtual_ips: Vec::new(), ..service.endpoint.clone() };
+        let mut endpoint = super::without_virtual_ips(service);
         let mut first_failure = None;
         if service.spec.endpoint == EndpointMode::Vip {
             for config in &service.spec.task.networks {

@@ -12,6 +12,7 @@ use raft_store::{Tables, Transaction};
 use super::slot::SlotId;
 use super::status::{job_status, rebalance_started_at};
 use super::{rollback, task_id};
+use crate::loops::allocator;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
@@ -182,7 +183,7 @@ fn new_task(
         SlotId::Node(node) => (Slot(0), Some(tables.node(node)?.id.clone())),
     };
     let default_log_driver = || tables.cluster().and_then(|cluster| cluster.spec.default_log_driver.clone());
-    Some(Task {
+    let mut task = Task {
         annotations: Annotations { name, ..Annotations::default() },
         id,
         meta: Meta::default(),
@@ -202,5 +203,7 @@ fn new_task(
         network_owner: None,
         healthy_dependencies: super::dependencies::to_reach(tables, service),
         swarm_image: crate::images::find(tables, &service.spec.task.container.image).map(|it| it.id.clone()),
-    })
+    };
+    allocator::skip_if_unattached(&mut task, service, now);
+    Some(task)
 }

@@ -27,6 +27,9 @@ impl Tables {
     pub(crate) fn with_shared_spec(&self, mut object: Object, before: Option<&Object>) -> Object {
         let Object::Task(task) = &mut object else { return object };
         let earlier = before.and_then(Object::as_task).map(|earlier| &earlier.spec);
+        if earlier.is_some_and(|earlier| Arc::ptr_eq(earlier, &task.spec)) {
+            return object;
+        }
         let service = self.service(&task.service).into_iter();
         let specs = service.flat_map(|service| std::iter::once(&service.spec).chain(&service.previous_spec));
         let same = earlier
