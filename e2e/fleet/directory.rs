@@ -30,9 +30,11 @@ pub struct Directory {
 
 #[derive(Default)]
 struct Network {
-    ready_tasks: HashSet<u64>,
-    /// The table of tasks to which batches refer.
-    rows: Vec<u64>,
+    /// The table of tasks to which batches refer, and whether each is ready.
+    rows: Vec<(u64, bool)>,
+    ready_rows: usize,
+    /// The ready tasks that have no row. Hashing all tasks would make the fleet slower than the managers.
+    ready_without_row: HashSet<u64>,
     /// A node that is sent again counts again.
     nodes: usize,
 }
@@ -66,7 +68,7 @@ pub async fn confirm(session: &Session<'_>) -> Result<Infallible, Error> {
 
 impl Directory {
     pub fn ready_tasks(&self, network: &str) -> usize {
-        self.networks.get(network).map_or(0, |network| network.ready_tasks.len())
+        self.networks.get(network).map_or(0, Network::ready_tasks)
     }
 
     /// Returns whether the worker knows the mesh's `tasks`, and its `nodes` too if it runs one of these tasks.
@@ -74,7 +76,7 @@ impl Directory {
         // Only the ingress network has nodes.
         let ingress = self.networks.iter().find(|(_, network)| network.nodes > 0);
         ingress.is_some_and(|(id, mesh)| {
-            mesh.ready_tasks.len() == tasks && (mesh.nodes >= nodes || !has_task_on(id))
+            mesh.ready_tasks() == tasks && (mesh.nodes >= nodes || !has_task_on(id))
         })
     }
 
@@ -107,38 +109,56 @@ impl Directory {
 }
 
 impl Network {
+    fn ready_tasks(&self) -> usize {
+        self.ready_rows + self.ready_without_row.len()
+    }
+
     fn apply(&mut self, difference: &NetworkDifference) {
-        self.change(&difference.set_endpoints, &difference.removed_endpoints);
+        // Plain endpoints come only at the start of a stream, whose first batch resets the table.
+        if !difference.set_endpoints.is_empty() || !difference.removed_endpoints.is_empty() {
+            self.reset_rows();
+            self.change(&difference.set_endpoints, &difference.removed_endpoints);
+        }
         self.nodes += difference.set_nodes.len();
     }
 
     fn apply_batch(&mut self, batch: &EndpointBatch) {
         if batch.reset {
-            self.rows.clear();
+            self.reset_rows();
         }
-        self.rows.extend(batch.task_ids.as_chunks().0.iter().map(|id| u128::from_be_bytes(*id) as u64));
+        for id in batch.task_ids.as_chunks().0 {
+            let task = u128::from_be_bytes(*id) as u64;
+            if !self.ready_without_row.is_empty() {
+                self.ready_without_row.remove(&task);
+            }
+            self.rows.push((task, false));
+        }
         let mut row = 0;
         for change in &batch.changes {
             row += (change >> flags::BITS) as usize;
-            self.set_ready(self.rows[row], change & flags::READY != 0);
+            let is_ready = change & flags::READY != 0;
+            let was_ready = std::mem::replace(&mut self.rows[row].1, is_ready);
+            self.ready_rows = self.ready_rows + usize::from(is_ready) - usize::from(was_ready);
         }
         self.change(&batch.set_endpoints, &batch.removed_endpoints);
     }
 
+    fn reset_rows(&mut self) {
+        self.ready_without_row
+            .extend(self.rows.drain(..).filter_map(|(task, is_ready)| is_ready.then_some(task)));
+        self.ready_rows = 0;
+    }
+
+    /// Changes tasks that have no row.
     fn change(&mut self, set: &[Endpoint], removed: &[Bytes]) {
         let set = set.iter().map(|endpoint| (&endpoint.task_id, endpoint.ready));
         for (id, is_ready) in set.chain(removed.iter().map(|id| (id, false))) {
             let id =
                 u128::from_str_radix(&String::from_utf8_lossy(id), 36).expect("the fleet has only tasks");
-            self.set_ready(id as u64, is_ready);
-        }
-    }
-
-    fn set_ready(&mut self, task: u64, is_ready: bool) {
-        if is_ready {
-            self.ready_tasks.insert(task);
-        } else {
-            self.ready_tasks.remove(&task);
+            match is_ready {
+                true => self.ready_without_row.insert(id as u64),
+                false => self.ready_without_row.remove(&(id as u64)),
+            };
         }
     }
 }
