@@ -131,7 +131,7 @@ impl directory_server::Directory for Directory {
         let caught_up = catch_up(self.store.clone(), Arc::clone(&self.fanout), index, latest);
         let is_compact = self.store.view().node(&node).is_some_and(|node| reads_compact_directory(node));
         let subscription =
-            self.fanout.subscribe(node.clone(), SentNetworks::new(node.clone(), is_compact, known));
+            self.fanout.subscribe(node.clone(), SentNetworks::new(node.clone(), is_compact, known, index));
         Ok(Response::new(Box::pin(updates(caught_up, subscription, node, ended))))
     }
 
@@ -261,6 +261,7 @@ fn updates(
         }
         let mut window = BatchWindow::new(BATCH_WINDOW);
         let mut is_first = true;
+        subscription.give_way().await;
         loop {
             let response = next_response(&subscription, &node, &mut window);
             // The first response is sent even if it is empty: a node that has restarted keeps its ports until then.

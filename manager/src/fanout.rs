@@ -17,7 +17,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use proto::model::NodeId;
 use raft_store::{Commit, Store, Tables, View};
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
@@ -27,6 +27,8 @@ use crate::throttle::Throttle;
 
 /// The time between two messages of all streams under load. A burst lets a single change reach 250 nodes without delay.
 const MESSAGE_INTERVAL: Duration = Duration::from_millis(2);
+/// The number of streams that build a message before other work gets its turn.
+const SENDERS_AT_A_TIME: usize = 8;
 
 /// The objects that a subscriber has to read again, since they may have changed.
 pub trait PendingChanges: Send + 'static {
@@ -99,6 +101,7 @@ pub struct Fanout<C: PendingChanges> {
     /// Index of the last commit that all subscribers have noted.
     processed: watch::Sender<u64>,
     throttle: Throttle,
+    senders: Semaphore,
 }
 
 /// Both change under one lock: each commit of the history was noted by all subscribers, and no other one by any.
@@ -126,6 +129,7 @@ impl<C: PendingChanges> Fanout<C> {
             subscribers: Mutex::new(subscribers),
             processed,
             throttle: Throttle::new(MESSAGE_INTERVAL, C::MAX_WAIT),
+            senders: Semaphore::new(SENDERS_AT_A_TIME),
         })
     }
 
@@ -226,6 +230,7 @@ impl<C: PendingChanges> Subscription<C> {
         let next = async {
             self.changed().await;
             window.wait(&self.fanout.throttle, &self.subscriber.urgent).await;
+            self.give_way().await;
         };
         tokio::select! {
             () = next => Ok(()),
@@ -235,6 +240,12 @@ impl<C: PendingChanges> Subscription<C> {
                 Err(Status::aborted(format!("node {node} has opened another stream of this kind")))
             }
         }
+    }
+
+    /// Lets the work that is ready run first. Thousands of streams may be due at once, and heartbeats must not queue behind them.
+    pub async fn give_way(&self) {
+        let _permit = self.fanout.senders.acquire().await.expect("the semaphore is never closed");
+        tokio::task::yield_now().await;
     }
 
     /// Reads the changes together with the newest view and the history. None is noted meanwhile.

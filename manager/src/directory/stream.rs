@@ -29,6 +29,8 @@ pub struct SentNetworks {
     networks: BTreeMap<NetworkId, SentNetwork>,
     /// The networks that the node has from earlier streams, until this stream has sent its first response.
     earlier: Option<BTreeMap<NetworkId, Moment>>,
+    /// The newest index that the node has seen on those streams.
+    earlier_index: u64,
     needed: NeededNetworks,
     /// The number of changes to endpoints since the last pause.
     endpoint_changes: usize,
@@ -54,13 +56,19 @@ enum NeededNetworks {
 }
 
 impl SentNetworks {
-    /// `earlier` has the networks that the node was sent on earlier streams.
-    pub fn new(node: NodeId, is_compact: bool, earlier: BTreeMap<NetworkId, Moment>) -> Self {
+    /// `earlier` has the networks that the node was sent on earlier streams, up to `earlier_index`.
+    pub fn new(
+        node: NodeId,
+        is_compact: bool,
+        earlier: BTreeMap<NetworkId, Moment>,
+        earlier_index: u64,
+    ) -> Self {
         Self {
             node,
             is_compact,
             networks: BTreeMap::new(),
             earlier: Some(earlier),
+            earlier_index,
             needed: NeededNetworks::Changed,
             endpoint_changes: 0,
         }
@@ -124,7 +132,9 @@ impl SentNetworks {
     ) -> PendingUpdate {
         let resumed = self.resume(tables, &network, shared);
         // The node's last manager may have sent it commits that the feed has not noted yet.
-        let may_be_ahead = self.earlier.is_some() && shared.recent.now().mark != tables.moment().mark;
+        let noted = shared.recent.now();
+        let may_be_ahead =
+            self.earlier.is_some() && self.earlier_index > noted.index && noted.mark != tables.moment().mark;
         let (mut batches, mut position) = (Vec::new(), 0);
         if let Some(feed) = shared.feed(&network).filter(|_| self.is_compact) {
             match resumed {

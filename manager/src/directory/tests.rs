@@ -104,7 +104,7 @@ struct Follower {
 
 impl Follower {
     fn new(store: &Store, number: u8) -> Self {
-        let sent = SentNetworks::new(node_id(number), number % 2 == 1, BTreeMap::new());
+        let sent = SentNetworks::new(node_id(number), number % 2 == 1, BTreeMap::new(), 0);
         let mut shared = Shared::default();
         shared.restart(&store.view());
         let moment = shared.recent.now();
@@ -123,7 +123,7 @@ impl Follower {
     /// Connects the node to a manager with these recent changes, which `watch` continues. Returns its first updates.
     fn move_to(&mut self, store: &Store, (shared, watch): (Shared, raft_store::Watch)) -> Vec<NetworkUpdate> {
         let known = self.received.0.keys().map(|id| (NetworkId::from(id.as_str()), self.moment)).collect();
-        self.sent = SentNetworks::new(node_id(self.number), self.number % 2 == 1, known);
+        self.sent = SentNetworks::new(node_id(self.number), self.number % 2 == 1, known, u64::MAX);
         self.decoder = StreamDecoder::default();
         (self.shared, self.watch) = (shared, watch);
         self.receive_commits();
@@ -374,7 +374,7 @@ async fn a_node_that_reconnects_is_sent_the_changes_or_everything() {
         (known(index, mark), 1, true),
         (known(index - 1, mark), 1, false),
     ] {
-        let mut sent = SentNetworks::new(node_id(1), true, moment.clone());
+        let mut sent = SentNetworks::new(node_id(1), true, moment.clone(), 0);
         let [update] = sent.take_pending(&store.view(), &mut managers[manager]).try_into().unwrap();
         let differs = matches!(update.build(&store.view(), &node_id(1)).kind, Some(Kind::Difference(_)));
         assert_eq!(differs, resumes, "{moment:?}");

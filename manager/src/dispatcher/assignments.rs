@@ -29,6 +29,7 @@ pub fn messages(
 ) -> impl Stream<Item = Result<AssignmentsMessage, Status>> + Send {
     async_stream::stream! {
         let mut assigned = Assigned::new(node);
+        changes.give_way().await;
         let first = changes.read(|view, changed, _| {
             *changed = ChangedTasks::default();
             view

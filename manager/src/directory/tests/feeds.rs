@@ -9,7 +9,6 @@ use proto::model::{Node, Task, TaskId};
 use super::super::affected::{AffectedEntries, Entries};
 use super::super::feed::{Feed, Position};
 use super::*;
-use crate::fanout::PendingChanges as _;
 
 #[derive(Default)]
 struct Reader {
@@ -111,7 +110,7 @@ async fn a_node_knows_the_other_nodes_of_the_mesh_while_it_has_a_task_there() {
 async fn the_pause_after_an_update_grows_with_the_changes_on_the_nodes_own_networks() {
     let store = two_nodes_on_two_networks().await;
     put(&store, [task(20, &service(1, &[1]), 1, &[1])]).await;
-    let mut sent = SentNetworks::new(node_id(1), true, Default::default());
+    let mut sent = SentNetworks::new(node_id(1), true, Default::default(), 0);
     sent.take_pending(&store.view(), &mut Default::default());
     let mut pause_ms = |network, changes| {
         let entries = Entries { tasks: (0..changes).map(task_id).collect(), ..Entries::default() };
@@ -142,4 +141,19 @@ async fn a_task_of_the_first_snapshot_is_not_sent_again_when_it_starts() {
     let position = feed.end();
     feed.note(&BTreeSet::from([advance(&store, 10).await]));
     assert_eq!(feed.read_from(&store.view(), position).unwrap()[0].bytes.len(), 3);
+}
+
+#[tokio::test]
+async fn returning_nodes_share_a_snapshot_unless_they_are_ahead_of_the_feed() {
+    let store = two_nodes_on_two_networks().await;
+    put(&store, [task(20, &service(1, &[1]), 1, &[1])]).await;
+    let (mut shared, noted) = (Shared::default(), store.view().index());
+    shared.restart(&store.view());
+    advance(&store, 10).await;
+    let [first, second, ahead] = [noted, noted, noted + 1].map(|index| {
+        let mut sent = SentNetworks::new(node_id(1), true, BTreeMap::new(), index);
+        sent.take_pending(&store.view(), &mut shared)[0].batches[0].bytes.clone()
+    });
+    assert_eq!(second.as_ptr(), first.as_ptr());
+    assert_ne!(ahead.as_ptr(), first.as_ptr());
 }
