@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use proto::model::NodeId;
 use raft_store::{Commit, Store, Tables, View};
 use tokio::sync::{Notify, Semaphore, watch};
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
@@ -244,8 +245,13 @@ impl<C: PendingChanges> Subscription<C> {
 
     /// Lets the work that is ready run first. Thousands of streams may be due at once, and heartbeats must not queue behind them.
     pub async fn give_way(&self) {
-        let _permit = self.fanout.senders.acquire().await.expect("the semaphore is never closed");
-        tokio::task::yield_now().await;
+        // A stream is not polled while its node reads nothing, so it must not hold the permit itself.
+        let (fanout, mut turn) = (Arc::clone(&self.fanout), JoinSet::new());
+        turn.spawn(async move {
+            let _permit = fanout.senders.acquire().await.expect("the semaphore is never closed");
+            tokio::task::yield_now().await;
+        });
+        turn.join_next().await;
     }
 
     /// Reads the changes together with the newest view and the history. None is noted meanwhile.
@@ -263,5 +269,23 @@ impl<C: PendingChanges> Drop for Subscription<C> {
         let mut subscribers = self.fanout.subscribers.lock();
         subscribers.streams.close(&self.stream);
         self.subscriber.changes.lock().close(&mut subscribers.history);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+    use crate::directory::SentNetworks;
+    use crate::fixtures::{node_id, store};
+
+    #[tokio::test(start_paused = true)]
+    async fn stalled_streams_do_not_hold_up_the_others() {
+        let sent = SentNetworks::new(node_id(1), true, Default::default(), 0);
+        let subscription = Fanout::new(store().await).subscribe(node_id(1), sent);
+        let mut stalled = Vec::from_iter((0..SENDERS_AT_A_TIME).map(|_| Box::pin(subscription.give_way())));
+        assert!(stalled.iter_mut().all(|stream| stream.now_or_never().is_none()));
+        assert!(tokio::time::timeout(Duration::from_secs(1), subscription.give_way()).await.is_ok());
     }
 }
