@@ -8,7 +8,9 @@ use e2e::leaks::{wait_no_trace, warm_up};
 use e2e::{Host, Lab, TIMEOUT, wait};
 
 /// Stands in for runc. A file such as `before-create` beside it names the victim of that step, and is removed at the kill.
+/// Only a shim's calls are steps: swarmd too calls `delete`, whenever it finds the remains of an earlier crash.
 const RUNC: &str = r#"#!/bin/sh
+grep -qs ^containerd-shim /proc/$PPID/comm || exec runc "$@"
 host=${0%/*}
 for verb; do case $verb in create | start | kill | delete) break ;; esac; done
 crash() {
