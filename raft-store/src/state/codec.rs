@@ -1,6 +1,6 @@
 //! Converts objects and proposals to messages and back. The wire form of each object is defined in `proto`.
 
-mod task_writes;
+pub(crate) mod task_encoder;
 pub(crate) mod violation;
 
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use prost::bytes::Bytes;
 use proto::Payload as _;
 use proto::store as wire;
 
-use self::task_writes::{CREATE, TaskWrites, UPDATE};
+use self::task_encoder::{CREATE, TaskEncoder, UPDATE};
 use super::change_set::{Proposal, ProposalId, Write};
 use super::object::{Object, ObjectId, for_all_kinds};
 use crate::Term;
@@ -110,7 +110,7 @@ pub(crate) fn encode_proposal(proposal: &Proposal) -> Bytes {
         expected: proposal.expected.iter().map(put_versioned).collect(),
     };
     let mut bytes = Vec::from(message.into_bytes());
-    let mut tasks = TaskWrites::default();
+    let mut tasks = TaskEncoder::default();
     for write in &proposal.writes {
         match write {
             Write::Create(Object::Task(task)) => tasks.append(CREATE, task, &mut bytes),

@@ -11,16 +11,18 @@ use proto::store::{Answered, LastAddress, SnapshotRecord};
 
 use super::{Error, Reader};
 use crate::raft_types::{self, SnapshotMeta};
+use crate::state::codec::task_encoder::{SNAPSHOT_RECORD, TaskEncoder};
 use crate::state::codec::{self, Malformed};
 use crate::state::machine::{Answer, ReplicatedState};
 
 /// The size of a chunk of records. In unit tests it is so small that every snapshot has several.
 const CHUNK_BYTES: usize = if cfg!(test) { 1 << 10 } else { 512 << 10 };
+const USUAL_TASK_BYTES: usize = 1 << 10;
 
 /// The first chunk holds only the metadata.
 pub(super) fn chunks(meta: &SnapshotMeta, state: &ReplicatedState) -> impl Iterator<Item = Vec<u8>> {
     let mut first = Vec::new();
-    put_record(&mut first, record(Kind::Meta(raft_types::codec::put_snapshot_meta(meta))));
+    put_record(&mut first, &record(Kind::Meta(raft_types::codec::put_snapshot_meta(meta))));
     let mut records = records(state).fuse();
     let rest = std::iter::from_fn(move || {
         // The last record exceeds the size.
@@ -28,16 +30,22 @@ pub(super) fn chunks(meta: &SnapshotMeta, state: &ReplicatedState) -> impl Itera
         while chunk.len() < CHUNK_BYTES
             && let Some(record) = records.next()
         {
-            put_record(&mut chunk, record);
+            put_record(&mut chunk, &record);
         }
         (!chunk.is_empty()).then_some(chunk)
     });
     std::iter::once(first).chain(rest)
 }
 
-fn records(state: &ReplicatedState) -> impl Iterator<Item = SnapshotRecord> {
-    let horizon = std::iter::once(Kind::Horizon(state.answered.horizon));
-    let objects = state.tables.objects().map(|object| Kind::Object(codec::put_object(&object)));
+fn records(state: &ReplicatedState) -> impl Iterator<Item = Bytes> {
+    let horizon = std::iter::once(record(Kind::Horizon(state.answered.horizon)));
+    let mut tasks = TaskEncoder::default();
+    let objects = state.tables.objects().map(move |object| {
+        let Some(task) = object.as_task() else { return record(Kind::Object(codec::put_object(&object))) };
+        let mut record = Vec::with_capacity(USUAL_TASK_BYTES);
+        tasks.append(SNAPSHOT_RECORD, task, &mut record);
+        record.into()
+    });
     let addresses = state.tables.last_addresses().map(|(network, subnet, address)| {
         Kind::LastAddress(LastAddress {
             network_id: network.to_string(),
@@ -49,18 +57,17 @@ fn records(state: &ReplicatedState) -> impl Iterator<Item = SnapshotRecord> {
         Kind::Answered(Answered { index, id: codec::put_proposal_id(answer.id), applied: answer.applied })
     });
     let vni = std::iter::once(Kind::LastVni(state.tables.last_vni()));
-    horizon.chain(objects).chain(addresses).chain(vni).chain(answered).map(record)
+    horizon.chain(objects).chain(addresses.chain(vni).chain(answered).map(record))
 }
 
-fn record(kind: Kind) -> SnapshotRecord {
-    SnapshotRecord { kind: Some(kind) }
+fn record(kind: Kind) -> Bytes {
+    SnapshotRecord { kind: Some(kind) }.into_bytes()
 }
 
 /// Each record is preceded by its length.
-fn put_record(chunk: &mut Vec<u8>, record: SnapshotRecord) {
-    let bytes = record.into_bytes();
-    prost::encode_length_delimiter(bytes.len(), chunk).expect("a vector has room");
-    chunk.extend_from_slice(&bytes);
+fn put_record(chunk: &mut Vec<u8>, record: &[u8]) {
+    prost::encode_length_delimiter(record.len(), chunk).expect("a vector has room");
+    chunk.extend_from_slice(record);
 }
 
 fn take_record(chunk: &mut Bytes) -> Result<SnapshotRecord, Malformed> {
