@@ -131,6 +131,8 @@ impl Liveness {
                 // No node is late for a follower. It only learns which machines answer, in case it gets elected.
                 machines.probe(ping, up.iter().map(|node| (*node, Some(now))), round, now);
             }
+            // The view would keep the objects that are replaced meanwhile in memory.
+            drop(view);
             tokio::time::sleep(round).await;
         }
     }

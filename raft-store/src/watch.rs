@@ -86,6 +86,7 @@ pub struct Lagged {
 
 /// A view, and all commits after it.
 pub struct Watch {
+    /// Follows the commits that are read, so that the first view does not keep replaced objects in memory.
     pub view: View,
     commits: broadcast::Receiver<Arc<Commit>>,
 }
@@ -95,7 +96,7 @@ impl Watch {
     /// gone, so tasks that use a store must be stopped before it.
     pub async fn next(&mut self) -> Result<Arc<Commit>, Lagged> {
         match self.commits.recv().await {
-            Ok(commit) => Ok(commit),
+            Ok(commit) => Ok(self.advance_to(commit)),
             Err(broadcast::error::RecvError::Lagged(missed)) => Err(Lagged { missed }),
             Err(broadcast::error::RecvError::Closed) => std::future::pending().await,
         }
@@ -104,10 +105,15 @@ impl Watch {
     /// Returns the next commit if it is already there.
     pub fn try_next(&mut self) -> Result<Option<Arc<Commit>>, Lagged> {
         match self.commits.try_recv() {
-            Ok(commit) => Ok(Some(commit)),
+            Ok(commit) => Ok(Some(self.advance_to(commit))),
             Err(broadcast::error::TryRecvError::Lagged(missed)) => Err(Lagged { missed }),
             Err(broadcast::error::TryRecvError::Empty | broadcast::error::TryRecvError::Closed) => Ok(None),
         }
+    }
+
+    fn advance_to(&mut self, commit: Arc<Commit>) -> Arc<Commit> {
+        self.view = commit.view.clone();
+        commit
     }
 }
 

@@ -81,6 +81,7 @@ async fn a_watch_has_every_commit_and_a_slow_one_gets_an_error() {
     for index in 1..=10 {
         let commit = watch.next().await.unwrap();
         assert_eq!((commit.index, commit.view.nodes().count() as u64), (index, index));
+        assert_eq!(watch.view.index(), index);
         assert!(commit.changes[0].before.is_none());
     }
     assert_eq!(watch.try_next().unwrap().map(|commit| commit.index), None);
