@@ -242,7 +242,7 @@ struct TasksOnNode<'a> {
 fn properties(task: &Task) -> impl PartialEq + use<'_> {
     let names = (&task.annotations.name, &task.service_annotations.name, task.service_annotations.stack());
     let awaited = is_leaving(task).then_some(task.meta.version);
-    task.is_placed().then_some((
+    (task.is_placed() && !task.attachments.is_empty()).then_some((
         &task.node,
         &task.attachments,
         names,

@@ -33,10 +33,9 @@ mod wait_phrase;
 mod wait_reason;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::SystemTime;
 
-use proto::model::{JobState, Mode, Node, Service, ServiceId, TaskState};
+use proto::model::{Mode, Node, Service, ServiceId, TaskState};
 use raft_store::{Change, Object, Tables, Transaction};
 
 pub use self::action::Action;
@@ -141,14 +140,7 @@ fn node_matters(change: &Change) -> bool {
 
 /// The services with a task on the node, and those that may want one there.
 fn services_on(node: &Node, view: &Tables) -> Vec<ServiceId> {
-    let follows_nodes = |service: &&Arc<Service>| match service.spec.mode {
-        Mode::Replicated { .. } => service.spec.rebalance_on_join,
-        Mode::Global => true,
-        Mode::ReplicatedJob { .. } => false,
-        Mode::GlobalJob => service.job_status.as_ref().is_some_and(|run| run.state == JobState::Running),
-    };
-    let following = view.services().filter(follows_nodes).map(|service| &service.id);
     let with_task = view.tasks_by_node(&node.id).map(|task| &task.service);
-    let services: BTreeSet<&ServiceId> = following.chain(with_task).collect();
+    let services: BTreeSet<&ServiceId> = view.services_that_follow_nodes().chain(with_task).collect();
     services.into_iter().cloned().collect()
 }

@@ -30,9 +30,9 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use ipnet::IpNet;
 use proto::model::{
-    Cluster, ContainerAttachment, ContainerId, ImageDigest, Keyring, KeyringId, Network, NetworkId, Node,
-    NodeId, Port, PortConfig, PublishMode, Revision, RevisionId, Service, ServiceId, Slot, Stack, StackName,
-    SwarmImage, Task, TaskId, Text, VolumeName, VolumePlacement,
+    Availability, Cluster, ContainerAttachment, ContainerId, ImageDigest, Keyring, KeyringId, Network,
+    NetworkId, Node, NodeId, Port, PortConfig, PublishMode, Revision, RevisionId, Service, ServiceId, Slot,
+    Stack, StackName, SwarmImage, Task, TaskId, Text, VolumeName, VolumePlacement,
 };
 
 use self::addresses::Addresses;
@@ -78,6 +78,7 @@ pub struct Tables {
     services_by_network: Index<NetworkId, ServiceId>,
     /// By the name of the service that they depend on, or whose network namespace they join.
     dependents: Index<Text, ServiceId>,
+    services_that_follow_nodes: OrdSet<ServiceId>,
     images_by_tag: Index<Text, ImageDigest>,
     images_by_holder: Index<NodeId, ImageDigest>,
     tasks_by_service: ServiceTasks,
@@ -101,6 +102,8 @@ pub struct Tables {
     /// Tasks whose container exists, by the sources of their volumes as their specs have them.
     tasks_by_volume: Index<Text, TaskId>,
     managers: OrdSet<NodeId>,
+    shutting_down: OrdSet<NodeId>,
+    nodes_by_route: Index<IpNet, NodeId>,
     task_memory: TaskMemory,
 }
 
@@ -148,6 +151,16 @@ impl Tables {
     /// The nodes that are members of the Raft group.
     pub fn managers(&self) -> impl Iterator<Item = &Arc<Node>> {
         self.managers.iter().filter_map(|id| self.node(id))
+    }
+
+    /// The same as [`Node::availability`], without reading the node's labels. For callers that ask once for each task.
+    pub fn availability(&self, node: &Node) -> Availability {
+        if self.shutting_down.contains(&node.id) { Availability::Drain } else { node.spec.availability }
+    }
+
+    /// The destinations of all nodes' own routes.
+    pub fn node_routes(&self) -> impl Iterator<Item = &IpNet> {
+        self.nodes_by_route.keys()
     }
 
     pub fn volume_placement(&self, volume: &VolumeName) -> Option<&Arc<VolumePlacement>> {
@@ -200,6 +213,16 @@ impl Tables {
     /// The services that depend on the service with this name, or join its network namespace.
     pub fn dependents<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a ServiceId> + use<'a> {
         self.dependents.get(&name.into()).into_iter().flatten()
+    }
+
+    /// Returns whether any service has [`dependents`](Self::dependents).
+    pub fn has_dependents(&self) -> bool {
+        !self.dependents.is_empty()
+    }
+
+    /// The services that may want a task on any node that becomes available.
+    pub fn services_that_follow_nodes(&self) -> impl Iterator<Item = &ServiceId> {
+        self.services_that_follow_nodes.iter()
     }
 
     pub fn service(&self, id: &ServiceId) -> Option<&Arc<Service>> {

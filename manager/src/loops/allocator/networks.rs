@@ -5,7 +5,7 @@
 //! or more is ignored, as it does not show which part of the pool is in use. A subnet that a user has chosen is not
 //! compared with routes.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, HashSet};
 use std::net::{IpAddr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv6Net};
@@ -29,20 +29,16 @@ pub(super) struct NetworkAllocator<'a> {
     taken_subnets: Vec<IpNet>,
     /// The last subnet that this plan took from each pool: below it nothing is free.
     last_subnets: BTreeMap<IpNet, IpNet>,
-    /// The destinations of the nodes' routes.
-    routes: BTreeSet<IpNet>,
 }
 
 impl<'a> NetworkAllocator<'a> {
     pub(super) fn new(view: &'a Tables) -> Self {
-        let routes = view.nodes().flat_map(|node| node.routes()).map(|route| route.trunc()).collect();
         Self {
             view,
             taken_vnis: HashSet::new(),
             last_vni: view.last_vni(),
             taken_subnets: Vec::new(),
             last_subnets: BTreeMap::new(),
-            routes,
         }
     }
 
@@ -129,7 +125,7 @@ impl<'a> NetworkAllocator<'a> {
 
     /// The routes to a part of the pool.
     fn routes_in<'b>(&'b self, pool: &'b IpNet) -> impl Iterator<Item = &'b IpNet> {
-        self.routes.iter().filter(move |route| pool.contains(*route) && *route != pool)
+        self.view.node_routes().filter(move |route| pool.contains(*route) && *route != pool)
     }
 
     /// Finds the lowest free subnet in one pass over what is in use, which is in order.

@@ -88,7 +88,7 @@ impl<'a> Worklist<'a> {
 struct Planner<'a> {
     view: &'a Tables,
     actions: Vec<Action>,
-    network_allocator: Option<NetworkAllocator<'a>>,
+    network_allocator: NetworkAllocator<'a>,
     /// The networks planned so far: their addresses, or why they cannot be used.
     networks: HashMap<NetworkId, Result<AddressAllocator<'a>, String>>,
     /// The services planned so far: their endpoint, or why it lacks an address.
@@ -100,7 +100,7 @@ impl<'a> Planner<'a> {
         Self {
             view,
             actions: Vec::new(),
-            network_allocator: None,
+            network_allocator: NetworkAllocator::new(view),
             networks: HashMap::new(),
             endpoints: HashMap::new(),
         }
@@ -130,9 +130,7 @@ impl<'a> Planner<'a> {
     }
 
     fn allocate(&mut self, network: &Network) -> Result<NetworkState, String> {
-        let view = self.view;
-        let state =
-            self.network_allocator.get_or_insert_with(|| NetworkAllocator::new(view)).allocate(network)?;
+        let state = self.network_allocator.allocate(network)?;
         self.actions.push(Action::AllocateNetwork { network: network.id.clone(), state: state.clone() });
         Ok(state)
     }

@@ -60,6 +60,9 @@ pub(super) fn to_reach(view: &Tables, service: &Service) -> Vec<ServiceId> {
 
 /// The services whose dependencies the change may meet, or whose tasks it may leave without a network namespace.
 pub(super) fn affected(change: &Change, view: &Tables) -> Vec<ServiceId> {
+    if !view.has_dependents() {
+        return Vec::new();
+    }
     let progress = |task: &Task| (task.desired, task.status.state, task.has_process());
     let names = match (change.object(), versions(change, Object::as_task)) {
         (_, (Some(before), Some(after))) if progress(before) == progress(after) => Vec::new(),

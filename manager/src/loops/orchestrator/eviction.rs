@@ -25,8 +25,8 @@ pub(super) fn node_to_leave<'a>(view: &'a Tables, service: &Service, task: &Task
     let runs = task.desired == TaskState::Running && task.status.state == TaskState::Running;
     let is_replicated = matches!(service.spec.mode, Mode::Replicated { .. });
     let node = view.node(task.node.as_ref().filter(|_| runs && is_replicated)?)?;
-    let can_wait = node.status.state != NodeState::Down && !node.is_shutting_down();
-    (can_wait && !is_viable(view, task)).then_some(node)
+    let can_wait = || node.status.state != NodeState::Down && !node.is_shutting_down();
+    (!is_viable(view, task) && can_wait()).then_some(node)
 }
 
 /// Returns the slots whose task keeps running for now. The others are planned as usual, which replaces such a task.

@@ -187,9 +187,10 @@ impl<'a> Planner<'a> {
     /// it is time, and stops all others: also those that were lost with their node, as they may still run.
     fn stop_surplus_tasks(&mut self, slot: &SlotTasks<'a>) -> (Option<&'a Task>, Option<&'a Task>) {
         let (view, service) = (self.view, self.service);
-        slot.live().filter(|task| !is_viable(view, task)).for_each(|task| self.stop(task));
-        let up_to_date = self.furthest(slot, |task| is_up_to_date(service, task));
-        let outdated = self.furthest(slot, |task| !is_up_to_date(service, task));
+        let (viable, others): (Vec<&Task>, Vec<&Task>) = slot.live().partition(|task| is_viable(view, task));
+        others.into_iter().for_each(|task| self.stop(task));
+        let up_to_date = self.furthest(&viable, |task| is_up_to_date(service, task));
+        let outdated = self.furthest(&viable, |task| !is_up_to_date(service, task));
         let start_first = update::config(service).order == UpdateOrder::StartFirst;
         if let (Some(up_to_date), Some(outdated)) = (up_to_date, outdated)
             && (!start_first || update::is_alive(up_to_date))
@@ -209,9 +210,9 @@ impl<'a> Planner<'a> {
 
     /// Returns the viable task that has come furthest among those that `belongs` accepts, and stops the others: there
     /// are several after an update that was superseded, for example.
-    fn furthest(&mut self, slot: &SlotTasks<'a>, belongs: impl Fn(&Task) -> bool) -> Option<&'a Task> {
+    fn furthest(&mut self, viable: &[&'a Task], belongs: impl Fn(&Task) -> bool) -> Option<&'a Task> {
         let mut tasks: Vec<&Task> =
-            slot.viable(self.view).filter(|task| belongs(task) && !self.moving.contains(&task.id)).collect();
+            viable.iter().copied().filter(|task| belongs(task) && !self.moving.contains(&task.id)).collect();
         // The sort is stable: among equals the oldest stays.
         tasks.sort_by_key(|task| std::cmp::Reverse((task.desired, task.status.state)));
         let mut tasks = tasks.into_iter();

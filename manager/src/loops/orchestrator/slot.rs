@@ -146,9 +146,7 @@ pub(super) fn is_viable(view: &Tables, task: &Task) -> bool {
     }
     match task.node.as_ref().map(|id| view.node(id)) {
         None => true,
-        Some(Some(node)) => {
-            !is_lost(node, task) && node.availability() != Availability::Drain && may_keep(node, task)
-        }
+        Some(Some(node)) => !is_lost(node, task) && may_keep(view, node, task),
         Some(None) => false,
     }
 }
@@ -181,8 +179,12 @@ fn is_lost(node: &Node, task: &Task) -> bool {
 }
 
 /// A paused node keeps its tasks, whatever their constraints say.
-fn may_keep(node: &Node, task: &Task) -> bool {
-    node.availability() != Availability::Active || placement::may_stay(&task.spec, node)
+fn may_keep(view: &Tables, node: &Node, task: &Task) -> bool {
+    match view.availability(node) {
+        Availability::Active => placement::may_stay(&task.spec, node),
+        Availability::Pause => true,
+        Availability::Drain => false,
+    }
 }
 
 /// Returns whether the task was assigned to a node and may still run there. Tasks on a node that is down or removed

@@ -1,7 +1,8 @@
 //! Sorts the slots of a replicated service by what they mean for its next plan, so that the plan can skip most of them.
 //!
-//! A slot is *settled* if it has one task that runs or starts, and needs no action. A plan must read all other slots. Of the
-//! settled ones it needs only the next to update and the last to have started, and the number of the rest.
+//! A slot is *settled* if it has one task that runs, starts or waits for its predecessor to stop, and needs no action. A plan
+//! must read all other slots. Of the settled ones it needs only the next to update, the next to stop waiting and the last to
+//! have started, and the number of the rest.
 //!
 //! Invariant: planning the [`Selection`] gives the same result as planning all slots.
 
@@ -13,6 +14,7 @@ use proto::model::{Service, Slot, TaskState};
 use raft_store::{ServiceSnapshot, Tables};
 
 use super::eviction::node_to_leave;
+use super::restart;
 use super::slot::{SlotId, SlotTasks, is_up_to_date, is_viable, may_still_run, room_for_slots};
 use super::update::{self, UpdateProgress};
 
@@ -28,12 +30,16 @@ pub(super) struct SlotIndex {
     starting: usize,
     /// All slots before this one exist.
     first_vacant: Slot,
+    /// No task that was read is younger.
+    last_creation: SystemTime,
 }
 
 /// A reason for which a plan may need a slot. A slot can have several. Range queries rely on the variants' order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Key {
     Unsettled,
+    /// The task starts at this time, even if its predecessor has not stopped.
+    WaitsUntil(SystemTime),
     /// A task of the current spec is on its way.
     Starting,
     /// The running task has this earlier version of the spec.
@@ -59,15 +65,16 @@ impl SlotIndex {
             sorted: BTreeSet::new(),
             starting: 0,
             first_vacant: Slot(1),
+            last_creation: SystemTime::UNIX_EPOCH,
         }
     }
 
-    /// Reads the slots whose tasks or nodes have changed since the last call, or all if the service has changed.
+    /// Reads the slots whose tasks or nodes have changed since the last call, or all if the spec has changed.
     pub(super) fn refresh(&mut self, view: &Tables, service: &Arc<Service>) {
         let snapshot = ServiceSnapshot::new(view, &service.id);
         let max_nodes = self.slots.len().div_ceil(SLOTS_PER_NODE);
         let mut nodes = Vec::from_iter(snapshot.changed_nodes(&self.snapshot).take(max_nodes + 1).cloned());
-        if nodes.len() > max_nodes || !Arc::ptr_eq(service, &self.service) {
+        if nodes.len() > max_nodes || !self.is_valid_for(service) {
             *self = Self::new(service);
             nodes.clear();
         }
@@ -76,25 +83,42 @@ impl SlotIndex {
         for slot in
             BTreeSet::from_iter(on_nodes.map(|task| task.slot).chain(snapshot.changed_slots(&self.snapshot)))
         {
-            self.set(slot, keys(view, service, &SlotTasks::read(view, service, slot)));
+            let read = SlotTasks::read(view, service, slot);
+            let created = read.tasks.iter().map(|task| task.meta.created_at);
+            self.last_creation = created.fold(self.last_creation, SystemTime::max);
+            self.set(slot, keys(view, service, &read));
         }
         while self.slots.contains_key(&self.first_vacant) {
             self.first_vacant.0 += 1;
         }
         self.snapshot = snapshot;
+        self.service = Arc::clone(service);
+    }
+
+    /// The status of an update matters only for the tasks that were created since it has started.
+    fn is_valid_for(&self, service: &Service) -> bool {
+        let started_at = |service: &Service| service.update_status.as_ref()?.started_at;
+        let own = &*self.service;
+        service.spec_version == own.spec_version
+            && service.endpoint == own.endpoint
+            && update::config(service) == update::config(own)
+            && (started_at(service) == started_at(own) || started_at(service) > Some(self.last_creation))
     }
 
     fn set(&mut self, slot: Slot, keys: Vec<Key>) {
-        for key in self.slots.remove(&slot).unwrap_or_default() {
-            self.starting -= usize::from(key == Key::Starting);
-            self.sorted.remove(&(key, slot));
+        let known = self.slots.entry(slot).or_default();
+        for key in known.iter().filter(|key| !keys.contains(key)) {
+            self.starting -= usize::from(*key == Key::Starting);
+            self.sorted.remove(&(*key, slot));
         }
-        if keys.is_empty() {
+        for key in keys.iter().filter(|key| !known.contains(key)) {
+            self.starting += usize::from(*key == Key::Starting);
+            self.sorted.insert((*key, slot));
+        }
+        *known = keys;
+        if known.is_empty() {
+            self.slots.remove(&slot);
             self.first_vacant = slot.clamp(Slot(1), self.first_vacant);
-        } else {
-            self.starting += usize::from(keys.contains(&Key::Starting));
-            self.sorted.extend(keys.iter().map(|key| (*key, slot)));
-            self.slots.insert(slot, keys);
         }
     }
 
@@ -113,7 +137,7 @@ impl SlotIndex {
         if unsettled.any(|task| node_to_leave(view, service, task).is_some()) {
             selected.extend(self.with(Key::Starting));
         }
-        selected.extend(self.next_to_update().chain(self.latest(now)));
+        selected.extend(self.next_to_update().chain(self.next_to_start(now)).chain(self.latest(now)));
         let starting = selected.iter().filter(|slot| self.slots[slot].contains(&Key::Starting)).count();
         let skipped =
             UpdateProgress::of_settled_slots(self.slots.len() - selected.len(), self.starting - starting);
@@ -130,14 +154,22 @@ impl SlotIndex {
         self.sorted.range((key, Slot(0))..=(key, Slot(u64::MAX))).map(|(_, slot)| *slot)
     }
 
-    /// As many slots of each earlier spec as an update replaces at a time.
+    /// The slots whose wait is over, and the one whose wait ends next.
+    fn next_to_start(&self, now: SystemTime) -> impl Iterator<Item = Slot> {
+        let due = (Key::WaitsUntil(now), Slot(u64::MAX));
+        let next = self.sorted.range(due..(Key::Starting, Slot(0))).next();
+        self.sorted.range((Key::Unsettled, Slot(u64::MAX))..due).chain(next).map(|(_, slot)| *slot)
+    }
+
+    /// As many slots of each earlier spec as an update may replace now. At least one shows that the update is not over.
     fn next_to_update(&self) -> impl Iterator<Item = Slot> {
         let parallelism =
             usize::try_from(update::config(&self.service).parallelism).ok().filter(|count| *count > 0);
         let next = |key: &Key| self.sorted.range((*key, Slot(u64::MAX))..).next().map(|(key, _)| *key);
         let specs = std::iter::successors(next(&Key::Starting), next)
             .take_while(|key| matches!(key, Key::Outdated(_)));
-        specs.flat_map(move |key| self.with(key).take(parallelism.unwrap_or(usize::MAX)))
+        let count = parallelism.map_or(usize::MAX, |all| all.saturating_sub(self.starting).max(1));
+        specs.flat_map(move |key| self.with(key).take(count))
     }
 
     /// The slots from which delays and time limits count: the last in which a task has stopped, the last in which one has
@@ -164,17 +196,20 @@ fn keys(view: &Tables, service: &Service, slot: &SlotTasks<'_>) -> Vec<Key> {
     }
     let [task] = Vec::from_iter(slot.live())[..] else { return vec![Key::Unsettled] };
     let stopped = || slot.tasks.iter().filter(|task| task.desired > TaskState::Running);
-    let is_settled = task.desired == TaskState::Running
-        && is_viable(view, task)
-        // Whether such a task is viable depends on another service.
-        && task.network_owner.is_none()
-        && !stopped().any(|task| may_still_run(view, task))
-        && update::failed_task(service, slot).is_none();
+    // Whether a task that shares a network namespace is viable depends on another service.
+    if !is_viable(view, task) || task.network_owner.is_some() || update::failed_task(service, slot).is_some()
+    {
+        return vec![Key::Unsettled];
+    }
+    let is_stopping = stopped().any(|task| may_still_run(view, task));
+    let may_run = task.desired == TaskState::Running && !is_stopping;
+    let waits = task.desired < TaskState::Running && is_stopping;
     let running = Key::RunningSince(task.status.since());
     let keys: &[Key] = match (is_up_to_date(service, task), update::is_alive(task)) {
-        (true, true) if is_settled => &[running],
-        (true, false) if is_settled => &[Key::Starting],
-        (false, true) if is_settled => &[running, Key::Outdated(task.spec_version)],
+        (true, true) if may_run => &[running],
+        (true, false) if may_run => &[Key::Starting],
+        (true, false) if waits => &[Key::Starting, Key::WaitsUntil(restart::start_of(view, slot, task, &[]))],
+        (false, true) if may_run => &[running, Key::Outdated(task.spec_version)],
         _ => return vec![Key::Unsettled],
     };
     [keys, stopped().map(|task| Key::StoppedAt(task.meta.updated_at)).max().as_slice()].concat()

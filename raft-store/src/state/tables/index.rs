@@ -56,6 +56,10 @@ impl<K: Ord + Clone, V: Ord + Clone> Index<K, V> {
         self.0.get(key)
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(super) fn keys(&self) -> impl Iterator<Item = &K> {
         self.0.keys()
     }

@@ -33,6 +33,12 @@ impl Rules for Node {
         if self.manager.is_some() {
             tables.managers.insert(self.id.clone());
         }
+        if self.is_shutting_down() {
+            tables.shutting_down.insert(self.id.clone());
+        }
+        for route in self.routes() {
+            tables.nodes_by_route.insert(&route.trunc(), self.id.clone());
+        }
         for network in self.networks() {
             tables.attached_nodes.insert(network, self.id.clone());
         }
@@ -44,6 +50,10 @@ impl Rules for Node {
 
     fn remove_from_indexes(&self, tables: &mut Tables) {
         tables.managers.remove(&self.id);
+        tables.shutting_down.remove(&self.id);
+        for route in self.routes() {
+            tables.nodes_by_route.remove(&route.trunc(), &self.id);
+        }
         for network in self.networks() {
             tables.attached_nodes.remove(network, &self.id);
         }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use proto::capabilities::Capability;
-use proto::model::{DataId, NetworkId, Port, PortConfig, Service, Text, VirtualIp};
+use proto::model::{DataId, JobState, Mode, NetworkId, Port, PortConfig, Service, Text, VirtualIp};
 
 use super::{Check, Rules, data};
 use crate::state::object::{Kind, Object, ObjectId};
@@ -44,6 +44,15 @@ fn check_data(service: &Service, before: Option<&Service>, tables: &Tables) -> C
     }
 }
 
+fn follows_nodes(service: &Service) -> bool {
+    match service.spec.mode {
+        Mode::Replicated { .. } => service.spec.rebalance_on_join,
+        Mode::Global => true,
+        Mode::ReplicatedJob { .. } => false,
+        Mode::GlobalJob => service.job_status.as_ref().is_some_and(|run| run.state == JobState::Running),
+    }
+}
+
 impl Rules for Service {
     fn held_addresses(&self) -> Vec<HeldAddress> {
         let held = |vip: &VirtualIp| HeldAddress {
@@ -70,6 +79,9 @@ impl Rules for Service {
         for name in needed_services(self) {
             tables.dependents.insert(&name, self.id.clone());
         }
+        if follows_nodes(self) {
+            tables.services_that_follow_nodes.insert(self.id.clone());
+        }
     }
 
     fn remove_from_indexes(&self, tables: &mut Tables) {
@@ -87,6 +99,7 @@ impl Rules for Service {
         for name in needed_services(self) {
             tables.dependents.remove(&name, &self.id);
         }
+        tables.services_that_follow_nodes.remove(&self.id);
     }
 
     fn check_unique(&self, tables: &Tables) -> Check {
