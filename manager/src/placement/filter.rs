@@ -21,7 +21,8 @@ const NO_NODE: &str = "no suitable node";
 /// The requirements of a group of equal tasks, parsed once.
 pub struct Requirements<'a> {
     pub service: &'a ServiceId,
-    pub service_hash: u64,
+    /// The index of the node that comes first among equals.
+    pub first_node: usize,
     pub spec: &'a TaskSpec,
     pub missing_paths: MissingPaths<'a>,
     /// One of the tasks, for its ports.
@@ -44,7 +45,7 @@ impl<'a> Requirements<'a> {
         let networks: Vec<&Network> = networks.filter_map(|id| view.network(id)).map(|it| &**it).collect();
         Self {
             service: &task.service,
-            service_hash: stable_hash(&task.service),
+            first_node: stable_hash(&task.service) as usize % view.nodes().len().max(1),
             spec: &task.spec,
             missing_paths: MissingPaths::of(view, task, now),
             task,

@@ -6,10 +6,10 @@ use std::time::{Duration, SystemTime};
 use proto::model::{GenericResource, Node, NodeId, Resources, ServiceId, Task};
 use raft_store::{NodeLoad, ServiceLoad, Tables};
 
+use super::accepts_tasks;
 use super::generic_resources::GenericResources;
 use super::host_ports::HostPorts;
 use super::node_faults::NodeFaults;
-use super::{accepts_tasks, stable_hash};
 
 /// The time after which a failed task no longer counts against its node.
 const FAILURES_COUNT_FOR: Duration = Duration::from_secs(5 * 60);
@@ -28,7 +28,6 @@ pub struct NodeSet<'a> {
 
 pub struct NodeInfo<'a> {
     pub node: &'a Node,
-    pub id_hash: u64,
     pub accepts_tasks: bool,
     /// The resources that no task has reserved.
     pub free: Resources,
@@ -142,7 +141,6 @@ impl<'a> NodeInfo<'a> {
         });
         Self {
             node,
-            id_hash: stable_hash(&node.id),
             accepts_tasks: accepts_tasks(node),
             free,
             ports: HostPorts::default(),

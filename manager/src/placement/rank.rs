@@ -2,8 +2,9 @@
 //!
 //! Placement preferences come first: at each level the branch with the fewest tasks of the service is taken. Within a
 //! branch, nodes on which the service keeps failing come last; then the fewest tasks of the service win, then the
-//! fewest tasks of all services. Among equals a hash of service and node decides, so that small services do not all
-//! land on the node with the lowest id, and the same input always gives the same plan.
+//! fewest tasks of all services. Equals follow in the order of their ids, so that a commit writes neighbours in the store's
+//! trees. A hash of the service decides where that order begins: small services do not all land on the node with the lowest
+//! id, and the same input always gives the same plan.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -18,7 +19,7 @@ use super::node_set::{NodeInfo, NodeSet, TaskCount};
 pub(super) const TOO_MANY_FAILURES: u64 = 5;
 
 /// The smallest rank is the best. The last field is the node's index.
-type Rank = (u64, u64, u64, u64, usize);
+type Rank = (u64, u64, u64, bool, usize);
 
 /// The candidates, as a tree: each placement preference is a level, and each value of its label a branch.
 pub struct Ranking {
@@ -48,15 +49,23 @@ impl Default for Children {
 }
 
 impl Ranking {
-    /// Ranks the nodes for which `is_candidate` holds. The filters run only for a node that is about to get a task.
+    /// Ranks the nodes for which `is_candidate` holds, to place at most so many `tasks`.
     pub fn new(
         requirements: &Requirements<'_>,
         nodes: &NodeSet<'_>,
+        tasks: usize,
         is_candidate: impl Fn(&NodeInfo<'_>) -> bool,
     ) -> Self {
+        let ranked = nodes.tasks_on_all(requirements.service).enumerate().map(|(index, count)| {
+            (index, count, is_candidate(nodes.info(index)).then(|| rank(requirements, nodes, index, count)))
+        });
         let mut root = Branch::default();
-        for (index, count) in nodes.tasks_on_all(requirements.service).enumerate() {
-            let rank = is_candidate(nodes.info(index)).then(|| rank(requirements, nodes, index, count));
+        if requirements.spec.placement.preferences.is_empty() {
+            let fits = |index| filter::fits(requirements, nodes, index);
+            root.children = Children::Nodes(best(ranked.filter_map(|(.., rank)| rank), tasks, fits));
+            return Self { root };
+        }
+        for (index, count, rank) in ranked {
             root.add(&requirements.spec.placement.preferences, nodes.info(index).node, count.live, rank);
         }
         root.set_order();
@@ -143,11 +152,28 @@ impl Branch {
     }
 }
 
+/// Keeps the `count` best nodes that fit. Most of the others cost one comparison.
+fn best(
+    ranks: impl Iterator<Item = Rank>,
+    count: usize,
+    fits: impl Fn(usize) -> bool,
+) -> BinaryHeap<Reverse<Rank>> {
+    let mut kept = BinaryHeap::new();
+    for rank in ranks {
+        if (kept.len() < count || Some(&rank) < kept.peek()) && fits(rank.4) {
+            kept.push(rank);
+        }
+        if kept.len() > count {
+            kept.pop();
+        }
+    }
+    kept.into_iter().map(Reverse).collect()
+}
+
 fn rank(requirements: &Requirements<'_>, nodes: &NodeSet<'_>, index: usize, count: TaskCount) -> Rank {
     let info = nodes.info(index);
     let failures = if count.recent_failures >= TOO_MANY_FAILURES { count.recent_failures } else { 0 };
-    // An odd factor gives each service its own order of the nodes.
-    (failures, count.live, info.live_tasks, info.id_hash.wrapping_mul(requirements.service_hash | 1), index)
+    (failures, count.live, info.live_tasks, index < requirements.first_node, index)
 }
 
 /// The node's value of what the preference spreads over. Nodes without one have the empty value and form a branch of

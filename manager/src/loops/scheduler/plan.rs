@@ -146,8 +146,9 @@ impl<'a> Planner<'a> {
         let is_avoided = |info: &NodeInfo<'_>| {
             info.is_avoided || requirements.missing_paths.retry_at(&info.node.id).is_some()
         };
-        let mut sound =
-            Ranking::new(requirements, &self.nodes, |info| info.accepts_tasks && !is_avoided(info));
+        let mut sound = Ranking::new(requirements, &self.nodes, group.len(), |info| {
+            info.accepts_tasks && !is_avoided(info)
+        });
         let (mut avoided, mut reason) = (None, None);
         for task in group {
             // This plan may have placed one of the task's volumes with another task meanwhile.
@@ -156,7 +157,8 @@ impl<'a> Planner<'a> {
             }
             let nodes = &mut self.nodes;
             let index = sound.place(requirements, nodes, task).or_else(|| {
-                let avoided = avoided.get_or_insert_with(|| Ranking::new(requirements, nodes, is_avoided));
+                let avoided =
+                    avoided.get_or_insert_with(|| Ranking::new(requirements, nodes, group.len(), is_avoided));
                 avoided.place(requirements, nodes, task)
             });
             match index {
