@@ -96,20 +96,32 @@ impl Tasks {
                 self.assign(task);
             }
         }
+        for desired in message.desired_states {
+            self.set_desired(desired.state(), desired.task_id);
+        }
     }
 
     fn assign(&mut self, assigned: wire::Task) {
-        let state = match assigned.desired_state() {
+        let desired = assigned.desired_state();
+        let networks = assigned.networks.into_iter().filter_map(|it| Some(it.network?.id));
+        let new = || Task {
+            networks: networks.collect(),
+            state: TaskState::Assigned,
+            reported: TaskState::Assigned,
+        };
+        self.all.entry(assigned.id.clone()).or_insert_with(new);
+        self.set_desired(desired, assigned.id);
+    }
+
+    fn set_desired(&mut self, desired: wire::TaskState, id: String) {
+        let task = self.all.get_mut(&id).expect("a manager sends a task before its next desired state");
+        task.state = match desired {
             wire::TaskState::Ready => TaskState::Ready,
             wire::TaskState::Running => TaskState::Running,
             _ => TaskState::Shutdown,
         };
-        let networks = assigned.networks.into_iter().filter_map(|it| Some(it.network?.id));
-        let new = || Task { networks: networks.collect(), state, reported: TaskState::Assigned };
-        let task = self.all.entry(assigned.id.clone()).or_insert_with(new);
-        task.state = state;
-        if task.reported != state {
-            self.unreported.insert(assigned.id);
+        if task.reported != task.state {
+            self.unreported.insert(id);
         }
     }
 

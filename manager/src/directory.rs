@@ -37,8 +37,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::Stream;
-use proto::capabilities::{self, Capability};
-use proto::model::{NetworkId, Node, NodeId};
+use proto::capabilities::Capability;
+use proto::model::{NetworkId, NodeId};
 use proto::network::{
     AttachContainersRequest, AttachContainersResponse, ConfirmRequest, ConfirmResponse, DrainRequest,
     DrainResponse, FindAttachableRequest, FindAttachableResponse, Moment, ReportKeysRequest,
@@ -129,7 +129,8 @@ impl directory_server::Directory for Directory {
         let known: BTreeMap<NetworkId, Moment> = known.collect();
         let latest = known.values().map(|moment| moment.index).max().unwrap_or_default();
         let caught_up = catch_up(self.store.clone(), Arc::clone(&self.fanout), index, latest);
-        let is_compact = self.store.view().node(&node).is_some_and(|node| reads_compact_directory(node));
+        let is_compact =
+            self.store.view().node(&node).is_some_and(|node| node.has_reported(Capability::CompactDirectory));
         let subscription =
             self.fanout.subscribe(node.clone(), SentNetworks::new(node.clone(), is_compact, known, index));
         Ok(Response::new(Box::pin(updates(caught_up, subscription, node, ended))))
@@ -223,13 +224,6 @@ impl directory_server::Directory for Directory {
             outcomes.ok_or_else(|| Status::unavailable("the session has ended: register again"))??;
         Ok(Response::new(AttachContainersResponse { outcomes }))
     }
-}
-
-/// The capability must be reported, and not just inferred from a version: other clients would see no endpoints at all.
-fn reads_compact_directory(node: &Node) -> bool {
-    let has_reported =
-        node.description.as_ref().is_some_and(|it| it.engine.labels.contains_key(capabilities::LABEL));
-    has_reported && node.can(Capability::CompactDirectory)
 }
 
 /// Waits until the replica has reached `index`, the newest that the node has seen, and the recent changes have reached

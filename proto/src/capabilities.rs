@@ -82,6 +82,7 @@ capabilities! {
     SharedPorts = "shared-ports", "mesh ports that differ only in their address";
     CompactDirectory = "compact-directory", "the compact network directory";
     ManyTasks = "many-tasks", "more than 1,048,576 tasks";
+    DesiredStates = "desired-states", "assignments that contain only a desired state";
 }
 
 /// A set of capabilities. It is displayed as in reports: names, separated by commas.

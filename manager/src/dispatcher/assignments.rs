@@ -1,8 +1,9 @@
 //! Sends a node its assignments: the full set first, then differences.
 //!
 //! A task is assigned to a node from the state `assigned` on until the task is removed from the store. A task that has
-//! ended stays assigned, since the node keeps its output for as long. A task is sent again when something has changed
-//! that the node must know. A change of its status is not sent: that came from the node itself.
+//! ended stays assigned, since the node keeps its output for as long. A task is sent again when its desired state or
+//! one of its networks has changed. Otherwise only the status of an assigned task changes, which comes from the node itself.
+//! Nodes that can read it get only the new desired state.
 //!
 //! A node has a version of a secret or config while one of its tasks needs it and has not ended. In a difference the
 //! version comes before the task. The full set has only the tasks, and their data follow it.
@@ -11,15 +12,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::Stream;
-use proto::model::{Network, NetworkId, NodeId, Task, TaskId, TaskState};
+use proto::capabilities::Capability;
+use proto::model::{Network, NetworkId, NodeId, Task, TaskId, TaskSpec, TaskState};
 use proto::wire::AssignmentsMessage;
 use raft_store::{Commit, Object, Tables};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::needed_data::NeededData;
+use super::needed_data::{NeededData, needs_data};
 use super::outbox::{Change, Outbox};
 use crate::fanout::{BatchWindow, NoHistory, PendingChanges, Subscription};
+use crate::reconcile::versions;
 
 pub fn messages(
     node: NodeId,
@@ -56,29 +59,40 @@ pub fn messages(
 /// The assignments that were sent to a node.
 pub struct Assigned {
     node: NodeId,
+    reads_desired_states: bool,
     tasks: BTreeMap<TaskId, SentTask>,
     data: NeededData,
     outbox: Outbox,
 }
 
-/// A task as it was last looked at. The node knows it in this form, but for the status.
+/// The parts of an assignment that can change. Keeping the whole task would keep an outdated copy of it in memory.
 struct SentTask {
-    task: Arc<Task>,
+    desired: TaskState,
     networks: Vec<Arc<Network>>,
+    /// The spec, while the node needs its secrets and configs.
+    data: Option<Arc<TaskSpec>>,
 }
 
 impl Assigned {
     pub fn new(node: NodeId) -> Self {
-        Self { node, tasks: BTreeMap::new(), data: NeededData::default(), outbox: Outbox::default() }
+        Self {
+            node,
+            reads_desired_states: false,
+            tasks: BTreeMap::new(),
+            data: NeededData::default(),
+            outbox: Outbox::default(),
+        }
     }
 
     /// Returns the first message. The data of its tasks are left to [`Self::next_message`].
     pub fn complete(&mut self, tables: &Tables) -> AssignmentsMessage {
+        self.reads_desired_states =
+            tables.node(&self.node).is_some_and(|node| node.has_reported(Capability::DesiredStates));
         self.update(tables, ChangedTasks { all: true, ..ChangedTasks::default() });
         self.outbox.complete()
     }
 
-    /// Queues what has changed for the node.
+    /// Queues what has changed for the node. The messages of the last update must have been taken.
     pub fn update(&mut self, tables: &Tables, changed: ChangedTasks) {
         let mut tasks = changed.tasks;
         if changed.all {
@@ -97,47 +111,44 @@ impl Assigned {
     }
 
     fn update_task(&mut self, tables: &Tables, id: TaskId) {
-        let earlier = self.tasks.remove(&id);
-        if let Some(earlier) = &earlier {
-            self.data.release(&earlier.task);
-        }
-        let Some(task) = tables.task(&id).filter(|task| self.is_assigned(task)) else {
-            if earlier.is_some() {
+        let Some(task) = tables.task(&id).filter(|task| assigned_node(task) == Some(&self.node)) else {
+            if let Some(earlier) = self.tasks.remove(&id) {
+                earlier.data.iter().for_each(|spec| self.data.release(spec));
                 self.outbox.push(Change::RemovedTask(id));
             }
             return;
         };
-        for version in self.data.add(task).iter().filter_map(|version| tables.data_object(version)) {
+        let data = needs_data(task).then(|| Arc::clone(&task.spec));
+        let new_versions = data.iter().flat_map(|spec| self.data.add(spec));
+        for version in new_versions.filter_map(|version| tables.data_object(&version)) {
             self.outbox.push(Change::Data(Arc::clone(version)));
         }
-        let sent = SentTask { task: Arc::clone(task), networks: networks(tables, task) };
-        if !earlier.is_some_and(|earlier| earlier.is_same_for_node(&sent)) {
-            self.outbox.push(Change::Task(Arc::clone(task), sent.networks.clone()));
+        let sent = SentTask { desired: task.desired, networks: networks(tables, task), data };
+        match self.tasks.get(&id).filter(|earlier| earlier.has_networks_of(&sent)) {
+            Some(earlier) if earlier.desired == task.desired => {}
+            Some(_) if self.reads_desired_states && task.is_placed() => self.outbox.push_desired_state(task),
+            _ => self.outbox.push(Change::Task(Arc::clone(task), sent.networks.clone())),
         }
-        self.tasks.insert(id, sent);
-    }
-
-    fn is_assigned(&self, task: &Task) -> bool {
-        task.node.as_ref() == Some(&self.node) && task.status.state >= TaskState::Assigned
+        if let Some(spec) = self.tasks.insert(id, sent).and_then(|earlier| earlier.data) {
+            self.data.release(&spec);
+        }
     }
 }
 
 impl SentTask {
-    /// Compares all that the node must know. The status is not part of that.
-    fn is_same_for_node(&self, other: &Self) -> bool {
-        let (a, b) = (&*self.task, &*other.task);
-        let same_task = a.desired == b.desired
-            && a.attachments == b.attachments
-            && a.endpoint == b.endpoint
-            && a.annotations == b.annotations
-            && a.service_annotations == b.service_annotations
-            && a.log_driver == b.log_driver
-            && a.generic_resources == b.generic_resources
-            && (Arc::ptr_eq(&a.spec, &b.spec) || a.spec == b.spec);
-        let same_networks = self.networks.len() == other.networks.len()
-            && self.networks.iter().zip(&other.networks).all(|(a, b)| a.spec == b.spec && a.state == b.state);
-        same_task && same_networks
+    fn has_networks_of(&self, other: &Self) -> bool {
+        self.networks.len() == other.networks.len()
+            && self.networks.iter().zip(&other.networks).all(|(a, b)| a.spec == b.spec && a.state == b.state)
     }
+}
+
+fn assigned_node(task: &Task) -> Option<&NodeId> {
+    task.node.as_ref().filter(|_| task.status.state >= TaskState::Assigned)
+}
+
+/// A change of a task concerns its node only if it changes this value.
+fn assignment(task: Option<&Arc<Task>>) -> Option<(TaskState, bool)> {
+    task.filter(|task| assigned_node(task).is_some()).map(|task| (task.desired, needs_data(task)))
 }
 
 fn networks(tables: &Tables, task: &Task) -> Vec<Arc<Network>> {
@@ -153,14 +164,23 @@ pub struct ChangedTasks {
     all: bool,
 }
 
-/// The tasks that a commit affects, by node.
-pub struct AffectedTasks(BTreeMap<NodeId, BTreeSet<TaskId>>);
+/// The tasks that a commit affects.
+#[derive(Default)]
+pub struct AffectedTasks {
+    /// In the order of the commit, which is usually that of the slots. Nodes get their turns in this order, so the reports
+    /// that share a later commit are about neighbours in the store's trees.
+    nodes: Vec<NodeId>,
+    by_node: BTreeMap<NodeId, Vec<TaskId>>,
+}
 
 impl AffectedTasks {
     fn add_task(&mut self, task: &Task) {
-        if let Some(node) = &task.node {
-            self.0.entry(node.clone()).or_default().insert(task.id.clone());
+        let Some(node) = &task.node else { return };
+        let tasks = self.by_node.entry(node.clone()).or_default();
+        if tasks.is_empty() {
+            self.nodes.push(node.clone());
         }
+        tasks.push(task.id.clone());
     }
 
     fn add_tasks_of_network(&mut self, tables: &Tables, network: &NetworkId) {
@@ -175,26 +195,27 @@ impl PendingChanges for ChangedTasks {
     type History = NoHistory<AffectedTasks>;
 
     fn affected(commit: &Commit) -> Option<AffectedTasks> {
-        let mut affected = AffectedTasks(BTreeMap::new());
+        let mut affected = AffectedTasks::default();
         for change in &commit.changes {
+            let (before, after) = versions(change, Object::as_task);
             match change.object() {
-                Object::Task(task) => affected.add_task(task),
+                Object::Task(task) if assignment(before) != assignment(after) => affected.add_task(task),
                 Object::Network(network) => affected.add_tasks_of_network(&commit.view, &network.id),
                 _ => {}
             }
         }
-        (!affected.0.is_empty()).then_some(affected)
+        (!affected.nodes.is_empty()).then_some(affected)
     }
 
     fn nodes<'a>(
         affected: &'a AffectedTasks,
         _: &'a Self::History,
     ) -> Option<impl Iterator<Item = &'a NodeId>> {
-        Some(affected.0.keys())
+        Some(affected.nodes.iter())
     }
 
     fn note(&mut self, node: &NodeId, affected: &AffectedTasks) -> bool {
-        let Some(tasks) = affected.0.get(node) else { return false };
+        let Some(tasks) = affected.by_node.get(node) else { return false };
         self.tasks.extend(tasks.iter().cloned());
         true
     }

@@ -4,7 +4,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::model::{DataId, DataKind, DataReference, Task, TaskState};
+use proto::model::{DataId, DataKind, Task, TaskSpec, TaskState};
 
 #[derive(Default)]
 pub(super) struct NeededData {
@@ -15,10 +15,10 @@ pub(super) struct NeededData {
 }
 
 impl NeededData {
-    /// Counts the task's references, and returns the versions that the node does not have yet.
-    pub(super) fn add(&mut self, task: &Task) -> Vec<DataId> {
+    /// Counts a task's references, and returns the versions that the node does not have yet.
+    pub(super) fn add(&mut self, spec: &TaskSpec) -> Vec<DataId> {
         let mut new = Vec::new();
-        for reference in needs(task) {
+        for reference in &spec.container.data_references {
             match self.sent.entry(reference.id.clone()) {
                 Entry::Occupied(sent) => sent.into_mut().1 += 1,
                 Entry::Vacant(place) => {
@@ -30,9 +30,8 @@ impl NeededData {
         new
     }
 
-    /// `task` is the form in which it was added.
-    pub(super) fn release(&mut self, task: &Task) {
-        for reference in needs(task) {
+    pub(super) fn release(&mut self, spec: &TaskSpec) {
+        for reference in &spec.container.data_references {
             let Some((_, count)) = self.sent.get_mut(&reference.id) else { continue };
             *count -= 1;
             if *count == 0 {
@@ -54,7 +53,8 @@ impl NeededData {
     }
 }
 
-fn needs(task: &Task) -> impl Iterator<Item = &DataReference> {
+/// Returns whether the task has secrets or configs, and may still start.
+pub(super) fn needs_data(task: &Task) -> bool {
     let may_start = task.desired <= TaskState::Running && !task.status.state.is_terminal();
-    task.spec.container.data_references.iter().filter(move |_| may_start)
+    may_start && !task.spec.container.data_references.is_empty()
 }

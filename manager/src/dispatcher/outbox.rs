@@ -11,7 +11,7 @@ use proto::model::{DataId, DataKind, DataObject, Network, Task, TaskId};
 use proto::wire::assignment::Item;
 use proto::wire::assignment_change::AssignmentAction;
 use proto::wire::assignments_message::Type;
-use proto::wire::{self, Assignment, AssignmentChange, AssignmentsMessage};
+use proto::wire::{self, Assignment, AssignmentChange, AssignmentsMessage, DesiredState};
 
 /// The size limit of an incremental message.
 pub(super) const MAX_MESSAGE_BYTES: usize = 2 << 20;
@@ -19,6 +19,8 @@ pub(super) const MAX_MESSAGE_BYTES: usize = 2 << 20;
 const HEAD_BYTES: usize = 64;
 /// The room for the tag and the length of a change.
 const FRAME_BYTES: usize = 6;
+/// These take less than a tenth of a message.
+const MAX_DESIRED_STATES: usize = 4096;
 
 pub(super) enum Change {
     /// A task, with all that the node must know of its networks.
@@ -31,6 +33,7 @@ pub(super) enum Change {
 #[derive(Default)]
 pub(super) struct Outbox {
     changes: VecDeque<Change>,
+    desired_states: Vec<DesiredState>,
     /// The change that did not fit into the last message.
     overflow: Option<Box<AssignmentChange>>,
     /// The number of the last message.
@@ -42,6 +45,12 @@ impl Outbox {
         self.changes.push_back(change);
     }
 
+    /// The node must have the task from an earlier message.
+    pub(super) fn push_desired_state(&mut self, task: &Task) {
+        let state = wire::TaskState::from(task.desired).into();
+        self.desired_states.push(DesiredState { task_id: task.id.as_str().into(), state });
+    }
+
     /// Takes all tasks into one message, whatever their size: the node removes those that are not in it.
     pub(super) fn complete(&mut self) -> AssignmentsMessage {
         let tasks;
@@ -51,7 +60,11 @@ impl Outbox {
 
     /// Takes as many changes as fit into a message; `None` if there are no more.
     pub(super) fn next_message(&mut self) -> Option<AssignmentsMessage> {
-        let (mut changes, mut bytes) = (Vec::new(), HEAD_BYTES);
+        let count = self.desired_states.len().min(MAX_DESIRED_STATES);
+        let desired_states = Vec::from_iter(self.desired_states.drain(..count));
+        let mut bytes =
+            desired_states.iter().fold(HEAD_BYTES, |sum, it| sum + FRAME_BYTES + it.encoded_len());
+        let mut changes = Vec::new();
         while let Some(change) = self.next_change() {
             bytes += FRAME_BYTES + change.encoded_len();
             if bytes > MAX_MESSAGE_BYTES && !changes.is_empty() {
@@ -60,7 +73,8 @@ impl Outbox {
             }
             changes.push(change);
         }
-        (!changes.is_empty()).then(|| self.message(Type::Incremental, changes))
+        (count + changes.len() > 0)
+            .then(|| AssignmentsMessage { desired_states, ..self.message(Type::Incremental, changes) })
     }
 
     fn next_change(&mut self) -> Option<AssignmentChange> {
@@ -70,7 +84,13 @@ impl Outbox {
     fn message(&mut self, kind: Type, changes: Vec<AssignmentChange>) -> AssignmentsMessage {
         let applies_to = if self.sequence == 0 { String::new() } else { self.sequence.to_string() };
         self.sequence += 1;
-        AssignmentsMessage { r#type: kind.into(), applies_to, results_in: self.sequence.to_string(), changes }
+        AssignmentsMessage {
+            r#type: kind.into(),
+            applies_to,
+            results_in: self.sequence.to_string(),
+            changes,
+            desired_states: Vec::new(),
+        }
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use prost::Message as _;
+use proto::capabilities::{self, Capabilities};
 use proto::health::{Health, Probe};
 use proto::model::DataReference;
 use proto::model::{Annotations, DataKind, DataObject, DataSpec, Sensitive, Service, Task, TaskState};
@@ -107,6 +108,24 @@ async fn differences_follow_each_other() {
 }
 
 #[tokio::test]
+async fn a_node_that_can_read_it_gets_only_the_desired_state_of_a_task_that_has_not_ended() {
+    let (store, web, mut capable) = (three_tasks().await, service(1, &[1]), node(1));
+    let labels = &mut capable.description.as_mut().unwrap().engine.labels;
+    labels.insert(capabilities::LABEL.into(), Capabilities::OWN.to_string());
+    put(&store, [capable]).await;
+    let (mut assignments, _) = Assignments::new(&store);
+    let own = |desired, state| Task { desired, ..in_state(task(1, &web, 1, &[1]), state) };
+
+    put(&store, [own(TaskState::Shutdown, TaskState::Running)]).await;
+    let message = assignments.difference(&store).unwrap();
+    let stop = wire::DesiredState { task_id: "task1".into(), state: wire::TaskState::Shutdown.into() };
+    assert_eq!((message.changes, message.desired_states), (vec![], vec![stop]));
+
+    put(&store, [own(TaskState::Remove, TaskState::Shutdown)]).await;
+    assert_eq!(summary(assignments.difference(&store)), ["+task1"]);
+}
+
+#[tokio::test]
 async fn a_reported_status_is_not_sent_back_to_the_node() {
     let store = three_tasks().await;
     let web = service(1, &[1]);
@@ -118,6 +137,20 @@ async fn a_reported_status_is_not_sent_back_to_the_node() {
     // A task that has ended stays assigned until it is removed, since its output is still on the node.
     put(&store, [in_state(task(1, &web, 1, &[1]), TaskState::Failed)]).await;
     assert!(assignments.difference(&store).is_none());
+}
+
+#[tokio::test]
+async fn streams_are_woken_in_the_order_of_the_commit_and_not_for_reports() {
+    let (store, web) = (three_tasks().await, service(1, &[1]));
+    let mut watch = store.watch();
+    let running = [2, 1].map(|number| in_state(task(number, &web, number, &[1]), TaskState::Running));
+    put(&store, running.clone()).await;
+    assert!(ChangedTasks::affected(&watch.next().await.unwrap()).is_none());
+
+    put(&store, running.map(|task| Task { desired: TaskState::Shutdown, ..task })).await;
+    let (affected, history) =
+        (ChangedTasks::affected(&watch.next().await.unwrap()).unwrap(), Default::default());
+    assert!(ChangedTasks::nodes(&affected, &history).unwrap().eq(&[node_id(2), node_id(1)]));
 }
 
 #[tokio::test]

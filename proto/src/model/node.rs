@@ -158,6 +158,11 @@ impl Node {
         if self.is_shutting_down() { Availability::Drain } else { self.spec.availability }
     }
 
+    /// Like [`can`](Self::can), but infers nothing from a version. For messages that other programs would silently skip.
+    pub fn has_reported(&self, capability: Capability) -> bool {
+        self.engine_label(capabilities::LABEL).is_some() && self.can(capability)
+    }
+
     pub fn stays_out_of_mesh(&self) -> bool {
         let label = self.spec.annotations.labels.get(INGRESS_LABEL);
         label.is_some_and(|value| ["false", "no", "off", "0"].iter().any(|no| value.eq_ignore_ascii_case(no)))

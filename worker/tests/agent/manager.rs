@@ -318,6 +318,7 @@ impl Dispatcher for ManagerState {
                 applies_to: if skip && number > 0 { "elsewhere".into() } else { number.to_string() },
                 results_in: (number + 1).to_string(),
                 changes,
+                desired_states: Vec::new(),
             })
         });
         Ok(Response::new(messages.boxed()))

@@ -20,9 +20,9 @@ fn the_managers_send_a_fleet_only_what_has_changed() {
     }
     let created = counts("large-service");
     assert_eq!((created.received_tasks, created.received_endpoints), (tasks, 0));
-    // The old task is told to stop, and the new one first to get ready and then to run.
+    // Stopping the old task and starting the new one take only a desired state each.
     let updated = counts("update");
-    assert!(updated.received_tasks <= 3 * tasks && updated.received_endpoints == 0, "{updated:?}");
+    assert_eq!((updated.received_tasks, updated.received_endpoints), (tasks, 0));
     // A node learns that a task starts, and that it is ready. The first directory of the network may repeat either.
     let overlay = counts("large-overlay");
     assert!(overlay.received_endpoints <= 3 * overlay.new_tasks * nodes, "{overlay:?}");

@@ -5,12 +5,14 @@
 //!
 //! Invariant: a change is passed on only if it applies to the version that the node has.
 
+use std::collections::HashMap;
+
 use proto::convert;
-use proto::model::{DataKind, DataObject, TaskId};
-use proto::wire::AssignmentsMessage;
+use proto::model::{DataKind, DataObject, TaskId, TaskState};
 use proto::wire::assignment::Item;
 use proto::wire::assignment_change::AssignmentAction;
 use proto::wire::assignments_message::Type;
+use proto::wire::{self, AssignmentsMessage, DesiredState};
 
 use crate::task::{DataChange, Instruction};
 
@@ -28,12 +30,16 @@ pub enum Error {
     Action(i32),
     #[error("assignments: the manager sent a complete set that removes a task")]
     RemovalInCompleteSet,
+    #[error("assignments: the manager sent a desired state for task {0}, but not the task")]
+    UnknownTask(String),
 }
 
 #[derive(Debug, Default)]
 pub(super) struct AssignmentStream {
     /// The version that the last message resulted in; none before the first complete set.
     version: Option<String>,
+    /// The tasks that had not ended when they were sent. A later message may contain only their desired state.
+    tasks: HashMap<String, Box<wire::Task>>,
 }
 
 impl AssignmentStream {
@@ -64,11 +70,31 @@ impl AssignmentStream {
                 None => {}
             }
         }
+        self.remember(kind, &update, &remove);
+        for DesiredState { task_id, state } in message.desired_states {
+            let task = self.tasks.get(&task_id).ok_or(Error::UnknownTask(task_id))?;
+            update.push(wire::Task { desired_state: state, ..wire::Task::clone(task) });
+        }
         self.version = Some(message.results_in);
         match kind {
             Type::Incremental => Ok(Instruction::Difference { update, remove, data }),
             Type::Complete if remove.is_empty() => Ok(Instruction::Complete { tasks: update, data }),
             Type::Complete => Err(Error::RemovalInCompleteSet),
+        }
+    }
+
+    fn remember(&mut self, kind: Type, updated: &[wire::Task], removed: &[TaskId]) {
+        if kind == Type::Complete {
+            self.tasks.clear();
+        }
+        for task in updated {
+            match task.status.as_ref().is_some_and(|status| TaskState::from(status.state()).is_terminal()) {
+                true => self.tasks.remove(&task.id),
+                false => self.tasks.insert(task.id.clone(), Box::new(task.clone())),
+            };
+        }
+        for id in removed {
+            self.tasks.remove(id.as_str());
         }
     }
 }
@@ -108,6 +134,7 @@ mod tests {
             applies_to: applies_to.into(),
             results_in: results_in.into(),
             changes: tasks.iter().map(change).collect(),
+            desired_states: Vec::new(),
         }
     }
 
@@ -123,5 +150,23 @@ mod tests {
         assert_eq!((ids(&update), remove), (vec!["b"], vec![TaskId::from("a")]));
         let skipped = stream.next(message(Type::Incremental, "3", "4", &[]));
         assert!(matches!(skipped, Err(Error::OutOfOrder { current, .. }) if current == "2"));
+    }
+
+    #[test]
+    fn a_desired_state_updates_the_task_that_was_sent_before() {
+        let (mut stream, state) = (AssignmentStream::default(), wire::TaskState::Shutdown.into());
+        let task = Task { id: "a".into(), service_id: "web".into(), ..Task::default() };
+        let mut complete = message(Type::Complete, "", "1", &[("a", AssignmentAction::Update)]);
+        complete.changes[0].assignment = Some(Assignment { item: Some(Item::Task(task.clone())) });
+        stream.next(complete).unwrap();
+        let stop = |applies_to, results_in| AssignmentsMessage {
+            desired_states: vec![DesiredState { task_id: "a".into(), state }],
+            ..message(Type::Incremental, applies_to, results_in, &[])
+        };
+        let Ok(Instruction::Difference { update, .. }) = stream.next(stop("1", "2")) else { panic!() };
+        assert_eq!(update, [Task { desired_state: state, ..task }]);
+
+        stream.next(message(Type::Incremental, "2", "3", &[("a", AssignmentAction::Remove)])).unwrap();
+        assert_eq!(stream.next(stop("3", "4")).err(), Some(Error::UnknownTask("a".into())));
     }
 }
