@@ -28,9 +28,11 @@ pub fn shares_forwarding(device: &str) -> bool {
 /// The chains of the table, with `MARK` for their comments; none if the host needs no table.
 pub fn chains(switched_on: &SwitchedOn) -> Option<String> {
     let mut rules = Vec::new();
-    for side in ["iif", "oif"] {
-        // The driver's other kinds of devices are on networks of the host.
-        rules.push(format!(r#"{side}group {GROUP} meta {side}kind {{ "bridge", "veth" }} accept"#));
+    // The driver's other kinds of devices are on networks of the host. Two comparisons cost a packet less than a set.
+    for kind in ["veth", "bridge"] {
+        rules.extend(
+            ["iif", "oif"].map(|side| format!(r#"{side}group {GROUP} meta {side}kind "{kind}" accept"#)),
+        );
     }
     for side in ["iif", "oif"] {
         rules.extend(SHARING_BRIDGES.map(|prefix| format!(r#"{side}name "{prefix}*" accept"#)));

@@ -79,8 +79,7 @@ impl Gateway<'_> {
         type filter hook forward priority filter; policy accept;
         iifname "{bridge}" oifname "{bridge}" drop comment "MARK"
         iifname "{bridge}" ip saddr != {subnet} drop
-        oifname "{bridge}" ct state established,related accept
-        oifname "{bridge}" drop
+        ct state invalid,new,untracked oifname "{bridge}" drop
     }}
     chain postrouting {{
         type nat hook postrouting priority srcnat; policy accept;

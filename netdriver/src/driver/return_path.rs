@@ -22,6 +22,7 @@ const OVERLAPPING: u32 = GROUP;
 /// The chains of the table, with `MARK` for their comments.
 ///
 /// The container sees the host's address in place of the client's, since it may have the same subnet on one of its interfaces.
+/// The chains that set the mark have the type `nat`, so that only the first packet of a connection passes them.
 pub fn chains() -> String {
     let from_outside = format!(r#"ct state new iif != "lo" iifgroup != {GROUP}"#);
     let mark = format!("meta mark set {OVERLAPPING} ct mark set {OVERLAPPING}");
@@ -32,12 +33,12 @@ pub fn chains() -> String {
         fib saddr oifname "br-*" {mark} comment "MARK"
     }}
     chain arrive {{
-        type filter hook prerouting priority -150; policy accept;
+        type nat hook prerouting priority -150; policy accept;
         {from_outside} fib saddr . iif oif missing fib daddr type local goto misrouted comment "MARK"
         {mark_copy} comment "MARK"
     }}
     chain output {{
-        type filter hook output priority -150; policy accept;
+        type nat hook output priority -150; policy accept;
         {mark_copy} comment "MARK"
     }}
     chain before_routing {{

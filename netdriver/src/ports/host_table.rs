@@ -134,15 +134,13 @@ fn translating_chains(family: Family, served: &ServedPorts) -> Vec<FixedChain> {
     let track_sent = vec![format!("oif \"lo\" meta length <= {mtu} {track}")];
     // The kernel reassembles no untracked fragments.
     let is_fragment = if family == Family::V4 { "ip frag-off & 0x3fff != 0" } else { "exthdr frag exists" };
-    let reassemble = vec![format!("iif \"lo\" ct state untracked {is_fragment} ct zone set 0")];
+    let track_received = vec![
+        format!("iif \"lo\" ct state untracked {is_fragment} ct zone set 0"),
+        format!("iif \"lo\" {track}"),
+    ];
     vec![
-        ("reassemble", Some("type filter hook prerouting priority -450"), reassemble),
+        ("track_received", Some("type filter hook prerouting priority -450"), track_received),
         ("track_sent", Some("type filter hook output priority -290"), track_sent),
-        (
-            "track_looped",
-            Some("type filter hook prerouting priority -290"),
-            vec![format!("iif \"lo\" {track}")],
-        ),
         ("output", Some("type nat hook output priority -100"), vec![translate.clone()]),
         ("looped", Some("type nat hook prerouting priority -100"), vec![format!("iif \"lo\" {translate}")]),
         ("postrouting", Some("type nat hook postrouting priority 90"), source_translations(family, served)),

@@ -201,12 +201,14 @@ fn host_end(peer: LinkRef, mtu: u32, (v4, v6): (IpAddr, Ipv6Addr), mut routes: B
 /// with hosts only, and cannot pose as one.
 pub fn isolation_chain() -> String {
     let (vxlan, host) = (name::VXLAN, name::HOST_PORT);
-    let hosts = "02:42:a9:fe:00:00";
+    // A mask or a set would make each frame slower.
+    let hosts = "02:42:a9:fe:00:00/32";
     format!(
         r#"    chain isolation {{
         type filter hook forward priority 0; policy drop;
-        ether saddr & ff:ff:ff:ff:00:00 == {hosts} iifname {{ "{vxlan}", "{host}" }} accept comment "MARK"
-        ether saddr & ff:ff:ff:ff:00:00 != {hosts} ether daddr & ff:ff:ff:ff:00:00 == {hosts} accept
+        ether saddr != {hosts} ether daddr == {hosts} accept comment "MARK"
+        iifname "{host}" ether saddr == {hosts} accept
+        iifname "{vxlan}" ether saddr == {hosts} accept
     }}
 "#
     )

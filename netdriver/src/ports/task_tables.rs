@@ -79,9 +79,9 @@ impl Inbound {
         };
         let base =
             |name, kind, number, priority, rules| chain(name, Some(Hook::new(kind, number, priority)), rules);
-        let mut output = for_each(&refuse_outbound);
-        output.extend(for_each(&skip_routed));
-        output.push(Rule::default().restore_mark());
+        // A TCP socket has inherited the mark, so its packets are not routed again.
+        let mut output = vec![Rule::default().restore_mark().accept()];
+        output.extend(for_each(&refuse_outbound));
         let mut chains = vec![
             chain(DELIVER, None, for_each(&|interface| self.deliver(interface))),
             base(
@@ -101,13 +101,6 @@ impl Inbound {
             let zone =
                 arriving.load_payload(LINK_HEADER, SOURCE_HOST + 2, 2, FIRST_REGISTER).store_original_zone();
             chains.push(base("zones", "filter", hook::PREROUTING, priority::RAW, vec![zone]));
-            chains.push(base(
-                "leave",
-                "filter",
-                hook::POSTROUTING,
-                priority::FILTER,
-                vec![Rule::default().restore_mark()],
-            ));
         }
         chains
     }
@@ -133,14 +126,16 @@ impl Inbound {
         self.outbound.iter().copied().chain(inbound).find(|address| Family::of(address) == family)
     }
 
-    /// Marks a new connection, and sends it to the relay if the task has no socket for it.
+    /// Marks a new connection, and sends it to the relay if the task has no socket for it. The packet's mark gives the new
+    /// socket the route back, and so the right MTU.
     fn arrive(&self, interface: &InboundInterface) -> Vec<Rule> {
         let arriving = || Rule::default().when_arriving_on(interface.name);
         let mark = match interface.name {
             name::MESH_INTERFACE => arriving().load_payload(LINK_HEADER, SOURCE_HOST, 4, FIRST_REGISTER),
             _ => arriving().load_value(FIRST_REGISTER, &HOST_LINK_MARK),
         };
-        let mut rules = vec![mark.store_connection_mark(), arriving().when_socket_exists().go_to(DELIVER)];
+        let mut rules =
+            vec![mark.store_connection_mark().restore_mark(), arriving().when_socket_exists().go_to(DELIVER)];
         for address in interface.addresses.iter().map(IpNet::addr) {
             let arriving = || arriving().when_family(Family::of(&address));
             rules.extend(self.find_socket(arriving, address));
@@ -156,27 +151,17 @@ impl Inbound {
 
     /// Leads a connection for `own` to a program that listens on just one other address of the task, such as that of its host name.
     ///
-    /// The kernel looks up sockets only by the destination of a packet, so the packet has each address in turn. Its mark gives
-    /// the new socket the route back, and so the right MTU.
+    /// The kernel looks up sockets only by the destination of a packet, so the packet has each address in turn.
     fn find_socket(&self, arriving: impl Fn() -> Rule, own: IpAddr) -> Vec<Rule> {
         let others =
             self.on_networks.iter().chain(&self.outbound).filter(|other| other.is_ipv4() == own.is_ipv4());
         let attempt = |other: &IpAddr| {
             let found =
                 arriving().overwrite_destination(*other).when_socket_exists().overwrite_destination(own);
-            [
-                found.restore_mark().translate_destination_to(*other, None),
-                arriving().overwrite_destination(own),
-            ]
+            [found.translate_destination_to(*other, None), arriving().overwrite_destination(own)]
         };
         others.flat_map(attempt).collect()
     }
-}
-
-/// TCP from an address of the interface has the right route from the start, so it needs no mark.
-fn skip_routed(interface: &InboundInterface) -> Vec<Rule> {
-    let tcp = || Rule::default().when_protocol(Transport::Tcp.number());
-    interface.addresses.iter().map(|address| tcp().when_source_in(address.addr().into()).accept()).collect()
 }
 
 /// The interface may have a default route, but carries only replies. Without an answer, connections would hang.

@@ -4,19 +4,28 @@
 const NESTED: u16 = 1 << 15;
 const KIND: u16 = 0x3fff;
 const HEADER_BYTES: usize = 4;
+/// Most lists fit into this size, and so need one allocation.
+const USUAL_BYTES: usize = 96;
 
 /// A list of encoded attributes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Attributes(Vec<u8>);
 
 impl Attributes {
-    pub fn bytes(mut self, kind: u16, value: &[u8]) -> Self {
-        let length = u16::try_from(HEADER_BYTES + value.len());
+    pub fn bytes(self, kind: u16, value: &[u8]) -> Self {
+        self.append(kind, value, value.len())
+    }
+
+    /// Fills the value up to `value_bytes` with zeros.
+    fn append(mut self, kind: u16, value: &[u8], value_bytes: usize) -> Self {
+        let length = u16::try_from(HEADER_BYTES + value_bytes);
         let length = length.expect("lists are sent in parts that fit an attribute");
-        self.0.extend(length.to_ne_bytes());
-        self.0.extend(kind.to_ne_bytes());
-        self.0.extend(value);
-        self.0.resize(self.0.len().next_multiple_of(4), 0);
+        let end = self.0.len() + usize::from(length).next_multiple_of(4);
+        self.0.reserve(end.max(USUAL_BYTES) - self.0.len());
+        self.0.extend_from_slice(&length.to_ne_bytes());
+        self.0.extend_from_slice(&kind.to_ne_bytes());
+        self.0.extend_from_slice(value);
+        self.0.resize(end, 0);
         self
     }
 
@@ -25,7 +34,7 @@ impl Attributes {
     }
 
     pub fn text(self, kind: u16, value: &str) -> Self {
-        self.bytes(kind, &[value.as_bytes(), &[0]].concat())
+        self.append(kind, value.as_bytes(), value.len() + 1)
     }
 
     pub fn nest(self, kind: u16, inner: &Self) -> Self {
