@@ -3,7 +3,7 @@
 //!
 //! Docker's mesh needs IPVS, which not every kernel has. The two proxies stand for what people run without it.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Instant;
 
 use e2e::bench::iperf::{self, Stream};
@@ -66,8 +66,8 @@ impl Path {
 
 fn main() {
     let mut lab = Lab::swarm("bench ingress", 1, 2);
-    // A client, and two hosts for each call of `route_by_hand`.
-    (0..5).for_each(|_| lab.add_host());
+    // The client.
+    lab.add_host();
     let swarm = Swarmd(&lab);
     swarm.create_network("net", "10.9.0.0/16");
     swarm.create_on_host("client", "net", 1, 1);
@@ -141,10 +141,6 @@ fn compare_paths(lab: &Lab) {
         ]
     });
     let (world, host, task) = (outside.netns(), h2.netns(), server.netns());
-    let (bare, (behind, routed)) = (lab.host(5), route_by_hand(lab, 5));
-    let (behind_nat, published) = publish_by_hand(lab, 7);
-    let _servers = [(bare.netns(), ON_HOST), (behind.clone(), IN_TASK), (behind_nat.clone(), IN_TASK)]
-        .map(|(netns, port)| Server::web(lab, &netns, port));
     let mut paths = [
         ("the host's network", &world, &host, at(h2, ON_HOST), 0),
         ("  host mode", &world, &task, at(h2, HOST_MODE), 0),
@@ -156,9 +152,6 @@ fn compare_paths(lab: &Lab) {
         ("  mesh, through the other node", &world, &task, at(h1, MESH), 5),
         ("  nginx, through the other node", &world, &host, at(h1, NGINX + 1), 5),
         ("  HAProxy, through the other node", &world, &host, at(h1, HAPROXY + 1), 5),
-        ("a host without netfilter", &world, &bare.netns(), at(bare, ON_HOST), 10),
-        ("  routed into a namespace", &world, &behind, routed, 10),
-        ("  the same, behind one DNAT rule", &world, &behind_nat, published, 10),
     ]
     .map(|(name, client, server, to, reference)| Path {
         name,
@@ -177,30 +170,6 @@ fn compare_paths(lab: &Lab) {
     println!("| {:<36} |    requests/s |     p50 |     p99 | connections/s |       Gbit/s |", "path");
     println!("|{:-<38}|--------------:|--------:|--------:|--------------:|-------------:|", "");
     paths.iter().for_each(|path| path.print(&paths[path.reference]));
-}
-
-/// Routes from h4 through host `number` and a veth pair to the next host, without netfilter. No way into a network namespace
-/// costs less. Returns the namespace of the next host and its address.
-fn route_by_hand(lab: &Lab, number: u8) -> (String, SocketAddr) {
-    let [client, router, server] = [4, number, number + 1].map(|number| lab.host(number.into()));
-    let (address, netns) = (Ipv4Addr::new(192, 168, 78, number), server.netns());
-    let forward = format!(
-        "ip link add inner type veth peer name inner netns {netns}
-         ip address add 192.168.78.1/24 dev inner; ip link set inner up; sysctl net.ipv4.ip_forward=1"
-    );
-    router.sh(&forward).ok();
-    let answer = format!("ip route add {} via 192.168.78.1", client.addr());
-    server.sh(&format!("ip address add {address}/24 dev inner; ip link set inner up; {answer}")).ok();
-    client.sh(&format!("ip route add {address} via {}", router.addr())).ok();
-    (netns, (address, IN_TASK).into())
-}
-
-/// Like `route_by_hand`, but clients connect to the router's own address, as they do with a published port.
-fn publish_by_hand(lab: &Lab, number: u8) -> (String, SocketAddr) {
-    let ((netns, server), router) = (route_by_hand(lab, number), lab.host(number.into()));
-    let chain = format!("type nat hook prerouting priority dstnat; iif eth0 dnat to {};", server.ip());
-    router.sh(&format!("nft 'table ip by_hand {{ chain publish {{ {chain} }}; }}'")).ok();
-    (netns, at(router, IN_TASK))
 }
 
 /// Measures new connections as a share of those that take the direct path in the same round.

@@ -24,12 +24,16 @@ fn main() {
             [0, 1, 2].map(|part| median(runs.iter().map(|run| run[part]).collect()));
         println!("| {flags:<36} | {daemon:>4.1} ms | {logger:>4.1} ms | {machine:>4.0} ms |");
     }
-    let by_hand = median((0..RUNS).map(|_| sandboxes_by_hand(&lab)).collect());
-    println!("\nonly the devices and DNS rules of a sandbox, with ip and nft: {by_hand:.1} ms");
+    let [plain, balanced] =
+        [false, true].map(|has_vip| median((0..RUNS).map(|_| sandboxes_by_hand(&lab, has_vip)).collect()));
+    println!(
+        "\nonly the sandbox, with ip and nft: {plain:.1} ms, and {balanced:.1} ms with a virtual address"
+    );
 }
 
-/// Returns the milliseconds of CPU time for each namespace with two bridge ports and the rules for DNS.
-fn sandboxes_by_hand(lab: &Lab) -> f64 {
+/// Returns the milliseconds of CPU time for each namespace with two bridge ports and the rules for DNS. The rule for a
+/// virtual address is written only once to each, when all of them exist.
+fn sandboxes_by_hand(lab: &Lab, has_vip: bool) -> f64 {
     let (name, rules) = (format!("{}-hand", lab.name()), lab.folder().join("rules").display().to_string());
     let (host, task) = (lab.host(1), Swarmd(lab).endpoints("first")[0].0.netns());
     host.sh(&format!(
@@ -49,11 +53,24 @@ fn sandboxes_by_hand(lab: &Lab) -> f64 {
     );
     let before = cpu_seconds();
     host.sh(&script).ok();
+    if has_vip {
+        let rules = balancing_rules();
+        host.sh(&format!(
+            "for n in $(seq {TASKS}); do nsenter --net=/run/netns/{name}$n nft '{rules}'; done"
+        ))
+        .ok();
+    }
     let used = cpu_seconds() - before;
     let remove = format!("ip link delete hand$n-0; ip link delete hand$n-1; ip netns delete {name}$n");
     host.sh(&format!("for n in $(seq {TASKS}); do {remove}; done; ip link delete hand")).ok();
     std::thread::sleep(SETTLE_TIME);
     1000.0 * used / TASKS as f64
+}
+
+fn balancing_rules() -> String {
+    let backends = Vec::from_iter((0..TASKS).map(|n| format!("{n} : 10.1.0.{}", n + 1))).join(", ");
+    let rule = format!("ip daddr 10.1.0.250 dnat to numgen random mod {TASKS} map {{ {backends} }}");
+    format!("table ip by_hand {{ chain balance {{ type nat hook output priority -100; {rule}; }}; }}")
 }
 
 fn create(lab: &Lab, name: &str, replicas: usize, flags: &str) {

@@ -1,18 +1,27 @@
-//! Runs the machine's nginx and HAProxy in network namespaces, and measures them with `wrk`.
+//! Runs the machine's nginx and HAProxy in network namespaces, and sends them requests.
 
 use std::fmt::Write as _;
 use std::fs;
+use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Child;
+use std::time::Instant;
 
+use nix::sched::{CpuSet, sched_setaffinity};
 use nix::sys::signal::Signal;
+use nix::unistd::Pid;
 
 use crate::command::{netns_command, run_in_netns, start_logged, stop};
 use crate::lab::Lab;
 use crate::{TIMEOUT, netns, wait};
 
-const CONNECTIONS: &str = "16";
+const CONNECTIONS: usize = 16;
+const TURNS: usize = 200;
+const REQUESTS_PER_TURN: usize = 800;
+const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nHost: bench\r\n\r\n";
+const CLIENT_CPU: usize = 0;
+const SERVER_CPU: usize = 1;
 const DURATION: &str = "2s";
 /// Makes `wrk` end with a line of requests per second, two percentiles in microseconds, and errors.
 const REPORT: &str = "done = function(summary, latency)
@@ -56,6 +65,13 @@ impl Server {
         }
         let file = write(lab, &format!("haproxy-{}.cfg", routes[0].0), &config);
         Self::start(netns, routes[0].0, "haproxy", &["-db", "-f"], &file)
+    }
+
+    /// Keeps the server off the CPU of the client of [`requests_in_turns`].
+    #[must_use]
+    pub fn pinned(self) -> Self {
+        pin(Pid::from_raw(self.0.id().cast_signed()), SERVER_CPU);
+        self
     }
 
     fn nginx(lab: &Lab, netns: &str, port: u16, blocks: &str) -> Self {
@@ -107,7 +123,8 @@ pub struct Requests {
 pub fn requests(lab: &Lab, client: &str, to: SocketAddr, keep_alive: bool) -> Requests {
     let (script, url) = (write(lab, "report.lua", REPORT).display().to_string(), format!("http://{to}/"));
     let header = if keep_alive { "Connection: keep-alive" } else { "Connection: close" };
-    let arguments = ["-t1", "-c", CONNECTIONS, "-d", DURATION, "-H", header, "-s", &script, &url];
+    let arguments =
+        ["-t1", "-c", &CONNECTIONS.to_string(), "-d", DURATION, "-H", header, "-s", &script, &url];
     let output = run_in_netns(client, "wrk", &arguments).ok();
     let figures = output
         .lines()
@@ -117,6 +134,38 @@ pub fn requests(lab: &Lab, client: &str, to: SocketAddr, keep_alive: bool) -> Re
         .filter_map(|word| word.parse().ok());
     let [per_second, median_us, p99_us, 0.0] = Vec::<f64>::from_iter(figures)[..] else { panic!("{output}") };
     Requests { per_second, median_us, p99_us }
+}
+
+/// Returns the requests per second of each path, a client's namespace with a server's address, in each of many short turns.
+/// `wrk` runs for whole seconds, within which the speed of a virtual machine changes by more than similar paths differ.
+pub fn requests_in_turns(paths: &[(&str, SocketAddr)]) -> Vec<Vec<f64>> {
+    let turn = |(client, to): &(&str, SocketAddr)| {
+        let measured = netns::run_in(client, || short_turn(*to));
+        measured.unwrap_or_else(|error| panic!("a request to {to} has failed: {error}"))
+    };
+    (0..TURNS).map(|_| paths.iter().map(turn).collect()).collect()
+}
+
+/// Keeps one request under way on each connection. An answer is short enough for one read.
+fn short_turn(to: SocketAddr) -> io::Result<f64> {
+    pin(Pid::from_raw(0), CLIENT_CPU);
+    let connections: Vec<TcpStream> =
+        (0..CONNECTIONS).map(|_| TcpStream::connect(to)).collect::<Result<_, _>>()?;
+    let mut answer = [0; 1024];
+    let mut next = |mut connection: &TcpStream| match connection.read(&mut answer)? {
+        0 => Err(io::ErrorKind::UnexpectedEof.into()),
+        _ => connection.write_all(REQUEST),
+    };
+    connections.iter().try_for_each(|mut connection| connection.write_all(REQUEST))?;
+    connections.iter().try_for_each(&mut next)?;
+    let start = Instant::now();
+    connections.iter().cycle().take(REQUESTS_PER_TURN).try_for_each(next)?;
+    Ok(REQUESTS_PER_TURN as f64 / start.elapsed().as_secs_f64())
+}
+
+fn pin(thread: Pid, cpu: usize) {
+    let mut cpus = CpuSet::new();
+    cpus.set(cpu).and_then(|()| sched_setaffinity(thread, &cpus)).expect("the machine has two CPUs");
 }
 
 fn write(lab: &Lab, name: &str, text: &str) -> PathBuf {
