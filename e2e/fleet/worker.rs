@@ -117,7 +117,8 @@ impl Worker {
         Self { number, state: Mutex::default(), tasks_changed, directory_changed }
     }
 
-    /// The probe sends frequent heartbeats, to measure how long its manager takes to answer.
+    /// The probe sends frequent heartbeats, to measure how long its manager takes to answer. It ignores the reconnect
+    /// window, and so is back before the crowd.
     pub fn is_probe(&self) -> bool {
         self.number == 0
     }
@@ -129,7 +130,7 @@ impl Worker {
             let Err(error) = Box::pin(self.attempt(&swarm, *manager, &mut identity)).await;
             if self.note_failure(&error) {
                 pauses = RETRY.build();
-            } else {
+            } else if !self.is_probe() {
                 let window = self.state.lock().reconnect_window;
                 sleep(window.mul_f64(rand::random())).await;
             }
