@@ -8,6 +8,10 @@ use std::process::ExitCode;
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
+/// With the C library's allocator, thousands of workers that reconnect spend half of their time in it.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// The open files that a manager or this process needs beside the connection of each worker.
 const OTHER_FILES: usize = 512;
 
