@@ -17,6 +17,7 @@ mod eviction;
 mod global;
 mod incremental;
 mod job;
+mod large_update;
 mod plan;
 mod reaper;
 mod rebalance;

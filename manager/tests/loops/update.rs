@@ -466,3 +466,26 @@ async fn an_update_waits_for_a_registry_that_is_away_and_then_goes_on() {
         assert_eq!((status(&world), on_image(&world, IMAGE)), (Some(UpdateState::Completed), 3));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_very_large_batch_prepares_only_its_first_tasks_ahead() {
+    let world = running(1027, UpdateConfig { parallelism: 0, ..UpdateConfig::default() }).await;
+    // The last slots are created only when the first ones have a node.
+    world.settle(&Orchestrator).await;
+    run_all(&world, "web").await;
+    let old = world.live("web");
+    world.change_spec("web", |spec| set_image(spec, "web:2")).await;
+    world.settle(&Orchestrator).await;
+    assert_eq!((old.len(), on_image(&world, "web:1"), on_image(&world, "web:2")), (1027, 0, 1024));
+    let last = || Vec::from_iter(world.live("web")[1024..].iter().map(|task| (task.slot.0, task.desired)));
+
+    world.observe(&old[1025].id, TaskState::Shutdown).await;
+    world.settle(&Orchestrator).await;
+    assert_eq!(last(), [(1026, TaskState::Running)]);
+
+    // The other old tasks are slow to stop.
+    advance(30 * SECOND).await;
+    world.settle(&Orchestrator).await;
+    assert_eq!(last(), [(1025, TaskState::Ready), (1026, TaskState::Running), (1027, TaskState::Ready)]);
+    assert_eq!(status(&world), Some(UpdateState::Updating));
+}

@@ -42,7 +42,7 @@ impl IncrementalOrchestrator {
             Mode::Replicated { replicas } if replicas >= self.min_replicas => replicas,
             _ => return None,
         };
-        let mut index = index.unwrap_or_else(|| SlotIndex::new(service));
+        let mut index = index.unwrap_or_else(|| SlotIndex::new(view, service));
         index.refresh(view, service);
         let selection = index.select(view, replicas, now);
         self.indexes.lock().insert(id.clone(), index);

@@ -10,7 +10,7 @@ use super::service_plan::ServicePlan;
 use super::slot::{Goal, SlotId, SlotTasks, is_up_to_date, is_viable, may_still_run, slots};
 use super::slot_index::Selection;
 use super::update::{self, Candidate, UpdateProgress};
-use super::{Action, dependencies, eviction, global, job, rebalance, replicated, restart};
+use super::{Action, dependencies, eviction, global, job, large_update, rebalance, replicated, restart};
 
 pub(super) fn service(view: &Tables, id: &ServiceId, now: SystemTime) -> ServicePlan {
     let Some(service) = view.service(id) else {
@@ -138,7 +138,10 @@ impl<'a> Planner<'a> {
             _ => {}
         }
         candidate.outdated.into_iter().for_each(|task| self.stop(task));
-        self.replace(candidate.id, candidate.slot);
+        if !candidate.outdated.is_some_and(|old| large_update::must_stop_first(self.view, self.service, old))
+        {
+            self.replace(candidate.id, candidate.slot);
+        }
     }
 
     /// An update waits until the slot has moved, which also gives it a task of the current spec.
@@ -236,7 +239,9 @@ impl<'a> Planner<'a> {
 
     /// Creates the next task of the slot as soon as the restart policy allows it, and holds it back until it may start.
     fn replace(&mut self, id: &SlotId, slot: &SlotTasks<'a>) {
-        if let Some(at) = restart::creation_delayed_until(self.service, slot).filter(|at| *at > self.now) {
+        let vacant_until = large_update::vacant_until(self.view, self.service, slot)
+            .or_else(|| restart::creation_delayed_until(self.service, slot));
+        if let Some(at) = vacant_until.filter(|at| *at > self.now) {
             return self.plan.wake_up_at(at);
         }
         let at = restart::start_of_new_task(self.view, self.service, slot, &self.stopping, self.now);

@@ -1,6 +1,6 @@
 //! Sorts the slots of a replicated service by what they mean for its next plan, so that the plan can skip most of them.
 //!
-//! A slot is *settled* if it has one task that runs, starts or waits for its predecessor to stop, and needs no action. A plan
+//! A slot is *settled* if it has one task that runs or starts, or waits for an old task to stop, and needs no action. A plan
 //! must read all other slots. Of the settled ones it needs only the next to update, the next to stop waiting and the last to
 //! have started, and the number of the rest.
 //!
@@ -10,13 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use proto::model::{Service, Slot, TaskState};
+use proto::model::{Service, Slot, Task, TaskState};
 use raft_store::{ServiceSnapshot, Tables};
 
 use super::eviction::node_to_leave;
-use super::restart;
 use super::slot::{SlotId, SlotTasks, is_up_to_date, is_viable, may_still_run, room_for_slots};
 use super::update::{self, UpdateProgress};
+use super::{large_update, restart};
 
 /// Finding the slots on a changed node costs about as much as reading so many slots.
 const SLOTS_PER_NODE: usize = 100;
@@ -32,13 +32,14 @@ pub(super) struct SlotIndex {
     first_vacant: Slot,
     /// No task that was read is younger.
     last_creation: SystemTime,
+    last_prepared_slot: u64,
 }
 
 /// A reason for which a plan may need a slot. A slot can have several. Range queries rely on the variants' order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Key {
     Unsettled,
-    /// The task starts at this time, even if its predecessor has not stopped.
+    /// The task is created or starts at this time, even if its predecessor has not stopped.
     WaitsUntil(SystemTime),
     /// A task of the current spec is on its way.
     Starting,
@@ -57,7 +58,7 @@ pub(super) struct Selection<'a> {
 }
 
 impl SlotIndex {
-    pub(super) fn new(service: &Arc<Service>) -> Self {
+    pub(super) fn new(view: &Tables, service: &Arc<Service>) -> Self {
         Self {
             service: Arc::clone(service),
             snapshot: ServiceSnapshot::default(),
@@ -66,6 +67,7 @@ impl SlotIndex {
             starting: 0,
             first_vacant: Slot(1),
             last_creation: SystemTime::UNIX_EPOCH,
+            last_prepared_slot: large_update::last_prepared_slot(view, service),
         }
     }
 
@@ -74,8 +76,8 @@ impl SlotIndex {
         let snapshot = ServiceSnapshot::new(view, &service.id);
         let max_nodes = self.slots.len().div_ceil(SLOTS_PER_NODE);
         let mut nodes = Vec::from_iter(snapshot.changed_nodes(&self.snapshot).take(max_nodes + 1).cloned());
-        if nodes.len() > max_nodes || !self.is_valid_for(service) {
-            *self = Self::new(service);
+        if nodes.len() > max_nodes || !self.is_valid_for(view, service) {
+            *self = Self::new(view, service);
             nodes.clear();
         }
         let on_nodes =
@@ -96,10 +98,11 @@ impl SlotIndex {
     }
 
     /// The status of an update matters only for the tasks that were created since it has started.
-    fn is_valid_for(&self, service: &Service) -> bool {
+    fn is_valid_for(&self, view: &Tables, service: &Service) -> bool {
         let started_at = |service: &Service| service.update_status.as_ref()?.started_at;
         let own = &*self.service;
         service.spec_version == own.spec_version
+            && large_update::last_prepared_slot(view, service) == self.last_prepared_slot
             && service.endpoint == own.endpoint
             && update::config(service) == update::config(own)
             && (started_at(service) == started_at(own) || started_at(service) > Some(self.last_creation))
@@ -194,23 +197,37 @@ fn keys(view: &Tables, service: &Service, slot: &SlotTasks<'_>) -> Vec<Key> {
     if !slot.exists() {
         return Vec::new();
     }
-    let [task] = Vec::from_iter(slot.live())[..] else { return vec![Key::Unsettled] };
-    let stopped = || slot.tasks.iter().filter(|task| task.desired > TaskState::Running);
+    let stopped = slot.tasks.iter().filter(|task| task.desired > TaskState::Running);
+    let settled = match Vec::from_iter(slot.live())[..] {
+        _ if update::failed_task(service, slot).is_some() => None,
+        [] => {
+            large_update::vacant_until(view, service, slot).map(|at| vec![Key::Starting, Key::WaitsUntil(at)])
+        }
+        [task] => task_keys(view, service, slot, task),
+        _ => None,
+    };
+    let stopped_at = stopped.map(|task| Key::StoppedAt(task.meta.updated_at)).max();
+    settled.map_or_else(|| vec![Key::Unsettled], |keys| [&keys, stopped_at.as_slice()].concat())
+}
+
+/// Returns `None` if the slot, whose only live task is `task`, is not settled.
+fn task_keys(view: &Tables, service: &Service, slot: &SlotTasks<'_>, task: &Task) -> Option<Vec<Key>> {
     // Whether a task that shares a network namespace is viable depends on another service.
-    if !is_viable(view, task) || task.network_owner.is_some() || update::failed_task(service, slot).is_some()
-    {
-        return vec![Key::Unsettled];
+    if !is_viable(view, task) || task.network_owner.is_some() {
+        return None;
     }
-    let is_stopping = stopped().any(|task| may_still_run(view, task));
+    let is_stopping =
+        slot.tasks.iter().any(|old| old.desired > TaskState::Running && may_still_run(view, old));
     let may_run = task.desired == TaskState::Running && !is_stopping;
     let waits = task.desired < TaskState::Running && is_stopping;
     let running = Key::RunningSince(task.status.since());
-    let keys: &[Key] = match (is_up_to_date(service, task), update::is_alive(task)) {
-        (true, true) if may_run => &[running],
-        (true, false) if may_run => &[Key::Starting],
-        (true, false) if waits => &[Key::Starting, Key::WaitsUntil(restart::start_of(view, slot, task, &[]))],
-        (false, true) if may_run => &[running, Key::Outdated(task.spec_version)],
-        _ => return vec![Key::Unsettled],
-    };
-    [keys, stopped().map(|task| Key::StoppedAt(task.meta.updated_at)).max().as_slice()].concat()
+    Some(match (is_up_to_date(service, task), update::is_alive(task)) {
+        (true, true) if may_run => vec![running],
+        (true, false) if may_run => vec![Key::Starting],
+        (true, false) if waits => {
+            vec![Key::Starting, Key::WaitsUntil(restart::start_of(view, slot, task, &[]))]
+        }
+        (false, true) if may_run => vec![running, Key::Outdated(task.spec_version)],
+        _ => return None,
+    })
 }
