@@ -3,7 +3,7 @@
 //! A task is assigned to a node from the state `assigned` on until the task is removed from the store. A task that has
 //! ended stays assigned, since the node keeps its output for as long. A task is sent again when its desired state or
 //! one of its networks has changed. Otherwise only the status of an assigned task changes, which comes from the node itself.
-//! Nodes that can read it get only the new desired state.
+//! A node with the capability `desired-states` gets only the new desired state of a task that has not ended.
 //!
 //! A node has a version of a secret or config while one of its tasks needs it and has not ended. In a difference the
 //! version comes before the task. The full set has only the tasks, and their data follow it.
@@ -167,8 +167,8 @@ pub struct ChangedTasks {
 /// The tasks that a commit affects.
 #[derive(Default)]
 pub struct AffectedTasks {
-    /// In the order of the commit, which is usually that of the slots. Nodes get their turns in this order, so the reports
-    /// that share a later commit are about neighbours in the store's trees.
+    /// In commit order, which is usually slot order. Streams are woken in this order, so a later batch of reports
+    /// updates neighbouring entries in the store's trees.
     nodes: Vec<NodeId>,
     by_node: BTreeMap<NodeId, Vec<TaskId>>,
 }
