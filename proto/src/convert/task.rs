@@ -9,17 +9,27 @@ use super::scalar::{
     time_out, version_in, version_out,
 };
 use super::{Error, Within};
-use crate::model::{Attachment, ContainerStatus, Endpoint, Health, Slot, Task, TaskState, TaskStatus};
+use crate::model::{
+    Attachment, ContainerStatus, Endpoint, Health, Slot, Task, TaskSpec, TaskState, TaskStatus,
+};
 use crate::wire;
 
 impl TryFrom<wire::Task> for Task {
     type Error = Error;
 
-    fn try_from(task: wire::Task) -> Result<Self, Error> {
+    fn try_from(mut task: wire::Task) -> Result<Self, Error> {
+        let spec = required("spec", task.spec.take())?.try_into().within("spec")?;
+        Self::with_spec(task, Arc::new(spec))
+    }
+}
+
+impl Task {
+    /// Converts all fields except the spec, for callers that decode a shared spec only once.
+    pub fn with_spec(task: wire::Task, spec: Arc<TaskSpec>) -> Result<Self, Error> {
         Ok(Self {
             id: id("id", task.id)?,
             meta: meta_in(task.meta)?,
-            spec: Arc::new(required("spec", task.spec)?.try_into().within("spec")?),
+            spec,
             spec_version: version_in(task.spec_version),
             service: id("service_id", task.service_id)?,
             slot: Slot(task.slot),

@@ -1,5 +1,7 @@
 //! Converts objects and proposals to messages and back. The wire form of each object is defined in `proto`.
 
+mod field;
+pub(crate) mod task_decoder;
 pub(crate) mod task_encoder;
 pub(crate) mod violation;
 
@@ -11,7 +13,9 @@ use prost::bytes::Bytes;
 use proto::Payload as _;
 use proto::store as wire;
 
-use self::task_encoder::{CREATE, TaskEncoder, UPDATE};
+use self::field::Field;
+use self::task_decoder::TaskDecoder;
+use self::task_encoder::{CREATE, TaskEncoder, UPDATE, WRITES};
 use super::change_set::{Proposal, ProposalId, Write};
 use super::object::{Object, ObjectId, for_all_kinds};
 use crate::Term;
@@ -126,10 +130,19 @@ pub(crate) fn encode_proposal(proposal: &Proposal) -> Bytes {
 }
 
 pub(crate) fn decode_proposal(bytes: &Bytes) -> Result<Proposal, Malformed> {
-    let message = wire::Proposal::from_bytes(bytes.clone()).map_err(Malformed::bad)?;
+    let (mut writes, mut other_fields) = (Vec::new(), Vec::new());
+    let mut tasks = TaskDecoder::default();
+    let mut unread = &bytes[..];
+    while !unread.is_empty() {
+        let field = Field::take(&mut unread).map_err(Malformed::bad)?;
+        match field.number {
+            WRITES => writes.push(decode_write(bytes.slice_ref(field.encoded), &mut tasks)?),
+            _ => other_fields.extend_from_slice(field.encoded),
+        }
+    }
+    let message = wire::Proposal::from_bytes(other_fields.into()).map_err(Malformed::bad)?;
     let at = message.at.ok_or(Malformed::Missing("proposal.at"))?;
     let expected = message.expected.into_iter().map(|e| Ok((get_id(e.id)?, e.version)));
-    let writes: Vec<Write> = message.writes.into_iter().map(get_write).collect::<Result<_, _>>()?;
     let mut ids = BTreeSet::new();
     if !writes.iter().all(|write| ids.insert(write.id())) {
         return Err(Malformed::bad("an object is written twice"));
@@ -142,4 +155,16 @@ pub(crate) fn decode_proposal(bytes: &Bytes) -> Result<Proposal, Malformed> {
         writes,
         expected: expected.collect::<Result<_, Malformed>>()?,
     })
+}
+
+/// Decodes a proposal message that consists of one write.
+fn decode_write(message: Bytes, tasks: &mut TaskDecoder) -> Result<Write, Malformed> {
+    if let Some(task) = tasks.decode(UPDATE, &message) {
+        return Ok(Write::Update(Object::Task(task)));
+    }
+    if let Some(task) = tasks.decode(CREATE, &message) {
+        return Ok(Write::Create(Object::Task(task)));
+    }
+    let mut message = wire::Proposal::from_bytes(message).map_err(Malformed::bad)?;
+    get_write(message.writes.pop().ok_or(Malformed::Missing("write"))?)
 }

@@ -11,10 +11,12 @@ use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, k
 use proto::model::{Task, TaskSpec};
 use proto::{Payload as _, wire};
 
+/// The number of the field `Proposal.writes`.
+pub(super) const WRITES: u32 = 5;
 /// The numbers of the fields that lead to a task in `store.proto`: `Proposal.writes`, `Write.create` or `Write.update`, and
 /// `Object.task`.
-pub(super) const CREATE: &[u32] = &[5, 1, 3];
-pub(super) const UPDATE: &[u32] = &[5, 2, 3];
+pub(super) const CREATE: &[u32] = &[WRITES, 1, 3];
+pub(super) const UPDATE: &[u32] = &[WRITES, 2, 3];
 /// `SnapshotRecord.object` and `Object.task`.
 pub(crate) const SNAPSHOT_RECORD: &[u32] = &[3, 3];
 

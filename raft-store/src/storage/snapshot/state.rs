@@ -1,16 +1,20 @@
 //! Converts the replicated state to records of a snapshot and back.
 
 use std::panic::resume_unwind;
+use std::sync::Arc;
 use std::sync::mpsc::{self, SyncSender};
 use std::thread;
 
 use prost::bytes::Bytes;
 use proto::Payload as _;
+use proto::model::Task;
 use proto::store::snapshot_record::Kind;
 use proto::store::{Answered, LastAddress, SnapshotRecord};
 
 use super::{Error, Reader};
+use crate::Object;
 use crate::raft_types::{self, SnapshotMeta};
+use crate::state::codec::task_decoder::TaskDecoder;
 use crate::state::codec::task_encoder::{SNAPSHOT_RECORD, TaskEncoder};
 use crate::state::codec::{self, Malformed};
 use crate::state::machine::{Answer, ReplicatedState};
@@ -70,18 +74,37 @@ fn put_record(chunk: &mut Vec<u8>, record: &[u8]) {
     chunk.extend_from_slice(record);
 }
 
-fn take_record(chunk: &mut Bytes) -> Result<SnapshotRecord, Malformed> {
+fn take_record(chunk: &mut Bytes) -> Result<Bytes, Malformed> {
     let length = prost::decode_length_delimiter(&mut *chunk).map_err(Malformed::bad)?;
     if length > chunk.len() {
         return Err(Malformed::bad("a record is cut off"));
     }
-    SnapshotRecord::from_bytes(chunk.split_to(length)).map_err(Malformed::bad)
+    Ok(chunk.split_to(length))
+}
+
+fn decode_record(record: Bytes) -> Result<SnapshotRecord, Malformed> {
+    SnapshotRecord::from_bytes(record).map_err(Malformed::bad)
+}
+
+enum DecodedRecord {
+    Task(Arc<Task>),
+    Other(Box<SnapshotRecord>),
+}
+
+impl DecodedRecord {
+    fn take(chunk: &mut Bytes, tasks: &mut TaskDecoder) -> Result<Self, Malformed> {
+        let record = take_record(chunk)?;
+        Ok(match tasks.decode(SNAPSHOT_RECORD, &record) {
+            Some(task) => Self::Task(task),
+            None => Self::Other(Box::new(decode_record(record)?)),
+        })
+    }
 }
 
 pub(super) fn read_meta(reader: &mut Reader) -> Result<SnapshotMeta, Error> {
     let path = reader.path().to_owned();
     let mut chunk = Bytes::from(reader.next()?.unwrap_or_default());
-    let meta = take_record(&mut chunk).and_then(|record| match record.kind {
+    let meta = take_record(&mut chunk).and_then(decode_record).and_then(|record| match record.kind {
         Some(Kind::Meta(meta)) => raft_types::codec::get_snapshot_meta(meta),
         _ => Err(Malformed::Missing("meta")),
     });
@@ -105,10 +128,12 @@ pub(super) fn read(reader: &mut Reader) -> Result<(SnapshotMeta, ReplicatedState
 }
 
 /// Sends the records of each chunk, until the file ends or the receiver stops.
-fn decode_chunks(reader: &mut Reader, sender: SyncSender<Vec<SnapshotRecord>>) -> Result<(), Error> {
+fn decode_chunks(reader: &mut Reader, sender: SyncSender<Vec<DecodedRecord>>) -> Result<(), Error> {
+    let mut tasks = TaskDecoder::default();
     while let Some(chunk) = reader.next()? {
         let mut rest = Bytes::from(chunk);
-        let records = std::iter::from_fn(|| (!rest.is_empty()).then(|| take_record(&mut rest)));
+        let records =
+            std::iter::from_fn(|| (!rest.is_empty()).then(|| DecodedRecord::take(&mut rest, &mut tasks)));
         let records = records.collect::<Result<_, _>>().map_err(Error::content(reader.path()))?;
         if sender.send(records).is_err() {
             break;
@@ -117,21 +142,28 @@ fn decode_chunks(reader: &mut Reader, sender: SyncSender<Vec<SnapshotRecord>>) -
     Ok(())
 }
 
-fn restore(mut records: impl Iterator<Item = SnapshotRecord>) -> Result<ReplicatedState, Malformed> {
+fn restore(records: impl Iterator<Item = DecodedRecord>) -> Result<ReplicatedState, Malformed> {
     let mut state = ReplicatedState::default();
-    records.try_for_each(|record| restore_record(&mut state, record))?;
+    for record in records {
+        match record {
+            DecodedRecord::Task(task) => restore_object(&mut state, Object::Task(task)),
+            DecodedRecord::Other(record) => restore_record(&mut state, *record)?,
+        }
+    }
     Ok(state)
+}
+
+fn restore_object(state: &mut ReplicatedState, object: Object) {
+    let object = state.tables.with_shared_spec(object, None);
+    // The object is its own earlier form, so that restoring it does not count as a new allocation.
+    state.tables.insert(object.clone(), Some(&object));
 }
 
 fn restore_record(state: &mut ReplicatedState, record: SnapshotRecord) -> Result<(), Malformed> {
     match record.kind.ok_or(Malformed::Missing("record"))? {
         Kind::Meta(_) => return Err(Malformed::bad("a second meta record")),
         Kind::Horizon(horizon) => state.answered.horizon = horizon,
-        Kind::Object(object) => {
-            let object = state.tables.with_shared_spec(codec::get_object(object)?, None);
-            // The object is its own earlier form, so that restoring it does not count as a new allocation.
-            state.tables.insert(object.clone(), Some(&object));
-        }
+        Kind::Object(object) => restore_object(state, codec::get_object(object)?),
         Kind::LastAddress(last) => {
             let subnet = last.subnet.parse().map_err(Malformed::bad)?;
             let address = last.address.parse().map_err(Malformed::bad)?;
