@@ -75,20 +75,29 @@ struct Inner {
     members: StoredMembers,
     /// The number of objects that were written since the state was read from a snapshot.
     writes: usize,
+    /// Raft applies the log that was committed before this start.
+    is_replaying: bool,
 }
 
 impl Replica {
-    /// Starts from the newest snapshot that fits the log.
+    /// Starts from the newest snapshot that fits the log. No view is published until [`Self::finish_replay`]: nobody
+    /// could read it yet, and the next entries would have to copy the parts of it that they change.
     pub(crate) fn new(feed: Arc<Feed>, snapshots: Snapshots, log: &Log) -> Result<Self, snapshot::Error> {
         let (mut inner, mut kept) = (Inner::default(), KeptSnapshots::default());
         if let Some(LoadedSnapshot { meta, state, file }) = snapshots.load(log.range())? {
             inner = Inner::restored(state, &meta);
             kept = KeptSnapshots { newest: Some((meta, Arc::new(file))), oldest: snapshots.oldest()? };
         }
+        inner.is_replaying = true;
         let (inner, kept) = (Mutex::new(inner), Mutex::new(kept));
-        let replica = Self(Arc::new(Shared { feed, snapshots, disk_error: log.disk_error(), inner, kept }));
-        replica.publish(&replica.inner(), UnpublishedChanges::default());
-        Ok(replica)
+        Ok(Self(Arc::new(Shared { feed, snapshots, disk_error: log.disk_error(), inner, kept })))
+    }
+
+    /// Publishes the first view.
+    pub(crate) fn finish_replay(&self) {
+        let mut inner = self.inner();
+        inner.is_replaying = false;
+        self.publish(&inner, UnpublishedChanges::default());
     }
 
     /// Returns the settings as of the last applied entry.
@@ -158,7 +167,9 @@ impl Replica {
             }
         };
         inner.writes += changes.len();
-        unpublished.changes.add(&inner.state.tables, changes);
+        if !inner.is_replaying {
+            unpublished.changes.add(&inner.state.tables, changes);
+        }
         Ok(outcome)
     }
 
@@ -174,7 +185,9 @@ impl Replica {
 
     /// The caller holds the lock of the state, so that views never go back.
     fn publish(&self, inner: &Inner, changes: UnpublishedChanges) {
-        self.0.feed.publish(inner.state.tables.clone(), changes);
+        if !inner.is_replaying {
+            self.0.feed.publish(inner.state.tables.clone(), changes);
+        }
     }
 
     /// Stores an installed snapshot among the own ones, unless it is there already.
@@ -240,7 +253,13 @@ impl Inner {
         if cfg!(debug_assertions) {
             state.tables.assert_sound();
         }
-        Self { state, last: meta.last_log_id, members: meta.last_membership.clone(), writes: 0 }
+        Self {
+            state,
+            last: meta.last_log_id,
+            members: meta.last_membership.clone(),
+            writes: 0,
+            is_replaying: false,
+        }
     }
 
     fn apply_without_change(&mut self, id: LogId) -> (Outcome, Vec<Change>) {

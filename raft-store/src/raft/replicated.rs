@@ -133,6 +133,7 @@ async fn start_raft(
     let network = Network { me: raft_id, peers: peers.clone(), log: log.clone(), clock: clock.clone() };
     let raft = Raft::new(raft_id, Arc::new(config(options)?), network, log, replica).await;
     let raft = raft.map_err(|error| Error::Raft(error.to_string()))?;
+    storage.replica.finish_replay();
     // The metrics show no members until Raft runs. If it has stopped already, the observer reports the reason.
     let voters =
         |state: &RaftState<Group>| state.membership_state.effective().voter_ids().collect::<Vec<_>>();

@@ -13,6 +13,7 @@ async fn a_snapshot_installed_while_the_data_key_is_replaced_gets_the_new_key() 
     let log = Log::open(dir.path(), key.clone(), 7, crate::storage::log::Limits::default()).unwrap();
     let feed = Arc::new(Feed::new(View::default()));
     let mut replica = Replica::new(feed, snapshots.clone(), &log).unwrap();
+    replica.finish_replay();
     let meta = |index| SnapshotMeta { last_log_id: Some(log_id(Term(1), index)), ..SnapshotMeta::default() };
     let mut state = ReplicatedState::default();
     state.tables.set_index(9);
