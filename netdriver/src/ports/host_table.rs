@@ -33,6 +33,7 @@ pub const SETS: [&str; 7] =
     [PORTS, GUARDS, ADMISSIONS, TRANSLATIONS, backends_map(Tcp), backends_map(Udp), backends_map(Sctp)];
 
 const PORT: &str = "meta l4proto . th dport";
+const AFTER_CONNTRACK: &str = "type filter hook prerouting priority -199";
 /// Holds if a program of the host has a socket for the packet.
 const HAS_SOCKET: &str = "socket transparent <= 1";
 /// The frontends of a port number their backends in blocks of this size. A change to one frontend's backends therefore
@@ -98,7 +99,7 @@ fn incoming_chains(family: Family) -> Vec<FixedChain> {
             Some("icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept"),
         ),
     };
-    let guard = vec![format!("iifname \"{links}\" goto from_tasks"), format!("{PORT} vmap @{GUARDS}")];
+    let guard = vec![format!("iifname \"{links}\" goto from_tasks")];
     // The links route loopback addresses, for the replies to clients of `localhost`.
     let from_tasks = [format!("{ip} daddr {loopback} drop"), format!("{ip} saddr {loopback} drop")];
     let replies = ["ct direction reply accept", "ct state related accept"].into_iter().chain(neighbours);
@@ -111,7 +112,7 @@ fn incoming_chains(family: Family) -> Vec<FixedChain> {
     let refuse = vec![keep, "meta l4proto tcp reject with tcp reset".to_owned(), "reject".to_owned()];
     let forward = vec!["ct status dnat accept".to_owned(), format!("oifname \"{links}\" drop")];
     vec![
-        ("guard", Some("type filter hook prerouting priority -199"), guard),
+        ("guard", Some(AFTER_CONNTRACK), guard),
         ("from_tasks", None, from_tasks),
         ("input", Some("type filter hook input priority 1000"), input),
         ("send_on", None, send_on),
@@ -135,8 +136,9 @@ fn translating_chains(family: Family, served: &ServedPorts) -> Vec<FixedChain> {
     // The kernel reassembles no untracked fragments.
     let is_fragment = if family == Family::V4 { "ip frag-off & 0x3fff != 0" } else { "exthdr frag exists" };
     let track_received = vec![
-        format!("iif \"lo\" ct state untracked {is_fragment} ct zone set 0"),
-        format!("iif \"lo\" {track}"),
+        "iif != \"lo\" accept".to_owned(),
+        format!("ct state untracked {is_fragment} ct zone set 0"),
+        track,
     ];
     vec![
         ("track_received", Some("type filter hook prerouting priority -450"), track_received),
@@ -216,6 +218,11 @@ impl Contents {
         }
         if !translation.is_empty() {
             self.elements.insert((PORTS, port_key(port)), Value::None);
+        }
+        // Every packet that the host receives pays for this lookup, so it is added only for a restricted port.
+        if !guard.is_empty() {
+            let rules = vec![format!("{PORT} vmap @{GUARDS}")];
+            self.chains.insert("restrict".to_owned(), Chain { hook: Some(AFTER_CONNTRACK), rules });
         }
         for (map, rules) in [(GUARDS, guard), (ADMISSIONS, admission), (TRANSLATIONS, translation)] {
             self.add_chain(map, port, rules);
@@ -305,6 +312,16 @@ mod tests {
         let chains =
             |ports| whole(Family::V4, &mesh((1..=ports).map(|port| (port, frontend(3, &[]))))).chains;
         assert_eq!(chains(1000), chains(1));
+    }
+
+    #[test]
+    fn clients_are_looked_up_only_if_a_port_is_restricted() {
+        let looks_up = |allow| {
+            let chains = whole(Family::V4, &mesh([(80, frontend(1, allow))])).chains;
+            chains.values().flat_map(|chain| &chain.rules).any(|rule| rule.ends_with("vmap @guards"))
+        };
+        assert!(looks_up(&["192.0.2.0/24"]));
+        assert!(!looks_up(&[]));
     }
 
     #[test]
