@@ -20,12 +20,13 @@ type Path = (String, IpAddr);
 
 fn main() {
     let mut lab = Lab::quiet_swarm("bench mesh floor", 1, 0);
-    (0..8).for_each(|_| lab.add_host());
+    (0..11).for_each(|_| lab.add_host());
     let host = |number| lab.host(number);
     let paths = [
         ("a route and a veth pair", routed(host(2), host(3), host(4))),
         ("with one DNAT rule", published(host(5), host(6))),
         ("with a bridge and the way back", mesh_by_hand(host(7), host(8), host(9))),
+        ("with filters", filtered_mesh(host(10), host(11), host(12))),
         ("swarmd's mesh", mesh(&lab)),
     ];
     let _servers = paths.each_ref().map(|(_, (server, _))| Server::web(&lab, server, WEB_PORT).pinned());
@@ -65,7 +66,7 @@ fn published(router: &Host, server: &Host) -> Path {
 }
 
 /// The server is on a bridge, which other nodes could reach too, and replies to the node from which a connection came.
-/// Nothing is filtered.
+/// It serves only TCP, whose sockets inherit the mark, and filters nothing.
 fn mesh_by_hand(router: &Host, network: &Host, server: &Host) -> Path {
     network.sh("ip link add br0 up type bridge; sysctl --ignore net.bridge.bridge-nf-call-iptables=0").ok();
     for host in [router, server] {
@@ -76,15 +77,30 @@ fn mesh_by_hand(router: &Host, network: &Host, server: &Host) -> Path {
     router.sh(&format!("ip link set inner address {ROUTER_MAC}")).ok();
     let way_back = format!(
         "table ip by_hand {{
-             chain arrive {{ type nat hook prerouting priority dstnat; ether saddr {ROUTER_MAC} ct mark set 1; }}
-             chain leave {{ type filter hook postrouting priority 0; meta mark set ct mark; }}
+             chain arrive {{ type nat hook prerouting priority dstnat; ether saddr {ROUTER_MAC} ct mark set 1 meta mark set 1; }}
          }}
          table netdev by_hand {{
              chain egress {{ type filter hook egress device inner priority 0; meta mark 1 ether daddr set {ROUTER_MAC}; }}
          }}"
     );
-    server.sh(&format!("nft '{way_back}'")).ok();
+    server.sh(&format!("sysctl net.ipv4.tcp_fwmark_accept=1; nft '{way_back}'")).ok();
     publish(router, server)
+}
+
+/// One rule each: the server is reached only through the published port, it cannot reach other tasks, and a client may use
+/// the same port towards two nodes.
+fn filtered_mesh(router: &Host, network: &Host, server: &Host) -> Path {
+    let path = mesh_by_hand(router, network, server);
+    let between_tasks = format!("iif != {0} oif != {0} drop", router.name());
+    for (host, family, hook, rule) in [
+        (router, "ip", "forward", "policy drop; ct status dnat accept"),
+        (network, "bridge", "forward", &between_tasks),
+        (server, "ip", "prerouting", "ct original zone set 1"),
+    ] {
+        let chain = format!("type filter hook {hook} priority -300; {rule};");
+        host.sh(&format!("nft 'table {family} by_hand {{ chain guard {{ {chain} }}; }}'")).ok();
+    }
+    path
 }
 
 fn mesh(lab: &Lab) -> Path {
