@@ -154,8 +154,8 @@ fn removals<'a>(
     for task in tasks {
         slots.entry(slot_of(task)).or_default().push(task);
     }
-    let of_service = view.tasks_by_service(service).map(|task| &**task);
-    let rejections = LazyCell::new(|| missing_paths::needed_rejections(of_service, now));
+    let of_service = || view.tasks_by_service(service).map(|task| &**task);
+    let rejections = LazyCell::new(|| missing_paths::needed_rejections(of_service(), now));
     let is_needed = |task: &Task| task.status.is_missing_path() && rejections.contains(&task.id);
     let removed = slots.into_values().flat_map(|tasks| removed_of_slot(tasks, limit));
     let removed = removed.filter(|task| task.desired == TaskState::Remove || !is_needed(task));
