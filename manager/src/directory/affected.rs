@@ -87,8 +87,12 @@ impl AffectedEntries {
                 self.add_service(service, tables);
             }
             (Some(Object::Node(before)), Some(Object::Node(after)))
-                if placed_at(before) == placed_at(after) =>
+                if location(before) == location(after) =>
             {
+                if before.attachments != after.attachments {
+                    self.add_attachments(before, tables);
+                    self.add_attachments(after, tables);
+                }
                 self.add_changed_containers(before, after, tables);
             }
             (_, Some(Object::Node(node))) | (Some(Object::Node(node)), None) => {
@@ -197,16 +201,12 @@ impl AffectedEntries {
 
     /// The address of a node is in the entries of all its tasks.
     fn add_node(&mut self, node: &NodeId, tables: &Tables) {
-        for task in tables.tasks_by_node(node) {
-            for attachment in &task.attachments {
-                let entries = self.networks.entry(attachment.network.clone()).or_default();
-                entries.tasks.insert(task.id.clone());
-            }
+        for network in BTreeSet::from_iter(tables.networks_by_node(node)) {
+            let entries = self.networks.entry(network.clone()).or_default();
+            entries.tasks.extend(tables.placed_tasks(network, node).cloned());
             // The members of an encrypted network are sent with the addresses of their tunnels, too.
-            for network in task.attachments.iter().map(|attachment| &attachment.network) {
-                if tables.keyring(network).is_some() {
-                    self.add_encryption(network.clone(), &Recipients::All);
-                }
+            if tables.keyring(network).is_some() {
+                self.add_encryption(network.clone(), &Recipients::All);
             }
         }
     }
@@ -240,22 +240,19 @@ struct TasksOnNode<'a> {
 /// The properties of a task that the directory contains. Most changes of a task do not affect them. A task that waits
 /// for confirmations waits for those of its last version, so then each version counts as a change.
 fn properties(task: &Task) -> impl PartialEq + use<'_> {
-    let names = (&task.annotations.name, &task.service_annotations.name, task.service_annotations.stack());
-    let awaited = is_leaving(task).then_some(task.meta.version);
-    (task.is_placed() && !task.attachments.is_empty()).then_some((
-        &task.node,
-        &task.attachments,
-        names,
-        is_ready(task),
-        is_starting(task),
-        awaited,
-    ))
+    (task.is_placed() && !task.attachments.is_empty()).then(|| {
+        let names =
+            (&task.annotations.name, &task.service_annotations.name, task.service_annotations.stack());
+        let awaited = is_leaving(task).then_some(task.meta.version);
+        (&task.node, &task.attachments, names, is_ready(task), is_starting(task), awaited)
+    })
 }
 
 fn addresses(service: &Service) -> impl PartialEq + use<'_> {
     (&service.endpoint, &service.spec.task.networks, service.name(), service.spec.annotations.stack())
 }
 
-fn placed_at(node: &Node) -> impl PartialEq + use<'_> {
-    (node.vtep(), node.status.state == NodeState::Down, &node.attachments)
+/// The properties of a node that the endpoints on it contain.
+fn location(node: &Node) -> impl PartialEq + use<'_> {
+    (node.vtep(), node.status.state == NodeState::Down)
 }

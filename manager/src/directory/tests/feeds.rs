@@ -157,3 +157,20 @@ async fn returning_nodes_share_a_snapshot_unless_they_are_ahead_of_the_feed() {
     assert_eq!(second.as_ptr(), first.as_ptr());
     assert_ne!(ahead.as_ptr(), first.as_ptr());
 }
+
+#[tokio::test]
+async fn the_tasks_of_a_node_are_not_sent_again_when_it_joins_the_mesh() {
+    let store = two_nodes_on_two_networks().await;
+    let web = service(1, &[1]);
+    put(&store, [task(20, &web, 1, &[1])]).await;
+    let mut ingress = network(9);
+    ingress.spec.ingress = true;
+    put(&store, [ingress]).await;
+    let mut watch = store.watch();
+
+    put(&store, [Node { attachments: task(101, &web, 1, &[9]).attachments, ..node(1) }]).await;
+
+    let only_the_node = Entries { nodes: [node_id(1)].into(), ..Entries::default() };
+    let affected = AffectedEntries::by(&watch.next().await.unwrap());
+    assert_eq!(affected.networks, [(network_id(9), only_the_node)].into());
+}
