@@ -17,19 +17,21 @@ use crate::wire;
 impl TryFrom<wire::Task> for Task {
     type Error = Error;
 
-    fn try_from(mut task: wire::Task) -> Result<Self, Error> {
-        let spec = required("spec", task.spec.take())?.try_into().within("spec")?;
-        Self::with_spec(task, Arc::new(spec))
+    fn try_from(task: wire::Task) -> Result<Self, Error> {
+        Self::from_wire(task, None)
     }
 }
 
 impl Task {
-    /// Converts all fields except the spec, for callers that decode a shared spec only once.
-    pub fn with_spec(task: wire::Task, spec: Arc<TaskSpec>) -> Result<Self, Error> {
+    /// A `known_spec` replaces the message's own, for callers that decode a shared spec only once.
+    pub fn from_wire(task: wire::Task, known_spec: Option<Arc<TaskSpec>>) -> Result<Self, Error> {
         Ok(Self {
             id: id("id", task.id)?,
             meta: meta_in(task.meta)?,
-            spec,
+            spec: match known_spec {
+                Some(spec) => spec,
+                None => Arc::new(required("spec", task.spec)?.try_into().within("spec")?),
+            },
             spec_version: version_in(task.spec_version),
             service: id("service_id", task.service_id)?,
             slot: Slot(task.slot),

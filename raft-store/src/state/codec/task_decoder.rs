@@ -27,7 +27,7 @@ impl TaskDecoder {
         let task = path.iter().try_fold(&message[..], |message, number| only_field(message, *number))?;
         let (rest, spec) = split_off_spec(task)?;
         let rest = wire::Task::from_bytes(message.slice_ref(rest)).ok()?;
-        Task::with_spec(rest, self.spec(spec)?).ok().map(Arc::new)
+        Task::from_wire(rest, Some(self.spec(spec)?)).ok().map(Arc::new)
     }
 
     fn spec(&mut self, encoded: &[u8]) -> Option<Arc<TaskSpec>> {
