@@ -34,6 +34,8 @@ mod error;
 #[cfg(test)]
 #[path = "../tests/store/common/objects.rs"]
 mod fixtures;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
 mod host;
 #[cfg(any(test, feature = "memory"))]
 mod memory;

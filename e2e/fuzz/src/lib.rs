@@ -15,6 +15,7 @@ const TARGETS: &[&[Target]] = &[
     docker_json::fuzzing::TARGETS,
     identity::fuzzing::TARGETS,
     manager::fuzzing::TARGETS,
+    raft_store::fuzzing::TARGETS,
     netdriver::fuzzing::TARGETS,
     engine::fuzzing::TARGETS,
     docker_api::fuzzing::TARGETS,

@@ -95,7 +95,7 @@ fn put_write(write: &Write) -> wire::Write {
     wire::Write { kind: Some(kind) }
 }
 
-fn get_write(write: wire::Write) -> Result<Write, Malformed> {
+pub(crate) fn get_write(write: wire::Write) -> Result<Write, Malformed> {
     use wire::write::Kind;
     Ok(match write.kind.ok_or(Malformed::Missing("write"))? {
         Kind::Create(object) => Write::Create(get_object(object)?),
