@@ -232,7 +232,10 @@ impl Session<'_> {
             let request = HeartbeatRequest { session_id: self.id.clone(), leaving: false };
             let (sent, limit) = (Instant::now(), period.clamp(HEARTBEAT_TIMEOUT.0, HEARTBEAT_TIMEOUT.1));
             let answer = timeout(limit, dispatcher.heartbeat(request)).await;
-            self.count_heartbeat(sent.elapsed());
+            // A heartbeat to a killed manager fails only when the kernel has freed the manager's memory and sockets.
+            if !matches!(answer, Ok(Err(_))) {
+                self.count_heartbeat(sent.elapsed());
+            }
             let answer = answer.map_err(|_| "a heartbeat got no answer in time")??.into_inner();
             period = answer.period.ok_or("the answer to a heartbeat has no period")?.try_into()?;
             self.worker.state.lock().reconnect_window =
