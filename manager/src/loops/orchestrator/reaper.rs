@@ -119,7 +119,8 @@ impl Reconciler for Reaper {
 }
 
 fn all_items(view: &Tables) -> BTreeSet<Item> {
-    let services = view.services_of_tasks().cloned().map(Item::Service);
+    let has_history = |service: &&ServiceId| view.tasks_by_service(service).any(|task| is_over(task));
+    let services = view.services_of_tasks().filter(has_history).cloned().map(Item::Service);
     services.chain(view.nodes_of_tasks().cloned().map(Item::Node)).collect()
 }
 
