@@ -64,7 +64,7 @@ pub fn channel(store: Store) -> (Reports, Writer) {
 pub fn read(tables: &Tables, node: &NodeId, updates: Vec<TaskStatusUpdate>) -> Result<Updates, Error> {
     let mut read = Vec::with_capacity(updates.len());
     for (i, update) in updates.into_iter().enumerate() {
-        let status = read_status(update.status).within(&format!("updates[{i}]"))?;
+        let status = read_status(update.status).map_err(|error| error.within(&format!("updates[{i}]")))?;
         let Some(task) = tables.task(&update.task_id.into()) else { continue };
         if task.node.as_ref() != Some(node) {
             return Err(Error::Denied(format!("task {} is not a task of node {node}", task.id)));
