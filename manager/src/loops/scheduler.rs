@@ -9,6 +9,7 @@
 
 mod network_owner;
 mod plan;
+mod slot_runs;
 mod volumes;
 
 use std::time::SystemTime;

@@ -47,6 +47,42 @@ async fn tasks_spread_over_nodes_first_of_their_service_then_of_all() {
     assert!(assigned.iter().all(|task| task.status.state == TaskState::Assigned));
 }
 
+/// Lets one plan place `count` tasks of the service, and returns their nodes in the order of the slots.
+async fn placed_at_once(world: &World, service: Service, count: u64) -> Vec<Option<NodeId>> {
+    let name = service.name().to_owned();
+    world.put(service).await;
+    world.settle(&Orchestrator).await;
+    let first = world.live(&name).remove(0);
+    for slot in 2..=count {
+        world.put(Task { id: format!("{name}{slot}").into(), slot: Slot(slot), ..Task::clone(&first) }).await;
+    }
+    world.settle(&Allocator).await;
+    world.settle(&Scheduler).await;
+    world.live(&name).iter().map(|task| task.node.clone()).collect()
+}
+
+fn run_lengths(nodes: &[Option<NodeId>]) -> Vec<usize> {
+    nodes.chunk_by(|a, b| a == b).map(<[_]>::len).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_plan_gives_each_node_its_share_in_runs_of_slots() {
+    let world = World::with_nodes(3).await;
+    let mut web = service("web", 1);
+    task_spec_of(&mut web).placement.max_replicas = 400;
+    let nodes = placed_at_once(&world, web, 1205).await;
+    assert_eq!(spread(&world, "web"), counts(&[("n1", 400), ("n2", 400), ("n3", 400), ("none", 5)]));
+    assert_eq!(run_lengths(&nodes[..1200]), [8; 150]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn smaller_plans_and_tasks_with_placed_volumes_take_the_nodes_in_turn() {
+    for (service, count) in [(service("web", 1), 1000), (crate::volumes::database("db", 1), 1001)] {
+        let nodes = placed_at_once(&World::with_nodes(3).await, service, count).await;
+        assert_eq!(run_lengths(&nodes), vec![1; count as usize]);
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn the_reason_why_a_task_waits_is_written_only_when_it_changes() {
     let world = World::with_nodes(4).await;

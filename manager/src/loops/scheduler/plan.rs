@@ -7,13 +7,13 @@ use proto::model::{GenericResource, NodeId, ServiceId, Slot, Task, TaskId, Volum
 use raft_store::Tables;
 
 use super::volumes::{PlacedVolume, Placements};
-use super::{INPUT_STATE, network_owner};
+use super::{INPUT_STATE, network_owner, slot_runs};
 use crate::placement::filter::{self, Requirements};
 use crate::placement::missing_paths;
 use crate::placement::node_set::{NodeInfo, NodeSet};
 use crate::placement::rank::Ranking;
 use crate::reconcile::Plan;
-use crate::volume_affinity::Affinity;
+use crate::volume_affinity::{self, Affinity};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
@@ -37,11 +37,12 @@ pub fn plan(view: &Tables, now: SystemTime) -> Plan<(), Action> {
     if waiting.is_empty() {
         return Plan::default();
     }
-    let services: HashSet<&ServiceId> = waiting.iter().map(|task| &task.service).collect();
+    let groups = group_by_requirements(view, waiting);
+    let services: HashSet<&ServiceId> = groups.iter().map(|tasks| &tasks[0].service).collect();
     let nodes = NodeSet::new(view, &services, now);
     let mut planner = Planner { view, nodes, placements: Placements::new(view), actions: Vec::new() };
-    let groups = group_by_requirements(view, waiting).into_iter();
-    let mut groups: Vec<_> = groups.map(|tasks| (Requirements::of(tasks[0], view, now), tasks)).collect();
+    let mut groups: Vec<_> =
+        groups.into_iter().map(|tasks| (Requirements::of(tasks[0], view, now), tasks)).collect();
     // Tasks that can run on one node only come first, so that no other task takes their room.
     for (requirements, tasks) in &mut groups {
         tasks.retain(|task| {
@@ -49,7 +50,11 @@ pub fn plan(view: &Tables, now: SystemTime) -> Plan<(), Action> {
         });
     }
     for (requirements, tasks) in groups.iter().filter(|(_, tasks)| !tasks.is_empty()) {
+        let first_action = planner.actions.len();
         planner.place_on_best_nodes(tasks, requirements);
+        if volume_affinity::of(view, tasks[0]).is_empty() {
+            slot_runs::arrange(&mut planner.actions[first_action..]);
+        }
     }
     let retries = groups.iter().filter_map(|(requirements, _)| requirements.missing_paths.next_retry(now));
     Plan { actions: planner.actions, wake_ups: retries.map(|at| (at, ())).collect() }
