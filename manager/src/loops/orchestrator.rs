@@ -62,7 +62,9 @@ impl Reconciler for Orchestrator {
     fn affected(&self, change: &Change, view: &Tables) -> Vec<ServiceId> {
         let mut services = match change.object() {
             Object::Service(service) if service_matters(change) => vec![service.id.clone()],
-            Object::Task(task) if task_matters(change) => vec![task.service.clone()],
+            Object::Task(task) if task_matters(change) || is_stale_assignment(change, view) => {
+                vec![task.service.clone()]
+            }
             Object::Node(node) if node_matters(change) => services_on(node, view),
             _ => Vec::new(),
         };
@@ -126,6 +128,13 @@ fn task_matters(change: &Change) -> bool {
         || (before.status.state != after.status.state && after.status.state >= first_state)
         || (before.status.err != after.status.err
             && (before.status.err.is_empty() || waits_for_path(after) || slot::is_refused_move(after)))
+}
+
+/// The scheduler may commit an assignment just after the node has failed or was drained. The node's own change came too early
+/// to concern the task's service.
+fn is_stale_assignment(change: &Change, view: &Tables) -> bool {
+    let (Some(before), Some(after)) = versions(change, Object::as_task) else { return false };
+    !before.is_placed() && after.is_placed() && !slot::is_viable(view, after)
 }
 
 /// A new session changes only the message of the status.

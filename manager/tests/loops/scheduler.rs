@@ -6,6 +6,7 @@ use std::time::Duration;
 use manager::loops::allocator::Allocator;
 use manager::loops::orchestrator::Orchestrator;
 use manager::loops::scheduler::Scheduler;
+use manager::reconcile::Reconciler as _;
 use proto::model::*;
 
 use crate::support::*;
@@ -45,6 +46,35 @@ async fn tasks_spread_over_nodes_first_of_their_service_then_of_all() {
     assert!(b.keys().all(|node| a[node] == 2), "b avoids the node with three tasks: {a:?} {b:?}");
     let assigned = world.live("a");
     assert!(assigned.iter().all(|task| task.status.state == TaskState::Assigned));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_assignment_wakes_the_orchestrator_only_if_its_node_was_lost_meanwhile() {
+    let changes: [fn(&mut Node); 5] = [
+        |node| node.status.state = NodeState::Down,
+        |node| node.status.state = NodeState::Disconnected,
+        |node| node.spec.availability = Availability::Drain,
+        |node| node.spec.annotations.labels = [("zone".into(), "west".into())].into(),
+        |node| node.spec.annotations.labels = [("zone".into(), "east".into())].into(),
+    ];
+    for (change, is_lost) in changes.into_iter().zip([true, true, true, true, false]) {
+        let world = World::with_nodes(1).await;
+        let mut web = service("web", 1);
+        task_spec_of(&mut web).placement.constraints = vec!["node.labels.zone!=west".into()];
+        world.put(web).await;
+        world.settle(&Orchestrator).await;
+        world.change_node("n1", change).await;
+
+        let (task, mut watch) = (world.live("web").remove(0), world.store.watch());
+        let assign = |task: &mut Task| {
+            task.node = Some("n1".into());
+            task.status.state = TaskState::Assigned;
+        };
+        world.change_task(&task.id, assign).await;
+        let commit = watch.next().await.unwrap();
+        assert_eq!(Orchestrator.affected(&commit.changes[0], &commit.view).contains(&task.service), is_lost);
+        assert_eq!(!world.actions(&Orchestrator).is_empty(), is_lost);
+    }
 }
 
 /// Lets one plan place `count` tasks of the service, and returns their nodes in the order of the slots.
