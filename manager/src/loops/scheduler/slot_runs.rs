@@ -16,7 +16,7 @@ const SMALL_GROUP_TASKS: usize = 1000;
 /// An update follows the order of the slots, so longer runs would leave too much of a batch to one node.
 const RUN_SLOTS: usize = 8;
 
-/// `actions` are those of one group without placed volumes, in the order of the slots.
+/// `actions` must be in slot order, and their tasks must have the same requirements and no volume affinity.
 pub fn arrange(actions: &mut [Action]) {
     if actions.len() <= SMALL_GROUP_TASKS {
         return;
