@@ -20,6 +20,9 @@ use super::change_set::{Proposal, ProposalId, Write};
 use super::object::{Object, ObjectId, for_all_kinds};
 use crate::Term;
 
+/// Enough for a task with a short spec.
+const USUAL_WRITE_BYTES: usize = 512;
+
 /// The error for a message that no manager of this version writes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Malformed {
@@ -114,6 +117,7 @@ pub(crate) fn encode_proposal(proposal: &Proposal) -> Bytes {
         expected: proposal.expected.iter().map(put_versioned).collect(),
     };
     let mut bytes = Vec::from(message.into_bytes());
+    bytes.reserve(proposal.writes.len() * USUAL_WRITE_BYTES);
     let mut tasks = TaskEncoder::default();
     for write in &proposal.writes {
         match write {

@@ -18,6 +18,8 @@ pub(super) const HEAD_BYTES: usize = 24;
 const SEGMENT_MAGIC: &[u8; 8] = b"SWLOG\0\0\0";
 const RECORD_MAGIC: u32 = 0x5257_5353;
 pub(super) const RECORD_HEAD_BYTES: usize = 32;
+/// Room for the record that usually follows an entry, so that appending it does not move the entry.
+const COMMITTED_RECORD_BYTES: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -77,6 +79,9 @@ pub(super) fn write(
     plaintext: &[u8],
 ) {
     let body = key.seal(&purpose(kind, index), plaintext);
+    if kind == Kind::Entry {
+        out.reserve(RECORD_HEAD_BYTES + body.len() + COMMITTED_RECORD_BYTES);
+    }
     let start = out.len();
     let length = u32::try_from(body.len()).expect("entries are bounded far below 4 GiB");
     out.extend_from_slice(&RECORD_MAGIC.to_le_bytes());

@@ -15,7 +15,7 @@ use crate::raft_types::{Entry, codec};
 use crate::storage::disk::{self, File, at};
 use crate::storage::key::DataKey;
 
-/// The smallest step by which a file grows.
+/// The step by which small writes grow a file.
 const PREALLOCATED_BYTES: u64 = 256 << 10;
 
 /// An open file of consecutive entries.
@@ -64,7 +64,9 @@ impl Segment {
     ) -> Result<(), disk::Error> {
         let (needed, end) = (records.len(), self.bytes + records.len() as u64);
         if end > self.preallocated {
-            self.preallocated = end.next_multiple_of(PREALLOCATED_BYTES).min(most).max(end);
+            // After a large write, the next one would hardly fit into the zeros.
+            let step = if needed as u64 > PREALLOCATED_BYTES / 4 { 1 } else { PREALLOCATED_BYTES };
+            self.preallocated = end.next_multiple_of(step).min(most).max(end);
             records.resize(offset(self.preallocated - self.bytes), 0);
         }
         let mut written = self.file.write_all_at(&records, self.bytes);
