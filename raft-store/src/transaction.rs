@@ -9,7 +9,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use proto::model::{Node, NodeId, Service, ServiceId, Task, TaskId};
+use proto::model::{Node, NodeId, Service, ServiceId, Task, TaskId, TaskState};
 
 use crate::state::change_set::{Proposal, ProposalId, Write};
 use crate::{Object, ObjectId, Tables, Term, View};
@@ -25,6 +25,8 @@ pub struct Transaction {
     positions: BTreeMap<ObjectId, usize>,
     expected: BTreeMap<ObjectId, u64>,
     outdated: bool,
+    /// False while each update changes a task's state, as nearly all do. They need no second comparison with the base.
+    must_compare: bool,
 }
 
 impl Transaction {
@@ -37,6 +39,7 @@ impl Transaction {
             positions: BTreeMap::new(),
             expected: BTreeMap::new(),
             outdated: false,
+            must_compare: false,
         }
     }
 
@@ -97,7 +100,10 @@ impl Transaction {
     pub fn update(&mut self, object: impl Into<Object>) {
         let object = object.into();
         let id = object.id();
-        self.outdated |= self.base.get(&id).is_some_and(|base| base.meta().version > object.meta().version);
+        if let Some(before) = self.base.get(&id) {
+            self.outdated |= before.meta().version > object.meta().version;
+            self.must_compare |= task_states(&before) == task_states(&object);
+        }
         self.put(&object);
         self.record(id, Write::Update(object));
     }
@@ -139,11 +145,11 @@ impl Transaction {
     }
 
     fn record(&mut self, id: ObjectId, write: Write) {
-        let Some(&position) = self.positions.get(&id) else {
-            self.positions.insert(id, self.writes.len());
-            self.writes.push(Some(write));
-            return;
-        };
+        let position = *self.positions.entry(id).or_insert(self.writes.len());
+        if position == self.writes.len() {
+            return self.writes.push(Some(write));
+        }
+        self.must_compare = true;
         let earlier = self.writes[position].take();
         self.writes[position] = match (earlier, write) {
             (Some(Write::Create(_)), Write::Remove { .. }) => None,
@@ -174,12 +180,12 @@ impl Transaction {
     pub(crate) fn into_proposal(self, id: ProposalId, term: Option<Term>) -> Option<Proposal> {
         let base = self.base;
         let logged = |write: Write| match write {
-            Write::Update(object) => match base.get(&object.id()) {
-                Some(before) if is_unchanged(&before, &object) => None,
+            Write::Update(object) if self.must_compare => match base.get(&object.id()) {
+                Some(before) if task_states(&before) == task_states(&object) && before == object => None,
                 Some(before) => Some(Write::Update(object.without_data_of(&before))),
                 None => Some(Write::Update(object)),
             },
-            Write::Create(_) | Write::Remove { .. } => Some(write),
+            _ => Some(write),
         };
         let writes: Vec<Write> = self.writes.into_iter().flatten().filter_map(logged).collect();
         if writes.is_empty() {
@@ -190,10 +196,9 @@ impl Transaction {
     }
 }
 
-fn is_unchanged(before: &Object, after: &Object) -> bool {
-    // Nearly every write of a task changes a state, which is much cheaper to compare than the spec.
-    let states = |object: &Object| object.as_task().map(|task| (task.status.state, task.desired));
-    states(before) == states(after) && before == after
+/// Much cheaper to compare than a whole task.
+fn task_states(object: &Object) -> Option<(TaskState, TaskState)> {
+    object.as_task().map(|task| (task.status.state, task.desired))
 }
 
 fn put(tables: &mut Tables, object: &Object) {

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::time::{Duration, SystemTime};
 
 use proto::Clock;
+use proto::model::{Task, TaskState};
 use raft_store::{Lagged, Leadership, Store, Term, Transaction, UpdateError};
 
 use crate::common::{create_node, objects};
@@ -26,6 +27,27 @@ async fn the_closure_runs_again_after_a_conflict_and_gives_up_after_many() {
         Ok::<_, Infallible>(())
     };
     assert_eq!(store.update(create).await, Err(UpdateError::Conflict));
+}
+
+#[tokio::test]
+async fn a_task_is_written_only_if_its_last_update_differs_from_the_stored_one() {
+    let store = Store::in_memory();
+    let create = |tx: &mut Transaction| {
+        tx.create(objects::service("web", &[]));
+        tx.create(objects::task("t", "web", 1));
+        Ok::<_, Infallible>(())
+    };
+    store.update(create).await.unwrap();
+    let stored = Task::clone(store.view().task(&"t".into()).unwrap());
+    let stopped = Task { desired: TaskState::Shutdown, ..stored.clone() };
+    for (updates, index) in [(vec![&stored], 1), (vec![&stopped, &stored], 1), (vec![&stopped], 2)] {
+        let update = |tx: &mut Transaction| {
+            updates.iter().for_each(|task| tx.update(Task::clone(task)));
+            Ok::<_, Infallible>(())
+        };
+        store.update(update).await.unwrap();
+        assert_eq!(store.view().index(), index);
+    }
 }
 
 #[tokio::test]
