@@ -19,13 +19,14 @@ mod spread;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 
 use proto::model::{Availability, Membership, Node, NodeState, TaskSpec};
+use raft_store::Tables;
 
 use self::constraint::Constraint;
 
 /// Returns whether the node is ready, active and accepted, and so may be given new tasks.
-pub fn accepts_tasks(node: &Node) -> bool {
+pub fn accepts_tasks(view: &Tables, node: &Node) -> bool {
     node.status.state == NodeState::Ready
-        && node.availability() == Availability::Active
+        && view.availability(node) == Availability::Active
         && node.spec.membership == Membership::Accepted
 }
 
@@ -57,8 +58,8 @@ pub fn may_stay(spec: &TaskSpec, node: &Node) -> bool {
 /// Returns whether the node's platform is one of those that the spec's image is made for.
 pub fn has_platform(spec: &TaskSpec, node: &Node) -> bool {
     let platforms = &spec.placement.platforms;
-    let Some(description) = &node.description else { return platforms.is_empty() };
-    platforms.is_empty() || platforms.iter().any(|image| platform::can_run(image, &description.platform))
+    let can_run = |image| node.description.as_ref().is_some_and(|it| platform::can_run(image, &it.platform));
+    platforms.is_empty() || platforms.iter().any(can_run)
 }
 
 /// A hash without a random seed, so that the same input always gives the same plan.

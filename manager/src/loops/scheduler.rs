@@ -50,7 +50,7 @@ impl Reconciler for Scheduler {
     fn apply(&self, action: &Action, now: SystemTime, tx: &mut Transaction) {
         match action {
             Action::Assign { task, node, ports, generic_resources } => {
-                let node = tx.node(node).filter(|node| placement::accepts_tasks(node)).cloned();
+                let node = tx.node(node).filter(|node| placement::accepts_tasks(tx.base(), node)).cloned();
                 let Some((mut task, node)) = pending_task::find(tx, task, INPUT_STATE).zip(node) else {
                     return;
                 };

@@ -38,7 +38,8 @@ pub fn plan<'a>(
     }
     // This first look reads only the service's own tasks, and mostly finds it even.
     let mut spread = Spread::new(&spec.placement.preferences, shares(view, service, started_at));
-    let Some((first, _)) = spread.next_move(|node| accepts_tasks(node) && is_eligible(spec, node)) else {
+    let Some((first, _)) = spread.next_move(|node| accepts_tasks(view, node) && is_eligible(spec, node))
+    else {
         return Vec::new();
     };
     // A new task does not have the ports that were chosen for the old one.
@@ -93,7 +94,7 @@ fn shares<'a>(view: &'a Tables, service: &Service, started_at: SystemTime) -> Ve
         let tasks = movable.len() as u64;
         // A paused node keeps its tasks, and a silent one could not stop them.
         movable.retain(|task| {
-            accepts_tasks(node)
+            accepts_tasks(view, node)
                 && task.status.state == TaskState::Running
                 && task.meta.created_at < started_at
         });

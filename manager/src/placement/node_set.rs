@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::{Duration, SystemTime};
 
 use proto::model::{GenericResource, Node, NodeId, Resources, ServiceId, Task};
-use raft_store::{NodeLoad, ServiceLoad, Tables};
+use raft_store::{ServiceLoad, Tables};
 
 use super::accepts_tasks;
 use super::generic_resources::GenericResources;
@@ -35,6 +35,7 @@ pub struct NodeInfo<'a> {
     pub generic_resources: GenericResources<'a>,
     /// The number of live tasks of all services.
     pub live_tasks: u64,
+    memory_bytes: u64,
     /// The node could not start tasks lately, and gets only those that fit on no other.
     pub is_avoided: bool,
 }
@@ -51,7 +52,7 @@ pub struct TaskCount {
 impl<'a> NodeSet<'a> {
     /// Tasks are counted by service for `services` only.
     pub fn new(view: &'a Tables, services: &HashSet<&'a ServiceId>, now: SystemTime) -> Self {
-        let nodes = Vec::from_iter(view.nodes().map(|node| NodeInfo::new(node, view.node_load(&node.id))));
+        let nodes = Vec::from_iter(view.nodes().map(|node| NodeInfo::new(view, node)));
         let by_id = nodes.iter().enumerate().map(|(index, info)| (&info.node.id, index)).collect();
         let mut set = Self { view, nodes, by_id, tasks_by_service: BTreeMap::default() };
         for task in view.tasks_with_exclusive_resources() {
@@ -133,7 +134,8 @@ impl<'a> NodeSet<'a> {
 }
 
 impl<'a> NodeInfo<'a> {
-    fn new(node: &'a Node, load: NodeLoad) -> Self {
+    fn new(view: &Tables, node: &'a Node) -> Self {
+        let load = view.node_load(&node.id);
         let without = |all: u64, reserved: u128| all.saturating_sub(reserved.try_into().unwrap_or(u64::MAX));
         let free = node.description.as_ref().map_or(Resources::default(), |description| Resources {
             nano_cpus: without(description.nano_cpus, load.nano_cpus),
@@ -141,19 +143,19 @@ impl<'a> NodeInfo<'a> {
         });
         Self {
             node,
-            accepts_tasks: accepts_tasks(node),
+            accepts_tasks: accepts_tasks(view, node),
             free,
             ports: HostPorts::default(),
             generic_resources: GenericResources::of(node),
             live_tasks: load.live_tasks,
+            memory_bytes: node.description.as_ref().map_or(0, |description| description.memory_bytes),
             is_avoided: false,
         }
     }
 
     /// A node that reports no memory has no limit.
     pub fn has_memory_for_task(&self) -> bool {
-        let memory = self.node.description.as_ref().map_or(0, |description| description.memory_bytes);
-        memory == 0 || self.live_tasks < memory / MIN_TASK_BYTES
+        self.memory_bytes == 0 || self.live_tasks < self.memory_bytes / MIN_TASK_BYTES
     }
 
     fn reserve(&mut self, reservations: &Resources) {

@@ -94,7 +94,8 @@ fn last_join(view: &Tables, service: &Service) -> Option<SystemTime> {
     if !service.spec.rebalance_on_join {
         return None;
     }
-    let joined = view.nodes().filter(|node| accepts_tasks(node)).map(|node| node.meta.updated_at).max()?;
+    let joined =
+        view.nodes().filter(|node| accepts_tasks(view, node)).map(|node| node.meta.updated_at).max()?;
     let last = service.rebalance_status.as_ref();
     let handled =
         last.map(|last| last.completed_at.filter(|_| !last.error.is_empty()).unwrap_or(last.started_at));

@@ -47,7 +47,7 @@ impl<'a> Placements<'a> {
         let last = earlier.max_by_key(|other| other.meta.created_at)?;
         let had_it = volume_affinity::has_mount(last, name)
             && !volume_affinity::mounted(self.view, last).contains(name);
-        let is_there = |id: &&NodeId| self.view.node(id).is_some_and(|node| accepts_tasks(node));
+        let is_there = |id: &&NodeId| self.view.node(id).is_some_and(|node| accepts_tasks(self.view, node));
         last.node.as_ref().filter(|_| had_it).filter(is_there)
     }
 

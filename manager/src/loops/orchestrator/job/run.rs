@@ -161,7 +161,8 @@ impl<'a> Run<'a> {
     }
 
     fn create(&self, slot: &SlotId, previous: Option<&Task>, plan: &mut ServicePlan) {
-        if matches!(slot, SlotId::Node(id) if !self.view.node(id).is_some_and(|node| accepts_tasks(node))) {
+        if matches!(slot, SlotId::Node(id) if !self.view.node(id).is_some_and(|node| accepts_tasks(self.view, node)))
+        {
             return;
         }
         plan.actions.push(Action::CreateJobTask {
