@@ -64,7 +64,8 @@ impl Outbox {
         let desired_states = Vec::from_iter(self.desired_states.drain(..count));
         let mut bytes =
             desired_states.iter().fold(HEAD_BYTES, |sum, it| sum + FRAME_BYTES + it.encoded_len());
-        let mut changes = Vec::new();
+        // A change contains a whole task, so growing the list would copy a lot.
+        let mut changes = Vec::with_capacity(self.changes.len());
         while let Some(change) = self.next_change() {
             bytes += FRAME_BYTES + change.encoded_len();
             if bytes > MAX_MESSAGE_BYTES && !changes.is_empty() {

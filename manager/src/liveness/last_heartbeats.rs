@@ -65,6 +65,7 @@ impl LastHeartbeats {
     /// Other nodes are forgotten, so that a node that comes back has the whole time again.
     pub fn silences<'a>(&mut self, up: impl Iterator<Item = &'a NodeId>, now: Instant) -> Vec<Silence> {
         let mut known = std::mem::take(&mut self.by_node);
+        self.by_node.reserve(known.len());
         let silence = |node: &NodeId| {
             let (node, since) =
                 known.remove_entry(node).unwrap_or_else(|| (node.clone(), SilentSince::Watched(now)));

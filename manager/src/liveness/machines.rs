@@ -74,6 +74,7 @@ impl Machines {
         let round = Round { now, interval: interval.max(MIN_INTERVAL) };
         let answers: HashSet<IpAddr> = ping.answers().into_iter().collect();
         let mut known = std::mem::take(&mut self.by_node);
+        self.by_node.reserve(known.len());
         for (node, last_heartbeat) in nodes {
             let Ok(addr) = node.status.addr.parse() else { continue };
             let same = known.remove_entry(&node.id).filter(|(_, machine)| machine.addr == addr);
