@@ -10,12 +10,13 @@ use identity::issuance::{CertificateRequest, request_certificate};
 use identity::{JoinToken, NodeCertificate, NodeIdentity, PrivateKey, RootCertificate, dial, tls};
 use ipnet::Ipv4Net;
 use parking_lot::Mutex;
+use proto::Heartbeats;
 use proto::capabilities::{self, Capabilities};
 use proto::model::{Availability, EngineDescription, NodeDescription, Platform};
 use proto::requests::WatchRequest;
 use proto::requests::node_requests_client::NodeRequestsClient;
+use proto::wire::SessionRequest;
 use proto::wire::dispatcher_client::DispatcherClient;
-use proto::wire::{HeartbeatRequest, SessionRequest};
 use rustls::ClientConfig;
 use tokio::net::TcpSocket;
 use tokio::sync::{Notify, Semaphore};
@@ -163,14 +164,15 @@ impl Worker {
                 SessionRequest { description: Some((&self.describe()).into()), ..Default::default() };
             let mut messages = DispatcherClient::new(channel.clone()).session(request).await?.into_inner();
             let first = next(&mut messages).await?;
+            let heartbeats = Heartbeats::new(channel.clone(), &first);
             self.state.lock().node = first.node.unwrap_or_default().id;
-            Ok::<_, Error>((Session { worker: self, channel, id: first.session_id }, messages))
+            Ok::<_, Error>((Session { worker: self, channel, id: first.session_id }, messages, heartbeats))
         };
-        let (session, messages) = timeout(REGISTRATION_TIMEOUT, Box::pin(register)).await??;
+        let (session, messages, heartbeats) = timeout(REGISTRATION_TIMEOUT, Box::pin(register)).await??;
         self.state.lock().manager = Some(manager);
         let ended = tokio::try_join!(
             discard(messages),
-            session.send_heartbeats(),
+            session.send_heartbeats(heartbeats),
             session.watch_requests(),
             tasks::follow(&session),
             tasks::report(&session),
@@ -226,17 +228,16 @@ impl Session<'_> {
         DispatcherClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES)
     }
 
-    async fn send_heartbeats(&self) -> Result<Infallible, Error> {
-        let (mut dispatcher, mut period) = (self.dispatcher(), Duration::ZERO);
+    async fn send_heartbeats(&self, mut heartbeats: Heartbeats) -> Result<Infallible, Error> {
+        let mut period = Duration::ZERO;
         loop {
-            let request = HeartbeatRequest { session_id: self.id.clone(), leaving: false };
             let (sent, limit) = (Instant::now(), period.clamp(HEARTBEAT_TIMEOUT.0, HEARTBEAT_TIMEOUT.1));
-            let answer = timeout(limit, dispatcher.heartbeat(request)).await;
+            let answer = timeout(limit, heartbeats.send()).await;
             // A heartbeat to a killed manager fails only when the kernel has freed the manager's memory and sockets.
             if !matches!(answer, Ok(Err(_))) {
                 self.count_heartbeat(sent.elapsed());
             }
-            let answer = answer.map_err(|_| "a heartbeat got no answer in time")??.into_inner();
+            let answer = answer.map_err(|_| "a heartbeat got no answer in time")??;
             period = answer.period.ok_or("the answer to a heartbeat has no period")?.try_into()?;
             self.worker.state.lock().reconnect_window =
                 answer.reconnect_window.unwrap_or_default().try_into()?;

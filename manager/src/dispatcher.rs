@@ -8,6 +8,7 @@
 //! only, and only forwards.
 
 mod assignments;
+mod heartbeats;
 mod needed_data;
 mod outbox;
 mod registration;
@@ -30,12 +31,11 @@ use proto::wire::{
 };
 use raft_store::Store;
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 
 use crate::access::caller;
 use crate::error::{Error, status};
 use crate::fanout::{BatchWindow, Fanout};
-use crate::heartbeat;
 use crate::liveness::Liveness;
 use crate::managers::Managers;
 use assignments::ChangedTasks;
@@ -79,6 +79,14 @@ impl Dispatcher {
         };
         (Self { store, sessions, liveness, node_changes, task_changes, reports }, tasks)
     }
+
+    fn heartbeats(&self) -> heartbeats::Responder {
+        heartbeats::Responder {
+            store: self.store.clone(),
+            sessions: Arc::clone(&self.sessions),
+            liveness: Arc::clone(&self.liveness),
+        }
+    }
 }
 
 impl DispatcherTasks {
@@ -114,6 +122,7 @@ type Messages<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 #[compile_once::async_trait]
 impl wire::dispatcher_server::Dispatcher for Dispatcher {
     type SessionStream = Messages<SessionMessage>;
+    type StreamHeartbeatsStream = Messages<HeartbeatResponse>;
     type AssignmentsStream = Messages<AssignmentsMessage>;
 
     async fn session(
@@ -140,18 +149,15 @@ impl wire::dispatcher_server::Dispatcher for Dispatcher {
         request: Request<HeartbeatRequest>,
     ) -> Result<Response<HeartbeatResponse>, Status> {
         let node = caller::node_id(&request)?;
-        if request.get_ref().leaving {
-            registration::leave(&self.store, &node, &request.get_ref().session_id).await?;
-            return Ok(Response::new(HeartbeatResponse::default()));
-        }
-        self.sessions.find(&node, &request.get_ref().session_id)?;
-        self.liveness.record(&node);
-        registration::answer(&self.store, &self.sessions, &node, &request.get_ref().session_id).await;
-        let view = self.store.view();
-        Ok(Response::new(HeartbeatResponse {
-            period: heartbeat::next(&view, self.store.clock().now()).try_into().ok(),
-            reconnect_window: heartbeat::reconnect_window(&view).try_into().ok(),
-        }))
+        self.heartbeats().answer(&node, request.get_ref()).await.map(Response::new)
+    }
+
+    async fn stream_heartbeats(
+        &self,
+        request: Request<Streaming<HeartbeatRequest>>,
+    ) -> Result<Response<Self::StreamHeartbeatsStream>, Status> {
+        let node = caller::node_id(&request)?;
+        Ok(Response::new(Box::pin(self.heartbeats().answer_stream(node, request.into_inner()).await?)))
     }
 
     async fn update_task_status(

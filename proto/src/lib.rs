@@ -51,6 +51,7 @@ pub mod convert;
 mod dial;
 pub mod field;
 mod grpc;
+mod heartbeats;
 pub mod log_driver;
 pub mod log_order;
 pub mod long_lines;
@@ -65,6 +66,7 @@ pub use causes::{causes, root_cause, with_causes};
 pub use clock::Clock;
 pub use connector::{ByteStream, Connector};
 pub use dial::Dial;
+pub use heartbeats::Heartbeats;
 pub use payload::Payload;
 
 /// The beginnings of the refusals of a node that serves no manager. Docker's clients look for these words.

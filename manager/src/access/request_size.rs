@@ -14,10 +14,11 @@ use crate::error::Error;
 pub const MAX_BYTES: usize = 8 << 20;
 /// The most strings, messages and entries of maps in a request.
 const MAX_VALUES: usize = 200_000;
-/// The services that accept large requests. Each of their calls has one request.
+/// The services that accept large requests.
 const SERVICES: [&str; 2] = ["/docker.swarmkit.v1.Control/", "/docker.swarmkit.v1.Dispatcher/"];
-/// The ends of the names of the calls that carry a file, whose bytes may look like any number of values. They have no lists.
-const WITH_FILES: [&str; 2] = ["Secret", "Config"];
+/// The ends of the names of the calls that cannot be counted: a file's bytes may look like any number of values, and a stream
+/// does not end. Their requests have no lists.
+const UNCOUNTED: [&str; 3] = ["Secret", "Config", "StreamHeartbeats"];
 /// gRPC puts a flag and the length before each message.
 const PREFIX_BYTES: usize = 5;
 
@@ -25,7 +26,7 @@ const PREFIX_BYTES: usize = 5;
 pub async fn check(request: Request) -> Result<Request, Status> {
     let path = request.uri().path();
     if !SERVICES.iter().any(|name| path.starts_with(name))
-        || WITH_FILES.iter().any(|name| path.ends_with(name))
+        || UNCOUNTED.iter().any(|name| path.ends_with(name))
     {
         return Ok(request);
     }

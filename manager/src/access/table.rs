@@ -125,7 +125,15 @@ const TABLE: &[Service] = &[
     (
         "docker.swarmkit.v1.Dispatcher",
         NODES,
-        &["Session", "Heartbeat", "UpdateTaskStatus", "Assignments", "GetUsage", "ReportRemovedVolumes"],
+        &[
+            "Session",
+            "Heartbeat",
+            "StreamHeartbeats",
+            "UpdateTaskStatus",
+            "Assignments",
+            "GetUsage",
+            "ReportRemovedVolumes",
+        ],
     ),
     ("docker.swarmkit.v1.LogBroker", NODES, &["ListenSubscriptions", "PublishLogs"]),
     (

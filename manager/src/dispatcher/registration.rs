@@ -97,7 +97,8 @@ pub async fn answer(store: &Store, sessions: &Sessions, node: &NodeId, session: 
         }
         Ok::<_, Infallible>(())
     });
-    if let Ok(Err(error)) = tokio::time::timeout(ANSWER_TIMEOUT, answered).await {
+    // Boxed, or each heartbeat stream would reserve room for this rare update.
+    if let Ok(Err(error)) = Box::pin(tokio::time::timeout(ANSWER_TIMEOUT, answered)).await {
         tracing::debug!(%node, %error, "cannot answer whether the machine of a node runs");
     }
 }

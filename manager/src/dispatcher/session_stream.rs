@@ -77,6 +77,7 @@ fn message(tables: &Tables, session: &Session, node: &Node, managers: &Managers)
         managers: managers.weighted_peers(),
         network_bootstrap_keys: Vec::new(),
         held_images,
+        can_stream_heartbeats: true,
         root_ca: tables.cluster().map(|cluster| cluster.root_ca.cert.clone()).unwrap_or_default(),
     }
 }

@@ -37,6 +37,7 @@ struct SessionState {
     id: String,
     /// The last question of another machine that a heartbeat has found; empty if there was none.
     question: String,
+    has_heartbeat_stream: bool,
 }
 
 /// A session, held by its stream.
@@ -58,7 +59,8 @@ impl Sessions {
             let most = format!("at most {MAX_OPENED} times in {} s", RATE_WINDOW.as_secs());
             return Err(Status::resource_exhausted(format!("node {node} registers too often: {most}")));
         }
-        let stream = open.streams.open(node, SessionState { id: id.clone(), question: String::new() });
+        let state = SessionState { id: id.clone(), question: String::new(), has_heartbeat_stream: false };
+        let stream = open.streams.open(node, state);
         Ok(Session { stream, id, sessions: Arc::clone(self) })
     }
 
@@ -66,8 +68,21 @@ impl Sessions {
     pub fn find(&self, node: &NodeId, id: &str) -> Result<CancellationToken, Status> {
         match self.open.lock().streams.get(node) {
             Some(session) if session.state.id == id => Ok(session.ended.clone()),
-            _ => Err(Status::not_found(format!("node {node} has no session {id:?} here: register again"))),
+            _ => Err(not_found(node, id)),
         }
+    }
+
+    /// Like [`Self::find`], but succeeds only once for each session, which bounds the streams that a node can keep open.
+    pub fn open_heartbeat_stream(&self, node: &NodeId, id: &str) -> Result<CancellationToken, Status> {
+        let mut open = self.open.lock();
+        let session = open.streams.get_mut(node).filter(|session| session.state.id == id);
+        let session = session.ok_or_else(|| not_found(node, id))?;
+        if std::mem::replace(&mut session.state.has_heartbeat_stream, true) {
+            return Err(Status::resource_exhausted(
+                "a session may open only one heartbeat stream: register again",
+            ));
+        }
+        Ok(session.ended.clone())
     }
 
     /// Returns whether an earlier heartbeat of this session has found the same question of another machine, and
@@ -90,6 +105,10 @@ impl Sessions {
     pub fn reopen(&self) {
         self.open.lock().refusal = None;
     }
+}
+
+fn not_found(node: &NodeId, id: &str) -> Status {
+    Status::not_found(format!("node {node} has no session {id:?} here: register again"))
 }
 
 impl OpenSessions {

@@ -7,8 +7,10 @@ use proto::wire::assignments_message::Type;
 use proto::wire::dispatcher_client::DispatcherClient;
 use proto::wire::update_task_status_request::TaskStatusUpdate;
 use proto::wire::{
-    self, AssignmentsRequest, HeartbeatRequest, SessionMessage, SessionRequest, UpdateTaskStatusRequest,
+    self, AssignmentsRequest, HeartbeatRequest, HeartbeatResponse, SessionMessage, SessionRequest,
+    UpdateTaskStatusRequest,
 };
+use tokio_stream::StreamExt as _;
 use tonic::{Code, Status, Streaming};
 
 use crate::fixtures::{in_state, network, node, node_id, put, remove, service, task, task_id};
@@ -140,6 +142,56 @@ async fn heartbeats_belong_to_a_session() {
     let old = second.client.heartbeat(beat(&first.first.session_id)).await.unwrap_err();
     assert_eq!(old.code(), Code::NotFound);
     second.client.heartbeat(beat(&second.first.session_id)).await.unwrap();
+    swarm.stop().await;
+}
+
+impl Node {
+    fn heartbeat(&self) -> HeartbeatRequest {
+        HeartbeatRequest { session_id: self.first.session_id.clone(), leaving: false }
+    }
+
+    /// Sends the requests, and keeps the stream open.
+    async fn stream(&self, requests: Vec<HeartbeatRequest>) -> Result<Streaming<HeartbeatResponse>, Status> {
+        let requests = tokio_stream::iter(requests).chain(tokio_stream::pending());
+        Ok(soon("the stream", self.client.clone().stream_heartbeats(requests)).await?.into_inner())
+    }
+}
+
+#[tokio::test]
+async fn a_session_has_one_heartbeat_stream_which_ends_with_it() {
+    let swarm = Swarm::start().await;
+    put(&swarm.store, [node(1)]).await;
+    let joined = join(&swarm, 1).await;
+    assert!(joined.first.can_stream_heartbeats);
+    let mut answers = joined.stream(vec![joined.heartbeat(); 3]).await.unwrap();
+    for _ in 0..3 {
+        assert!(soon("an answer", answers.message()).await.unwrap().unwrap().period.is_some());
+    }
+    assert_eq!(joined.stream(vec![joined.heartbeat()]).await.unwrap_err().code(), Code::ResourceExhausted);
+
+    let again = join(&swarm, 1).await;
+    assert_eq!(ended(&mut answers).await.code(), Code::Unavailable);
+    let mut answers = again.stream(vec![again.heartbeat()]).await.unwrap();
+    soon("an answer", answers.message()).await.unwrap().unwrap();
+    remove(&swarm.store, node_id(1)).await;
+    assert_eq!(ended(&mut answers).await.code(), Code::Unavailable);
+    swarm.stop().await;
+}
+
+#[tokio::test]
+async fn a_heartbeat_stream_refuses_other_sessions_and_departures() {
+    let swarm = Swarm::start().await;
+    put(&swarm.store, [node(1), node(2)]).await;
+    let (first, second) = (join(&swarm, 1).await, join(&swarm, 2).await);
+    assert_eq!(first.stream(vec![second.heartbeat()]).await.unwrap_err().code(), Code::NotFound);
+    let empty = first.client.clone().stream_heartbeats(tokio_stream::empty()).await;
+    assert_eq!(empty.unwrap_err().code(), Code::InvalidArgument);
+
+    let leaving = HeartbeatRequest { leaving: true, ..second.heartbeat() };
+    for (node, wrong) in [(&first, second.heartbeat()), (&second, leaving)] {
+        let mut answers = node.stream(vec![node.heartbeat(), wrong]).await.unwrap();
+        assert_eq!(ended(&mut answers).await.code(), Code::InvalidArgument);
+    }
     swarm.stop().await;
 }
 

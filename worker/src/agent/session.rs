@@ -25,8 +25,8 @@ use engine::services::Services;
 use futures_util::{FutureExt as _, TryFutureExt};
 use proto::model::{ContainerAttachment, DEFAULT_VXLAN_PORT, MTU_LABEL, Node, SHUTDOWN_LABEL, TlsInfo};
 use proto::wire::dispatcher_client::DispatcherClient;
-use proto::wire::{AssignmentsRequest, HeartbeatRequest, SessionMessage, SessionRequest};
-use proto::{Dial, with_causes};
+use proto::wire::{AssignmentsRequest, SessionMessage, SessionRequest};
+use proto::{Dial, Heartbeats, with_causes};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
@@ -155,6 +155,7 @@ pub(super) struct Session<'a> {
     tunnel_end: TunnelEnd,
     id: String,
     stream: Streaming<SessionMessage>,
+    heartbeats: Heartbeats,
     dispatcher: DispatcherClient<Channel>,
     channel: Channel,
     /// The containers that the managers have attached to networks on this node.
@@ -218,6 +219,7 @@ impl<'a> Session<'a> {
             tunnel_end,
             id,
             stream,
+            heartbeats: Heartbeats::new(channel.clone(), &first),
             dispatcher,
             channel,
             containers,
@@ -242,6 +244,7 @@ impl<'a> Session<'a> {
             tunnel_end,
             id,
             mut stream,
+            heartbeats,
             dispatcher,
             channel,
             containers,
@@ -255,7 +258,7 @@ impl<'a> Session<'a> {
         let networks = &context.networks;
         let messages = follow_session(&mut stream, &containers, &held_images, on_message);
         let images = held_images::keep(&context.containers, channel.clone(), held_images.subscribe()).map(Ok);
-        let heartbeats = send_heartbeats(dispatcher.clone(), &id, reconnect_window);
+        let heartbeats = send_heartbeats(heartbeats, reconnect_window);
         let assignments = follow_assignments(context, dispatcher.clone(), &id);
         let statuses = status_reporter::report(&context.statuses, dispatcher, &id);
         let directory = directory::follow(networks, channel.clone(), &id, MESSAGE_BYTES);
@@ -342,18 +345,16 @@ async fn follow_session(
 
 /// Sends heartbeats with the period that the manager sets.
 async fn send_heartbeats(
-    mut dispatcher: DispatcherClient<Channel>,
-    session_id: &str,
+    mut heartbeats: Heartbeats,
     reconnect_window: &mut Duration,
 ) -> Result<Infallible, Error> {
     const CALL: &str = "Heartbeat";
     let mut period = HEARTBEAT_PERIOD;
     loop {
         let timeout = period.clamp(HEARTBEAT_TIMEOUT.0, HEARTBEAT_TIMEOUT.1);
-        let request = HeartbeatRequest { session_id: session_id.to_owned(), leaving: false };
-        let answer = tokio::time::timeout(timeout, dispatcher.heartbeat(request)).await;
+        let answer = tokio::time::timeout(timeout, heartbeats.send()).await;
         let answer = answer.map_err(|_| manager_call::Error::Timeout { call: CALL, timeout })?;
-        let answer = answer.map_err(|status| manager_call::Error::failed(CALL, status))?.into_inner();
+        let answer = answer.map_err(|status| manager_call::Error::failed(CALL, status))?;
         *reconnect_window =
             answer.reconnect_window.and_then(|window| window.try_into().ok()).unwrap_or_default();
         let requested = answer.period.and_then(|period| Duration::try_from(period).ok());

@@ -262,6 +262,15 @@ impl Dispatcher for ManagerState {
         }))
     }
 
+    type StreamHeartbeatsStream = ResponseStream<wire::HeartbeatResponse>;
+
+    async fn stream_heartbeats(
+        &self,
+        _: Request<tonic::Streaming<wire::HeartbeatRequest>>,
+    ) -> Result<Response<Self::StreamHeartbeatsStream>, Status> {
+        Err(Status::unimplemented("this manager offers no heartbeat stream"))
+    }
+
     async fn get_usage(
         &self,
         _: Request<wire::GetUsageRequest>,
