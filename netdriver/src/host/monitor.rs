@@ -13,16 +13,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
-use netlink_packet_core::ParseableParametrized;
-use netlink_packet_route::RouteNetlinkMessage;
 use netlink_sys::protocols::{NETLINK_NETFILTER, NETLINK_ROUTE, NETLINK_XFRM};
-use netlink_sys::{AsyncSocket, AsyncSocketExt, TokioSocket};
-use nix::errno::Errno;
-use nix::libc::MSG_DONTWAIT;
 
 use crate::driver::{encryption_filter, forwarding, forwarding_guard, gateway, return_path};
 use crate::error::Error;
-use crate::kernel::netlink::blocking::{self, RECEIVE_BYTES, Reply};
+use crate::kernel::netlink::blocking::{RECEIVE_BYTES, Reply};
+use crate::kernel::netlink::notifications::{Notifications, Received};
 use crate::kernel::netlink::{Netlink, attributes};
 use crate::kernel::nf_tables::{chain, message, rule, table};
 use crate::kernel::{link, netns, tc};
@@ -43,8 +39,8 @@ const TRAFFIC_CONTROL: u32 = 4;
 const FLUSH_ASSOCIATIONS: u16 = 0x1c;
 const FLUSH_POLICIES: u16 = 0x1d;
 /// `RTM_NEWLINK`, `RTM_DELLINK`, `RTM_DELQDISC` and `RTM_DELTFILTER` of linux/rtnetlink.h.
-const NEW_LINK: u16 = 16;
-const DELETE_LINK: u16 = 17;
+pub(super) const NEW_LINK: u16 = 16;
+pub(super) const DELETE_LINK: u16 = 17;
 const DELETE_QDISC: u16 = 37;
 const DELETE_FILTER: u16 = 45;
 
@@ -210,34 +206,25 @@ fn text(message: &Reply, attribute: u16) -> Option<&str> {
 }
 
 /// The index of the device that a message is about (`struct ifinfomsg` and `struct ifaddrmsg`).
-fn device_index(message: &Reply) -> Option<u32> {
+pub(super) fn device_index(message: &Reply) -> Option<u32> {
     message.body.get(4..)?.first_chunk().map(|index| u32::from_ne_bytes(*index))
 }
 
 /// The index of the device that the message is about, if packets leave the host by it.
 fn way_out(message: &Reply) -> Option<u32> {
-    let parsed = RouteNetlinkMessage::parse_with_param(message.body.as_slice(), message.kind).ok()?;
-    let link = link::parse(&parsed)?;
-    (link.link.up && link.leads_out()).then_some(link.index)
+    link::parse_way_out(message).filter(|device| device.link.up).map(|device| device.index)
 }
 
 struct Subscription {
     source: Source,
-    socket: TokioSocket,
+    notifications: Notifications,
 }
 
 impl Subscription {
     /// Subscribes in the namespace of the calling thread.
     fn new(source: Source) -> io::Result<Self> {
         let (protocol, groups) = source.protocol_and_groups();
-        let mut socket = TokioSocket::new(protocol)?;
-        socket.socket_mut().bind_auto()?;
-        groups.iter().try_for_each(|group| socket.socket_ref().add_membership(*group))?;
-        Ok(Self { source, socket })
-    }
-
-    fn netlink_socket(&self) -> &netlink_sys::Socket {
-        self.socket.socket_ref()
+        Ok(Self { notifications: Notifications::new(protocol, groups, source.datagram_bytes())?, source })
     }
 
     fn changes(self) -> BoxStream<'static, HostChange> {
@@ -250,16 +237,13 @@ impl Subscription {
 
     /// Waits for the next change. `None` if the socket has failed.
     async fn next(&mut self) -> Option<HostChange> {
-        let mut datagram = Vec::with_capacity(self.source.datagram_bytes());
         loop {
-            datagram.clear();
-            let is_relevant = match self.socket.recv(&mut datagram).await {
+            let is_relevant = match self.notifications.next().await {
                 // The source has to see all messages, also after a relevant one.
-                Ok(()) => blocking::parse(&datagram)
+                Ok(Received::Messages(messages)) => messages
                     .iter()
                     .fold(false, |is_relevant, message| is_relevant | self.source.is_relevant(message)),
-                Err(error) if is_overflow(&error) => {
-                    self.discard_rest();
+                Ok(Received::Overflow) => {
                     self.source.lose_track();
                     true
                 }
@@ -273,24 +257,6 @@ impl Subscription {
             }
         }
     }
-
-    /// Empties the socket after an overflow. Until then the kernel reports nothing new, and does not say so again.
-    fn discard_rest(&self) {
-        let mut datagram = Vec::with_capacity(RECEIVE_BYTES);
-        loop {
-            datagram.clear();
-            match self.netlink_socket().recv(&mut datagram, MSG_DONTWAIT) {
-                Ok(_) => {}
-                Err(error) if is_overflow(&error) => {}
-                Err(_) => return,
-            }
-        }
-    }
-}
-
-/// Returns whether the kernel has reported more than the socket has room for.
-fn is_overflow(error: &io::Error) -> bool {
-    error.raw_os_error() == Some(Errno::ENOBUFS as i32)
 }
 
 #[cfg(test)]

@@ -1,22 +1,22 @@
 //! Reports that the host's routes have changed, as `ip monitor route` does, or the MTU of a device that they may use.
 
 use std::collections::BTreeMap;
-use std::future::ready;
 
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
-use netlink_packet_core::NetlinkPayload;
-use netlink_packet_route::RouteNetlinkMessage;
-use rtnetlink::MulticastGroup;
-use tokio::task::JoinSet;
+use netlink_sys::protocols::NETLINK_ROUTE;
+use nix::libc::{RTNLGRP_IPV4_ROUTE, RTNLGRP_IPV6_ROUTE, RTNLGRP_LINK};
 
+use super::monitor::{DELETE_LINK, NEW_LINK, device_index};
 use crate::error::Error;
 use crate::host::Host;
-use crate::kernel::{link, netns};
+use crate::kernel::link::{self, ParsedLink};
+use crate::kernel::netlink::blocking::{RECEIVE_BYTES, Reply};
+use crate::kernel::netlink::notifications::{Notifications, Received};
+use crate::kernel::netns;
 use crate::key::Netns;
 
-const GROUPS: [MulticastGroup; 3] =
-    [MulticastGroup::Ipv4Route, MulticastGroup::Ipv6Route, MulticastGroup::Link];
+const GROUPS: [u32; 3] = [RTNLGRP_IPV4_ROUTE, RTNLGRP_IPV6_ROUTE, RTNLGRP_LINK];
 
 impl Host {
     /// An item for each change of the host's routes, including those to its own addresses, and of the MTUs of its own
@@ -24,49 +24,44 @@ impl Host {
     pub async fn route_changes(&self) -> Result<BoxStream<'static, ()>, Error> {
         let mut handles = self.namespaces.handles().await;
         let Some(host) = handles.open(&Netns::Host).await? else { return Ok(stream::pending().boxed()) };
-        let open = || rtnetlink::new_multicast_connection(&GROUPS);
+        let open = || Notifications::new(NETLINK_ROUTE, &GROUPS, RECEIVE_BYTES);
         let opened = netns::run_in(host.file.as_ref(), open).await.and_then(|opened| opened);
         let failed = |cause| Error::Read { what: "changes of the host's routes".to_owned(), cause };
-        let (connection, _, messages) = opened.map_err(|error| failed(error.into()))?;
-        let mut driver = JoinSet::new();
-        driver.spawn(connection);
-        let mut mtus = DeviceMtus::default();
-        for device in host.netlink.dump(link::dump()).await.map_err(failed)? {
-            mtus.is_relevant(&device);
-        }
-        let changes = messages.filter(move |(message, _)| {
-            ready(match &message.payload {
-                NetlinkPayload::InnerMessage(message) => mtus.is_relevant(message),
-                // Messages were lost.
-                _ => true,
-            })
-        });
+        let notifications = opened.map_err(|error| failed(error.into()))?;
+        let devices = host.netlink.dump(link::dump()).await.map_err(failed)?;
+        let devices = devices.iter().filter_map(link::parse).filter(ParsedLink::leads_out);
+        let mtus = devices.map(|device| (device.index, device.link.mtu)).collect();
         // If the socket fails, nothing is reported any more.
-        let changes = changes.map(|_| ()).chain(stream::pending());
-        let changes = stream::unfold((changes, driver), |(mut changes, driver)| async move {
-            changes.next().await?;
-            Some(((), (changes, driver)))
-        });
-        Ok(changes.boxed())
+        Ok(stream::unfold(Watch { notifications, mtus }, Watch::next).chain(stream::pending()).boxed())
     }
 }
 
-/// The last known MTU of each device that is not the driver's, by its index.
-#[derive(Default)]
-struct DeviceMtus(BTreeMap<u32, Option<u32>>);
+struct Watch {
+    notifications: Notifications,
+    /// The last known MTU of each device that is not the driver's, by its index.
+    mtus: BTreeMap<u32, Option<u32>>,
+}
 
-impl DeviceMtus {
-    /// Takes note of the message, and returns whether it is about a route or a changed MTU.
-    fn is_relevant(&mut self, message: &RouteNetlinkMessage) -> bool {
-        match message {
-            RouteNetlinkMessage::NewLink(_) => {
-                let Some(device) = link::parse(message).filter(|device| device.leads_out()) else {
-                    return false;
-                };
-                self.0.insert(device.index, device.link.mtu).is_some_and(|before| before != device.link.mtu)
+impl Watch {
+    async fn next(mut self) -> Option<((), Self)> {
+        while let Received::Messages(messages) = self.notifications.next().await.ok()? {
+            if messages.iter().fold(false, |is_relevant, message| is_relevant | self.is_relevant(message)) {
+                break;
             }
-            RouteNetlinkMessage::DelLink(deleted) => {
-                self.0.remove(&deleted.header.index);
+        }
+        Some(((), self))
+    }
+
+    /// Takes note of the message, and returns whether it is about a route or a changed MTU.
+    fn is_relevant(&mut self, message: &Reply) -> bool {
+        match message.kind {
+            NEW_LINK => link::parse_way_out(message).is_some_and(|device| {
+                self.mtus
+                    .insert(device.index, device.link.mtu)
+                    .is_some_and(|before| before != device.link.mtu)
+            }),
+            DELETE_LINK => {
+                self.mtus.retain(|index, _| Some(*index) != device_index(message));
                 false
             }
             _ => true,

@@ -4,16 +4,20 @@ use std::net::IpAddr;
 use std::os::fd::{AsRawFd, BorrowedFd};
 
 use ethernet::Mac;
+use netlink_packet_core::ParseableParametrized;
 use netlink_packet_route::RouteNetlinkMessage;
 use netlink_packet_route::link::{
     AfSpecInet6, AfSpecUnspec, In6AddrGenMode, InfoBridgePort, InfoData, InfoKind, InfoPortData, InfoVeth,
     InfoVxlan, IpVlanMode, LinkAttribute, LinkExtentMask, LinkFlags, LinkInfo, LinkMessage, MacVlanMode,
 };
+use nix::libc::{IFLA_GROUP, IFLA_MASTER};
 use rtnetlink::{
     LinkBridge, LinkBridgePort, LinkDummy, LinkIpVlan, LinkMacVlan, LinkMessageBuilder, LinkUnspec, LinkVeth,
     LinkVlan, LinkVxlan,
 };
 
+use super::netlink::attributes::find;
+use super::netlink::blocking::Reply;
 use super::state::{BridgePort, Link, LinkKind, StackedKind, Vxlan};
 use crate::desired::{IpvlanMode, MacvlanMode};
 
@@ -224,6 +228,19 @@ pub fn set_bridge_port(index: u32, port: BridgePort) -> RouteNetlinkMessage {
 pub fn disable_ipv6_autoconf(index: u32) -> RouteNetlinkMessage {
     let mode = AfSpecUnspec::Inet6(vec![AfSpecInet6::AddrGenMode(In6AddrGenMode::None)]);
     new_link(existing(index).append_extra_attribute(LinkAttribute::AfSpecUnspec(vec![mode])).build())
+}
+
+/// Decodes a notification if its device [leads out](ParsedLink::leads_out). Decoding is slow, and each task's start causes
+/// several notifications, so those are recognised first.
+pub fn parse_way_out(message: &Reply) -> Option<ParsedLink> {
+    /// `struct ifinfomsg`.
+    const HEADER_BYTES: usize = 16;
+    let attribute = |kind| find(message.body.get(HEADER_BYTES..)?, &[kind]);
+    if attribute(IFLA_MASTER).is_some() || attribute(IFLA_GROUP) == Some(&GROUP.to_ne_bytes()) {
+        return None;
+    }
+    parse(&RouteNetlinkMessage::parse_with_param(message.body.as_slice(), message.kind).ok()?)
+        .filter(ParsedLink::leads_out)
 }
 
 /// `None` for a message that is about something else than a device.

@@ -7,6 +7,7 @@ pub mod attributes;
 pub mod batch;
 pub mod blocking;
 mod error;
+pub mod notifications;
 
 pub use error::{NetlinkError, ignore};
 

@@ -20,7 +20,7 @@ const ROUTINE: [u16; 3] = [message::NEW_ELEMENT, message::DELETE_ELEMENT, messag
 /// An item for each removal from now on. The stream keeps the namespace alive.
 pub async fn watch(namespace: &File) -> io::Result<BoxStream<'static, HostChange>> {
     let subscription = netns::run_in(Some(namespace), || Subscription::new(Source::Sandbox)).await??;
-    SockRef::from(subscription.netlink_socket()).attach_filter(&without_routine())?;
+    SockRef::from(subscription.notifications.socket()).attach_filter(&without_routine())?;
     Ok(subscription.changes())
 }
 
