@@ -140,6 +140,12 @@ impl DesiredState {
         own.chain(of_tasks.map(|attachment| &*attachment.network))
     }
 
+    /// The number of sandboxes that balance connections to the network's services.
+    pub fn load_balancers_on(&self, network: &NetworkId) -> usize {
+        let attachments = self.sandboxes.values().flat_map(|sandbox| &sandbox.attachments);
+        attachments.filter(|attachment| attachment.network.id == *network).count()
+    }
+
     pub fn is_used(&self, network: &NetworkId) -> bool {
         self.network(network).is_some()
     }

@@ -7,6 +7,7 @@
 
 mod clients;
 mod local_networks;
+mod new_backends;
 mod reconciliation;
 mod repairs;
 
@@ -117,6 +118,7 @@ pub(super) struct Reconciler {
     pauses: ExponentialBackoff,
     /// The parts that failed, and when they are tried again.
     retry: Option<(Instant, Dirty)>,
+    deferred: Option<new_backends::Deferred>,
 }
 
 impl Reconciler {
@@ -145,6 +147,7 @@ impl Reconciler {
             audits: Vec::new(),
             pauses: RETRY.build(),
             retry: None,
+            deferred: None,
         }
     }
 
@@ -175,6 +178,10 @@ impl Reconciler {
                 self.handle(request, &mut running).await;
             }
             self.publish_key_reports();
+            // An audit would count them as repairs.
+            if is_audit_due || !self.audits.is_empty() {
+                self.release_new_backends();
+            }
             if running.is_none() {
                 let is_audit = std::mem::take(&mut is_audit_due) || self.can_audit();
                 if is_audit {
@@ -183,6 +190,7 @@ impl Reconciler {
                 running = self.start(is_audit);
             }
             let retry_at = self.retry.as_ref().map(|(at, _)| *at);
+            let release_at = self.deferred.as_ref().map(|deferred| deferred.until);
             tokio::select! {
                 () = stop.cancelled() => break,
                 request = requests.recv() => match request {
@@ -191,6 +199,9 @@ impl Reconciler {
                 },
                 (reconciliation, outcome) = finished(&mut running) => self.finish(reconciliation, &outcome),
                 () = sleep_until(retry_at.unwrap_or_else(Instant::now)), if retry_at.is_some() => self.retry(),
+                () = sleep_until(release_at.unwrap_or_else(Instant::now)), if release_at.is_some() => {
+                    self.release_new_backends();
+                }
                 () = losses.associations.notified() => self.check_encryption(),
                 () = losses.devices.notified(), if self.desired.is_any_adopted() => {
                     is_audit_due = true;
@@ -315,7 +326,14 @@ impl Reconciler {
 
     fn update_network(&mut self, update: NetworkUpdate) -> Result<(), directory::Error> {
         let needs_confirmation = update.confirm;
-        let was_used = self.desired.is_used(&update.network_id.as_str().into());
+        let network = update.network_id.as_str().into();
+        let was_used = self.desired.is_used(&network);
+        let before = self
+            .desired
+            .directory
+            .endpoints(&network)
+            .filter(|_| new_backends::only_sets_endpoints(&update))
+            .cloned();
         let network = self.desired.directory.apply(update)?;
         if was_used {
             self.leave_if_unused(&network);
@@ -328,7 +346,9 @@ impl Reconciler {
             if used.encrypted {
                 self.join(&network);
             }
-            self.dirty.networks.insert(network);
+            if !before.is_some_and(|before| self.defer_new_backends(&network, &before)) {
+                self.dirty.networks.insert(network);
+            }
         }
         Ok(())
     }

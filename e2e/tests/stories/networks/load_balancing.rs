@@ -90,6 +90,17 @@ fn a_virtual_address_leads_to_all_current_tasks() {
     assert_refused(&from.get(address));
 }
 
+#[test]
+fn a_node_with_many_tasks_applies_new_backends_without_a_repair() {
+    let lab = Lab::swarm("many backends", 1, 0);
+    let h1 = lab.host(1);
+    h1.create_network("net", "10.0.9.0/24");
+    let web = h1.create_web(&lab, "web", "net", 10);
+    assert_eq!(h1.sh("swarmctl network audit").ok(), "this node's network is as it should be");
+    h1.sh("swarmctl service scale --detach web=11").ok();
+    wait_answering(lab.enter(&web[0]), vip(h1, "web"), &h1.wait_running("web", 11));
+}
+
 /// Checks that a client was refused at once, instead of waiting for an answer.
 fn assert_refused(answer: &Output) {
     assert!(answer.stderr.contains("Connection refused"), "{answer}");

@@ -81,6 +81,7 @@ impl Reconciler {
         self.desired.reset_overlays(node, underlay);
         self.in_kernel.clear();
         self.applied.clear();
+        self.deferred = None;
         self.zones.clear();
         self.confirmations.clear();
         self.mended.store(0, Ordering::Relaxed);
