@@ -1,6 +1,10 @@
 //! Measures the CPU time that starting a task costs a worker's swarmd, its logger, and the whole machine.
 
+#[path = "task_start/bare_client.rs"]
+mod bare_client;
+
 use std::fs;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use e2e::bench::{RUNS, cpu_seconds, median};
@@ -29,10 +33,27 @@ fn main() {
     println!(
         "\nonly the sandbox, with ip and nft: {plain:.1} ms, and {balanced:.1} ms with a virtual address"
     );
+    lab.host(2).kill();
+    let bare =
+        (0..RUNS).map(|run| bare_client::measure(lab.host(2), run).expect("containerd starts the copies"));
+    println!("only the container's files and the calls to containerd: {:.1} ms", median(bare.collect()));
+    println!(
+        "only a process that reads its output: {:.1} ms",
+        median((0..RUNS).map(|_| idle_reader()).collect())
+    );
+}
+
+/// Returns the milliseconds of CPU time that `cat` needs to start.
+fn idle_reader() -> f64 {
+    let mut cat = Command::new("cat").stdin(Stdio::piped()).spawn().expect("cat is installed");
+    std::thread::sleep(SETTLE_TIME);
+    let used = thread_seconds(cat.id().cast_signed());
+    cat.wait().expect("cat ends with its input");
+    1000.0 * used
 }
 
 /// Returns the milliseconds of CPU time for each namespace with two bridge ports and the rules for DNS. The rule for a
-/// virtual address is written only once to each, when all of them exist.
+/// virtual address is written only once to each, when all of them exist. Starting the commands does not count.
 fn sandboxes_by_hand(lab: &Lab, has_vip: bool) -> f64 {
     let (name, rules) = (format!("{}-hand", lab.name()), lab.folder().join("rules").display().to_string());
     let (host, task) = (lab.host(1), Swarmd(lab).endpoints("first")[0].0.netns());
@@ -51,16 +72,17 @@ fn sandboxes_by_hand(lab: &Lab, has_vip: bool) -> f64 {
              nsenter --net=/run/netns/{name}$n nft -f {rules}
          done"
     );
-    let before = cpu_seconds();
-    host.sh(&script).ok();
+    let cost = |script: &str| {
+        let before = cpu_seconds();
+        host.sh(script).ok();
+        cpu_seconds() - before
+    };
+    let for_each = |command: &str| cost(&format!("for n in $(seq {TASKS}); do {command}; done"));
+    let nft = format!("nsenter --net=/run/netns/{name}$n nft");
+    let mut used = cost(&script) - for_each(&format!("echo | ip -netns {name}$n -batch -; {nft} --version"));
     if has_vip {
-        let rules = balancing_rules();
-        host.sh(&format!(
-            "for n in $(seq {TASKS}); do nsenter --net=/run/netns/{name}$n nft '{rules}'; done"
-        ))
-        .ok();
+        used += for_each(&format!("{nft} '{}'", balancing_rules())) - for_each(&format!("{nft} --version"));
     }
-    let used = cpu_seconds() - before;
     let remove = format!("ip link delete hand$n-0; ip link delete hand$n-1; ip netns delete {name}$n");
     host.sh(&format!("for n in $(seq {TASKS}); do {remove}; done; ip link delete hand")).ok();
     std::thread::sleep(SETTLE_TIME);
