@@ -9,6 +9,7 @@ mod handle;
 mod model;
 pub mod standalone;
 mod task_events;
+mod task_metrics;
 mod tasks;
 
 pub use error::Error;

@@ -115,6 +115,10 @@ impl NetworkEndpoints {
         endpoints.map(|((_, task), endpoint)| (task, endpoint))
     }
 
+    pub fn virtual_ips(&self) -> impl Iterator<Item = (&ServiceId, &Arc<VirtualIp>)> {
+        self.virtual_ips.iter()
+    }
+
     pub fn virtual_ip(&self, service: &ServiceId) -> Option<&Arc<VirtualIp>> {
         self.virtual_ips.get(service)
     }
@@ -248,10 +252,6 @@ fn names_of_virtual_ip(virtual_ip: &VirtualIp) -> impl Iterator<Item = String> +
 impl NetworkEndpoints {
     pub fn iter(&self) -> impl Iterator<Item = (&TaskId, &Arc<Endpoint>)> {
         self.by_task.iter()
-    }
-
-    pub fn virtual_ips(&self) -> impl Iterator<Item = (&ServiceId, &Arc<VirtualIp>)> {
-        self.virtual_ips.iter()
     }
 }
 

@@ -313,6 +313,11 @@ impl Networks {
             .flatten()
     }
 
+    pub async fn collect_metrics(&self, scrape: &metrics::Scrape) {
+        // An error means that the engine has stopped.
+        let _ = self.request(|done| Request::CollectMetrics(scrape.clone(), done)).await;
+    }
+
     pub fn kernel(&self) -> &Arc<dyn Kernel> {
         &self.kernel
     }

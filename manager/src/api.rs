@@ -32,6 +32,7 @@ use proto::wire::{self, control_server};
 use raft_store::Store;
 use tonic::{Request, Response, Status};
 
+pub(crate) use self::services::service_status;
 use crate::managers::Managers;
 use clients::{Client, Executables};
 use request_id::RequestId;

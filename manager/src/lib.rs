@@ -55,6 +55,7 @@ mod published_ports;
 pub mod reconcile;
 pub mod stacks;
 mod store_wait;
+mod swarm_metrics;
 mod throttle;
 pub mod validate;
 pub mod volume_affinity;
@@ -88,6 +89,7 @@ pub use error::Error;
 #[cfg(feature = "fake")]
 pub use liveness::ping::NoPing;
 pub use liveness::ping::{Icmp, Ping};
+pub use swarm_metrics::collect_metrics;
 
 use api::Control;
 use ca::Ca;
@@ -268,8 +270,9 @@ impl Drop for Manager {
 /// The loops that run on the leader only.
 fn control_loops(store: &Store) -> Vec<ControlLoop> {
     let store = store.clone();
-    let roles =
-        ControlLoop::new("role manager", move |context| loops::rolemanager::run(context, store.membership()));
+    let roles = ControlLoop::new(loops::rolemanager::NAME, move |context| {
+        loops::rolemanager::run(context, store.membership())
+    });
     let rollouts = ControlLoop::new("rollouts", |context| reconcile::run(context, stacks::Rollouts));
     let holders = ControlLoop::new("image holders", |context| reconcile::run(context, images::Holders));
     loops::leader::control_loops().into_iter().chain([roles, rollouts, holders]).collect()

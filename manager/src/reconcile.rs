@@ -10,6 +10,7 @@
 //! Nothing is kept but the queue and these times: the next full pass makes up for a lost event, and a new leader
 //! starts with a full pass.
 
+pub(crate) mod loop_metrics;
 mod pacing;
 mod wake_ups;
 
@@ -224,7 +225,9 @@ impl<R: Reconciler> Driver<R> {
         let now = self.context.clock.now();
         let plan = self.plan(&items, now);
         self.wake_ups.replace(&items, plan.wake_ups);
-        if self.commit(&plan.actions, now).await? {
+        let is_complete = self.commit(&plan.actions, now).await?;
+        loop_metrics::record_outcome(R::NAME, is_complete);
+        if is_complete {
             if self.refused.is_empty() {
                 self.retry.delays = RETRY_DELAYS.build();
             }
@@ -241,6 +244,7 @@ impl<R: Reconciler> Driver<R> {
         let (view, start) = (self.context.store.view(), Instant::now());
         let plan = without_blocking_others(&view, || self.reconciler.plan(&view, items, now));
         let took = start.elapsed();
+        loop_metrics::record_plan(R::NAME, took, plan.actions.len());
         match items {
             WorkItems::All => self.next_full_pass = start + FULL_PASS_PERIOD.max(took * FULL_PASS_FACTOR),
             WorkItems::Only(items) => self.pacing.record(items, now, took, plan.actions.len()),

@@ -67,8 +67,9 @@ pub use network::{
 };
 pub use node::{
     Availability, Certificate, ContainerAttachment, ENCRYPTION_LABEL, EngineDescription, IPV6_LABEL,
-    IssuanceState, MACHINE_LABEL, MTU_LABEL, ManagerStatus, Membership, Node, NodeDescription, NodeSpec,
-    NodeState, NodeStatus, Platform, ROUTES_LABEL, Reachability, Role, SHUTDOWN_LABEL, TlsInfo, VTEP_LABEL,
+    IssuanceState, MACHINE_LABEL, METRICS_LABEL, MTU_LABEL, ManagerStatus, Membership, Node, NodeDescription,
+    NodeSpec, NodeState, NodeStatus, Platform, ROUTES_LABEL, Reachability, Role, SHUTDOWN_LABEL, TlsInfo,
+    VTEP_LABEL,
 };
 pub use port::{
     DYNAMIC_HOST_PORTS, DYNAMIC_MESH_PORTS, INGRESS_LABEL, MAX_MESH_NODES, MAX_PORTS, MESH_NODE_ADDRESSES,

@@ -162,6 +162,10 @@ pub struct Options {
     #[arg(long, value_name = "ADDR:PORT")]
     port_status_addr: Option<SocketAddr>,
 
+    /// Address and port for Prometheus metrics and health checks, without a login, such as 0.0.0.0:9323 [default: none]
+    #[arg(long, value_name = "ADDR:PORT")]
+    metrics_addr: Option<SocketAddr>,
+
     /// Lowest level of log messages [default: info]
     #[arg(long, value_name = "LEVEL", ignore_case = true)]
     log_level: Option<LogLevel>,
@@ -243,6 +247,7 @@ pub struct Settings {
     /// None: the devices' MTU.
     pub mtu: Option<u32>,
     pub port_status_addr: Option<SocketAddr>,
+    pub metrics_addr: Option<SocketAddr>,
     pub log_level: LogLevel,
     pub log_format: LogFormat,
 }
@@ -312,6 +317,7 @@ impl Options {
                 .unwrap_or_default(),
             mtu: self.mtu.or(file.mtu).map(checked_mtu).transpose()?,
             port_status_addr: self.port_status_addr.or(file.port_status_addr),
+            metrics_addr: self.metrics_addr.or(file.metrics_addr),
             log_level: self.log_level.or(file.log_level).unwrap_or_default(),
             log_format: self.log_format.or(file.log_format).unwrap_or_default(),
         })

@@ -1,6 +1,8 @@
 //! Runs the daemon until SIGTERM: the engine, the node's part in a swarm, and the socket for clients.
 
 use std::fs::{File, Permissions};
+use std::future::ready;
+use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
@@ -34,7 +36,7 @@ use crate::membership::{Actor, Membership};
 use crate::snapshot::Snapshots;
 use crate::swarm::Context;
 use crate::systemd::{self, ContainersUnit};
-use crate::{port_status, record, shutdown, sockets};
+use crate::{metrics_server, plain_http, port_status, record, shutdown, sockets};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
@@ -62,7 +64,8 @@ async fn run_until(terminated: CancellationToken, settings: Settings, purpose: P
     sockets::share(&settings.socket, settings.group.as_deref())?;
     let docker_api = DockerApi::listen(&settings).await?;
     let tunnel_api = TunnelApi::listen(&settings).await?;
-    let port_status = listen_for_port_status(&settings).await?;
+    let port_status = listen("port-status-addr", settings.port_status_addr).await?;
+    let metrics = listen("metrics-addr", settings.metrics_addr).await?;
     let starting = Box::pin(start_containerd(&settings, docker_api.as_ref()));
     let Some(containerd) = terminated.run_until_cancelled(starting).await else { return Ok(()) };
     let containerd = Arc::new(containerd?);
@@ -76,13 +79,7 @@ async fn run_until(terminated: CancellationToken, settings: Settings, purpose: P
     let engine =
         Engine::open(containerd.clone(), &networks, &settings.data_root, &settings.buildkit_host).await?;
     let (manager_availability, manager) = watch::channel(ManagerAvailability::Starting);
-    let context = Context {
-        settings: settings.clone(),
-        certificates: certificates(&settings),
-        engine: engine.clone(),
-        netdriver: netdriver.clone(),
-        manager_availability,
-    };
+    let context = context(&settings, &engine, &netdriver, manager_availability);
     let stop = CancellationToken::new();
     let snapshots = Snapshots::new(context.scratch_dir(), stop.clone());
     let (mut actor, membership) = Actor::new(Arc::new(context));
@@ -95,9 +92,12 @@ async fn run_until(terminated: CancellationToken, settings: Settings, purpose: P
     if let Some(threshold) = settings.image_gc_threshold {
         tasks.spawn(collect_images(&settings, threshold, images.clone(), stop.clone()));
     }
-    if let Some(listener) = port_status {
-        tasks.spawn(serve_port_status(listener, netdriver.clone(), membership.clone(), stop.clone()));
-    }
+    tasks.extend(
+        port_status.map(|it| serve_port_status(it, netdriver.clone(), membership.clone(), stop.clone())),
+    );
+    tasks.extend(
+        metrics.map(|it| metrics_server::serve(it, engine.clone(), membership.clone(), stop.clone())),
+    );
     let api = LocalApi::new(membership.clone(), images, netdriver.clone(), machine, snapshots.clone());
     let router = LocalRouter::new(api, manager);
     tasks.spawn(serve(socket, router.clone(), stop.clone()));
@@ -148,18 +148,25 @@ async fn until_terminated(settings: &Settings, terminated: &CancellationToken) -
     false
 }
 
-fn certificates(settings: &Settings) -> CertificateDir {
+fn context(
+    settings: &Settings,
+    engine: &Engine,
+    netdriver: &Arc<Netdriver>,
+    manager_availability: watch::Sender<ManagerAvailability>,
+) -> Context {
     let key_name = format!("swarmd:{}", crate::machine::id(&settings.exec_root));
-    CertificateDir::new(&settings.data_root).with_keyring(key_name)
+    Context {
+        settings: settings.clone(),
+        certificates: CertificateDir::new(&settings.data_root).with_keyring(key_name),
+        engine: engine.clone(),
+        netdriver: netdriver.clone(),
+        manager_availability,
+    }
 }
 
-async fn listen_for_port_status(settings: &Settings) -> Result<Option<TcpListener>> {
-    let Some(addr) = settings.port_status_addr else { return Ok(None) };
-    Ok(Some(
-        TcpListener::bind(addr)
-            .await
-            .with_context(|| format!("cannot listen on --port-status-addr {addr}"))?,
-    ))
+async fn listen(flag: &str, addr: Option<SocketAddr>) -> Result<Option<TcpListener>> {
+    let Some(addr) = addr else { return Ok(None) };
+    TcpListener::bind(addr).await.map(Some).with_context(|| format!("cannot listen on --{flag} {addr}"))
 }
 
 async fn serve_port_status(
@@ -170,7 +177,12 @@ async fn serve_port_status(
 ) {
     let serves =
         move |port| netdriver.ports.serves(published_ports::port(port)) && !membership.status().is_drained;
-    port_status::serve(listener, serves, stop).await;
+    plain_http::serve(
+        listener,
+        Arc::new(move |path| Box::pin(ready(port_status::page(path, &serves)))),
+        stop,
+    )
+    .await;
 }
 
 fn await_signal(terminated: CancellationToken) -> Result<impl Future<Output = ()>> {

@@ -30,6 +30,8 @@ mod machine;
 mod man;
 mod manager_availability;
 mod membership;
+mod metrics_server;
+mod plain_http;
 mod port_status;
 mod record;
 mod removed_nodes;

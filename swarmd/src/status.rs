@@ -30,6 +30,9 @@ pub struct Status {
     /// The node serves the operator's API.
     pub manager: bool,
     pub is_drained: bool,
+    pub has_session: bool,
+    pub certificate_expiry: Option<SystemTime>,
+    pub root_expiry: Option<SystemTime>,
     pub managers: Vec<String>,
     pub manager_count: u64,
     pub node_count: u64,

@@ -28,7 +28,7 @@ use identity::renewal::Trigger;
 use identity::{CertificateDir, Credentials, Dialer, issuance};
 use netdriver::Netdriver;
 use proto::local::info_response::State;
-use proto::model::{Availability, MACHINE_LABEL, NodeId, Role, TlsInfo};
+use proto::model::{Availability, MACHINE_LABEL, METRICS_LABEL, NodeId, Role, TlsInfo};
 use proto::{Clock, with_causes};
 use rand::rngs::StdRng;
 use tokio::sync::watch;
@@ -256,7 +256,8 @@ impl Swarm {
         let (networks, renewal_problem) = (self.worker.networks(), self.renewal_problem.clone());
         let listen = self.record.listen;
         let read = Box::new(move || {
-            let subject = credentials.current().identity().subject().clone();
+            let credentials = credentials.current();
+            let subject = credentials.identity().subject().clone();
             let session = session.borrow();
             let Published { advertise, store, problem, lost_addresses } = published.borrow().clone();
             let stats = stats();
@@ -272,6 +273,9 @@ impl Swarm {
                     .node
                     .as_ref()
                     .is_some_and(|node| node.spec.availability == Availability::Drain),
+                has_session: session.node.is_some() && session.error.is_none(),
+                certificate_expiry: Some(credentials.identity().certificate().validity().not_after),
+                root_expiry: credentials.root().expiry(),
                 state: State::Active,
                 error: problem.or_else(|| session.error.clone()).unwrap_or_default(),
                 node_id: Some(subject.node),
@@ -395,6 +399,7 @@ fn worker_config(
 fn engine_labels(settings: &Settings) -> BTreeMap<String, String> {
     let mut labels = settings.labels.clone();
     labels.insert(MACHINE_LABEL.into(), machine::id(&settings.exec_root));
+    labels.extend(settings.metrics_addr.map(|addr| (METRICS_LABEL.into(), addr.to_string())));
     labels
 }
 

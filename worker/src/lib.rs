@@ -26,6 +26,7 @@ mod draining;
 pub mod local_address;
 mod log_publisher;
 mod manager_call;
+mod slot_failures;
 mod task;
 pub mod task_network;
 mod task_statuses;
@@ -49,6 +50,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub use agent::{LocalManager, SessionView};
+pub use slot_failures::collect_metrics;
 pub use tunnel_address::TunnelAddress;
 
 use agent::{Agent, SessionContext};

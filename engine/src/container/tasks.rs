@@ -4,11 +4,13 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use ipnet::IpNet;
+use metrics::Scrape;
 use netdriver::{HostPort, SandboxKey};
 use proto::model::Network;
 
 use super::model::GRACE;
-use super::{Container, Error, Spec, State, Status, StopOptions};
+use super::{Container, Error, Spec, State, Status, StopOptions, task_metrics};
+use crate::blocking::blocking;
 use crate::network::Networks;
 use crate::network::local::{Attached, ContainerState, EndpointConfig, EndpointState, Lease, Sandbox};
 use crate::network_config::{Attachment, PortForward};
@@ -30,6 +32,17 @@ impl SwarmTasks {
 
     pub async fn list(&self) -> Result<Vec<Container>, Error> {
         Ok(tasks_among(self.runtime.inventory.list_details().await?))
+    }
+
+    pub async fn collect_metrics(&self, scrape: &Scrape) -> Result<(), Error> {
+        let running = self.list().await?.into_iter().filter(|task| task.state.status == Status::Running);
+        let (runtime, scrape) = (self.runtime.clone(), scrape.clone());
+        let with_usage = move |task: Container| {
+            let usage = runtime.control.usage_of(&task.id, task.state.pid);
+            (task, usage)
+        };
+        blocking(move || task_metrics::collect(&scrape, running.map(with_usage).collect())).await;
+        Ok(())
     }
 
     /// Finds a task's container by its name or the beginning of its id.

@@ -5,10 +5,11 @@
 
 use std::io;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use hickory_proto::op::ResponseCode;
+use metrics::Counter;
 use netdriver::{ResolverSockets, SandboxKey};
 use proto::model::TaskId;
 use tokio::io::AsyncReadExt;
@@ -49,6 +50,10 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause after a socket error, such as too many open files.
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
+
+static QUERIES: LazyLock<Counter<1>> = LazyLock::new(|| {
+    Counter::global("swarm_dns_queries_total", "Queries of this node's containers.", ["result"])
+});
 
 /// The state that the name servers of all tasks of a node share.
 pub struct Shared {
@@ -192,12 +197,14 @@ async fn read_framed(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
 impl TaskServer {
     fn next_step(&self, query: &[u8], transport: Transport) -> NextStep {
         match self.decide(query, transport) {
-            Some(Decision::Reply(reply)) => NextStep::Reply(reply),
+            Some(Decision::Reply(reply)) => counted("answered", NextStep::Reply(reply)),
             Some(Decision::Ignore) => NextStep::Ignore,
-            Some(Decision::Forward(code)) if self.upstream == Upstream::None => reply_with_error(query, code),
+            Some(Decision::Forward(code)) if self.upstream == Upstream::None => {
+                counted("answered", reply_with_error(query, code))
+            }
             Some(Decision::Forward(_)) | None => match self.acquire_permits() {
                 Some(permits) => NextStep::Wait(permits),
-                None => reply_with_error(query, ResponseCode::ServFail),
+                None => counted("failed", reply_with_error(query, ResponseCode::ServFail)),
             },
         }
     }
@@ -227,10 +234,10 @@ impl TaskServer {
         // After a timeout, `decide` still returns none.
         let _ = timeout(DIRECTORY_TIMEOUT, self.shared.zones.until_known(networks)).await;
         match self.decide(query, transport) {
-            Some(Decision::Reply(reply)) => Some(reply),
+            Some(Decision::Reply(reply)) => counted("answered", Some(reply)),
             Some(Decision::Ignore) => None,
             Some(Decision::Forward(code)) => self.forward(query, transport, code).await,
-            None => reply::failure(query, ResponseCode::ServFail),
+            None => counted("failed", reply::failure(query, ResponseCode::ServFail)),
         }
     }
 
@@ -238,7 +245,7 @@ impl TaskServer {
     async fn forward(&self, query: &[u8], transport: Transport, code: ResponseCode) -> Option<Vec<u8>> {
         let node_servers;
         let servers = match &self.upstream {
-            Upstream::None => return reply::failure(query, code),
+            Upstream::None => return counted("answered", reply::failure(query, code)),
             Upstream::Node => {
                 node_servers = self.shared.node_servers.get();
                 let silent = &self.shared.silent_node_servers;
@@ -255,8 +262,16 @@ impl TaskServer {
         } else {
             servers.ask(query, transport, Instant::now() + TIMEOUT).await
         };
-        reply.or_else(|| reply::failure(query, ResponseCode::ServFail))
+        match reply {
+            Some(reply) => counted("forwarded", Some(reply)),
+            None => counted("failed", reply::failure(query, ResponseCode::ServFail)),
+        }
     }
+}
+
+fn counted<T>(result: &str, reply: T) -> T {
+    QUERIES.add([result], 1.0);
+    reply
 }
 
 fn reply_with_error(query: &[u8], code: ResponseCode) -> NextStep {

@@ -7,6 +7,7 @@
 
 mod clients;
 mod local_networks;
+mod network_metrics;
 mod new_backends;
 mod reconciliation;
 mod repairs;
@@ -71,6 +72,7 @@ pub(super) enum Request {
     /// The state of a task, and of the network if the task is on it; none if there is no such task.
     SandboxState(SandboxKey, Option<NetworkId>, oneshot::Sender<Option<SandboxState>>),
     Audit(AuditReply),
+    CollectMetrics(metrics::Scrape, oneshot::Sender<()>),
     /// Removes all that the owner has.
     Clear(Owner, Reply),
 }
@@ -240,6 +242,10 @@ impl Reconciler {
             }
             Request::SandboxState(sandbox, network, reply) => {
                 let _ = reply.send(self.sandbox_state(&sandbox, network.as_ref()));
+            }
+            Request::CollectMetrics(scrape, done) => {
+                self.collect_metrics(&scrape);
+                let _ = done.send(());
             }
             Request::Audit(reply) => self.audits.push(reply),
             Request::Clear(owner, reply) => {

@@ -52,6 +52,14 @@ pub struct MemoryUsage {
     pub details: BTreeMap<String, u64>,
 }
 
+impl MemoryUsage {
+    /// Leaves out the page cache that the kernel would reclaim first.
+    pub fn working_set_bytes(&self) -> u64 {
+        let inactive = self.details.get("total_inactive_file").or_else(|| self.details.get("inactive_file"));
+        self.bytes.saturating_sub(inactive.copied().unwrap_or_default())
+    }
+}
+
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct DiskUsage {
     pub major: u32,

@@ -93,12 +93,14 @@ impl RootCertificate {
 
     /// Returns whether this is a single certificate that is still valid at `time`.
     pub fn is_valid_until(&self, time: SystemTime) -> bool {
-        let Some(first) = self.single() else { return false };
-        let since_epoch = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
-        let parsed = x509_parser::parse_x509_certificate(&first);
-        parsed.is_ok_and(|(_, parsed)| {
-            u64::try_from(parsed.validity().not_after.timestamp()).is_ok_and(|until| until > since_epoch)
-        })
+        self.expiry().is_some_and(|end| end > time)
+    }
+
+    /// The end of the certificate's validity. None for a bundle.
+    pub fn expiry(&self) -> Option<SystemTime> {
+        let certificate = self.single()?;
+        let (_, parsed) = x509_parser::parse_x509_certificate(&certificate).ok()?;
+        Some(parsed.validity().not_after.to_datetime().into())
     }
 
     /// Returns the DER of the certificate if there is only one.

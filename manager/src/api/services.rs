@@ -145,7 +145,7 @@ fn surplus_ids(tables: &Tables, ids: &[String]) -> usize {
     ids.len() - known.len()
 }
 
-fn service_status(tables: &Tables, service_id: String) -> ServiceStatus {
+pub(crate) fn service_status(tables: &Tables, service_id: String) -> ServiceStatus {
     let id = ServiceId::from(service_id.as_str());
     let service = tables.service(&id);
     let desired_tasks = service.map_or(0, |service| orchestrator::desired_tasks(tables, service));

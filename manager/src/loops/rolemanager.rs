@@ -16,7 +16,9 @@ use std::time::Duration;
 use proto::model::{ManagerStatus, Node, NodeId, Reachability, Role};
 use raft_store::{Change, Member, Membership, Object, RaftId, Tables, UpdateError};
 
-use crate::reconcile::LeaderContext;
+use crate::reconcile::{LeaderContext, loop_metrics};
+
+pub const NAME: &str = "role manager";
 
 /// The time between two looks at the members of the group, whose changes are no commits, and before a refused step is
 /// tried again.
@@ -126,11 +128,14 @@ pub async fn run(context: LeaderContext, group: impl RaftGroup) {
 async fn reconcile(context: &LeaderContext, group: &impl RaftGroup) {
     let mut watch = context.store.watch_except_new_data();
     loop {
+        let start = std::time::Instant::now();
         let actions = plan(&context.store.view(), &group.members());
+        loop_metrics::record_plan(NAME, start.elapsed(), actions.len());
         let mut all_done = true;
         for action in &actions {
             all_done &= apply(context, group, action).await;
         }
+        loop_metrics::record_outcome(NAME, all_done);
         // These steps may have made another one possible.
         if !actions.is_empty() && all_done {
             continue;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use ipnet::IpNet;
@@ -18,6 +18,9 @@ pub const VTEP_LABEL: &str = "swarm.data-path-addr";
 
 /// Engine label with the MTU of the device below the node's VXLAN tunnels.
 pub const MTU_LABEL: &str = "swarm.mtu";
+
+/// The engine label with the node's `--metrics-addr`.
+pub const METRICS_LABEL: &str = "swarm.metrics-addr";
 
 /// Engine label with the destinations of the node's own routes, separated by commas. The allocator chooses no subnet
 /// that overlaps with them.
@@ -87,6 +90,16 @@ impl Node {
     /// The MTU below the node's tunnels, if it has reported one.
     pub fn mtu(&self) -> Option<u32> {
         self.engine_label(MTU_LABEL)?.parse().ok()
+    }
+
+    /// The address at which other machines can read the node's metrics.
+    pub fn metrics_addr(&self) -> Option<SocketAddr> {
+        let mut addr: SocketAddr = self.engine_label(METRICS_LABEL)?.parse().ok()?;
+        if addr.ip().is_unspecified() {
+            let host = self.manager.as_ref().map_or(self.status.addr.as_str(), |manager| manager.host());
+            addr.set_ip(host.parse().ok()?);
+        }
+        Some(addr).filter(|addr| !addr.ip().is_loopback())
     }
 
     /// The destinations of the node's own routes that it has reported.

@@ -31,6 +31,7 @@ use super::step::{Cause, Container, ContainerHealth, Ending, Failure, Progress, 
 use crate::database::{Change, Database};
 use crate::description::NodeInfo;
 use crate::draining::DrainingTasks;
+use crate::slot_failures::SlotFailures;
 use crate::task_statuses::TaskStatuses;
 
 const RETRY: ExponentialBuilder = backoff::between(Duration::from_millis(250), Duration::from_millis(7500));
@@ -65,6 +66,7 @@ pub struct Runner {
     checker: Option<HealthChecker>,
     /// The time at which the task reached its present state.
     since: SystemTime,
+    failures: Arc<SlotFailures>,
 }
 
 impl Runner {
@@ -77,6 +79,7 @@ impl Runner {
         let mut data = TaskData::default();
         context.data.collect(&assigned.task.spec.container, &mut data);
         Self {
+            failures: SlotFailures::of(&assigned.task),
             context,
             assigned,
             goal,
@@ -353,6 +356,7 @@ impl Runner {
     async fn end(&mut self, ending: Ending) {
         let status = self.final_status(ending);
         let state = status.state;
+        self.failures.record_end(state);
         self.context.statuses.report(self.id(), status.clone());
         // The status is saved before the container is removed, which otherwise shows how the task ended.
         self.save(status).await;

@@ -3,8 +3,10 @@
 //! A caller may stop waiting without an effect on the others. When no caller waits any more, the pull is cancelled.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
+use std::time::Instant;
 
+use metrics::Histogram;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -13,6 +15,11 @@ use tokio_util::task::TaskTracker;
 use super::Requester;
 use crate::Error;
 use crate::image::{PullProgress, RegistryAuth, ResolvedImage};
+
+static DURATIONS: LazyLock<Histogram<1>> = LazyLock::new(|| {
+    let help = "Time taken to pull an image, or to find that the node has it.";
+    Histogram::global("swarm_image_pull_duration_seconds", help, ["result"], &[0.1, 1.0, 10.0, 60.0, 600.0])
+});
 
 /// Callers share a pull if they want the same image with the same credentials, for the same requester.
 pub(super) type Key = (String, Option<RegistryAuth>, Requester);
@@ -100,7 +107,9 @@ impl SharedPulls {
         let work = start(PullHandle { pull: pull.clone(), stop: self.stop.clone() });
         let running_pull = RunningPull { running: self.running.clone(), key, pull };
         self.tasks.spawn(async move {
+            let started = Instant::now();
             let result = work.await;
+            DURATIONS.observe([if result.is_ok() { "succeeded" } else { "failed" }], started.elapsed());
             running_pull.finish(result);
         });
         receivers

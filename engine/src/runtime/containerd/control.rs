@@ -119,11 +119,16 @@ impl Control {
     /// `None` if the container does not run.
     pub async fn usage(&self, id: &str) -> Result<Option<Usage>, Error> {
         match self.inventory.running_pid(id).await {
-            Ok(pid) => Ok(Some(usage::read(&self.cgroups, id, pid))),
+            Ok(pid) => Ok(Some(self.usage_of(id, pid))),
             Err(Error::NotRunning { .. }) if self.inventory.container(id).await?.is_some() => Ok(None),
             Err(Error::NotRunning { id }) => Err(Error::NoSuchContainer { id }),
             Err(error) => Err(error),
         }
+    }
+
+    /// For callers that already know the container's process.
+    pub fn usage_of(&self, id: &str, pid: u32) -> Usage {
+        usage::read(&self.cgroups, id, pid)
     }
 
     /// Freezes all processes of the container.

@@ -1,0 +1,46 @@
+//! Reports the load balancing and the encryption that this node's kernel has been given.
+
+use metrics::Scrape;
+
+use super::Reconciler;
+
+impl Reconciler {
+    pub(super) fn collect_metrics(&self, scrape: &Scrape) {
+        let backends = scrape.gauge(
+            "swarm_load_balancer_backends",
+            "Tasks to which this node sends a service's new connections.",
+            ["network", "service"],
+        );
+        let epochs = scrape.gauge(
+            "swarm_encryption_key_epoch",
+            "The version of an encrypted network's keys on this node.",
+            ["network"],
+        );
+        let keys = self.key_reports.borrow();
+        for (id, network) in self.desired.networks() {
+            if let Some(report) = keys.get(id) {
+                epochs.add([&network.name], report.epoch as f64);
+            }
+            let Some(endpoints) = self.in_kernel.get(id) else { continue };
+            for (service, virtual_ip) in endpoints.virtual_ips() {
+                let ready = endpoints.of_service(service).filter(|(_, endpoint)| endpoint.ready);
+                backends.add([&network.name, &virtual_ip.service_name], ready.count() as f64);
+            }
+        }
+        collect_ipsec_errors(scrape);
+    }
+}
+
+/// A kernel without `CONFIG_XFRM_STATISTICS` has no counters.
+fn collect_ipsec_errors(scrape: &Scrape) {
+    let errors = scrape.counter(
+        "swarm_encryption_errors_total",
+        "Packets that the kernel's IPsec has dropped.",
+        ["direction"],
+    );
+    let counters = std::fs::read_to_string("/proc/net/xfrm_stat").unwrap_or_default();
+    for (name, count) in counters.lines().filter_map(|line| line.split_once(char::is_whitespace)) {
+        let direction = if name.starts_with("XfrmIn") { "receive" } else { "transmit" };
+        errors.add([direction], count.trim().parse().unwrap_or_default());
+    }
+}

@@ -1,0 +1,115 @@
+//! Reports the swarm and Raft as this manager's replica knows them.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+
+use metrics::Scrape;
+use proto::model::{Reachability, Task, TaskState};
+use raft_store::{Store, Tables};
+
+use crate::api::service_status;
+
+/// Reads every task, so it must not run on a thread of the async runtime.
+pub fn collect_metrics(scrape: &Scrape, store: &Store) {
+    let view = store.view();
+    services(scrape, &view);
+    tasks(scrape, &view);
+    nodes(scrape, &view);
+    networks(scrape, &view);
+    raft(scrape, store);
+}
+
+fn services(scrape: &Scrape, view: &Tables) {
+    let labels = ["service", "stack"];
+    let desired =
+        scrape.gauge("swarm_service_desired_replicas", "Tasks that should run. Jobs are left out.", labels);
+    let running =
+        scrape.gauge("swarm_service_running_replicas", "Tasks that run. Jobs are left out.", labels);
+    for service in view.services().filter(|service| !service.spec.mode.is_job()) {
+        let labels = [service.name(), service.spec.annotations.stack().unwrap_or_default()];
+        let status = service_status(view, service.id.to_string());
+        desired.add(labels, status.desired_tasks as f64);
+        running.add(labels, status.running_tasks as f64);
+    }
+}
+
+fn tasks(scrape: &Scrape, view: &Tables) {
+    let mut counts = BTreeMap::<_, u32>::new();
+    for task in view.tasks() {
+        *counts.entry((task.status.state, reason(task))).or_default() += 1;
+    }
+    let tasks =
+        scrape.gauge("swarm_tasks", "Tasks, including the ended ones that are kept.", ["state", "reason"]);
+    for ((state, reason), count) in counts {
+        tasks.add([state.name(), reason.unwrap_or_default()], count.into());
+    }
+}
+
+/// Says why a task waits or has failed. The error's own text would make a series for each task.
+fn reason(Task { status, .. }: &Task) -> Option<&'static str> {
+    Some(match status.state {
+        _ if status.err.is_empty() => return None,
+        _ if status.is_given_up() => "restarts_used_up",
+        _ if status.is_node_fault() => "node_fault",
+        _ if status.is_registry_fault() => "registry_unavailable",
+        _ if status.is_missing_path() => "missing_path",
+        TaskState::New => "no_address",
+        TaskState::Pending => "no_suitable_node",
+        TaskState::Failed if status.container.as_ref().is_some_and(|it| it.exit_code != 0) => "exit_code",
+        _ => "other",
+    })
+}
+
+fn nodes(scrape: &Scrape, view: &Tables) {
+    let nodes = scrape.gauge("swarm_nodes", "Nodes of the swarm.", ["role", "state", "availability"]);
+    let name = |variant: &dyn Debug| format!("{variant:?}").to_lowercase();
+    for node in view.nodes() {
+        nodes.add([&name(&node.role), &name(&node.status.state), &name(&view.availability(node))], 1.0);
+    }
+}
+
+fn networks(scrape: &Scrape, view: &Tables) {
+    let labels = ["network", "subnet"];
+    let free = scrape.gauge("swarm_network_free_addresses", "Addresses left for tasks and services.", labels);
+    let used = scrape.gauge(
+        "swarm_network_used_addresses",
+        "Addresses in use, including the network's own.",
+        labels,
+    );
+    for network in view.networks() {
+        for subnet in network.state.iter().flat_map(|state| &state.subnets) {
+            let usage = subnet.usage(view.addresses_in_use(&network.id).map(|(address, _)| *address));
+            let labels = [network.name(), &subnet.net.to_string()];
+            free.add(labels, usage.available as f64);
+            used.add(labels, usage.in_use as f64);
+        }
+    }
+}
+
+fn raft(scrape: &Scrape, store: &Store) {
+    let (view, leadership) = (store.view(), *store.leadership().borrow());
+    let gauge = |name, help, value| scrape.gauge(name, help, []).add([], value);
+    gauge(
+        "swarm_raft_has_leader",
+        "1 if this manager is in contact with a leader.",
+        leadership.leader.is_some().into(),
+    );
+    gauge("swarm_raft_is_leader", "1 on the leader.", leadership.leading.is_some().into());
+    gauge(
+        "swarm_raft_applied_index",
+        "The last log entry that this manager has applied.",
+        view.index() as f64,
+    );
+    let Some(term) = leadership.leading else { return };
+    gauge("swarm_raft_term", "The leader's term, which grows with each election.", term.0 as f64);
+    // Two managers may have the same hostname.
+    let labels = ["member", "member_id"];
+    let reachable =
+        scrape.gauge("swarm_raft_member_reachable", "1 if the leader reaches the manager.", labels);
+    let lag = scrape.gauge("swarm_raft_member_lag_entries", "Log entries that the manager lacks.", labels);
+    for member in store.membership().members() {
+        let labels = [view.node(&member.node_id).map_or("", |node| node.hostname()), member.node_id.as_str()];
+        reachable.add(labels, (member.reachability == Reachability::Reachable).into());
+        member.lag.into_iter().for_each(|entries| lag.add(labels, entries as f64));
+    }
+}
