@@ -52,7 +52,7 @@ impl Lab {
     }
 
     /// Forms a swarm of the hosts, on which `swarmd` has been launched.
-    fn form(&self, managers: u8, init: &str) {
+    pub fn form(&self, managers: u8, init: &str) {
         self.hosts().iter().for_each(Host::wait_ready);
 
         let first = self.host(1);

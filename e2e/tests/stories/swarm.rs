@@ -6,6 +6,7 @@ mod idempotency;
 mod idle;
 mod managers;
 mod membership;
+mod monitoring;
 mod quorum;
 mod reads;
 mod restart;

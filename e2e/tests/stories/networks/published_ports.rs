@@ -59,7 +59,7 @@ fn update(lab: &Lab, name: &str, flags: &str) -> e2e::Output {
 }
 
 /// Requests a page over HTTP, and returns the whole response.
-fn get_within(bound: Duration, to: SocketAddr, path: &str) -> io::Result<String> {
+pub(crate) fn get_within(bound: Duration, to: SocketAddr, path: &str) -> io::Result<String> {
     let mut stream = TcpStream::connect_timeout(&to, bound)?;
     stream.set_read_timeout(Some(ANSWER))?;
     write!(stream, "GET {path} HTTP/1.0\r\nConnection: close\r\n\r\n")?;
