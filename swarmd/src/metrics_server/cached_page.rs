@@ -1,4 +1,4 @@
-//! Builds a page on demand and shares it for a while, so that its cost does not depend on the number of clients.
+//! Builds a page on demand and shares it for a while, which bounds its cost for any number of clients.
 
 use std::time::Duration;
 
