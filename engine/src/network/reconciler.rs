@@ -180,7 +180,7 @@ impl Reconciler {
                 self.handle(request, &mut running).await;
             }
             self.publish_key_reports();
-            // An audit would count them as repairs.
+            // An audit would count deferred backends as repairs.
             if is_audit_due || !self.audits.is_empty() {
                 self.release_new_backends();
             }

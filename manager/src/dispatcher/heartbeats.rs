@@ -63,7 +63,7 @@ impl Responder {
     }
 
     async fn record(&self, node: &NodeId, session: &str) -> Result<HeartbeatResponse, Status> {
-        // A session outlives its node's removal if the node does not read the session's stream.
+        // The access guard checks a stream only when it opens.
         if self.store.view().node(node).is_none() {
             return Err(Status::permission_denied("the node was removed from the swarm"));
         }

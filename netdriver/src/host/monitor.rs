@@ -212,7 +212,7 @@ pub(super) fn device_index(message: &Reply) -> Option<u32> {
 
 /// The index of the device that the message is about, if packets leave the host by it.
 fn way_out(message: &Reply) -> Option<u32> {
-    link::parse_way_out(message).filter(|device| device.link.up).map(|device| device.index)
+    link::parse_egress_device(message).filter(|device| device.link.up).map(|device| device.index)
 }
 
 struct Subscription {

@@ -55,7 +55,7 @@ impl Watch {
     /// Takes note of the message, and returns whether it is about a route or a changed MTU.
     fn is_relevant(&mut self, message: &Reply) -> bool {
         match message.kind {
-            NEW_LINK => link::parse_way_out(message).is_some_and(|device| {
+            NEW_LINK => link::parse_egress_device(message).is_some_and(|device| {
                 self.mtus
                     .insert(device.index, device.link.mtu)
                     .is_some_and(|before| before != device.link.mtu)

@@ -232,7 +232,7 @@ pub fn disable_ipv6_autoconf(index: u32) -> RouteNetlinkMessage {
 
 /// Decodes a notification if its device [leads out](ParsedLink::leads_out). Decoding is slow, and each task's start causes
 /// several notifications, so those are recognised first.
-pub fn parse_way_out(message: &Reply) -> Option<ParsedLink> {
+pub fn parse_egress_device(message: &Reply) -> Option<ParsedLink> {
     /// `struct ifinfomsg`.
     const HEADER_BYTES: usize = 16;
     let attribute = |kind| find(message.body.get(HEADER_BYTES..)?, &[kind]);
