@@ -7,7 +7,7 @@ use std::path::Path;
 use prost_build::{Service, ServiceGenerator};
 use protox::prost_reflect::{DescriptorPool, FieldDescriptor};
 
-const FILES: [&str; 17] = [
+const FILES: [&str; 19] = [
     "types.proto",
     "specs.proto",
     "objects.proto",
@@ -22,6 +22,8 @@ const FILES: [&str; 17] = [
     "swarm/requests.proto",
     "swarm/image.proto",
     "swarm/stack.proto",
+    "swarm/account.proto",
+    "swarm/stats.proto",
     "swarm/store.proto",
     "swarm/raft.proto",
     "swarm/node.proto",

@@ -1,20 +1,25 @@
-//! The connection to the daemon on this machine.
+//! The connection to a daemon: on this machine, through SSH, or to any manager with a token.
 
 pub(crate) mod chunks;
 pub(crate) mod consistency;
+pub(crate) mod contexts;
 pub(crate) mod engine_api;
+pub(crate) mod host;
 pub(crate) mod idempotent;
+mod managers;
 pub(crate) mod refusal;
 pub(crate) mod resolve;
 pub(crate) mod save;
+pub(crate) mod ssh;
 
 use std::error::Error;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Result, anyhow};
 use nix::unistd::{Gid, Group};
+use proto::account::accounts_client::AccountsClient;
 use proto::field::FieldError;
 use proto::image::images_client::ImagesClient;
 use proto::local::InfoRequest;
@@ -22,15 +27,17 @@ use proto::local::node_client::NodeClient;
 use proto::model::NodeId;
 use proto::network::diagnosis_client::DiagnosisClient;
 use proto::network::keys_client::KeysClient;
+use proto::stats::summaries_client::SummariesClient;
 use proto::wire::ca_client::CaClient;
 use proto::wire::control_client::ControlClient;
 use proto::wire::{SubscribeLogsMessage, SubscribeLogsRequest};
-use swarm_client::{MAX_ANSWER_BYTES, Transport, logs, socket};
-use tonic::transport::Channel;
+use proto::{Connector, account};
+use swarm_client::{MAX_ANSWER_BYTES, Transport, logs, socket, transport};
 use tonic::{Code, Response, Status, Streaming};
 
 use consistency::{ControlChannel, ReadOptions};
 use engine_api::EngineApi;
+use host::{Host, HostOptions};
 use refusal::Refusal;
 
 pub const BROKEN_CONNECTION: &str = "the connection to the daemon broke: check that swarmd runs, and whether the \
@@ -38,18 +45,55 @@ pub const BROKEN_CONNECTION: &str = "the connection to the daemon broke: check t
 
 #[derive(Clone)]
 pub struct Client {
-    channel: Channel,
+    channel: Transport,
     control: ControlChannel,
     engine: EngineApi,
+    /// With https://, the `host:port` that has answered.
+    manager: Option<String>,
 }
 
 impl Client {
-    /// Connects to `unix://<path>`.
-    pub async fn connect(host: &str) -> Result<Self> {
-        let path = socket_path(host)?;
-        let channel = socket::connect(path.clone()).await;
-        let channel = channel.map_err(|error| connection_error(&path, proto::root_cause(&error)))?;
-        Ok(Self { control: ControlChannel::new(channel.clone()), channel, engine: EngineApi::new(host)? })
+    pub async fn connect(options: &HostOptions) -> Result<Self> {
+        let (host, token_file) = options.resolve()?;
+        Box::pin(Self::connect_to(host, token_file.as_deref())).await
+    }
+
+    pub async fn connect_to(host: Host, token_file: Option<&Path>) -> Result<Self> {
+        let engine = EngineApi::of(host.clone());
+        let (channel, manager) = match host {
+            Host::Socket(path) => {
+                let channel = socket::connect(path.clone()).await;
+                (
+                    transport(channel.map_err(|error| connection_error(&path, proto::root_cause(&error)))?),
+                    None,
+                )
+            }
+            Host::Ssh(host) => {
+                let channel =
+                    socket::connect_with(Connector::new(move || ssh::open(host.clone(), ssh::Api::Swarm)))
+                        .await;
+                (transport(channel.map_err(|error| anyhow!("{}", proto::root_cause(&error)))?), None)
+            }
+            Host::Managers(addrs) => {
+                let (channel, manager) = managers::connect(addrs, host::read_token(token_file)?).await?;
+                (channel, Some(manager))
+            }
+        };
+        Ok(Self { control: ControlChannel::new(channel.clone()), channel, engine, manager })
+    }
+
+    /// With https://, the name or address by which this client reaches its manager.
+    pub fn manager_host(&self) -> Option<&str> {
+        Some(self.manager.as_ref()?.rsplit_once(':')?.0)
+    }
+
+    /// Only a token can have fewer rights.
+    pub async fn is_admin(&self) -> Result<bool> {
+        if self.manager.is_none() {
+            return Ok(true);
+        }
+        let grant = self.accounts().who_am_i(account::WhoAmIRequest {}).await.answer()?.grant;
+        Ok(grant.is_some_and(|grant| grant.role() == account::Role::Admin))
     }
 
     /// Returns the same connection for a command that only reads.
@@ -77,7 +121,7 @@ impl Client {
         self.node().info(InfoRequest::QUICK).await.is_ok_and(|info| info.get_ref().control_available)
     }
 
-    pub fn node(&self) -> NodeClient<Channel> {
+    pub fn node(&self) -> NodeClient<Transport> {
         NodeClient::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
@@ -85,19 +129,27 @@ impl Client {
         ControlClient::new(Transport::new(self.control.clone())).max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
-    pub fn ca(&self) -> CaClient<Channel> {
+    pub fn accounts(&self) -> AccountsClient<Transport> {
+        AccountsClient::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
+    }
+
+    pub fn summaries(&self) -> SummariesClient<Transport> {
+        SummariesClient::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
+    }
+
+    pub fn ca(&self) -> CaClient<Transport> {
         CaClient::new(self.channel.clone())
     }
 
-    pub fn images(&self) -> ImagesClient<Channel> {
+    pub fn images(&self) -> ImagesClient<Transport> {
         ImagesClient::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
-    pub fn keys(&self) -> KeysClient<Channel> {
+    pub fn keys(&self) -> KeysClient<Transport> {
         KeysClient::new(self.channel.clone())
     }
 
-    pub fn diagnosis(&self) -> DiagnosisClient<Channel> {
+    pub fn diagnosis(&self) -> DiagnosisClient<Transport> {
         DiagnosisClient::new(self.channel.clone())
     }
 
@@ -109,9 +161,9 @@ impl Client {
     }
 }
 
-pub fn socket_path(host: &str) -> Result<PathBuf> {
-    let path = host.strip_prefix("unix://").map(PathBuf::from).filter(|path| path.is_absolute());
-    path.with_context(|| format!("--host {host:?}: expected unix://<absolute path>"))
+/// The daemon keeps this link to its Engine API beside its own socket.
+pub fn engine_socket(daemon_socket: &Path) -> PathBuf {
+    daemon_socket.with_added_extension("docker")
 }
 
 pub fn connection_error(socket: &Path, cause: &(dyn Error + 'static)) -> anyhow::Error {

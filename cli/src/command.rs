@@ -1,8 +1,12 @@
 //! The commands of `swarmctl`.
 
+mod audit;
 mod completion;
 mod container;
+mod context;
+mod dashboard;
 mod data;
+mod dial_stdio;
 mod events;
 pub(crate) mod image;
 mod import;
@@ -14,8 +18,10 @@ mod node;
 mod prune;
 pub(crate) mod service;
 mod stack;
+mod stats;
 mod swarm;
 mod task;
+mod token;
 mod version;
 mod volume;
 
@@ -27,6 +33,7 @@ use proto::model::DataKind;
 pub(crate) use self::container::Transfer;
 use crate::client::Client;
 use crate::client::engine_api::EngineApi;
+use crate::client::host::HostOptions;
 
 #[derive(Debug, Subcommand)]
 #[command(defer = true)]
@@ -64,6 +71,16 @@ pub enum Command {
     /// Manage the volumes on this machine or on other nodes
     #[command(subcommand)]
     Volume(volume::Command),
+    /// Manage access tokens
+    #[command(subcommand)]
+    Token(token::Command),
+    /// Manage the swarms that this client knows
+    #[command(subcommand)]
+    Context(context::Command),
+    /// List who has changed what, and each exec
+    Audit(audit::Audit),
+    /// Switch the dashboard on, and print a link with a one-time login
+    Dashboard(dashboard::Dashboard),
     /// Move in from another orchestrator
     #[command(subcommand)]
     Import(import::Command),
@@ -86,14 +103,22 @@ pub enum Command {
     /// Write the manual pages to a folder
     #[command(hide = true)]
     Man(man::Man),
+    /// Connect standard input and output to the daemon
+    #[command(hide = true)]
+    DialStdio(dial_stdio::DialStdio),
 }
 
 impl Command {
     /// `root` returns the whole command line, of which this is one command.
-    pub async fn run(self, host: &str, root: fn() -> clap::Command) -> Result<()> {
+    pub async fn run(self, host: &HostOptions, root: fn() -> clap::Command) -> Result<()> {
         match self {
             Self::Completion(command) => command.run(&root()),
             Self::Man(command) => command.run(root()),
+            Self::DialStdio(command) => command.run(host),
+            Self::Context(command) => command.run(host).await,
+            Self::Token(command) => command.run(&Client::connect(host).await?).await,
+            Self::Audit(command) => command.run(&Client::connect(host).await?).await,
+            Self::Dashboard(command) => command.run(&Client::connect(host).await?).await,
             Self::Version(command) => command.run(host).await,
             Self::Swarm(command) => command.run(&Client::connect(host).await?).await,
             Self::Node(command) => command.run(&Client::connect(host).await?).await,

@@ -6,6 +6,7 @@ use fuzz_target::{Target, encodings, texts};
 use serde_json::json;
 use swarm_client::time;
 
+use crate::client::host::Host;
 use crate::command::Transfer;
 use crate::input::{csv, publish, registry_auth, settings, text_file};
 use crate::units;
@@ -26,6 +27,11 @@ pub const TARGETS: &[Target] = &[
     Target { name: "formats", seeds: || texts(FORMATS), check: format },
     Target { name: "times", seeds: || texts(TIMES), check: point_in_time },
     Target { name: "copy-arguments", seeds: || texts(&["web.1:/a:b\n./c:d", "-\ndb:/"]), check: transfer },
+    Target {
+        name: "daemon-urls",
+        seeds: || texts(&["https://m1,[::1]:9/", "ssh://a@b:22/c", "unix:///a"]),
+        check: daemon_url,
+    },
     registry_auth::fuzzing::CONFIG_JSON,
     crate::build::ignore::IGNORE_FILES,
 ];
@@ -50,6 +56,13 @@ const FORMATS: &[&str] = &[
     r#"{{with $x := index .Labels "a"}}{{join (split $x ``) ","}}{{end}}{{slice .Env 0 1}}"#,
     "{{pad (truncate (title .Name) 2) 1 1}}{{or (eq .Count 1 2) (and nil true) | println}}",
 ];
+
+/// A context saves a host as text, which must mean the same.
+fn daemon_url(input: &[u8]) -> Option<()> {
+    let host: Host = str::from_utf8(input).ok()?.parse().ok()?;
+    assert_eq!(host.to_string().parse(), Ok(host));
+    Some(())
+}
 
 fn duration_seeds() -> Vec<Vec<u8>> {
     let printed = [0, 90, u64::MAX / 2].map(|seconds| units::exact(Duration::new(seconds, 1_002_003)));

@@ -1,7 +1,7 @@
 //! The command line client `swarmctl`. Its binary is in the package `swarmd`.
 //!
 //! Each verb has a file, `command/<object>/<verb>.rs`, with its flags and a method `run`. A command reads flags and files through
-//! `input`, calls the daemon on this machine through `client`, and prints through `output`: as a table, as JSON in Docker's format,
+//! `input`, calls the daemon through `client`, and prints through `output`: as a table, as JSON in Docker's format,
 //! or through a template. `progress` follows a service until it has converged.
 //!
 //! ```text
@@ -34,7 +34,6 @@ mod exit;
 mod filter;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
-mod image_name;
 mod import;
 mod input;
 mod node_choice;
@@ -49,7 +48,9 @@ use std::process::ExitCode;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory as _, Parser};
 use proto::printable;
+use swarm_client::image_name;
 
+use crate::client::host::HostOptions;
 use crate::client::refusal::Refusal;
 use crate::command::Command;
 use crate::exit::Exit;
@@ -60,15 +61,8 @@ use crate::progress::interrupt::Interrupted;
 #[derive(Debug, Parser)]
 #[command(name = "swarmctl", version, propagate_version = true, disable_help_subcommand = true)]
 pub struct Cli {
-    /// Socket of the daemon
-    #[arg(
-        short = 'H',
-        long,
-        env = "SWARMCTL_HOST",
-        value_name = "unix://PATH",
-        default_value = "unix:///run/swarmd/swarmd.sock"
-    )]
-    host: String,
+    #[command(flatten)]
+    host: HostOptions,
 
     #[command(subcommand)]
     command: Command,

@@ -170,6 +170,7 @@ impl<'a> Service<'a> {
             task: Arc::new(task),
             schedule: None,
             rebalance_on_join: false,
+            autoscale: None,
             dependencies: dependencies.of_service(context, self.key),
             volume_group: Vec::new(),
         };

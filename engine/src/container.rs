@@ -15,4 +15,5 @@ mod tasks;
 pub use error::Error;
 pub use handle::Containers;
 pub use model::{Container, RestartPolicy, Spec, State, Status, StopOptions};
+pub use task_events::RunningTask;
 pub use tasks::SwarmTasks;

@@ -25,6 +25,32 @@ pub enum Kind {
     Task,
 }
 
+impl Kind {
+    /// The type in Docker's API.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Container => "container",
+            Self::Image => "image",
+            Self::Network | Self::SwarmNetwork => "network",
+            Self::Volume => "volume",
+            Self::Node => "node",
+            Self::Service => "service",
+            Self::Secret => "secret",
+            Self::Config => "config",
+            Self::Task => "task",
+        }
+    }
+
+    pub const fn scope(self) -> &'static str {
+        match self {
+            Self::Container | Self::Image | Self::Network | Self::Volume => "local",
+            Self::Node | Self::Service | Self::SwarmNetwork | Self::Secret | Self::Config | Self::Task => {
+                "swarm"
+            }
+        }
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
     pub time: SystemTime,

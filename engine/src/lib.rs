@@ -123,7 +123,8 @@ impl Engine {
         let images = runtime.images(events.clone(), services.clone());
         let exec = Processes::new(runtime.clone(), events.clone());
         let for_tasks = Handles::new(Owner::SwarmTask, runtime.clone(), networks, events.clone(), services);
-        let tasks = SwarmTasks::new(runtime.clone(), for_tasks.networks.clone());
+        let tasks =
+            SwarmTasks::new(runtime.clone(), for_tasks.containers.clone(), for_tasks.networks.clone());
         let networks = LocalNetworks::open(networks.of(Owner::User), data_root, events.clone()).await?;
         let parts = Parts {
             runtime: Containers::new(Owner::User, runtime.clone(), events.clone()),

@@ -6,6 +6,7 @@ use std::fmt;
 
 /// The label with the name of a task's container.
 pub(crate) const TASK_NAME_LABEL: &str = "com.docker.swarm.task.name";
+pub(crate) const SERVICE_ID_LABEL: &str = "com.docker.swarm.service.id";
 /// The length of the ids that Docker gives to containers and local networks.
 const USER_ID_DIGITS: usize = 64;
 

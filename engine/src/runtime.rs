@@ -12,6 +12,7 @@ mod cgroup;
 mod config;
 pub mod containerd;
 mod controllers;
+pub(crate) mod counters;
 mod exits;
 #[cfg(any(test, feature = "fake"))]
 pub mod fake;
@@ -45,6 +46,7 @@ pub use config::{
     Propagation, Resources, RunningContainer, SecretFile, SharedMemory, TmpfsOptions, Ulimit, VolumeOptions,
 };
 pub use controllers::{CgroupSupport, Controller};
+pub use counters::Counters;
 pub use process::{ExecConfig, ProcessId, TerminalSize};
 pub use proto::model::Signal;
 pub use rootfs::view::View;
@@ -124,6 +126,9 @@ pub trait Runtime: Send + Sync + 'static {
 
     /// The cgroup controllers that this machine lacks. Containers run without the limits that need them.
     fn missing_controllers(&self) -> Vec<Controller>;
+
+    /// Reads from the kernel, and so blocks for a moment.
+    fn counters(&self, id: &str, pid: u32) -> Counters;
 
     /// The health check of the container; `None` if it has none.
     async fn health_check(&self, id: &str) -> Result<Option<HealthCheck>, Error>;

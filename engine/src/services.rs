@@ -21,6 +21,7 @@ pub use proto::wire::GetUsageResponse as Usage;
 /// The time after a start or the end of a session in which a question waits for the next session.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The manager with which this node has a session. An error is a reason for users.
 #[async_trait]
@@ -28,6 +29,7 @@ pub trait Manager: Send + Sync {
     /// Each of `images` is a digest, or a full name with a tag.
     async fn usage(&self, volumes: Vec<String>, images: Vec<String>) -> Result<Usage, String>;
     async fn report_removed(&self, volumes: Vec<String>) -> Result<(), String>;
+    async fn report_exec(&self, task_id: String, command: String) -> Result<(), String>;
 
     /// Returns the digest, if the swarm holds an image of this name.
     async fn find_image(&self, name: String) -> Result<Option<String>, String>;
@@ -81,6 +83,15 @@ impl Services {
     pub fn connect(&self, manager: Arc<dyn Manager>) -> Connected<'_> {
         self.session.send_replace(Session { manager: Some(manager), expected_until: None });
         Connected(self)
+    }
+
+    /// Adds an exec in a task to the audit log. The exec must also work while no manager answers.
+    pub async fn report_exec(&self, task: &str, command: String) {
+        let (id, command) = (task.to_owned(), proto::printable::abridged(&command).into_owned());
+        let report = self.ask(|manager| async move { manager.report_exec(id, command).await });
+        if !matches!(timeout(REPORT_TIMEOUT, report).await, Ok(Ok(()))) {
+            tracing::warn!(task, "no manager has recorded an exec in a task");
+        }
     }
 
     pub(crate) async fn of_volumes(&self, names: Vec<String>) -> Result<Usage, Unanswered> {
@@ -179,6 +190,10 @@ pub(crate) mod fake {
 
         async fn report_removed(&self, volumes: Vec<String>) -> Result<(), String> {
             Err(format!("{volumes:?} have no placement"))
+        }
+
+        async fn report_exec(&self, _: String, _: String) -> Result<(), String> {
+            Ok(())
         }
 
         async fn find_image(&self, _: String) -> Result<Option<String>, String> {

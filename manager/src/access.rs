@@ -1,23 +1,38 @@
 //! Decides with one table which clients may make which calls, and enforces that in front of every service.
 //!
-//! The decision depends on path and caller only. What a caller may see or change through a call is checked by the
-//! service. A call that is not in the table is refused.
+//! For nodes and local clients, the decision depends on path and caller only. For a token it also depends on the target
+//! and the content of the call: see `clients`. A call that is not in the table is refused.
 //!
 //! A certificate shows the role that a node had when it was issued, and the store the role that it has now. The lesser
 //! one counts. A node that is not in the store may do nothing.
 
+mod bearer;
 mod call_limits;
 pub(crate) mod caller;
+mod callers;
+mod clients;
+mod content;
 mod guard;
+mod host_access;
+mod messages;
+mod ownership;
+mod redact;
 pub(crate) mod request_size;
+mod review;
+mod rule;
 mod table;
+mod target;
 
-use proto::model::{ClusterId, NodeId, Role};
+use proto::model::{AccessRole, ClusterId, Grant, NodeId, Role};
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
-pub use guard::Guard;
-pub use table::{Callers, Rule, paths, rule};
+pub(crate) use bearer::Tokens;
+pub use callers::Callers;
+pub(crate) use guard::Guard;
+pub(crate) use messages::MAX_BYTES as MAX_REQUEST_BYTES;
+pub use rule::Call;
+pub use table::{Rule, paths, rule};
 
 use identity::Peer;
 
@@ -90,6 +105,17 @@ fn permit(path: &str, rule: Rule, caller: Callers) -> Result<Rule, Denied> {
         return Ok(rule);
     }
     Err(Denied::Role { who: caller.name(), path: path.into(), allowed: rule.callers })
+}
+
+pub(crate) fn needs_role(what: &str, role: AccessRole, grant: &Grant) -> String {
+    format!("{what} needs the role {}, and this token has the role {}", role.name(), grant.role.name())
+}
+
+fn outside_of_stack(what: &str, grant: &Grant) -> String {
+    format!(
+        "{what} is outside of stack {}, to which this token is limited",
+        grant.stack.as_deref().unwrap_or_default()
+    )
 }
 
 #[cfg(test)]

@@ -129,6 +129,7 @@ pub fn status(error: UpdateError<Error>) -> Status {
     let code = match &error {
         UpdateError::Aborted(error) => return error.clone().into(),
         UpdateError::Violated(violation) => violation_code(violation),
+        UpdateError::Denied(_) => Code::PermissionDenied,
         UpdateError::Conflict => Code::Aborted,
         UpdateError::LostLeadership | UpdateError::NoQuorum(_) => Code::Unavailable,
         // The update may have been committed.

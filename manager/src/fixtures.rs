@@ -178,6 +178,7 @@ pub fn service(number: u8, networks: &[u8]) -> Service {
             endpoint: EndpointMode::Vip,
             ports: Vec::new(),
             rebalance_on_join: false,
+            autoscale: None,
             dependencies: Vec::new(),
             volume_group: Vec::new(),
             schedule: None,
@@ -193,6 +194,7 @@ pub fn service(number: u8, networks: &[u8]) -> Service {
         update_status: None,
         job_status: None,
         rebalance_status: None,
+        scalings: Vec::new(),
         spec_written_after: 0,
     }
 }

@@ -3,11 +3,12 @@
 use endpoint_batch::{Decoder, Encoder};
 use fuzz_target::{Target, texts};
 use prost::Message;
-use proto::model::{self, Device, Signal, template};
+use proto::model::{self, Device, ScaleTarget, Signal, template};
 use proto::network::{Endpoint, EndpointBatch};
 use proto::wire::{ContainerSpec, Mount};
 
 use crate::access::request_size::count_values;
+use crate::audit::tunnel::summarize;
 use crate::placement::constraint::{self, KEYS};
 
 pub const TARGETS: &[Target] = &[
@@ -17,6 +18,12 @@ pub const TARGETS: &[Target] = &[
     Target { name: "devices", seeds: || texts(DEVICES), check: device },
     Target { name: "request-values", seeds: container_seeds, check: request_values },
     Target { name: "endpoint-batches", seeds: batch_seeds, check: batch },
+    Target {
+        name: "scale-targets",
+        seeds: || texts(&["cpu=70%,memory=1.5g", "Connections = 9/s,memory=5%"]),
+        check: scale_targets,
+    },
+    Target { name: "tunnel-requests", seeds: || texts(REQUESTS), check: tunnel_request },
 ];
 
 const DEVICES: &[&str] = &["/dev/fuse", "/dev/sda:/dev/xvda:rw", "/dev/dri:r", "nvidia.com/gpu=0:1"];
@@ -39,6 +46,25 @@ fn placeholders(input: &[u8]) -> Option<()> {
     assert_eq!(expand(&text.replace("{{", r#"{{"{{"}}"#)).as_deref(), Some(text));
     let filled = expand(text)?;
     assert_eq!(expand(&format!("{text},{text}")), Some(format!("{filled},{filled}")));
+    Some(())
+}
+
+const REQUESTS: &[&str] = &[
+    "POST /v1.44/containers/a/exec HTTP/1.1\r\nHost: n\r\n\r\n{\"Cmd\":[\"ls\"]}",
+    "PUT /containers/a/archive?path=%2F HTTP/1.1\r\n\r\n",
+];
+
+/// Targets are the same after they were printed.
+fn scale_targets(input: &[u8]) -> Option<()> {
+    let targets = ScaleTarget::parse_list(str::from_utf8(input).ok()?).ok()?;
+    assert_eq!(ScaleTarget::parse_list(&ScaleTarget::format_list(&targets)), Ok(targets));
+    Some(())
+}
+
+/// Further bytes cannot keep a request out of the audit log.
+fn tunnel_request(input: &[u8]) -> Option<()> {
+    summarize(input)?;
+    assert!(summarize(&[input, b"\0\r\n", input].concat()).is_some());
     Some(())
 }
 

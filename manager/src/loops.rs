@@ -4,6 +4,7 @@
 //! [`scheduler`] chooses its node. The loops never import each other: they meet in the store.
 
 pub mod allocator;
+pub(crate) mod autoscaler;
 pub mod keymanager;
 pub mod leader;
 pub mod orchestrator;

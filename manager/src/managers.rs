@@ -34,6 +34,10 @@ impl Managers {
         members.into_iter().find(|member| member.raft_id == leader).map(|member| member.addr)
     }
 
+    pub fn addrs(&self) -> Vec<String> {
+        self.voters().map(|member| member.addr).collect()
+    }
+
     /// The addresses of all managers but `own`.
     pub fn other_addrs(&self, own: &NodeId) -> Vec<String> {
         let others = self.voters().filter(|member| member.node_id != *own);

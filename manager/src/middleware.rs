@@ -1,4 +1,4 @@
-//! The steps that each call passes before it reaches its service: access, the size of the request, and read consistency.
+//! The steps that each call passes before it reaches its service: access and read consistency.
 //!
 //! They are a single layer, because axum allocates for each layer in every call.
 
@@ -11,7 +11,7 @@ use raft_store::Store;
 use tonic::Status;
 use tonic::service::Routes;
 
-use crate::access::{Guard, request_size};
+use crate::access::Guard;
 use crate::api::consistency;
 
 pub struct Middleware {
@@ -26,10 +26,7 @@ impl Middleware {
     }
 
     async fn call(State(steps): State<Arc<Self>>, request: Request, next: Next) -> Response {
-        let serve = |request| async {
-            let request = request_size::check(request).await?;
-            consistency::serve(&steps.store, request, next).await
-        };
+        let serve = |request| consistency::serve(&steps.store, request, next);
         steps.guard.call(request, serve).await.unwrap_or_else(Status::into_http)
     }
 }

@@ -21,6 +21,8 @@ pub use registry::{Registry, Scope};
 pub use tunnels::{Chunks, MAX_MESSAGE_BYTES, Tunnels};
 
 use crate::access::caller;
+use crate::audit::Audit;
+use crate::audit::tunnel::Recording;
 use crate::dispatcher::Sessions;
 
 /// The reason why a node has not replied.
@@ -37,6 +39,7 @@ pub struct NodeRequests {
     pub sessions: Arc<Sessions>,
     pub registry: Arc<Registry>,
     pub tunnels: Arc<Tunnels>,
+    pub audit: Audit,
 }
 
 #[compile_once::async_trait]
@@ -59,6 +62,8 @@ impl node_requests_server::NodeRequests for NodeRequests {
 
     async fn open(&self, request: Request<Streaming<Chunk>>) -> Result<Response<Chunks>, Status> {
         let is_relayed = caller::is_relayed(&request, tunnels::RELAYED);
-        self.tunnels.open(request.into_inner(), is_relayed).await.map(Response::new)
+        let recording = (!is_relayed)
+            .then(|| Recording::new(self.audit.clone(), self.audit.attempt(request.extensions(), "")));
+        self.tunnels.open(request.into_inner(), recording).await.map(Response::new)
     }
 }

@@ -62,6 +62,7 @@ fn replicas(spec: &ServiceSpec) -> u64 {
 fn check_managers(tables: &Tables, spec: &ServiceSpec) -> Result<(), Error> {
     let listen_port = |node: &Node| node.manager.as_ref()?.addr.rsplit_once(':')?.1.parse().ok();
     let control = tables.managers().filter_map(|node| listen_port(node));
+    let control = control.chain(tables.dashboard().map(|dashboard| dashboard.listen.port()));
     let control = control.map(|number| Port { protocol: Protocol::Tcp, number });
     let tunnels =
         tables.cluster().map(|cluster| Port { protocol: Protocol::Udp, number: cluster.vxlan_port });

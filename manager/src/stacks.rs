@@ -18,5 +18,6 @@ mod trial;
 mod volume_group;
 
 pub use begin::{Options, Outcome, deploy, remove, roll_back};
+pub(crate) use compare::differences;
 pub use rollouts::{Action, Rollouts, progress};
 pub use volume_group::{FoundVolumes, place_found_volumes};

@@ -1,6 +1,7 @@
 //! Checks the contents of requests. Rules that depend on other objects are checked by `api` and by the store.
 
 mod annotations;
+mod autoscale;
 mod cluster;
 mod container;
 mod data;

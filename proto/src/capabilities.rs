@@ -83,6 +83,8 @@ capabilities! {
     CompactDirectory = "compact-directory", "the compact network directory";
     ManyTasks = "many-tasks", "more than 1,048,576 tasks";
     DesiredStates = "desired-states", "assignments that contain only a desired state";
+    Accounts = "accounts", "access tokens and the dashboard";
+    Autoscaling = "autoscaling", "autoscaling";
 }
 
 /// A set of capabilities. It is displayed as in reports: names, separated by commas.

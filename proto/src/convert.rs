@@ -6,6 +6,8 @@
 //!
 //! Invariant: an object that is written and read again is unchanged.
 
+mod account;
+mod autoscale;
 mod cluster;
 mod container;
 mod data;

@@ -1,6 +1,6 @@
 //! The wire protocol, the typed model of the objects, and the conversion between them.
 //!
-//! [`wire`], [`health`], [`network`], [`requests`], [`image`], [`stack`], [`raft`] and [`local`] are generated from
+//! [`wire`], [`health`], [`network`], [`requests`], [`image`], [`stack`], [`account`], [`stats`], [`raft`] and [`local`] are generated from
 //! `proto/*.proto`, and travel between processes. [`store`] is the format of the managers' files. In these messages, any
 //! field may be missing or wrong. So decisions are made on [`model`], in which required fields are not optional.
 //! [`convert`] checks a message once, where it enters a process:
@@ -25,6 +25,8 @@ mod generated {
 
 /// The SwarmKit protocol.
 pub use generated::docker::swarmkit::v1 as wire;
+/// Access tokens and the audit log.
+pub use generated::swarm::account::v1 as account;
 /// Health checks of tasks, within the SwarmKit protocol.
 pub use generated::swarm::health::v1 as health;
 /// The images that the swarm holds.
@@ -39,6 +41,8 @@ pub use generated::swarm::raft::v1 as raft;
 pub use generated::swarm::requests::v1 as requests;
 /// Stacks, within the SwarmKit protocol.
 pub use generated::swarm::stack::v1 as stack;
+/// Measured resources, and summaries of the swarm.
+pub use generated::swarm::stats::v1 as stats;
 /// Log entries and snapshots.
 pub use generated::swarm::store::v1 as store;
 
@@ -61,6 +65,7 @@ pub mod printable;
 mod redacted;
 pub mod tunnel;
 pub mod units;
+mod usage;
 
 pub use causes::{causes, root_cause, with_causes};
 pub use clock::Clock;
@@ -72,6 +77,10 @@ pub use payload::Payload;
 /// The beginnings of the refusals of a node that serves no manager. Docker's clients look for these words.
 pub const NOT_A_MANAGER: &str = "this node is not a swarm manager";
 pub const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used";
+
+/// The header that carries an access token, and the word in front of the token (RFC 6750).
+pub const AUTHORIZATION: &str = "authorization";
+pub const BEARER: &str = "Bearer";
 
 impl local::InfoRequest {
     /// For callers that show the node's warnings.

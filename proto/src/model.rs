@@ -6,6 +6,8 @@
 pub mod id;
 pub mod template;
 
+mod account;
+mod autoscale;
 mod cluster;
 mod container;
 mod data;
@@ -33,6 +35,8 @@ mod task;
 mod text;
 mod volume;
 
+pub use account::{AccessRole, Dashboard, Grant, Token, TokenKind};
+pub use autoscale::{Autoscale, ReplicaRange, ScaleMetric, ScaleTarget, Scaling};
 pub use cluster::{
     CaConfig, Cluster, ClusterSpec, DispatcherConfig, ExternalCa, JoinTokens, OrchestrationConfig,
     RaftConfig, RootCa, RootRotation, TaskPolicy,
@@ -49,13 +53,14 @@ pub use generic::GenericResource;
 pub use health::{Health, HealthState, Probe};
 pub use hosts::{Family, Hosts, Usage, number};
 pub use id::{
-    ClusterId, ContainerId, DataId, ImageDigest, KeyringId, NetworkId, NodeId, RevisionId, ServiceId,
-    StackName, TaskId, VolumeName,
+    ClusterId, ContainerId, DashboardId, DataId, ImageDigest, KeyringId, NetworkId, NodeId, RevisionId,
+    ServiceId, StackName, TaskId, TokenId, VolumeName,
 };
 pub use image::{ImageReference, InvalidReference};
 pub use job::{JobState, JobStatus, Missed, Overlap, Schedule};
 pub use kernel::{
-    CAPABILITIES, MIN_LIMIT_MEMORY_BYTES, MIN_LIMIT_NANO_CPUS, OOM_SCORES, ULIMITS, capability,
+    CAPABILITIES, DEFAULT_CAPABILITIES, MIN_LIMIT_MEMORY_BYTES, MIN_LIMIT_NANO_CPUS, OOM_SCORES, ULIMITS,
+    capability,
 };
 pub use keyring::{INCARNATION_BYTES, Keyring, KeyringMember, NetworkKey, SECRET_BYTES};
 pub use meta::{Annotations, Driver, Meta};

@@ -36,7 +36,7 @@ pub fn abridged(message: &str) -> Cow<'_, str> {
     abridged_to(message, MAX_MESSAGE_BYTES)
 }
 
-pub(crate) fn abridged_to(message: &str, max_bytes: usize) -> Cow<'_, str> {
+pub fn abridged_to(message: &str, max_bytes: usize) -> Cow<'_, str> {
     if message.len() <= max_bytes {
         return message.into();
     }

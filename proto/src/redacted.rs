@@ -5,7 +5,7 @@
 
 use std::fmt::{Debug, Formatter, Result};
 
-use crate::{local, network, raft, requests, store, wire};
+use crate::{account, local, network, raft, requests, store, wire};
 
 /// Replaces a secret. Its length shows whether there is one, and helps to debug the replication.
 struct Redacted(usize);
@@ -41,6 +41,9 @@ redacted! {
     wire::RootCa { ca_cert, ca_cert_hash, join_tokens, root_rotation, last_forced_rotation, bridges; ca_key }
     wire::RootRotation { ca_cert, cross_signed_ca_cert; ca_key }
     wire::container_spec::PullOptions { ; registry_auth }
+    account::IssuedToken { token; secret }
+    account::Dashboard { id, meta, listen_addr; tls_pem }
+    account::SetDashboardRequest { listen_addr; tls_pem }
     local::JoinRequest { remote_addrs, listen_addr, advertise_addr, data_path_addr, availability; token }
     local::UnlockRequest { ; unlock_key }
     local::ResolveImageRequest { image; registry_auth }

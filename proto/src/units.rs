@@ -48,6 +48,23 @@ pub fn bytes(bytes: u64) -> String {
     format!("{} {name}", bytes / size)
 }
 
+/// Prints a measured size with about three digits, for example `1.25 GiB`.
+pub fn rounded_bytes(bytes: f32) -> String {
+    const UNITS: [&str; 6] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+    let exponent = ((bytes.max(1.0).log2() / 10.0) as usize).min(UNITS.len() - 1);
+    format!("{} {}", rounded(bytes.round() / 1024_f32.powi(exponent as i32)), UNITS[exponent])
+}
+
+/// Prints a measured number with about three digits, and at most two decimals.
+pub fn rounded(number: f32) -> String {
+    let scale = match number {
+        ..10.0 => 100.0,
+        ..100.0 => 10.0,
+        _ => 1.0,
+    };
+    ((number * scale).round() / scale).to_string()
+}
+
 /// Parses a size such as `512m`. The suffixes k, m, g, t and p are powers of 1024, in upper or lower case, also as `kb`,
 /// `Ki` or `KiB`.
 pub fn parse_bytes(text: &str) -> Result<u64, String> {

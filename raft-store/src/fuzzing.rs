@@ -14,8 +14,15 @@ pub const TARGETS: &[Target] = &[Target { name: "proposals", seeds, check }];
 
 fn seeds() -> Vec<Vec<u8>> {
     let writes = vec![Write::Create(task("a").into()), Write::Update(task("b").into())];
-    let proposal =
-        Proposal { id: 1, base: 2, at: SystemTime::UNIX_EPOCH, term: None, writes, expected: Vec::new() };
+    let proposal = Proposal {
+        id: 1,
+        base: 2,
+        at: SystemTime::UNIX_EPOCH,
+        term: None,
+        writes,
+        expected: Vec::new(),
+        audit_entries: Vec::new(),
+    };
     vec![encode_proposal(&proposal).into()]
 }
 

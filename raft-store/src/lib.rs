@@ -43,6 +43,7 @@ mod options;
 mod raft;
 mod raft_types;
 mod read;
+pub mod review;
 mod shared_clock;
 #[cfg(test)]
 mod simulation;

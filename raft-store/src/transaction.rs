@@ -9,10 +9,11 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use proto::account::AuditEntry;
 use proto::model::{Node, NodeId, Service, ServiceId, Task, TaskId, TaskState};
 
 use crate::state::change_set::{Proposal, ProposalId, Write};
-use crate::{Object, ObjectId, Tables, Term, View};
+use crate::{Change, Object, ObjectId, Tables, Term, View};
 
 pub struct Transaction {
     base: View,
@@ -24,6 +25,7 @@ pub struct Transaction {
     writes: Vec<Option<Write>>,
     positions: BTreeMap<ObjectId, usize>,
     expected: BTreeMap<ObjectId, u64>,
+    audit_entries: Vec<AuditEntry>,
     outdated: bool,
     /// False while each update changes a task's state, as nearly all do. They need no second comparison with the base.
     must_compare: bool,
@@ -38,6 +40,7 @@ impl Transaction {
             writes: Vec::new(),
             positions: BTreeMap::new(),
             expected: BTreeMap::new(),
+            audit_entries: Vec::new(),
             outdated: false,
             must_compare: false,
         }
@@ -127,6 +130,22 @@ impl Transaction {
         self.expected.insert(id, version);
     }
 
+    /// Appends an entry to the audit log, if this transaction is committed.
+    pub fn audit(&mut self, entry: AuditEntry) {
+        self.audit_entries.push(entry);
+    }
+
+    /// The writes so far, even those that change nothing.
+    pub fn changes(&self) -> impl Iterator<Item = Change> {
+        self.writes.iter().flatten().map(|write| Change {
+            before: self.base.get(&write.id()),
+            after: match write {
+                Write::Create(object) | Write::Update(object) => Some(object.clone()),
+                Write::Remove { .. } => None,
+            },
+        })
+    }
+
     fn put(&mut self, object: &Object) {
         if let Some(tables) = self.written.get_mut() {
             put(tables, object);
@@ -188,11 +207,19 @@ impl Transaction {
             _ => Some(write),
         };
         let writes: Vec<Write> = self.writes.into_iter().flatten().filter_map(logged).collect();
-        if writes.is_empty() {
+        if writes.is_empty() && self.audit_entries.is_empty() {
             return None;
         }
         let expected = self.expected.into_iter().collect();
-        Some(Proposal { id, base: base.index(), at: self.now, term, writes, expected })
+        Some(Proposal {
+            id,
+            base: base.index(),
+            at: self.now,
+            term,
+            writes,
+            expected,
+            audit_entries: self.audit_entries,
+        })
     }
 }
 

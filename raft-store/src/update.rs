@@ -29,6 +29,9 @@ pub enum Error<E> {
     Aborted(E),
     #[error("{0}")]
     Violated(Violation),
+    /// The [reviewer](crate::review) has refused the update.
+    #[error("{0}")]
+    Denied(String),
     /// The objects changed at each attempt, or were older than the view from the start.
     #[error("another client changed the object at the same time: try again")]
     Conflict,
@@ -113,7 +116,7 @@ pub(crate) async fn update<T, E>(
     mut ids: impl FnMut() -> ProposalId + Send,
     mut change: impl FnMut(&mut Transaction) -> Result<T, E> + Send,
 ) -> Result<T, Error<E>> {
-    let mut current = term.is_some();
+    let (mut current, reviewer) = (term.is_some(), crate::review::current());
     for _ in 0..MAX_ATTEMPTS {
         let view = store.view();
         let base = view.index();
@@ -133,6 +136,9 @@ pub(crate) async fn update<T, E>(
         if transaction.is_outdated() {
             return Err(Error::Conflict);
         }
+        if let Some(reviewer) = &reviewer {
+            reviewer.review(&mut transaction).map_err(Error::Denied)?;
+        }
         let writes = transaction.writes_something();
         let Some(proposal) = transaction.into_proposal(ids(), term) else {
             // The update changes nothing in this view, but another manager may have changed the objects since.
@@ -143,6 +149,7 @@ pub(crate) async fn update<T, E>(
         };
         match store.propose(proposal).await? {
             Outcome::Applied { index } => {
+                reviewer.iter().for_each(|reviewer| reviewer.committed());
                 if timeout(CATCH_UP_TIMEOUT, store.applied(index)).await.is_err() {
                     tracing::warn!(
                         index,

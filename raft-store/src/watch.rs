@@ -66,9 +66,14 @@ impl UnpublishedChanges {
     /// Adds the changes of one entry; `after` is the state after it.
     pub(crate) fn add(&mut self, after: &Tables, changes: Vec<Change>) {
         if !changes.is_empty() {
-            self.moments.push(after.moment());
-            self.changes.extend(changes);
+            self.add_moment(after, changes);
         }
+    }
+
+    /// Like [`Self::add`], but watchers learn of the moment even without changes.
+    pub(crate) fn add_moment(&mut self, after: &Tables, changes: Vec<Change>) {
+        self.moments.push(after.moment());
+        self.changes.extend(changes);
     }
 
     /// Returns the number of entries with changes.

@@ -87,7 +87,8 @@ async fn run_until(terminated: CancellationToken, settings: Settings, purpose: P
     let _ = terminated.run_until_cancelled(Box::pin(actor.resume())).await;
     networks.claims().finish_start();
 
-    let (mut tasks, images) = (JoinSet::new(), engine.images.clone());
+    let mut tasks = JoinSet::new();
+    let (images, events) = (engine.images.clone(), engine.events.clone());
     tasks.spawn(actor.run(stop.clone()));
     if let Some(threshold) = settings.image_gc_threshold {
         tasks.spawn(collect_images(&settings, threshold, images.clone(), stop.clone()));
@@ -98,7 +99,8 @@ async fn run_until(terminated: CancellationToken, settings: Settings, purpose: P
     tasks.extend(
         metrics.map(|it| metrics_server::serve(it, engine.clone(), membership.clone(), stop.clone())),
     );
-    let api = LocalApi::new(membership.clone(), images, netdriver.clone(), machine, snapshots.clone());
+    let api =
+        LocalApi::new(membership.clone(), images, events, netdriver.clone(), machine, snapshots.clone());
     let router = LocalRouter::new(api, manager);
     tasks.spawn(serve(socket, router.clone(), stop.clone()));
     tasks.extend(docker_api.map(|api| api.serve(router, engine.clone(), stop.clone())));

@@ -19,6 +19,7 @@ mod addr;
 mod catch_up;
 mod config;
 mod daemon;
+mod dashboard_server;
 mod docker_listeners;
 mod docker_tcp;
 mod error;

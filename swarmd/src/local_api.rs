@@ -7,6 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use engine::events::Events;
 use engine::image::{ImageSummary, Images, RegistryAuth};
 use futures_util::TryStreamExt;
 use futures_util::future::try_join;
@@ -16,10 +17,10 @@ use proto::local::node_server::Node;
 use proto::local::{
     AuditNetworkRequest, AuditNetworkResponse, ChangeAddrRequest, ChangeAddrResponse, Image, InfoRequest,
     InfoResponse, InitRequest, InitResponse, InspectSnapshotRequest, InspectSnapshotResponse, JoinRequest,
-    JoinResponse, LeaveRequest, LeaveResponse, ListImagesRequest, ListImagesResponse, LoadImageRequest,
-    LoadImageResponse, PruneImagesRequest, PruneImagesResponse, RemoveImageRequest, RemoveImageResponse,
-    ResolveImageRequest, ResolveImageResponse, RestoreSnapshotRequest, RestoreSnapshotResponse,
-    SaveSnapshotRequest, UnlockRequest, UnlockResponse,
+    JoinResponse, LeaveRequest, LeaveResponse, ListEventsRequest, ListEventsResponse, ListImagesRequest,
+    ListImagesResponse, LoadImageRequest, LoadImageResponse, PruneImagesRequest, PruneImagesResponse,
+    RemoveImageRequest, RemoveImageResponse, ResolveImageRequest, ResolveImageResponse,
+    RestoreSnapshotRequest, RestoreSnapshotResponse, SaveSnapshotRequest, UnlockRequest, UnlockResponse,
 };
 use proto::wire::{NodeRole, Platform};
 use proto::with_causes;
@@ -31,7 +32,7 @@ use crate::error::Error;
 use crate::membership::Membership;
 use crate::snapshot::{self, Part, Snapshots};
 use crate::swarm::RestoreSettings;
-use crate::{info, status};
+use crate::{info, status, swarm_events};
 
 /// The time in which the packet filters of this machine are read for a user, who should not have to wait for other
 /// programs that hold their lock.
@@ -41,6 +42,7 @@ const FILTERS_TIMEOUT: Duration = Duration::from_secs(3);
 pub struct LocalApi {
     membership: Membership,
     images: Images,
+    events: Events,
     netdriver: Arc<Netdriver>,
     machine: Arc<info::Machine>,
     snapshots: Snapshots,
@@ -50,11 +52,12 @@ impl LocalApi {
     pub const fn new(
         membership: Membership,
         images: Images,
+        events: Events,
         netdriver: Arc<Netdriver>,
         machine: Arc<info::Machine>,
         snapshots: Snapshots,
     ) -> Self {
-        Self { membership, images, netdriver, machine, snapshots }
+        Self { membership, images, events, netdriver, machine, snapshots }
     }
 
     /// The obstacles that keep tasks from reaching the outside and other nodes from reaching this one, in one line each.
@@ -205,6 +208,13 @@ impl Node for LocalApi {
         let removed = self.images.prune_names(request.into_inner().all).await;
         let removed = removed.map_err(refused)?.into_iter().map(to_wire).collect();
         Ok(Response::new(PruneImagesResponse { removed }))
+    }
+
+    async fn list_events(
+        &self,
+        _: Request<ListEventsRequest>,
+    ) -> Result<Response<ListEventsResponse>, Status> {
+        Ok(Response::new(ListEventsResponse { events: swarm_events::recent(&self.events) }))
     }
 
     async fn resolve_image(

@@ -36,7 +36,7 @@ impl LocalRouter {
     /// Returns a channel for callers in this process. They have the rights of a client on the socket.
     pub fn in_process(self) -> Transport {
         let local = self.map_request(|mut request: Request<Body>| {
-            request.extensions_mut().insert(Connection { peer: Peer::Local, remote: None, pid: None });
+            request.extensions_mut().insert(Connection::new(Peer::Local, None));
             request
         });
         Transport::new(capabilities::reporting(local.map_err(|never| match never {})))

@@ -27,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 use crate::catch_up::wait_until_caught_up;
+use crate::dashboard_server::DashboardServer;
 use crate::error::{Error, Removal};
 use crate::manager_availability::ManagerAvailability;
 use crate::sealing::{self, Sealing};
@@ -43,6 +44,7 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub struct LocalNode<'a> {
     pub data_root: &'a Path,
+    pub socket: &'a Path,
     pub certificates: &'a CertificateDir,
     pub node_id: NodeId,
     pub advertise: SocketAddr,
@@ -103,6 +105,7 @@ impl RunningManager {
             signers: Arc::new(Signers::new(node.credentials.clone(), Clock::system())),
             clock: Clock::system(),
             own_blobs: Some(Box::new(read_blob)),
+            own_daemon: Some(swarm_client::socket::connect_lazily(node.socket.into())),
         });
         let stop = CancellationToken::new();
         let (open, credentials) = (listener::NodeConnections::default(), node.credentials.clone());
@@ -118,6 +121,14 @@ impl RunningManager {
         followers.spawn(seals.run(stop.clone()));
         followers.spawn(removed_nodes::run(store.clone(), open, stop.clone()));
         followers.spawn(swarm_events::run(store.clone(), node.events.clone(), stop.clone()));
+        let dashboard = DashboardServer {
+            link: manager.dashboard(),
+            api: manager.routes_tcp(),
+            credentials: node.credentials.clone(),
+            store: store.clone(),
+            node: node.node_id.clone(),
+        };
+        followers.spawn(dashboard.run(stop.clone()));
         manager_availability.send_replace(ManagerAvailability::Running(manager.routes_local()));
         let leadership = store.leadership();
         Self { store, manager, stop, server: tasks, followers, leadership, manager_availability }

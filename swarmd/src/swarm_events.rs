@@ -32,6 +32,21 @@ pub async fn run(store: Store, events: Events, stop: CancellationToken) {
     let _ = stop.run_until_cancelled(following).await;
 }
 
+/// The swarm's events that this manager still has, the newest first.
+pub fn recent(events: &Events) -> Vec<proto::local::Event> {
+    let mut past = [events.subscribe().0, events.subscribe_to_tasks().0].concat();
+    past.retain(|event| event.kind.scope() == "swarm");
+    past.sort_by_key(|event| event.time);
+    let convert = |event: &Arc<Event>| proto::local::Event {
+        time: Some(event.time.into()),
+        kind: event.kind.name().into(),
+        action: event.action.clone(),
+        id: event.id.clone(),
+        attributes: event.attributes.clone(),
+    };
+    past.iter().rev().map(convert).collect()
+}
+
 /// `view` has the change.
 fn publish(events: &Events, change: &Change, view: &Tables) {
     let (kind, event) = match change.object() {

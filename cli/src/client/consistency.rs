@@ -9,12 +9,12 @@ use std::task::{Context, Poll};
 use clap::{Args, ValueEnum};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use proto::capabilities::{self, Reporting};
 use proto::consistency::{ASKED, LINEARIZABLE, LOCAL, STALE};
+use swarm_client::Transport;
 use tonic::body::Body;
 use tonic::codegen::http::{HeaderValue, Request, Response};
 use tonic::service::interceptor::ResponseBody;
-use tonic::transport::{Channel, Error};
+use tonic::transport::Error;
 use tower::Service;
 
 use crate::output::warning::warn;
@@ -44,11 +44,11 @@ enum Consistency {
 
 /// The connection for the managers' `Control` API.
 ///
-/// It reports the capabilities of this client. For a command that reads, it adds the wanted consistency to each request and warns if an answer may be
+/// For a command that reads, it adds the wanted consistency to each request and warns if an answer may be
 /// stale.
 #[derive(Clone)]
 pub struct ControlChannel {
-    channel: Reporting<Channel>,
+    channel: Transport,
     reads: Option<ReadPolicy>,
 }
 
@@ -60,8 +60,8 @@ struct ReadPolicy {
 }
 
 impl ControlChannel {
-    pub fn new(channel: Channel) -> Self {
-        Self { channel: capabilities::reporting(channel), reads: None }
+    pub fn new(channel: Transport) -> Self {
+        Self { channel, reads: None }
     }
 
     pub fn for_reads(&self, options: ReadOptions) -> Self {
@@ -97,7 +97,7 @@ impl Service<Request<Body>> for ControlChannel {
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        let Some(policy) = self.reads.clone() else { return self.channel.call(request).boxed() };
+        let Some(policy) = self.reads.clone() else { return self.channel.call(request) };
         policy.set_header(&mut request);
         let response = self.channel.call(request);
         async move { response.await.inspect(|response| policy.warn_if_stale(response)) }.boxed()

@@ -20,13 +20,12 @@ use proto::ByteStream;
 use proto::model::NodeId;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use swarm_client::MAX_ANSWER_BYTES;
 use swarm_client::http_once::{self, Body, Reply};
+use swarm_client::{MAX_ANSWER_BYTES, Transport};
 use tokio::io::AsyncReadExt as _;
-use tonic::transport::Channel;
 
 use self::route::Route;
-use crate::client;
+use crate::client::host::{Host, HostOptions};
 
 /// The characters that RFC 3986 does not call unreserved.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -61,9 +60,17 @@ fn has_status(error: &anyhow::Error, status: StatusCode) -> bool {
 }
 
 impl EngineApi {
-    /// `host` is the daemon's own socket: `unix://<path>`.
-    pub fn new(host: &str) -> Result<Self> {
-        Ok(Self { route: Route::beside(client::socket_path(host)?) })
+    pub fn new(options: &HostOptions) -> Result<Self> {
+        Ok(Self::of(options.resolve()?.0))
+    }
+
+    pub fn of(host: Host) -> Self {
+        let route = match host {
+            Host::Socket(socket) => Route::beside(socket),
+            Host::Ssh(host) => Route::Ssh(host),
+            Host::Managers(_) => Route::None,
+        };
+        Self { route }
     }
 
     /// The API of a Docker daemon. Secrets travel on it, so it must be a unix socket.
@@ -77,7 +84,7 @@ impl EngineApi {
     }
 
     /// The API of `node`, through the manager at the end of `channel`.
-    pub const fn through_tunnels(channel: Channel, node: NodeId) -> Self {
+    pub const fn through_tunnels(channel: Transport, node: NodeId) -> Self {
         Self { route: Route::Tunnel { channel, node } }
     }
 
@@ -87,7 +94,7 @@ impl EngineApi {
         anyhow!(self.route.broken_message())
     }
 
-    /// Returns false for a daemon of a version without this API.
+    /// Returns false for a daemon of a version without this API, and with https://.
     pub fn is_served(&self) -> bool {
         self.route.is_served()
     }

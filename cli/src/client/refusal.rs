@@ -86,7 +86,8 @@ mod tests {
     #[test]
     fn all_flags_of_the_table_exist() {
         let root = all_commands();
-        let commands: Vec<_> = root.get_subcommands().flat_map(Command::get_subcommands).collect();
+        let commands: Vec<_> =
+            root.get_subcommands().flat_map(Command::get_subcommands).chain(root.get_subcommands()).collect();
         for words in flags::all(flags::REQUEST) {
             let flag = words.split(' ').next().unwrap();
             assert!(commands.iter().any(|command| spelling(command, flag) != flag), "{flag}");

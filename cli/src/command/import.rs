@@ -13,6 +13,7 @@ use clap::{Args, Subcommand};
 use super::service::image::ImageOptions;
 use crate::client::Client;
 use crate::client::engine_api::EngineApi;
+use crate::client::host::HostOptions;
 use crate::import::machines::{self, Machines};
 use crate::import::plan::{self, Fate, Step};
 use crate::import::snapshot::{self, Snapshot};
@@ -71,7 +72,7 @@ struct Survey {
 }
 
 impl Command {
-    pub async fn run(self, host: &str) -> Result<()> {
+    pub async fn run(self, host: &HostOptions) -> Result<()> {
         let Self::Docker(command) = self;
         let docker = EngineApi::of_docker(&command.from)?;
         if let Some(folder) = &command.write {

@@ -24,6 +24,8 @@ pub enum Command {
     Inspect(inspect::Inspect),
     /// List the tasks on nodes
     Ps(ps::Ps),
+    /// Show the CPU, memory and traffic of nodes, beside reservations and limits
+    Stats(super::stats::Stats),
     /// Change availability, labels or role of a node
     Update(update::Update),
     /// Turn workers into managers
@@ -40,6 +42,7 @@ impl Command {
         match self {
             Self::Ls(command) => command.run(client).await,
             Self::Inspect(command) => command.run(client).await,
+            Self::Stats(command) => command.of_nodes(client).await,
             Self::Ps(command) => command.run(client).await,
             Self::Update(command) => command.run(client).await,
             Self::Promote(command) => command.run(client).await,

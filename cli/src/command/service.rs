@@ -34,6 +34,8 @@ pub enum Command {
     Ls(ls::Ls),
     /// List the tasks of services
     Ps(ps::Ps),
+    /// Show the CPU, memory and traffic of services, beside reservations and limits
+    Stats(super::stats::Stats),
     /// Show services in detail
     Inspect(inspect::Inspect),
     /// Restore the settings that a service had before its last update
@@ -55,6 +57,7 @@ impl Command {
             Self::Create(command) => command.run(client).await,
             Self::Update(command) => command.run(client).await,
             Self::Ls(command) => command.run(client).await,
+            Self::Stats(command) => command.of_services(client).await,
             Self::Ps(command) => command.run(client).await,
             Self::Inspect(command) => command.run(client).await,
             Self::Rollback(command) => command.run(client).await,

@@ -18,6 +18,7 @@ use anyhow::Result;
 use clap::Subcommand;
 
 use crate::client::Client;
+use crate::client::host::HostOptions;
 
 #[derive(Debug, Subcommand)]
 #[command(defer = true)]
@@ -48,7 +49,7 @@ pub enum Command {
 }
 
 impl Command {
-    pub async fn run(self, host: &str) -> Result<()> {
+    pub async fn run(self, host: &HostOptions) -> Result<()> {
         match self {
             Self::Deploy(command) => Box::pin(command.run(host)).await,
             Self::Diff(command) => Box::pin(command.run(host)).await,

@@ -5,6 +5,7 @@ use clap::Args;
 use proto::local::InfoRequest;
 use serde_json::{Value, json};
 
+use crate::client::host::HostOptions;
 use crate::client::{Answer as _, Client};
 use crate::output::format::TextFormat;
 
@@ -15,7 +16,7 @@ pub struct Version {
 }
 
 impl Version {
-    pub async fn run(self, host: &str) -> Result<()> {
+    pub async fn run(self, host: &HostOptions) -> Result<()> {
         // The client's version is printed even if the daemon cannot be reached.
         let (server, failure) = match daemon(host).await {
             Ok(server) => (server, Ok(())),
@@ -27,7 +28,7 @@ impl Version {
     }
 }
 
-async fn daemon(host: &str) -> Result<Value> {
+async fn daemon(host: &HostOptions) -> Result<Value> {
     let info = Client::connect(host).await?.node().info(InfoRequest::QUICK).await.answer()?;
     Ok(json!({
         "Version": info.version, "Containerd": info.containerd_version,

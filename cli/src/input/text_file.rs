@@ -3,13 +3,27 @@
 //!
 //! Other encodings cannot be told apart by the content, so they are refused.
 
+use std::fs::File;
+use std::io::Read as _;
 use std::path::Path;
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result, anyhow, ensure};
 
 /// Reads a file, whose lines end with `\n` in the result.
 pub fn read(path: &Path) -> Result<String> {
-    let bytes = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    read_at_most(path, u64::MAX)
+}
+
+pub fn read_at_most(path: &Path, max_bytes: u64) -> Result<String> {
+    let mut bytes = Vec::new();
+    let read =
+        File::open(path).and_then(|file| file.take(max_bytes.saturating_add(1)).read_to_end(&mut bytes));
+    let length = read.with_context(|| format!("cannot read {}", path.display()))?;
+    ensure!(
+        length as u64 <= max_bytes,
+        "{} has more than {max_bytes} bytes: is it the right file?",
+        path.display()
+    );
     decode(&bytes).map_err(|error| anyhow!("{}: {error}", path.display()))
 }
 

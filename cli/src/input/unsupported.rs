@@ -46,10 +46,9 @@ const FLAGS_OF_RUN: [(&str, &str); 14] = [
 ];
 
 /// Commands of Docker, and what to use here. Nothing: this version does not have the feature.
-const COMMANDS: [(&str, &str); 12] = [
+const COMMANDS: [(&str, &str); 11] = [
     ("build", ""),
     ("commit", ""),
-    ("context", ""),
     ("diff", ""),
     ("export", ""),
     ("images", "image ls"),
@@ -160,7 +159,7 @@ mod tests {
             ("service create --rm nginx", "use --restart-condition none"),
             ("swarm update --cert-expiry -1s", "a value is negative"),
             ("service update --name other web", "a service keeps its name"),
-            ("context ls", "\"context\" is not supported yet"),
+            ("commit web", "\"commit\" is not supported yet"),
             ("images", "use \"swarmctl image ls\""),
             (
                 "container run --storage-opt size=1g nginx",

@@ -65,7 +65,7 @@ impl Change {
         let Some(before) = self.before.as_ref().map(|before| &before.spec) else { return false };
         let [old_image, image, present_image] = [before, after, now].map(|spec| &spec.task.container.image);
         (old_image != image && present_image != image)
-            || (before.mode != after.mode && now.mode != after.mode)
+            || (before.mode != after.mode && now.mode != after.mode && now.autoscale.is_none())
             || (before.ports != after.ports && now.ports != after.ports)
     }
 }

@@ -20,6 +20,7 @@ pub fn service(condition: RestartCondition, mode: Mode) -> Service {
         endpoint: EndpointMode::Vip,
         ports: Vec::new(),
         rebalance_on_join: false,
+        autoscale: None,
         dependencies: Vec::new(),
         volume_group: Vec::new(),
         schedule: None,
@@ -34,6 +35,7 @@ pub fn service(condition: RestartCondition, mode: Mode) -> Service {
         update_status: None,
         job_status: None,
         rebalance_status: None,
+        scalings: Vec::new(),
         spec_written_after: 0,
     }
 }

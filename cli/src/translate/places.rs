@@ -13,6 +13,7 @@ const KEYS: &[(&str, &str)] = &[
     ("driver_config.options", "driver_opts"),
     ("endpoint.ports", "ports"),
     ("ipam", "ipam"),
+    ("autoscale", "deploy.labels"),
     ("mode", "deploy.replicas scale deploy.mode"),
     ("rollback", "deploy.rollback_config"),
     ("schedule", "deploy.labels"),

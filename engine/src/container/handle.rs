@@ -8,15 +8,18 @@ use futures_util::{StreamExt, stream};
 use proto::requests::Blob;
 use tokio::sync::watch;
 
-use super::task_events::TaskEvents;
+use super::task_events::{RunningTask, TaskEvents};
 use crate::Error;
+use crate::blocking::blocking;
 use crate::events::Events;
 use crate::health::{HealthCheck, Probe, Probed};
 use crate::image::{PullProgress, RegistryAuth, ResolvedImage};
 use crate::logs::{LogQuery, LogStream};
 use crate::owner::Owner;
 use crate::runtime::containerd::Containerd;
-use crate::runtime::{ContainerConfig, ContainerState, Exit, OnExit, Resources, Runtime, Signal, Started};
+use crate::runtime::{
+    ContainerConfig, ContainerState, Counters, Exit, OnExit, Resources, Runtime, Signal, Started,
+};
 use crate::services::Bytes;
 
 /// The methods are those of [`Runtime`]. They fail with [`Error::NotOwned`] for a container of another owner.
@@ -70,7 +73,10 @@ impl<R: Runtime + ?Sized> Containers<R> {
     }
 
     pub async fn start(&self, id: &str) -> Result<Started, Error> {
-        self.runtime_for(id)?.start(id).await.inspect(|_| self.track(|events| events.started(id)))
+        self.runtime_for(id)?
+            .start(id)
+            .await
+            .inspect(|started| self.track(|events| events.started(id, started.pid)))
     }
 
     pub async fn watch(&self, id: &str, on_exit: &OnExit<'_>) -> Result<Exit, Error> {
@@ -137,6 +143,20 @@ impl<R: Runtime + ?Sized> Containers<R> {
         containers.retain(|container| self.owner.has(&container.id));
         containers.iter().for_each(|state| self.track(|events| events.observed(state)));
         Ok(containers)
+    }
+
+    /// Asks only the kernel, since listing containers wakes containerd and every shim.
+    pub async fn measure_tasks(&self) -> Vec<(RunningTask, Counters)> {
+        let (running, runtime) =
+            (self.events.as_ref().map(TaskEvents::running).unwrap_or_default(), self.runtime.clone());
+        if running.is_empty() {
+            return Vec::new();
+        }
+        let measure = move |task: RunningTask| {
+            let counters = runtime.counters(&task.id, task.pid);
+            (task, counters)
+        };
+        blocking(move || running.into_iter().map(measure).collect()).await
     }
 
     /// Removes all containers of the owner, with their logs.

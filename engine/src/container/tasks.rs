@@ -9,7 +9,7 @@ use netdriver::{HostPort, SandboxKey};
 use proto::model::Network;
 
 use super::model::GRACE;
-use super::{Container, Error, Spec, State, Status, StopOptions, task_metrics};
+use super::{Container, Containers, Error, Spec, State, Status, StopOptions, task_metrics};
 use crate::blocking::blocking;
 use crate::network::Networks;
 use crate::network::local::{Attached, ContainerState, EndpointConfig, EndpointState, Lease, Sandbox};
@@ -19,29 +19,31 @@ use crate::runtime::containerd::Containerd;
 use crate::runtime::{self, ContainerDetails, ProcessId, Runtime, Signal};
 use crate::{Owner, dns};
 
+/// Asking for it is the cheapest question to containerd.
+const NO_CONTAINER: &str = "none";
+
 #[derive(Clone)]
 pub struct SwarmTasks {
     runtime: Arc<Containerd>,
+    containers: Containers,
     networks: Networks,
 }
 
 impl SwarmTasks {
-    pub(crate) fn new(runtime: Arc<Containerd>, networks: Networks) -> Self {
-        Self { runtime, networks }
+    pub(crate) fn new(runtime: Arc<Containerd>, containers: Containers, networks: Networks) -> Self {
+        Self { runtime, containers, networks }
     }
 
     pub async fn list(&self) -> Result<Vec<Container>, Error> {
         Ok(tasks_among(self.runtime.inventory.list_details().await?))
     }
 
+    /// Fails if containerd does not answer. The figures are collected before that.
     pub async fn collect_metrics(&self, scrape: &Scrape) -> Result<(), Error> {
-        let running = self.list().await?.into_iter().filter(|task| task.state.status == Status::Running);
-        let (runtime, scrape) = (self.runtime.clone(), scrape.clone());
-        let with_usage = move |task: Container| {
-            let usage = runtime.control.usage_of(&task.id, task.state.pid);
-            (task, usage)
-        };
-        blocking(move || task_metrics::collect(&scrape, running.map(with_usage).collect())).await;
+        let (tasks, runtime, scrape) =
+            (self.containers.measure_tasks().await, self.runtime.clone(), scrape.clone());
+        blocking(move || task_metrics::collect(&scrape, tasks, |id| runtime.control.details(id))).await;
+        self.runtime.inspect(NO_CONTAINER).await?;
         Ok(())
     }
 

@@ -25,8 +25,8 @@ pub(super) struct Cgroups {
     roots: Vec<PathBuf>,
     /// The hierarchy that accounts memory: a separate one in version 1, the only one in version 2.
     memory: Option<PathBuf>,
-    /// The hierarchies that have controllers.
-    controllers: Vec<PathBuf>,
+    /// The hierarchies that have controllers, each with its mount options. In version 1, these name the controllers.
+    controllers: Vec<(PathBuf, String)>,
     unified: bool,
     missing: Vec<Controller>,
 }
@@ -42,13 +42,14 @@ impl Cgroups {
             Some((*fields.get(1)?, *fields.get(2)?, *fields.get(3)?))
         });
         let (mut roots, mut memory, mut second) = (Vec::new(), None, None);
-        let mut available = Vec::new();
+        let (mut available, mut controllers) = (Vec::new(), Vec::new());
         for (path, kind, options) in mounts.filter(|(_, kind, _)| matches!(*kind, "cgroup" | "cgroup2")) {
             roots.push(PathBuf::from(path));
             if kind == "cgroup2" {
                 second = Some(path.into());
                 continue;
             }
+            controllers.push((path.into(), options.to_owned()));
             let mounted = named_in(options);
             if mounted.contains(&Controller::Memory) {
                 memory = Some(path.into());
@@ -61,13 +62,12 @@ impl Cgroups {
             available =
                 named_in(&std::fs::read_to_string(root.join("cgroup.controllers")).unwrap_or_default());
             memory = Some(root.clone());
+            controllers = vec![(root.clone(), String::new())];
         }
         let unified = only.is_some();
         let missing =
             Controller::ALL.into_iter().filter(|controller| !available.contains(controller)).collect();
         let parent = parent.trim_end_matches('/').to_owned();
-        let controllers =
-            roots.iter().filter(|root| unified == (second.as_ref() == Some(*root))).cloned().collect();
         Self { parent, roots, controllers, memory, unified, missing }
     }
 
@@ -89,7 +89,13 @@ impl Cgroups {
 
     /// Reads a file of a container's group, in the hierarchy that has it.
     pub(super) fn read(&self, id: &str, file: &str) -> Option<String> {
-        self.controllers.iter().find_map(|root| std::fs::read_to_string(self.path(root, id).join(file)).ok())
+        let controller = file.split('.').next()?;
+        let has_file = |options: &str| self.unified || options.split(',').any(|name| name == controller);
+        let (root, _) = self.controllers.iter().find(|(_, options)| has_file(options))?;
+        let read = |parent: &str| {
+            std::fs::read_to_string(root.join(parent.trim_start_matches('/')).join(id).join(file))
+        };
+        read(&self.parent).or_else(|_| read(DEFAULT_CGROUP_PARENT)).ok()
     }
 
     pub(super) fn node(&self) -> Node {
@@ -106,7 +112,7 @@ impl Cgroups {
 
     pub(super) fn support(&self) -> CgroupSupport {
         let has_any = |files: &[&str]| {
-            self.controllers.iter().any(|root| files.iter().any(|file| root.join(file).exists()))
+            self.controllers.iter().any(|(root, _)| files.iter().any(|file| root.join(file).exists()))
         };
         CgroupSupport {
             is_v2: self.unified,

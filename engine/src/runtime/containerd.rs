@@ -295,6 +295,10 @@ impl Runtime for Containerd {
         self.stop_container(id, signal, grace).await
     }
 
+    fn counters(&self, id: &str, pid: u32) -> super::Counters {
+        self.control.counters(id, pid)
+    }
+
     fn missing_controllers(&self) -> Vec<Controller> {
         self.control.cgroups.missing()
     }

@@ -316,6 +316,10 @@ impl Runtime for Fake {
         Ok(())
     }
 
+    fn counters(&self, _: &str, _: u32) -> super::Counters {
+        super::Counters::default()
+    }
+
     fn missing_controllers(&self) -> Vec<Controller> {
         self.lock().missing_controllers.clone()
     }

@@ -13,7 +13,7 @@ use procfs::{Current, CurrentSI, KernelStats, Meminfo, ProcResult};
 use super::cgroup::Cgroups;
 
 /// The unit of times in `/proc/stat` and `cpuacct.stat`: `USER_HZ` is 100 on all architectures that containerd supports.
-const TICK_NS: u64 = 10_000_000;
+pub(super) const TICK_NS: u64 = 10_000_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Usage {
@@ -52,14 +52,6 @@ pub struct MemoryUsage {
     pub details: BTreeMap<String, u64>,
 }
 
-impl MemoryUsage {
-    /// Leaves out the page cache that the kernel would reclaim first.
-    pub fn working_set_bytes(&self) -> u64 {
-        let inactive = self.details.get("total_inactive_file").or_else(|| self.details.get("inactive_file"));
-        self.bytes.saturating_sub(inactive.copied().unwrap_or_default())
-    }
-}
-
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct DiskUsage {
     pub major: u32,
@@ -78,8 +70,6 @@ pub struct Traffic {
 pub(super) fn read(cgroups: &Cgroups, id: &str, pid: u32) -> Usage {
     let group = |name: &str| cgroups.read(id, name);
     let node = Node::read().unwrap_or_default();
-    let namespace = |process: &str| fs::read_link(format!("/proc/{process}/ns/net")).ok();
-    let has_own_network = namespace(&pid.to_string()) != namespace("thread-self");
     Usage {
         time: SystemTime::now(),
         cpu: cpu(&group, node),
@@ -91,8 +81,13 @@ pub(super) fn read(cgroups: &Cgroups, id: &str, pid: u32) -> Usage {
                 .or_else(|| group("blkio.throttle.io_service_bytes_recursive"))
                 .unwrap_or_default(),
         ),
-        interfaces: if has_own_network { interfaces(pid).unwrap_or_default() } else { BTreeMap::new() },
+        interfaces: if has_own_network(pid) { interfaces(pid).unwrap_or_default() } else { BTreeMap::new() },
     }
+}
+
+pub(super) fn has_own_network(pid: u32) -> bool {
+    let namespace = |process: &str| fs::read_link(format!("/proc/{process}/ns/net")).ok();
+    namespace(&pid.to_string()) != namespace("thread-self")
 }
 
 /// The totals of the machine, against which a container's share is shown.
@@ -146,7 +141,7 @@ fn memory(group: &Group<'_>, node: Node) -> MemoryUsage {
 }
 
 /// Reads lines such as `8:0 Read 512` (version 1) or `8:0 rbytes=512 wbytes=0` (version 2).
-fn disks(text: &str) -> Vec<DiskUsage> {
+pub(super) fn disks(text: &str) -> Vec<DiskUsage> {
     let mut disks = BTreeMap::new();
     for line in text.lines() {
         let words = Vec::from_iter(line.split([' ', ':', '=']));
@@ -174,11 +169,11 @@ fn interfaces(pid: u32) -> ProcResult<BTreeMap<String, Traffic>> {
     Ok(devices.map(|device| (device.name.clone(), traffic(&device))).collect())
 }
 
-fn number(text: Option<String>) -> Option<u64> {
+pub(super) fn number(text: Option<String>) -> Option<u64> {
     text?.trim().parse().ok()
 }
 
-fn numbers(text: &str) -> impl Iterator<Item = u64> {
+pub(super) fn numbers(text: &str) -> impl Iterator<Item = u64> {
     text.split_whitespace().filter_map(|word| word.parse().ok())
 }
 

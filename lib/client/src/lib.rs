@@ -1,7 +1,7 @@
-//! The client of the daemon that `swarmctl` and Docker's API share.
+//! The client of the daemon that `swarmctl`, Docker's API and the dashboard share.
 //!
-//! Both find objects by name, evaluate filters, read points in time, and send HTTP requests through tunnels. They do it here,
-//! so that the same input selects the same objects in both. Each words the errors for its own users.
+//! They find objects by name, evaluate filters, read points in time, and send HTTP requests through tunnels. They do it here,
+//! so that the same input selects the same objects in all. Each words the errors for its own users.
 //!
 //! Requests with long answers are boxed futures, so that they are compiled once, here, and optimised for speed (ADR 0017).
 //!
@@ -9,12 +9,12 @@
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! use proto::model::Service;
 //! use proto::wire::control_client::ControlClient;
-//! use swarm_client::{Filters, Object as _, Transport, socket};
+//! use swarm_client::{Filters, Object as _, socket, transport};
 //!
 //! // What `service ls --filter name==web` does.
 //! let filters = Filters::new([("name".into(), "=web".into())], &["name"])?;
 //! let channel = socket::connect("/run/swarmd/swarmd.sock".into()).await?;
-//! let control = ControlClient::new(Transport::new(proto::capabilities::reporting(channel)));
+//! let control = ControlClient::new(transport(channel));
 //! for service in Service::request_list(control, Default::default()).await? {
 //!     let service = Service::try_from(service)?;
 //!     if filters.has_text("name", service.name()) {
@@ -27,13 +27,23 @@
 
 pub mod filters;
 pub mod http_once;
+pub mod image_name;
 pub mod logs;
 mod lookup;
 pub mod socket;
 pub mod time;
+mod transport;
 
 pub use filters::Filters;
-pub use lookup::{Object, Transport, search};
+pub use lookup::{Object, search};
+pub use transport::{Transport, transport, with_token};
 
 /// The largest response that a client accepts. A list of some ten thousand tasks fits.
 pub const MAX_ANSWER_BYTES: usize = 256 << 20;
+
+/// Quotes `text` if a POSIX shell would not read it as one literal word.
+pub fn shell_word(text: &str) -> String {
+    let is_plain =
+        !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "_-.,:/@=+%".contains(c));
+    if is_plain { text.into() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}

@@ -3,15 +3,14 @@
 use compile_once::compile_once;
 use proto::wire::logs_client::LogsClient;
 use proto::wire::{SubscribeLogsMessage, SubscribeLogsRequest};
-use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
-use crate::MAX_ANSWER_BYTES;
+use crate::{MAX_ANSWER_BYTES, Transport};
 
 /// Returns the batches of lines, in the order of time.
 #[compile_once]
 pub async fn subscribe(
-    channel: Channel,
+    channel: Transport,
     request: SubscribeLogsRequest,
 ) -> Result<Streaming<SubscribeLogsMessage>, Status> {
     let mut client = LogsClient::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES);

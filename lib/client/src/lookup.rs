@@ -6,14 +6,9 @@ use proto::wire::control_client::ControlClient;
 use proto::wire::{
     self, list_networks_request, list_nodes_request, list_services_request, list_tasks_request,
 };
-use tonic::body::Body;
-use tonic::service::interceptor::ResponseBody;
 use tonic::{Code, Status};
-use tower::util::BoxCloneSyncService;
 
-/// A channel to the daemon that [reports the client's capabilities](proto::capabilities::reporting).
-pub type Transport =
-    BoxCloneSyncService<http::Request<Body>, http::Response<ResponseBody<Body>>, tonic::transport::Error>;
+use crate::Transport;
 
 type Answer<T> = BoxFuture<'static, Result<T, Status>>;
 

@@ -9,7 +9,12 @@ use tonic::transport::{Channel, Endpoint, Error};
 const URI: &str = "http://swarmd.local";
 
 pub async fn connect(socket: PathBuf) -> Result<Channel, Error> {
-    Connector::unix(socket).connect(Endpoint::from_static(URI)).await
+    connect_with(Connector::unix(socket)).await
+}
+
+/// For a socket that is reached in another way, such as through SSH.
+pub async fn connect_with(connector: Connector) -> Result<Channel, Error> {
+    connector.connect(Endpoint::from_static(URI)).await
 }
 
 /// Connects at the first call, and again whenever the connection breaks.

@@ -38,7 +38,11 @@ pub fn service(before: Option<&Service>, after: Option<&Service>) -> Option<Even
             ("jobstate", state),
         ]
     };
-    Some(event(after.or(before)?.name(), before, after, values))
+    let mut event = event(after.or(before)?.name(), before, after, values);
+    let [earlier, latest] = [before, after].map(|service| service?.scalings.last());
+    let scaling = latest.filter(|_| latest != earlier);
+    event.attributes.extend(scaling.map(|scaling| ("autoscale".to_owned(), scaling.reason.clone())));
+    Some(event)
 }
 
 pub fn node(before: Option<&Node>, after: Option<&Node>) -> Option<Event> {

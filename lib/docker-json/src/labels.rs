@@ -4,8 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use proto::model::{ContainerSpec, DataKind, Missed, Overlap, ServiceSpec, Spelled, TaskPolicy};
-use proto::wire;
+use proto::model::{
+    Autoscale, ContainerSpec, DataKind, Missed, Overlap, ScaleTarget, ServiceSpec, Spelled, TaskPolicy,
+};
+use proto::{units, wire};
 
 use crate::object::{Error, Object};
 
@@ -16,6 +18,9 @@ const TIMEZONE: &str = "swarmd.schedule-timezone";
 const OVERLAP: &str = "swarmd.schedule-overlap";
 const MISSED: &str = "swarmd.schedule-missed";
 const REBALANCE: &str = "swarmd.rebalance";
+const REPLICAS: &str = "swarmd.replicas";
+const SCALE_ON: &str = "swarmd.scale-on";
+const SCALE_DOWN_DELAY: &str = "swarmd.scale-down-delay";
 const PINNED_SECRETS: &str = "swarmd.pinned-secrets";
 const PINNED_CONFIGS: &str = "swarmd.pinned-configs";
 const PRIVILEGED: &str = "swarmd.privileged";
@@ -38,6 +43,14 @@ pub fn of_service(spec: &ServiceSpec) -> Labels {
             (TIMEZONE, schedule.timezone.clone()),
             (OVERLAP, word(&OVERLAPS, schedule.overlap)),
             (MISSED, word(&MISSED_RUNS, schedule.missed)),
+        ]));
+    }
+    if let Some(autoscale) = &spec.autoscale {
+        let delay = Some(autoscale.down_delay).filter(|delay| *delay != Autoscale::DEFAULT_DOWN_DELAY);
+        labels.extend(filled([
+            (REPLICAS, autoscale.replicas.to_string()),
+            (SCALE_ON, ScaleTarget::format_list(&autoscale.targets)),
+            (SCALE_DOWN_DELAY, delay.map(units::duration).unwrap_or_default()),
         ]));
     }
     labels.extend(filled([(REBALANCE, word(&REBALANCING, spec.rebalance_on_join))]));
@@ -91,6 +104,7 @@ pub fn take_settings(spec: &mut wire::ServiceSpec) -> Result<(), Error> {
     container.devices.extend(devices);
     spec.schedule = settings.schedule()?;
     spec.rebalance_on_join = settings.rebalance_on_join()?;
+    spec.autoscale = settings.autoscale()?;
     annotations.labels = settings.labels;
     Ok(())
 }
@@ -119,6 +133,24 @@ impl<'a> Settings<'a> {
             (false, true) => Err(self.error(SCHEDULE, "it is missing, but other labels describe it".into())),
             (false, false) => Ok(Some(schedule)),
         }
+    }
+
+    pub fn autoscale(&mut self) -> Result<Option<wire::Autoscale>, Error> {
+        let texts @ [replicas, targets, delay] =
+            &[REPLICAS, SCALE_ON, SCALE_DOWN_DELAY].map(|key| self.text(key));
+        if texts.iter().all(String::is_empty) {
+            return Ok(None);
+        }
+        let down_delay =
+            if delay.is_empty() { Some(Autoscale::DEFAULT_DOWN_DELAY) } else { units::parse_duration(delay) };
+        let autoscale = Autoscale {
+            replicas: replicas.parse().map_err(|reason| self.error(REPLICAS, reason))?,
+            targets: ScaleTarget::parse_list(targets).map_err(|reason| self.error(SCALE_ON, reason))?,
+            down_delay: down_delay.ok_or_else(|| {
+                self.error(SCALE_DOWN_DELAY, format!("{delay:?} is not a duration such as 5m"))
+            })?,
+        };
+        Ok(Some((&autoscale).into()))
     }
 
     pub fn rebalance_on_join(&mut self) -> Result<bool, Error> {

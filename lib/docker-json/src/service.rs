@@ -94,6 +94,7 @@ pub fn spec(spec: &ServiceSpec) -> json::ServiceSpec {
         ports,
         schedule: _,
         rebalance_on_join: _,
+        autoscale: _,
         dependencies: _,
         volume_group: _,
     } = spec;

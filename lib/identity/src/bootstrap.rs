@@ -79,7 +79,7 @@ pub struct Joined {
 impl Join {
     /// Joins, and writes the identity into `dir`. Each step has a time limit; together they take at most 25 s.
     pub async fn run(&self, dir: &CertificateDir, now: SystemTime) -> Result<Joined, Error> {
-        let root = self.fetch_root().await?;
+        let root = fetch_root(&self.addr, self.token.root_digest()).await?;
         let identity = self.obtain_identity(&root, now).await?;
         let joined = Joined { identity, root };
 
@@ -89,33 +89,11 @@ impl Join {
         Ok(joined)
     }
 
-    async fn fetch_root(&self) -> Result<RootCertificate, Error> {
-        let addr = || self.addr.clone();
-        let channel = self.connect(tls::without_verification()?).await?;
-        let mut client = CaClient::new(channel).max_decoding_message_size(MAX_ROOT_BYTES);
-        let answer = client.get_root_ca_certificate(GetRootCaCertificateRequest {});
-        let answer = tokio::time::timeout(FETCH_TIMEOUT, answer)
-            .await
-            .map_err(|_| Error::Silent { addr: addr() })?
-            .map_err(|status| Error::Foreign { addr: addr(), answer: dial::explain(&status) })?;
-        self.check_root(&answer.into_inner().certificate)
-    }
-
-    fn check_root(&self, pem: &[u8]) -> Result<RootCertificate, Error> {
-        let (expected, found) = (self.token.root_digest(), RootDigest::of(pem));
-        if expected != found {
-            return Err(Error::OtherSwarm { addr: self.addr.clone(), expected, found });
-        }
-        // The digest matches, so this is the text that the managers serve, and a lossy conversion loses nothing.
-        RootCertificate::from_pem(&String::from_utf8_lossy(pem))
-            .map_err(|source| Error::Root { addr: self.addr.clone(), source })
-    }
-
     async fn obtain_identity(&self, root: &RootCertificate, now: SystemTime) -> Result<NodeIdentity, Error> {
         let addr = || self.addr.clone();
         let key = PrivateKey::generate()?;
         let request = key.signing_request()?;
-        let channel = self.connect(tls::anonymous(root)?).await?;
+        let channel = connect(&self.addr, tls::anonymous(root)?).await?;
         let certificate_request = CertificateRequest {
             request: &request,
             token: Some(&self.token),
@@ -128,9 +106,30 @@ impl Join {
         root.verify(&certificate, now).map_err(|source| Error::Untrusted { addr: addr(), source })?;
         NodeIdentity::new(certificate, key).map_err(unusable)
     }
+}
 
-    async fn connect(&self, config: Arc<ClientConfig>) -> Result<Channel, Error> {
-        let stream = dial::connect(&self.addr, || config, tls::manager_name()).await?;
-        Ok(dial::channel_over(&self.addr, stream, dial::Pings::On)?)
+/// Fetches the root certificate from a server that is not trusted yet, and checks it against the digest of a token.
+pub async fn fetch_root(manager: &str, expected: RootDigest) -> Result<RootCertificate, Error> {
+    let addr = || manager.to_owned();
+    let channel = connect(manager, tls::without_verification()?).await?;
+    let mut client = CaClient::new(channel).max_decoding_message_size(MAX_ROOT_BYTES);
+    let answer = client.get_root_ca_certificate(GetRootCaCertificateRequest {});
+    let answer = tokio::time::timeout(FETCH_TIMEOUT, answer)
+        .await
+        .map_err(|_| Error::Silent { addr: addr() })?
+        .map_err(|status| Error::Foreign { addr: addr(), answer: dial::explain(&status) })?;
+    let pem = answer.into_inner().certificate;
+    let found = RootDigest::of(&pem);
+    if expected != found {
+        return Err(Error::OtherSwarm { addr: addr(), expected, found });
     }
+    // The digest matches, so this is the text that the managers serve, and a lossy conversion loses nothing.
+    RootCertificate::from_pem(&String::from_utf8_lossy(&pem))
+        .map_err(|source| Error::Root { addr: addr(), source })
+}
+
+/// Returns a channel that ends with its first connection.
+pub async fn connect(addr: &str, config: Arc<ClientConfig>) -> Result<Channel, Error> {
+    let stream = dial::connect(addr, || config, tls::manager_name()).await?;
+    Ok(dial::channel_over(addr, stream, dial::Pings::On)?)
 }

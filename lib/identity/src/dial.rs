@@ -172,7 +172,8 @@ fn uri(addr: &str) -> Result<Uri, Error> {
     Uri::try_from(format!("http://{addr}")).map_err(|_| unusable())
 }
 
-fn endpoint(uri: Uri, pings: Pings) -> Endpoint {
+/// The HTTP/2 settings for a connection to a manager.
+pub fn endpoint(uri: Uri, pings: Pings) -> Endpoint {
     let endpoint = Endpoint::from(uri)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_frame_size(MAX_FRAME_BYTES);

@@ -34,7 +34,7 @@ use crate::credentials::Credentials;
 use crate::dial;
 use crate::peer::{Connection, Peer};
 use crate::socket;
-use fair_queue::{FairQueue, MayEnd};
+pub use fair_queue::{FairQueue, MayEnd, address_group};
 use lease::{Lease, Leases};
 use node_connections::NodeConnection;
 pub use node_connections::NodeConnections;
@@ -93,8 +93,10 @@ pub fn incoming_local(listener: UnixListener) -> impl Stream<Item = io::Result<I
         loop {
             match listener.accept().await {
                 Ok((stream, _)) => {
-                    let pid = stream.peer_cred().ok().and_then(|peer| peer.pid());
-                    let connection = Connection { peer: Peer::Local, remote: None, pid };
+                    let mut connection = Connection::new(Peer::Local, None);
+                    if let Ok(client) = stream.peer_cred() {
+                        (connection.pid, connection.uid) = (client.pid(), Some(client.uid()));
+                    }
                     return Some((Ok(Io::new(Box::new(stream), connection)), listener));
                 }
                 Err(error) => pause(&error).await,
@@ -200,7 +202,7 @@ async fn perform_handshake(acceptor: TlsAcceptor, stream: TcpStream, remote: Soc
         Some([certificate, ..]) => Subject::of(certificate).map_err(io::Error::other)?.into(),
         _ => Peer::Anonymous,
     };
-    let connection = Connection { peer, remote: Some(remote), pid: None };
+    let connection = Connection::new(peer, Some(remote));
     Ok(Io::new(Box::new(stream), connection))
 }
 
@@ -248,8 +250,9 @@ impl AsyncRead for Io {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        let is_timed = !self.connection.is_kept_open();
         if let Some(lease) = &mut self.lease
-            && Pin::new(lease).poll(cx).is_ready()
+            && lease.has_ended(is_timed, cx)
         {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }

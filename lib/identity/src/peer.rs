@@ -4,6 +4,8 @@
 //! To react to a removed or demoted node at once, look at the store, or close the connection.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use proto::model::{ClusterId, NodeId, Role};
 use tonic::Extensions;
@@ -35,16 +37,32 @@ impl From<Subject> for Peer {
 }
 
 /// The information about the connection that each request carries in its extensions.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Connection {
     pub peer: Peer,
     /// The address of the peer; `None` on the Unix socket.
     pub remote: Option<SocketAddr>,
     /// The process that has connected to the Unix socket.
     pub pid: Option<i32>,
+    /// The user of that process.
+    pub uid: Option<u32>,
+    has_token: Arc<AtomicBool>,
 }
 
 impl Connection {
+    pub fn new(peer: Peer, remote: Option<SocketAddr>) -> Self {
+        Self { peer, remote, pid: None, uid: None, has_token: Arc::default() }
+    }
+
+    /// Lifts the time limit for clients without a certificate, since this one has shown a valid access token.
+    pub fn keep_open(&self) {
+        self.has_token.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_kept_open(&self) -> bool {
+        self.has_token.load(Ordering::Relaxed)
+    }
+
     pub fn of(extensions: &Extensions) -> Option<&Self> {
         extensions.get()
     }

@@ -6,9 +6,11 @@
 use std::sync::Arc;
 
 use proto::model::ClusterId;
+use ring::digest::{SHA256, digest};
 use rustls::client::Resumption;
 use rustls::client::danger::ServerCertVerifier;
-use rustls::pki_types::ServerName;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::NoServerSessionStorage;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ConfigBuilder, RootCertStore, ServerConfig, WantsVerifier};
@@ -32,6 +34,25 @@ pub fn server(identity: &NodeIdentity, root: &RootCertificate) -> Result<Arc<Ser
     config.send_tls13_tickets = 0;
     config.session_storage = Arc::new(NoServerSessionStorage {});
     Ok(Arc::new(config))
+}
+
+/// Returns the configuration for browsers, and the SHA-256 of its certificate. `pem` has a chain and its key, or is empty for
+/// the node's own. The error is for users.
+pub fn web_server(identity: &NodeIdentity, pem: &[u8]) -> Result<(Arc<ServerConfig>, String), String> {
+    let (chain, key) = if pem.is_empty() {
+        (identity.certificate().chain().to_vec(), identity.key().der())
+    } else {
+        // The parser's error may quote a line of the key.
+        let key = PrivateKeyDer::from_pem_slice(pem)
+            .map_err(|_| "expected a private key in PEM, without a password")?;
+        (CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().unwrap_or_default(), key)
+    };
+    let hash = digest(&SHA256, chain.first().ok_or("expected a certificate in PEM")?);
+    let config = ServerConfig::builder_with_provider(provider())
+        .with_protocol_versions(&[&TLS13])
+        .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key))
+        .map_err(|error| format!("the key is not usable with the first certificate ({error})"))?;
+    Ok((Arc::new(config), hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()))
 }
 
 /// Returns the configuration for the node `identity` as a client of a manager of its cluster.

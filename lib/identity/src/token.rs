@@ -1,34 +1,39 @@
-//! Join tokens: `SWMTKN-1-<digest>-<secret>`, as in SwarmKit.
+//! Join tokens, `SWMTKN-1-<digest>-<secret>` as in SwarmKit, and access tokens, which begin with `SWMAPI-1-`.
 //!
-//! The joining node recognises the swarm by the digest before it sends anything. The manager recognises the node by the
+//! The client recognises the swarm by the digest before it sends anything. The manager recognises the client by the
 //! secret, and gives it the role of the token that matches. Every token has exactly one form, so that a changed
 //! character always gives an invalid format, another digest or another secret.
 
 use std::fmt;
+use std::marker::PhantomData;
 use std::str::FromStr;
 
 use num_bigint::BigUint;
+use proto::model::TokenId;
+use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
 use crate::root::RootDigest;
 
-const PREFIX: &str = "SWMTKN-1-";
 /// Digits of 256 bits in base 36.
 const DIGEST_DIGITS: usize = 50;
 /// Digits of 128 bits in base 36.
 const SECRET_DIGITS: usize = 25;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the join token is not valid: {0}")]
-pub struct Error(Reason);
+#[error("the {kind} is not valid: {reason}")]
+pub struct Error {
+    kind: &'static str,
+    reason: Reason,
+}
 
 /// The reason why a token is invalid, without any part of the token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Reason {
-    #[error("it must look like SWMTKN-1-<digest>-<secret>")]
-    Form,
+    #[error("it must look like {0}<digest>-<secret>")]
+    Form(&'static str),
     #[error("its digest has {0} digits instead of {DIGEST_DIGITS}: copy the whole token again")]
     DigestLength(usize),
     #[error("its secret has {0} digits instead of {SECRET_DIGITS}: copy the whole token again")]
@@ -41,18 +46,53 @@ pub enum Reason {
     Random,
 }
 
+pub trait Kind {
+    const NAME: &str;
+    const PREFIX: &str;
+}
+
 #[derive(Clone)]
-pub struct JoinToken {
+pub enum Join {}
+
+impl Kind for Join {
+    const NAME: &str = "join token";
+    const PREFIX: &str = "SWMTKN-1-";
+}
+
+#[derive(Clone)]
+pub enum Access {}
+
+impl Kind for Access {
+    const NAME: &str = "access token";
+    const PREFIX: &str = "SWMAPI-1-";
+}
+
+pub type JoinToken = Token<Join>;
+pub type AccessToken = Token<Access>;
+
+#[derive(Clone)]
+pub struct Token<K> {
+    kind: PhantomData<K>,
     digest: RootDigest,
     secret: Zeroizing<[u8; 16]>,
 }
 
-impl JoinToken {
+impl AccessToken {
+    /// The hash under which managers store the token. The secret is random, so it needs no salt and no slow hash.
+    pub fn id(&self) -> TokenId {
+        let hash = digest(&SHA256, Zeroizing::new(self.to_string()).as_bytes());
+        TokenId::from_random(u128::from_be_bytes(*hash.as_ref().first_chunk().expect("it has 32 bytes")))
+    }
+}
+
+impl<K: Kind> Token<K> {
     /// Makes a token with a new secret for the swarm with this root.
     pub fn generate(digest: RootDigest) -> Result<Self, Error> {
         let mut secret = Zeroizing::new([0; 16]);
-        SystemRandom::new().fill(secret.as_mut()).map_err(|_| Error(Reason::Random))?;
-        Ok(Self { digest, secret })
+        SystemRandom::new()
+            .fill(secret.as_mut())
+            .map_err(|_| Error { kind: K::NAME, reason: Reason::Random })?;
+        Ok(Self { kind: PhantomData, digest, secret })
     }
 
     /// Returns the digest of the root certificate of the swarm that the token is for.
@@ -72,39 +112,43 @@ impl JoinToken {
     }
 }
 
-impl FromStr for JoinToken {
+impl<K: Kind> FromStr for Token<K> {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        parse(text).map_err(Error)
+        parse(text).map_err(|reason| Error { kind: K::NAME, reason })
     }
 }
 
 /// Writes the whole token, including its secret.
-impl fmt::Display for JoinToken {
+impl<K: Kind> fmt::Display for Token<K> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let digest = BigUint::from_bytes_be(self.digest.as_bytes()).to_str_radix(36);
         let secret = Zeroizing::new(BigUint::from_bytes_be(self.secret.as_slice()).to_str_radix(36));
-        write!(f, "{PREFIX}{digest:0>DIGEST_DIGITS$}-{:0>SECRET_DIGITS$}", secret.as_str())
+        write!(f, "{}{digest:0>DIGEST_DIGITS$}-{:0>SECRET_DIGITS$}", K::PREFIX, secret.as_str())
     }
 }
 
-impl fmt::Debug for JoinToken {
+impl<K> fmt::Debug for Token<K> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "JoinToken({}, [redacted])", self.digest)
+        write!(f, "Token({}, [redacted])", self.digest)
     }
 }
 
-fn parse(text: &str) -> Result<JoinToken, Reason> {
+fn parse<K: Kind>(text: &str) -> Result<Token<K>, Reason> {
     let (digest, secret) =
-        text.strip_prefix(PREFIX).and_then(|rest| rest.split_once('-')).ok_or(Reason::Form)?;
+        text.strip_prefix(K::PREFIX).and_then(|rest| rest.split_once('-')).ok_or(Reason::Form(K::PREFIX))?;
     if digest.len() != DIGEST_DIGITS {
         return Err(Reason::DigestLength(digest.len()));
     }
     if secret.len() != SECRET_DIGITS {
         return Err(Reason::SecretLength(secret.len()));
     }
-    Ok(JoinToken { digest: RootDigest::new(number(digest)?), secret: Zeroizing::new(number(secret)?) })
+    Ok(Token {
+        kind: PhantomData,
+        digest: RootDigest::new(number(digest)?),
+        secret: Zeroizing::new(number(secret)?),
+    })
 }
 
 fn number<const BYTES: usize>(digits: &str) -> Result<[u8; BYTES], Reason> {
@@ -130,11 +174,11 @@ mod tests {
         "SWMTKN-1-3pu6hszjas19xyp7ghgosyx9k8atbfcr8p2is99znpy26u2lkl-7p73s1dx5in4tatdymyhg9hu2";
 
     fn token(digest: [u8; 32], secret: [u8; 16]) -> JoinToken {
-        JoinToken { digest: RootDigest::new(digest), secret: Zeroizing::new(secret) }
+        JoinToken { kind: PhantomData, digest: RootDigest::new(digest), secret: Zeroizing::new(secret) }
     }
 
     fn reason(text: &str) -> Reason {
-        text.parse::<JoinToken>().unwrap_err().0
+        text.parse::<JoinToken>().unwrap_err().reason
     }
 
     #[test]
@@ -159,8 +203,8 @@ mod tests {
     fn says_what_is_wrong() {
         let digest = "0".repeat(50);
         let secret = "0".repeat(25);
-        assert_eq!(reason("hello"), Reason::Form);
-        assert_eq!(reason(&format!("SWMTKN-2-{digest}-{secret}")), Reason::Form);
+        assert_eq!(reason("hello"), Reason::Form(Join::PREFIX));
+        assert_eq!(reason(&format!("SWMTKN-2-{digest}-{secret}")), Reason::Form(Join::PREFIX));
         assert_eq!(reason(&format!("SWMTKN-1-0{digest}-{secret}")), Reason::DigestLength(51));
         assert_eq!(reason(&format!("SWMTKN-1-{digest}-{secret}-1")), Reason::SecretLength(27));
         assert_eq!(reason(&DOCKERS.to_uppercase()), Reason::Digit);

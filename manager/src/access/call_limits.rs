@@ -1,20 +1,23 @@
-//! Limits the number of concurrent calls of workers and of clients without a certificate.
+//! Limits the number of concurrent calls of workers, of tokens, and of clients without a certificate.
 //!
 //! Calls are counted before their request is read, which bounds the memory that a caller can use. Streams to nodes are
 //! bounded by their services: each service has one stream for a node, and a limited number of tunnels.
 
 use std::collections::HashMap;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use identity::Peer;
+use identity::listener::address_group;
 use parking_lot::Mutex;
-use proto::model::{NodeId, Role};
+use proto::model::{NodeId, Role, Token, TokenId};
 use tonic::Status;
 
 /// A worker has a handful of calls, and one more for each client that follows the output of its tasks.
 const MAX_OF_WORKER: usize = 256;
+/// For a token and its sessions, including their open streams.
+const MAX_OF_TOKEN: usize = 128;
 /// For all clients without a certificate.
 const MAX_ANONYMOUS: usize = 512;
 /// For the clients without a certificate at one address.
@@ -26,6 +29,7 @@ pub const ANONYMOUS_CALL_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Account {
     Worker(NodeId),
+    Token(TokenId),
     /// All clients without a certificate.
     Anonymous,
     /// The clients without a certificate at this address.
@@ -49,10 +53,18 @@ impl CallLimits {
             Peer::Local | Peer::Node { role: Role::Manager, .. } => return Ok(None),
             Peer::Node { id, role: Role::Worker, .. } => vec![(Account::Worker(id.clone()), MAX_OF_WORKER)],
             Peer::Anonymous => {
-                let at = from.map(|from| (Account::AnonymousAt(network_of(from)), MAX_OF_ADDRESS));
+                let at = from.map(|from| (Account::AnonymousAt(address_group(from)), MAX_OF_ADDRESS));
                 at.into_iter().chain([(Account::Anonymous, MAX_ANONYMOUS)]).collect()
             }
         };
+        self.count(accounts).map(Some)
+    }
+
+    pub fn begin_with_token(&self, token: &Token) -> Result<Call, Status> {
+        self.count(vec![(Account::Token(token.parent.as_ref().unwrap_or(&token.id).clone()), MAX_OF_TOKEN)])
+    }
+
+    fn count(&self, accounts: Vec<(Account, usize)>) -> Result<Call, Status> {
         let mut calls = self.0.lock();
         if accounts
             .iter()
@@ -62,15 +74,7 @@ impl CallLimits {
         }
         let accounts: Vec<Account> = accounts.into_iter().map(|(account, _)| account).collect();
         accounts.iter().for_each(|account| *calls.entry(account.clone()).or_default() += 1);
-        Ok(Some(Call { limits: self.clone(), accounts }))
-    }
-}
-
-/// Returns an IPv4 address itself, and the /64 network of an IPv6 address: a client can use all addresses of it.
-fn network_of(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
-        address => address,
+        Ok(Call { limits: self.clone(), accounts })
     }
 }
 

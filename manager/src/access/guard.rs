@@ -5,13 +5,17 @@ use std::time::Duration;
 
 use axum::extract::Request;
 use axum::response::Response;
+use futures_util::FutureExt as _;
+use http::header::AUTHORIZATION;
 use identity::{Connection, Peer};
 use proto::model::{ClusterId, NodeId, Role};
 use raft_store::Store;
 use tonic::Status;
 
 use super::call_limits::{ANONYMOUS_CALL_TIMEOUT, CallLimits};
-use super::{Denied, caller, check, check_member};
+use super::clients::Clients;
+use super::{Denied, Rule, Tokens, caller, check, check_member, request_size};
+use crate::audit::Audit;
 use crate::store_wait::until_found;
 
 /// A node that is not in the replica may have just been admitted by another manager. Its call waits this long for the
@@ -22,30 +26,55 @@ pub struct Guard {
     store: Store,
     cluster: Arc<ClusterId>,
     limits: CallLimits,
+    clients: Clients,
 }
 
 impl Guard {
-    pub fn new(store: Store, cluster: ClusterId) -> Self {
-        Self { store, cluster: Arc::new(cluster), limits: CallLimits::default() }
+    pub fn new(cluster: ClusterId, tokens: Tokens, audit: Audit) -> Self {
+        let (store, limits) = (tokens.store.clone(), CallLimits::default());
+        Self {
+            store,
+            cluster: Arc::new(cluster),
+            limits: limits.clone(),
+            clients: Clients { tokens, audit, limits },
+        }
     }
 
     /// Passes the request to `serve` if its sender may make the call.
+    ///
+    /// The checks for clients are boxed, so that the many calls of nodes need no room for them.
     pub async fn call<F>(
         &self,
         request: Request,
-        serve: impl FnOnce(Request) -> F,
+        serve: impl FnOnce(Request) -> F + Send,
     ) -> Result<Response, Status>
     where
-        F: Future<Output = Result<Response, Status>>,
+        F: Future<Output = Result<Response, Status>> + Send,
     {
+        if request.headers().contains_key(AUTHORIZATION) {
+            return self
+                .clients
+                .call_with_token(request, Box::new(|request| serve(request).boxed()))
+                .boxed()
+                .await;
+        }
         let peer = Peer::of(request.extensions()).clone();
         let _call =
             self.limits.begin(&peer, Connection::of(request.extensions()).and_then(caller::address))?;
-        if let Err(denied) = self.admit(request.uri().path(), &peer).await {
-            tracing::debug!(%denied, "refused a call");
-            return Err(denied.into());
-        }
-        let call = serve(request);
+        let admitted = self.admit(request.uri().path(), &peer).await;
+        let rule = admitted.inspect_err(|denied| tracing::debug!(%denied, "refused a call"))?;
+        // A node renews its certificate with the same call with which it has joined.
+        let is_renewal = rule.call.role.is_none() && peer != Peer::Anonymous;
+        let call = async {
+            if rule.call.action.is_some() && !is_renewal {
+                return self
+                    .clients
+                    .call(request, rule.call, None, Box::new(|request| serve(request).boxed()))
+                    .boxed()
+                    .await;
+            }
+            serve(request_size::check(request).await?).await
+        };
         if peer != Peer::Anonymous {
             return call.await;
         }
@@ -53,17 +82,17 @@ impl Guard {
         tokio::time::timeout(ANONYMOUS_CALL_TIMEOUT, call).await.map_err(late)?
     }
 
-    async fn admit(&self, path: &str, peer: &Peer) -> Result<(), Denied> {
+    async fn admit(&self, path: &str, peer: &Peer) -> Result<Rule, Denied> {
         let rule = check(path, peer, &self.cluster)?;
-        let Peer::Node { id, .. } = peer else { return Ok(()) };
+        let Peer::Node { id, .. } = peer else { return Ok(rule) };
         if !rule.known {
-            return Ok(());
+            return Ok(rule);
         }
         let role = self.role_in_store(id).await;
         if role.is_none() && !self.is_current() {
             return Err(Denied::Unknown(id.clone()));
         }
-        check_member(path, rule, id, role)
+        check_member(path, rule, id, role).map(|()| rule)
     }
 
     /// Returns whether a node that is not in the replica was certainly removed from the swarm. A manager without a

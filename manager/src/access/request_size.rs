@@ -4,14 +4,12 @@
 //! gigabytes. The count needs no schema: it takes each field with a length for a message, as far as it can be read as one. Text
 //! seldom can, so it adds little.
 
-use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use tonic::Status;
 
+use super::messages;
 use crate::error::Error;
 
-/// A spec may have 1 MiB, and a report about many tasks more.
-pub const MAX_BYTES: usize = 8 << 20;
 /// The most strings, messages and entries of maps in a request.
 const MAX_VALUES: usize = 200_000;
 /// The services that accept large requests.
@@ -19,8 +17,6 @@ const SERVICES: [&str; 2] = ["/docker.swarmkit.v1.Control/", "/docker.swarmkit.v
 /// The ends of the names of the calls that cannot be counted: a file's bytes may look like any number of values, and a stream
 /// does not end. Their requests have no lists.
 const UNCOUNTED: [&str; 3] = ["Secret", "Config", "StreamHeartbeats"];
-/// gRPC puts a flag and the length before each message.
-const PREFIX_BYTES: usize = 5;
 
 /// Returns the request unchanged, unless it is too large.
 pub async fn check(request: Request) -> Result<Request, Status> {
@@ -30,19 +26,12 @@ pub async fn check(request: Request) -> Result<Request, Status> {
     {
         return Ok(request);
     }
-    let (head, body) = request.into_parts();
-    Ok(Request::from_parts(head, check_body(body).await?))
-}
-
-async fn check_body(body: Body) -> Result<Body, Status> {
-    let too_large =
-        |_| Status::out_of_range(format!("the request is cut off, or has more than {MAX_BYTES} bytes"));
-    let bytes = to_bytes(body, PREFIX_BYTES + MAX_BYTES).await.map_err(too_large)?;
-    if count_values(bytes.get(PREFIX_BYTES..).unwrap_or_default()) > MAX_VALUES {
+    let (request, message) = messages::peek(request).await?;
+    if count_values(&message) > MAX_VALUES {
         let reason = format!("it has more than {MAX_VALUES} values: shorten its lists");
         return Err(Error::Refused { field: "request".into(), reason }.into());
     }
-    Ok(bytes.into())
+    Ok(request)
 }
 
 /// Counts the fields with a length, at all depths. It stops above the limit.

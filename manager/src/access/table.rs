@@ -1,197 +1,178 @@
-//! The table of all calls, with the callers that may make them.
+//! The table of all calls, with the nodes and the roles of tokens that may make them.
 
-use std::fmt;
+use proto::account::{CreateTokenRequest, RevokeTokenRequest, SetDashboardRequest};
+use proto::local::ListEventsResponse;
+use proto::network::{RotateRequest, TraceRequest};
+use proto::stats::{HistoryRequest, Query};
+use proto::wire::*;
+use proto::{image, stack};
 
-use proto::model::Role;
+use super::callers::Callers;
+use super::rule::{Call, admin, internal, operator, viewer};
 
-/// A set of kinds of callers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Callers(u8);
-
-impl Callers {
-    /// Clients on the unix socket. The mode of its file decides who may open it.
-    pub const LOCAL: Self = Self(1);
-    pub const MANAGER: Self = Self(1 << 1);
-    pub const WORKER: Self = Self(1 << 2);
-    /// Clients without a certificate, over TLS.
-    pub const ANONYMOUS: Self = Self(1 << 3);
-
-    /// The names for error messages, in the order in which they are listed there.
-    const NAMES: [(Self, &'static str, &'static str); 4] = [
-        (Self::MANAGER, "a manager", "managers"),
-        (Self::WORKER, "a worker", "workers"),
-        (Self::LOCAL, "a local client", "local clients"),
-        (Self::ANONYMOUS, "a client without a certificate", "clients without a certificate"),
-    ];
-
-    pub const fn and(self, other: Self) -> Self {
-        Self(self.0 | other.0)
-    }
-
-    pub const fn contains(self, other: Self) -> bool {
-        self.0 & other.0 == other.0
-    }
-
-    pub const fn of(role: Role) -> Self {
-        match role {
-            Role::Worker => Self::WORKER,
-            Role::Manager => Self::MANAGER,
-        }
-    }
-
-    /// The name of a set with one kind of callers.
-    pub fn name(self) -> &'static str {
-        Self::NAMES.iter().find(|(one, ..)| *one == self).map_or("this caller", |(_, name, _)| name)
-    }
-}
-
-impl fmt::Display for Callers {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names = Self::NAMES.iter().filter(|(one, ..)| self.contains(*one));
-        let names: Vec<_> = names.map(|(_, _, plural)| *plural).collect();
-        f.write_str(&names.join(" and "))
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub struct Rule {
+    /// Those that may make the call without a token.
     pub callers: Callers,
     /// Set if the caller must be a node that is in this manager's replica.
     pub known: bool,
+    pub call: &'static Call,
 }
 
-const OPERATORS: Rule = rule_for(Callers::LOCAL.and(Callers::MANAGER));
-const NODES: Rule = rule_for(Callers::WORKER.and(Callers::MANAGER));
-const MANAGERS: Rule = rule_for(Callers::MANAGER);
-const EVERYONE: Rule =
-    rule_for(Callers::LOCAL.and(Callers::MANAGER).and(Callers::WORKER).and(Callers::ANONYMOUS));
-const LOCALS: Rule = rule_for(Callers::LOCAL);
+/// The fields `callers` and `known` of a rule.
+type Peers = (Callers, bool);
+
+const OPERATORS: Peers = (Callers::LOCAL.and(Callers::MANAGER), true);
+const NODES: Peers = (Callers::WORKER.and(Callers::MANAGER), true);
+const MANAGERS: Peers = (Callers::MANAGER, true);
+const EVERYONE: Peers =
+    (Callers::LOCAL.and(Callers::MANAGER).and(Callers::WORKER).and(Callers::ANONYMOUS), true);
+const LOCALS: Peers = (Callers::LOCAL, true);
 /// Replication fills the replica. A manager that is new, or was away while another joined, must accept calls of the
 /// leader before the leader is in its replica. Raft's own membership decides whom it follows. Other calls between
 /// managers go to the leader, which has every manager in its replica.
-const REPLICATION: Rule = Rule { callers: Callers::MANAGER, known: false };
+const REPLICATION: Peers = (Callers::MANAGER, false);
 
-const fn rule_for(callers: Callers) -> Rule {
-    Rule { callers, known: true }
-}
+/// The only call that a one-time login may make.
+pub(super) const LOG_IN: &str = "LogIn";
 
-type Service = (&'static str, Rule, &'static [&'static str]);
+#[rustfmt::skip]
+const TABLE: &[(&str, Peers, &[Call])] = &[
+    ("docker.swarmkit.v1.Control", OPERATORS, &[
+        viewer("GetNode").shared(),
+        viewer("ListNodes").shared(),
+        operator("UpdateNode").on::<UpdateNodeRequest>().audited("node update"),
+        admin("RemoveNode").on::<RemoveNodeRequest>().audited("node rm"),
 
-const TABLE: &[Service] = &[
-    (
-        "docker.swarmkit.v1.Control",
-        OPERATORS,
-        &[
-            "GetNode",
-            "ListNodes",
-            "UpdateNode",
-            "RemoveNode",
-            "GetTask",
-            "ListTasks",
-            "RemoveTask",
-            "GetService",
-            "ListServices",
-            "CreateService",
-            "UpdateService",
-            "RemoveService",
-            "ListServiceStatuses",
-            "GetNetwork",
-            "ListNetworks",
-            "CreateNetwork",
-            "RemoveNetwork",
-            "GetCluster",
-            "ListClusters",
-            "UpdateCluster",
-            "RebalanceService",
-            "GetSecret",
-            "ListSecrets",
-            "CreateSecret",
-            "UpdateSecret",
-            "RemoveSecret",
-            "GetConfig",
-            "ListConfigs",
-            "CreateConfig",
-            "UpdateConfig",
-            "RemoveConfig",
-            "ListVolumePlacements",
-            "RemoveVolumePlacement",
-            "DeployStack",
-            "RollBackStack",
-            "RemoveStack",
-            "ListStacks",
-        ],
-    ),
-    ("docker.swarmkit.v1.Logs", OPERATORS, &["SubscribeLogs"]),
-    (
-        "docker.swarmkit.v1.Dispatcher",
-        NODES,
-        &[
-            "Session",
-            "Heartbeat",
-            "StreamHeartbeats",
-            "UpdateTaskStatus",
-            "Assignments",
-            "GetUsage",
-            "ReportRemovedVolumes",
-        ],
-    ),
-    ("docker.swarmkit.v1.LogBroker", NODES, &["ListenSubscriptions", "PublishLogs"]),
-    (
-        "swarm.network.v1.Directory",
-        NODES,
-        &["Watch", "Confirm", "Drain", "ReportKeys", "ReportPorts", "FindAttachable", "AttachContainers"],
-    ),
-    ("swarm.network.v1.Confirmations", MANAGERS, &["Tell"]),
-    ("swarm.network.v1.Keys", OPERATORS, &["Rotate"]),
-    ("swarm.network.v1.Diagnosis", OPERATORS, &["Trace"]),
-    ("swarm.network.v1.Questions", NODES, &["Watch", "Answer"]),
-    ("swarm.network.v1.Questions", MANAGERS, &["Relay"]),
-    ("swarm.requests.v1.NodeRequests", NODES, &["Watch", "Accept"]),
-    ("swarm.requests.v1.NodeRequests", OPERATORS, &["Open"]),
-    ("swarm.image.v1.Images", OPERATORS, &["Push", "List", "Remove"]),
-    ("swarm.image.v1.Images", NODES, &["Find", "Read", "Report"]),
-    ("docker.swarmkit.v1.CA", EVERYONE, &["GetRootCACertificate"]),
-    ("docker.swarmkit.v1.CA", OPERATORS, &["GetUnlockKey"]),
-    ("docker.swarmkit.v1.NodeCA", EVERYONE, &["IssueNodeCertificate", "NodeCertificateStatus"]),
-    ("docker.swarmkit.v1.RaftMembership", MANAGERS, &["Join", "Leave"]),
-    ("swarm.raft.v1.Liveness", MANAGERS, &["Beat"]),
-    (
-        "swarm.raft.v1.Raft",
-        REPLICATION,
-        &["Identify", "Append", "Vote", "SnapshotProgress", "InstallSnapshot", "TransferLeader"],
-    ),
-    ("swarm.raft.v1.Raft", MANAGERS, &["Propose", "ChangeMembership", "ReadIndex", "Members"]),
-    (
-        "swarm.node.v1.Node",
-        LOCALS,
-        &[
-            "Init",
-            "Join",
-            "Unlock",
-            "ChangeAddr",
-            "Leave",
-            "Info",
-            "AuditNetwork",
-            "LoadImage",
-            "ListImages",
-            "RemoveImage",
-            "PruneImages",
-            "ResolveImage",
-            "SaveSnapshot",
-            "InspectSnapshot",
-            "RestoreSnapshot",
-        ],
-    ),
+        viewer("GetTask").on::<GetTaskRequest>().redacts::<GetTaskResponse>(),
+        viewer("ListTasks").shared().redacts::<ListTasksResponse>(),
+        operator("RemoveTask").on::<RemoveTaskRequest>().audited("task rm"),
+
+        viewer("GetService").on::<GetServiceRequest>().redacts::<GetServiceResponse>(),
+        viewer("ListServices").shared().redacts::<ListServicesResponse>(),
+        viewer("ListServiceStatuses").on::<ListServiceStatusesRequest>(),
+        operator("CreateService").on::<CreateServiceRequest>().redacts::<CreateServiceResponse>().audited("service create"),
+        operator("UpdateService").on::<UpdateServiceRequest>().audited("service update"),
+        operator("RebalanceService").on::<RebalanceServiceRequest>().audited("service rebalance"),
+        operator("RemoveService").on::<RemoveServiceRequest>().audited("service rm"),
+
+        viewer("GetNetwork").shared(),
+        viewer("ListNetworks").shared(),
+        operator("CreateNetwork").on::<CreateNetworkRequest>().audited("network create"),
+        operator("RemoveNetwork").on::<RemoveNetworkRequest>().audited("network rm"),
+
+        viewer("GetCluster").shared().redacts::<GetClusterResponse>(),
+        viewer("ListClusters").shared().redacts::<ListClustersResponse>(),
+        admin("UpdateCluster").audited("swarm update"),
+
+        operator("GetSecret").on::<GetSecretRequest>(),
+        operator("ListSecrets").shared().redacts::<ListSecretsResponse>(),
+        operator("CreateSecret").on::<CreateSecretRequest>().redacts::<CreateSecretResponse>().audited("secret create"),
+        operator("UpdateSecret").on::<UpdateSecretRequest>().audited("secret update"),
+        operator("RemoveSecret").on::<RemoveSecretRequest>().audited("secret rm"),
+
+        operator("GetConfig").on::<GetConfigRequest>(),
+        operator("ListConfigs").shared().redacts::<ListConfigsResponse>(),
+        operator("CreateConfig").on::<CreateConfigRequest>().redacts::<CreateConfigResponse>().audited("config create"),
+        operator("UpdateConfig").on::<UpdateConfigRequest>().audited("config update"),
+        operator("RemoveConfig").on::<RemoveConfigRequest>().audited("config rm"),
+
+        viewer("ListVolumePlacements").shared(),
+        admin("RemoveVolumePlacement").on::<RemoveVolumePlacementRequest>().audited("volume release"),
+
+        viewer("ListStacks").on::<stack::ListStacksRequest>().redacts::<stack::ListStacksResponse>(),
+        operator("DeployStack").on::<stack::DeployStackRequest>().audited("stack deploy"),
+        operator("RollBackStack").on::<stack::RollBackStackRequest>().audited("stack rollback"),
+        operator("RemoveStack").on::<stack::RemoveStackRequest>().audited("stack rm"),
+    ]),
+    ("docker.swarmkit.v1.Logs", OPERATORS, &[
+        viewer("SubscribeLogs").on::<SubscribeLogsRequest>().redacts::<SubscribeLogsMessage>(),
+    ]),
+    ("swarm.stats.v1.Summaries", OPERATORS, &[
+        viewer("GetOverview").on::<Query>(),
+        viewer("ListNodes"),
+        viewer("ListStacks").on::<Query>(),
+        viewer("ListServices").on::<Query>(),
+        viewer("ListTasks").on::<Query>(),
+        viewer("ListNetworks").on::<Query>(),
+        viewer("GetHistory").on::<HistoryRequest>(),
+    ]),
+    ("swarm.account.v1.Accounts", OPERATORS, &[
+        admin("CreateToken").on::<CreateTokenRequest>().audited("token create"),
+        admin("ListTokens"),
+        admin("RevokeToken").on::<RevokeTokenRequest>().audited("token revoke"),
+        viewer("WhoAmI").shared(),
+        viewer("GetDashboard").shared(),
+        admin("SetDashboard").on::<SetDashboardRequest>().audited("dashboard update"),
+        viewer("CreateLogin").shared().audited("dashboard link"),
+        viewer(LOG_IN).shared().audited("dashboard login"),
+        viewer("LogOut").shared().audited("dashboard logout"),
+        admin("ListAudit"),
+    ]),
+    ("swarm.network.v1.Keys", OPERATORS, &[operator("Rotate").on::<RotateRequest>().audited("network rotate-key")]),
+    ("swarm.network.v1.Diagnosis", OPERATORS, &[viewer("Trace").on::<TraceRequest>()]),
+    // `audit::tunnel` records the requests in a tunnel.
+    ("swarm.requests.v1.NodeRequests", OPERATORS, &[admin("Open")]),
+    ("swarm.image.v1.Images", OPERATORS, &[
+        viewer("List").shared(),
+        admin("Push").on::<image::PushRequest>().audited("image push"),
+        admin("Remove").on::<image::RemoveRequest>().audited("image rm"),
+    ]),
+    ("docker.swarmkit.v1.CA", OPERATORS, &[admin("GetUnlockKey")]),
+    ("swarm.node.v1.Node", LOCALS, &[
+        viewer("Info").shared(),
+        viewer("ListEvents").shared().redacts::<ListEventsResponse>(),
+        operator("ResolveImage").shared(),
+        internal("Init"), internal("Join"), internal("Unlock"), internal("ChangeAddr"), internal("Leave"),
+        internal("AuditNetwork"), internal("LoadImage"), internal("ListImages"), internal("RemoveImage"),
+        internal("PruneImages"), internal("SaveSnapshot"), internal("InspectSnapshot"), internal("RestoreSnapshot"),
+    ]),
+
+    ("docker.swarmkit.v1.CA", EVERYONE, &[internal("GetRootCACertificate")]),
+    ("docker.swarmkit.v1.NodeCA", EVERYONE, &[
+        internal("IssueNodeCertificate").audited("swarm join"), internal("NodeCertificateStatus"),
+    ]),
+
+    ("docker.swarmkit.v1.Dispatcher", NODES, &[
+        internal("Session"), internal("Heartbeat"), internal("StreamHeartbeats"), internal("UpdateTaskStatus"),
+        internal("Assignments"), internal("GetUsage"), internal("ReportRemovedVolumes"),
+    ]),
+    ("docker.swarmkit.v1.LogBroker", NODES, &[internal("ListenSubscriptions"), internal("PublishLogs")]),
+    ("swarm.network.v1.Directory", NODES, &[
+        internal("Watch"), internal("Confirm"), internal("Drain"), internal("ReportKeys"), internal("ReportPorts"),
+        internal("FindAttachable"), internal("AttachContainers"),
+    ]),
+    ("swarm.network.v1.Questions", NODES, &[internal("Watch"), internal("Answer")]),
+    ("swarm.requests.v1.NodeRequests", NODES, &[internal("Watch"), internal("Accept")]),
+    ("swarm.image.v1.Images", NODES, &[internal("Find"), internal("Read"), internal("Report")]),
+    ("swarm.stats.v1.Stats", NODES, &[internal("Report")]),
+    ("swarm.account.v1.Accounts", NODES, &[internal("ReportExec")]),
+
+    ("swarm.network.v1.Confirmations", MANAGERS, &[internal("Tell")]),
+    ("swarm.network.v1.Questions", MANAGERS, &[internal("Relay")]),
+    ("swarm.stats.v1.Stats", MANAGERS, &[internal("Relay")]),
+    ("docker.swarmkit.v1.RaftMembership", MANAGERS, &[internal("Join"), internal("Leave")]),
+    ("swarm.raft.v1.Liveness", MANAGERS, &[internal("Beat")]),
+    ("swarm.raft.v1.Raft", MANAGERS, &[
+        internal("Propose"), internal("ChangeMembership"), internal("ReadIndex"), internal("Members"),
+    ]),
+    ("swarm.raft.v1.Raft", REPLICATION, &[
+        internal("Identify"), internal("Append"), internal("Vote"), internal("SnapshotProgress"),
+        internal("InstallSnapshot"), internal("TransferLeader"),
+    ]),
 ];
 
 /// Returns the rule for a path `/<package>.<service>/<call>`. A call without a rule is refused.
 pub fn rule(path: &str) -> Option<Rule> {
-    let (service, call) = path.strip_prefix('/')?.split_once('/')?;
-    let mut entries = TABLE.iter().filter(|(name, ..)| *name == service);
-    entries.find(|(_, _, calls)| calls.contains(&call)).map(|(_, rule, _)| *rule)
+    let (service, name) = path.strip_prefix('/')?.split_once('/')?;
+    TABLE.iter().filter(|(known, ..)| *known == service).find_map(|&(_, (callers, known), calls)| {
+        Some(Rule { callers, known, call: calls.iter().find(|call| call.name == name)? })
+    })
 }
 
 /// All paths in the table.
 pub fn paths() -> impl Iterator<Item = String> {
-    TABLE.iter().flat_map(|(service, _, calls)| calls.iter().map(move |call| format!("/{service}/{call}")))
+    TABLE
+        .iter()
+        .flat_map(|(service, _, calls)| calls.iter().map(move |call| format!("/{service}/{}", call.name)))
 }

@@ -111,7 +111,9 @@ pub(super) async fn update(
     });
     updated.await.map_err(status)?;
     let service = api.store.view().service(&id).and_then(|service| client.service(service).ok());
-    Ok(UpdateServiceResponse { service, warnings: warnings::of(&api.store.view(), &id) })
+    let mut warnings = warnings::of(&api.store.view(), &id);
+    warnings.extend(spec.as_ref().and_then(warnings::of_replicas));
+    Ok(UpdateServiceResponse { service, warnings })
 }
 
 /// The control loops then stop and remove the tasks of the service.

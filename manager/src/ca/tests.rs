@@ -10,7 +10,7 @@ use crate::fixtures::{self, CLUSTER, node, put};
 
 fn request<T>(peer: Peer, message: T) -> Request<T> {
     let mut request = Request::new(message);
-    request.extensions_mut().insert(Connection { peer, remote: None, pid: None });
+    request.extensions_mut().insert(Connection::new(peer, None));
     request
 }
 

@@ -15,7 +15,7 @@ use crate::volume_affinity;
 pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
     #[rustfmt::skip]
     let ServiceSpec {
-        mode, rebalance_on_join, ports, task, dependencies, volume_group,
+        mode, rebalance_on_join, ports, task, dependencies, volume_group, autoscale,
         // Only jobs have a schedule.
         schedule: _,
         // Every release knows these.
@@ -24,6 +24,7 @@ pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
     let of_service = used([
         (mode.is_job(), Capability::Jobs),
         (*rebalance_on_join, Capability::Rebalancing),
+        (autoscale.is_some(), Capability::Autoscaling),
         (!ports.is_empty(), Capability::PublishedPorts),
         (volume_affinity::are_placed(spec), Capability::VolumePlacements),
         (!dependencies.is_empty() || !volume_group.is_empty(), Capability::Stacks),
@@ -59,6 +60,7 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         (tables.count(Kind::Stack) > 0, Capability::Stacks),
         (tables.count(Kind::SwarmImage) > 0, Capability::SwarmImages),
         (tables.has_many_tasks(), Capability::ManyTasks),
+        (tables.count(Kind::Token) + tables.count(Kind::Dashboard) > 0, Capability::Accounts),
         (has_policy, Capability::TaskPolicy),
         (tables.ingress_network().is_some(), Capability::PublishedPorts),
         (shares_ports, Capability::SharedPorts),

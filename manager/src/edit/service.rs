@@ -10,7 +10,7 @@ pub(crate) mod warnings;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use proto::model::{Service, ServiceId, ServiceSpec, UpdateState, UpdateStatus};
+use proto::model::{Mode, Service, ServiceId, ServiceSpec, UpdateState, UpdateStatus};
 use raft_store::{Tables, Transaction};
 
 use super::task_policy;
@@ -48,6 +48,7 @@ pub(crate) fn create(
         update_status: None,
         job_status,
         rebalance_status: None,
+        scalings: Vec::new(),
     });
     Ok(())
 }
@@ -130,7 +131,19 @@ pub(crate) fn resolve(
     attachment::check_mode(tables, spec, replaced)?;
     let mut spec = attachment::resolve(tables, id, spec)?;
     references::resolve(tables, &mut spec, current)?;
+    keep_within_range(&mut spec, replaced);
     Ok(spec)
+}
+
+/// Docker's clients always send a number of replicas, even if the user has given none. One outside of the range must not take
+/// capacity away.
+fn keep_within_range(spec: &mut ServiceSpec, current: Option<&ServiceSpec>) {
+    if let (Some(autoscale), Mode::Replicated { replicas }) = (&spec.autoscale, &mut spec.mode)
+        && !autoscale.replicas.contains(*replicas)
+    {
+        *replicas =
+            autoscale.replicas.nearest(current.and_then(|spec| spec.mode.replicas()).unwrap_or(*replicas));
+    }
 }
 
 /// A paused update continues when the user sends the same spec again.

@@ -24,6 +24,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
 
 use super::{Pending, Registry, Unanswered};
+use crate::audit::tunnel::Recording;
 use crate::error::Error;
 use crate::managers::{Connections, Managers};
 
@@ -72,21 +73,26 @@ impl Tunnels {
         Self { own, store, registry, connections, pending: Pending::default(), stop }
     }
 
-    /// Returns the chunks from the node, once it has accepted.
+    /// Returns the chunks from the node, once it has accepted. A relayed tunnel has no `recording`: the first manager has it.
     pub async fn open(
         &self,
         mut from_operator: Streaming<Chunk>,
-        is_relayed: bool,
+        recording: Option<Recording>,
     ) -> Result<Chunks, Status> {
         let Chunk { target, blob, .. } = first_chunk(&mut from_operator).await?;
         let id = NodeId::from(target);
         let node = self.store.view().node(&id).cloned().ok_or_else(|| Error::not_found("node", &id))?;
         let unable = |reason| Status::unimplemented(format!("cannot reach node {}: {reason}", node.name()));
         node.require(Capability::Tunnels).map_err(unable)?;
-        let end = self.connect(&node, blob.as_ref(), is_relayed).await?;
+        let end = self.connect(&node, blob.as_ref(), recording.is_none()).await?;
+        let mut to_node = self.forward(from_operator, "the client".into(), None);
+        let mut from_node = self.forward(end.from_node, format!("node {}", node.name()), end.held);
+        if let Some(recording) = recording {
+            (to_node, from_node) = recording.observe(node.name(), to_node, from_node);
+        }
         // If the node has gone already, its chunks say so.
-        let _ = end.to_node.send(self.forward(from_operator, "the client".into(), None));
-        Ok(self.forward(end.from_node, format!("node {}", node.name()), end.held))
+        let _ = end.to_node.send(to_node);
+        Ok(from_node)
     }
 
     /// Returns the bytes of a blob that the node has.

@@ -20,13 +20,13 @@ macro_rules! differing {
 }
 
 /// Names the settings that differ, in the terms of Compose files. Values are left out, since they may be passwords.
-pub(super) fn differences(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
+pub(crate) fn differences(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
     let (old, new) = (&canonical(old), &canonical(new));
     let (old_container, new_container) = (&old.task.container, &new.task.container);
     let of_service = differing!(old, new, ServiceSpec {
         annotations: "deploy.labels", mode: "replicas", update: "update_config", rollback: "rollback_config",
         endpoint: "endpoint_mode", ports: "ports", schedule: "schedule", rebalance_on_join: "rebalance",
-        dependencies: "depends_on", volume_group: "placement of volumes"; task
+        dependencies: "depends_on", volume_group: "placement of volumes", autoscale: "autoscaling"; task
     });
     let of_task = differing!(&*old.task, new.task, TaskSpec {
         limits: "resources", reservations: "resources", generic_resources: "resources", swap_bytes: "swap",

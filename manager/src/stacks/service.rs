@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use proto::model::{
-    DataReference, Mode, RestartCondition, Service, ServiceId, ServiceSpec, StackService, Step, TaskSpec,
+    DataReference, RestartCondition, Service, ServiceId, ServiceSpec, StackService, Step, TaskSpec,
 };
 use raft_store::{Tables, Transaction};
 
@@ -41,8 +41,9 @@ pub(super) fn apply(
     Ok(Some(current))
 }
 
-pub(super) const fn replicas(spec: &ServiceSpec) -> Option<u64> {
-    if let Mode::Replicated { replicas } = spec.mode { Some(replicas) } else { None }
+/// The number of replicas that a project asks for. It is `None` if the service scales itself.
+pub(super) fn replicas(spec: &ServiceSpec) -> Option<u64> {
+    spec.mode.replicas().filter(|_| spec.autoscale.is_none())
 }
 
 /// Completes the wanted spec with what the project leaves to the swarm.
@@ -56,7 +57,8 @@ fn merge(
     let mut spec = wanted.spec.clone();
     keep_pinned_versions(Arc::make_mut(&mut spec.task), &stored.task);
     let mut spec = edit::service::resolve(tables, &current.id, &spec, Some(current))?;
-    if replicas(stored).is_some() && replicas(&spec) == step.replicas.or(Some(1)) {
+    let is_unchanged = replicas(stored).is_some() && replicas(&spec) == step.replicas.or(Some(1));
+    if is_unchanged || (spec.autoscale.is_some() && stored.mode.replicas().is_some()) {
         spec.mode = stored.mode;
     }
     if compare::canonical(&spec).ports == compare::canonical(stored).ports {

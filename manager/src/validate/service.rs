@@ -17,7 +17,7 @@ use crate::error::Error;
 use crate::placement::constraint::{self, KEYS, Key};
 
 /// No swarm can run more tasks: a larger number is probably a mistake.
-const MAX_REPLICAS: u64 = 1_000_000;
+pub(super) const MAX_REPLICAS: u64 = 1_000_000;
 /// Docker's limit: a thousandth of a CPU.
 const MIN_NANO_CPUS: u64 = 1_000_000;
 /// Docker's limit.
@@ -31,6 +31,7 @@ pub fn check(spec: Option<wire::ServiceSpec>) -> Result<ServiceSpec, Error> {
     service_name("spec.annotations.name", &spec.annotations.name)?;
     labels("spec.annotations", &spec.annotations)?;
     check_mode(&spec)?;
+    super::autoscale::check(&spec)?;
     check_update_config("spec.update", &spec.update)?;
     if let Some(rollback) = &spec.rollback {
         check_update_config("spec.rollback", rollback)?;

@@ -223,6 +223,7 @@ pub fn service(name: &str, replicas: u64) -> Service {
             endpoint: EndpointMode::Vip,
             ports: Vec::new(),
             rebalance_on_join: false,
+            autoscale: None,
             dependencies: Vec::new(),
             volume_group: Vec::new(),
             schedule: None,
@@ -233,6 +234,7 @@ pub fn service(name: &str, replicas: u64) -> Service {
         update_status: None,
         job_status: None,
         rebalance_status: None,
+        scalings: Vec::new(),
         spec_written_after: 0,
     }
 }

@@ -31,6 +31,8 @@ fn all_calls() -> BTreeSet<String> {
         "swarm/requests.proto",
         "swarm/raft.proto",
         "swarm/node.proto",
+        "swarm/account.proto",
+        "swarm/stats.proto",
     ];
     let mut calls = BTreeSet::new();
     for file in protox::compile(files, [root]).unwrap().file {
@@ -73,6 +75,8 @@ fn workers_may_call_only_the_services_for_nodes() {
         ".Images/Find",
         ".Images/Read",
         ".Images/Report",
+        ".Stats/Report",
+        ".Accounts/ReportExec",
     ];
     for path in paths() {
         let open = rule(&path).unwrap().callers.contains(Callers::of(Role::Worker));

@@ -103,11 +103,17 @@ async fn roll_back(swarm: &Swarm, name: &str) -> Result<(), Status> {
     control(swarm).update_service(request).await.map(drop)
 }
 
-/// One line, of this code, that says this, and that nothing was written.
-fn refused<T: std::fmt::Debug>(swarm: &Swarm, index: u64, result: Result<T, Status>, code: Code, says: &str) {
+/// Asserts a one-line error with this code and text, and that no object has changed.
+fn refused<T: std::fmt::Debug>(
+    swarm: &Swarm,
+    before: &raft_store::Tables,
+    result: Result<T, Status>,
+    code: Code,
+    says: &str,
+) {
     let status = result.unwrap_err();
     assert_eq!(status.code(), code, "{status}");
     assert!(status.message().contains(says), "{:?} does not say {says:?}", status.message());
     assert!(!status.message().contains('\n'), "{status}");
-    assert_eq!(swarm.store.view().index(), index, "nothing changes");
+    assert_eq!(before.diff(&swarm.store.view()), [], "nothing changes");
 }

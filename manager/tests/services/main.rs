@@ -12,6 +12,7 @@ mod directory;
 mod fixtures;
 mod logs;
 mod membership;
+mod roles;
 mod session;
 mod story;
 mod swarm;

@@ -88,6 +88,7 @@ impl Swarm {
             signers: Arc::new(Signers::anonymous(Clock::system())),
             clock: Clock::system(),
             own_blobs: None,
+            own_daemon: None,
         });
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let addr = listener.local_addr().unwrap();
@@ -144,8 +145,11 @@ fn identify<B>(mut request: http::Request<B>) -> http::Request<B> {
         "manager" => node(Role::Manager),
         _ => Peer::Anonymous,
     };
+    if let ["token", token] = words[..] {
+        request.headers_mut().insert(proto::AUTHORIZATION, format!("Bearer {token}").parse().unwrap());
+    }
     let remote = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 77)), 4444);
-    request.extensions_mut().insert(Connection { peer, remote: Some(remote), pid: None });
+    request.extensions_mut().insert(Connection::new(peer, Some(remote)));
     request
 }
 

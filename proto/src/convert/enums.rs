@@ -2,12 +2,12 @@
 
 use super::Error;
 use crate::model::{
-    AppArmorMode, Availability, Condition, Consistency, Effect, EndpointMode, FailureAction, HealthState,
-    IssuanceState, JobState, Membership, Missed, NodeState, Overlap, Propagation, Protocol, PublishMode,
-    Reachability, RestartCondition, Role, RolloutState, SeccompMode, StepState, TaskState, UpdateOrder,
-    UpdateState,
+    AccessRole, AppArmorMode, Availability, Condition, Consistency, Effect, EndpointMode, FailureAction,
+    HealthState, IssuanceState, JobState, Membership, Missed, NodeState, Overlap, Propagation, Protocol,
+    PublishMode, Reachability, RestartCondition, Role, RolloutState, ScaleMetric, SeccompMode, StepState,
+    TaskState, TokenKind, UpdateOrder, UpdateState,
 };
-use crate::{health, stack, wire};
+use crate::{account, health, stack, wire};
 
 /// Reads an enum field of the wire.
 pub(super) fn enum_in<W, M>(field: &str, value: i32) -> Result<M, Error>
@@ -40,6 +40,11 @@ same!(TaskState, wire::TaskState, {
 });
 same!(HealthState, health::health::State, {
     Starting = Starting, Healthy = Healthy, Unhealthy = Unhealthy,
+});
+same!(AccessRole, account::Role, { Viewer = Viewer, Operator = Operator, Admin = Admin });
+same!(TokenKind, account::token::Kind, { Api = Api, Login = Login, Session = Session });
+same!(ScaleMetric, wire::autoscale::Metric, {
+    CpuPercent = CpuPercent, MemoryPercent = MemoryPercent, MemoryBytes = MemoryBytes, Connections = Connections,
 });
 same!(Role, wire::NodeRole, { Worker = Worker, Manager = Manager });
 same!(Membership, wire::node_spec::Membership, { Pending = Pending, Accepted = Accepted });

@@ -39,6 +39,7 @@ impl TryFrom<wire::Service> for Service {
                 .map(TryInto::try_into)
                 .transpose()
                 .within("rebalance_status")?,
+            scalings: each("scalings", service.scalings, TryInto::try_into)?,
         })
     }
 }
@@ -60,6 +61,7 @@ impl From<&Service> for wire::Service {
             pending_delete: false,
             job_status: service.job_status.as_ref().map(Into::into),
             rebalance_status: service.rebalance_status.as_ref().map(Into::into),
+            scalings: service.scalings.iter().map(Into::into).collect(),
         }
     }
 }
@@ -91,6 +93,7 @@ impl TryFrom<wire::ServiceSpec> for ServiceSpec {
             rebalance_on_join: spec.rebalance_on_join,
             dependencies: each("dependencies", spec.dependencies, Dependency::try_from)?,
             volume_group: each("volume_group", spec.volume_group, |name| id("", name))?,
+            autoscale: spec.autoscale.map(TryInto::try_into).transpose().within("autoscale")?,
         })
     }
 }
@@ -108,6 +111,7 @@ impl From<&ServiceSpec> for wire::ServiceSpec {
             rebalance_on_join: spec.rebalance_on_join,
             dependencies: spec.dependencies.iter().map(Into::into).collect(),
             volume_group: spec.volume_group.iter().map(ToString::to_string).collect(),
+            autoscale: spec.autoscale.as_ref().map(Into::into),
             ..Default::default()
         }
     }

@@ -84,6 +84,7 @@ ids! {
     ClusterId,
     /// A container that a user runs. Its node chooses the id.
     ContainerId,
+    DashboardId,
     /// One version of a secret or config.
     DataId,
     /// `sha256:…`
@@ -97,6 +98,8 @@ ids! {
     /// Users choose it.
     StackName,
     TaskId,
+    /// The hash of an access token.
+    TokenId,
     /// Users choose it.
     VolumeName,
 }

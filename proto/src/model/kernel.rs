@@ -79,6 +79,24 @@ pub const CAPABILITIES: [&str; 41] = [
     "WAKE_ALARM",
 ];
 
+/// The capabilities that a container has unless it drops them, as in Docker.
+pub const DEFAULT_CAPABILITIES: [&str; 14] = [
+    "CHOWN",
+    "DAC_OVERRIDE",
+    "FSETID",
+    "FOWNER",
+    "MKNOD",
+    "NET_RAW",
+    "SETGID",
+    "SETUID",
+    "SETFCAP",
+    "SETPCAP",
+    "NET_BIND_SERVICE",
+    "SYS_CHROOT",
+    "KILL",
+    "AUDIT_WRITE",
+];
+
 /// Returns the name of a capability without its prefix, in upper case, or `ALL`. None if there is none with the name.
 pub fn capability(name: &str) -> Option<&'static str> {
     let upper = name.trim().to_ascii_uppercase();

@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime};
 use ipnet::IpNet;
 
 use super::{
-    Annotations, ContainerSpec, Driver, JobStatus, Meta, NetworkId, Platform, PortConfig, PortIndex,
-    Schedule, ServiceId, VolumeName,
+    Annotations, Autoscale, ContainerSpec, Driver, JobStatus, Meta, NetworkId, Platform, PortConfig,
+    PortIndex, Scaling, Schedule, ServiceId, VolumeName,
 };
 
 #[derive(Clone, Debug, PartialEq)]
@@ -26,6 +26,8 @@ pub struct Service {
     /// Present exactly for jobs.
     pub job_status: Option<JobStatus>,
     pub rebalance_status: Option<RebalanceStatus>,
+    /// The autoscaler's last changes, the oldest first.
+    pub scalings: Vec<Scaling>,
 }
 
 impl Service {
@@ -71,6 +73,8 @@ pub struct ServiceSpec {
     pub dependencies: Vec<Dependency>,
     /// Volumes that are placed on one node, on which all tasks then run. The service need not mount them.
     pub volume_group: Vec<VolumeName>,
+    /// If it is set, the managers change the number of replicas in `mode`.
+    pub autoscale: Option<Autoscale>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -117,6 +121,11 @@ impl Mode {
             Self::ReplicatedJob { .. } => "replicated-job",
             Self::GlobalJob => "global-job",
         }
+    }
+
+    /// The number of replicas of a replicated service.
+    pub const fn replicas(self) -> Option<u64> {
+        if let Self::Replicated { replicas } = self { Some(replicas) } else { None }
     }
 
     pub const fn is_job(self) -> bool {

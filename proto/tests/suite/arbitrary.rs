@@ -1,5 +1,6 @@
 //! Arbitrary objects of the model: all that may be kept and sent.
 
+mod account;
 mod cluster;
 mod container;
 mod data;
@@ -12,6 +13,7 @@ mod stack;
 mod swarm_image;
 mod task;
 
+pub use account::{dashboard, token};
 pub use cluster::cluster;
 pub use data::{data_object, volume_placement};
 pub use keyring::keyring;

@@ -68,6 +68,12 @@ proptest! {
     }
 
     #[test]
+    fn accounts_come_back(token in arbitrary::token(), dashboard in arbitrary::dashboard()) {
+        comes_back::<proto::account::Token, _>(token);
+        comes_back::<proto::account::Dashboard, _>(dashboard);
+    }
+
+    #[test]
     fn images_come_back(image in arbitrary::swarm_image()) {
         comes_back::<proto::image::SwarmImage, _>(image);
     }

@@ -153,6 +153,7 @@ impl Replica {
         let id = entry.log_id();
         let mut inner = self.inner();
         inner.last = Some(id);
+        let mark = inner.state.tables.moment().mark;
         let (outcome, changes) = match entry.payload {
             Payload::Normal(command) => {
                 // Another version of the program wrote the entry. This replica would differ from the others if it
@@ -167,8 +168,9 @@ impl Replica {
             }
         };
         inner.writes += changes.len();
-        if !inner.is_replaying {
-            unpublished.changes.add(&inner.state.tables, changes);
+        // An entry that only adds to the audit log has no changes, but is a new moment.
+        if !inner.is_replaying && (!changes.is_empty() || inner.state.tables.moment().mark != mark) {
+            unpublished.changes.add_moment(&inner.state.tables, changes);
         }
         Ok(outcome)
     }

@@ -2,6 +2,8 @@
 
 use std::time::SystemTime;
 
+use proto::account::AuditEntry;
+
 use crate::{Object, ObjectId, Term};
 
 /// Distinguishes a proposal from every other one, so that it is applied only once however often it is sent.
@@ -20,6 +22,7 @@ pub(crate) struct Proposal {
     pub(crate) writes: Vec<Write>,
     /// Objects that were read and must not have changed, with their versions.
     pub(crate) expected: Vec<(ObjectId, u64)>,
+    pub(crate) audit_entries: Vec<AuditEntry>,
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -115,6 +115,7 @@ pub(crate) fn encode_proposal(proposal: &Proposal) -> Bytes {
         term: proposal.term.map(|term| term.0),
         writes: Vec::new(),
         expected: proposal.expected.iter().map(put_versioned).collect(),
+        audit_entries: proposal.audit_entries.clone(),
     };
     let mut bytes = Vec::from(message.into_bytes());
     bytes.reserve(proposal.writes.len() * USUAL_WRITE_BYTES);
@@ -158,6 +159,7 @@ pub(crate) fn decode_proposal(bytes: &Bytes) -> Result<Proposal, Malformed> {
         term: message.term.map(Term),
         writes,
         expected: expected.collect::<Result<_, Malformed>>()?,
+        audit_entries: message.audit_entries,
     })
 }
 

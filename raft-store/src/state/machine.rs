@@ -105,7 +105,7 @@ impl ReplicatedState {
         (outcome, changes)
     }
 
-    fn decide(&mut self, proposal: Proposal, at: Position) -> (Outcome, Vec<Change>) {
+    fn decide(&mut self, mut proposal: Proposal, at: Position) -> (Outcome, Vec<Change>) {
         let refused = |outcome| (outcome, Vec::new());
         if proposal.term.is_some_and(|term| term != at.term) {
             return refused(Outcome::Deposed);
@@ -113,8 +113,10 @@ impl ReplicatedState {
         if !self.versions_hold(&proposal) {
             return refused(Outcome::Conflict { index: at.index });
         }
+        let audit_entries = std::mem::take(&mut proposal.audit_entries);
         match change(&mut self.tables, proposal, at.index) {
             Ok(changes) => {
+                audit_entries.into_iter().for_each(|entry| self.tables.append_audit_entry(entry));
                 if cfg!(debug_assertions) && at.index.is_multiple_of(AUDIT_INTERVAL) {
                     self.tables.assert_sound();
                 }

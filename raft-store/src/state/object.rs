@@ -8,9 +8,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use proto::model::{
-    Cluster, ClusterId, DataId, DataObject, ImageDigest, Keyring, KeyringId, Meta, Network, NetworkId, Node,
-    NodeId, Revision, RevisionId, Service, ServiceId, Stack, StackName, SwarmImage, Task, TaskId, VolumeName,
-    VolumePlacement,
+    Cluster, ClusterId, Dashboard, DashboardId, DataId, DataObject, ImageDigest, Keyring, KeyringId, Meta,
+    Network, NetworkId, Node, NodeId, Revision, RevisionId, Service, ServiceId, Stack, StackName, SwarmImage,
+    Task, TaskId, Token, TokenId, VolumeName, VolumePlacement,
 };
 
 /// Passes the kinds of objects to the macro `$generate`: the type of the objects, the type of their ids, and the name
@@ -32,6 +32,8 @@ macro_rules! for_all_kinds {
             Stack, StackName, stacks;
             Service, ServiceId, services;
             Task, TaskId, tasks;
+            Token, TokenId, tokens;
+            Dashboard, DashboardId, dashboards;
         }
     };
 }

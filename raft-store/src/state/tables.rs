@@ -6,6 +6,7 @@
 
 mod addresses;
 mod audit;
+mod audit_log;
 mod cursors;
 mod data;
 mod index;
@@ -37,6 +38,7 @@ use proto::model::{
 
 use self::addresses::Addresses;
 pub use self::audit::AllocationError;
+use self::audit_log::AuditLog;
 use self::cursors::Cursors;
 use self::data::DataIndexes;
 use self::index::Index;
@@ -105,6 +107,7 @@ pub struct Tables {
     shutting_down: OrdSet<NodeId>,
     nodes_by_route: Index<IpNet, NodeId>,
     task_memory: TaskMemory,
+    audit_log: Arc<AuditLog>,
 }
 
 impl Tables {

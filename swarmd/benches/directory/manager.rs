@@ -91,6 +91,7 @@ async fn begin(store: &Store) -> SocketAddr {
         signers: Arc::new(Signers::anonymous(Clock::system())),
         clock: Clock::system(),
         own_blobs: None,
+        own_daemon: None,
     });
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -228,6 +229,7 @@ fn service(number: usize) -> Service {
             endpoint: EndpointMode::Vip,
             ports: Vec::new(),
             rebalance_on_join: false,
+            autoscale: None,
             dependencies: Vec::new(),
             volume_group: Vec::new(),
             schedule: None,
@@ -243,6 +245,7 @@ fn service(number: usize) -> Service {
         update_status: None,
         job_status: None,
         rebalance_status: None,
+        scalings: Vec::new(),
         spec_written_after: 0,
     }
 }

@@ -9,7 +9,7 @@ use proto::tunnel::Tunnel;
 use proto::wire::ca_client::CaClient;
 use proto::wire::control_client::ControlClient;
 use proto::wire::{self, SubscribeLogsMessage, SubscribeLogsRequest};
-use swarm_client::{MAX_ANSWER_BYTES, Object, Transport, logs, search, socket};
+use swarm_client::{MAX_ANSWER_BYTES, Object, Transport, logs, search, socket, transport};
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
@@ -46,7 +46,7 @@ impl Daemon {
         &self,
         request: SubscribeLogsRequest,
     ) -> Result<Streaming<SubscribeLogsMessage>, Error> {
-        Ok(logs::subscribe(socket::connect_lazily(self.socket.clone()), request).await?)
+        Ok(logs::subscribe(transport(socket::connect_lazily(self.socket.clone())), request).await?)
     }
 
     /// Opens a tunnel to the Engine API of a node. It has a connection of its own, like a reader of logs.

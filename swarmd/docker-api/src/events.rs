@@ -103,44 +103,23 @@ fn matches(filters: &Filters, event: &Event) -> bool {
         "service" if event.kind == Kind::Task => {
             attribute("service") == wanted || attribute("serviceid").starts_with(wanted)
         }
-        _ => filter == kind(event) && (event.id.starts_with(wanted) || attribute("name") == wanted),
+        _ => filter == event.kind.name() && (event.id.starts_with(wanted) || attribute("name") == wanted),
     };
     // Actions such as `exec_start: sh` have details after a colon.
     filters.any("event", |wanted| wanted == event.action || event.action.split(':').next() == Some(wanted))
-        && filters.any("type", |wanted| wanted.eq_ignore_ascii_case(kind(event)))
-        && filters.any("scope", |wanted| wanted.eq_ignore_ascii_case(scope(event)))
+        && filters.any("type", |wanted| wanted.eq_ignore_ascii_case(event.kind.name()))
+        && filters.any("scope", |wanted| wanted.eq_ignore_ascii_case(event.kind.scope()))
         && filters.has_labels("label", &event.attributes)
         && OBJECTS.iter().all(|filter| filters.any(filter, |wanted| is_object(filter, wanted)))
-}
-
-fn kind(event: &Event) -> &'static str {
-    match event.kind {
-        Kind::Container => "container",
-        Kind::Image => "image",
-        Kind::Network | Kind::SwarmNetwork => "network",
-        Kind::Volume => "volume",
-        Kind::Node => "node",
-        Kind::Service => "service",
-        Kind::Secret => "secret",
-        Kind::Config => "config",
-        Kind::Task => "task",
-    }
-}
-
-fn scope(event: &Event) -> &'static str {
-    match event.kind {
-        Kind::Container | Kind::Image | Kind::Network | Kind::Volume => "local",
-        Kind::Node | Kind::Service | Kind::SwarmNetwork | Kind::Secret | Kind::Config | Kind::Task => "swarm",
-    }
 }
 
 fn line(event: &Event) -> Bytes {
     let time = event.time.duration_since(UNIX_EPOCH).unwrap_or_default();
     let mut shown = json::Event {
-        kind: kind(event).into(),
+        kind: event.kind.name().into(),
         action: event.action.clone(),
         actor: json::Actor { id: event.id.clone(), attributes: event.attributes.clone() },
-        scope: scope(event).into(),
+        scope: event.kind.scope().into(),
         time: time.as_secs(),
         time_nano: docker_json::units::nanos(time),
         ..json::Event::default()

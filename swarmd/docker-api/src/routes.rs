@@ -136,7 +136,7 @@ routes! {
         POST   "/containers/{name}/attach"  tunnel => attach::attach(engine, container, request).await;
         GET    "/containers/{name}/attach/ws"      => attach::over_websocket(engine, container, request).await;
         POST   "/containers/{name}/resize"  tunnel => attach::resize(engine, container, request).await;
-        POST   "/containers/{name}/exec"    tunnel => exec::NewExec::read(request).await?.create(engine, container);
+        POST   "/containers/{name}/exec"    tunnel => exec::create_locally(engine, container, request).await;
         GET    "/containers/{name}/top"     tunnel => processes::top(engine, container, &request).await;
         GET    "/containers/{name}/stats"   tunnel => stats::stats(engine, container, request).await;
 

@@ -296,6 +296,7 @@ pub(super) fn local_node<'a>(
 ) -> LocalNode<'a> {
     LocalNode {
         data_root: &context.settings.data_root,
+        socket: &context.settings.socket,
         certificates: &context.certificates,
         node_id: credentials.current().identity().subject().node.clone(),
         advertise: record.advertise,

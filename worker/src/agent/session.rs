@@ -12,6 +12,7 @@ mod drain_requests;
 mod held_images;
 mod registered_routes;
 mod requests;
+mod stats;
 mod status_reporter;
 mod usage;
 
@@ -258,6 +259,7 @@ impl<'a> Session<'a> {
         let networks = &context.networks;
         let messages = follow_session(&mut stream, &containers, &held_images, on_message);
         let images = held_images::keep(&context.containers, channel.clone(), held_images.subscribe()).map(Ok);
+        let stats = Box::pin(stats::report(&context.containers, channel.clone())).map(Ok);
         let heartbeats = send_heartbeats(heartbeats, reconnect_window);
         let assignments = follow_assignments(context, dispatcher.clone(), &id);
         let statuses = status_reporter::report(&context.statuses, dispatcher, &id);
@@ -279,8 +281,9 @@ impl<'a> Session<'a> {
         };
         let network =
             async { tokio::try_join!(directory, confirmations, keys, ports, drains, claims, address_change) };
-        let others =
-            async { tokio::try_join!(requests, images, renewal, routes.until_new(&context.route_reports)) };
+        let others = async {
+            tokio::try_join!(requests, images, stats, renewal, routes.until_new(&context.route_reports))
+        };
         tokio::try_join!(messages, heartbeats, assignments, statuses, network, others)
             .map(|(never, ..)| never)
     }

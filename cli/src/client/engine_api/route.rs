@@ -6,12 +6,14 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, bail};
 use proto::ByteStream;
 use proto::model::NodeId;
+use proto::requests::node_requests_client::NodeRequestsClient;
 use proto::tunnel::Tunnel;
+use swarm_client::Transport;
 use tokio::net::UnixStream;
 use tonic::Code;
-use tonic::transport::Channel;
 
-use crate::client;
+use crate::client::host::SshHost;
+use crate::client::{self, ssh};
 
 /// The managers give up on a node sooner, and say why. This limit is for a manager that does not answer either.
 const TUNNEL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -27,28 +29,32 @@ pub enum Route {
         socket: PathBuf,
     },
     Tunnel {
-        channel: Channel,
+        channel: Transport,
         node: NodeId,
     },
     /// The socket of a Docker daemon.
     Docker(PathBuf),
+    Ssh(SshHost),
+    /// A token gives access to the swarm, but not to a machine.
+    None,
 }
 
 impl Route {
     pub fn beside(daemon_socket: PathBuf) -> Self {
-        Self::Socket { socket: daemon_socket.with_added_extension("docker"), daemon_socket }
+        Self::Socket { socket: client::engine_socket(&daemon_socket), daemon_socket }
     }
 
     pub fn is_served(&self) -> bool {
         match self {
             Self::Socket { socket, .. } => socket.is_symlink(),
-            Self::Tunnel { .. } | Self::Docker(_) => true,
+            Self::Tunnel { .. } | Self::Docker(_) | Self::Ssh(_) => true,
+            Self::None => false,
         }
     }
 
     pub const fn broken_message(&self) -> &'static str {
         match self {
-            Self::Socket { .. } => client::BROKEN_CONNECTION,
+            Self::Socket { .. } | Self::Ssh(_) | Self::None => client::BROKEN_CONNECTION,
             Self::Tunnel { .. } => BROKEN_TUNNEL,
             Self::Docker(_) => "the connection to Docker broke",
         }
@@ -61,6 +67,10 @@ impl Route {
                 Ok(stream) => Ok(Box::new(stream)),
                 Err(error) => bail!("cannot connect to Docker at {} (--from): {error}", socket.display()),
             },
+            Self::Ssh(host) => Ok(Box::new(ssh::open(host.clone(), ssh::Api::Engine).await?)),
+            Self::None => {
+                bail!("this needs the engine of a machine, which https:// does not reach: use --host ssh://…")
+            }
             Self::Tunnel { channel, node } => Ok(Box::new(open_tunnel(channel, node).await?)),
         }
     }
@@ -82,8 +92,10 @@ async fn open_socket(daemon_socket: &Path, socket: &Path) -> Result<UnixStream> 
     }
 }
 
-async fn open_tunnel(channel: &Channel, node: &NodeId) -> Result<Tunnel> {
-    let opened = tokio::time::timeout(TUNNEL_TIMEOUT, Tunnel::connect(channel.clone(), node)).await;
+async fn open_tunnel(channel: &Transport, node: &NodeId) -> Result<Tunnel> {
+    let mut client = NodeRequestsClient::new(channel.clone());
+    let opened =
+        tokio::time::timeout(TUNNEL_TIMEOUT, Tunnel::open(node.as_str(), |chunks| client.open(chunks))).await;
     let opened =
         opened.map_err(|_| anyhow!("no answer within {TUNNEL_TIMEOUT:?}; see \"swarmctl node ls\""))?;
     opened.map_err(|status| match (status.code(), status.message()) {

@@ -27,6 +27,9 @@ pub(super) const REQUEST: Setter = Fields(&[
     ("data_path_port", Flag("data-path-port")),
     ("default_addr_pool", Flag("default-addr-pool")),
     ("default_addr_pool_mask_length", Flag("default-addr-pool-mask-length")),
+    ("grant.stack", Flag("stack")),
+    ("lifetime", Flag("expires")),
+    ("listen", Flag("listen")),
     ("spec", SERVICE),
     ("spec", NETWORK),
     ("spec", CLUSTER),
@@ -68,6 +71,12 @@ const SERVICE: Setter = all_fields!(wire::ServiceSpec {
     rebalance_on_join: Flag("rebalance"),
     dependencies: NoFlag,
     volume_group: NoFlag,
+    autoscale: all_fields!(wire::Autoscale {
+        min_replicas: Flag("replicas"),
+        max_replicas: Flag("replicas"),
+        targets: Flag("scale-on"),
+        down_delay: Flag("scale-down-delay"),
+    }),
 });
 
 const TASK: Setter = all_fields!(wire::TaskSpec {

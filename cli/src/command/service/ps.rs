@@ -1,14 +1,18 @@
 //! `service ps`: lists the tasks of services.
 
+use std::time::SystemTime;
+
 use anyhow::Result;
 use clap::Args;
-use proto::model::{Node, NodeState, PortIndex, Service, TakenPort, Task};
+use proto::model::{Node, NodeState, PortIndex, Scaling, Service, TakenPort, Task};
 use proto::wire::list_tasks_request::Filters;
 
-use crate::client::Client;
 use crate::client::resolve::{self, Named as _};
+use crate::client::{Answer as _, Client};
+use crate::command::stats;
 use crate::command::task::table::TaskTable;
-use crate::output::warning::warn;
+use crate::output::warning::{note, warn};
+use crate::units;
 
 #[derive(Debug, Args)]
 pub struct Ps {
@@ -29,7 +33,29 @@ pub async fn print(client: &Client, table: &TaskTable, services: &[Service]) -> 
     let service_ids = services.iter().map(|service| service.id.to_string()).collect();
     let filters = Filters { service_ids, ..Default::default() };
     table.print(client, filters.clone()).await?;
+    explain_autoscaling(client, services).await?;
     warn_of_taken_ports(client, services, filters).await
+}
+
+/// It goes to standard error, so that programs can still read the table.
+async fn explain_autoscaling(client: &Client, services: &[Service]) -> Result<()> {
+    let scaled = Vec::from_iter(services.iter().filter(|service| service.spec.autoscale.is_some()).cloned());
+    if scaled.is_empty() {
+        return Ok(());
+    }
+    for summary in
+        client.summaries().list_services(stats::query(client, &scaled).await?).await.answer()?.services
+    {
+        note(format_args!("{} {}", summary.name, summary.autoscaling));
+        let service = scaled.iter().filter(|service| service.id.as_str() == summary.id);
+        for Scaling { at, from, to, reason } in service.flat_map(|service| &service.scalings).rev() {
+            note(format_args!(
+                "  {}: scaled from {from} to {to}: {reason}",
+                units::ago(*at, SystemTime::now())
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Names the nodes that cannot serve a port of the services, since their tasks look well all the same.

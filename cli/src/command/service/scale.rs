@@ -47,6 +47,14 @@ fn target(text: &str) -> Result<(String, String), String> {
 }
 
 fn check_mode(service: &Service, replicas: u64) -> Result<Mode> {
+    if let Some(range) =
+        service.spec.autoscale.as_ref().map(|it| it.replicas).filter(|range| !range.contains(replicas))
+    {
+        let name = service.name();
+        bail!(
+            "service {name} scales itself within {range}: \"swarmctl service update --replicas\" sets another range or a fixed number"
+        );
+    }
     scaled(service.spec.mode, replicas).with_context(|| {
         let (name, mode) = (service.name(), service.spec.mode.name());
         format!("service {name} is {mode}: it has one task on each node and cannot be scaled")

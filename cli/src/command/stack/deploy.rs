@@ -8,6 +8,7 @@ use proto::stack::{DeployStackRequest, Effect, RolloutResponse};
 
 use super::images::{self, Building};
 use super::{changes, volumes};
+use crate::client::host::HostOptions;
 use crate::client::refusal::Refusal;
 use crate::client::{Client, idempotent};
 use crate::command::service::image::ImageOptions;
@@ -55,7 +56,7 @@ pub struct Diff {
 }
 
 impl Deploy {
-    pub async fn run(self, host: &str) -> Result<()> {
+    pub async fn run(self, host: &HostOptions) -> Result<()> {
         let building = Building::Real { is_forced: self.build, is_quiet: self.wait_options.is_quiet() };
         let (client, project, Translation { request, decisions, .. }) =
             self.source.prepare(host, building).await?;
@@ -76,7 +77,7 @@ impl Deploy {
 }
 
 impl Diff {
-    pub async fn run(self, host: &str) -> Result<()> {
+    pub async fn run(self, host: &HostOptions) -> Result<()> {
         let (client, project, Translation { request, decisions, .. }) =
             self.source.prepare(host, Building::DryRun).await?;
         let answer = send(&client, &project, DeployStackRequest { dry_run: true, ..request }).await?;
@@ -91,7 +92,7 @@ impl Diff {
 
 impl Source {
     /// An error in the project needs no daemon to be found.
-    async fn prepare(self, host: &str, building: Building) -> Result<(Client, Project, Translation)> {
+    async fn prepare(self, host: &HostOptions, building: Building) -> Result<(Client, Project, Translation)> {
         let project = self.files.load()?;
         let mut translation = translate::translate(&project, !self.no_build, &mut warn)?;
         translation.request.prune = self.prune;

@@ -26,6 +26,13 @@ pub async fn find(client: &Client, spec: &StackSpec) -> Result<Vec<FoundVolume>>
     if wanted.is_empty() {
         return Ok(Vec::new());
     }
+    if !client.is_admin().await? {
+        let names = Vec::from_iter(wanted).join(", ");
+        warn(format_args!(
+            "only an admin can look for existing volumes on the nodes, so these may start empty: {names}"
+        ));
+        return Ok(Vec::new());
+    }
     let list = async |api: &EngineApi| api.get(&["volumes"]).json::<List>().await;
     let answers = node_choice::ask(client, resolve::nodes(client).await?, TIMEOUT, list).await;
     for failure in &answers.failures {

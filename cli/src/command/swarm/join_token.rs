@@ -1,6 +1,6 @@
 //! `swarm join-token worker|manager`: shows or replaces the token with which nodes join.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 use proto::local::InfoRequest;
 use proto::wire::KeyRotation;
@@ -49,6 +49,7 @@ impl JoinToken {
         }
         let tokens = &cluster.root_ca.join_tokens;
         let token = if self.role == Role::Manager { &tokens.manager } else { &tokens.worker }.expose();
+        ensure!(!token.is_empty(), "join tokens need the role admin");
         if self.quiet {
             try_println!("{token}")?;
             return Ok(());

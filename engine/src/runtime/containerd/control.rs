@@ -14,6 +14,7 @@ use super::inventory::Inventory;
 use crate::Error;
 use crate::containerd::{Client, failed, is_shim_gone, lost, or_absent};
 use crate::runtime::cgroup::Cgroups;
+use crate::runtime::counters::{self, Counters, Details};
 use crate::runtime::{ProcessId, Resources, Signal, Usage, spec, usage};
 
 /// The pauses between attempts while containerd does not run.
@@ -119,16 +120,19 @@ impl Control {
     /// `None` if the container does not run.
     pub async fn usage(&self, id: &str) -> Result<Option<Usage>, Error> {
         match self.inventory.running_pid(id).await {
-            Ok(pid) => Ok(Some(self.usage_of(id, pid))),
+            Ok(pid) => Ok(Some(usage::read(&self.cgroups, id, pid))),
             Err(Error::NotRunning { .. }) if self.inventory.container(id).await?.is_some() => Ok(None),
             Err(Error::NotRunning { id }) => Err(Error::NoSuchContainer { id }),
             Err(error) => Err(error),
         }
     }
 
-    /// For callers that already know the container's process.
-    pub fn usage_of(&self, id: &str, pid: u32) -> Usage {
-        usage::read(&self.cgroups, id, pid)
+    pub fn counters(&self, id: &str, pid: u32) -> Counters {
+        counters::read(&self.cgroups, id, pid)
+    }
+
+    pub(crate) fn details(&self, id: &str) -> Details {
+        counters::read_details(&self.cgroups, id)
     }
 
     /// Freezes all processes of the container.

@@ -3,26 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use proto::model::{CAPABILITIES, capability};
+use proto::model::{CAPABILITIES, DEFAULT_CAPABILITIES, capability};
 
 use crate::Error;
-
-const DEFAULT: [&str; 14] = [
-    "CHOWN",
-    "DAC_OVERRIDE",
-    "FSETID",
-    "FOWNER",
-    "MKNOD",
-    "NET_RAW",
-    "SETGID",
-    "SETUID",
-    "SETFCAP",
-    "SETPCAP",
-    "NET_BIND_SERVICE",
-    "SYS_CHROOT",
-    "KILL",
-    "AUDIT_WRITE",
-];
 
 /// All capabilities, in the order of their numbers in the kernel.
 const BY_NUMBER: &str = "CHOWN DAC_OVERRIDE DAC_READ_SEARCH FOWNER FSETID KILL SETGID SETUID SETPCAP LINUX_IMMUTABLE \
@@ -47,7 +30,9 @@ pub(in crate::runtime) fn effective(add: &[String], drop: &[String]) -> Result<B
     let names: BTreeSet<&str> = match (all(&add), all(&drop)) {
         (true, _) => CAPABILITIES.into_iter().filter(|name| !drop.contains(name)).collect(),
         (false, true) => add,
-        (false, false) => DEFAULT.into_iter().filter(|name| !drop.contains(name)).chain(add).collect(),
+        (false, false) => {
+            DEFAULT_CAPABILITIES.into_iter().filter(|name| !drop.contains(name)).chain(add).collect()
+        }
     };
     Ok(names.into_iter().map(|name| format!("CAP_{name}")).collect())
 }

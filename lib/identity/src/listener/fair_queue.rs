@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv6Addr};
 
 /// Clients in the order in which they came.
 #[derive(Debug)]
-pub(super) struct FairQueue<T> {
+pub struct FairQueue<T> {
     capacity: usize,
     by_address: HashMap<IpAddr, VecDeque<(u64, T)>>,
     count: usize,
@@ -16,17 +16,17 @@ pub(super) struct FairQueue<T> {
 }
 
 /// An entry that may have ended by itself.
-pub(super) trait MayEnd {
+pub trait MayEnd {
     fn has_ended(&self) -> bool;
 }
 
 impl<T: MayEnd> FairQueue<T> {
-    pub(super) fn new(capacity: usize) -> Self {
+    pub fn new(capacity: usize) -> Self {
         Self { capacity, by_address: HashMap::new(), count: 0, arrivals: 0 }
     }
 
     /// Adds an entry, and returns the one that is removed for it, if any.
-    pub(super) fn push(&mut self, from: IpAddr, one: T) -> Option<T> {
+    pub fn push(&mut self, from: IpAddr, one: T) -> Option<T> {
         if self.count >= self.capacity {
             self.remove_ended();
         }
@@ -73,7 +73,8 @@ impl<T: MayEnd> FairQueue<T> {
     }
 }
 
-fn address_group(address: IpAddr) -> IpAddr {
+/// Returns an IPv4 address itself, and the /64 network of an IPv6 address.
+pub fn address_group(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
         address @ IpAddr::V4(_) => address,

@@ -4,7 +4,7 @@
 
 use std::net::IpAddr;
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::Context;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
@@ -19,7 +19,6 @@ pub(super) struct Leases {
     granted: FairQueue<oneshot::Sender<()>>,
 }
 
-/// A future that resolves when the lease ends.
 #[derive(Debug)]
 pub(super) struct Lease {
     time: Pin<Box<Sleep>>,
@@ -45,14 +44,10 @@ impl MayEnd for oneshot::Sender<()> {
     }
 }
 
-impl Future for Lease {
-    type Output = ();
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        if Pin::new(&mut self.revoked).poll(cx).is_ready() {
-            return Poll::Ready(());
-        }
-        ready!(self.time.as_mut().poll(cx));
-        Poll::Ready(())
+impl Lease {
+    /// If it has not ended, the task is woken when it does.
+    pub(super) fn has_ended(&mut self, is_timed: bool, cx: &mut Context<'_>) -> bool {
+        Pin::new(&mut self.revoked).poll(cx).is_ready()
+            || (is_timed && self.time.as_mut().poll(cx).is_ready())
     }
 }

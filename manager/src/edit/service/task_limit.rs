@@ -46,7 +46,9 @@ fn tasks_per_slot(tables: &Tables) -> u64 {
 /// The number of slots, and the field that sets it.
 fn slots(tables: &Tables, spec: &ServiceSpec) -> (&'static str, u64) {
     match spec.mode {
-        Mode::Replicated { replicas } => ("replicated.replicas", replicas),
+        Mode::Replicated { replicas } => {
+            ("replicated.replicas", spec.autoscale.as_ref().map_or(replicas, |it| it.replicas.max))
+        }
         Mode::ReplicatedJob { completions, .. } => ("replicated_job.total_completions", completions),
         Mode::Global => ("global", tables.nodes().len() as u64),
         Mode::GlobalJob => ("global_job", tables.nodes().len() as u64),

@@ -102,6 +102,13 @@ fn without_effect(service: &Service) -> impl Iterator<Item = String> {
     rollback.chain(modes).chain(mounts)
 }
 
+/// `spec` is the one that the client has sent.
+pub(crate) fn of_replicas(spec: &proto::model::ServiceSpec) -> Option<String> {
+    let (range, replicas) = (spec.autoscale.as_ref()?.replicas, spec.mode.replicas()?);
+    (!range.contains(replicas))
+        .then(|| format!("the service scales itself within {range}, so it does not get {replicas} replicas"))
+}
+
 #[cfg(test)]
 mod tests {
     use proto::model::UpdateConfig;

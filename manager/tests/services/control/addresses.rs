@@ -37,7 +37,7 @@ async fn unavailable_addresses_are_refused() {
     };
     let start_first = wire::update_config::UpdateOrder::StartFirst.into();
     let start_first = wire::UpdateConfig { order: start_first, ..Default::default() };
-    let index = swarm.store.view().index();
+    let view = swarm.store.view();
     for (spec, says) in [
         (with_addresses("other", &["here"]), "has the value \"here\": an IP address is needed"),
         (
@@ -69,7 +69,7 @@ async fn unavailable_addresses_are_refused() {
         (with("10.0.1.5", &|s| s.rollback = Some(start_first)), "spec.rollback.order"),
     ] {
         let result = create_service(&mut control, spec).await;
-        refused(&swarm, index, result, Code::InvalidArgument, says);
+        refused(&swarm, &view, result, Code::InvalidArgument, says);
     }
     swarm.stop().await;
 }
@@ -90,10 +90,10 @@ async fn a_service_keeps_its_address_through_updates() {
     container(&mut changed).image = "nginx:2".into();
     let web = update_service(&mut control, &web, changed).await.unwrap();
 
-    let index = swarm.store.view().index();
+    let view = swarm.store.view();
     let mut scaled = with_addresses("web", &["10.0.1.77"]);
     scaled.mode = Some(service_spec::Mode::Replicated(wire::ReplicatedService { replicas: 3 }));
     let result = update_service(&mut control, &web, scaled).await;
-    refused(&swarm, index, result, Code::InvalidArgument, "use --replicas 1");
+    refused(&swarm, &view, result, Code::InvalidArgument, "use --replicas 1");
     swarm.stop().await;
 }

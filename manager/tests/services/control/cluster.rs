@@ -35,9 +35,9 @@ async fn the_cluster_keeps_its_key_and_rotates_its_tokens() {
     assert_eq!(old.worker[..59], new.worker[..59], "the digest is the root's");
     assert!(!swarm.store.view().cluster().unwrap().root_ca.key.expose().is_empty());
 
-    let index = swarm.store.view().index();
+    let view = swarm.store.view();
     let late = control.update_cluster(update(rotation, spec)).await;
-    refused(&swarm, index, late, Code::Aborted, "update out of sequence");
+    refused(&swarm, &view, late, Code::Aborted, "update out of sequence");
     swarm.stop().await;
 }
 
@@ -96,9 +96,9 @@ async fn a_root_certificate_with_its_key_in_the_same_text_is_refused() {
         spec: cluster.spec,
         rotation: None,
     };
-    let index = swarm.store.view().index();
+    let view = swarm.store.view();
     let answer = control.update_cluster(request).await;
-    refused(&swarm, index, answer, Code::InvalidArgument, "it has a private key in it");
+    refused(&swarm, &view, answer, Code::InvalidArgument, "it has a private key in it");
     swarm.stop().await;
 }
 
@@ -107,7 +107,7 @@ async fn bad_settings_are_refused() {
     let swarm = Swarm::start().await;
     let mut control = control(&swarm);
     let before = get_cluster(&mut control).await;
-    let index = swarm.store.view().index();
+    let view = swarm.store.view();
     let seconds = |seconds| Some(prost_types::Duration { seconds, nanos: 0 });
     let with = |change: &dyn Fn(&mut wire::ClusterSpec)| {
         let mut spec = before.spec.clone().unwrap();
@@ -152,7 +152,7 @@ async fn bad_settings_are_refused() {
         };
         let status = control.update_cluster(request).await.unwrap_err();
         assert!(status.message().contains(says), "{status}");
-        assert_eq!(swarm.store.view().index(), index);
+        assert_eq!(view.diff(&swarm.store.view()), []);
     }
     swarm.stop().await;
 }

@@ -103,17 +103,17 @@ async fn bad_secrets_are_refused() {
     let mut control = control(&swarm);
     let db = create(&mut control, "db", b"a").await.unwrap();
     create(&mut control, &"n".repeat(64), &vec![1; 500 << 10]).await.unwrap();
-    let index = swarm.store.view().index();
+    let view = swarm.store.view();
     for (name, bytes, code, says) in [
         ("db", 1, Code::AlreadyExists, "secret \"db\" exists already"),
         ("a/b", 1, Code::InvalidArgument, "only letters, digits"),
         ("empty", 0, Code::InvalidArgument, "the secret is empty"),
         ("large", (500 << 10) + 1, Code::InvalidArgument, "at most 500 KiB"),
     ] {
-        refused(&swarm, index, create(&mut control, name, &vec![1; bytes]).await, code, says);
+        refused(&swarm, &view, create(&mut control, name, &vec![1; bytes]).await, code, says);
     }
     let renamed = update(&mut control, &db, secret_spec("other", b"b")).await;
-    refused(&swarm, index, renamed, Code::InvalidArgument, "a secret keeps its name");
+    refused(&swarm, &view, renamed, Code::InvalidArgument, "a secret keeps its name");
     swarm.stop().await;
 }
 
@@ -148,18 +148,18 @@ async fn services_follow_unless_they_are_pinned() {
     let (second, followers) = update(&mut control, &first, secret_spec("db", b"b")).await.unwrap();
     assert_eq!(followers, [web.id.clone()]);
     assert_eq!([version_of(&swarm, "web"), version_of(&swarm, "old")], [&*second.id, &*first.id]);
-    let index = swarm.store.view().index();
+    let view = swarm.store.view();
     let mut late = user("late", &[""]);
     container(&mut late).secrets[0].secret_id.clone_from(&first.id);
     refused(
         &swarm,
-        index,
+        &view,
         create_service(&mut control, late).await,
         Code::FailedPrecondition,
         "has been replaced",
     );
     let removed = remove(&mut control, &second).await;
-    refused(&swarm, index, removed, Code::FailedPrecondition, "secret \"db\" is in use by service old, web");
+    refused(&swarm, &view, removed, Code::FailedPrecondition, "secret \"db\" is in use by service old, web");
 
     roll_back(&swarm, "web").await.unwrap();
     assert_eq!(version_of(&swarm, "web"), first.id);
@@ -204,7 +204,7 @@ async fn bad_targets_are_refused() {
     let mut control = control(&swarm);
     let db = create(&mut control, "db", b"a").await.unwrap();
     create_service(&mut control, user("web", &["env:PW", "a", "/a", "b/c"])).await.unwrap();
-    let index = swarm.store.view().index();
+    let view = swarm.store.view();
     for (targets, says) in [
         (&["", "/run/secrets/./db"][..], "secrets[1].file.name has the value \"/run/secrets/./db\""),
         (&["a", "a/b"], "below the file of another"),
@@ -218,14 +218,14 @@ async fn bad_targets_are_refused() {
         let mut spec = user("other", targets);
         container(&mut spec).env.push("SET=1".into());
         container(&mut spec).mounts.push(mount(wire::mount::Type::Tmpfs, "", "/mnt"));
-        refused(&swarm, index, create_service(&mut control, spec).await, Code::InvalidArgument, says);
+        refused(&swarm, &view, create_service(&mut control, spec).await, Code::InvalidArgument, says);
     }
     let mut spec = user("other", &[""]);
     let file = wire::FileTarget { uid: "www".into(), ..Default::default() };
     container(&mut spec).secrets[0].target = Some(Target::File(file));
     refused(
         &swarm,
-        index,
+        &view,
         create_service(&mut control, spec).await,
         Code::InvalidArgument,
         "expected a number",
@@ -236,7 +236,7 @@ async fn bad_targets_are_refused() {
     ] {
         refused(
             &swarm,
-            index,
+            &view,
             update(&mut control, &db, secret_spec("db", &data)).await,
             Code::InvalidArgument,
             says,

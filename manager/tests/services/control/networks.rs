@@ -15,7 +15,7 @@ async fn bad_networks_are_refused() {
     let swarm = Swarm::start().await;
     let mut control = control(&swarm);
     create_network(&mut control, network_spec("front", "10.0.9.0/24")).await.unwrap();
-    let index = swarm.store.view().index();
+    let view = swarm.store.view();
     let driver = |name: &str| wire::NetworkSpec {
         driver_config: Some(wire::Driver { name: name.into(), ..Default::default() }),
         ..network_spec("other", "")
@@ -42,7 +42,7 @@ async fn bad_networks_are_refused() {
         (ingress, Code::InvalidArgument, "an ingress network cannot be attachable"),
     ] {
         let result = create_network(&mut control, spec).await;
-        refused(&swarm, index, result, code, says);
+        refused(&swarm, &view, result, code, says);
     }
     swarm.stop().await;
 }
@@ -57,9 +57,9 @@ async fn a_network_in_use_cannot_be_removed() {
     put(&swarm.store, [web.clone()]).await;
     put(&swarm.store, [in_state(task(1, &web, 1, &[1]), TaskState::Running)]).await;
     let remove = || wire::RemoveNetworkRequest { network_id: "network1".into(), name: String::new() };
-    let index = swarm.store.view().index();
+    let view = swarm.store.view();
     let says = "network \"net1\" is in use by service svc1: remove the service, or detach it";
-    refused(&swarm, index, control.remove_network(remove()).await, Code::FailedPrecondition, says);
+    refused(&swarm, &view, control.remove_network(remove()).await, Code::FailedPrecondition, says);
 
     // The removal waits for the task, which is about to end without its service.
     control.remove_service(wire::RemoveServiceRequest { service_id: "service1".into() }).await.unwrap();
@@ -71,10 +71,10 @@ async fn a_network_in_use_cannot_be_removed() {
     put(&swarm.store, [in_state(task(1, &web, 1, &[1]), TaskState::Shutdown)]).await;
     soon("the removal", removing).await.unwrap();
     assert_eq!(swarm.store.view().networks().len(), 0);
-    let index = swarm.store.view().index();
+    let view = swarm.store.view();
     refused(
         &swarm,
-        index,
+        &view,
         control.remove_network(remove()).await,
         Code::NotFound,
         "network \"network1\" was not found",
@@ -123,10 +123,10 @@ async fn a_network_whose_tasks_do_not_end_cannot_be_removed() {
     put(&swarm.store, [web.clone()]).await;
     put(&swarm.store, [in_state(task(1, &web, 1, &[1]), TaskState::Running)]).await;
     let remove = || wire::RemoveNetworkRequest { network_id: "network1".into(), name: String::new() };
-    let index = swarm.store.view().index();
+    let view = swarm.store.view();
     let removed = soon("the refusal", control.remove_network(remove())).await;
     let says = "in use by task svc1.1: try again when";
-    refused(&swarm, index, removed, Code::FailedPrecondition, says);
+    refused(&swarm, &view, removed, Code::FailedPrecondition, says);
     swarm.stop().await;
 }
 
@@ -140,9 +140,9 @@ async fn networks_are_found_by_name_or_id_and_stored_by_id() {
     let networks = service.spec.unwrap().task.unwrap().networks;
     let targets: Vec<_> = networks.into_iter().map(|network| network.target).collect();
     assert_eq!(targets, [front.id.clone(), back.id]);
-    let index = swarm.store.view().index();
+    let view = swarm.store.view();
     let twice = create_service(&mut control, service_spec("other", &["front", &front.id])).await;
-    refused(&swarm, index, twice, Code::InvalidArgument, "spec.task.networks[1].target");
+    refused(&swarm, &view, twice, Code::InvalidArgument, "spec.task.networks[1].target");
     swarm.stop().await;
 }
 
@@ -174,20 +174,20 @@ async fn a_network_copies_the_settings_of_a_config_only_network() {
     assert_eq!(spec.annotations.unwrap().labels["tier"], "back");
     assert_eq!(spec.config_from, Some(wire::network_spec::ConfigFrom::Network("base".into())));
 
-    let index = swarm.store.view().index();
+    let view = swarm.store.view();
     let overlap = create_network(&mut control, from("other", "base")).await;
-    refused(&swarm, index, overlap, Code::InvalidArgument, "overlaps 10.0.9.0/24 of network \"net\"");
+    refused(&swarm, &view, overlap, Code::InvalidArgument, "overlaps 10.0.9.0/24 of network \"net\"");
     let wrong = create_network(&mut control, from("other", "net")).await;
-    refused(&swarm, index, wrong, Code::InvalidArgument, "spec.config_from has the value \"net\"");
+    refused(&swarm, &view, wrong, Code::InvalidArgument, "spec.config_from has the value \"net\"");
     let missing = create_network(&mut control, from("other", "nowhere")).await;
-    refused(&swarm, index, missing, Code::NotFound, "network \"nowhere\" was not found");
+    refused(&swarm, &view, missing, Code::NotFound, "network \"nowhere\" was not found");
     let attached = create_service(&mut control, service_spec("web", &["base"])).await;
-    refused(&swarm, index, attached, Code::InvalidArgument, "it is config-only");
+    refused(&swarm, &view, attached, Code::InvalidArgument, "it is config-only");
 
     let remove = |id: &str| wire::RemoveNetworkRequest { network_id: id.into(), name: String::new() };
     let removed = control.remove_network(remove(&source.id)).await;
     let says = "network \"base\" is in use by network net, which has its settings";
-    refused(&swarm, index, removed, Code::FailedPrecondition, says);
+    refused(&swarm, &view, removed, Code::FailedPrecondition, says);
     control.remove_network(remove(&network.id)).await.unwrap();
     control.remove_network(remove(&source.id)).await.unwrap();
     swarm.stop().await;

@@ -16,11 +16,11 @@ async fn a_node_is_removed_when_it_is_down_or_by_force() {
     put(&swarm.store, [web.clone()]).await;
     put(&swarm.store, [in_state(task(1, &web, 1, &[]), TaskState::Running)]).await;
     let remove = |id: &str, force| wire::RemoveNodeRequest { node_id: id.into(), force };
-    let index = swarm.store.view().index();
+    let view = swarm.store.view();
     let up = control.remove_node(remove("node1", false)).await;
-    refused(&swarm, index, up, Code::FailedPrecondition, "node host1 (node1) is not down");
+    refused(&swarm, &view, up, Code::FailedPrecondition, "node host1 (node1) is not down");
     let leads = control.remove_node(remove("node2", true)).await;
-    refused(&swarm, index, leads, Code::FailedPrecondition, "is the last manager");
+    refused(&swarm, &view, leads, Code::FailedPrecondition, "is the last manager");
     control.remove_node(remove("node1", true)).await.unwrap();
     let view = swarm.store.view();
     assert!(view.node(&node_id(1)).is_none());
@@ -56,11 +56,11 @@ async fn a_manager_is_removed_if_it_is_lost_or_was_demoted() {
         group.add(node_id(number), format!("192.0.2.{number}:2377")).await.unwrap();
     }
     let remove = |id: &str, force| wire::RemoveNodeRequest { node_id: id.into(), force };
-    let index = swarm.store.view().index();
+    let view = swarm.store.view();
     let works = control.remove_node(remove("node2", true)).await;
-    refused(&swarm, index, works, Code::FailedPrecondition, "is a manager: demote it first with");
+    refused(&swarm, &view, works, Code::FailedPrecondition, "is a manager: demote it first with");
     let lost = control.remove_node(remove("node3", false)).await;
-    refused(&swarm, index, lost, Code::FailedPrecondition, "or remove it with --force if it is lost");
+    refused(&swarm, &view, lost, Code::FailedPrecondition, "or remove it with --force if it is lost");
     control.remove_node(remove("node3", true)).await.unwrap();
 
     // A node that was demoted leaves the group at once, without waiting for the control loop.
@@ -99,17 +99,17 @@ async fn the_last_manager_cannot_be_demoted() {
     let mut control = control(&swarm);
     put(&swarm.store, [node(1), manager(2, "192.0.2.2:2377")]).await;
     let demote = |spec: &mut wire::NodeSpec| spec.desired_role = wire::NodeRole::Worker.into();
-    let index = swarm.store.view().index();
+    let view = swarm.store.view();
     let last = update_node(&mut control, "node2", demote).await;
-    refused(&swarm, index, last, Code::FailedPrecondition, "node host2 (node2) is the last manager");
+    refused(&swarm, &view, last, Code::FailedPrecondition, "node host2 (node2) is the last manager");
     update_node(&mut control, "node1", |spec| spec.desired_role = wire::NodeRole::Manager.into())
         .await
         .unwrap();
     assert_eq!(swarm.store.view().node(&node_id(1)).unwrap().spec.desired_role, Role::Manager);
     // Node 1 will become a manager, but has no vote yet, so node 2 cannot be demoted.
-    let index = swarm.store.view().index();
+    let view = swarm.store.view();
     let early = update_node(&mut control, "node2", demote).await;
-    refused(&swarm, index, early, Code::FailedPrecondition, "no majority");
+    refused(&swarm, &view, early, Code::FailedPrecondition, "no majority");
     swarm.store.membership().add(node_id(1), "192.0.2.1:2377".into()).await.unwrap();
     update_node(&mut control, "node2", demote).await.unwrap();
     let drain = |spec: &mut wire::NodeSpec| {

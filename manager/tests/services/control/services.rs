@@ -104,25 +104,25 @@ async fn bad_services_are_refused() {
     let swarm = Swarm::start().await;
     let mut control = control(&swarm);
     create_service(&mut control, service_spec("web", &[])).await.unwrap();
-    let index = swarm.store.view().index();
+    let view = swarm.store.view();
     for (change, code, says) in BAD_SERVICES {
         let mut spec = service_spec("other", &[]);
         change(&mut spec);
         let result = create_service(&mut control, spec).await;
-        refused(&swarm, index, result, code, says);
+        refused(&swarm, &view, result, code, says);
     }
     let nothing = control.create_service(wire::CreateServiceRequest { spec: None }).await;
-    refused(&swarm, index, nothing, Code::InvalidArgument, "spec is missing");
+    refused(&swarm, &view, nothing, Code::InvalidArgument, "spec is missing");
     swarm.stop().await;
 }
 
 #[tokio::test]
 async fn a_million_empty_mounts_are_refused_before_they_are_decoded() {
     let swarm = Swarm::start().await;
-    let (index, mut spec) = (swarm.store.view().index(), service_spec("web", &[]));
+    let (view, mut spec) = (swarm.store.view(), service_spec("web", &[]));
     container(&mut spec).mounts = vec![wire::Mount::default(); 1_000_000];
     let result = create_service(&mut control(&swarm), spec).await;
-    refused(&swarm, index, result, Code::InvalidArgument, "more than 200000 values");
+    refused(&swarm, &view, result, Code::InvalidArgument, "more than 200000 values");
     swarm.stop().await;
 }
 
@@ -138,9 +138,9 @@ async fn an_update_needs_the_current_version() {
     let previous = second.previous_spec.clone().unwrap();
     assert_eq!(*previous, first.spec.clone().unwrap());
 
-    let index = swarm.store.view().index();
+    let view = swarm.store.view();
     let late = update_service(&mut control, &first, spec.clone()).await;
-    refused(&swarm, index, late, Code::Aborted, "update out of sequence");
+    refused(&swarm, &view, late, Code::Aborted, "update out of sequence");
     // An update without changes replaces no task.
     let same = update_service(&mut control, &second, spec.clone()).await.unwrap();
     assert_eq!(same.spec_version, second.spec_version);
@@ -153,13 +153,13 @@ async fn an_update_needs_the_current_version() {
     let paused = swarm.store.view().service_by_name("web").map(|web| wire::Service::from(&**web)).unwrap();
     let resumed = update_service(&mut control, &paused, spec.clone()).await.unwrap();
     assert_eq!((&resumed.update_status, resumed.spec_version), (&None, second.spec_version));
-    let (second, index) = (resumed, swarm.store.view().index());
+    let (second, view) = (resumed, swarm.store.view());
 
     spec.mode = Some(service_spec::Mode::Global(wire::GlobalService {}));
     let mode = update_service(&mut control, &second, spec.clone()).await;
-    refused(&swarm, index, mode, Code::InvalidArgument, "a service keeps its mode, which is replicated");
+    refused(&swarm, &view, mode, Code::InvalidArgument, "a service keeps its mode, which is replicated");
     let renamed = update_service(&mut control, &second, service_spec("web2", &[])).await;
-    refused(&swarm, index, renamed, Code::InvalidArgument, "a service keeps its name");
+    refused(&swarm, &view, renamed, Code::InvalidArgument, "a service keeps its name");
     swarm.stop().await;
 }
 
@@ -174,9 +174,9 @@ async fn a_rollback_takes_the_previous_spec() {
         spec: None,
         rollback: Rollback::Previous.into(),
     };
-    let index = swarm.store.view().index();
+    let view = swarm.store.view();
     let none = control.update_service(rollback(&first)).await;
-    refused(&swarm, index, none, Code::FailedPrecondition, "has no previous spec");
+    refused(&swarm, &view, none, Code::FailedPrecondition, "has no previous spec");
     let mut spec = service_spec("web", &[]);
     container(&mut spec).image = "nginx:2".into();
     let second = update_service(&mut control, &first, spec).await.unwrap();

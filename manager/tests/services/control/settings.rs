@@ -97,18 +97,18 @@ const BAD_SETTINGS: &[(Change, &str)] = {
 async fn settings_that_no_node_can_run_are_refused() {
     let swarm = Swarm::start().await;
     let mut control = control(&swarm);
-    let index = swarm.store.view().index();
+    let view = swarm.store.view();
     for (change, says) in BAD_SETTINGS {
         refused(
             &swarm,
-            index,
+            &view,
             create_service(&mut control, changed(change)).await,
             Code::InvalidArgument,
             says,
         );
     }
     let host = create_network(&mut control, network_spec("host", "")).await;
-    refused(&swarm, index, host, Code::InvalidArgument, "choose another name");
+    refused(&swarm, &view, host, Code::InvalidArgument, "choose another name");
     swarm.stop().await;
 }
 
@@ -218,18 +218,18 @@ async fn allow_privileged(swarm: &Swarm, allow_privileged: bool) -> Result<(), S
 async fn privileged_tasks_need_the_policy_of_the_swarm() {
     let swarm = Swarm::start().await;
     let mut control = control(&swarm);
-    let index = || swarm.store.view().index();
+    let view = || swarm.store.view();
     let (code, remedy) = (Code::FailedPrecondition, "swarmctl swarm update --allow-privileged");
     let privileged = changed(|s| container(s).privileged = true);
-    refused(&swarm, index(), create_service(&mut control, privileged.clone()).await, code, remedy);
+    refused(&swarm, &view(), create_service(&mut control, privileged.clone()).await, code, remedy);
     allow_privileged(&swarm, true).await.unwrap();
     let device = changed(|s| container(s).devices.push("/dev/fuse".into()));
-    refused(&swarm, index(), create_service(&mut control, device).await, code, "--allow-devices");
+    refused(&swarm, &view(), create_service(&mut control, device).await, code, "--allow-devices");
     let web = create_service(&mut control, privileged).await.unwrap();
-    refused(&swarm, index(), allow_privileged(&swarm, false).await, code, "service web has privileged tasks");
+    refused(&swarm, &view(), allow_privileged(&swarm, false).await, code, "service web has privileged tasks");
     update_service(&mut control, &web, changed(|_| {})).await.unwrap();
     allow_privileged(&swarm, false).await.unwrap();
-    refused(&swarm, index(), roll_back(&swarm, "web").await, code, remedy);
+    refused(&swarm, &view(), roll_back(&swarm, "web").await, code, remedy);
     swarm.stop().await;
 }
 
@@ -243,8 +243,7 @@ async fn nothing_is_written_that_a_manager_of_the_first_release_does_not_know() 
     let swarm = Swarm::start().await;
     let mut control = control(&swarm);
     put(&swarm.store, [of_first_release(manager(1, "192.0.2.1:2377")), of_first_release(node(2))]).await;
-    let (index, code, says) =
-        (swarm.store.view().index(), Code::FailedPrecondition, "manager host1 runs a version");
+    let (view, code, says) = (swarm.store.view(), Code::FailedPrecondition, "manager host1 runs a version");
     let changes: [Change; 4] = [
         job,
         |s| s.rebalance_on_join = true,
@@ -252,11 +251,11 @@ async fn nothing_is_written_that_a_manager_of_the_first_release_does_not_know() 
         |s| on(s, "none", None),
     ];
     for change in changes {
-        refused(&swarm, index, create_service(&mut control, changed(change)).await, code, says);
+        refused(&swarm, &view, create_service(&mut control, changed(change)).await, code, says);
     }
     let spec = Some(wire::ConfigSpec { annotations: named("site"), data: vec![1], templating: None });
-    refused(&swarm, index, control.create_config(wire::CreateConfigRequest { spec }).await, code, says);
-    refused(&swarm, index, allow_privileged(&swarm, true).await, code, says);
+    refused(&swarm, &view, control.create_config(wire::CreateConfigRequest { spec }).await, code, says);
+    refused(&swarm, &view, allow_privileged(&swarm, true).await, code, says);
 
     put(&swarm.store, [manager(1, "192.0.2.1:2377")]).await;
     create_service(&mut control, changed(job)).await.unwrap();
@@ -264,10 +263,10 @@ async fn nothing_is_written_that_a_manager_of_the_first_release_does_not_know() 
     old.spec.as_mut().unwrap().set_desired_role(wire::NodeRole::Manager);
     let request =
         wire::UpdateNodeRequest { node_id: old.id, node_version: old.meta.unwrap().version, spec: old.spec };
-    let index = swarm.store.view().index();
+    let view = swarm.store.view();
     refused(
         &swarm,
-        index,
+        &view,
         control.update_node(request).await,
         code,
         "node host2 runs a version without jobs",

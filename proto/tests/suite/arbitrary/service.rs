@@ -21,8 +21,9 @@ prop_compose! {
         update_status in option::of(update_status()),
         job_status in option::of(job_status()),
         rebalance_status in option::of(rebalance_status()),
+        scalings in few(scaling()),
     ) -> Service {
-        Service { id, meta, spec, spec_version, spec_written_after, previous_spec, endpoint, update_status, job_status, rebalance_status }
+        Service { id, meta, spec, spec_version, spec_written_after, previous_spec, endpoint, update_status, job_status, rebalance_status, scalings }
     }
 }
 
@@ -36,10 +37,28 @@ prop_compose! {
         endpoint in value::<wire::endpoint_spec::ResolutionMode, _>(),
         ports in few(port()),
         schedule in option::of(schedule()),
-        rebalance_on_join in any::<bool>(),
+        (rebalance_on_join, autoscale) in (any::<bool>(), option::of(autoscale())),
         (dependencies, volume_group) in (few(dependency()), few(id())),
     ) -> Arc<ServiceSpec> {
-        Arc::new(ServiceSpec { annotations, task, mode, update, rollback, endpoint, ports, schedule, rebalance_on_join, dependencies, volume_group })
+        Arc::new(ServiceSpec { annotations, task, mode, update, rollback, endpoint, ports, schedule, rebalance_on_join, dependencies, volume_group, autoscale })
+    }
+}
+
+prop_compose! {
+    fn autoscale()(min: u64, max: u64, targets in few(scale_target()), down_delay in duration()) -> Autoscale {
+        Autoscale { replicas: ReplicaRange { min, max }, targets, down_delay }
+    }
+}
+
+prop_compose! {
+    fn scale_target()(metric in value::<wire::autoscale::Metric, _>(), value: u64) -> ScaleTarget {
+        ScaleTarget { metric, value }
+    }
+}
+
+prop_compose! {
+    fn scaling()(at in time(), from: u64, to: u64, reason in text()) -> Scaling {
+        Scaling { at, from, to, reason }
     }
 }
 

@@ -82,8 +82,15 @@ mod tests {
             Write::Update(twin.into()),
             Write::Update(large.into()),
         ];
-        let proposal =
-            Proposal { id: 1, base: 2, at: SystemTime::now(), term: None, writes, expected: Vec::new() };
+        let proposal = Proposal {
+            id: 1,
+            base: 2,
+            at: SystemTime::now(),
+            term: None,
+            writes,
+            expected: Vec::new(),
+            audit_entries: Vec::new(),
+        };
         assert_eq!(decode_proposal(&encode_proposal(&proposal)), Ok(proposal));
     }
 }

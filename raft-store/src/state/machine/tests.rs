@@ -8,7 +8,7 @@ use crate::{AddressOwner, Kind, Object};
 
 fn proposal(id: u128, base: u64, writes: Vec<Write>) -> Proposal {
     let at = SystemTime::UNIX_EPOCH + Duration::from_secs(base + 1);
-    Proposal { id, base, at, term: None, writes, expected: Vec::new() }
+    Proposal { id, base, at, term: None, writes, expected: Vec::new(), audit_entries: Vec::new() }
 }
 
 fn create(object: impl Into<Object>) -> Write {

@@ -2,6 +2,7 @@
 //!
 //! A check looks at tables in which all objects of the change set have released their earlier names and addresses.
 
+mod account;
 mod data;
 mod network;
 mod node;

@@ -161,6 +161,10 @@ impl Tables {
         self.scheduling.loads.get(node).copied().unwrap_or_default()
     }
 
+    pub fn service_load_on(&self, service: &ServiceId, node: &NodeId) -> ServiceLoad {
+        self.scheduling.service_loads.get(&(service.clone(), node.clone())).copied().unwrap_or_default()
+    }
+
     /// The nodes with a live task of the service.
     pub fn service_loads(&self, service: &ServiceId) -> impl Iterator<Item = (&NodeId, ServiceLoad)> {
         let loads = self.scheduling.service_loads.range((service.clone(), NodeId::from(""))..);

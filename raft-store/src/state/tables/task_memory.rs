@@ -23,6 +23,7 @@ impl TaskMemory {
         let slot = u128::from(Self::task_bytes(spec));
         match spec.mode {
             Mode::Replicated { replicas: slots } | Mode::ReplicatedJob { completions: slots, .. } => {
+                let slots = spec.autoscale.as_ref().map_or(slots, |autoscale| autoscale.replicas.max);
                 Self { fixed_bytes: slot * u128::from(slots.max(1)), bytes_per_node: 0 }
             }
             Mode::Global | Mode::GlobalJob => Self { fixed_bytes: 0, bytes_per_node: slot },

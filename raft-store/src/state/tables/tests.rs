@@ -84,6 +84,7 @@ fn apply(state: &mut ReplicatedState, steps: &[Step], index: u64) -> (Outcome, V
         term: None,
         writes: writes.into_values().collect(),
         expected: Vec::new(),
+        audit_entries: Vec::new(),
     };
     state.apply(proposal, Position { index, term: Term(1) })
 }

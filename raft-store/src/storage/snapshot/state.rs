@@ -61,11 +61,15 @@ fn records(state: &ReplicatedState) -> impl Iterator<Item = Bytes> {
         Kind::Answered(Answered { index, id: codec::put_proposal_id(answer.id), applied: answer.applied })
     });
     let vni = std::iter::once(Kind::LastVni(state.tables.last_vni()));
-    horizon.chain(objects).chain(addresses.chain(vni).chain(answered).map(record))
+    let audit_log = state.tables.audit_entries().map(|entry| {
+        SnapshotRecord { kind: Some(Kind::Horizon(state.answered.horizon)), audit_entry: Some(entry) }
+            .into_bytes()
+    });
+    horizon.chain(objects).chain(addresses.chain(vni).chain(answered).map(record)).chain(audit_log)
 }
 
 fn record(kind: Kind) -> Bytes {
-    SnapshotRecord { kind: Some(kind) }.into_bytes()
+    SnapshotRecord { kind: Some(kind), audit_entry: None }.into_bytes()
 }
 
 /// Each record is preceded by its length.
@@ -160,6 +164,9 @@ fn restore_object(state: &mut ReplicatedState, object: Object) {
 }
 
 fn restore_record(state: &mut ReplicatedState, record: SnapshotRecord) -> Result<(), Malformed> {
+    if let Some(entry) = record.audit_entry {
+        state.tables.append_audit_entry(entry);
+    }
     match record.kind.ok_or(Malformed::Missing("record"))? {
         Kind::Meta(_) => return Err(Malformed::bad("a second meta record")),
         Kind::Horizon(horizon) => state.answered.horizon = horizon,

@@ -21,7 +21,18 @@ fn state() -> ReplicatedState {
     for (index, write) in (1..).zip(writes) {
         let at = SystemTime::UNIX_EPOCH;
         let id = u128::from(index);
-        let proposal = Proposal { id, base: 0, at, term: None, writes: vec![write], expected: Vec::new() };
+        let proposal = Proposal {
+            id,
+            base: 0,
+            at,
+            term: None,
+            writes: vec![write],
+            expected: Vec::new(),
+            audit_entries: vec![proto::account::AuditEntry {
+                target: index.to_string(),
+                ..Default::default()
+            }],
+        };
         state.apply(proposal, Position { index, term: Term(1) });
     }
     state
@@ -54,6 +65,7 @@ fn a_restored_state_equals_the_original_and_behaves_like_it() {
     assert_eq!(loaded.meta, meta);
     assert!(state.tables.diff(&restored.tables).is_empty());
     assert!(state.tables.last_addresses().eq(restored.tables.last_addresses()));
+    assert!(state.tables.audit_entries().eq(restored.tables.audit_entries()));
     assert!(state.answered.iter().eq(restored.answered.iter()));
     assert_eq!(state.tables.moment(), restored.tables.moment());
     assert_eq!(state.tables.last_vni(), restored.tables.last_vni());
@@ -62,7 +74,15 @@ fn a_restored_state_equals_the_original_and_behaves_like_it() {
     let again = |state: &mut ReplicatedState| {
         let writes = vec![Write::Create(make::node("new").into())];
         let at = SystemTime::UNIX_EPOCH;
-        let proposal = Proposal { id: 1, base: 0, at, term: None, writes, expected: Vec::new() };
+        let proposal = Proposal {
+            id: 1,
+            base: 0,
+            at,
+            term: None,
+            writes,
+            expected: Vec::new(),
+            audit_entries: Vec::new(),
+        };
         state.apply(proposal, Position { index: 5000, term: Term(1) })
     };
     assert_eq!(again(&mut state), again(&mut restored));

@@ -79,6 +79,7 @@ pub fn service(id: &str, networks: &[&str]) -> Service {
             endpoint: EndpointMode::Vip,
             ports: Vec::new(),
             rebalance_on_join: false,
+            autoscale: None,
             dependencies: Vec::new(),
             volume_group: Vec::new(),
             schedule: None,
@@ -89,6 +90,7 @@ pub fn service(id: &str, networks: &[&str]) -> Service {
         update_status: None,
         job_status: None,
         rebalance_status: None,
+        scalings: Vec::new(),
         spec_written_after: 0,
     }
 }

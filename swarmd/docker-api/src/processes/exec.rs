@@ -4,10 +4,10 @@ use docker_json::answer::common::Created;
 use docker_json::answer::process as json;
 use docker_json::detach_keys::Scanner;
 use docker_json::read::Object;
-use engine::Engine;
 use engine::container::Container;
 use engine::exec::{ExecState, Processes};
 use engine::runtime::{ExecConfig, Signal, TerminalSize};
+use engine::{Engine, Owner};
 use http::StatusCode;
 
 use super::attach::terminal_size;
@@ -55,6 +55,17 @@ impl NewExec {
         let id = engine.exec.create_exec(target(container), self.config, self.detach_keys)?;
         Ok(response::created(&Created { id }))
     }
+}
+
+/// An exec that comes through a tunnel is recorded by the manager instead.
+pub async fn create_locally(engine: &Engine, container: &Container, request: Request) -> Answer {
+    let exec = NewExec::read(request).await?;
+    let command = exec.config.command.join(" ");
+    let created = exec.create(engine, container)?;
+    if Owner::SwarmTask.has(&container.id) {
+        engine.for_tasks.services.report_exec(&container.id, command).await;
+    }
+    Ok(created)
 }
 
 pub async fn start(processes: &Processes, id: &str, mut request: Request) -> Answer {

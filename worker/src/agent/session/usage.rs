@@ -2,6 +2,8 @@
 
 use engine::services::{Bytes, Manager, Refusal, Usage};
 use futures_util::{StreamExt as _, TryStreamExt as _};
+use proto::account::ReportExecRequest;
+use proto::account::accounts_client::AccountsClient;
 use proto::image::FindRequest;
 use proto::image::images_client::ImagesClient;
 use proto::requests::Blob;
@@ -12,6 +14,7 @@ use tonic::{Code, Status};
 
 pub(super) struct Client {
     dispatcher: DispatcherClient<Channel>,
+    accounts: AccountsClient<Channel>,
     images: ImagesClient<Channel>,
     session_id: String,
 }
@@ -19,7 +22,8 @@ pub(super) struct Client {
 impl Client {
     pub fn new(channel: Channel, transfers: Channel, session_id: &str) -> Self {
         Self {
-            dispatcher: DispatcherClient::new(channel),
+            dispatcher: DispatcherClient::new(channel.clone()),
+            accounts: AccountsClient::new(channel),
             images: ImagesClient::new(transfers),
             session_id: session_id.to_owned(),
         }
@@ -42,6 +46,11 @@ impl Manager for Client {
             .await
             .map(drop)
             .map_err(|status| reason(&status))
+    }
+
+    async fn report_exec(&self, task_id: String, command: String) -> Result<(), String> {
+        let answer = self.accounts.clone().report_exec(ReportExecRequest { task_id, command }).await;
+        answer.map(drop).map_err(|status| reason(&status))
     }
 
     async fn find_image(&self, name: String) -> Result<Option<String>, String> {

@@ -93,7 +93,8 @@ async fn a_directory_goes_to_a_node_and_back_unless_the_tunnel_breaks() {
     let server = tonic::transport::Server::builder().add_service(NodeRequestsServer::new(Manager::default()));
     let mut tasks = JoinSet::new();
     tasks.spawn(server.serve_with_incoming(connections));
-    let client = Client::connect(&format!("unix://{}", path("socket"))).await.unwrap();
+    let client =
+        Client::connect_to(crate::client::host::Host::Socket(path("socket").into()), None).await.unwrap();
     let copy = async |node: &str, source: &str, destination: &str| {
         let options = CopyOptions { archive: false, follow_link: false, quiet: false };
         let (api, transfer) = (client.engine_of(&node.into()), Transfer::parse("task", source, destination)?);

@@ -31,6 +31,16 @@ pub fn page(service: &Service, networks: &[Network]) -> Page {
             placement.preferences.iter().map(|Preference::Spread(by)| format!("spread={by}")),
         );
         page.optional(" Max Replicas Per Node", unless_zero(placement.max_replicas));
+        if let Some(autoscale) = &spec.autoscale {
+            let (targets, delay) = (
+                proto::model::ScaleTarget::format_list(&autoscale.targets),
+                proto::units::duration(autoscale.down_delay),
+            );
+            page.optional(
+                " Autoscale",
+                Some(format!("{} on {targets}, down after {delay}", autoscale.replicas)),
+            );
+        }
         page.optional(" Rebalance", spec.rebalance_on_join.then_some("on-join"));
     });
     page.section("UpdateConfig", |page| policy(page, &spec.update, "Update"));
@@ -197,6 +207,7 @@ mod tests {
             ports: Vec::new(),
             schedule: Some(Schedule { cron: "@daily".into(), ..Default::default() }),
             rebalance_on_join: false,
+            autoscale: None,
             dependencies: Vec::new(),
             volume_group: Vec::new(),
         };
@@ -210,6 +221,7 @@ mod tests {
             update_status: None,
             job_status: Some(Default::default()),
             rebalance_status: None,
+            scalings: Vec::new(),
             spec_written_after: 0,
         };
         let text = page(&service, &[]).into_text();

@@ -1,15 +1,25 @@
 //! The options for the number of tasks and their spread, each of which fits only some modes.
 
-use anyhow::{Result, bail};
+use std::time::Duration;
+
+use anyhow::{Result, anyhow, bail, ensure};
 use clap::{Args, ValueEnum};
-use proto::model::Mode;
+use proto::model::{Autoscale, Mode, ScaleTarget};
 use proto::wire;
+
+use crate::units;
 
 #[derive(Debug, Args)]
 pub struct Scaling {
-    /// Number of tasks; for a replicated job, the number that must complete
+    /// Number of tasks, or a range such as 2..20 with --scale-on; for a replicated job, the number that must complete
     #[arg(long, value_name = "N")]
     replicas: Option<String>,
+    /// Scale to keep each task at this load: cpu=70%, memory=80%, memory=512m or connections=100 (per second); repeatable
+    #[arg(long, value_name = "TARGET", value_delimiter = ',')]
+    scale_on: Vec<ScaleTarget>,
+    /// Time for which the load must be low before replicas are removed [default: 5m]
+    #[arg(long, value_name = "DURATION", value_parser = units::duration)]
+    scale_down_delay: Option<Duration>,
     /// Maximum number of tasks on one node; 0 for no limit
     #[arg(long, value_name = "N")]
     replicas_max_per_node: Option<u64>,
@@ -47,7 +57,13 @@ impl Scaling {
     pub fn apply(&self, mut mode: Mode, spec: &mut wire::ServiceSpec) -> Result<()> {
         let name = mode.name();
         let global = format!("a {name} service has one task on each node");
-        if let Some(replicas) = &self.replicas {
+        let autoscale = self.autoscale(spec.autoscale.take().map(TryInto::try_into).transpose()?)?;
+        spec.autoscale = autoscale.as_ref().map(Into::into);
+        if let Some(Autoscale { replicas: range, .. }) = autoscale {
+            mode = mode
+                .replicas()
+                .map_or(mode, |replicas| Mode::Replicated { replicas: range.nearest(replicas) });
+        } else if let Some(replicas) = &self.replicas {
             let Ok(replicas) = replicas.parse() else {
                 bail!("--replicas {replicas}: expected a number, 0 or more");
             };
@@ -73,5 +89,30 @@ impl Scaling {
         }
         spec.mode = Some(mode.into());
         Ok(())
+    }
+
+    /// A fixed number of replicas ends autoscaling.
+    fn autoscale(&self, current: Option<Autoscale>) -> Result<Option<Autoscale>> {
+        let range = match &self.replicas {
+            Some(range) if range.contains("..") => {
+                Some(range.parse().map_err(|reason| anyhow!("--replicas: {reason}"))?)
+            }
+            Some(_) => None,
+            None => current.as_ref().map(|current| current.replicas),
+        };
+        let Some(replicas) = range else {
+            let is_unset = self.scale_on.is_empty() && self.scale_down_delay.is_none();
+            ensure!(is_unset, "--scale-on and --scale-down-delay need a range, such as --replicas 2..20");
+            return Ok(None);
+        };
+        let (targets, delay) = current.map(|current| (current.targets, current.down_delay)).unzip();
+        let mut targets =
+            if self.scale_on.is_empty() { targets.unwrap_or_default() } else { self.scale_on.clone() };
+        targets.sort_unstable();
+        Ok(Some(Autoscale {
+            replicas,
+            targets,
+            down_delay: self.scale_down_delay.or(delay).unwrap_or(Autoscale::DEFAULT_DOWN_DELAY),
+        }))
     }
 }

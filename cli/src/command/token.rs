@@ -1,0 +1,136 @@
+//! The `token` commands: access tokens for people and CI jobs.
+
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context as _, Result};
+use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
+use clap::{Args, Subcommand};
+use proto::account::{CreateTokenRequest, ListTokensRequest, RevokeTokenRequest};
+use proto::model::{AccessRole, Grant, Token, TokenKind};
+use serde_json::json;
+
+use crate::client::{Answer as _, Client, idempotent, resolve};
+use crate::output::format::ListFormat;
+use crate::output::warning::note;
+use crate::units;
+
+#[derive(Debug, Subcommand)]
+#[command(defer = true)]
+pub enum Command {
+    /// Create an access token, and print it this once
+    Create(Create),
+    /// List access tokens, and the sessions of the dashboard
+    #[command(visible_alias = "list")]
+    Ls(ListFormat),
+    /// Revoke tokens, and end their streams and sessions
+    #[command(visible_alias = "rm")]
+    Revoke {
+        /// The name or id of a token, or the id of a session
+        #[arg(required = true, value_name = "TOKEN")]
+        tokens: Vec<String>,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct Create {
+    /// A viewer reads, an operator runs services, and an admin can do everything
+    #[arg(long, ignore_case = true, value_parser = role())]
+    role: AccessRole,
+    /// Limit the token to this stack, which need not exist yet
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    stack: Option<String>,
+    /// Lifetime, such as 30d or 12h [default: unlimited]
+    #[arg(long, value_name = "DURATION", value_parser = units::duration)]
+    expires: Option<Duration>,
+    /// The name in the audit log, such as that of a person or a job
+    name: Option<String>,
+}
+
+pub fn role() -> impl TypedValueParser<Value = AccessRole> {
+    let find =
+        |word: String| AccessRole::ALL.into_iter().find(|role| role.name().eq_ignore_ascii_case(&word));
+    PossibleValuesParser::new(AccessRole::ALL.map(AccessRole::name))
+        .map(move |word| find(word).expect("clap has checked it"))
+}
+
+impl Command {
+    pub async fn run(self, client: &Client) -> Result<()> {
+        match self {
+            Self::Create(command) => command.run(client).await,
+            Self::Ls(format) => print(list(client).await?, &format),
+            Self::Revoke { tokens } => {
+                let known = list(client).await?;
+                resolve::for_each(&tokens, async |wanted| revoke(client, &known, wanted).await).await
+            }
+        }
+    }
+}
+
+impl Create {
+    async fn run(self, client: &Client) -> Result<()> {
+        let request = CreateTokenRequest {
+            name: self.name.unwrap_or_default(),
+            grant: Some((&Grant { role: self.role, stack: self.stack }).into()),
+            lifetime: self.expires.map(TryInto::try_into).transpose()?,
+        };
+        let issued = client.accounts().create_token(request).await.answer()?;
+        try_println!("{}", issued.secret)?;
+        note(format_args!(
+            "Created token {}. Keep it now: it cannot be shown again.",
+            issued.token.unwrap_or_default().name
+        ));
+        Ok(())
+    }
+}
+
+async fn list(client: &Client) -> Result<Vec<Token>> {
+    Ok(resolve::readable("token", client.accounts().list_tokens(ListTokensRequest {}).await.answer()?.tokens))
+}
+
+fn print(mut tokens: Vec<Token>, format: &ListFormat) -> Result<()> {
+    let now = SystemTime::now();
+    tokens.retain(|token| token.kind == TokenKind::Api || !token.has_expired(now));
+    tokens.sort_by_cached_key(|token| (token.name.clone(), token.meta.version));
+    let row = |token: &Token| {
+        let expires = match token.expires_at {
+            None => "never".into(),
+            Some(_) if token.has_expired(now) => "expired".into(),
+            Some(end) => humantime::format_rfc3339_seconds(end).to_string(),
+        };
+        json!({
+            "ID": token.id.as_str(),
+            "Name": token.name,
+            "Kind": token.kind.name(),
+            "Role": token.grant.role.name(),
+            "Stack": token.grant.stack.as_deref().unwrap_or_default(),
+            "Created": units::ago(token.meta.created_at, now),
+            "Expires": expires,
+        })
+    };
+    let columns = [
+        ("ID", "ID"),
+        ("NAME", "Name"),
+        ("KIND", "Kind"),
+        ("ROLE", "Role"),
+        ("STACK", "Stack"),
+        ("CREATED", "Created"),
+        ("EXPIRES", "Expires"),
+    ];
+    format.print(&columns, &Vec::from_iter(tokens.iter().map(row)))
+}
+
+async fn revoke(client: &Client, known: &[Token], wanted: &str) -> Result<()> {
+    let select = |names: Vec<String>, prefixes: Vec<String>| {
+        let matches = |token: &&Token| {
+            (token.kind == TokenKind::Api && names.contains(&token.name))
+                || prefixes.iter().any(|prefix| token.id.as_str().starts_with(prefix))
+        };
+        std::future::ready(Ok(Vec::from_iter(known.iter().filter(matches).cloned())))
+    };
+    let token = resolve::find_with("token", wanted, |token: &Token| token.id.as_str(), select).await?;
+    let id = token.with_context(|| format!("no such token: {wanted}; see \"swarmctl token ls\""))?.id.into();
+    idempotent::remove(RevokeTokenRequest { id }, async |request| {
+        client.accounts().revoke_token(request).await
+    })
+    .await
+}

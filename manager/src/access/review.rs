@@ -1,0 +1,43 @@
+//! Reviews each update that a call makes: checks its content, and adds its entry for the audit log.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use proto::account::audit_entry::Outcome;
+use proto::model::Grant;
+use raft_store::Transaction;
+use raft_store::review::Reviewer;
+
+use super::content;
+use crate::audit::{self, Attempt};
+
+pub(super) struct CallReview {
+    pub attempt: Attempt,
+    /// `None` for a caller who may write anything.
+    limited_to: Option<Grant>,
+    is_recorded: AtomicBool,
+}
+
+impl CallReview {
+    pub fn new(attempt: Attempt, limited_to: Option<Grant>) -> Self {
+        Self { attempt, limited_to, is_recorded: AtomicBool::new(false) }
+    }
+}
+
+impl Reviewer for CallReview {
+    fn review(&self, tx: &mut Transaction) -> Result<(), String> {
+        if let Some(grant) = &self.limited_to {
+            content::check(tx, grant)?;
+        }
+        if !self.is_recorded.load(Ordering::Relaxed) {
+            let changes = Vec::from_iter(tx.changes().filter(|change| change.before != change.after));
+            if !changes.is_empty() {
+                tx.audit(self.attempt.entry(tx.now(), Outcome::Done, &audit::describe(&changes)));
+            }
+        }
+        Ok(())
+    }
+
+    fn committed(&self) {
+        self.is_recorded.store(true, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,63 @@
+//! One row of the access table.
+
+use proto::model::AccessRole;
+
+use super::redact::{self, Redact, Redactor};
+use super::target::{self, FindTarget, Targeted};
+
+#[derive(Clone, Copy, Debug)]
+pub struct Call {
+    pub name: &'static str,
+    /// The least role of a token that may make the call. `None`: no token may.
+    pub role: Option<AccessRole>,
+    /// The call's name in the audit log, if it changes something.
+    pub action: Option<&'static str>,
+    pub(super) scope: Scope,
+    pub(super) redactor: Option<Redactor>,
+}
+
+/// Decides whether a token that is limited to a stack may make a call.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Scope {
+    /// It may not.
+    Swarm,
+    /// It may. If the answer lists objects of stacks, the call's redactor removes those of the others.
+    Shared,
+    /// It may if the target of the request is in its stack.
+    Target(FindTarget),
+}
+
+/// A call that no token may make.
+pub(super) const fn internal(name: &'static str) -> Call {
+    Call { name, role: None, action: None, scope: Scope::Swarm, redactor: None }
+}
+
+pub(super) const fn viewer(name: &'static str) -> Call {
+    Call { role: Some(AccessRole::Viewer), ..internal(name) }
+}
+
+pub(super) const fn operator(name: &'static str) -> Call {
+    Call { role: Some(AccessRole::Operator), ..internal(name) }
+}
+
+pub(super) const fn admin(name: &'static str) -> Call {
+    Call { role: Some(AccessRole::Admin), ..internal(name) }
+}
+
+impl Call {
+    pub(super) const fn audited(self, action: &'static str) -> Self {
+        Self { action: Some(action), ..self }
+    }
+
+    pub(super) const fn shared(self) -> Self {
+        Self { scope: Scope::Shared, ..self }
+    }
+
+    pub(super) const fn on<Request: Targeted>(self) -> Self {
+        Self { scope: Scope::Target(target::find::<Request>), ..self }
+    }
+
+    pub(super) const fn redacts<Response: Redact>(self) -> Self {
+        Self { redactor: Some(redact::encoded::<Response>), ..self }
+    }
+}

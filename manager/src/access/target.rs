@@ -1,0 +1,161 @@
+//! Finds the object that a request is about: for the audit log, and to keep a token within its stack.
+
+use prost::bytes::Bytes;
+use proto::model::{AccessRole, Annotations, Grant, STACK_LABEL};
+use proto::stats::history_request::Subject;
+use proto::{Payload, account, image, network, stack, stats, wire};
+use raft_store::Tables;
+
+/// Returns `None` for a malformed request.
+pub(super) type FindTarget = fn(Bytes, &Tables) -> Option<Target>;
+
+pub(super) trait Targeted: Payload {
+    fn target(self, tables: &Tables) -> Target;
+}
+
+pub(super) fn find<R: Targeted>(request: Bytes, tables: &Tables) -> Option<Target> {
+    Some(R::from_bytes(request).ok()?.target(tables))
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Target {
+    pub name: String,
+    /// The stack of each named object, or `None` for one outside of all stacks. An object that does not exist has no entry,
+    /// so that its handler can say so.
+    stacks: Vec<Option<String>>,
+    /// A higher role than the call usually needs, and the reason.
+    needs: Option<(AccessRole, &'static str)>,
+}
+
+impl Target {
+    pub fn check(&self, grant: &Grant) -> Result<(), String> {
+        if let Some((role, what)) = self.needs.filter(|(role, _)| grant.role < *role) {
+            return Err(super::needs_role(what, role, grant));
+        }
+        if self.stacks.iter().all(|stack| grant.covers(stack.as_deref())) {
+            return Ok(());
+        }
+        Err(super::outside_of_stack(if self.name.is_empty() { "this request" } else { &self.name }, grant))
+    }
+
+    pub fn of_swarm(name: impl Into<String>) -> Self {
+        Self { name: name.into(), stacks: vec![None], needs: None }
+    }
+
+    fn of_stack(name: String) -> Self {
+        Self { stacks: vec![Some(name.clone())], name, needs: None }
+    }
+
+    fn stored(id: &str, found: Option<&Annotations>) -> Self {
+        let stacks = Vec::from_iter(found.map(|found| found.stack().map(String::from)));
+        Self { name: found.map_or(id, |found| &found.name).into(), stacks, needs: None }
+    }
+
+    fn created(annotations: Option<wire::Annotations>) -> Self {
+        let mut annotations = annotations.unwrap_or_default();
+        Self { stacks: vec![annotations.labels.remove(STACK_LABEL)], name: annotations.name, needs: None }
+    }
+
+    fn several(targets: impl IntoIterator<Item = Self>) -> Self {
+        Self { stacks: targets.into_iter().flat_map(|target| target.stacks).collect(), ..Self::default() }
+    }
+}
+
+fn node(tables: &Tables, id: &str) -> Target {
+    Target::of_swarm(tables.node(&id.into()).map_or(id, |node| node.name()))
+}
+
+fn service(tables: &Tables, id: &str) -> Target {
+    Target::stored(id, tables.service(&id.into()).map(|service| &service.spec.annotations))
+}
+
+fn task(tables: &Tables, id: &str) -> Target {
+    let Some(task) = tables.task(&id.into()) else { return Target::stored(id, None) };
+    let owner =
+        tables.service(&task.service).map_or(&task.service_annotations, |service| &service.spec.annotations);
+    Target { name: task.annotations.name.clone(), ..Target::stored(id, Some(owner)) }
+}
+
+fn data(tables: &Tables, id: &str) -> Target {
+    Target::stored(id, tables.data_object(&id.into()).map(|version| &version.spec.annotations))
+}
+
+fn network(tables: &Tables, id: &str, name: &str) -> Target {
+    let found = if id.is_empty() { tables.network_by_name(name) } else { tables.network(&id.into()) };
+    Target::stored(if id.is_empty() { name } else { id }, found.map(|network| &network.spec.annotations))
+}
+
+fn new_network(spec: wire::NetworkSpec) -> Target {
+    Target {
+        needs: spec.ingress.then_some((AccessRole::Admin, "the ingress network")),
+        ..Target::created(spec.annotations)
+    }
+}
+
+fn logs(tables: &Tables, selector: &wire::LogSelector) -> Target {
+    let services = selector.service_ids.iter().map(|id| service(tables, id));
+    let tasks = selector.task_ids.iter().map(|id| task(tables, id));
+    Target::several(services.chain(tasks).chain(selector.node_ids.iter().map(|id| node(tables, id))))
+}
+
+/// A trace sends packets from inside a task, which must not let a viewer scan other machines.
+fn trace(tables: &Tables, request: &network::TraceRequest) -> Target {
+    let find = |name: &str| tables.service(&name.into()).or_else(|| tables.service_by_name(name));
+    let with_port = request.destination.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
+    match find(&request.source).zip(find(with_port.map_or(&request.destination, |(name, _)| name))) {
+        Some((source, destination)) => {
+            Target::several([source, destination].map(|end| service(tables, end.id.as_str())))
+        }
+        None => Target {
+            needs: Some((AccessRole::Operator, "a trace that is not between two services")),
+            ..Target::of_swarm("")
+        },
+    }
+}
+
+fn history(tables: &Tables, subject: Option<Subject>) -> Target {
+    match subject {
+        Some(Subject::ServiceId(id)) => service(tables, &id),
+        Some(Subject::Stack(name)) => Target::of_stack(name),
+        Some(Subject::NodeId(_)) | None => Target::of_swarm(""),
+    }
+}
+
+macro_rules! targets {
+    (|$request:ident, $tables:ident| $($($message:ty),+ => $target:expr;)+) => {$($(
+        impl Targeted for $message {
+            #[allow(unused_variables, reason = "a new object needs no lookup")]
+            fn target(self, $tables: &Tables) -> Target {
+                let $request = self;
+                $target
+            }
+        }
+    )+)+};
+}
+
+targets! { |request, tables|
+    wire::UpdateNodeRequest, wire::RemoveNodeRequest => node(tables, &request.node_id);
+    wire::GetTaskRequest, wire::RemoveTaskRequest => task(tables, &request.task_id);
+    wire::CreateServiceRequest, wire::CreateSecretRequest, wire::CreateConfigRequest =>
+        Target::created(request.spec.and_then(|spec| spec.annotations));
+    wire::GetServiceRequest, wire::UpdateServiceRequest, wire::RebalanceServiceRequest, wire::RemoveServiceRequest =>
+        service(tables, &request.service_id);
+    wire::ListServiceStatusesRequest => Target::several(request.services.iter().map(|id| service(tables, id)));
+    wire::GetSecretRequest, wire::UpdateSecretRequest, wire::RemoveSecretRequest => data(tables, &request.secret_id);
+    wire::GetConfigRequest, wire::UpdateConfigRequest, wire::RemoveConfigRequest => data(tables, &request.config_id);
+    wire::CreateNetworkRequest => new_network(request.spec.unwrap_or_default());
+    wire::RemoveNetworkRequest => network(tables, &request.network_id, &request.name);
+    network::RotateRequest => network(tables, &request.network_id, "");
+    network::TraceRequest => trace(tables, &request);
+    wire::RemoveVolumePlacementRequest => Target::of_swarm(request.volume);
+    wire::SubscribeLogsRequest => logs(tables, &request.selector.unwrap_or_default());
+    stack::DeployStackRequest, stack::RollBackStackRequest, stack::RemoveStackRequest => Target::of_stack(request.name);
+    stack::ListStacksRequest => if request.name.is_empty() { Target::default() } else { Target::of_stack(request.name) };
+    stats::Query => Target::of_stack(request.stack);
+    stats::HistoryRequest => history(tables, request.subject);
+    image::PushRequest, image::RemoveRequest, account::CreateTokenRequest => Target::of_swarm(request.name);
+    account::RevokeTokenRequest =>
+        Target::of_swarm(tables.token(&request.id.as_str().into()).map_or(&request.id, |token| &token.name));
+    account::SetDashboardRequest =>
+        Target::of_swarm(if request.listen_addr.is_empty() { "off" } else { &request.listen_addr });
+}

@@ -1,0 +1,194 @@
+//! Issues and revokes access tokens, one-time logins and sessions.
+//!
+//! Invariant: a login or session has no more rights than the token with which it was made, and does not outlive it.
+
+use std::cmp::Reverse;
+use std::time::{Duration, SystemTime};
+
+use identity::{AccessToken, RootDigest};
+use proto::account::{CreateTokenRequest, IssuedToken, RevokeTokenResponse};
+use proto::capabilities::Capability;
+use proto::convert::{self, Within as _};
+use proto::model::{AccessRole, Grant, Token, TokenId, TokenKind};
+use raft_store::{Store, Transaction};
+use tonic::Status;
+
+use crate::error::{Error, status};
+use crate::{access, capabilities, validate};
+
+const LOGIN_LIFETIME: Duration = Duration::from_secs(15 * 60);
+const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3600);
+const MAX_LIFETIME: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+/// The most logins and sessions of one token. A further one ends the oldest.
+const MAX_SESSIONS: usize = 64;
+const ID_DIGITS_IN_NAME: usize = 6;
+
+/// A token that has no secret yet.
+struct Draft<'a> {
+    name: String,
+    kind: TokenKind,
+    grant: Grant,
+    lifetime: Option<Duration>,
+    /// The caller's token, for a login or a session.
+    source: Option<&'a Token>,
+}
+
+pub(super) async fn create(
+    store: &Store,
+    caller: Option<&Token>,
+    request: &CreateTokenRequest,
+) -> Result<IssuedToken, Status> {
+    refuse_session(caller)?;
+    issue(store, check(request)?).await
+}
+
+pub(super) async fn create_login(
+    store: &Store,
+    caller: Option<&Token>,
+    name: String,
+    own: Grant,
+    role: Option<AccessRole>,
+) -> Result<IssuedToken, Status> {
+    refuse_session(caller)?;
+    let role = role.unwrap_or(own.role);
+    if role > own.role {
+        return Err(Status::permission_denied(access::needs_role("such a login", role, &own)));
+    }
+    let grant = Grant { role, ..own };
+    issue(
+        store,
+        Draft { name, kind: TokenKind::Login, grant, lifetime: Some(LOGIN_LIFETIME), source: caller },
+    )
+    .await
+}
+
+pub(super) async fn log_in(store: &Store, caller: &Token) -> Result<IssuedToken, Status> {
+    refuse_session(Some(caller))?;
+    let (name, grant) = (caller.name.clone(), caller.grant.clone());
+    issue(
+        store,
+        Draft {
+            name,
+            kind: TokenKind::Session,
+            grant,
+            lifetime: Some(SESSION_LIFETIME),
+            source: Some(caller),
+        },
+    )
+    .await
+}
+
+pub(super) async fn revoke(store: &Store, id: &TokenId) -> Result<RevokeTokenResponse, Status> {
+    let revoked = store.update(|tx| {
+        tx.token(id).ok_or_else(|| Error::not_found("token", id))?;
+        remove_where(tx, |token| token.id == *id || token.parent.as_ref() == Some(id));
+        Ok(RevokeTokenResponse {})
+    });
+    revoked.await.map_err(status)
+}
+
+pub(super) fn remove_where(tx: &mut Transaction, is_removed: impl Fn(&Token) -> bool) {
+    let removed =
+        Vec::from_iter(tx.base().tokens().filter(|token| is_removed(token)).map(|token| token.id.clone()));
+    removed.into_iter().for_each(|id| tx.remove(id));
+}
+
+/// Otherwise a stolen session could renew itself for ever.
+fn refuse_session(caller: Option<&Token>) -> Result<(), Error> {
+    match caller {
+        Some(Token { kind: TokenKind::Session, .. }) => {
+            Err(Error::Denied("a session cannot make further tokens".into()))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check(request: &CreateTokenRequest) -> Result<Draft<'static>, Error> {
+    let grant = request.grant.clone().ok_or_else(|| convert::Error::missing("grant"))?;
+    let grant = Grant::try_from(grant).within("grant")?;
+    if let Some(stack) = &grant.stack {
+        validate::service_name("grant.stack", stack)?;
+        if grant.role == AccessRole::Admin {
+            let remedy =
+                "an admin controls the nodes, and so cannot be limited to a stack: use the role operator";
+            return Err(Error::invalid("grant.stack", stack, remedy));
+        }
+    }
+    if !request.name.is_empty() {
+        validate::object_name("name", &request.name)?;
+    }
+    let lifetime = convert::duration("lifetime", request.lifetime)?;
+    if let Some(lifetime) = lifetime.filter(|time| time.is_zero() || *time > MAX_LIFETIME) {
+        return Err(Error::invalid(
+            "lifetime",
+            proto::units::duration(lifetime),
+            "it must be above 0 and below 100 years",
+        ));
+    }
+    Ok(Draft { name: request.name.clone(), kind: TokenKind::Api, grant, lifetime, source: None })
+}
+
+async fn issue(store: &Store, draft: Draft<'_>) -> Result<IssuedToken, Status> {
+    let issued = store.update(|tx| {
+        capabilities::check(tx, Capability::Accounts)?;
+        let cluster = tx.cluster().ok_or_else(|| Error::Unavailable("this manager is starting".into()))?;
+        let secret = AccessToken::generate(RootDigest::of(&cluster.root_ca.cert));
+        let secret = secret.map_err(|error| Error::Internal(error.to_string()))?;
+        let token = draft.complete(secret.id(), tx)?;
+        let issued = IssuedToken { token: Some((&token).into()), secret: secret.to_string() };
+        remove_old_sessions(tx, token.parent.as_ref());
+        tx.create(token);
+        Ok(issued)
+    });
+    issued.await.map_err(status)
+}
+
+impl Draft<'_> {
+    /// Uses up the source, if that is a login.
+    fn complete(&self, id: TokenId, tx: &mut Transaction) -> Result<Token, Error> {
+        if self.kind != TokenKind::Api && tx.dashboard().is_none() {
+            return Err(Error::Precondition(
+                "the dashboard is off: an admin can switch it on with \"swarmctl dashboard\"".into(),
+            ));
+        }
+        let parent = match self.source {
+            Some(source) if tx.token(&source.id).is_none() => {
+                return Err(Error::Denied("the token is no longer valid".into()));
+            }
+            Some(login @ Token { kind: TokenKind::Login, .. }) => {
+                tx.remove(&login.id);
+                login.parent.clone()
+            }
+            source => source.map(|source| source.id.clone()),
+        };
+        let parent_end = parent.as_ref().and_then(|parent| tx.base().token(parent)?.expires_at);
+        let expires_at: Option<SystemTime> =
+            self.lifetime.map(|time| tx.now() + time).into_iter().chain(parent_end).min();
+        let name = match &*self.name {
+            "" => format!("{}-{}", self.grant.role.name(), &id.as_str()[..ID_DIGITS_IN_NAME]),
+            name => name.to_owned(),
+        };
+        Ok(Token {
+            id,
+            meta: Default::default(),
+            name,
+            kind: self.kind,
+            grant: self.grant.clone(),
+            expires_at,
+            parent,
+        })
+    }
+}
+
+/// Expired API tokens stay, so that their owners can see why they no longer work.
+fn remove_old_sessions(tx: &mut Transaction, parent: Option<&TokenId>) {
+    let is_sibling = |token: &Token| token.kind != TokenKind::Api && token.parent.as_ref() == parent;
+    let mut versions =
+        Vec::from_iter(tx.base().tokens().filter(|it| is_sibling(it)).map(|it| it.meta.version));
+    versions.sort_unstable_by_key(|version| Reverse(*version));
+    let (newest_surplus, now) = (versions.get(MAX_SESSIONS - 1).copied(), tx.now());
+    remove_where(tx, |token| {
+        (token.kind != TokenKind::Api && token.has_expired(now))
+            || (is_sibling(token) && Some(token.meta.version) <= newest_surplus)
+    });
+}

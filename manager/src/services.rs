@@ -1,0 +1,231 @@
+//! Puts the services of a manager together, and starts the work that runs beside them.
+
+use std::sync::Arc;
+
+use proto::account::accounts_server::AccountsServer;
+use proto::image::images_server::ImagesServer;
+use proto::network::confirmations_server::ConfirmationsServer;
+use proto::network::diagnosis_server::DiagnosisServer;
+use proto::network::directory_server::DirectoryServer;
+use proto::network::keys_server::KeysServer;
+use proto::network::questions_server::QuestionsServer;
+use proto::raft::liveness_server::LivenessServer;
+use proto::requests::node_requests_server::NodeRequestsServer;
+use proto::stats::stats_server::StatsServer;
+use proto::stats::summaries_server::SummariesServer;
+use proto::wire::ca_server::CaServer;
+use proto::wire::control_server::ControlServer;
+use proto::wire::dispatcher_server::DispatcherServer;
+use proto::wire::log_broker_server::LogBrokerServer;
+use proto::wire::logs_server::LogsServer;
+use proto::wire::node_ca_server::NodeCaServer;
+use proto::wire::raft_membership_server::RaftMembershipServer;
+use raft_store::Store;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tonic::Status;
+use tonic::body::Body;
+use tonic::service::{Routes, RoutesBuilder};
+use tonic::transport::Channel;
+use tower::ServiceExt as _;
+
+use crate::access::{self, Guard, MAX_REQUEST_BYTES, Tokens};
+use crate::accounts::{self, Accounts, DashboardLink};
+use crate::api::Control;
+use crate::audit::Audit;
+use crate::ca::Ca;
+use crate::diagnosis::Diagnosis;
+use crate::directory::Directory;
+use crate::dispatcher::{Dispatcher, Sessions};
+use crate::liveness::Liveness;
+use crate::logbroker::Logs;
+use crate::loops::autoscaler::Autoscaler;
+use crate::loops::leader::ControlLoop;
+use crate::managers::Connections;
+use crate::membership::Membership;
+use crate::middleware::Middleware;
+use crate::node_requests::{NodeRequests, Registry, Tunnels};
+use crate::stats::{self, Stats};
+use crate::summaries::Summaries;
+use crate::{Config, images, liveness, loops, node_requests, reconcile, stacks};
+
+/// A client without a certificate can only request one, which takes some KiB.
+const MAX_ANONYMOUS_REQUEST_BYTES: usize = 64 << 10;
+
+/// The largest request about accounts has a certificate chain.
+const MAX_ACCOUNT_REQUEST_BYTES: usize = 128 << 10;
+
+pub(crate) struct Services {
+    pub tcp: Routes,
+    pub local: Routes,
+    pub dashboard: DashboardLink,
+}
+
+#[derive(Default)]
+pub(crate) struct Tasks {
+    pub tracker: TaskTracker,
+    pub stop: CancellationToken,
+}
+
+impl Tasks {
+    /// Starts work that can be dropped at any point.
+    fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        self.tracker.spawn(self.stop.clone().run_until_cancelled_owned(Box::pin(work)));
+    }
+}
+
+/// The parts that several services share.
+struct Builder<'a> {
+    config: Config,
+    tasks: &'a Tasks,
+    routes: RoutesBuilder,
+    connections: Connections,
+    /// Logs, tunnels and statistics have connections of their own, so that their data do not delay the other calls between managers.
+    bulk: Connections,
+    registry: Arc<Registry>,
+    sessions: Arc<Sessions>,
+    stats: Arc<Stats>,
+    audit: Audit,
+    ca: Ca,
+}
+
+pub(crate) fn start(config: Config, tasks: &Tasks) -> Services {
+    let store = config.store.clone();
+    let (audit, write_audit_log) = Audit::new(store.clone(), config.node.clone());
+    tasks.spawn(write_audit_log);
+    let mut builder = Builder {
+        tasks,
+        routes: RoutesBuilder::default(),
+        connections: Connections::new(Arc::clone(&config.dial)),
+        bulk: Connections::new(Arc::clone(&config.dial)),
+        registry: Arc::default(),
+        sessions: Arc::default(),
+        stats: Arc::default(),
+        audit,
+        ca: Ca::new(store.clone(), config.clock.clone(), Arc::clone(&config.signers)),
+        config,
+    };
+    let loops = control_loops(&store, Arc::clone(&builder.stats));
+    tasks.tracker.spawn(loops::leader::run(store.clone(), store.clock(), loops, tasks.stop.clone()));
+
+    let (guard, dashboard) = builder.add_accounts();
+    let (logs, diagnosis) = builder.add_services_for_clients();
+    let middleware = Arc::new(Middleware { guard, store });
+    let local = middleware.wrap(builder.routes.clone().routes());
+    builder.routes.add_service(LogBrokerServer::new(logs)).add_service(QuestionsServer::new(diagnosis));
+    Services { local, tcp: middleware.wrap(builder.with_services_for_nodes()), dashboard }
+}
+
+impl Builder<'_> {
+    fn add_accounts(&mut self) -> (Guard, DashboardLink) {
+        let store = &self.config.store;
+        let (revoked, revocations) = watch::channel(());
+        let (changed, settings) = watch::channel(None);
+        self.tasks.spawn(accounts::announce_changes(store.clone(), revoked, changed));
+        let dashboard = DashboardLink { settings, served: watch::Sender::default() };
+        let accounts = Accounts::new(store.clone(), self.audit.clone(), dashboard.served.subscribe());
+        self.routes
+            .add_service(AccountsServer::new(accounts).max_decoding_message_size(MAX_ACCOUNT_REQUEST_BYTES));
+        let tokens = Tokens { store: store.clone(), revocations };
+        (Guard::new(self.config.cluster.clone(), tokens, self.audit.clone()), dashboard)
+    }
+
+    /// Returns the two that nodes call as well.
+    fn add_services_for_clients(&mut self) -> (Logs, Diagnosis) {
+        let own_blobs = self.config.own_blobs.take();
+        let Config { store, node, clock, signers, .. } = &self.config;
+        let (registry, sessions, stop) = (self.registry.clone(), self.sessions.clone(), &self.tasks.stop);
+        let control = Control::new(store.clone(), clock.clone(), Arc::clone(signers));
+        let diagnosis = Diagnosis::new(
+            node.clone(),
+            store.clone(),
+            sessions.clone(),
+            registry.clone(),
+            self.connections.clone(),
+        );
+        let logs = Logs::new(node.clone(), store.clone(), registry.clone(), self.bulk.clone(), stop.clone());
+        let tunnels = Arc::new(Tunnels::new(
+            node.clone(),
+            store.clone(),
+            registry.clone(),
+            self.bulk.clone(),
+            stop.clone(),
+        ));
+        let images =
+            images::Images { own: node.clone(), store: store.clone(), tunnels: tunnels.clone(), own_blobs };
+        let requests = NodeRequests { sessions, registry, tunnels, audit: self.audit.clone() };
+        self.routes
+            .add_service(KeysServer::new(control.clone()))
+            .add_service(ControlServer::new(control).max_decoding_message_size(MAX_REQUEST_BYTES))
+            .add_service(SummariesServer::new(Summaries::new(store.clone(), Arc::clone(&self.stats))))
+            .add_service(LogsServer::new(logs.clone()))
+            .add_service(DiagnosisServer::new(diagnosis.clone()))
+            .add_service(ImagesServer::new(images))
+            .add_service(
+                NodeRequestsServer::new(requests).max_decoding_message_size(node_requests::MAX_MESSAGE_BYTES),
+            )
+            .add_service(
+                CaServer::new(self.ca.clone()).max_decoding_message_size(MAX_ANONYMOUS_REQUEST_BYTES),
+            );
+        (logs, diagnosis)
+    }
+
+    fn with_services_for_nodes(self) -> Routes {
+        let Self { config, tasks, mut routes, connections, bulk, sessions, stats, ca, .. } = self;
+        let Config { store, node, ping, own_daemon, .. } = config;
+        let liveness = Arc::new(Liveness::default());
+        let (dispatcher, dispatcher_tasks) =
+            Dispatcher::new(store.clone(), Arc::clone(&sessions), Arc::clone(&liveness));
+        let (directory, directory_tasks) =
+            Directory::new(store.clone(), sessions, node.clone(), connections.clone());
+        let reports = stats::Receiver::new(store.clone(), Arc::clone(&stats));
+        routes
+            .add_service(DispatcherServer::new(dispatcher).max_decoding_message_size(MAX_REQUEST_BYTES))
+            .add_service(DirectoryServer::new(directory))
+            .add_service(ConfirmationsServer::new(directory_tasks.receiver))
+            .add_service(
+                StatsServer::from_arc(Arc::clone(&reports))
+                    .max_decoding_message_size(stats::Receiver::MAX_MESSAGE_BYTES),
+            )
+            .add_service(NodeCaServer::new(ca).max_decoding_message_size(MAX_ANONYMOUS_REQUEST_BYTES))
+            .add_service(RaftMembershipServer::new(Membership::new(store.clone())))
+            .add_service(LivenessServer::new(liveness::Listener(Arc::clone(&liveness))))
+            .add_service(store.raft_service(access::caller::sender));
+
+        tasks.spawn(stats.run(store.clone()));
+        tasks.spawn(reports.relay_reports(node, bulk));
+        let stop = tasks.stop.clone();
+        tasks.tracker.spawn(async move { dispatcher_tasks.run(&stop).await });
+        let stop = tasks.stop.clone();
+        tasks.tracker.spawn(async move {
+            tokio::join!(directory_tasks.fanout.run(&stop), directory_tasks.sender.run(&stop))
+        });
+        let stop = tasks.stop.clone();
+        tasks.tracker.spawn(async move { liveness.run(&store, &connections, &*ping, &stop).await });
+        own_daemon.into_iter().fold(routes.routes(), with_node_api)
+    }
+}
+
+/// Passes the calls about this node to its daemon. The access table admits only a few of them.
+fn with_node_api(routes: Routes, daemon: Channel) -> Routes {
+    let forward = move |request: axum::extract::Request| async move {
+        let answer = daemon.oneshot(request.map(Body::new)).await;
+        answer.unwrap_or_else(|_| Status::unavailable("this manager's daemon does not answer").into_http())
+    };
+    routes.into_axum_router().route("/swarm.node.v1.Node/{call}", axum::routing::post(forward)).into()
+}
+
+/// The loops that run on the leader only.
+fn control_loops(store: &Store, stats: Arc<Stats>) -> Vec<ControlLoop> {
+    let store = store.clone();
+    let roles = ControlLoop::new(loops::rolemanager::NAME, move |context| {
+        loops::rolemanager::run(context, store.membership())
+    });
+    let rollouts = ControlLoop::new("rollouts", |context| reconcile::run(context, stacks::Rollouts));
+    let holders = ControlLoop::new("image holders", |context| reconcile::run(context, images::Holders));
+    let autoscaler = ControlLoop::new("autoscaler", move |context| {
+        reconcile::run(context, Autoscaler(Arc::clone(&stats)))
+    });
+    loops::leader::control_loops().into_iter().chain([roles, rollouts, holders, autoscaler]).collect()
+}

@@ -1,0 +1,180 @@
+//! Keeps the resources that nodes and services use, in memory. See `docs/internals/metrics.md`.
+//!
+//! Invariant: a node's report counts only for itself, and for the tasks that were assigned to it.
+
+mod series;
+mod service;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use parking_lot::Mutex;
+use proto::model::{NodeId, ServiceId};
+use proto::stats::history::Point;
+use proto::stats::{NodeReport, Usage};
+use raft_store::{Store, Tables};
+
+pub use self::series::{RECENT, Sample, Series};
+pub use self::service::Receiver;
+use crate::heartbeat;
+
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_INTERVAL: Duration = Duration::from_secs(120);
+/// Larger figures could make sums infinite.
+const MAX_FIGURE: f32 = 1e15;
+
+/// The time between two reports of a node, and between two samples.
+pub fn interval(tables: &Tables) -> Duration {
+    heartbeat::period(tables).saturating_mul(2).clamp(MIN_INTERVAL, MAX_INTERVAL)
+}
+
+/// Returns whether the next report or sample after `time` is not overdue yet.
+pub fn is_fresh(time: SystemTime, now: SystemTime, interval: Duration) -> bool {
+    time + 2 * interval >= now
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Subject {
+    /// The sum of all nodes.
+    Swarm,
+    Node(NodeId),
+    Service(ServiceId),
+}
+
+#[derive(Default)]
+pub struct Stats {
+    reports: Mutex<HashMap<NodeId, Arc<Report>>>,
+    history: Mutex<HashMap<Subject, Series>>,
+}
+
+struct Report {
+    received_at: SystemTime,
+    machine: Usage,
+    /// Each with the number of tasks in its sum.
+    services: Box<[(ServiceId, u32, Usage)]>,
+}
+
+impl Stats {
+    /// The samples of the last 15 minutes, the oldest first.
+    pub fn recent(&self, subject: &Subject) -> Vec<Sample> {
+        self.history.lock().get(subject).map(|series| series.recent().copied().collect()).unwrap_or_default()
+    }
+
+    /// `None` if nothing was reported lately.
+    pub fn current(&self, subject: &Subject, tables: &Tables, now: SystemTime) -> Option<Usage> {
+        let last = *self.history.lock().get(subject)?.recent().next_back()?;
+        is_fresh(last.time(), now, interval(tables)).then_some(last.usage)
+    }
+
+    pub fn points(&self, subject: &Subject, period: Duration, now: SystemTime) -> Vec<Point> {
+        self.history.lock().get(subject).map(|series| series.points(period, now)).unwrap_or_default()
+    }
+
+    /// Takes a sample in each interval.
+    pub async fn run(self: Arc<Self>, store: Store) {
+        loop {
+            let pause = interval(&store.view());
+            tokio::time::sleep(pause).await;
+            let (stats, view, now) = (Arc::clone(&self), store.view(), store.clock().now());
+            // A large swarm has a million figures. A panic is in the log, and the next sample may succeed.
+            let _ = tokio::task::spawn_blocking(move || stats.sample(&view, now)).await;
+        }
+    }
+
+    fn record(&self, tables: &Tables, report: &NodeReport, now: SystemTime) {
+        let node = NodeId::from(report.node_id.as_str());
+        let plausible = |usage: Option<Usage>| {
+            usage.unwrap_or_default().map(|it| if it > 0.0 { it.min(MAX_FIGURE) } else { 0.0 })
+        };
+        let mut services = Vec::from_iter(report.services.iter().filter_map(|reported| {
+            let id = ServiceId::from(reported.service_id.as_str());
+            let tasks = tables.service_load_on(&id, &node).live.min(reported.tasks.into()) as u32;
+            (tasks > 0).then(|| (id, tasks, plausible(reported.usage)))
+        }));
+        services.sort_unstable_by(|a, b| a.0.cmp(&b.0));
+        services.dedup_by(|a, b| a.0 == b.0);
+        let report =
+            Report { received_at: now, machine: plausible(report.machine), services: services.into() };
+        self.reports.lock().insert(node, Arc::new(report));
+    }
+
+    fn sample(&self, tables: &Tables, now: SystemTime) {
+        let mut samples = HashMap::new();
+        let mut add = |subject, tasks, usage| {
+            samples.entry(subject).or_insert_with(|| Sample::empty(now)).add(tasks, usage);
+        };
+        for (node, report) in self.fresh_reports(now, interval(tables)) {
+            let tasks = report.services.iter().map(|(_, tasks, _)| tasks).sum();
+            add(Subject::Node(node), tasks, report.machine);
+            add(Subject::Swarm, tasks, report.machine);
+            report
+                .services
+                .iter()
+                .for_each(|(id, tasks, usage)| add(Subject::Service(id.clone()), *tasks, *usage));
+        }
+        let mut history = self.history.lock();
+        for (subject, mut sample) in samples {
+            if let Subject::Service(id) = &subject {
+                let load = tables.service_load(id);
+                sample.is_complete = u64::from(sample.tasks) >= load.live - load.starting;
+            }
+            history.entry(subject).or_default().push(sample);
+        }
+        history.retain(|subject, _| match subject {
+            Subject::Swarm => true,
+            Subject::Node(id) => tables.node(id).is_some(),
+            Subject::Service(id) => tables.service(id).is_some(),
+        });
+    }
+
+    fn fresh_reports(&self, now: SystemTime, interval: Duration) -> HashMap<NodeId, Arc<Report>> {
+        let mut reports = self.reports.lock();
+        reports.retain(|_, report| is_fresh(report.received_at, now, interval));
+        reports.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::model::TaskState;
+    use proto::stats::ServiceReport;
+
+    use super::*;
+    use crate::fixtures::{in_state, node, node_id, put, service, store, task};
+
+    #[tokio::test]
+    async fn a_node_speaks_only_for_its_own_tasks_and_only_for_a_while() {
+        let (store, web, stats) = (store().await, service(1, &[]), Stats::default());
+        put(&store, (1..=3).map(node)).await;
+        put(&store, [web.clone()]).await;
+        put(&store, [1, 2].map(|number| in_state(task(number, &web, number, &[]), TaskState::Running))).await;
+        let (view, start) = (store.view(), store.clock().now());
+        let sample = |intervals: u32, nodes: &[u8]| {
+            let now = start + intervals * interval(&view);
+            let usage =
+                Some(Usage { cpus: 1.0, memory_bytes: f32::NAN, connections: -1.0, ..Usage::default() });
+            let services = vec![ServiceReport { service_id: web.id.to_string(), tasks: 9, usage }; 2];
+            for number in nodes {
+                stats.record(
+                    &view,
+                    &NodeReport {
+                        node_id: node_id(*number).into(),
+                        machine: usage,
+                        services: services.clone(),
+                    },
+                    now,
+                );
+            }
+            stats.sample(&view, now);
+            stats.recent(&Subject::Service(web.id.clone())).pop().unwrap()
+        };
+        let all = sample(0, &[1, 2, 3]);
+        assert_eq!(
+            (all.tasks, all.is_complete, all.usage),
+            (2, true, Usage { cpus: 2.0, ..Usage::default() })
+        );
+        assert!(sample(1, &[1]).is_complete);
+        assert!(!sample(3, &[1, 3]).is_complete);
+    }
+}

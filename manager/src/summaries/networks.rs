@@ -1,0 +1,164 @@
+//! The overlay networks, each with its services and the nodes that it reaches.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::model::{Network, Node, Service};
+use proto::stats::network_summary::{Link, Member, Subnet};
+use proto::stats::{Condition, NetworkList, NetworkSummary, Query, Severity};
+
+use super::query::Selection;
+use super::{Snapshot, condition, nodes, problem, services};
+use crate::error::Error;
+
+/// The number of services, and of nodes, that a map can show.
+const MAX_MEMBERS: usize = 12;
+const MAX_PORTS: usize = 8;
+/// A step of a key rotation normally takes a moment.
+const SLOW_ROTATION: Duration = Duration::from_secs(60);
+
+pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<NetworkList, Error> {
+    let selection = Selection::new(query)?;
+    let networks =
+        overlays(snapshot, &selection).filter(|network| selection.has(network.id.as_str(), network.name()));
+    let judged = networks.map(|network| (network, judge(snapshot, network))).collect();
+    let (judged, total) = selection.page(judged, |(network, condition): &(&Network, Condition)| {
+        (condition.severity(), (condition.severity() == Severity::Idle, network.spec.ingress, network.name()))
+    });
+    let networks =
+        judged.into_iter().map(|(network, condition)| summary(snapshot, &selection, network, condition));
+    Ok(NetworkList { networks: networks.collect(), total })
+}
+
+pub(super) fn overlays<'a>(
+    snapshot: &'a Snapshot,
+    selection: &Selection<'_>,
+) -> impl Iterator<Item = &'a Network> {
+    let overlays = snapshot.tables.networks().map(Arc::as_ref).filter(|network| network.vni().is_some());
+    overlays.filter(|network| selection.has_stack_of(&network.spec.annotations))
+}
+
+pub(super) fn judge(snapshot: &Snapshot, network: &Network) -> Condition {
+    if let Some(Subnet { cidr, free, .. }) =
+        subnets(snapshot, network).into_iter().find(|it| it.free < it.used / 9)
+    {
+        let reason = format!("{cidr} has {free} addresses left");
+        return problem(
+            Severity::Warning,
+            "nearly full",
+            &reason,
+            "Move services to a network with a larger subnet.",
+        );
+    }
+    match keys(snapshot, network).filter(|keys| keys.severity() == Severity::Warning) {
+        Some(keys) => keys,
+        None if snapshot.tables.nodes_by_network(&network.id).next().is_none() => {
+            condition(Severity::Idle, "unused")
+        }
+        None => condition(Severity::Healthy, "in use"),
+    }
+}
+
+fn subnets(snapshot: &Snapshot, network: &Network) -> Vec<Subnet> {
+    let subnets = network.state.iter().flat_map(|state| &state.subnets).map(|subnet| {
+        let usage = subnet.usage(snapshot.tables.addresses_in_use(&network.id).map(|(address, _)| *address));
+        let [used, free] =
+            [usage.in_use, usage.available].map(|count| u64::try_from(count).unwrap_or(u64::MAX));
+        Subnet { cidr: subnet.net.to_string(), used, free }
+    });
+    subnets.collect()
+}
+
+fn keys(snapshot: &Snapshot, network: &Network) -> Option<Condition> {
+    let Some(keyring) = snapshot.tables.keyring(&network.id) else {
+        return network.is_encrypted().then(|| problem(Severity::Idle, "encrypted", "no key yet", ""));
+    };
+    let installed = keyring.members.values().filter(|member| member.confirmed >= keyring.epoch).count();
+    let reason = format!("key {} on {installed} of {} nodes", keyring.newest(), keyring.members.len());
+    Some(match keyring.is_rotating() {
+        false => problem(Severity::Healthy, "encrypted", &reason, ""),
+        true if keyring.since + SLOW_ROTATION > snapshot.now => {
+            problem(Severity::Changing, "rotating key", &reason, "")
+        }
+        true => problem(
+            Severity::Warning,
+            "key rotation waits",
+            &reason,
+            "Check that the network's nodes are up.",
+        ),
+    })
+}
+
+fn summary(
+    snapshot: &Snapshot,
+    selection: &Selection<'_>,
+    network: &Network,
+    condition: Condition,
+) -> NetworkSummary {
+    let tables = &snapshot.tables;
+    let is_attached = |service: &&Service| {
+        service.endpoint.ingress.as_ref() == Some(&network.id)
+            || service.spec.task.networks.iter().any(|it| it.network == network.id)
+    };
+    let services = tables.services_by_network(&network.id).map(Arc::as_ref).filter(is_attached);
+    let (services, total_services) =
+        first(services.filter(|it| selection.has_stack_of(&it.spec.annotations)), Service::name);
+    let (nodes, total_nodes) =
+        first(tables.nodes_by_network(&network.id).filter_map(|id| Some(&**tables.node(id)?)), Node::name);
+    let links = (0..).zip(&services).flat_map(|(row, service)| {
+        (0..).zip(&nodes).map(move |(column, node)| Link {
+            service: row,
+            node: column,
+            tasks: tables.service_load_on(&service.id, &node.id).live,
+        })
+    });
+    NetworkSummary {
+        id: network.id.to_string(),
+        name: network.name().into(),
+        condition: Some(condition),
+        vni: network.vni().unwrap_or_default(),
+        subnets: subnets(snapshot, network),
+        keys: keys(snapshot, network),
+        links: links.filter(|link| link.tasks > 0).collect(),
+        services: services.iter().map(|service| service_member(snapshot, network, service)).collect(),
+        nodes: nodes.iter().map(|node| node_member(snapshot, node)).collect(),
+        total_services,
+        total_nodes,
+    }
+}
+
+/// The first by name, and the number of all.
+fn first<'a, T>(all: impl Iterator<Item = &'a T>, name: fn(&T) -> &str) -> (Vec<&'a T>, u32) {
+    let mut all = Vec::from_iter(all);
+    let total = all.len() as u32;
+    all.sort_by_cached_key(|member| name(member));
+    all.truncate(MAX_MEMBERS);
+    (all, total)
+}
+
+fn service_member(snapshot: &Snapshot, network: &Network, service: &Service) -> Member {
+    let vip = service.endpoint.virtual_ips.iter().find(|vip| vip.network == network.id);
+    Member {
+        id: service.id.to_string(),
+        name: service.name().into(),
+        severity: services::judge(snapshot, service).condition.severity,
+        addr: vip.map(|vip| vip.addr.addr().to_string()).unwrap_or_default(),
+        ports: service
+            .endpoint
+            .ports
+            .iter()
+            .filter_map(|config| Some(config.port()?.to_string()))
+            .take(MAX_PORTS)
+            .collect(),
+    }
+}
+
+fn node_member(snapshot: &Snapshot, node: &Node) -> Member {
+    Member {
+        id: node.id.to_string(),
+        name: node.name().into(),
+        severity: nodes::judge(snapshot, node).severity,
+        addr: nodes::address(node).into(),
+        ports: Vec::new(),
+    }
+}

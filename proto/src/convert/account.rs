@@ -1,0 +1,85 @@
+//! Converts access tokens and the settings of the dashboard.
+
+use super::enums::enum_in;
+use super::scalar::{id, meta_in, meta_out, optional_id, parse, required, time_in, time_out};
+use super::{Error, Within};
+use crate::account as wire;
+use crate::model::{Dashboard, Grant, Sensitive, Token};
+
+impl TryFrom<wire::Grant> for Grant {
+    type Error = Error;
+
+    fn try_from(grant: wire::Grant) -> Result<Self, Error> {
+        Ok(Self { role: enum_in::<wire::Role, _>("role", grant.role)?, stack: optional_id(grant.stack) })
+    }
+}
+
+impl From<&Grant> for wire::Grant {
+    fn from(grant: &Grant) -> Self {
+        Self { role: wire::Role::from(grant.role).into(), stack: grant.stack.clone().unwrap_or_default() }
+    }
+}
+
+impl TryFrom<wire::Token> for Token {
+    type Error = Error;
+
+    fn try_from(token: wire::Token) -> Result<Self, Error> {
+        Ok(Self {
+            id: id("id", token.id)?,
+            meta: meta_in(token.meta)?,
+            name: token.name,
+            kind: enum_in::<wire::token::Kind, _>("kind", token.kind)?,
+            grant: required("grant", token.grant)?.try_into().within("grant")?,
+            expires_at: time_in("expires_at", token.expires_at)?,
+            parent: optional_id(token.parent_id),
+        })
+    }
+}
+
+impl From<&Token> for wire::Token {
+    fn from(token: &Token) -> Self {
+        Self {
+            id: token.id.to_string(),
+            meta: meta_out(&token.meta),
+            name: token.name.clone(),
+            kind: wire::token::Kind::from(token.kind).into(),
+            grant: Some((&token.grant).into()),
+            expires_at: token.expires_at.and_then(time_out),
+            parent_id: token.parent.as_ref().map(ToString::to_string).unwrap_or_default(),
+        }
+    }
+}
+
+impl TryFrom<wire::Dashboard> for Dashboard {
+    type Error = Error;
+
+    fn try_from(dashboard: wire::Dashboard) -> Result<Self, Error> {
+        Ok(Self {
+            id: id("id", dashboard.id)?,
+            meta: meta_in(dashboard.meta)?,
+            listen: parse("listen_addr", &dashboard.listen_addr, "an IP address and a port")?,
+            tls_pem: Sensitive::new(dashboard.tls_pem),
+        })
+    }
+}
+
+impl From<&Dashboard> for wire::Dashboard {
+    fn from(dashboard: &Dashboard) -> Self {
+        Self {
+            id: dashboard.id.to_string(),
+            meta: meta_out(&dashboard.meta),
+            listen_addr: dashboard.listen.to_string(),
+            tls_pem: dashboard.tls_pem.expose().clone(),
+        }
+    }
+}
+
+impl wire::audit_entry::Outcome {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Done => "done",
+            Self::Failed => "failed",
+            Self::Refused => "refused",
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Access tokens and their rights, and the settings of the dashboard. See `docs/internals/access.md`.
+
+use std::net::SocketAddr;
+use std::time::SystemTime;
+
+use super::{DashboardId, Meta, Sensitive, TokenId};
+
+/// Each role includes those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum AccessRole {
+    Viewer,
+    Operator,
+    Admin,
+}
+
+impl AccessRole {
+    pub const ALL: [Self; 3] = [Self::Viewer, Self::Operator, Self::Admin];
+
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Viewer => "viewer",
+            Self::Operator => "operator",
+            Self::Admin => "admin",
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Grant {
+    pub role: AccessRole,
+    /// `None`: the whole swarm.
+    pub stack: Option<String>,
+}
+
+impl Grant {
+    /// The rights of the local socket and of managers.
+    pub const FULL: Self = Self { role: AccessRole::Admin, stack: None };
+
+    /// Returns whether the grant applies to an object in `stack`.
+    pub fn covers(&self, stack: Option<&str>) -> bool {
+        self.stack.is_none() || self.stack.as_deref() == stack
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Token {
+    pub id: TokenId,
+    pub meta: Meta,
+    pub name: String,
+    pub kind: TokenKind,
+    pub grant: Grant,
+    pub expires_at: Option<SystemTime>,
+    /// The API token with which a login or a session was made.
+    pub parent: Option<TokenId>,
+}
+
+impl Token {
+    pub fn has_expired(&self, now: SystemTime) -> bool {
+        self.expires_at.is_some_and(|end| end <= now)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TokenKind {
+    Api,
+    /// It can only be exchanged for a session, once.
+    Login,
+    /// A browser's session with the dashboard.
+    Session,
+}
+
+impl TokenKind {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Api => "token",
+            Self::Login => "login",
+            Self::Session => "session",
+        }
+    }
+}
+
+/// It exists while the dashboard is switched on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Dashboard {
+    pub id: DashboardId,
+    pub meta: Meta,
+    pub listen: SocketAddr,
+    /// A certificate chain and its key. Empty: each manager's own certificate.
+    pub tls_pem: Sensitive<Vec<u8>>,
+}
+
+impl Dashboard {
+    pub fn uses_tls(&self) -> bool {
+        !self.listen.ip().is_loopback() || !self.tls_pem.expose().is_empty()
+    }
+}

@@ -1,0 +1,167 @@
+//! Scales a service, updates its image, restarts it, and rolls it back.
+
+use std::sync::Arc;
+
+use proto::local::ResolveImageRequest;
+use proto::model::{Mode, Registry, Service, ServiceSpec, TaskSpec};
+use proto::wire::update_service_request::Rollback;
+use proto::wire::{UpdateServiceRequest, Version};
+use swarm_client::image_name::{with_digest, without_digest};
+use tonic::{Code, Status};
+
+use super::{Dialog, Field, number, words};
+use crate::api::{Api, Result};
+
+#[derive(Clone, Copy)]
+pub enum Action {
+    Scale,
+    UpdateImage,
+    Restart,
+    RollBack,
+}
+
+impl super::Action for Action {
+    type Object = Service;
+    const ALL: &[(Self, &str, &str)] = &[
+        (Self::Scale, "scale", "Scale"),
+        (Self::UpdateImage, "image", "Update image"),
+        (Self::Restart, "restart", "Restart"),
+        (Self::RollBack, "rollback", "Roll back"),
+    ];
+
+    fn target(service: &Service) -> [&str; 2] {
+        ["services", service.id.as_str()]
+    }
+
+    fn dialog(self, service: &Service, value: &str) -> Option<Dialog> {
+        let (name, image) = (service.name(), without_digest(&service.spec.task.container.image));
+        let replacement = match service.spec.update.parallelism {
+            _ if service.spec.mode.is_job() => "The job runs again.".into(),
+            0 => "All its tasks are replaced at once.".into(),
+            parallelism => format!("Its tasks are replaced, {parallelism} at a time."),
+        };
+        let (question, effect, field, command) = match self {
+            Self::Scale => return scale_dialog(service, value),
+            Self::UpdateImage => {
+                let image = if value.is_empty() { image } else { value };
+                let field = Field::Text { label: "Image", value: image.into() };
+                (
+                    format!("Update the image of {name}"),
+                    replacement,
+                    field,
+                    words(&["service", "update", "--image", image, name]),
+                )
+            }
+            Self::Restart => (
+                format!("Restart {name}?"),
+                replacement,
+                Field::None,
+                words(&["service", "update", "--force", name]),
+            ),
+            Self::RollBack => {
+                let image = without_digest(&service.previous_spec.as_ref()?.task.container.image);
+                let effect =
+                    format!("It gets the settings from before its last change, with the image {image}.");
+                (
+                    format!("Roll {name} back?"),
+                    effect,
+                    Field::Hidden(service.meta.version),
+                    words(&["service", "rollback", name]),
+                )
+            }
+        };
+        Some(Dialog { question, effect, field, command, is_destructive: !matches!(self, Self::UpdateImage) })
+    }
+}
+
+fn scale_dialog(service: &Service, value: &str) -> Option<Dialog> {
+    let (name, replicas) = (service.name(), service.spec.mode.replicas()?);
+    let range = service.spec.autoscale.as_ref().map(|autoscale| autoscale.replicas.to_string());
+    let value =
+        if value.is_empty() { range.clone().unwrap_or_else(|| replicas.to_string()) } else { value.into() };
+    let stopped = value.parse().map_or(0, |wanted| replicas.saturating_sub(wanted));
+    let (effect, command) = match range {
+        Some(range) => (
+            format!("It scales itself within {range}. Give another range, or a number to end autoscaling."),
+            words(&["service", "update", "--replicas", &value, name]),
+        ),
+        None => (
+            format!("It is set to {replicas} now."),
+            words(&["service", "scale", &format!("{name}={value}")]),
+        ),
+    };
+    Some(Dialog {
+        question: format!("Scale {name}"),
+        effect: if stopped > 0 { format!("{effect} This stops {stopped} of its tasks.") } else { effect },
+        field: Field::Text { label: "Replicas", value },
+        command,
+        is_destructive: stopped > 0,
+    })
+}
+
+impl Action {
+    pub(super) async fn perform(self, api: &Api, id: &str, value: &str) -> Result<String> {
+        let service: Service = api.get(id).await?;
+        let (name, mut spec) = (service.name(), ServiceSpec::clone(&service.spec));
+        let (mut version, mut rollback) = (service.meta.version, Rollback::None);
+        let result = match self {
+            Self::Scale => scale(&mut spec, value).map(|()| format!("Scaling {name} to {value}."))?,
+            Self::UpdateImage => set_image(api, Arc::make_mut(&mut spec.task), value)
+                .await
+                .map(|()| format!("Updating {name}."))?,
+            Self::Restart => {
+                Arc::make_mut(&mut spec.task).force_update = service.spec.task.force_update.wrapping_add(1);
+                format!("Restarting {name}.")
+            }
+            Self::RollBack => {
+                // A second click must not undo the first one.
+                (version, rollback) = (number(value)?, Rollback::Previous);
+                format!("Rolling {name} back.")
+            }
+        };
+        let request = UpdateServiceRequest {
+            service_id: id.into(),
+            service_version: Some(Version { index: version }),
+            spec: Some((&spec).into()),
+            rollback: rollback.into(),
+        };
+        let warnings = api.control().update_service(request).await?.into_inner().warnings;
+        Ok(warnings.iter().fold(result, |text, warning| format!("{text} Warning: {warning}.")))
+    }
+}
+
+fn scale(spec: &mut ServiceSpec, value: &str) -> Result<()> {
+    spec.autoscale.take_if(|_| !value.contains(".."));
+    let replicas = match &mut spec.autoscale {
+        Some(autoscale) => {
+            autoscale.replicas = value.parse().map_err(Status::invalid_argument)?;
+            autoscale.replicas.nearest(spec.mode.replicas().unwrap_or_default())
+        }
+        None => number(value)?,
+    };
+    spec.mode = Mode::Replicated { replicas };
+    Ok(())
+}
+
+/// An image that cannot be found is refused, so that a typing error stops no task.
+async fn set_image(api: &Api, task: &mut TaskSpec, image: &str) -> Result<()> {
+    let container = &mut task.container;
+    // A login must not be sent to another registry.
+    container.registry_auth.take_if(|_| Registry::of_image(image) != Registry::of_image(&container.image));
+    let registry_auth =
+        container.registry_auth.as_ref().map(|login| login.expose().clone()).unwrap_or_default();
+    let resolved = api.node().resolve_image(ResolveImageRequest { image: image.into(), registry_auth }).await;
+    // The browser would take a registry's refusal for the end of its session.
+    let resolved = resolved
+        .map_err(|error| match error.code() {
+            Code::Unauthenticated => Status::failed_precondition(error.message()),
+            _ => error,
+        })?
+        .into_inner();
+    let image = if image.contains('@') { image.into() } else { with_digest(image, &resolved.digest) };
+    if image != container.image {
+        container.image = image;
+        task.placement.platforms = resolved.platforms.into_iter().map(Into::into).collect();
+    }
+    Ok(())
+}

@@ -1,0 +1,100 @@
+//! The frame around the pages: the document, the navigation, and the login form.
+
+use maud::{DOCTYPE, Markup, html};
+use proto::model::AccessRole;
+
+use crate::assets;
+use crate::pages::{Page, Visit};
+use crate::parts::{icon, text};
+
+/// Path, title, and the outline of the icon.
+const SECTIONS: [(&str, &str, &str); 8] = [
+    ("", "Overview", "M2 10h4l2-6 4 12 2-6h4"),
+    ("nodes", "Nodes", "M3 3.5h14v5H3zM3 11.5h14v5H3zM6 6h.5M6 14h.5"),
+    ("stacks", "Stacks", "M10 3l7 3.5-7 3.5-7-3.5zM3 10l7 3.5 7-3.5M3 13.5l7 3.5 7-3.5"),
+    ("services", "Services", "M10 2.5l6.5 3.5v8L10 17.5 3.5 14V6zM3.5 6L10 9.5 16.5 6M10 9.5v8"),
+    ("networks", "Networks", "M8 3h4v4H8zM2 13h4v4H2zM14 13h4v4h-4zM10 7v3M4 13v-3h12v3"),
+    ("logs", "Logs", "M3 5h14M3 10h9M3 15h12"),
+    ("events", "Events", "M11 2L4 11h5v7l7-9h-5z"),
+    ("audit", "Audit log", "M10 2.5l6 2V10c0 3.5-2.5 6-6 7.5C6.5 16 4 13.5 4 10V4.5zM7.5 10l2 2 3-4"),
+];
+
+/// The same for every address. `other_origins` are separated by spaces.
+pub fn document(other_origins: &str) -> Markup {
+    html! {
+        (DOCTYPE)
+        html lang="en" data-other-origins=(other_origins) {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                title { "swarmd" }
+                link rel="icon" href="/assets/icon.svg";
+                @for name in assets::stylesheets() { link rel="stylesheet" href={ "/assets/" (name) }; }
+                script type="module" src="/assets/app.js" {}
+            }
+            body {
+                div #connection role="alert" {}
+                div #app {
+                    main.centered {
+                        h1.loading { "Loading the swarm" }
+                        noscript { "The dashboard needs JavaScript." }
+                    }
+                }
+                div #notice role="status" {}
+            }
+        }
+    }
+}
+
+pub fn app(visit: &Visit, page: &Page) -> Markup {
+    let (segments, grant) = (visit.address.segments(), &visit.user.grant);
+    let current = segments.first().copied().unwrap_or_default();
+    let is_allowed = |path| match path {
+        "nodes" => visit.sees_nodes(),
+        "audit" => grant.role == AccessRole::Admin,
+        _ => true,
+    };
+    html! {
+        header.sidebar {
+            a.skip href="#main" { "Skip to the content" }
+            (brand())
+            nav aria-label="Sections" {
+                @for (path, title, outline) in SECTIONS {
+                    @if is_allowed(path) {
+                        a href={ "/" (path) } aria-current=[(path == current).then_some("page")] { (icon(outline)) (title) }
+                    }
+                }
+            }
+            div.account {
+                p { strong { (text(&visit.user.name)) } small { (grant.role.name()) @if let Some(stack) = &grant.stack { " of " (stack) } } }
+                button.plain data-command="theme" aria-label="Switch between light and dark" title="Light or dark" {
+                    (icon("M16.5 11.5A7 7 0 1 1 8.5 3a6 6 0 0 0 8 8.5z"))
+                }
+                button.plain data-command="log-out" aria-label="Log out" title="Log out" { (icon("M8 3H4v14h4M8 10h9M14 7l3 3-3 3")) }
+            }
+        }
+        main #main tabindex="-1" data-key=(segments.join("/")) {
+            div.heading { h1 { (text(&page.title)) } (page.tools) }
+            (page.body)
+        }
+    }
+}
+
+pub fn login() -> Markup {
+    html! {
+        main.centered data-key="login" {
+            form.card.login data-submit="log-in" {
+                (brand())
+                h1 { "Log in" }
+                p { "Run " code { "swarmctl dashboard" } " and open the link that it prints, or paste an access token." }
+                label { "Access token" input type="password" name="token" required autocomplete="current-password" placeholder="SWMAPI-1-…"; }
+                p.error role="alert" data-keep {}
+                button.primary { "Log in" }
+            }
+        }
+    }
+}
+
+fn brand() -> Markup {
+    html! { a.brand href="/" { img src="/assets/icon.svg" alt="" width="26" height="26"; "swarmd" } }
+}

@@ -1,0 +1,85 @@
+//! The recent events of the swarm, in words.
+
+use maud::{Markup, html};
+use proto::local::{Event, ListEventsRequest};
+use swarm_client::image_name;
+
+use super::{Page, Visit};
+use crate::api::Result;
+use crate::parts::list::{ROWS, paged, search, table};
+use crate::parts::{ago, link, section, sentence, text};
+
+const HISTORY_ROWS: usize = 10;
+/// Attributes whose names are not words.
+const WORDS: [(&str, &str); 5] = [
+    ("desiredstate", "desired state"),
+    ("updatestate", "update"),
+    ("desiredrole", "desired role"),
+    ("jobiteration", "run"),
+    ("jobstate", "job"),
+];
+
+pub async fn page(visit: &Visit) -> Result<Page> {
+    let query = visit.query(ROWS);
+    let wanted = query.search.to_lowercase();
+    let mut events = recent(visit).await?;
+    events.retain(|event| {
+        format!("{} {} {}", event.kind, name(event), describe(event)).to_lowercase().contains(&wanted)
+    });
+    let rows = events.iter().skip(query.offset as usize).take(ROWS as usize);
+    let rows = rows.map(|it| {
+        [subject(it), html! { (it.kind) }, html! { (describe(it)) }, ago(it.time.unwrap_or_default())]
+    });
+    let table = table(["Object", "Kind", "Event", "When"], rows);
+    let body = paged(
+        visit,
+        ROWS,
+        events.len() as u32,
+        &table,
+        ("No events yet", "Nothing has changed since this manager started."),
+    );
+    Ok(Page { title: "Events".into(), tools: search(visit, "Search events"), body })
+}
+
+pub async fn of_object(visit: &Visit, id: &str) -> Result<Markup> {
+    let mut events = recent(visit).await?;
+    events.retain(|event| event.id == id);
+    let rows = events
+        .iter()
+        .take(HISTORY_ROWS)
+        .map(|it| [ago(it.time.unwrap_or_default()), html! { (describe(it)) }]);
+    Ok(html! { @if !events.is_empty() { (section("History", &table(["When", "Event"], rows))) } })
+}
+
+async fn recent(visit: &Visit) -> Result<Vec<Event>> {
+    Ok(visit.api.node().list_events(ListEventsRequest {}).await?.into_inner().events)
+}
+
+/// The name of a task loses its id.
+fn name(event: &Event) -> &str {
+    let name = event.attributes.get("name").filter(|name| !name.is_empty());
+    name.map_or(&event.id, |name| name.trim_end_matches(&event.id).trim_end_matches('.'))
+}
+
+fn subject(event: &Event) -> Markup {
+    match (&*event.kind, event.attributes.get("service")) {
+        (_, Some(service)) => link("services", service, name(event)),
+        ("service", _) => link("services", name(event), name(event)),
+        ("node", _) => link("nodes", &event.id, name(event)),
+        _ => html! { (text(name(event))) },
+    }
+}
+
+fn describe(Event { action, attributes, .. }: &Event) -> String {
+    let changes = attributes.iter().filter_map(|(key, new)| {
+        let key = key.strip_suffix(".new")?;
+        let word = WORDS.iter().find(|(name, _)| *name == key).map_or(key, |(_, word)| word);
+        let old = attributes
+            .get(&format!("{key}.old"))
+            .map(|old| format!("{} → ", image_name::without_digest(old)));
+        Some(format!("{word} {}{}", old.unwrap_or_default(), image_name::without_digest(new)))
+    });
+    let changes = Some(Vec::from_iter(changes).join(", ")).filter(|changes| !changes.is_empty());
+    let cause = attributes.get("autoscale").or(attributes.get("error")).map(|cause| format!(": {cause}"));
+    sentence(&(changes.unwrap_or_else(|| format!("{action}d")) + &cause.unwrap_or_default()))
+}

@@ -1,0 +1,116 @@
+//! One service: its rollout, load, scaling decisions, tasks, history and settings.
+
+use maud::{Markup, html};
+use proto::model::{DataKind, PortConfig, ScaleTarget, Service, UpdateState};
+use proto::stats::history_request::Subject;
+use proto::stats::{ServiceSummary, Severity};
+
+use super::{Page, Visit, events};
+use crate::actions::{self, service::Action};
+use crate::address::Address;
+use crate::api::Result;
+use crate::parts::list::table;
+use crate::parts::{
+    ago, callout, charts, chips, count, facts, image, link, meter, number, section, sentence, state, tasks,
+};
+
+pub async fn page(visit: &Visit, name: &str) -> Result<Page> {
+    let summary = visit.service(name).await?;
+    let service: Service = visit.api.get(&summary.id).await?;
+    let bounds = [("reserved", summary.reserved), ("limit", summary.limit)];
+    let charts = charts::section(visit, Subject::ServiceId(summary.id.clone()), &bounds).await?;
+    let tasks = tasks::list(visit, &summary.id).await?;
+    let history = events::of_object(visit, &summary.id).await?;
+    let tools = html! {
+        (state(summary.condition.as_ref()))
+        span { (count(summary.tasks)) span.muted { " tasks" } }
+        div.tools {
+            a.button href=(Address::new(&["logs"]).with("service", service.name())) { "Logs" }
+            (actions::controls::<Action>(visit, &service))
+        }
+    };
+    let body = html! {
+        (callout(summary.condition.as_ref()))
+        (rollout(&service, tasks.up_to_date, summary.tasks.unwrap_or_default().total))
+        (charts)
+        (autoscaling(&service, &summary))
+        (tasks::render(visit, &tasks))
+        (history)
+        (section("Settings", &settings(&service)))
+    };
+    Ok(Page { title: summary.name, tools, body })
+}
+
+fn rollout(service: &Service, done: u64, total: u64) -> Markup {
+    let Some(status) = &service.update_status else { return html! {} };
+    let (title, severity) = match status.state {
+        UpdateState::Updating => ("Rolling out", Severity::Changing),
+        UpdateState::RollbackStarted => ("Rolling back to", Severity::Changing),
+        UpdateState::Paused | UpdateState::RollbackPaused => ("Paused on the way to", Severity::Warning),
+        UpdateState::Completed | UpdateState::RollbackCompleted | UpdateState::Unknown => return html! {},
+    };
+    html! {
+        section.card.rollout data-key="rollout" {
+            div.heading {
+                h2 { (title) " " (image(&service.spec.task.container.image)) }
+                span.tools.muted { (number(done)) " of " (number(total)) " tasks replaced" }
+            }
+            (meter(done as f32 / total as f32, severity))
+        }
+    }
+}
+
+fn autoscaling(service: &Service, summary: &ServiceSummary) -> Markup {
+    let Some(settings) = &service.spec.autoscale else { return html! {} };
+    let rows = service
+        .scalings
+        .iter()
+        .rev()
+        .map(|it| [html! { (it.from) " → " (it.to) }, html! { (it.reason) }, ago(it.at)]);
+    let content = html! {
+        p {
+            "Between " (settings.replicas.min) " and " (settings.replicas.max) " replicas, on "
+            (chips(settings.targets.iter().map(ScaleTarget::to_string)))
+            span.muted { "· " (sentence(&summary.autoscaling)) }
+        }
+        @if !service.scalings.is_empty() { (table(["Replicas", "Reason", "When"], rows)) }
+    };
+    section("Autoscaling", &content)
+}
+
+/// Pages are often on a shared screen, so no role sees the values of environment variables here.
+fn settings(service: &Service) -> Markup {
+    let (spec, container) = (&service.spec, &service.spec.task.container);
+    let port = |config: &PortConfig| {
+        format!("{} → {}", config.port().map_or_else(|| "any".into(), |it| it.to_string()), config.target)
+    };
+    let data = |kind| chips(container.references_of(kind).map(|reference| reference.name.clone()));
+    facts(&[
+        ("Image", chips([container.image.clone()])),
+        ("Mode", html! { (spec.mode.name()) }),
+        ("Schedule", chips(spec.schedule.iter().map(|schedule| schedule.cron.clone()))),
+        (
+            "Stack",
+            html! { @if let Some(stack) = spec.annotations.stack() { (link("stacks", stack, stack)) } },
+        ),
+        ("Published ports", chips(service.endpoint.ports.iter().map(port))),
+        ("Virtual IPs", chips(service.endpoint.virtual_ips.iter().map(|vip| vip.addr.addr().to_string()))),
+        ("Constraints", chips(spec.task.placement.constraints.iter().cloned())),
+        (
+            "Mounts",
+            chips(container.mounts.iter().map(|mount| format!("{} → {}", mount.source, mount.target))),
+        ),
+        (
+            "Environment",
+            chips(container.env.iter().filter_map(|entry| entry.split('=').next()).map(String::from)),
+        ),
+        ("Secrets", data(DataKind::Secret)),
+        ("Configs", data(DataKind::Config)),
+        ("Labels", chips(spec.annotations.labels.iter().map(|(key, value)| format!("{key}={value}")))),
+        (
+            "Last update",
+            html! { @if let Some(status) = &service.update_status { (sentence(&status.message)) } },
+        ),
+        ("Created", ago(service.meta.created_at)),
+    ])
+}

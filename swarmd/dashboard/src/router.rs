@@ -1,0 +1,75 @@
+//! Chooses the answer to a request. Only the empty document, the assets and the login form need no token.
+
+use std::net::SocketAddr;
+
+use http::header::{AUTHORIZATION, HOST, ORIGIN};
+use http::request::Parts;
+use http::{HeaderMap, HeaderValue};
+use proto::account::{LogInRequest, LogOutRequest};
+use tonic::{Code, Status};
+
+use crate::address::Address;
+use crate::api::Api;
+use crate::pages::{self, Visit};
+use crate::response::{self, Response, TEXT};
+use crate::{Site, actions, assets, layout, log_stream};
+
+pub async fn answer(site: Site, remote: SocketAddr, request: Parts) -> Response {
+    let (token, origin) = (request.headers.get(AUTHORIZATION).cloned(), foreign_origin(&request.headers));
+    let is_visitor = token.is_none() && origin.is_none();
+    let api = Api::new(site.api, remote, token, origin);
+    let (area, address) = Address::parse(&request.uri);
+    let text = |text: String| response::ok(TEXT, text);
+    let answered = match (request.method.as_str(), &*area) {
+        ("GET" | "HEAD", "assets") => assets::find(&address.segments()),
+        ("GET", "view") if is_visitor => Err(Status::unauthenticated("")),
+        ("GET", "view") => view(api, address).await,
+        ("GET", "trace") => pages::trace::result(&api, &address).await.map(response::html),
+        ("GET", "stream") => log_stream::open(api, address).await,
+        ("GET" | "HEAD", _) => {
+            let others = (site.other_origins)().join(" ");
+            Ok(response::with_origins(response::html(layout::document(&others)), &others))
+        }
+        ("POST", "act") => actions::perform(&api, &address).await.map(text),
+        ("POST", "session") => {
+            api.accounts().log_in(LogInRequest {}).await.map(|it| text(it.into_inner().secret))
+        }
+        ("DELETE", "session") => api.accounts().log_out(LogOutRequest {}).await.map(|_| text(String::new())),
+        // The API refuses and records a preflight request of another origin.
+        _ => api.user().await.and(Err(Status::not_found("there is no such route"))),
+    };
+    answered.unwrap_or_else(|error| {
+        let needs_login = area == "view" && error.code() == Code::Unauthenticated;
+        response::failed(
+            &error,
+            if needs_login { response::html(layout::login()) } else { text(error.message().into()) },
+        )
+    })
+}
+
+async fn view(api: Api, address: Address) -> Result<Response, Status> {
+    let visit = Visit::new(api, address).await?;
+    match Box::pin(pages::render(&visit)).await {
+        Ok(page) => Ok(response::html(layout::app(&visit, &page))),
+        Err(error)
+            if matches!(error.code(), Code::NotFound | Code::PermissionDenied | Code::InvalidArgument) =>
+        {
+            Ok(response::failed(&error, response::html(layout::app(&visit, &pages::error(&error)))))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// The origin of a request that another site has made the browser send.
+fn foreign_origin(headers: &HeaderMap) -> Option<HeaderValue> {
+    let text = |name: &str| headers.get(name)?.to_str().ok();
+    let is_own = match (text("sec-fetch-site"), text(ORIGIN.as_str())) {
+        // The browser's own verdict also holds behind a proxy that changes the host.
+        (Some(site), _) => ["same-origin", "none"].contains(&site),
+        (None, Some(origin)) => {
+            origin.split_once("://").is_some_and(|(_, host)| Some(host) == text(HOST.as_str()))
+        }
+        (None, None) => true,
+    };
+    (!is_own).then(|| headers.get(ORIGIN).cloned().unwrap_or(HeaderValue::from_static("unknown")))
+}

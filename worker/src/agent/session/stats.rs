@@ -1,0 +1,74 @@
+//! Reports the resources that this node and its tasks use. See `docs/internals/metrics.md`.
+
+use std::collections::{BTreeMap, HashMap};
+use std::convert::Infallible;
+use std::time::{Duration, Instant};
+
+use engine::Containers;
+use engine::container::RunningTask;
+use engine::runtime::Counters;
+use proto::stats::stats_client::StatsClient;
+use proto::stats::{NodeReport, ServiceReport, Usage};
+use tonic::Code;
+use tonic::transport::Channel;
+
+/// Until the manager sets it.
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(10);
+
+struct Reading {
+    time: Instant,
+    machine: Counters,
+    tasks: Vec<(RunningTask, Counters)>,
+}
+
+/// A lost report is only a gap in a graph, so no failure ends the session.
+pub(super) async fn report(containers: &Containers, channel: Channel) -> Infallible {
+    let (mut client, mut interval, mut last) = (StatsClient::new(channel), DEFAULT_INTERVAL, None);
+    loop {
+        let reading = Reading {
+            time: Instant::now(),
+            machine: Counters::of_machine(),
+            tasks: containers.measure_tasks().await,
+        };
+        let report = last.as_ref().map(|last| rates(last, &reading)).unwrap_or_default();
+        last = Some(reading);
+        match client.report(report).await {
+            Ok(answer) => {
+                interval = answer.into_inner().interval.and_then(|it| it.try_into().ok()).unwrap_or(interval);
+            }
+            Err(status) if status.code() == Code::Unimplemented => return std::future::pending().await,
+            Err(status) => tracing::debug!(%status, "cannot report the use of resources"),
+        }
+        tokio::time::sleep(interval).await;
+    }
+}
+
+/// A task needs two readings for a rate, so a new one is left out.
+fn rates(before: &Reading, now: &Reading) -> NodeReport {
+    let seconds = (now.time - before.time).as_secs_f32();
+    let earlier: HashMap<_, _> = before.tasks.iter().map(|(task, counters)| (&task.id, counters)).collect();
+    let mut machine = usage(&before.machine, &now.machine, seconds);
+    let mut services = BTreeMap::<_, ServiceReport>::new();
+    for (task, counters) in &now.tasks {
+        let Some(earlier) = earlier.get(&task.id) else { continue };
+        let (used, service) =
+            (usage(earlier, counters, seconds), services.entry(&task.service_id).or_default());
+        service.tasks += 1;
+        *service.usage.get_or_insert_default() += used;
+        machine += Usage { cpus: 0.0, memory_bytes: 0.0, ..used };
+    }
+    let services =
+        services.into_iter().map(|(id, report)| ServiceReport { service_id: id.clone(), ..report });
+    NodeReport { node_id: String::new(), machine: Some(machine), services: services.collect() }
+}
+
+fn usage(before: &Counters, now: &Counters, seconds: f32) -> Usage {
+    let rate = |counter: fn(&Counters) -> u64| counter(now).saturating_sub(counter(before)) as f32 / seconds;
+    Usage {
+        cpus: rate(|it| it.cpu_ns) / 1e9,
+        memory_bytes: now.memory_bytes as f32,
+        received_bytes: rate(|it| it.received_bytes),
+        sent_bytes: rate(|it| it.sent_bytes),
+        connections: rate(|it| it.connections),
+    }
+}
