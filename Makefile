@@ -65,6 +65,10 @@ golden: build ## Rewrite the golden files and the generated reference from what 
 	UPDATE_EXPECT=1 cargo test --locked --workspace --test stories -- golden::
 	UPDATE_EXPECT=1 cargo test --locked --workspace --lib -- the_reference_has_the_table_of_keys
 
+.PHONY: screenshots
+screenshots: ## Take screenshots of every page of the dashboard, in target/tmp/screenshots
+	@$(MAKE) --no-print-directory story NAME=dashboard::screenshots
+
 SEEDS ?= 10000..15000
 
 .PHONY: sim
@@ -117,7 +121,7 @@ runtimes: build ## Test containers with containerd 1.7 and 2, the newest runc, a
 	scripts/try-runtimes cargo nextest run --locked --workspace -E '$(RUNTIME_TESTS)'
 
 .PHONY: verify
-verify: format-check lint deny test test-slow arm64 ## What CI runs: format, clippy, dependencies, tests, the check for ARM; changes no file
+verify: format-check lint lint-scripts deny test test-slow arm64 ## What CI runs: format, lints, dependencies, tests, the check for ARM; changes no file
 
 .PHONY: arm64
 arm64: ## Type-check the libraries and programs for 64-bit ARM
@@ -133,6 +137,11 @@ lint:
 	@scripts/setup build
 	cargo clippy --locked --workspace --all-targets -- -D warnings
 
+.PHONY: lint-scripts
+lint-scripts:
+	@scripts/setup lint
+	npm --prefix swarmd/dashboard run check
+
 # Advisories need a database from the network, so they are looked at apart from this.
 .PHONY: deny
 deny:
@@ -141,7 +150,9 @@ deny:
 	cargo machete
 
 .PHONY: fix
-fix: ## Format, and apply clippy's automatic fixes
+fix: ## Format, and apply the linters' automatic fixes
+	@scripts/setup build lint
+	npm --prefix swarmd/dashboard run fix
 	cargo fmt --all
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all
