@@ -15,6 +15,7 @@
 //! ```
 
 pub mod bench;
+pub mod browser;
 mod capture;
 pub mod clean;
 mod command;

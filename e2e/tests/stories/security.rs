@@ -8,4 +8,5 @@ mod foreign_certificates;
 mod misused_certificates;
 mod network_attacks;
 mod root_rotation;
+mod tokens;
 mod wire;

@@ -2,6 +2,7 @@
 //!
 //! The public functions of the modules below share a swarm, which `side_by_side` forms.
 
+mod autoscaling;
 mod endurance;
 pub mod everyday;
 mod health;

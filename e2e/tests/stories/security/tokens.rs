@@ -1,0 +1,170 @@
+//! People and CI jobs use the swarm from other machines.
+
+use e2e::{Host, Lab, Output, TIMEOUT, program, wait};
+
+use crate::dashboard::swarm_and_laptop;
+
+const PROJECT: &str = "
+services:
+  web:
+    image: $IMG
+    environment: { PASSWORD: hunter2 }
+    ports: ['8080:80']
+    secrets: [key]
+    volumes: ['data:/data', './site:/site:ro']
+    deploy: { update_config: { monitor: 1s } }
+volumes: { data: {} }
+secrets: { key: { environment: IMG } }
+";
+
+/// Runs a script on a machine that has no daemon, with the token in this file.
+fn with_token(laptop: &Host, file: &str, script: &str) -> Output {
+    laptop.sh(&format!("export SWARMCTL_HOST=https://192.168.77.11 SWARMCTL_TOKEN=$(cat {file})\n{script}"))
+}
+
+fn wait_audit(manager: &Host, entries: &[&str]) {
+    wait(&format!("{entries:#?}"), TIMEOUT, || {
+        let log = manager.sh("swarmctl audit --format '{{.Who}}|{{.From}}|{{.Action}}|{{.Target}}|{{.Result}}|{{.Detail}}'").ok();
+        if entries.iter().all(|entry| log.contains(entry)) { Ok(()) } else { Err(log) }
+    });
+}
+
+#[test]
+fn a_ci_job_deploys_one_stack_and_touches_nothing_else() {
+    let lab = swarm_and_laptop("ci-token", 1, 0);
+    let (h1, laptop) = (lab.host(1), lab.host(2));
+    std::fs::write(lab.folder().join("compose.yaml"), PROJECT).unwrap();
+    h1.sh("mkdir site; echo hello > site/index.html
+           echo gold | swarmctl secret create vault -
+           swarmctl service create -d --name bank $IMG
+           swarmctl token create --role operator --stack shop --expires 30d ci > ci.token
+           swarmctl token create --role viewer ada > ada.token")
+        .ok();
+    let ci = |script: &str| with_token(laptop, "ci.token", script);
+    ci("swarmctl stack deploy shop; echo changed > site/index.html; swarmctl stack diff shop; swarmctl stack deploy shop").ok();
+    ci("swarmctl stack rollback shop; swarmctl stack logs shop").prints("serving as");
+    let seen = ci("for list in 'stack ls' 'stack ps shop' 'service ls' 'service stats' 'task ls' 'secret ls' 'network ls'; do swarmctl $list; done").ok();
+    assert!(seen.contains("shop_key") && !seen.contains("bank") && !seen.contains("vault"), "{seen}");
+    for (command, reason) in [
+        ("stack deploy other", "outside of stack shop"),
+        ("service rm bank", "no such service"),
+        ("service create -d $IMG", "outside of stack shop"),
+        ("service update -d --secret-add vault shop_web", "vault"),
+        (
+            "service update -d --mount-add type=bind,src=/,dst=/host shop_web",
+            "has the host mount /, which needs the role admin",
+        ),
+        ("node update --availability drain h1", "outside of stack shop"),
+        ("swarm join-token manager", "admin"),
+        ("token create --role admin", "needs the role admin"),
+        ("task exec shop_web id", "needs the role admin"),
+        ("swarm leave --force", "no token allows"),
+        ("ps", "use --host ssh://"),
+    ] {
+        ci(&format!("swarmctl {command}")).fails(reason);
+    }
+    ci("sed 's/environment: IMG/external: true, name: vault/' compose.yaml > thief.yaml; swarmctl stack deploy -c thief.yaml shop")
+        .fails("has the external secret vault");
+
+    let seen = with_token(
+        laptop,
+        "ada.token",
+        "swarmctl node ls; swarmctl node stats; swarmctl info; swarmctl service inspect --pretty shop_web",
+    )
+    .ok();
+    assert!(seen.contains("PASSWORD=[hidden]") && !seen.contains("hunter2"), "{seen}");
+    with_token(laptop, "ada.token", "swarmctl service scale bank=0").fails("needs the role operator");
+    ci("swarmctl stack rm shop").ok();
+    wait_audit(
+        h1,
+        &[
+            "root|h1|secret create|vault|done|",
+            "token ci|192.168.77.12|stack deploy|shop|done|revision 2",
+            "token ada|192.168.77.12|service update|bank|refused|",
+        ],
+    );
+    let secret = h1.sh("cut -d- -f4 ci.token").ok();
+    assert!(!h1.read_log().contains(&secret));
+}
+
+#[test]
+fn a_context_and_the_audit_log_outlive_a_manager_and_revocation_ends_streams() {
+    let lab = swarm_and_laptop("contexts", 3, 0);
+    let (h1, h2, laptop) = (lab.host(1), lab.host(2), lab.host(4));
+    let ada = |script: &str| {
+        laptop.sh(&format!("unset SWARMCTL_HOST; export XDG_CONFIG_HOME=$PWD/config\n{script}"))
+    };
+    h1.sh("swarmctl token create --role admin ada > ada.token; swarmctl token create --role viewer --expires 1ms > old.token").ok();
+    with_token(laptop, "old.token", "swarmctl node ls").fails("unknown, revoked or expired");
+    laptop.sh("sed -E 's/^(SWMAPI-1-).{8}/\\100000000/' ada.token > foreign.token").ok();
+    with_token(laptop, "foreign.token", "swarmctl node ls").fails("so the token was not sent");
+
+    ada("swarmctl context create prod --host https://192.168.77.11 --token-file ada.token; swarmctl context use prod").ok();
+    ada("swarmctl context ls").prints("192.168.77.13:2377");
+    ada("swarmctl service create --quiet --name web --constraint node.hostname==h2 $IMG; swarmctl task exec web echo 'a\x1b[2J'").ok();
+    let task = &h1.running("web")[0].id;
+    h1.sh(&format!("docker exec {task} echo far")).ok();
+    h2.sh(&format!("docker exec {task} echo near; docker service update -d --label-add a=b web")).ok();
+    wait_audit(
+        h2,
+        &[
+            &format!(r"token ada|192.168.77.14|task exec|web.1.{task}|done|echo a\u{{1b}}[2J"),
+            "|done|echo far",
+            &format!("node h2|h2|task exec|web.1.{task}|done|echo near"),
+            "Docker API|h2|service update|web|done|",
+            "anonymous|192.168.77.12|swarm join||done|manager",
+        ],
+    );
+
+    ada("swarmctl network create --driver overlay last").ok();
+    h1.disconnect();
+    wait("another leader", TIMEOUT, || {
+        Some(h2.sh("swarmctl node ls --consistency linearizable")).filter(Output::succeeded).ok_or("none")
+    });
+    ada("swarmctl audit --tail 1").prints("network create");
+    std::thread::scope(|scope| {
+        let logs = scope.spawn(|| ada("swarmctl service logs --follow web > followed"));
+        let exec = scope.spawn(|| ada("swarmctl task exec web sh -c 'echo inside; sleep 1d' > entered"));
+        h2.sh("until grep -qs serving followed && grep -qs inside entered; do sleep 0.1; done; swarmctl token revoke ada").ok();
+        logs.join().unwrap().fails("revoked");
+        assert!(!exec.join().unwrap().succeeded());
+    });
+    ada("swarmctl node ls").fails("revoked");
+    ada("swarmctl context rm prod; swarmctl context ls").prints("default *");
+    h1.reconnect();
+}
+
+#[test]
+fn ssh_reaches_the_swarm_and_the_engine_of_a_machine() {
+    let lab = swarm_and_laptop("ssh", 1, 0);
+    let (h1, laptop) = (lab.host(1), lab.host(2));
+    let _server = start_sshd(&lab);
+    let remote = |socket: &str, script: &str| {
+        laptop.sh(&format!(
+            "export PATH=$PWD/bin:$PATH SWARMCTL_HOST=ssh://root@{}:2222{socket}\n{script}",
+            h1.addr()
+        ))
+    };
+    let socket = h1.socket().replace("unix://", "");
+    remote(&socket, "swarmctl node ls").prints("Leader");
+    remote(&socket, "head -c 3000000 /dev/urandom > sent; swarmctl run -i --rm $IMG cat < sent | cmp - sent")
+        .ok();
+    remote("/no/such.sock", "swarmctl node ls").fails("cannot reach the daemon on root@192.168.77.11:2222");
+}
+
+/// `ssh` has no variable for its configuration, so a script in `bin` names the key.
+fn start_sshd(lab: &Lab) -> impl Drop {
+    let (host, binaries) = (lab.host(1), program("swarmctl").replace("/swarmctl", ""));
+    host.sh(&format!(
+        r#"mkdir -p bin /run/sshd; ssh-keygen -q -t ed25519 -N '' -f key
+           printf '%s\n' 'Port 2222' "HostKey $PWD/key" "AuthorizedKeysFile $PWD/key.pub" 'StrictModes no' 'PidFile none' \
+               'ForceCommand echo Welcome; PATH={binaries}; eval "$SSH_ORIGINAL_COMMAND"' > sshd_config
+           echo "* $(cat key.pub)" > known_hosts
+           printf '#!/bin/sh\nexec /usr/bin/ssh -F none -i key -o UserKnownHostsFile=known_hosts "$@"' > bin/ssh; chmod +x bin/ssh"#
+    ))
+    .ok();
+    let config = format!("{}/sshd_config", lab.folder().display());
+    let server = host.start_program("sh", &["-c", "exec /usr/sbin/sshd -D -e -f $0", &config]);
+    wait("sshd", TIMEOUT, || host.in_netns(|| std::net::TcpStream::connect("127.0.0.1:2222")));
+    server
+}
