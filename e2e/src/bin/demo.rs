@@ -5,9 +5,13 @@
 //! left running, `demo --sweep` removes what interrupted runs left. Call it through `scripts/demo`.
 
 use std::error::Error;
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
-use std::{env, fs};
+use std::process::{Command, Stdio};
+use std::{env, fs, io, thread};
 
 use e2e::{Host, Lab, TIMEOUT, TaskRow, clean, wait};
 
@@ -25,6 +29,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             show(true)
         }
         Some("--clean") => remove_kept(),
+        Some("--forward") => forward(),
         Some("--sweep") => {
             clean::sweep();
             Ok(())
@@ -151,7 +156,43 @@ fn leave_running(lab: Lab) -> Result<(), Box<dyn Error>> {
     println!("    {}/on-h1 swarmctl task ls", lab.folder().display());
     println!("    {}/on-h3 ip address", lab.folder().display());
     println!("\nRemove it with `make demo-clean`.");
+    let link = serve_dashboard(lab.host(1))?;
+    println!(
+        "\nOpen its dashboard in your browser. The link works once; `on-h1 swarmctl dashboard` prints another.\n"
+    );
+    println!("    {link}");
     lab.keep();
+    Ok(())
+}
+
+/// Makes the host's dashboard reachable at the same port of this machine's loopback, and returns the link.
+fn serve_dashboard(host: &Host) -> Result<String, Box<dyn Error>> {
+    let listener = TcpListener::bind("127.0.0.1:2378").or_else(|_| TcpListener::bind("127.0.0.1:0"))?;
+    let link = host.sh(&format!("swarmctl dashboard --listen {}", listener.local_addr()?)).ok();
+    let mut forwarder = Command::new(env::current_exe()?);
+    forwarder
+        .arg("--forward")
+        .process_group(0)
+        .stdin(OwnedFd::from(listener))
+        .stdout(Stdio::null())
+        .stderr(Stdio::null());
+    // It ends with the other processes of the host.
+    host.in_netns(|| forwarder.spawn())?;
+    Ok(link)
+}
+
+/// Runs on a host. Its standard input is a listening socket of the machine.
+fn forward() -> Result<(), Box<dyn Error>> {
+    let listener = TcpListener::from(io::stdin().as_fd().try_clone_to_owned()?);
+    for outer in listener.incoming().flatten() {
+        let Ok(inner) = TcpStream::connect(listener.local_addr()?) else { continue };
+        for (mut from, mut to) in [(outer.try_clone()?, inner.try_clone()?), (inner, outer)] {
+            thread::spawn(move || {
+                let _ = io::copy(&mut from, &mut to);
+                to.shutdown(Shutdown::Both)
+            });
+        }
+    }
     Ok(())
 }
 
