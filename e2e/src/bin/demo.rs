@@ -170,13 +170,14 @@ fn serve_dashboard(host: &Host) -> Result<String, Box<dyn Error>> {
     let listener = TcpListener::bind("127.0.0.1:2378").or_else(|_| TcpListener::bind("127.0.0.1:0"))?;
     let link = host.sh(&format!("swarmctl dashboard --listen {}", listener.local_addr()?)).ok();
     let mut forwarder = Command::new(env::current_exe()?);
+    // Removing a lab kills the processes that name one of its folders.
     forwarder
         .arg("--forward")
+        .arg(host.folder())
         .process_group(0)
         .stdin(OwnedFd::from(listener))
         .stdout(Stdio::null())
         .stderr(Stdio::null());
-    // It ends with the other processes of the host.
     host.in_netns(|| forwarder.spawn())?;
     Ok(link)
 }
