@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use engine::Containers;
 use engine::container::RunningTask;
@@ -17,6 +17,7 @@ const DEFAULT_INTERVAL: Duration = Duration::from_secs(10);
 
 struct Reading {
     time: Instant,
+    wall_time: SystemTime,
     machine: Counters,
     tasks: Vec<(RunningTask, Counters)>,
 }
@@ -27,6 +28,7 @@ pub(super) async fn report(containers: &Containers, channel: Channel) -> Infalli
     loop {
         let reading = Reading {
             time: Instant::now(),
+            wall_time: SystemTime::now(),
             machine: Counters::of_machine(),
             tasks: containers.measure_tasks().await,
         };
@@ -43,16 +45,17 @@ pub(super) async fn report(containers: &Containers, channel: Channel) -> Infalli
     }
 }
 
-/// A task needs two readings for a rate, so a new one is left out.
+/// A task that has started in between counts from zero. Any other one needs both readings.
 fn rates(before: &Reading, now: &Reading) -> NodeReport {
     let seconds = (now.time - before.time).as_secs_f32();
-    let earlier: HashMap<_, _> = before.tasks.iter().map(|(task, counters)| (&task.id, counters)).collect();
+    let earlier: HashMap<_, _> = before.tasks.iter().map(|(task, counters)| (&task.id, *counters)).collect();
     let mut machine = usage(&before.machine, &now.machine, seconds);
     let mut services = BTreeMap::<_, ServiceReport>::new();
     for (task, counters) in &now.tasks {
-        let Some(earlier) = earlier.get(&task.id) else { continue };
+        let at_start = (task.started_at > before.wall_time).then(Counters::default);
+        let Some(earlier) = earlier.get(&task.id).copied().or(at_start) else { continue };
         let (used, service) =
-            (usage(earlier, counters, seconds), services.entry(&task.service_id).or_default());
+            (usage(&earlier, counters, seconds), services.entry(&task.service_id).or_default());
         service.tasks += 1;
         *service.usage.get_or_insert_default() += used;
         machine += Usage { cpus: 0.0, memory_bytes: 0.0, ..used };
