@@ -9,9 +9,9 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::plain_http::{Page, text};
 
-/// A page is kept for this multiple of the time that it took to build, within the two limits.
-const KEEP_FACTOR: u32 = 20;
 const MIN_KEEP: Duration = Duration::from_secs(1);
+/// Below the usual scrape intervals, so that a single scraper always gets a new page.
+const USUAL_MAX_KEEP: Duration = Duration::from_secs(4);
 const MAX_KEEP: Duration = Duration::from_secs(30);
 
 pub(super) struct CachedPage(mpsc::Sender<oneshot::Sender<Page>>);
@@ -24,7 +24,7 @@ impl CachedPage {
             while let Some(first) = requests.recv().await {
                 let start = Instant::now();
                 let page = build().await;
-                let expiry = Instant::now() + (start.elapsed() * KEEP_FACTOR).clamp(MIN_KEEP, MAX_KEEP);
+                let expiry = Instant::now() + lifetime(start.elapsed());
                 // An error means that the client has gone.
                 let _ = first.send(page.clone());
                 while Instant::now() < expiry
@@ -46,6 +46,11 @@ impl CachedPage {
             page.await.unwrap_or_else(|_| text(StatusCode::SERVICE_UNAVAILABLE, "swarmd is stopping"))
         })
     }
+}
+
+/// Building pages takes 0.5 % of the time, or up to 5 % if they would otherwise get too old.
+fn lifetime(build_time: Duration) -> Duration {
+    (200 * build_time).min(USUAL_MAX_KEEP).max(20 * build_time).clamp(MIN_KEEP, MAX_KEEP)
 }
 
 #[cfg(test)]
