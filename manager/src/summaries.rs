@@ -31,7 +31,7 @@ pub struct Summaries {
     store: Store,
     stats: Arc<Stats>,
     /// However many clients ask, they take at most one CPU from the manager.
-    turn: Arc<Semaphore>,
+    permit: Arc<Semaphore>,
 }
 
 /// Everything that one answer is made from.
@@ -76,7 +76,7 @@ fn sum(all: impl Iterator<Item = Resources>) -> Resources {
 
 impl Summaries {
     pub fn new(store: Store, stats: Arc<Stats>) -> Self {
-        Self { store, stats, turn: Arc::new(Semaphore::new(1)) }
+        Self { store, stats, permit: Arc::new(Semaphore::new(1)) }
     }
 
     async fn answer<Q: Send + 'static, A: Send + 'static>(
@@ -85,7 +85,7 @@ impl Summaries {
         members: Vec<Member>,
         summarize: fn(&Snapshot, &Q) -> Result<A, Error>,
     ) -> Result<Response<A>, Status> {
-        let turn = Arc::clone(&self.turn).acquire_owned().await;
+        let permit = Arc::clone(&self.permit).acquire_owned().await;
         let snapshot = Snapshot {
             tables: self.store.view(),
             members,
@@ -93,7 +93,7 @@ impl Summaries {
             now: self.store.clock().now(),
         };
         let answer = tokio::task::spawn_blocking(move || {
-            let _turn = turn;
+            let _permit = permit;
             summarize(&snapshot, request.get_ref())
         });
         Ok(Response::new(answer.await.map_err(|error| Status::internal(error.to_string()))??))

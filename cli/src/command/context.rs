@@ -22,13 +22,17 @@ pub enum Command {
     /// Change a context, and add the managers that have joined since
     Update(Settings),
     /// Make a context the current one; "default" is this machine
-    Use { name: String },
+    Use {
+        /// Name of the context
+        name: String,
+    },
     /// List contexts
     #[command(visible_alias = "list")]
     Ls(ListFormat),
     /// Remove contexts
     #[command(visible_alias = "remove")]
     Rm {
+        /// Names of the contexts
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
     },
@@ -42,6 +46,7 @@ pub struct Settings {
     /// File with the access token; only its path is saved [default: SWARMCTL_TOKEN at each use]
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
+    /// Name of the context
     name: String,
 }
 
@@ -120,6 +125,11 @@ fn check_saved(contexts: &Contexts, name: &str) -> Result<()> {
 
 fn list(contexts: &Contexts, options: &HostOptions, format: &ListFormat) -> Result<()> {
     let current = options.context_name(contexts);
+    if contexts.get(&current).is_err() {
+        warn(format_args!(
+            "the current context {current:?} does not exist: choose one with \"swarmctl context use\""
+        ));
+    }
     let row = |name: &str| {
         let Context { host, token_file } = contexts.get(name)?;
         let shown = if name == current && format.is_table() { format!("{name} *") } else { name.into() };

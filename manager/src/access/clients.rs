@@ -45,7 +45,7 @@ impl Clients {
             response = response.map(|body| messages::map(body, rewrite));
         }
         // A change may revoke its own token, and must still be answered. An error has no body.
-        if call.action.is_some() || response.headers().contains_key(Status::GRPC_STATUS) {
+        if call.is_audited || response.headers().contains_key(Status::GRPC_STATUS) {
             return Ok(response);
         }
         Ok(response.map(|body| self.tokens.limit(body, token.id.clone(), permit)))
@@ -71,7 +71,7 @@ impl Clients {
             token.map(|token| token.grant.clone()).filter(|grant| grant.role < AccessRole::Admin);
         let review = Arc::new(CallReview::new(attempt, limited_to));
         let response = review::scope(review.clone(), serve(request)).await?;
-        match Status::from_header_map(response.headers()).filter(|_| call.action.is_some()) {
+        match Status::from_header_map(response.headers()).filter(|_| call.is_audited) {
             Some(status) => Err(self.audit.record_error(&review.attempt, status)),
             None => Ok(response),
         }
@@ -102,7 +102,7 @@ impl Clients {
     }
 
     fn attempt(&self, request: &Request, call: &Call) -> Attempt {
-        self.audit.attempt(request.extensions(), call.action.unwrap_or(call.name))
+        self.audit.attempt(request.extensions(), call.action)
     }
 
     async fn find_target(&self, request: Request, call: &Call) -> Result<(Request, Target), Status> {
@@ -130,9 +130,7 @@ fn check_role(call: &Call, token: &Token) -> Result<(), String> {
             "no token allows {}: run the command on that machine, or use --host ssh://…",
             call.name
         )),
-        Some(role) if token.grant.role < role => {
-            Err(needs_role(call.action.unwrap_or("this request"), role, &token.grant))
-        }
+        Some(role) if token.grant.role < role => Err(needs_role(call.action, role, &token.grant)),
         Some(_) => Ok(()),
     }
 }

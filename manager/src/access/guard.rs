@@ -66,7 +66,7 @@ impl Guard {
         // A node renews its certificate with the same call with which it has joined.
         let is_renewal = rule.call.role.is_none() && peer != Peer::Anonymous;
         let call = async {
-            if rule.call.action.is_some() && !is_renewal {
+            if rule.call.is_audited && !is_renewal {
                 return self
                     .clients
                     .call(request, rule.call, None, Box::new(|request| serve(request).boxed()))

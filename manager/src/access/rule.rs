@@ -10,8 +10,10 @@ pub struct Call {
     pub name: &'static str,
     /// The least role of a token that may make the call. `None`: no token may.
     pub role: Option<AccessRole>,
-    /// The call's name in the audit log, if it changes something.
-    pub action: Option<&'static str>,
+    /// The call's name in errors and in the audit log.
+    pub action: &'static str,
+    /// Set if it changes something. Other calls are recorded only when they are refused.
+    pub is_audited: bool,
     pub(super) scope: Scope,
     pub(super) redactor: Option<Redactor>,
 }
@@ -29,7 +31,7 @@ pub(super) enum Scope {
 
 /// A call that no token may make.
 pub(super) const fn internal(name: &'static str) -> Call {
-    Call { name, role: None, action: None, scope: Scope::Swarm, redactor: None }
+    Call { name, role: None, action: name, is_audited: false, scope: Scope::Swarm, redactor: None }
 }
 
 pub(super) const fn viewer(name: &'static str) -> Call {
@@ -46,7 +48,11 @@ pub(super) const fn admin(name: &'static str) -> Call {
 
 impl Call {
     pub(super) const fn audited(self, action: &'static str) -> Self {
-        Self { action: Some(action), ..self }
+        Self { action, is_audited: true, ..self }
+    }
+
+    pub(super) const fn named(self, action: &'static str) -> Self {
+        Self { action, ..self }
     }
 
     pub(super) const fn shared(self) -> Self {
