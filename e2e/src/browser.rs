@@ -131,6 +131,7 @@ impl<'a> Browser<'a> {
     }
 
     pub fn save_screenshot(&self, file: &Path) {
+        self.wait_until("document.getAnimations().length == 0");
         let url = format!("{DRIVER}{}/screenshot", self.session);
         self.host
             .sh(&format!("curl -sS --noproxy '*' {url} | jq -r .value | base64 -d > {}", file.display()))

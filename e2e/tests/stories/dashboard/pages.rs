@@ -38,7 +38,7 @@ fn an_operator_finds_problems_and_acts_on_them() {
     browser.wait_text("td", "No suitable node");
     h1.sh("swarmctl service rm gpu").ok();
     browser.click(".empty a", "Back to the overview");
-    browser.wait_text(".verdict", "Everything is well");
+    browser.wait_text(".verdict", "All is well");
 
     scale_by_keyboard(&browser, h1);
     update_and_go_back(&browser, &lab);
@@ -170,7 +170,7 @@ fn a_viewer_logs_in_with_a_token_until_it_is_revoked(browser: &Browser<'_>, mana
     browser.click("input[name=token]", "");
     browser.assert_accessible();
     browser.press(&(manager.sh("swarmctl token create --role viewer --stack shop ada").ok() + ENTER));
-    browser.wait_text(".verdict", "Everything is well");
+    browser.wait_text(".verdict", "All is well");
     browser.open(&format!("{SITE}/services/shop_web?action=scale"));
     browser.wait_text("h1", "shop_web");
     browser.wait_no_text("main", "Scale");

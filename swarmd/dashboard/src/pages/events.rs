@@ -2,18 +2,19 @@
 
 use maud::{Markup, html};
 use proto::local::{Event, ListEventsRequest};
+use proto::stats::Severity;
 use swarm_client::image_name;
 
 use super::{Page, Visit};
 use crate::api::Result;
 use crate::parts::list::{ROWS, paged, search, table};
-use crate::parts::{ago, link, section, sentence, text};
+use crate::parts::{ago, link, section, sentence, text, tone};
 
 const HISTORY_ROWS: usize = 10;
 /// Attributes whose names are not words.
 const WORDS: [(&str, &str); 5] = [
     ("desiredstate", "desired state"),
-    ("updatestate", "update"),
+    ("updatestate", "rollout state"),
     ("desiredrole", "desired role"),
     ("jobiteration", "run"),
     ("jobstate", "job"),
@@ -27,10 +28,7 @@ pub async fn page(visit: &Visit) -> Result<Page> {
         format!("{} {} {}", event.kind, name(event), describe(event)).to_lowercase().contains(&wanted)
     });
     let rows = events.iter().skip(query.offset as usize).take(ROWS as usize);
-    let rows = rows.map(|it| {
-        [subject(it), html! { (it.kind) }, html! { (describe(it)) }, ago(it.time.unwrap_or_default())]
-    });
-    let table = table(["Object", "Kind", "Event", "When"], rows);
+    let table = table(["Object", "Event", "When"], rows.map(row));
     let body = paged(
         visit,
         ROWS,
@@ -47,12 +45,35 @@ pub async fn of_object(visit: &Visit, id: &str) -> Result<Markup> {
     let rows = events
         .iter()
         .take(HISTORY_ROWS)
-        .map(|it| [ago(it.time.unwrap_or_default()), html! { (describe(it)) }]);
-    Ok(html! { @if !events.is_empty() { (section("History", &table(["When", "Event"], rows))) } })
+        .map(|it| [html! { (describe(it)) }, ago(it.time.unwrap_or_default())]);
+    Ok(html! { @if !events.is_empty() { (section("History", &table(["Event", "When"], rows))) } })
 }
 
 async fn recent(visit: &Visit) -> Result<Vec<Event>> {
-    Ok(visit.api.node().list_events(ListEventsRequest {}).await?.into_inner().events)
+    let mut events = visit.api.node().list_events(ListEventsRequest {}).await?.into_inner().events;
+    events.retain(|event| event.kind != "task" || severity(event).is_some());
+    Ok(events)
+}
+
+/// `None` for routine events, such as the many steps of a task's start.
+fn severity(event: &Event) -> Option<Severity> {
+    let new =
+        ["state.new", "updatestate.new", "jobstate.new"].iter().find_map(|key| event.attributes.get(*key))?;
+    match (&*event.kind, &**new) {
+        (_, "failed" | "rejected" | "orphaned" | "down") => Some(Severity::Critical),
+        (_, "paused" | "rollback_paused" | "rollback_started") => Some(Severity::Warning),
+        (_, "running" | "complete" | "completed") | ("node", "ready") => Some(Severity::Healthy),
+        (_, "shutdown") => Some(Severity::Idle),
+        _ => None,
+    }
+}
+
+fn row(event: &Event) -> [Markup; 3] {
+    [
+        html! { (subject(event)) " " span.muted { (event.kind) } },
+        html! { span.dot.(tone(severity(event).unwrap_or(Severity::Changing))) { (describe(event)) } },
+        ago(event.time.unwrap_or_default()),
+    ]
 }
 
 /// The name of a task loses its id.

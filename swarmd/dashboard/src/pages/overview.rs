@@ -21,7 +21,7 @@ pub async fn page(visit: &Visit) -> Result<Page> {
         div.tiles {
             (tile("Managers reachable", "/nodes", overview.managers))
             (tile("Nodes ready", "/nodes", overview.nodes))
-            (tile("Services well", "/services", overview.services))
+            (tile("Services healthy", "/services", overview.services))
             (tile("Tasks running", "/services", overview.tasks))
         }
         @if overview.services.is_none_or(|services| services.total == 0) {
@@ -42,7 +42,7 @@ fn verdict(visit: &Visit, overview: &Overview) -> Markup {
     html! {
         section.card {
             @match overview.total_problems {
-                0 => h2.verdict.healthy { (icon("M5 10.5l3.5 3.5L15 6.5")) "Everything is well" },
+                0 => h2.verdict.healthy { (icon("M5 10.5l3.5 3.5L15 6.5")) "All is well" },
                 total => {
                     h2.verdict.(tone(worst)) {
                         (icon("M10 5v6M10 14.5v.5"))

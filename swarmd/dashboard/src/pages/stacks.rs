@@ -17,7 +17,7 @@ use crate::parts::{ago, badge, callout, charts, count, link, section, sentence, 
 pub async fn list(visit: &Visit) -> Result<Page> {
     let list = visit.api.summaries().list_stacks(visit.query(ROWS)).await?.into_inner();
     let table =
-        table(["Stack", "State", "Services well", "Tasks", "CPUs", "Memory"], list.stacks.iter().map(row));
+        table(["Stack", "State", "Healthy services", "Tasks", "CPUs", "Memory"], list.stacks.iter().map(row));
     let body = paged(
         visit,
         ROWS,

@@ -13,7 +13,7 @@ use super::{Visit, services};
 use crate::address::Address;
 use crate::api::{Api, Result};
 use crate::parts::list::table;
-use crate::parts::{callout, icon, text, tone};
+use crate::parts::{callout, icon, sentence, text, tone};
 
 pub(super) async fn section(visit: &Visit) -> Result<Markup> {
     let [from, to, port] = ["from", "to", "port"].map(|name| visit.address.get(name));
@@ -49,8 +49,8 @@ pub async fn result(api: &Api, address: &Address) -> Result<Markup> {
     let (severity, reason, remedy) = match trace.steps.iter().find(|step| step.state() == State::Wrong) {
         Some(step) => (
             Severity::Critical,
-            format!("broken at the step {}: {}", step.name, step.fault),
-            step.remedy.clone(),
+            format!("the step “{}” fails: {}", step.name, step.fault),
+            sentence(&step.remedy),
         ),
         None => (Severity::Healthy, format!("no fault between {from} and {to}"), String::new()),
     };
@@ -59,9 +59,9 @@ pub async fn result(api: &Api, address: &Address) -> Result<Markup> {
     });
     Ok(html! {
         ol.path {
-            li.end title=(text(&trace.source)) { (icon("M5 10h10M11 6l4 4-4 4")) (text(from)) }
+            li.end title=(text(&trace.source)) { (icon("M5 10h10M11 6l4 4-4 4")) span { (text(from)) } }
             @for one in &trace.steps { (step(one)) }
-            li.end title=(text(&trace.destination)) { (icon("M6 16V4h9l-2 3 2 3H6")) (text(to)) }
+            li.end title=(text(&trace.destination)) { (icon("M6 16V4h9l-2 3 2 3H6")) span { (text(to)) } }
         }
         (callout(Some(&Condition { severity: severity.into(), state: String::new(), reason, remedy })))
         details {
@@ -77,5 +77,5 @@ fn step(step: &TraceStep) -> Markup {
         State::Wrong => (Severity::Critical, "is broken", "M6 6l8 8M14 6l-8 8"),
         State::Unknown => (Severity::Idle, "was not checked", "M6 10h8"),
     };
-    html! { li.(tone(severity)) { (icon(outline)) (step.name) span.spoken { " " (verdict) } } }
+    html! { li.(tone(severity)) { (icon(outline)) span { (step.name) } span.spoken { " " (verdict) } } }
 }

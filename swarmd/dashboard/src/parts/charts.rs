@@ -138,7 +138,10 @@ impl Chart {
                 figcaption {
                     span.muted { (self.title) }
                     strong { (current.as_deref().unwrap_or(NONE)) }
-                    small { "peak " ((self.format)(peak)) @for (name, amount) in &bounds { " · " (name) " " ((self.format)(*amount)) } }
+                    small {
+                        "peak " ((self.format)(peak))
+                        @for (name, amount) in &bounds { " · " span.drawn[lines.contains(amount)] { (name) " " ((self.format)(*amount)) } }
+                    }
                 }
                 svg viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true" {
                     @for run in timeline.points.chunk_by(|a, b| b.time - a.time <= 2 * timeline.step) {

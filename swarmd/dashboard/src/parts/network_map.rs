@@ -71,8 +71,8 @@ fn service(visit: &Visit, service: &Member) -> Markup {
                 title={ "Trace " (end) " " (service.name) } {
                 strong { (text(&service.name)) @if let Some(end) = picked { " " mark { (end) } } }
                 small {
+                    @if !service.ports.is_empty() { "publishes " (service.ports.join(", ")) @if !service.addr.is_empty() { " · " } }
                     (service.addr)
-                    @if !service.ports.is_empty() { @if !service.addr.is_empty() { " · " } "publishes " (service.ports.join(", ")) }
                 }
             }
         }
