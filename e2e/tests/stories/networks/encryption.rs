@@ -175,11 +175,26 @@ fn assert_a_rotation_outlives_its_manager(hosts: [&Host; 3], inside: TaskProcess
         });
         h1.kill();
     });
-    h1.start();
+    h1.launch_with_more(&["--metrics-addr", "127.0.0.1:9323"]);
+    h1.wait_ready();
     assert!(!associations(h2).is_disjoint(&old[1]), "nothing was left to do");
     h3.resume();
     hosts.iter().zip(&old).for_each(|(host, old)| _ = wait_associations(host, 4, old));
     assert_none_lost(ping);
+}
+
+/// The guest has cgroup v2, so this also covers the tasks' figures there.
+fn assert_keys_are_monitored(manager: &Host) {
+    let token = manager.sh("swarmctl dashboard >/dev/null; swarmctl token create --role viewer").ok();
+    let script = format!(
+        r#"curl -ksS --noproxy '*' -H 'Authorization: Bearer {token}' https://127.0.0.1:2378/view/networks/sealed
+           curl -sS --noproxy '*' http://127.0.0.1:9323/metrics | grep -v -e '^#' -e ' 0$'"#
+    );
+    let wanted = ["on 3 of 3 nodes", "encryption_key_epoch", "task_cpu_seconds_total", "task_memory_bytes"];
+    wait("the keys and the load to be shown", GUEST_TIMEOUT, || {
+        let output = manager.sh(&script);
+        if wanted.iter().all(|text| output.stdout.contains(text)) { Ok(()) } else { Err(output) }
+    });
 }
 
 /// Another program removes all rules and all of IPsec from h1, which then gets new keys.
@@ -247,6 +262,7 @@ fn an_encrypted_network_sends_no_cleartext_and_loses_no_packet() {
     assert_a_rotation_outlives_its_manager(hosts, inside_two, three);
     assert_eq!(capture.count(&format!("udp port 4789 and not host {}", intruder.addr())), 0);
     drop(capture);
+    assert_keys_are_monitored(h1);
 
     // A node without a task has no keys, and its state is clean.
     let kept = keys_towards(h3, h2);
