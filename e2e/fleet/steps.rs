@@ -23,7 +23,7 @@ const fn step(name: &'static str, run: fn(&mut Fleet) -> usize) -> Step {
     Step { name, run, kills_managers: false, min_managers: 1 }
 }
 
-pub const STEPS: [Step; 14] = [
+pub const STEPS: [Step; 15] = [
     step("join", join),
     step("idle", idle),
     step("large-service", large_service),
@@ -38,6 +38,7 @@ pub const STEPS: [Step; 14] = [
     step("snapshot", snapshot),
     step("service-ls", |fleet| command(fleet, "swarmctl service ls")),
     step("node-ls", |fleet| command(fleet, "swarmctl node ls")),
+    step("dashboard", dashboard),
 ];
 
 fn join(fleet: &mut Fleet) -> usize {
@@ -153,6 +154,20 @@ fn restart(fleet: &mut Fleet) -> usize {
 
 fn snapshot(fleet: &mut Fleet) -> usize {
     command(fleet, &format!("swarmctl swarm snapshot save {}/snapshot", fleet.lab.folder().display()))
+}
+
+/// Prints the time and the size of each page, including the TLS handshake.
+fn dashboard(fleet: &mut Fleet) -> usize {
+    let script = r#"link=$(swarmctl dashboard) token=$(swarmctl token create --role admin)
+        for page in '' nodes 'nodes?q=worker9' nodes/worker0 stacks services services/large networks networks/ingress logs events audit; do
+            curl -ksS --noproxy '*' -o /dev/null -H "Authorization: Bearer $token" "${link%%#*}view/$page" \
+                -w "/$page: %{http_code}, %{time_total} s, %{size_download} bytes\n"
+        done"#;
+    let pages = fleet.managers()[0].sh(script).ok();
+    // The page of an object is missing if its step was left out.
+    assert!(pages.lines().all(|page| page.contains(": 200") || page.contains(": 404")), "{pages}");
+    eprintln!("{pages}");
+    0
 }
 
 fn command(fleet: &Fleet, line: &str) -> usize {

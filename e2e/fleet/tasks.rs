@@ -8,6 +8,8 @@ use futures_util::future::try_join_all;
 use proto::model::{ContainerStatus, TaskState, TaskStatus};
 use proto::network::DrainRequest;
 use proto::network::directory_client::DirectoryClient;
+use proto::stats::stats_client::StatsClient;
+use proto::stats::{NodeReport, ServiceReport, Usage};
 use proto::wire::assignment::Item;
 use proto::wire::assignment_change::AssignmentAction;
 use proto::wire::update_task_status_request::TaskStatusUpdate;
@@ -30,6 +32,7 @@ pub struct Tasks {
 }
 
 struct Task {
+    service: String,
     networks: Vec<String>,
     state: TaskState,
     reported: TaskState,
@@ -74,6 +77,20 @@ pub async fn report(session: &Session<'_>) -> Result<Infallible, Error> {
     }
 }
 
+/// As with a real worker, the first report is empty, and a manager that knows no reports gets no further one.
+pub async fn report_stats(session: &Session<'_>) -> Result<Infallible, Error> {
+    let (mut client, mut report) = (StatsClient::new(session.channel.clone()), NodeReport::default());
+    loop {
+        match client.report(report).await {
+            Err(status) if status.code() == tonic::Code::Unimplemented => {
+                return std::future::pending().await;
+            }
+            answer => tokio::time::sleep(answer?.into_inner().interval.unwrap_or_default().try_into()?).await,
+        }
+        report = session.worker.state.lock().tasks.stats();
+    }
+}
+
 async fn drain(session: &Session<'_>, report: &Report) -> Result<(), Error> {
     let request = DrainRequest { session_id: session.id.clone(), task_id: report.task.clone() };
     DirectoryClient::new(session.channel.clone()).drain(request).await?;
@@ -105,6 +122,7 @@ impl Tasks {
         let desired = assigned.desired_state();
         let networks = assigned.networks.into_iter().filter_map(|it| Some(it.network?.id));
         let new = || Task {
+            service: assigned.service_id,
             networks: networks.collect(),
             state: TaskState::Assigned,
             reported: TaskState::Assigned,
@@ -123,6 +141,17 @@ impl Tasks {
         if task.reported != task.state {
             self.unreported.insert(id);
         }
+    }
+
+    fn stats(&self) -> NodeReport {
+        let usage = Some(Usage::default().map(|_| rand::random()));
+        let mut counts = HashMap::<_, u32>::new();
+        for task in self.all.values().filter(|task| task.state == TaskState::Running) {
+            *counts.entry(&task.service).or_default() += 1;
+        }
+        let services =
+            counts.into_iter().map(|(id, tasks)| ServiceReport { service_id: id.clone(), tasks, usage });
+        NodeReport { machine: usage, services: services.collect(), ..NodeReport::default() }
     }
 
     fn next_reports(&self) -> Vec<Report> {

@@ -176,6 +176,7 @@ impl Worker {
             session.watch_requests(),
             tasks::follow(&session),
             tasks::report(&session),
+            tasks::report_stats(&session),
             directory::follow(&session),
             directory::confirm(&session),
         );

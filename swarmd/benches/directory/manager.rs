@@ -109,11 +109,7 @@ async fn begin(store: &Store) -> SocketAddr {
 /// Identifies every client as the measured node.
 fn identify<B>(mut request: http::Request<B>) -> http::Request<B> {
     let peer = Peer::Node { id: "node0".into(), role: Role::Worker, cluster: "cluster1".into() };
-    request.extensions_mut().insert(Connection {
-        peer,
-        remote: Some(([192, 0, 2, 1], 4444).into()),
-        pid: None,
-    });
+    request.extensions_mut().insert(Connection::new(peer, Some(([192, 0, 2, 1], 4444).into())));
     request
 }
 
