@@ -64,11 +64,17 @@ pub fn run(size: Size, names: &[&str]) -> Vec<Measurement> {
     measurements
 }
 
+fn launch(manager: &Host) {
+    manager.launch_with_defaults_and(&["--metrics-addr", "127.0.0.1:9323"]);
+}
+
 struct Fleet {
     /// Dropping the runtimes stops the workers, so they must come before `lab`.
     runtime: Runtime,
     /// Runs the probe alone, so that its heartbeats do not wait for the other workers.
     probe_runtime: Runtime,
+    /// The clients that the step `monitoring` has started.
+    monitors: Vec<e2e::Background>,
     lab: Lab,
     size: Size,
     swarm: Arc<Swarm>,
@@ -81,7 +87,9 @@ struct Fleet {
 impl Fleet {
     /// Forms a swarm of managers that take no tasks. No worker has joined yet.
     fn new(size: Size) -> Self {
-        let mut lab = Lab::swarm_with_defaults("fleet", size.managers);
+        let mut lab = Lab::new("fleet", size.managers);
+        lab.hosts().iter().for_each(launch);
+        lab.form(size.managers, "");
         lab.add_host();
         let (own, managers) = lab.hosts().split_last().expect("a host was just added");
         own.sh(&format!("ip route add local {} dev lo", worker::ADDRESSES)).ok();
@@ -102,6 +110,7 @@ impl Fleet {
         Self {
             runtime: runtime(),
             probe_runtime: runtime(),
+            monitors: Vec::new(),
             lab,
             size,
             swarm: Arc::new(swarm),

@@ -2,9 +2,9 @@
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
-use super::Fleet;
 use super::control::{Control, Service};
 use super::worker::{self, Error, OVERLAY_LABEL};
+use super::{Fleet, launch};
 
 const SMALL_SERVICE_TASKS: usize = 10;
 const SERVICES_PER_OVERLAY: usize = 5;
@@ -23,8 +23,9 @@ const fn step(name: &'static str, run: fn(&mut Fleet) -> usize) -> Step {
     Step { name, run, kills_managers: false, min_managers: 1 }
 }
 
-pub const STEPS: [Step; 15] = [
+pub const STEPS: [Step; 16] = [
     step("join", join),
+    step("monitoring", monitoring),
     step("idle", idle),
     step("large-service", large_service),
     step("small-services", small_services),
@@ -44,6 +45,18 @@ pub const STEPS: [Step; 15] = [
 fn join(fleet: &mut Fleet) -> usize {
     (0..fleet.size.nodes).for_each(|_| fleet.start_worker());
     fleet.wait_for_workers("the workers to join", |state| state.manager.is_some());
+    0
+}
+
+/// Requests the metrics as often as Prometheus does, and the overview as often as a browser does.
+fn monitoring(fleet: &mut Fleet) -> usize {
+    let manager = &fleet.managers()[0];
+    let token = manager.sh("swarmctl dashboard >/dev/null; swarmctl token create --role viewer").ok();
+    let poll =
+        r#"exec curl -ks --noproxy '*' -H "Authorization: Bearer $0" --rate $1 "$2?n=[1-99999]" > /dev/null"#;
+    let clients = [("4/m", "http://127.0.0.1:9323/metrics"), ("30/m", "https://127.0.0.1:2378/view/")];
+    fleet.monitors =
+        clients.map(|(rate, url)| manager.start_program("sh", &["-c", poll, &token, rate, url])).into();
     0
 }
 
@@ -138,14 +151,14 @@ fn leader_dies(fleet: &mut Fleet) -> usize {
     fleet.wait_for_workers("the workers to move", |state| {
         state.manager.is_some_and(|it| it.ip() != leader.addr())
     });
-    leader.launch_with_defaults();
+    launch(leader);
     leader.wait_ready();
     0
 }
 
 fn restart(fleet: &mut Fleet) -> usize {
     fleet.managers().iter().for_each(e2e::Host::kill);
-    fleet.managers().iter().for_each(e2e::Host::launch_with_defaults);
+    fleet.managers().iter().for_each(launch);
     fleet.wait_for_workers("the workers to return", |it| it.counts.lost_sessions > 0 && it.manager.is_some());
     fleet.managers().iter().for_each(e2e::Host::wait_ready);
     fleet.wait_for_tasks(0);
