@@ -1,5 +1,7 @@
 //! The steps of a run. Each leaves its services running for the later ones.
 
+use std::time::Duration;
+
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::control::{Control, Service};
@@ -23,7 +25,7 @@ const fn step(name: &'static str, run: fn(&mut Fleet) -> usize) -> Step {
     Step { name, run, kills_managers: false, min_managers: 1 }
 }
 
-pub const STEPS: [Step; 16] = [
+pub const STEPS: [Step; 17] = [
     step("join", join),
     step("monitoring", monitoring),
     step("idle", idle),
@@ -31,6 +33,7 @@ pub const STEPS: [Step; 16] = [
     step("small-services", small_services),
     step("large-overlay", large_overlay),
     step("published-port", published_port),
+    step("rest", rest),
     step("update", update),
     step("overlay-update", overlay_update),
     step("nodes-die", nodes_die),
@@ -62,6 +65,12 @@ fn monitoring(fleet: &mut Fleet) -> usize {
 
 fn idle(fleet: &mut Fleet) -> usize {
     fleet.wait_for_workers("three heartbeats of each worker", |state| state.counts.heartbeats >= 3);
+    0
+}
+
+/// Lasts for one round of usage reports, which `idle` is too short to see.
+fn rest(fleet: &mut Fleet) -> usize {
+    std::thread::sleep(Duration::from_millis(100) * fleet.size.nodes.min(3000) as u32);
     0
 }
 

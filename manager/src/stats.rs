@@ -21,12 +21,23 @@ use crate::heartbeat;
 
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_INTERVAL: Duration = Duration::from_secs(120);
+/// Reports that only feed graphs are spread out to about ten a second, since each costs as much as three heartbeats.
+const REPORT_INTERVAL_PER_NODE: Duration = Duration::from_millis(100);
+const MAX_REPORT_INTERVAL: Duration = Duration::from_secs(300);
 /// Larger figures could make sums infinite.
 const MAX_FIGURE: f32 = 1e15;
 
-/// The time between two reports of a node, and between two samples.
+/// The time between two samples.
 pub fn interval(tables: &Tables) -> Duration {
     heartbeat::period(tables).saturating_mul(2).clamp(MIN_INTERVAL, MAX_INTERVAL)
+}
+
+/// The time until a node's next report. The autoscaler needs a new one for each sample.
+fn report_interval<'a>(tables: &Tables, mut services: impl Iterator<Item = &'a ServiceId>) -> Duration {
+    if services.any(|id| tables.service(id).is_some_and(|service| service.spec.autoscale.is_some())) {
+        return interval(tables);
+    }
+    (REPORT_INTERVAL_PER_NODE * tables.nodes().len() as u32).clamp(interval(tables), MAX_REPORT_INTERVAL)
 }
 
 /// Returns whether the next report or sample after `time` is not overdue yet.
@@ -50,6 +61,7 @@ pub struct Stats {
 
 struct Report {
     received_at: SystemTime,
+    interval: Duration,
     machine: Usage,
     /// Each with the number of tasks in its sum.
     services: Box<[(ServiceId, u32, Usage)]>,
@@ -82,7 +94,8 @@ impl Stats {
         }
     }
 
-    fn record(&self, tables: &Tables, report: &NodeReport, now: SystemTime) {
+    /// Returns the time until the next report is due.
+    fn record(&self, tables: &Tables, report: &NodeReport, now: SystemTime) -> Duration {
         let node = NodeId::from(report.node_id.as_str());
         let plausible = |usage: Option<Usage>| {
             usage.unwrap_or_default().map(|it| if it > 0.0 { it.min(MAX_FIGURE) } else { 0.0 })
@@ -94,9 +107,15 @@ impl Stats {
         }));
         services.sort_unstable_by(|a, b| a.0.cmp(&b.0));
         services.dedup_by(|a, b| a.0 == b.0);
-        let report =
-            Report { received_at: now, machine: plausible(report.machine), services: services.into() };
+        let interval = report_interval(tables, services.iter().map(|(id, ..)| id));
+        let report = Report {
+            received_at: now,
+            interval,
+            machine: plausible(report.machine),
+            services: services.into(),
+        };
         self.reports.lock().insert(node, Arc::new(report));
+        interval
     }
 
     fn sample(&self, tables: &Tables, now: SystemTime) {
@@ -104,7 +123,7 @@ impl Stats {
         let mut add = |subject, tasks, usage| {
             samples.entry(subject).or_insert_with(|| Sample::empty(now)).add(tasks, usage);
         };
-        for (node, report) in self.fresh_reports(now, interval(tables)) {
+        for (node, report) in self.fresh_reports(now) {
             let tasks = report.services.iter().map(|(_, tasks, _)| tasks).sum();
             add(Subject::Node(node), tasks, report.machine);
             add(Subject::Swarm, tasks, report.machine);
@@ -128,16 +147,16 @@ impl Stats {
         });
     }
 
-    fn fresh_reports(&self, now: SystemTime, interval: Duration) -> HashMap<NodeId, Arc<Report>> {
+    fn fresh_reports(&self, now: SystemTime) -> HashMap<NodeId, Arc<Report>> {
         let mut reports = self.reports.lock();
-        reports.retain(|_, report| is_fresh(report.received_at, now, interval));
+        reports.retain(|_, report| is_fresh(report.received_at, now, report.interval));
         reports.clone()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use proto::model::TaskState;
+    use proto::model::{Autoscale, ScaleTarget, TaskState};
     use proto::stats::ServiceReport;
 
     use super::*;
@@ -176,5 +195,20 @@ mod tests {
         );
         assert!(sample(1, &[1]).is_complete);
         assert!(!sample(3, &[1, 3]).is_complete);
+    }
+
+    #[tokio::test]
+    async fn in_a_large_swarm_only_nodes_with_autoscaled_tasks_report_for_each_sample() {
+        let (store, fixed, mut scaled) = (store().await, service(1, &[]), service(2, &[]));
+        Arc::make_mut(&mut scaled.spec).autoscale = Some(Autoscale {
+            replicas: "1..9".parse().unwrap(),
+            targets: ScaleTarget::parse_list("cpu=70%").unwrap(),
+            down_delay: Autoscale::DEFAULT_DOWN_DELAY,
+        });
+        put(&store, (1..=200).map(node)).await;
+        let ids = [fixed.id.clone(), scaled.id.clone()];
+        put(&store, [fixed, scaled]).await;
+        assert_eq!(report_interval(&store.view(), ids[..1].iter()), Duration::from_secs(20));
+        assert_eq!(report_interval(&store.view(), ids.iter()), Duration::from_secs(10));
     }
 }

@@ -78,19 +78,22 @@ impl stats_server::Stats for Receiver {
     async fn report(&self, request: Request<NodeReport>) -> Result<Response<ReportResponse>, Status> {
         let (node, view) = (caller::node_id(&request)?, self.store.view());
         let report = NodeReport { node_id: node.to_string(), ..request.into_inner() };
+        let mut interval = interval(&view);
         if report.machine.is_some() {
-            self.stats.record(&view, &report, self.store.clock().now());
+            interval = self.stats.record(&view, &report, self.store.clock().now());
             if view.managers().nth(1).is_some() {
                 self.unsent.lock().insert(node, report);
                 self.has_unsent.notify_one();
             }
         }
-        Ok(Response::new(ReportResponse { interval: interval(&view).try_into().ok() }))
+        Ok(Response::new(ReportResponse { interval: interval.try_into().ok() }))
     }
 
     async fn relay(&self, request: Request<RelayRequest>) -> Result<Response<RelayResponse>, Status> {
         let (view, now) = (self.store.view(), self.store.clock().now());
-        request.get_ref().reports.iter().for_each(|report| self.stats.record(&view, report, now));
+        for report in &request.get_ref().reports {
+            self.stats.record(&view, report, now);
+        }
         Ok(Response::new(RelayResponse {}))
     }
 }
