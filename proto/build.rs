@@ -7,7 +7,7 @@ use std::path::Path;
 use prost_build::{Service, ServiceGenerator};
 use protox::prost_reflect::{DescriptorPool, FieldDescriptor};
 
-const FILES: [&str; 19] = [
+const FILES: &[&str] = &[
     "types.proto",
     "specs.proto",
     "objects.proto",
@@ -23,6 +23,7 @@ const FILES: [&str; 19] = [
     "swarm/image.proto",
     "swarm/stack.proto",
     "swarm/account.proto",
+    "swarm/route.proto",
     "swarm/stats.proto",
     "swarm/store.proto",
     "swarm/raft.proto",

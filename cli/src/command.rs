@@ -16,6 +16,7 @@ mod man;
 mod network;
 mod node;
 mod prune;
+mod route;
 pub(crate) mod service;
 mod stack;
 mod stats;
@@ -71,6 +72,9 @@ pub enum Command {
     /// Manage the volumes on this machine or on other nodes
     #[command(subcommand)]
     Volume(volume::Command),
+    /// Show HTTPS routes and their certificates
+    #[command(subcommand)]
+    Route(route::Command),
     /// Manage access tokens
     #[command(subcommand)]
     Token(token::Command),
@@ -116,6 +120,7 @@ impl Command {
             Self::Man(command) => command.run(root()),
             Self::DialStdio(command) => command.run(host),
             Self::Context(command) => command.run(host).await,
+            Self::Route(command) => command.run(&Client::connect(host).await?).await,
             Self::Token(command) => command.run(&Client::connect(host).await?).await,
             Self::Audit(command) => command.run(&Client::connect(host).await?).await,
             Self::Dashboard(command) => command.run(&Client::connect(host).await?).await,

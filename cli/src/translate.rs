@@ -16,6 +16,8 @@ mod names;
 mod networks;
 mod places;
 mod project_files;
+mod routes;
+mod traefik;
 mod volume_groups;
 
 use std::collections::{BTreeMap, HashSet};
@@ -154,6 +156,7 @@ impl<'a> Service<'a> {
         deploy::limit(self.node, &mut task)?;
         let mut labels = context.labels(deploy);
         labels.insert(IMAGE_LABEL.into(), task.container.image.clone());
+        routes::translate(context, self, &mut labels);
 
         let mode = deploy::mode(context, self, dependencies.waiter_for(self.key))?;
         let restart = deploy::restart_policy(self.node, mode)?;
@@ -173,6 +176,7 @@ impl<'a> Service<'a> {
             autoscale: None,
             dependencies: dependencies.of_service(context, self.key),
             volume_group: Vec::new(),
+            routes: Vec::new(),
         };
         Ok(StackService {
             spec,

@@ -91,3 +91,12 @@ groups:
         annotations:
           summary: DNS queries fail on {{ $labels.node }}
           description: Check the name servers in its /etc/resolv.conf.
+
+      - alert: SwarmRouteCertificateFails
+        expr: max by (host) (swarm_route_certificate_failing) == 1
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: The swarm cannot get a certificate for {{ $labels.host }}
+          description: Run "swarmctl route ls" to see why.

@@ -25,6 +25,7 @@ mod reconciler;
 mod relays;
 mod routes;
 mod service_backends;
+mod taken_ports;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -37,6 +38,7 @@ use compile_once::compile_once;
 use netdriver::SandboxKey;
 use proto::model::{NetworkId, TakenPort};
 use proto::network::{WatchRequest, WatchResponse};
+use proxy::Proxy;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -73,6 +75,7 @@ pub struct Networks {
     requests: mpsc::UnboundedSender<Request>,
     kernel: Arc<dyn Kernel>,
     resolver: Resolver,
+    proxy: Proxy,
     claims: Claims,
     /// The reference is weak, since the drivers have a handle of the networking too.
     drivers: Arc<OnceLock<Weak<dyn NodeLocalDrivers>>>,
@@ -99,6 +102,7 @@ impl Networks {
         let zones = Zones::default();
         let (reports, key_reports) = watch::channel(BTreeMap::new());
         let reconciler = Reconciler::new(kernel.clone(), zones.clone(), mended.clone(), reports);
+        let proxy = reconciler.proxy.clone();
         let applied_updates = reconciler.applied_updates();
         let resolver = Resolver::new(kernel.clone(), zones, Path::new(RESOLV_CONF), stop.clone());
         let name_servers = resolver.clone();
@@ -108,7 +112,8 @@ impl Networks {
         let routing = routes::monitor(kernel.clone(), routes.clone(), requests.clone(), stop.clone());
         let (relays, (programs, taken_ports)) = (Relays::new(kernel.clone()), watch::channel(Vec::new()));
         let port_sockets = Arc::new(PortSockets::new(kernel.clone()));
-        let ports = serve_ports(kernel.clone(), relays.clone(), port_sockets.clone(), programs, stop.clone());
+        let following = taken_ports::follow(kernel.clone(), proxy.taken_ports(), programs);
+        let ports = serve_ports(following, relays.clone(), port_sockets.clone(), stop.clone());
         let claims = Claims::new(stop.clone());
         let run = async move {
             let reconciliations = reconciler.run(received, stop);
@@ -119,6 +124,7 @@ impl Networks {
             requests,
             kernel,
             resolver,
+            proxy,
             claims,
             drivers: Arc::default(),
             relays,
@@ -327,6 +333,11 @@ impl Networks {
         &self.claims
     }
 
+    /// The caller must supervise it.
+    pub fn proxy(&self) -> &Proxy {
+        &self.proxy
+    }
+
     pub fn resolver(&self) -> &Resolver {
         &self.resolver
     }
@@ -379,18 +390,14 @@ impl Networks {
     }
 }
 
-/// Keeps `programs` up to date until `stop`, and then ends the relays.
+/// Runs `following` until `stop`, and then ends the relays.
 async fn serve_ports(
-    kernel: Arc<dyn Kernel>,
+    following: impl Future<Output = ()>,
     relays: Relays,
     port_sockets: Arc<PortSockets>,
-    programs: watch::Sender<Vec<TakenPort>>,
     stop: CancellationToken,
 ) {
-    let report = |taken: Vec<netdriver::TakenPort>| {
-        programs.send_replace(taken.into_iter().take(TakenPort::MAX_REPORTED).map(taken_port).collect());
-    };
-    stop.run_until_cancelled(kernel.follow_programs(&report)).await;
+    stop.run_until_cancelled(following).await;
     stop.cancelled().await;
     for owner in Owner::ALL {
         relays.stop_all(owner).await;

@@ -9,6 +9,7 @@
 mod checks;
 mod destination;
 mod published_port;
+mod route;
 mod target;
 mod trace;
 

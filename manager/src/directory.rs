@@ -24,6 +24,7 @@ mod members;
 mod rate_limit;
 mod recent_changes;
 mod report;
+mod routing;
 mod shared;
 mod stream;
 mod taken_ports;
@@ -55,7 +56,8 @@ use crate::dispatcher::Sessions;
 use crate::fanout::{BatchWindow, Fanout, Subscription};
 use crate::managers::Connections;
 pub use confirmation_relay::{ConfirmationReceiver, ConfirmationSender};
-use confirmations::{Confirmations, Confirmed};
+pub use confirmations::Confirmations;
+use confirmations::Confirmed;
 pub use entry::{is_ready, mac};
 pub use handover::is_over;
 pub use members::members;
@@ -95,9 +97,9 @@ impl Directory {
         sessions: Arc<Sessions>,
         own: NodeId,
         connections: Connections,
+        confirmations: Arc<Confirmations>,
     ) -> (Self, DirectoryTasks) {
         let fanout = Fanout::new(store.clone());
-        let confirmations = Arc::<Confirmations>::default();
         let (to_relay, confirmed) = mpsc::unbounded_channel();
         let tasks = DirectoryTasks {
             fanout: Arc::clone(&fanout),

@@ -148,6 +148,7 @@ const fn violation_code(violation: &Violation) -> Code {
         Violation::SubnetOverlap { .. } | Violation::Immutable { .. } => Code::InvalidArgument,
         Violation::AddressTaken { .. }
         | Violation::PortTaken { .. }
+        | Violation::RouteTaken { .. }
         | Violation::VniTaken { .. }
         | Violation::InUse { .. }
         | Violation::Backwards { .. } => Code::FailedPrecondition,

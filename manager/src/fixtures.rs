@@ -182,6 +182,7 @@ pub fn service(number: u8, networks: &[u8]) -> Service {
             dependencies: Vec::new(),
             volume_group: Vec::new(),
             schedule: None,
+            routes: Vec::new(),
         }),
         spec_version: 1,
         previous_spec: None,

@@ -1,5 +1,8 @@
 //! The properties of the parsers for the settings of services, and for batches of endpoints. See `docs/internals/testing.md`.
 
+use std::fmt::{Debug, Display};
+use std::str::FromStr;
+
 use endpoint_batch::{Decoder, Encoder};
 use fuzz_target::{Target, texts};
 use prost::Message;
@@ -23,16 +26,31 @@ pub const TARGETS: &[Target] = &[
         seeds: || texts(&["cpu=70%,memory=1.5g", "Connections = 9/s,memory=5%"]),
         check: scale_targets,
     },
+    Target { name: "routes", seeds: || texts(ROUTES), check: round_trip::<model::Route> },
     Target { name: "tunnel-requests", seeds: || texts(REQUESTS), check: tunnel_request },
 ];
 
 const DEVICES: &[&str] = &["/dev/fuse", "/dev/sda:/dev/xvda:rw", "/dev/dri:r", "nvidia.com/gpu=0:1"];
+
+const ROUTES: &[&str] = &[
+    "shop.example.com:80,sticky,timeout=90s",
+    "https://*.a.lan:1/v1/,strip-prefix,tls=secret:a,trust=10.0.0.0/8",
+];
 
 const PLACEHOLDERS: &[&str] = &[
     "web-{{.Task.Slot}}.{{ .Node.Hostname }}",
     r#"{{index .Service.Labels "a"}}{{.Service.Labels.b}}"#,
     r#"{{"{{\"\\"}} {{`}}`}}"#,
 ];
+
+/// The store keeps such a value as text, and a label separates several by spaces.
+fn round_trip<T: FromStr + Display + Debug + PartialEq>(input: &[u8]) -> Option<()> {
+    let value: T = str::from_utf8(input).ok()?.parse().ok()?;
+    let text = value.to_string();
+    assert!(!text.contains(char::is_whitespace), "{text:?}");
+    assert_eq!(text.parse().ok(), Some(value));
+    Some(())
+}
 
 /// Every text can be written so that it stands for itself, and no placeholder changes what follows it.
 fn placeholders(input: &[u8]) -> Option<()> {

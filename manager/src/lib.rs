@@ -55,6 +55,7 @@ mod orphaned_task;
 mod placement;
 mod published_ports;
 pub mod reconcile;
+mod routes;
 mod services;
 pub mod stacks;
 mod stats;

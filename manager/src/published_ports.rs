@@ -1,4 +1,4 @@
-//! Gives a service its published ports, in the transaction that writes the service.
+//! Gives a service its published ports and its routes, in the transaction that writes the service.
 //!
 //! So the answer to a request has the ports that were chosen, and a service with a port that is not free is never made.
 //! If two managers take the same port at once, the store refuses the second, which then sees the first.
@@ -15,7 +15,7 @@ use raft_store::{Tables, Transaction};
 
 use crate::error::Error;
 use crate::validate::port_refusal as refusal;
-use crate::{capabilities, placement};
+use crate::{capabilities, placement, routes};
 
 /// The choices of one attempt to write a service. They are the same on each manager that repeats the request.
 #[derive(Clone, Copy, Debug)]
@@ -37,17 +37,16 @@ pub(crate) fn publish(
     if !are_same || current.is_some_and(|current| replicas(spec) > replicas(&current.spec)) {
         check_room(tx, id, spec)?;
     }
-    if are_same {
+    if are_same && current.map_or(spec.routes.is_empty(), |current| current.spec.routes == spec.routes) {
         return Ok(endpoint);
     }
+    routes::check(tx, id, spec)?;
     check_managers(tx, spec)?;
     spec.ports.iter().try_for_each(|config| check_free(tx, id, config))?;
     let ports = choose_ports(tx, spec, current, attempt)?;
     capabilities::check_ports(tx, id, &ports)?;
-    let first = spec.ports.iter().find(|config| config.is_in_mesh());
-    let ingress =
-        first.map(|config| ingress::find_or_create(tx, NetworkId::from_random(!attempt.id), config));
-    Ok(Endpoint { ports, ingress: ingress.transpose()?, ..endpoint })
+    let ingress = ingress::find_or_create(tx, NetworkId::from_random(!attempt.id), spec)?;
+    Ok(Endpoint { ports, ingress, ..endpoint })
 }
 
 /// The least number of nodes on which the service must find room.

@@ -36,7 +36,7 @@ use crate::api::Control;
 use crate::audit::Audit;
 use crate::ca::Ca;
 use crate::diagnosis::Diagnosis;
-use crate::directory::Directory;
+use crate::directory::{Confirmations, Directory};
 use crate::dispatcher::{Dispatcher, Sessions};
 use crate::liveness::Liveness;
 use crate::logbroker::Logs;
@@ -48,7 +48,7 @@ use crate::middleware::Middleware;
 use crate::node_requests::{NodeRequests, Registry, Tunnels};
 use crate::stats::{self, Stats};
 use crate::summaries::Summaries;
-use crate::{Config, images, liveness, loops, node_requests, reconcile, stacks};
+use crate::{Config, images, liveness, loops, node_requests, reconcile, routes, stacks};
 
 /// A client without a certificate can only request one, which takes some KiB.
 const MAX_ANONYMOUS_REQUEST_BYTES: usize = 64 << 10;
@@ -86,6 +86,7 @@ struct Builder<'a> {
     registry: Arc<Registry>,
     sessions: Arc<Sessions>,
     stats: Arc<Stats>,
+    confirmations: Arc<Confirmations>,
     audit: Audit,
     ca: Ca,
 }
@@ -102,11 +103,12 @@ pub(crate) fn start(config: Config, tasks: &Tasks) -> Services {
         registry: Arc::default(),
         sessions: Arc::default(),
         stats: Arc::default(),
+        confirmations: Arc::default(),
         audit,
         ca: Ca::new(store.clone(), config.clock.clone(), Arc::clone(&config.signers)),
         config,
     };
-    let loops = control_loops(&store, Arc::clone(&builder.stats));
+    let loops = control_loops(&store, Arc::clone(&builder.stats), Arc::clone(&builder.confirmations));
     tasks.tracker.spawn(loops::leader::run(store.clone(), store.clock(), loops, tasks.stop.clone()));
 
     let (guard, dashboard) = builder.add_accounts();
@@ -172,13 +174,14 @@ impl Builder<'_> {
     }
 
     fn with_services_for_nodes(self) -> Routes {
-        let Self { config, tasks, mut routes, connections, bulk, sessions, stats, ca, .. } = self;
+        let Self { config, tasks, mut routes, connections, bulk, sessions, stats, confirmations, ca, .. } =
+            self;
         let Config { store, node, ping, own_daemon, .. } = config;
         let liveness = Arc::new(Liveness::default());
         let (dispatcher, dispatcher_tasks) =
             Dispatcher::new(store.clone(), Arc::clone(&sessions), Arc::clone(&liveness));
         let (directory, directory_tasks) =
-            Directory::new(store.clone(), sessions, node.clone(), connections.clone());
+            Directory::new(store.clone(), sessions, node.clone(), connections.clone(), confirmations);
         let reports = stats::Receiver::new(store.clone(), Arc::clone(&stats));
         routes
             .add_service(DispatcherServer::new(dispatcher).max_decoding_message_size(MAX_REQUEST_BYTES))
@@ -217,7 +220,7 @@ fn with_node_api(routes: Routes, daemon: Channel) -> Routes {
 }
 
 /// The loops that run on the leader only.
-fn control_loops(store: &Store, stats: Arc<Stats>) -> Vec<ControlLoop> {
+fn control_loops(store: &Store, stats: Arc<Stats>, confirmations: Arc<Confirmations>) -> Vec<ControlLoop> {
     let store = store.clone();
     let roles = ControlLoop::new(loops::rolemanager::NAME, move |context| {
         loops::rolemanager::run(context, store.membership())
@@ -227,5 +230,13 @@ fn control_loops(store: &Store, stats: Arc<Stats>) -> Vec<ControlLoop> {
     let autoscaler = ControlLoop::new("autoscaler", move |context| {
         reconcile::run(context, Autoscaler(Arc::clone(&stats)))
     });
-    loops::leader::control_loops().into_iter().chain([roles, rollouts, holders, autoscaler]).collect()
+    let certificates =
+        ControlLoop::new("route certificates", |context| reconcile::run(context, routes::Certificates));
+    let orders = ControlLoop::new("ACME orders", move |context| {
+        routes::orders::run(context, Arc::clone(&confirmations))
+    });
+    loops::leader::control_loops()
+        .into_iter()
+        .chain([roles, rollouts, holders, autoscaler, certificates, orders])
+        .collect()
 }

@@ -8,6 +8,7 @@ mod networks;
 mod nodes;
 mod overview;
 pub(crate) mod query;
+mod routes;
 mod services;
 mod stacks;
 mod tasks;
@@ -18,6 +19,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use proto::model;
+use proto::stats::RouteList;
 use proto::stats::*;
 use raft_store::{Member, Store, View};
 use tokio::sync::Semaphore;
@@ -49,12 +51,12 @@ impl Snapshot {
     }
 }
 
-fn condition(severity: Severity, state: &str) -> Condition {
+pub(crate) fn condition(severity: Severity, state: &str) -> Condition {
     problem(severity, state, "", "")
 }
 
 /// Commands in `remedy` stand between backticks.
-fn problem(severity: Severity, state: &str, reason: &str, remedy: &str) -> Condition {
+pub(crate) fn problem(severity: Severity, state: &str, reason: &str, remedy: &str) -> Condition {
     let reason = proto::printable::abridged_to(reason, 600).into();
     Condition { severity: severity.into(), state: state.into(), reason, remedy: remedy.into() }
 }
@@ -124,6 +126,10 @@ impl summaries_server::Summaries for Summaries {
 
     async fn list_networks(&self, request: Request<Query>) -> Result<Response<NetworkList>, Status> {
         self.answer(request, Vec::new(), networks::list).await
+    }
+
+    async fn list_routes(&self, request: Request<Query>) -> Result<Response<RouteList>, Status> {
+        self.answer(request, Vec::new(), routes::list).await
     }
 
     async fn get_history(&self, request: Request<HistoryRequest>) -> Result<Response<History>, Status> {

@@ -16,6 +16,7 @@ pub fn collect_metrics(scrape: &Scrape, store: &Store) {
     tasks(scrape, &view);
     nodes(scrape, &view);
     networks(scrape, &view);
+    routes(scrape, &view);
     raft(scrape, store);
 }
 
@@ -82,6 +83,26 @@ fn networks(scrape: &Scrape, view: &Tables) {
             let labels = [network.name(), &subnet.net.to_string()];
             free.add(labels, usage.available as f64);
             used.add(labels, usage.in_use as f64);
+        }
+    }
+}
+
+fn routes(scrape: &Scrape, view: &Tables) {
+    let expiry = scrape.gauge(
+        "swarm_route_certificate_expiry_timestamp_seconds",
+        "The end of a host name's certificate.",
+        ["host"],
+    );
+    let failing = scrape.gauge(
+        "swarm_route_certificate_failing",
+        "1 if the last attempt to get the certificate has failed.",
+        ["host"],
+    );
+    for certificate in view.routed_hosts().filter_map(|host| view.host_certificate(host)) {
+        let labels = [certificate.id.as_str()];
+        failing.add(labels, certificate.failure.is_some().into());
+        if let Some(issued) = &certificate.issued {
+            expiry.add(labels, metrics::timestamp(issued.not_after));
         }
     }
 }

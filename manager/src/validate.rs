@@ -12,6 +12,7 @@ mod name_resolution;
 mod network;
 mod network_mode;
 mod ports;
+mod routes;
 mod runnable;
 mod service;
 mod stack;

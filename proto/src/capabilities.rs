@@ -85,6 +85,7 @@ capabilities! {
     DesiredStates = "desired-states", "assignments that contain only a desired state";
     Accounts = "accounts", "access tokens and the dashboard";
     Autoscaling = "autoscaling", "autoscaling";
+    Routes = "routes", "HTTPS routes";
 }
 
 /// A set of capabilities. It is displayed as in reports: names, separated by commas.

@@ -14,6 +14,7 @@ mod data;
 mod enums;
 mod generic;
 mod health;
+mod host_certificate;
 mod job;
 mod keyring;
 mod network;

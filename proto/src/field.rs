@@ -59,6 +59,11 @@ impl Error {
     }
 }
 
+/// The error of a parser for one value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected {0}")]
+pub struct Expected(pub &'static str);
+
 /// Adds the name of the enclosing field to an error's path.
 pub trait Within {
     fn within(self, outer: &str) -> Self;

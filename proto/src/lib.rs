@@ -1,6 +1,6 @@
 //! The wire protocol, the typed model of the objects, and the conversion between them.
 //!
-//! [`wire`], [`health`], [`network`], [`requests`], [`image`], [`stack`], [`account`], [`stats`], [`raft`] and [`local`] are generated from
+//! [`wire`], [`health`], [`network`], [`requests`], [`image`], [`stack`], [`account`], [`route`], [`stats`], [`raft`] and [`local`] are generated from
 //! `proto/*.proto`, and travel between processes. [`store`] is the format of the managers' files. In these messages, any
 //! field may be missing or wrong. So decisions are made on [`model`], in which required fields are not optional.
 //! [`convert`] checks a message once, where it enters a process:
@@ -39,6 +39,8 @@ pub use generated::swarm::node::v1 as local;
 pub use generated::swarm::raft::v1 as raft;
 /// Requests of managers to nodes.
 pub use generated::swarm::requests::v1 as requests;
+/// HTTPS routes and their certificates.
+pub use generated::swarm::route::v1 as route;
 /// Stacks, within the SwarmKit protocol.
 pub use generated::swarm::stack::v1 as stack;
 /// Measured resources, and summaries of the swarm.

@@ -13,6 +13,7 @@ mod container;
 mod data;
 mod generic;
 mod health;
+mod host_certificate;
 mod hosts;
 mod image;
 mod job;
@@ -24,6 +25,7 @@ mod network;
 mod node;
 mod port;
 mod registry;
+mod route;
 mod secret;
 mod service;
 mod service_name;
@@ -51,10 +53,13 @@ pub use data::{
 };
 pub use generic::GenericResource;
 pub use health::{Health, HealthState, Probe};
+pub use host_certificate::{
+    AcmeConfig, CertificateFailure, CertificateOrder, HostCertificate, IssuedCertificate, Issuer,
+};
 pub use hosts::{Family, Hosts, Usage, number};
 pub use id::{
-    ClusterId, ContainerId, DashboardId, DataId, ImageDigest, KeyringId, NetworkId, NodeId, RevisionId,
-    ServiceId, StackName, TaskId, TokenId, VolumeName,
+    ClusterId, ContainerId, DashboardId, DataId, HostName, ImageDigest, IssuerId, KeyringId, NetworkId,
+    NodeId, RevisionId, ServiceId, StackName, TaskId, TokenId, VolumeName,
 };
 pub use image::{ImageReference, InvalidReference};
 pub use job::{JobState, JobStatus, Missed, Overlap, Schedule};
@@ -82,6 +87,7 @@ pub use port::{
     parse_address_or_subnet,
 };
 pub use registry::Registry;
+pub use route::{HTTP_PORT, HTTPS_PORT, Route, Tls};
 pub use secret::Sensitive;
 pub use service::{
     AttachmentConfig, Condition, Dependency, Endpoint, EndpointMode, FailureAction, Mode, NetworkMode,

@@ -5,7 +5,7 @@
 
 use std::fmt::{Debug, Formatter, Result};
 
-use crate::{account, local, network, raft, requests, store, wire};
+use crate::{account, local, network, raft, requests, route, store, wire};
 
 /// Replaces a secret. Its length shows whether there is one, and helps to debug the replication.
 struct Redacted(usize);
@@ -41,6 +41,10 @@ redacted! {
     wire::RootCa { ca_cert, ca_cert_hash, join_tokens, root_rotation, last_forced_rotation, bridges; ca_key }
     wire::RootRotation { ca_cert, cross_signed_ca_cert; ca_key }
     wire::container_spec::PullOptions { ; registry_auth }
+    route::IssuedCertificate { source, not_before, not_after; pem }
+    route::CertificateOrder { directory, url, key_authorization; key_pem }
+    route::Issuer { id, meta, identity; key_pem }
+    route::HostKeys { host, key_authorization; pem }
     account::IssuedToken { token; secret }
     account::Dashboard { id, meta, listen_addr; tls_pem }
     account::SetDashboardRequest { listen_addr; tls_pem }

@@ -1,7 +1,6 @@
 //! Runs the daemon until SIGTERM: the engine, the node's part in a swarm, and the socket for clients.
 
 use std::fs::{File, Permissions};
-use std::future::ready;
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -18,6 +17,7 @@ use identity::server::serve_local;
 use netdriver::Netdriver;
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
+use proto::model::{Port, Protocol};
 use proto::with_causes;
 use tokio::net::{TcpListener, UnixListener};
 use tokio::signal::unix::{SignalKind, signal};
@@ -35,8 +35,8 @@ use crate::manager_availability::ManagerAvailability;
 use crate::membership::{Actor, Membership};
 use crate::snapshot::Snapshots;
 use crate::swarm::Context;
-use crate::systemd::{self, ContainersUnit};
-use crate::{metrics_server, plain_http, port_status, record, shutdown, sockets};
+use crate::systemd::{self, Cgroups, ContainersUnit};
+use crate::{metrics_server, port_status, record, shutdown, sockets};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
@@ -66,7 +66,9 @@ async fn run_until(terminated: CancellationToken, settings: Settings, purpose: P
     let tunnel_api = TunnelApi::listen(&settings).await?;
     let port_status = listen("port-status-addr", settings.port_status_addr).await?;
     let metrics = listen("metrics-addr", settings.metrics_addr).await?;
-    let starting = Box::pin(start_containerd(&settings, docker_api.as_ref()));
+    let cgroups = delegated_cgroups().await;
+    let proxy = proxy_config(&settings, cgroups.as_ref());
+    let starting = Box::pin(start_containerd(&settings, docker_api.as_ref(), cgroups));
     let Some(containerd) = terminated.run_until_cancelled(starting).await else { return Ok(()) };
     let containerd = Arc::new(containerd?);
     let netdriver = Arc::new(open_network(&settings).await?);
@@ -74,8 +76,7 @@ async fn run_until(terminated: CancellationToken, settings: Settings, purpose: P
     let machine = Arc::new(machine(&settings, containerd.version(), warnings));
     // The engine ends after its clients.
     let stop_engine = CancellationToken::new();
-    let (networks, network_work) = Networks::new(netdriver.clone(), Owner::User, stop_engine.clone());
-    let engine_work = JoinSet::from_iter([network_work]);
+    let (networks, engine_work) = start_networks(&netdriver, &proxy, &stop_engine);
     let engine =
         Engine::open(containerd.clone(), &networks, &settings.data_root, &settings.buildkit_host).await?;
     let (manager_availability, manager) = watch::channel(ManagerAvailability::Starting);
@@ -90,12 +91,10 @@ async fn run_until(terminated: CancellationToken, settings: Settings, purpose: P
     let mut tasks = JoinSet::new();
     let (images, events) = (engine.images.clone(), engine.events.clone());
     tasks.spawn(actor.run(stop.clone()));
-    if let Some(threshold) = settings.image_gc_threshold {
-        tasks.spawn(collect_images(&settings, threshold, images.clone(), stop.clone()));
-    }
-    tasks.extend(
-        port_status.map(|it| serve_port_status(it, netdriver.clone(), membership.clone(), stop.clone())),
-    );
+    let threshold = settings.image_gc_threshold;
+    tasks.extend(threshold.map(|it| collect_images(&settings, it, images.clone(), stop.clone())));
+    let serves = serves_port(netdriver.clone(), networks.proxy().clone(), membership.clone());
+    tasks.extend(port_status.map(|it| port_status::serve(it, serves, stop.clone())));
     tasks.extend(
         metrics.map(|it| metrics_server::serve(it, engine.clone(), membership.clone(), stop.clone())),
     );
@@ -118,7 +117,7 @@ async fn run_until(terminated: CancellationToken, settings: Settings, purpose: P
     engine_work.join_all().await;
     containerd.shutdown().await;
     let _ = std::fs::remove_file(&settings.socket);
-    if shuts_down { shutdown::remove_networks(&netdriver).await } else { Ok(()) }
+    if shuts_down { shutdown::remove_networks(&netdriver, &proxy).await } else { Ok(()) }
 }
 
 /// Locks both directories, and refuses the data of a newer release before anything is changed.
@@ -171,20 +170,15 @@ async fn listen(flag: &str, addr: Option<SocketAddr>) -> Result<Option<TcpListen
     TcpListener::bind(addr).await.map(Some).with_context(|| format!("cannot listen on --{flag} {addr}"))
 }
 
-async fn serve_port_status(
-    listener: TcpListener,
+fn serves_port(
     netdriver: Arc<Netdriver>,
+    proxy: proxy::Proxy,
     membership: Membership,
-    stop: CancellationToken,
-) {
-    let serves =
-        move |port| netdriver.ports.serves(published_ports::port(port)) && !membership.status().is_drained;
-    plain_http::serve(
-        listener,
-        Arc::new(move |path| Box::pin(ready(port_status::page(path, &serves)))),
-        stop,
-    )
-    .await;
+) -> impl Fn(Port) -> bool {
+    move |port| {
+        let has_routes = port.protocol == Protocol::Tcp && proxy.serves(port.number);
+        (has_routes || netdriver.ports.serves(published_ports::port(port))) && !membership.status().is_drained
+    }
 }
 
 fn await_signal(terminated: CancellationToken) -> Result<impl Future<Output = ()>> {
@@ -199,12 +193,36 @@ fn await_signal(terminated: CancellationToken) -> Result<impl Future<Output = ()
     })
 }
 
-async fn start_containerd(settings: &Settings, docker_api: Option<&DockerApi>) -> Result<Containerd> {
+async fn delegated_cgroups() -> Option<Cgroups> {
+    ContainersUnit::find()?.cgroups().await
+}
+
+fn proxy_config(settings: &Settings, delegated: Option<&Cgroups>) -> proxy::Config {
+    proxy::Config {
+        socket: settings.exec_root.join("proxy.sock"),
+        directory: settings.data_root.join("proxy"),
+        cgroup: delegated.map(Cgroups::runtime_directory),
+    }
+}
+
+fn start_networks(
+    netdriver: &Arc<Netdriver>,
+    proxy: &proxy::Config,
+    stop: &CancellationToken,
+) -> (Networks, JoinSet<()>) {
+    let (networks, reconciling) = Networks::new(netdriver.clone(), Owner::User, stop.clone());
+    let supervising =
+        stop.clone().run_until_cancelled_owned(networks.proxy().clone().supervise(proxy.clone()));
+    (networks, JoinSet::from_iter([async { _ = tokio::join!(reconciling, supervising) }]))
+}
+
+async fn start_containerd(
+    settings: &Settings,
+    docker_api: Option<&DockerApi>,
+    delegated: Option<Cgroups>,
+) -> Result<Containerd> {
     let logger = std::env::current_exe().context("cannot find this program")?.with_file_name("swarm-logger");
-    let delegated = match ContainersUnit::find() {
-        Some(unit) => unit.cgroups().await,
-        None => None,
-    };
+
     let (containers, containerd_cgroup) =
         delegated.map(|cgroups| (cgroups.containers, cgroups.runtime)).unzip();
     let cgroup_parent = settings.cgroup_parent.clone().or(containers);

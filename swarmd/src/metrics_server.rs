@@ -46,6 +46,7 @@ async fn metrics_page(engine: &Engine, membership: &Membership) -> Page {
     let has_answered = matches!(tasks, Ok(Ok(())));
     scrape.gauge("swarm_runtime_up", "1 if containerd has answered.", []).add([], has_answered.into());
     engine.for_tasks.networks.collect_metrics(&scrape).await;
+    engine.for_tasks.networks.proxy().collect_metrics(&scrape).await;
     let membership = membership.clone();
     let encoded = tokio::task::spawn_blocking(move || {
         collect_node(&scrape, &membership);

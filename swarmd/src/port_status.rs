@@ -1,12 +1,25 @@
 //! Tells load balancers over HTTP whether this node serves a published port: `GET /ports/8080` or `/ports/53/udp`.
 
+use std::future::ready;
+use std::sync::Arc;
+
 use http::StatusCode;
 use proto::model::{Port, Protocol};
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
 
-use crate::plain_http::{Page, text};
+use crate::plain_http::{self, Page, text};
 
 /// `serves` decides about one port.
-pub fn page(path: &str, serves: impl Fn(Port) -> bool) -> Page {
+pub async fn serve(
+    listener: TcpListener,
+    serves: impl Fn(Port) -> bool + Send + Sync + 'static,
+    stop: CancellationToken,
+) {
+    plain_http::serve(listener, Arc::new(move |path| Box::pin(ready(page(path, &serves)))), stop).await;
+}
+
+fn page(path: &str, serves: impl Fn(Port) -> bool) -> Page {
     match port_in(path) {
         None => text(StatusCode::NOT_FOUND, "expected /ports/<port> or /ports/<port>/<tcp|udp|sctp>"),
         Some(port) if serves(port) => text(StatusCode::OK, &format!("this node serves port {port}")),

@@ -22,7 +22,8 @@ pub async fn stop_containers(membership: &Membership, engine: &Engine) {
 }
 
 /// Nothing else may use `netdriver` any more.
-pub async fn remove_networks(netdriver: &Netdriver) -> Result<()> {
+pub async fn remove_networks(netdriver: &Netdriver, proxy: &proxy::Config) -> Result<()> {
+    proxy::stop(proxy).await;
     let local = LocalNetworks { is_complete: true, ..LocalNetworks::default() };
     for (_, error) in netdriver.ensure(&Desired { local, ..Desired::default() }, Scope::All).await.errors {
         tracing::warn!(error = with_causes(&error), "cannot remove a part of this node's network");

@@ -7,7 +7,7 @@ use std::os::fd::AsFd;
 
 use sd_notify::NotifyState;
 
-pub use containers_unit::ContainersUnit;
+pub use containers_unit::{Cgroups, ContainersUnit};
 
 /// The time that containers have to stop, whatever their grace periods are. systemd forces a reboot after 30 minutes.
 const LONG_STOP_MICROSECONDS: u32 = 20 * 60 * 1_000_000;

@@ -24,6 +24,7 @@ pub fn service(condition: RestartCondition, mode: Mode) -> Service {
         dependencies: Vec::new(),
         volume_group: Vec::new(),
         schedule: None,
+        routes: Vec::new(),
     };
     Service {
         id: "s1".into(),

@@ -16,8 +16,10 @@ pub(super) fn specs(context: &Context<'_>) -> Result<Vec<DataSpec>> {
     for (section, kind) in SECTIONS {
         let grants = context.root().entries("services").flat_map(|(_, service)| service.items(section));
         // The others are for builds.
-        let granted =
+        let mut granted =
             std::collections::BTreeSet::from_iter(grants.filter_map(|grant| grant.text_of("source")));
+
+        granted.extend(compose::route_secrets(context.root()).filter(|_| kind == DataKind::Secret));
         for (key, node) in context.root().entries(section) {
             if granted.contains(key.as_str()) && !is_set(node, "external") {
                 specs.push(DataSpec {

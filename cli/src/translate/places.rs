@@ -14,6 +14,7 @@ const KEYS: &[(&str, &str)] = &[
     ("endpoint.ports", "ports"),
     ("ipam", "ipam"),
     ("autoscale", "deploy.labels"),
+    ("routes", "deploy.labels"),
     ("mode", "deploy.replicas scale deploy.mode"),
     ("rollback", "deploy.rollback_config"),
     ("schedule", "deploy.labels"),

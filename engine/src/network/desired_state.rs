@@ -12,6 +12,7 @@ use netdriver::{
     Desired, Encryption, LocalNetwork, LocalNetworks, Mesh, MeshMember, NetworkKey, Overlay, SandboxKey,
 };
 use proto::model::{NetworkId, NodeId};
+use proxy::RoutedServices;
 
 use super::directory::Directory;
 use super::encryption::Memberships;
@@ -219,17 +220,23 @@ impl DesiredState {
         LocalNetworks { networks, is_complete: self.adopted.contains(&Owner::User) }
     }
 
+    /// `None` while it is not known whether this node is an entry node.
+    pub fn routes(&self) -> Option<RoutedServices> {
+        (self.mesh() != Mesh::Unknown)
+            .then(|| self.directory.mesh().map(|(_, mesh)| mesh.routes().clone()).unwrap_or_default())
+    }
+
     fn mesh(&self) -> Mesh {
         if self.has_unknown_attachment || !self.adopted.contains(&Owner::SwarmTask) {
             return Mesh::Unknown;
         }
-        let Some((attachment, ports)) = self.directory.mesh() else { return Mesh::Absent };
+        let Some((attachment, mesh)) = self.directory.mesh() else { return Mesh::Absent };
         match attachment.addresses[..] {
             _ if !self.can_apply_network(&attachment.network.id) => Mesh::Unknown,
             [IpAddr::V4(address), ..] => Mesh::Member(MeshMember {
                 network: network_key(&attachment.network.id),
                 address,
-                ports: ports.clone(),
+                ports: mesh.ports().clone(),
             }),
             _ => Mesh::Absent,
         }

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use netdriver::{MeshPorts, PeerKey, Peers, Services};
+use netdriver::{PeerKey, Peers, Services};
 use proto::model::{NetworkId, NodeId};
 use proto::network::network_update::Kind;
 use proto::network::{self as wire, Known, Moment, NetworkDifference, NetworkUpdate};
@@ -223,10 +223,9 @@ impl Directory {
         self.networks.values().filter_map(|entry| entry.nodes.own())
     }
 
-    /// The attachment of this node to the ingress network, with the ports of the mesh.
-    pub fn mesh(&self) -> Option<(&NodeAttachment, &MeshPorts)> {
-        let mut attached =
-            self.networks.values().filter_map(|entry| Some((entry.nodes.own()?, entry.mesh.ports())));
+    /// The attachment of this node to the ingress network, with the ports and routes of the mesh.
+    pub fn mesh(&self) -> Option<(&NodeAttachment, &MeshDirectory)> {
+        let mut attached = self.networks.values().filter_map(|entry| Some((entry.nodes.own()?, &entry.mesh)));
         attached.find(|(attachment, _)| attachment.network.ingress)
     }
 

@@ -1,13 +1,16 @@
-//! Keeps the backends of each port of the mesh in step with the directory of the ingress network.
+//! Keeps the backends of each port of the mesh, and of each route, in step with the directory of the ingress network.
 //!
 //! Pure. An update costs as much as the changed services have ports and tasks, however many others there are.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use netdriver::{Frontend, MeshPorts};
 use proto::model::{PortConfig, PortIndex, ServiceId};
 use proto::network::NetworkDifference;
+use proto::route::RoutedService;
+use proxy::RoutedServices;
 
 use super::published_ports;
 use crate::endpoints::{Endpoint, NetworkEndpoints};
@@ -20,11 +23,16 @@ pub struct MeshDirectory {
     /// The endpoints for which `ports` was updated.
     endpoints: NetworkEndpoints,
     ports: MeshPorts,
+    routes: RoutedServices,
 }
 
 impl MeshDirectory {
     pub fn ports(&self) -> &MeshPorts {
         &self.ports
+    }
+
+    pub fn routes(&self) -> &RoutedServices {
+        &self.routes
     }
 
     pub fn is_empty(&self) -> bool {
@@ -36,6 +44,7 @@ impl MeshDirectory {
         // All removals come first, since a port that one service has lost may belong to another one now.
         let set = difference.set_ports.iter().map(|ports| &ports.service_id);
         for service in difference.removed_ports.iter().chain(set) {
+            self.routes.remove(service.as_str());
             let removed = self.services.remove(service.as_str()).unwrap_or_default();
             for config in removed {
                 let Some(port) = config.port() else { continue };
@@ -51,6 +60,14 @@ impl MeshDirectory {
                 .iter()
                 .filter_map(|port| PortConfig::try_from(port.clone()).inspect_err(warn).ok());
             self.services.insert(service.clone(), ports.collect());
+            if wire.routing.is_some() {
+                let routed = RoutedService {
+                    id: service.to_string(),
+                    routing: wire.routing.clone(),
+                    ..Default::default()
+                };
+                self.routes.insert(service.clone(), Arc::new(routed));
+            }
             self.changed.insert(service);
         }
     }
@@ -67,6 +84,9 @@ impl MeshDirectory {
             self.ports.tasks.extend(new.peer.addresses.iter().copied().filter(|_| !new.lost));
         }
         for service in std::mem::take(&mut self.changed) {
+            if let Some(routed) = self.routes.get_mut(&service) {
+                Arc::make_mut(routed).backends = proxy_backends(endpoints, &service);
+            }
             let ready = endpoints.of_service(&service).map(|(_, task)| &**task).filter(|task| task.ready);
             let ready = Vec::from_iter(ready.map(|task| (task, PortIndex::from_iter(&task.earlier_ports))));
             for config in self.services.get(&service).into_iter().flatten() {
@@ -86,6 +106,16 @@ fn frontend(config: &PortConfig, tasks: &[(&Endpoint, PortIndex<'_>)]) -> Fronte
     Frontend { restriction: published_ports::restriction(config), backends: backends.collect() }
 }
 
+/// More programs listen on IPv4 than on IPv6.
+fn proxy_backends(endpoints: &NetworkEndpoints, service: &ServiceId) -> BTreeMap<String, String> {
+    let ready = endpoints.of_service(service).filter(|(_, task)| task.ready);
+    ready
+        .filter_map(|(id, task)| {
+            Some((id.to_string(), task.peer.addresses.iter().min_by_key(|it| it.is_ipv6())?.to_string()))
+        })
+        .collect()
+}
+
 #[cfg(test)]
 mod tests {
     use proto::network::{self as wire, ServicePorts};
@@ -100,6 +130,7 @@ mod tests {
         let of = |(service, port): &(&str, u16)| ServicePorts {
             service_id: (*service).into(),
             ports: vec![config(*port, 80)],
+            routing: None,
         };
         mesh.change(&NetworkDifference {
             set_ports: ports.iter().map(of).collect(),

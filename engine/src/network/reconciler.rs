@@ -23,6 +23,7 @@ use futures_util::future::BoxFuture;
 use netdriver::{Incarnation, SandboxKey, Services};
 use proto::model::NetworkId;
 use proto::network::{self as wire, NetworkUpdate, WatchResponse};
+use proxy::Proxy;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -98,6 +99,7 @@ pub struct NetworkState {
 
 pub(super) struct Reconciler {
     kernel: Arc<dyn Kernel>,
+    pub(super) proxy: Proxy,
     desired: DesiredState,
     zones: Zones,
     /// The endpoints that the kernel's tables have for each network.
@@ -132,6 +134,7 @@ impl Reconciler {
     ) -> Self {
         Self {
             kernel,
+            proxy: Proxy::default(),
             desired: DesiredState::default(),
             zones,
             in_kernel: BTreeMap::new(),

@@ -181,8 +181,11 @@ pub(crate) fn select_profiles(project: &mut Node, active: &[String]) -> Map {
 /// Removes the networks, volumes and other objects that no service uses.
 pub(crate) fn remove_unused(project: &mut Node) {
     let references = project.entries("services").flat_map(|(_, service)| references::resources(service));
-    let used: HashSet<_> =
-        references.map(|reference| (reference.section, reference.name.to_owned())).collect();
+    let certificates = route_secrets(project).map(|name| ("secrets", name.to_owned()));
+    let used: HashSet<_> = references
+        .map(|reference| (reference.section, reference.name.to_owned()))
+        .chain(certificates)
+        .collect();
     for (section, _) in schema::sections().filter(|(section, _)| *section != "services") {
         let Some(objects) = project.get_mut(section).map(Node::map_mut) else { continue };
         objects.retain(|name, _| used.contains(&(section, name.clone())));
@@ -190,6 +193,18 @@ pub(crate) fn remove_unused(project: &mut Node) {
             project.remove(section);
         }
     }
+}
+
+/// The secrets that the label `swarmd.routes` names as certificates. No container gets them.
+pub fn route_secrets(project: &Node) -> impl Iterator<Item = &str> {
+    let lists = project
+        .entries("services")
+        .filter_map(|(_, service)| service.at(&["deploy", "labels", "swarmd.routes"])?.text());
+    let options = lists.flat_map(|list| list.split(|c: char| c == ',' || c.is_whitespace()));
+    options
+        .filter_map(|option| option.split_once(':'))
+        .filter(|(kind, _)| kind.eq_ignore_ascii_case("tls=secret"))
+        .map(|(_, name)| name)
 }
 
 /// Adds the content of each service's `env_file` and `label_file`, below what the service sets itself.

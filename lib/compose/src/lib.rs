@@ -49,6 +49,7 @@ mod schema;
 mod short_forms;
 mod yaml;
 
+pub use complete::route_secrets;
 pub use diagnostic::Diagnostic;
 pub use discover::{Options, STANDARD_INPUT};
 pub use keys::{all_keys, used_keys};

@@ -21,6 +21,7 @@ const REBALANCE: &str = "swarmd.rebalance";
 const REPLICAS: &str = "swarmd.replicas";
 const SCALE_ON: &str = "swarmd.scale-on";
 const SCALE_DOWN_DELAY: &str = "swarmd.scale-down-delay";
+pub const ROUTES: &str = "swarmd.routes";
 const PINNED_SECRETS: &str = "swarmd.pinned-secrets";
 const PINNED_CONFIGS: &str = "swarmd.pinned-configs";
 const PRIVILEGED: &str = "swarmd.privileged";
@@ -53,7 +54,10 @@ pub fn of_service(spec: &ServiceSpec) -> Labels {
             (SCALE_DOWN_DELAY, delay.map(units::duration).unwrap_or_default()),
         ]));
     }
-    labels.extend(filled([(REBALANCE, word(&REBALANCING, spec.rebalance_on_join))]));
+    labels.extend(filled([
+        (REBALANCE, word(&REBALANCING, spec.rebalance_on_join)),
+        (ROUTES, join(&spec.routes)),
+    ]));
     labels
 }
 
@@ -85,6 +89,15 @@ fn filled<const N: usize>(labels: [(&str, String); N]) -> Labels {
         .collect()
 }
 
+fn join(values: &[impl ToString]) -> String {
+    Vec::from_iter(values.iter().map(ToString::to_string)).join(" ")
+}
+
+/// Splits a label at white space, except next to a comma.
+pub fn split(list: &str) -> Vec<String> {
+    Vec::from_iter(list.split(',').map(str::trim)).join(",").split_whitespace().map(Into::into).collect()
+}
+
 /// Returns the empty word for the default.
 fn word<T: Default + PartialEq>(choices: &[(&str, T)], value: T) -> String {
     let found = choices.iter().find(|(_, choice)| *choice == value && value != T::default());
@@ -105,6 +118,7 @@ pub fn take_settings(spec: &mut wire::ServiceSpec) -> Result<(), Error> {
     spec.schedule = settings.schedule()?;
     spec.rebalance_on_join = settings.rebalance_on_join()?;
     spec.autoscale = settings.autoscale()?;
+    spec.routes = settings.routes();
     annotations.labels = settings.labels;
     Ok(())
 }
@@ -151,6 +165,10 @@ impl<'a> Settings<'a> {
             })?,
         };
         Ok(Some((&autoscale).into()))
+    }
+
+    pub fn routes(&mut self) -> Vec<String> {
+        split(&self.text(ROUTES))
     }
 
     pub fn rebalance_on_join(&mut self) -> Result<bool, Error> {

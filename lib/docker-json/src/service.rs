@@ -95,6 +95,7 @@ pub fn spec(spec: &ServiceSpec) -> json::ServiceSpec {
         schedule: _,
         rebalance_on_join: _,
         autoscale: _,
+        routes: _,
         dependencies: _,
         volume_group: _,
     } = spec;

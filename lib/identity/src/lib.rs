@@ -34,6 +34,7 @@ pub mod tls;
 pub mod token;
 pub mod unlock_key;
 pub mod verifier;
+pub mod web;
 
 pub use certificate::{NodeCertificate, NodeIdentity, Subject, Validity};
 pub use certificate_dir::CertificateDir;

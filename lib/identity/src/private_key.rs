@@ -58,7 +58,7 @@ impl PrivateKey {
         parse(&self.0).expect("the PEM was parsed when the key was made")
     }
 
-    pub(crate) fn der(&self) -> PrivateKeyDer<'static> {
+    pub fn der(&self) -> PrivateKeyDer<'static> {
         PrivatePkcs8KeyDer::from(self.pair().serialize_der()).into()
     }
 }

@@ -22,7 +22,7 @@ use crate::root::{self, RootCertificate};
 use crate::{PrivateKey, cross_sign, csr, private_key};
 
 /// 20 years, as in SwarmKit.
-const ROOT_LIFETIME: Duration = Duration::from_secs(20 * 365 * 24 * 3600);
+pub(crate) const ROOT_LIFETIME: Duration = Duration::from_secs(20 * 365 * 24 * 3600);
 /// The difference between the clocks of two nodes that is tolerated.
 const BACKDATE: Duration = Duration::from_secs(3600);
 
@@ -152,7 +152,7 @@ fn pem_of(certificate: &[u8]) -> String {
     pem::encode_config(&pem::Pem::new("CERTIFICATE", certificate), config)
 }
 
-fn params(now: SystemTime, lifetime: Duration) -> Result<CertificateParams, Error> {
+pub(crate) fn params(now: SystemTime, lifetime: Duration) -> Result<CertificateParams, Error> {
     if lifetime > ROOT_LIFETIME {
         return Err(Error::Lifetime(lifetime));
     }

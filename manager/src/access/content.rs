@@ -59,9 +59,11 @@ impl Check<'_> {
             | Object::Keyring(_)
             | Object::VolumePlacement(_)
             | Object::Token(_) => Ok(()),
-            Object::Cluster(_) | Object::SwarmImage(_) | Object::Dashboard(_) => {
-                self.refuse("a change to the swarm's settings")
-            }
+            Object::Cluster(_)
+            | Object::SwarmImage(_)
+            | Object::Dashboard(_)
+            | Object::Issuer(_)
+            | Object::HostCertificate(_) => self.refuse("a change to the swarm's settings"),
         }
     }
 

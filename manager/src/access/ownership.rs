@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-use proto::model::{Driver, Mount, MountType, Service, ServiceSpec};
+use proto::model::{DataKind, Driver, Mount, MountType, Service, ServiceSpec};
 use raft_store::Tables;
 
 use crate::validate::LOCAL_VOLUME_DRIVER;
@@ -46,6 +46,7 @@ impl<'a> Ownership<'a> {
     pub fn foreign_resources(&self, spec: &ServiceSpec) -> Vec<ForeignResource> {
         let (tables, stack, task) = (self.tables, spec.annotations.stack(), &spec.task);
         let mut found = self.foreign_volumes(spec);
+        found.extend(self.foreign_routes(spec));
         for config in &task.networks {
             let network =
                 tables.network(&config.network).or_else(|| tables.network_by_name(config.network.as_str()));
@@ -79,6 +80,32 @@ impl<'a> Ownership<'a> {
         found.extend(
             remote_log.map(|driver| foreign("a log driver with a destination of its own".into(), driver)),
         );
+        found
+    }
+
+    /// A longer path, or a name below a wildcard, would take requests and cookies from the other stack.
+    fn foreign_routes(&self, spec: &ServiceSpec) -> Vec<ForeignResource> {
+        let (tables, stack, mut found) = (self.tables, spec.annotations.stack(), Vec::new());
+        for route in &spec.routes {
+            let mut sharing = tables
+                .routed_hosts()
+                .filter(|host| host.overlaps(&route.host))
+                .flat_map(|host| tables.routes_of(host));
+            if sharing.any(|(other, _)| other.spec.annotations.stack() != stack) {
+                found.push(foreign(
+                    format!("another stack's host name {}", route.host),
+                    (&route.path, &route.tls),
+                ));
+            }
+            let is_own = |name| {
+                tables
+                    .data_by_name(DataKind::Secret, name)
+                    .is_some_and(|it| it.spec.annotations.stack() == stack)
+            };
+            if let Some(name) = route.secret().filter(|name| !is_own(name)) {
+                found.push(foreign(format!("the external certificate {name}"), &route.host));
+            }
+        }
         found
     }
 

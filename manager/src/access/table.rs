@@ -95,6 +95,7 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         viewer("ListServices").on::<Query>(),
         viewer("ListTasks").on::<Query>(),
         viewer("ListNetworks").on::<Query>(),
+        viewer("ListRoutes").on::<Query>(),
         viewer("GetHistory").on::<HistoryRequest>(),
     ]),
     ("swarm.account.v1.Accounts", OPERATORS, &[

@@ -19,6 +19,7 @@ use super::filter::common;
 use super::{Control, write};
 use crate::ca::join_token;
 use crate::ca::settings::{self, NextRoot};
+use crate::capabilities;
 use crate::edit::task_policy;
 use crate::error::{Error, status};
 use crate::validate::{self, limits};
@@ -72,6 +73,12 @@ pub(super) async fn update(
     }
     if !client.can(Capability::TaskPolicy) {
         spec.task_policy = cluster.spec.task_policy;
+    }
+    if !client.can(Capability::Routes) {
+        spec.acme = cluster.spec.acme.clone();
+    }
+    if spec.acme != cluster.spec.acme {
+        capabilities::check(&api.store.view(), Capability::Routes)?;
     }
     let prepared = settings::prepare(&cluster, spec, next_root, &api.signers, now).await?;
     let updated = write::once(&api.store, rand::random(), |tx, _| {

@@ -56,6 +56,7 @@ fn is_race(violation: &Violation) -> bool {
     matches!(
         violation,
         Violation::PortTaken { .. }
+            | Violation::RouteTaken { .. }
             | Violation::NameTaken { kind: Kind::Network | Kind::DataObject, .. }
             | Violation::Exists {
                 id: ObjectId::Network(_)

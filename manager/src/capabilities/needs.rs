@@ -15,7 +15,7 @@ use crate::volume_affinity;
 pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
     #[rustfmt::skip]
     let ServiceSpec {
-        mode, rebalance_on_join, ports, task, dependencies, volume_group, autoscale,
+        mode, rebalance_on_join, ports, task, dependencies, volume_group, autoscale, routes,
         // Only jobs have a schedule.
         schedule: _,
         // Every release knows these.
@@ -25,6 +25,7 @@ pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
         (mode.is_job(), Capability::Jobs),
         (*rebalance_on_join, Capability::Rebalancing),
         (autoscale.is_some(), Capability::Autoscaling),
+        (!routes.is_empty(), Capability::Routes),
         (!ports.is_empty(), Capability::PublishedPorts),
         (volume_affinity::are_placed(spec), Capability::VolumePlacements),
         (!dependencies.is_empty() || !volume_group.is_empty(), Capability::Stacks),
@@ -40,7 +41,10 @@ pub(crate) fn to_run(task: &Task, networks: &[&Network]) -> Capabilities {
     let ports = || task.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
     let of_networking = used([
         (ports().next().is_some(), Capability::PublishedPorts),
-        (ports().any(PortConfig::is_in_mesh), Capability::RoutingMesh),
+        (
+            networks.iter().any(|network| network.spec.ingress) || ports().any(PortConfig::is_in_mesh),
+            Capability::RoutingMesh,
+        ),
         (ports().any(|port| port.host_ip.is_some() || !port.allow.is_empty()), Capability::RestrictedPorts),
         (networks.iter().any(|network| !network.spec.is_node_local()), Capability::Overlays),
         (networks.iter().any(|network| network.spec.is_node_local()), Capability::NodeLocalNetworks),
@@ -52,6 +56,7 @@ pub(crate) fn to_run(task: &Task, networks: &[&Network]) -> Capabilities {
 pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
     let has_policy =
         tables.cluster().is_some_and(|cluster| cluster.spec.task_policy != TaskPolicy::default());
+    let has_acme = tables.cluster().is_some_and(|cluster| cluster.spec.acme != Default::default());
     let shares_ports =
         tables.services().any(|service| shares_mesh_port(tables, &service.id, &service.endpoint.ports));
     let of_swarm = used([
@@ -61,6 +66,10 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         (tables.count(Kind::SwarmImage) > 0, Capability::SwarmImages),
         (tables.has_many_tasks(), Capability::ManyTasks),
         (tables.count(Kind::Token) + tables.count(Kind::Dashboard) > 0, Capability::Accounts),
+        (
+            has_acme || tables.count(Kind::Issuer) + tables.count(Kind::HostCertificate) > 0,
+            Capability::Routes,
+        ),
         (has_policy, Capability::TaskPolicy),
         (tables.ingress_network().is_some(), Capability::PublishedPorts),
         (shares_ports, Capability::SharedPorts),

@@ -152,13 +152,34 @@ impl Trace<'_> {
         let mut steps = vec![network.done()];
         steps.extend(port.steps(source_node.and_then(|node| node.vtep())));
         if checks::first_wrong(&steps).is_none() {
-            let ask = |task| async move { (task, self.listeners(task).await) };
-            steps.push(port.programs(&join_all(port.ready().take(MAX_BACKENDS).map(ask)).await));
+            steps.push(self.programs(port.ready().collect(), port.target()).await);
         }
         if checks::first_wrong(&steps).is_none() {
             steps.push(port.connection(&self.probe_outside(address).await));
         }
         steps
+    }
+
+    /// Checks that a program listens in each task. A connection cannot show that: it reaches one task, and a relay may accept it.
+    pub(super) async fn programs(&self, tasks: Vec<&Arc<Task>>, port: u16) -> TraceStep {
+        let answers = join_all(tasks.iter().take(MAX_BACKENDS).map(|task| self.listeners(task))).await;
+        let mut step = StepBuilder::new("program");
+        let mut known =
+            tasks.iter().zip(&answers).filter_map(|(task, answer)| Some((task, answer.as_ref().ok()?)));
+        if let Some((task, listeners)) = known.find(|(_, listeners)| !listeners.serve(port)) {
+            let name = format!(
+                "{} on {}",
+                target::display_name(&self.view, task),
+                target::node_of(&self.view, task)
+            );
+            step.saw("", format!("TCP port {port} of {name}: closed"));
+            step.wrong(format!("nobody listens on TCP port {port} of {name}"), listeners.remedy(port));
+        } else if let Some(why) = answers.iter().find_map(|answer| answer.as_ref().err()) {
+            return step.unknown(why);
+        } else {
+            step.saw("", format!("listens on TCP port {port}"));
+        }
+        step.done()
     }
 
     async fn listeners(&self, task: &Arc<Task>) -> Result<Listeners, String> {
@@ -226,7 +247,7 @@ impl Trace<'_> {
     }
 
     /// Resolves a name that only the task's name server has, such as an alias.
-    async fn by_name(&self) -> Result<Found<(Destination, Vec<TraceStep>)>, Status> {
+    pub(super) async fn by_name(&self) -> Result<Found<(Destination, Vec<TraceStep>)>, Status> {
         let query = self.host_and_port.host.clone();
         let answer = self.resolve(&query).await;
         let addresses: Vec<IpAddr> = answer

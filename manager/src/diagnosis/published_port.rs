@@ -13,7 +13,7 @@ use proto::network::connection::State;
 use proto::network::{Probed, TraceStep};
 use raft_store::Tables;
 
-use super::checks::{Listeners, StepBuilder};
+use super::checks::StepBuilder;
 use super::target;
 
 /// The number of tasks that a step names.
@@ -116,20 +116,9 @@ impl<'a> PublishedPort<'a> {
         step.done()
     }
 
-    /// Checks that a program listens in each task. A connection cannot show that: it reaches one task, and a relay may accept it.
-    pub fn programs(&self, answers: &[(&Arc<Task>, Result<Listeners, String>)]) -> TraceStep {
-        let (mut step, port) = (StepBuilder::new("program"), self.config.target);
-        let mut known = answers.iter().filter_map(|(task, answer)| Some((task, answer.as_ref().ok()?)));
-        if let Some((task, listeners)) = known.find(|(_, listeners)| !listeners.serve(port)) {
-            let name = self.name(task);
-            step.saw("", format!("TCP port {port} of {name}: closed"));
-            step.wrong(format!("nobody listens on TCP port {port} of {name}"), listeners.remedy(port));
-        } else if let Some(why) = answers.iter().find_map(|(_, answer)| answer.as_ref().err()) {
-            return step.unknown(why);
-        } else {
-            step.saw("", format!("listens on TCP port {port}"));
-        }
-        step.done()
+    /// The port of the tasks.
+    pub const fn target(&self) -> u16 {
+        self.config.target
     }
 
     /// Checks the answer to a connection from the source.

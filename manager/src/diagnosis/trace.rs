@@ -15,9 +15,9 @@ use proto::network::{
 use raft_store::View;
 use tonic::Status;
 
-use super::Diagnosis;
 use super::checks::{self, End, Evidence, StepBuilder, first_wrong};
 use super::target::{self, HostAndPort, Target};
+use super::{Diagnosis, route};
 use crate::directory;
 use crate::error::Error;
 
@@ -51,7 +51,11 @@ pub(super) struct Destination {
 
 pub async fn run(diagnosis: &Diagnosis, request: TraceRequest) -> Result<TraceResponse, Status> {
     let view = diagnosis.store.view();
-    let host_and_port = target::split(&request.destination)?;
+    let url = route::Url::parse(&request.destination)?;
+    let host_and_port = match &url {
+        Some(url) => url.host_and_port(),
+        None => target::split(&request.destination)?,
+    };
     let unknown = || Error::not_found("task or service", &request.source);
     let source = target::find(&view, "source", &request.source)?.ok_or_else(unknown)?;
     let target = target::find(&view, "destination", &host_and_port.host)?;
@@ -66,6 +70,10 @@ pub async fn run(diagnosis: &Diagnosis, request: TraceRequest) -> Result<TraceRe
     let (source_name, source_node) = (target::display_name(&view, &task), target::node_of(&view, &task));
     let trace = Trace { diagnosis, view, host_and_port, source: task, source_name, source_node };
     let from = format!("{} on {}", trace.source_name, trace.source_node);
+    if let Some(url) = url {
+        steps.extend(trace.trace_route(&url, diagnosis.store.clock().now()).await?);
+        return shown(steps, &from, &request.destination);
+    }
     match trace.resolve_destination(target, &mut steps).await? {
         Err(()) => shown(steps, &from, &request.destination),
         Ok(destination) => {

@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::model::{
-    ContainerAttachment, NetworkId, Node, NodeId, NodeState, Service, ServiceId, Task, TaskId, TaskState,
+    ContainerAttachment, HostName, NetworkId, Node, NodeId, NodeState, Service, ServiceId, Task, TaskId,
+    TaskState,
 };
 use raft_store::{Change, Commit, Object, Tables};
 
 use super::entry::{Scope, is_leaving, is_ready, is_starting};
 use super::handover::Recipients;
+use super::routing;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct AffectedEntries {
@@ -103,6 +105,7 @@ impl AffectedEntries {
             (Some(Object::Keyring(before)), Some(Object::Keyring(after))) => {
                 self.add_encryption(NetworkId::of(&after.id), &Recipients::of_change(before, after));
             }
+            (_, Some(Object::HostCertificate(certificate))) => self.add_routes(&certificate.id, tables),
             (None, Some(Object::Keyring(keyring))) => {
                 self.add_encryption(NetworkId::of(&keyring.id), &Recipients::All);
             }
@@ -164,6 +167,14 @@ impl AffectedEntries {
         for vip in &service.endpoint.virtual_ips {
             let entries = self.networks.entry(vip.network.clone()).or_default();
             entries.services.insert(service.id.clone());
+        }
+    }
+
+    fn add_routes(&mut self, host: &HostName, tables: &Tables) {
+        for (service, _) in tables.routes_of(host) {
+            if let Some(ingress) = &service.endpoint.ingress {
+                self.networks.entry(ingress.clone()).or_default().services.insert(service.id.clone());
+            }
         }
     }
 
@@ -249,7 +260,13 @@ fn properties(task: &Task) -> impl PartialEq + use<'_> {
 }
 
 fn addresses(service: &Service) -> impl PartialEq + use<'_> {
-    (&service.endpoint, &service.spec.task.networks, service.name(), service.spec.annotations.stack())
+    (
+        &service.endpoint,
+        (&service.spec.routes, routing::wants_tasks(service)),
+        &service.spec.task.networks,
+        service.name(),
+        service.spec.annotations.stack(),
+    )
 }
 
 /// The properties of a node that the endpoints on it contain.

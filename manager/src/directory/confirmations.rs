@@ -11,7 +11,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use proto::model::{NetworkId, NodeId, NodeState, TaskId};
+use proto::capabilities::Capability;
+use proto::model::{HostName, NetworkId, NodeId, NodeState, TaskId};
 use raft_store::{Store, Tables};
 use tokio::sync::watch;
 
@@ -60,8 +61,17 @@ impl Confirmations {
 
     /// Returns once no node that is up sends the task new connections.
     pub async fn drained(&self, store: &Store, task: &TaskId) {
+        self.until_confirmed(|| possible_senders(&store.view(), task)).await;
+    }
+
+    /// Returns once all entry nodes that are up answer the challenge for `host`.
+    pub async fn challenge_served(&self, store: &Store, host: &HostName) {
+        self.until_confirmed(|| entry_nodes(&store.view(), host)).await;
+    }
+
+    async fn until_confirmed(&self, awaited: impl Fn() -> Option<(u64, BTreeSet<(NodeId, NetworkId)>)>) {
         let mut changed = self.changed.subscribe();
-        let Some((index, mut outstanding)) = possible_senders(&store.view(), task) else { return };
+        let Some((index, mut outstanding)) = awaited() else { return };
         loop {
             changed.borrow_and_update();
             self.remove_confirmed(index, &mut outstanding);
@@ -70,7 +80,7 @@ impl Confirmations {
             }
             let next = tokio::time::timeout(RECHECK_INTERVAL, changed.changed());
             if next.await.is_err() {
-                match possible_senders(&store.view(), task) {
+                match awaited() {
                     Some((_, still)) => outstanding.retain(|pair| still.contains(pair)),
                     None => return,
                 }
@@ -101,6 +111,18 @@ fn possible_senders(tables: &Tables, task: &TaskId) -> Option<(u64, BTreeSet<(No
         senders.extend(up.map(|node| (node.clone(), attachment.network.clone())));
     }
     Some((task.meta.version, senders))
+}
+
+/// Includes the nodes that the allocator has yet to attach, as after the swarm's first route.
+fn entry_nodes(tables: &Tables, host: &HostName) -> Option<(u64, BTreeSet<(NodeId, NetworkId)>)> {
+    let ingress = &tables.ingress_network()?.id;
+    let nodes = tables.nodes().filter(|node| {
+        node.status.state == NodeState::Ready && node.can(Capability::Routes) && !node.stays_out_of_mesh()
+    });
+    Some((
+        tables.host_certificate(host)?.meta.version,
+        nodes.map(|node| (node.id.clone(), ingress.clone())).collect(),
+    ))
 }
 
 #[cfg(test)]

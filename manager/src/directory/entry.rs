@@ -14,7 +14,7 @@ use proto::network::{
 use proto::wire;
 use raft_store::Tables;
 
-use super::handover;
+use super::{handover, routing};
 
 /// The parts of a network's directory that are built for one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,20 +22,26 @@ pub struct Scope {
     /// False if the node gets the endpoints from the network's feed.
     pub has_endpoints: bool,
     pub has_other_nodes: bool,
+    /// The node is an entry node, so it gets routes and their keys.
+    pub has_routes: bool,
 }
 
 impl Scope {
-    pub const ALL: Self = Self { has_endpoints: true, has_other_nodes: true };
+    pub const ALL: Self = Self { has_endpoints: true, has_other_nodes: true, has_routes: false };
 
     /// The scope of a node with the capability for the compact directory. Only the replies of tasks go to other nodes of the
     /// mesh, so a node without such a task need not know them.
     pub fn compact(tables: &Tables, network: &NetworkId, node: &NodeId) -> Self {
         let has_task = tables.placed_tasks(network, node).next().is_some();
-        Self { has_endpoints: false, has_other_nodes: has_task || !Self::varies(tables, network) }
+        Self {
+            has_endpoints: false,
+            has_other_nodes: has_task || !Self::varies(tables, network),
+            has_routes: routing::is_entry(tables, network, node),
+        }
     }
 
     /// Returns whether the compact scope depends on the node's tasks.
-    pub fn varies(tables: &Tables, network: &NetworkId) -> bool {
+    fn varies(tables: &Tables, network: &NetworkId) -> bool {
         tables.ingress_network().is_some_and(|ingress| ingress.id == *network && !ingress.is_encrypted())
     }
 }
@@ -53,7 +59,10 @@ pub fn complete(tables: &Tables, network: &NetworkId, recipient: &NodeId, scope:
         encryption: encryption(tables, network, recipient),
         nodes: nodes.into_iter().filter_map(|node| node_endpoint(network, node)).collect(),
         network: attached_network(tables, network, recipient),
-        ports: tables.services_by_network(network).filter_map(|service| ports(network, service)).collect(),
+        ports: tables
+            .services_by_network(network)
+            .filter_map(|service| ports(tables, network, service, recipient))
+            .collect(),
     }
 }
 
@@ -69,11 +78,19 @@ pub fn attached_network(tables: &Tables, network: &NetworkId, recipient: &NodeId
     tables.network(network).map(|network| wire::Network::from(&**network))
 }
 
-/// Returns the ports of the service that the network carries.
-pub fn ports(network: &NetworkId, service: &Service) -> Option<ServicePorts> {
+/// Returns the ports and routes of the service that the network carries.
+pub fn ports(
+    tables: &Tables,
+    network: &NetworkId,
+    service: &Service,
+    recipient: &NodeId,
+) -> Option<ServicePorts> {
     let ports = || service.endpoint.mesh_ports().map(Into::into).collect();
-    (service.endpoint.ingress.as_ref() == Some(network))
-        .then(|| ServicePorts { service_id: service.id.to_string(), ports: ports() })
+    (service.endpoint.ingress.as_ref() == Some(network)).then(|| ServicePorts {
+        service_id: service.id.to_string(),
+        ports: ports(),
+        routing: routing::of(tables, network, service, recipient),
+    })
 }
 
 pub fn node_endpoint(network: &NetworkId, node: &Node) -> Option<NodeEndpoint> {

@@ -8,6 +8,7 @@ use raft_store::Tables;
 use super::affected::Entries;
 use super::entry::{self, Scope};
 use super::feed::Batch;
+use super::routing;
 
 #[derive(Debug)]
 pub struct PendingUpdate {
@@ -53,14 +54,15 @@ impl PendingUpdate {
     }
 }
 
-/// Returns whether a task waits until nodes have confirmed this update.
+/// Returns whether a task or an ACME order waits until nodes have confirmed this update.
 fn is_awaited(tables: &Tables, kind: &Kind) -> bool {
-    let endpoints = match kind {
-        Kind::Complete(all) => &all.endpoints,
-        Kind::Difference(difference) => &difference.set_endpoints,
+    let (endpoints, ports) = match kind {
+        Kind::Complete(all) => (&all.endpoints, &all.ports),
+        Kind::Difference(difference) => (&difference.set_endpoints, &difference.set_ports),
         Kind::Gone(_) => return false,
     };
     endpoints.iter().any(|endpoint| entry::is_awaited(tables, endpoint))
+        || ports.iter().any(routing::has_challenge)
 }
 
 /// Returns whether a task on the network waits until nodes have confirmed that they do not connect to it any more.
@@ -82,7 +84,7 @@ fn difference(tables: &Tables, network: &NetworkId, entries: &Entries, node: &No
             None => difference.removed_virtual_ips.push(service.to_string()),
         }
         if tables.ingress_network().is_some_and(|ingress| ingress.id == *network) {
-            match tables.service(service).and_then(|service| entry::ports(network, service)) {
+            match tables.service(service).and_then(|service| entry::ports(tables, network, service, node)) {
                 Some(ports) => difference.set_ports.push(ports),
                 None => difference.removed_ports.push(service.to_string()),
             }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto::model::{DataId, DataObject, DataSpec, DataTarget, Service, ServiceId, ServiceSpec};
+use proto::model::{DataId, DataKind, DataObject, DataSpec, DataTarget, Service, ServiceId, ServiceSpec};
 use raft_store::{Tables, Transaction};
 
 use super::service::unproven_since;
@@ -99,6 +99,16 @@ fn followers(tables: &Tables, current: &DataObject, new: &DataObject) -> Result<
 }
 
 pub(crate) fn remove(tx: &mut Transaction, current: &DataObject) -> Result<(), Error> {
+    if current.spec.kind == DataKind::Secret
+        && let Some((service, route)) = tx.routes().find(|(_, route)| route.secret() == Some(current.name()))
+    {
+        return Err(Error::Precondition(format!(
+            "secret {:?} is the certificate of {}: change that route of service {} first",
+            current.name(),
+            route.location(),
+            service.name()
+        )));
+    }
     let users: BTreeSet<_> =
         tx.references_to(current).map(|(service, _)| service.name().to_owned()).collect();
     if !users.is_empty() {

@@ -3,33 +3,37 @@
 use ipnet::IpNet;
 use proto::capabilities::Capability;
 use proto::model::{
-    Annotations, Cluster, Driver, Network, NetworkId, NetworkSpec, OVERLAY_DRIVER, PortConfig,
+    Annotations, Cluster, Driver, Network, NetworkId, NetworkSpec, OVERLAY_DRIVER, ServiceSpec,
 };
 use raft_store::{Tables, Transaction};
 
-use crate::capabilities;
 use crate::error::Error;
 use crate::validate::port_refusal;
+use crate::{capabilities, routes};
 
 const DEFAULT_NAME: &str = "ingress";
 
-/// Returns the ingress network, which is created with the id `new` if there is none. `needed_by` is named in an error.
+/// Returns the ingress network if the service needs it. It is created with the id `new` if there is none.
 pub(crate) fn find_or_create(
     tx: &mut Transaction,
     new: NetworkId,
-    needed_by: &PortConfig,
-) -> Result<NetworkId, Error> {
+    spec: &ServiceSpec,
+) -> Result<Option<NetworkId>, Error> {
+    const REMOVED: &str = "the swarm's ingress network was removed: create one with \"swarmctl network create --ingress ingress\"";
+    let refusal = match (spec.ports.iter().find(|config| config.is_in_mesh()), spec.routes.first()) {
+        (Some(config), _) => port_refusal(config, format!("{REMOVED}, or publish the port with mode=host")),
+        (None, Some(route)) => routes::refusal(route, REMOVED),
+        (None, None) => return Ok(None),
+    };
     if let Some(network) = tx.ingress_network() {
-        return Ok(network.id.clone());
+        return Ok(Some(network.id.clone()));
     }
     if tx.cluster().is_some_and(|cluster| cluster.is_ingress_removed) {
-        let remedy = "the swarm's ingress network was removed: create one with \"swarmctl network create --ingress \
-                      ingress\", or publish the port with mode=host";
-        return Err(port_refusal(needed_by, remedy));
+        return Err(refusal);
     }
     let network = default_network(tx, new.clone());
     tx.create(network);
-    Ok(new)
+    Ok(Some(new))
 }
 
 /// The ingress network that the first port would create, under the id of the swarm. Docker has one from the start, and its

@@ -5,8 +5,8 @@
 use std::sync::Arc;
 
 use proto::model::{
-    ContainerSpec, DataKind, DataTarget, Mount, MountType, ServiceSpec, StackService, StackSpec, TaskSpec,
-    capability,
+    ContainerSpec, DataKind, DataTarget, Mount, MountType, Route, ServiceSpec, StackService, StackSpec,
+    TaskSpec, capability,
 };
 
 use crate::validate::LOCAL_VOLUME_DRIVER;
@@ -26,7 +26,8 @@ pub(crate) fn differences(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
     let of_service = differing!(old, new, ServiceSpec {
         annotations: "deploy.labels", mode: "replicas", update: "update_config", rollback: "rollback_config",
         endpoint: "endpoint_mode", ports: "ports", schedule: "schedule", rebalance_on_join: "rebalance",
-        dependencies: "depends_on", volume_group: "placement of volumes", autoscale: "autoscaling"; task
+        dependencies: "depends_on", volume_group: "placement of volumes", autoscale: "autoscaling",
+        routes: "routes"; task
     });
     let of_task = differing!(&*old.task, new.task, TaskSpec {
         limits: "resources", reservations: "resources", generic_resources: "resources", swap_bytes: "swap",
@@ -99,6 +100,7 @@ fn is_without_digest(tag: &str, other: &str) -> bool {
 pub(super) fn canonical(spec: &ServiceSpec) -> ServiceSpec {
     let mut spec = ServiceSpec { task: Arc::new(canonical_task(&spec.task)), ..spec.clone() };
     spec.ports.sort_by_key(|port| (port.published, port.target, port.protocol, port.mode, port.host_ip));
+    spec.routes.sort_by_cached_key(Route::location);
     spec.dependencies.sort();
     spec.volume_group.sort();
     spec

@@ -12,8 +12,8 @@ use raft_store::{Tables, Transaction};
 
 use super::members::Members;
 use super::trial::change;
-use crate::edit;
 use crate::loops::orchestrator::may_still_run;
+use crate::{edit, routes};
 
 /// The names of objects, each with its kind.
 #[derive(Default)]
@@ -65,7 +65,7 @@ pub(super) fn changes(members: &Members) -> impl Iterator<Item = Change> {
     services.chain(networks).chain(data).map(|(kind, name)| change(kind, name, Effect::Remove))
 }
 
-/// Returns the services that must go before `spec` is applied: obsolete ones that hold a port, an address or a volume of it, as
+/// Returns the services that must go before `spec` is applied: obsolete ones that hold a port, a route, an address or a volume of it, as
 /// after a change of name, and those whose mode changes.
 pub(super) fn displaced(
     tables: &Tables,
@@ -73,7 +73,10 @@ pub(super) fn displaced(
     spec: &StackSpec,
     obsolete: &Members,
 ) -> Vec<ServiceId> {
-    let wanted = BTreeSet::from_iter(spec.services.iter().flat_map(|service| claims(&service.spec)));
+    let mut wanted = BTreeSet::from_iter(spec.services.iter().flat_map(|service| claims(&service.spec)));
+    if spec.services.iter().any(|service| !service.spec.routes.is_empty()) {
+        wanted.extend(routes::PORTS.map(|port| port.to_string()));
+    }
     let competing =
         obsolete.services.iter().filter(|old| claims(&old.spec).any(|claim| wanted.contains(&claim)));
     let modes = BTreeMap::from_iter(spec.services.iter().map(|it| (it.name(), discriminant(&it.spec.mode))));
@@ -89,7 +92,8 @@ fn claims(spec: &ServiceSpec) -> impl Iterator<Item = String> {
     let ports = spec.ports.iter().filter_map(|config| config.port()).map(|port| port.to_string());
     let addresses = spec.task.networks.iter().flat_map(|config| config.addresses.clone());
     let volumes = spec.task.container.mounts_of(MountType::Volume).map(|mount| mount.source.clone());
-    ports.chain(addresses).chain(volumes).filter(|claim| !claim.is_empty())
+    let routes = spec.routes.iter().map(|route| route.location());
+    ports.chain(routes).chain(addresses).chain(volumes).filter(|claim| !claim.is_empty())
 }
 
 /// Returns whether a task of these services may still run.

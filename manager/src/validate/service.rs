@@ -41,6 +41,7 @@ pub fn check(spec: Option<wire::ServiceSpec>) -> Result<ServiceSpec, Error> {
     check_chosen_addresses(&spec)?;
     network_mode::check(&spec)?;
     ports::check(&spec)?;
+    super::routes::check(&spec)?;
     Ok(spec)
 }
 

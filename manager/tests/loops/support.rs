@@ -227,6 +227,7 @@ pub fn service(name: &str, replicas: u64) -> Service {
             dependencies: Vec::new(),
             volume_group: Vec::new(),
             schedule: None,
+            routes: Vec::new(),
         }),
         spec_version: 1,
         previous_spec: None,

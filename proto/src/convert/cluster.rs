@@ -79,6 +79,7 @@ impl TryFrom<wire::ClusterSpec> for ClusterSpec {
             default_log_driver: spec.task_defaults.and_then(|defaults| defaults.log_driver).map(Into::into),
             auto_lock_managers: spec.encryption_config.is_some_and(|config| config.auto_lock_managers),
             task_policy: spec.task_policy.map(Into::into).unwrap_or_default(),
+            acme: spec.acme.map(Into::into).unwrap_or_default(),
         })
     }
 }
@@ -104,6 +105,7 @@ impl From<&ClusterSpec> for wire::ClusterSpec {
             task_defaults: Some(wire::TaskDefaults { log_driver }),
             encryption_config: Some(wire::EncryptionConfig { auto_lock_managers: spec.auto_lock_managers }),
             task_policy: Some(spec.task_policy.into()),
+            acme: (spec.acme != Default::default()).then(|| spec.acme.clone().into()),
         }
     }
 }

@@ -5,6 +5,7 @@ use std::str::FromStr;
 use std::time::{Duration, SystemTime};
 
 use super::{Error, Within};
+use crate::field::Expected;
 use crate::model::{Annotations, Driver, Meta};
 use crate::wire;
 
@@ -150,4 +151,12 @@ pub(super) fn each<T, U>(
 ) -> Result<Vec<U>, Error> {
     let numbered = values.into_iter().enumerate();
     numbered.map(|(i, value)| convert(value).within(&format!("{field}[{i}]"))).collect()
+}
+
+/// Parses texts of a type whose error says what was expected.
+pub(super) fn parse_each<T: FromStr<Err = Expected>>(
+    field: &str,
+    texts: Vec<String>,
+) -> Result<Vec<T>, Error> {
+    each(field, texts, |text| text.parse().map_err(|Expected(what)| Error::invalid("", text, what)))
 }

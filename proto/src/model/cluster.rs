@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 
-use super::{Annotations, ClusterId, Driver, Meta, Sensitive};
+use super::{AcmeConfig, Annotations, ClusterId, Driver, Meta, Sensitive};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Cluster {
@@ -34,6 +34,7 @@ pub struct ClusterSpec {
     pub default_log_driver: Option<Driver>,
     pub auto_lock_managers: bool,
     pub task_policy: TaskPolicy,
+    pub acme: AcmeConfig,
 }
 
 /// The settings that give a task power over its node, and that services may therefore have only on request.

@@ -87,8 +87,12 @@ ids! {
     DashboardId,
     /// One version of a secret or config.
     DataId,
+    /// The host name of a route, in lower case. It may begin with `*.`.
+    HostName,
     /// `sha256:…`
     ImageDigest,
+    /// `internal`, or the URL of an ACME directory.
+    IssuerId,
     KeyringId,
     NetworkId,
     NodeId,

@@ -8,7 +8,7 @@ use ipnet::IpNet;
 
 use super::{
     Annotations, Autoscale, ContainerSpec, Driver, JobStatus, Meta, NetworkId, Platform, PortConfig,
-    PortIndex, Scaling, Schedule, ServiceId, VolumeName,
+    PortIndex, Route, Scaling, Schedule, ServiceId, VolumeName,
 };
 
 #[derive(Clone, Debug, PartialEq)]
@@ -75,6 +75,7 @@ pub struct ServiceSpec {
     pub volume_group: Vec<VolumeName>,
     /// If it is set, the managers change the number of replicas in `mode`.
     pub autoscale: Option<Autoscale>,
+    pub routes: Vec<Route>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -340,7 +341,7 @@ pub struct Endpoint {
     /// The ports of the spec in their order, with the published ports that were chosen: for the mesh in a service, and
     /// for host mode in a task that has a node.
     pub ports: Vec<PortConfig>,
-    /// The ingress network, if one of the ports is in the mesh.
+    /// The ingress network, if the service has a route or a port in the mesh.
     pub ingress: Option<NetworkId>,
 }
 

@@ -8,9 +8,10 @@ use std::fmt;
 use std::sync::Arc;
 
 use proto::model::{
-    Cluster, ClusterId, Dashboard, DashboardId, DataId, DataObject, ImageDigest, Keyring, KeyringId, Meta,
-    Network, NetworkId, Node, NodeId, Revision, RevisionId, Service, ServiceId, Stack, StackName, SwarmImage,
-    Task, TaskId, Token, TokenId, VolumeName, VolumePlacement,
+    Cluster, ClusterId, Dashboard, DashboardId, DataId, DataObject, HostCertificate, HostName, ImageDigest,
+    Issuer, IssuerId, Keyring, KeyringId, Meta, Network, NetworkId, Node, NodeId, Revision, RevisionId,
+    Service, ServiceId, Stack, StackName, SwarmImage, Task, TaskId, Token, TokenId, VolumeName,
+    VolumePlacement,
 };
 
 /// Passes the kinds of objects to the macro `$generate`: the type of the objects, the type of their ids, and the name
@@ -34,6 +35,8 @@ macro_rules! for_all_kinds {
             Task, TaskId, tasks;
             Token, TokenId, tokens;
             Dashboard, DashboardId, dashboards;
+            Issuer, IssuerId, issuers;
+            HostCertificate, HostName, host_certificates;
         }
     };
 }
@@ -182,6 +185,7 @@ impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::DataObject => f.write_str("secret or config"),
+            Self::HostCertificate => f.write_str("certificate"),
             Self::SwarmImage => f.write_str("image"),
             Self::VolumePlacement => f.write_str("placement of volume"),
             _ => f.write_str(&format!("{self:?}").to_lowercase()),

@@ -31,9 +31,9 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use ipnet::IpNet;
 use proto::model::{
-    Availability, Cluster, ContainerAttachment, ContainerId, ImageDigest, Keyring, KeyringId, Network,
-    NetworkId, Node, NodeId, Port, PortConfig, PublishMode, Revision, RevisionId, Service, ServiceId, Slot,
-    Stack, StackName, SwarmImage, Task, TaskId, Text, VolumeName, VolumePlacement,
+    Availability, Cluster, ContainerAttachment, ContainerId, HostName, ImageDigest, Keyring, KeyringId,
+    Network, NetworkId, Node, NodeId, Port, PortConfig, PublishMode, Revision, RevisionId, Service,
+    ServiceId, Slot, Stack, StackName, SwarmImage, Task, TaskId, Text, VolumeName, VolumePlacement,
 };
 
 use self::addresses::Addresses;
@@ -94,6 +94,8 @@ pub struct Tables {
     containers: OrdMap<(NetworkId, ContainerId), (NodeId, Arc<ContainerAttachment>)>,
     /// The services that publish each port, with the mode and the `host_ip`. Mesh ports come first.
     ports: Index<Port, (PublishMode, ServiceId, Option<IpNet>)>,
+    /// The routes of each host name, as a service and a position in its spec.
+    routes: Index<HostName, (ServiceId, usize)>,
     ingress: Option<NetworkId>,
     vnis: OrdMap<u32, NetworkId>,
     subnets: Subnets,

@@ -48,6 +48,8 @@ pub enum Violation {
     AddressTaken { network: NetworkId, address: IpAddr, by: AddressOwner },
     #[error("port {port} is already in use by service {by}: choose another one")]
     PortTaken { port: String, by: String },
+    #[error("route {route} conflicts with one of service {by}: choose another host name or path")]
+    RouteTaken { route: String, by: String },
     #[error("VXLAN network identifier {vni} is already in use by network {by}")]
     VniTaken { vni: u32, by: NetworkId },
     #[error("subnet {subnet} overlaps {other} of network {name}: choose another subnet")]

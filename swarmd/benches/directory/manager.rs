@@ -229,6 +229,7 @@ fn service(number: usize) -> Service {
             dependencies: Vec::new(),
             volume_group: Vec::new(),
             schedule: None,
+            routes: Vec::new(),
         }),
         spec_version: 1,
         previous_spec: None,

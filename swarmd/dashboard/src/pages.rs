@@ -6,6 +6,7 @@ mod logs;
 mod networks;
 mod nodes;
 mod overview;
+mod routes;
 mod service;
 mod services;
 mod stacks;
@@ -42,6 +43,8 @@ pub async fn render(visit: &Visit) -> Result<Page> {
         ["stacks", name] => stacks::one(visit, name).await,
         ["services"] => services::page(visit).await,
         ["services", name] => service::page(visit, name).await,
+        ["routes"] => routes::page(visit, None).await,
+        ["routes", host] => routes::page(visit, Some(host)).await,
         ["networks"] => networks::page(visit, None).await,
         ["networks", name] => networks::page(visit, Some(name)).await,
         ["logs"] => logs::page(visit).await,

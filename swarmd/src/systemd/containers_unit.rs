@@ -23,6 +23,12 @@ pub struct Cgroups {
     pub runtime: String,
 }
 
+impl Cgroups {
+    pub fn runtime_directory(&self) -> PathBuf {
+        directory(&self.runtime)
+    }
+}
+
 impl ContainersUnit {
     /// `None` unless one of swarmd's units has started this process.
     pub fn find() -> Option<Self> {

@@ -71,6 +71,7 @@ const SERVICE: Setter = all_fields!(wire::ServiceSpec {
     rebalance_on_join: Flag("rebalance"),
     dependencies: NoFlag,
     volume_group: NoFlag,
+    routes: Flag("route"),
     autoscale: all_fields!(wire::Autoscale {
         min_replicas: Flag("replicas"),
         max_replicas: Flag("replicas"),
@@ -212,6 +213,9 @@ const CLUSTER: Setter = Fields(&[
     ("raft.keep_old_snapshots", Flag("max-snapshots")),
     ("raft.log_entries_for_slow_followers", Flag("log-entries-for-slow-followers")),
     ("raft.snapshot_interval", Flag("snapshot-interval")),
+    ("acme.directory_roots", Flag("acme-directory-ca")),
+    ("acme.directory", Flag("acme-directory")),
+    ("acme.email", Flag("acme-email")),
     ("task_policy.allow_devices", Flag("allow-devices")),
     ("task_policy.allow_privileged", Flag("allow-privileged")),
 ]);

@@ -5,6 +5,7 @@ mod privileges;
 mod resources;
 mod rolling;
 mod schedule;
+mod traffic;
 
 use std::time::Duration;
 
@@ -22,6 +23,7 @@ use crate::output::warning::warn;
 use crate::units;
 pub use mode::scaled;
 pub use schedule::announcement;
+pub use traffic::TrafficChanges;
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -29,6 +31,8 @@ pub struct Options {
     pub scaling: mode::Scaling,
     #[command(flatten)]
     scheduling: schedule::Scheduling,
+    #[command(flatten)]
+    traffic: traffic::Traffic,
     /// Addresses to which the service's name resolves: vip (one virtual address) or dnsrr (the addresses of its
     /// tasks)
     #[arg(long, value_enum, ignore_case = true)]
@@ -132,6 +136,7 @@ impl Options {
         self.scaling.apply(mode, spec)?;
         self.scheduling.apply(mode, spec)?;
         self.rolling.apply(mode, spec)?;
+        self.traffic.apply(spec);
         if let Some(mode) = self.endpoint_mode {
             let mode = match mode {
                 EndpointMode::Vip => ResolutionMode::Vip,

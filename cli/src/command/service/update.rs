@@ -52,6 +52,8 @@ pub struct Update {
     /// Remove the ports with this target, or with <published>:<target> exactly one
     #[arg(long, value_name = "PORT", value_parser = publish::parse_filter)]
     publish_rm: Vec<Publish>,
+    #[command(flatten)]
+    traffic: options::TrafficChanges,
     /// Add or change an environment variable
     #[arg(long, value_name = "KEY=VALUE", value_parser = settings::environment)]
     env_add: Vec<String>,
@@ -159,6 +161,7 @@ impl Update {
     /// Makes the changes that need no other objects.
     pub(super) fn change_settings(&self, service: &Service, spec: &mut wire::ServiceSpec) -> Result<()> {
         self.change_ports(service, spec);
+        self.traffic.change(spec)?;
         let annotations = spec.annotations.get_or_insert_default();
         change_map(&mut annotations.labels, &self.label_add, &self.label_rm);
         let task = spec.task.get_or_insert_default();

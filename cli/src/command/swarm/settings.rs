@@ -5,9 +5,10 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::BoolishValueParser;
 use proto::wire::{
-    CaConfig, ClusterSpec, DispatcherConfig, EncryptionConfig, OrchestrationConfig, RaftConfig,
+    AcmeConfig, CaConfig, ClusterSpec, DispatcherConfig, EncryptionConfig, OrchestrationConfig, RaftConfig,
 };
 
+use crate::input::text_file;
 use crate::units;
 
 #[derive(Debug, Default, Args)]
@@ -39,6 +40,15 @@ pub struct Settings {
     /// Allow services to use --device and --gpus [default: false]
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", value_parser = BoolishValueParser::new())]
     allow_devices: Option<bool>,
+    /// Contact address for ordering the certificates of routes, which accepts the CA's terms; "" stops ordering
+    #[arg(long, value_name = "ADDRESS")]
+    acme_email: Option<String>,
+    /// ACME directory of the CA [default: Let's Encrypt]
+    #[arg(long, value_name = "URL")]
+    acme_directory: Option<String>,
+    /// Root certificate with which managers verify a private ACME directory; "" for the machine's roots
+    #[arg(long, value_name = "FILE", value_parser = file_content)]
+    acme_directory_ca: Option<String>,
 }
 
 impl Settings {
@@ -52,6 +62,9 @@ impl Settings {
             && self.log_entries_for_slow_followers.is_none()
             && self.allow_privileged.is_none()
             && self.allow_devices.is_none()
+            && self.acme_email.is_none()
+            && self.acme_directory.is_none()
+            && self.acme_directory_ca.is_none()
     }
 
     /// Applies the settings that were given to `spec`; the others stay as they are.
@@ -78,5 +91,19 @@ impl Settings {
         let policy = spec.task_policy.get_or_insert_default();
         policy.allow_privileged = self.allow_privileged.unwrap_or(policy.allow_privileged);
         policy.allow_devices = self.allow_devices.unwrap_or(policy.allow_devices);
+        let acme = spec.acme.take().unwrap_or_default();
+        spec.acme = Some(AcmeConfig {
+            email: self.acme_email.clone().unwrap_or(acme.email),
+            directory: self.acme_directory.clone().unwrap_or(acme.directory),
+            directory_roots: self.acme_directory_ca.clone().unwrap_or(acme.directory_roots),
+        });
+    }
+}
+
+fn file_content(path: &str) -> Result<String, String> {
+    if path.is_empty() {
+        Ok(String::new())
+    } else {
+        text_file::read(path.as_ref()).map_err(|error| format!("{error:#}"))
     }
 }

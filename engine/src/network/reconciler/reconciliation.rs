@@ -80,11 +80,16 @@ impl Reconciler {
         };
         let (kernel, desired) = (self.kernel.clone(), self.desired.to_netdriver());
         let scope = self.scope(&reconciliation);
+        let (proxy, routes) = (self.proxy.clone(), self.desired.routes());
         let work = async move {
-            match scope {
+            let outcome = match scope {
                 Ok(scope) => kernel.ensure(&desired, scope).await,
                 Err(error) => Outcome { errors: vec![(Subject::Host, error)], ..Outcome::default() },
+            };
+            if let Some(routes) = routes {
+                proxy.apply(routes).await;
             }
+            outcome
         };
         Some((reconciliation, Box::pin(work)))
     }

@@ -56,6 +56,7 @@ pub fn service_spec(json: &Object<'_>, current: &wire::ServiceSpec) -> Result<wi
         schedule: settings.schedule()?,
         rebalance_on_join: settings.rebalance_on_join()?,
         autoscale: settings.autoscale()?,
+        routes: settings.routes(),
         dependencies: current.dependencies.clone(),
         volume_group: current.volume_group.clone(),
         annotations: Some(wire::Annotations { name: json.get("Name")?, labels: settings.labels }),

@@ -10,6 +10,7 @@ use proto::model::{
 use raft_store::Tables;
 
 use crate::error::enumerate;
+use crate::routes;
 
 /// Warnings beyond this number are left out.
 const MAX_WARNINGS: usize = 20;
@@ -20,6 +21,7 @@ pub(crate) fn of(tables: &Tables, service: &ServiceId) -> Vec<String> {
     full_mesh(tables.nodes(), service)
         .into_iter()
         .chain(names)
+        .chain(routes::warnings(tables, &service.spec))
         .chain(line_breaks(tables, service))
         .chain(without_effect(service))
         .take(MAX_WARNINGS)

@@ -36,7 +36,10 @@ pub(super) fn apply(tx: &mut Transaction, service: Service, cause: &str, now: Sy
 fn with_previous_spec(tx: &mut Transaction, service: &Service) -> Result<Service, String> {
     let previous = service.previous_spec.as_ref().ok_or("the service has no previous spec")?;
     // After scaling in the middle of an update, going back would only undo the scaling.
-    if previous.task == service.spec.task && previous.ports == service.spec.ports {
+    if previous.task == service.spec.task
+        && previous.ports == service.spec.ports
+        && previous.routes == service.spec.routes
+    {
         return Err("the previous spec has the same tasks".into());
     }
     if let Some(config) = previous.task.networks.iter().find(|config| tx.network(&config.network).is_none()) {

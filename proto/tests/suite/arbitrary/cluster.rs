@@ -39,6 +39,7 @@ prop_compose! {
             default_log_driver,
             auto_lock_managers,
             task_policy: TaskPolicy { allow_privileged, allow_devices },
+            acme: Default::default(),
         }
     }
 }

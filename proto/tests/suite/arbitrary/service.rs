@@ -37,10 +37,10 @@ prop_compose! {
         endpoint in value::<wire::endpoint_spec::ResolutionMode, _>(),
         ports in few(port()),
         schedule in option::of(schedule()),
-        (rebalance_on_join, autoscale) in (any::<bool>(), option::of(autoscale())),
+        (rebalance_on_join, autoscale, routes) in (any::<bool>(), option::of(autoscale()), few(route())),
         (dependencies, volume_group) in (few(dependency()), few(id())),
     ) -> Arc<ServiceSpec> {
-        Arc::new(ServiceSpec { annotations, task, mode, update, rollback, endpoint, ports, schedule, rebalance_on_join, dependencies, volume_group, autoscale })
+        Arc::new(ServiceSpec { annotations, task, mode, update, rollback, endpoint, ports, schedule, rebalance_on_join, dependencies, volume_group, autoscale, routes })
     }
 }
 
@@ -232,4 +232,9 @@ prop_compose! {
 
 fn subnet() -> impl Strategy<Value = ipnet::IpNet> {
     net().prop_map(|net| parse_address_or_subnet(&net.to_string()).unwrap())
+}
+
+fn route() -> impl Strategy<Value = proto::model::Route> {
+    "[a-z]{1,9}(\\.com)?(/[a-z]{1,5})?:[1-9]{1,4}(,sticky)?(,tls=none)?"
+        .prop_map(|text| text.parse().unwrap())
 }

@@ -47,6 +47,9 @@ fn put(violation: &Violation) -> wire::Violation {
             address: address.to_string(),
             by: Some(put_owner(by)),
         }),
+        Violation::RouteTaken { route, by } => {
+            Kind::RouteTaken(wire::RouteTaken { route: route.clone(), service_name: by.clone() })
+        }
         Violation::PortTaken { port, by } => {
             Kind::PortTaken(wire::PortTaken { port: port.clone(), service_name: by.clone() })
         }
@@ -95,6 +98,7 @@ fn get(violation: wire::Violation) -> Result<Violation, Malformed> {
             address: taken.address.parse().map_err(Malformed::bad)?,
             by: get_owner(taken.by.ok_or(Malformed::Missing("address_taken.by"))?),
         },
+        Kind::RouteTaken(taken) => Violation::RouteTaken { route: taken.route, by: taken.service_name },
         Kind::PortTaken(taken) => Violation::PortTaken { port: taken.port, by: taken.service_name },
         Kind::VniTaken(taken) => Violation::VniTaken { vni: taken.vni, by: taken.network_id.into() },
         Kind::SubnetOverlap(overlap) => Violation::SubnetOverlap {

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use proto::model::{
-    Cluster, ClusterId, Dashboard, DashboardId, DataId, DataObject, ImageDigest, Keyring, KeyringId, Network,
-    NetworkId, Node, NodeId, Revision, RevisionId, Service, ServiceId, Stack, StackName, SwarmImage, Task,
-    TaskId, Token, TokenId, VolumeName, VolumePlacement,
+    Cluster, ClusterId, Dashboard, DashboardId, DataId, DataObject, HostCertificate, HostName, ImageDigest,
+    Issuer, IssuerId, Keyring, KeyringId, Network, NetworkId, Node, NodeId, Revision, RevisionId, Service,
+    ServiceId, Stack, StackName, SwarmImage, Task, TaskId, Token, TokenId, VolumeName, VolumePlacement,
 };
 
 use crate::state::change::Change;

@@ -83,6 +83,7 @@ pub fn service(id: &str, networks: &[&str]) -> Service {
             dependencies: Vec::new(),
             volume_group: Vec::new(),
             schedule: None,
+            routes: Vec::new(),
         }),
         spec_version: 1,
         previous_spec: None,

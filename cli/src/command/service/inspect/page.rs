@@ -54,6 +54,7 @@ pub fn page(service: &Service, networks: &[Network]) -> Page {
         known.map_or(attachment.network.as_str(), Network::name)
     });
     page.words("Networks", attached.chain(spec.task.network_mode.network()));
+    page.words("Routes", &spec.routes);
     page.optional("Network Of", spec.task.network_owner.as_ref());
     page.words("Depends On", spec.dependencies.iter().map(|dependency| &dependency.service));
     page.words("Placed With", &spec.volume_group);
@@ -210,6 +211,7 @@ mod tests {
             autoscale: None,
             dependencies: Vec::new(),
             volume_group: Vec::new(),
+            routes: Vec::new(),
         };
         let service = Service {
             id: "s1".into(),

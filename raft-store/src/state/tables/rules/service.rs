@@ -1,4 +1,4 @@
-//! Services: their names and their ports in the mesh are unique, and the networks, secrets and configs that they name
+//! Services: their names, routes and ports in the mesh are unique, and the networks, secrets and configs that they name
 //! exist.
 
 use std::collections::BTreeSet;
@@ -67,6 +67,9 @@ impl Rules for Service {
     fn add_to_indexes(&self, tables: &mut Tables) {
         tables.service_names.insert((dns_name(self.name()), self.id.clone()));
         tables.task_memory += TaskMemory::of(&self.spec);
+        for (position, route) in self.spec.routes.iter().enumerate() {
+            tables.routes.insert(&route.host, (self.id.clone(), position));
+        }
         for network in networks(self) {
             tables.services_by_network.insert(network, self.id.clone());
         }
@@ -87,6 +90,9 @@ impl Rules for Service {
     fn remove_from_indexes(&self, tables: &mut Tables) {
         tables.service_names.remove(&(dns_name(self.name()), self.id.clone()));
         tables.task_memory -= TaskMemory::of(&self.spec);
+        for (position, route) in self.spec.routes.iter().enumerate() {
+            tables.routes.remove(&route.host, &(self.id.clone(), position));
+        }
         for network in networks(self) {
             tables.services_by_network.remove(network, &self.id);
         }
@@ -109,6 +115,11 @@ impl Rules for Service {
                 name: self.name().into(),
                 by: ObjectId::from(&by.id),
             });
+        }
+        for route in &self.spec.routes {
+            if let Some((by, _)) = tables.route_conflict(&self.id, route) {
+                return Err(Violation::RouteTaken { route: route.location(), by: by.name().into() });
+            }
         }
         // Version 0.2 ignores the address here. An entry must have the same result on its managers, and when its log is
         // replayed.

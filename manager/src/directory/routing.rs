@@ -1,0 +1,50 @@
+//! Builds the routes of a service for the directory. Only entry nodes get them, since they contain private keys.
+
+use std::collections::BTreeSet;
+
+use proto::capabilities::Capability;
+use proto::model::{NetworkId, NodeId, Service, Tls};
+use proto::network::ServicePorts;
+use proto::route::{HostKeys, Routing};
+use raft_store::Tables;
+
+pub fn is_entry(tables: &Tables, network: &NetworkId, node: &NodeId) -> bool {
+    tables
+        .node(node)
+        .is_some_and(|node| node.attachment(network).is_some() && node.has_reported(Capability::Routes))
+}
+
+pub fn of(tables: &Tables, network: &NetworkId, service: &Service, recipient: &NodeId) -> Option<Routing> {
+    let routes = &service.spec.routes;
+    if routes.is_empty() || !is_entry(tables, network, recipient) {
+        return None;
+    }
+    let hosts =
+        BTreeSet::from_iter(routes.iter().filter(|route| route.tls != Tls::None).map(|route| &route.host));
+    let keys =
+        hosts.into_iter().filter_map(|host| tables.host_certificate(host)).map(|certificate| HostKeys {
+            host: certificate.id.to_string(),
+            pem: certificate.issued.as_ref().map(|issued| issued.pem.expose().clone()).unwrap_or_default(),
+            key_authorization: certificate
+                .order
+                .as_ref()
+                .map(|order| order.key_authorization.clone())
+                .unwrap_or_default(),
+        });
+    Some(Routing {
+        service_name: service.name().into(),
+        routes: routes.iter().map(ToString::to_string).collect(),
+        hosts: keys.collect(),
+        wants_tasks: wants_tasks(service),
+    })
+}
+
+/// Returns whether requests should wait for the replacement of a task.
+pub fn wants_tasks(service: &Service) -> bool {
+    !service.spec.routes.is_empty() && service.spec.mode.replicas() != Some(0)
+}
+
+/// Returns whether an order waits until the nodes have confirmed the entry.
+pub fn has_challenge(entry: &ServicePorts) -> bool {
+    entry.routing.iter().flat_map(|routing| &routing.hosts).any(|host| !host.key_authorization.is_empty())
+}

@@ -1,0 +1,115 @@
+//! HTTPS routes: checks them against the rest of the swarm, and gets their certificates. See `docs/internals/routes.md`.
+//!
+//! `certificates` decides what each host name needs, and `orders` talks to the CA. They meet in the store.
+
+mod acme;
+mod certificates;
+pub(crate) mod orders;
+pub(crate) mod status;
+
+use identity::web::Bundle;
+use proto::model::{
+    DataKind, HTTP_PORT, HTTPS_PORT, HostName, IssuedCertificate, Port, Protocol, Route, Sensitive,
+    ServiceId, ServiceSpec, Tls,
+};
+use raft_store::Tables;
+
+pub(crate) use self::certificates::Certificates;
+use crate::error::{Error, enumerate};
+use crate::validate::port_refusal;
+
+/// The ports of the proxy.
+pub(crate) const PORTS: [Port; 2] = [
+    Port { protocol: Protocol::Tcp, number: HTTP_PORT },
+    Port { protocol: Protocol::Tcp, number: HTTPS_PORT },
+];
+
+pub(crate) fn refusal(route: &Route, remedy: impl Into<String>) -> Error {
+    Error::invalid("spec.routes", route, remedy)
+}
+
+/// Refuses routes that are taken or lack their secret, and any competition for the proxy's ports.
+pub(crate) fn check(tables: &Tables, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Error> {
+    check_ports(tables, id, spec)?;
+    for route in &spec.routes {
+        if let Some((other, _)) = tables.route_conflict(id, route) {
+            let remedy =
+                format!("service {:?} has this route: choose another host name or path", other.name());
+            return Err(refusal(route, remedy));
+        }
+        let Some(name) = route.secret() else { continue };
+        let secret =
+            tables.data_by_name(DataKind::Secret, name).ok_or_else(|| Error::not_found("secret", name))?;
+        read_certificate(&route.host, secret.id.as_str(), secret.spec.data.expose())
+            .map_err(|reason| refusal(route, format!("secret {name:?} cannot be used: {reason}")))?;
+    }
+    Ok(())
+}
+
+fn check_ports(tables: &Tables, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Error> {
+    let mut routes = spec
+        .routes
+        .iter()
+        .chain(tables.routes().filter(|(other, _)| other.id != *id).map(|(_, route)| route));
+    if let Some(config) =
+        spec.ports.iter().find(|config| config.port().is_some_and(|port| PORTS.contains(&port)))
+        && let Some(route) = routes.next()
+    {
+        let remedy =
+            format!("the route {} needs this port: use --route, or choose another port", route.location());
+        return Err(port_refusal(config, remedy));
+    }
+    let Some(route) = spec.routes.first() else { return Ok(()) };
+    for port in PORTS {
+        if let Some(other) = tables.port_holders(port).find(|other| other.id != *id) {
+            let remedy = format!(
+                "routes need port {port}, which service {:?} publishes: remove that port first",
+                other.name()
+            );
+            return Err(refusal(route, remedy));
+        }
+    }
+    Ok(())
+}
+
+/// Warns about routes that are accepted, but do not get the certificate that they ask for.
+pub(crate) fn warnings(tables: &Tables, spec: &ServiceSpec) -> impl Iterator<Item = String> {
+    spec.routes.iter().filter(|route| route.tls != Tls::None).filter_map(|route| {
+        let (chosen, location) = (tables.certifying_route(&route.host)?, route.location());
+        if chosen.tls != route.tls {
+            return Some(format!(
+                "a host name has one certificate, so {location} gets that of {} (tls={})",
+                chosen.location(),
+                chosen.tls
+            ));
+        }
+        (route.tls == Tls::Acme && acme_directory(tables).is_none()).then(|| {
+            format!(
+                "{location} gets no certificate until you run \"swarmctl swarm update --acme-email ADDRESS\""
+            )
+        })
+    })
+}
+
+/// `None` while ACME is switched off.
+fn acme_directory(tables: &Tables) -> Option<&str> {
+    tables.cluster()?.spec.acme.directory_url()
+}
+
+/// Reads a chain and its key, which must be for `host`. The error is for users.
+fn read_certificate(host: &HostName, source: &str, pem: &[u8]) -> Result<IssuedCertificate, String> {
+    const MAX_PEM_BYTES: usize = 32 << 10;
+    if pem.len() > MAX_PEM_BYTES {
+        return Err("a certificate chain and its key may have at most 32 KiB".into());
+    }
+    let Bundle { names, not_before, not_after, .. } =
+        Bundle::from_pem(pem).map_err(|error| error.to_string())?;
+    let mut accepted = HostName::wildcard_for(host.as_str()).into_iter().chain([host.clone()]);
+    if !accepted.any(|name| names.contains(&name.into())) {
+        return Err(format!(
+            "{host} is not among the certificate's alternative names ({})",
+            enumerate(&names)
+        ));
+    }
+    Ok(IssuedCertificate { source: source.into(), pem: Sensitive::new(pem.into()), not_before, not_after })
+}

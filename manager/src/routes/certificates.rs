@@ -1,0 +1,261 @@
+//! Decides when a host name needs a certificate. It copies and signs certificates itself, and leaves ACME orders to `orders`.
+//!
+//! Invariant: a certificate is served until its successor is issued.
+
+use std::collections::BTreeSet;
+use std::time::SystemTime;
+
+use identity::{PrivateKey, web};
+use proto::model::{
+    CertificateFailure, CertificateOrder, DataKind, HostCertificate, HostName, Issuer, Sensitive, Tls,
+};
+use raft_store::{Change, Object, Tables, Transaction};
+
+use super::{acme_directory, read_certificate};
+use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
+
+pub struct Certificates;
+
+/// The origin that a certificate should have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Source {
+    Internal,
+    /// The id of a version.
+    Secret(String),
+    /// The URL of a directory.
+    Acme(String),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Step {
+    Wait(Option<SystemTime>),
+    Obtain(Source),
+    /// Drops the order and the failure of a source that is no longer wanted.
+    Cancel,
+    Remove,
+}
+
+impl Reconciler for Certificates {
+    const NAME: &'static str = "route certificates";
+
+    type Item = HostName;
+    /// The host name whose next step is due.
+    type Action = HostName;
+
+    fn affected(&self, change: &Change, view: &Tables) -> Vec<HostName> {
+        match change.object() {
+            Object::Service(_) => {
+                let (before, after) = versions(change, Object::as_service);
+                let routes = before.into_iter().chain(after).flat_map(|service| &service.spec.routes);
+                routes.map(|route| route.host.clone()).collect()
+            }
+            Object::HostCertificate(certificate) => vec![certificate.id.clone()],
+            Object::DataObject(version) => {
+                let users = view.routes().filter(|(_, route)| route.secret() == Some(version.name()));
+                users.map(|(_, route)| route.host.clone()).collect()
+            }
+            Object::Cluster(_) => view.routed_hosts().cloned().collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    fn plan(&self, view: &Tables, items: &WorkItems<HostName>, now: SystemTime) -> Plan<HostName, HostName> {
+        let hosts: BTreeSet<&HostName> = match items {
+            WorkItems::All => view.routed_hosts().chain(view.host_certificates().map(|it| &it.id)).collect(),
+            WorkItems::Only(hosts) => hosts.iter().collect(),
+        };
+        let mut plan = Plan::default();
+        for host in hosts {
+            match step_of(view, host, now) {
+                Step::Wait(until) => plan.wake_ups.extend(until.map(|time| (time, host.clone()))),
+                _ => plan.actions.push(host.clone()),
+            }
+        }
+        plan
+    }
+
+    fn apply(&self, host: &HostName, now: SystemTime, tx: &mut Transaction) {
+        let stored = tx.host_certificate(host).cloned();
+        let mut certificate =
+            stored.as_deref().cloned().unwrap_or_else(|| HostCertificate::new(host.clone()));
+        match step_of(tx, host, now) {
+            Step::Wait(_) => return,
+            Step::Remove => return tx.remove(host),
+            Step::Cancel => (certificate.order, certificate.failure) = (None, None),
+            Step::Obtain(source) => {
+                if let Err(error) = obtain(tx, &mut certificate, &source, now) {
+                    certificate.order = None;
+                    certificate.failure = Some(CertificateFailure {
+                        source: source.id().into(),
+                        reason: error.to_string(),
+                        cluster_version: cluster_version(tx),
+                        ..CertificateFailure::default()
+                    });
+                }
+            }
+        }
+        if stored.is_some() { tx.update(certificate) } else { tx.create(certificate) }
+    }
+}
+
+impl Source {
+    fn of(tables: &Tables, host: &HostName) -> Option<Self> {
+        match &tables.certifying_route(host)?.tls {
+            Tls::Acme => Some(Self::Acme(acme_directory(tables)?.into())),
+            Tls::Internal => Some(Self::Internal),
+            Tls::Secret(name) => {
+                Some(Self::Secret(tables.data_by_name(DataKind::Secret, name)?.id.to_string()))
+            }
+            Tls::None => None,
+        }
+    }
+
+    fn id(&self) -> &str {
+        match self {
+            Self::Internal => Issuer::INTERNAL,
+            Self::Secret(id) | Self::Acme(id) => id,
+        }
+    }
+}
+
+fn cluster_version(tables: &Tables) -> u64 {
+    tables.cluster().map_or(0, |cluster| cluster.meta.version)
+}
+
+fn step_of(tables: &Tables, host: &HostName, now: SystemTime) -> Step {
+    match (tables.host_certificate(host), Source::of(tables, host)) {
+        (None, source) => source.map_or(Step::Wait(None), Step::Obtain),
+        (Some(certificate), Some(source)) => next_step(certificate, source, cluster_version(tables), now),
+        (Some(certificate), None) if certificate.order.is_some() => Step::Cancel,
+        (Some(_), None) if tables.certifying_route(host).is_some() => Step::Wait(None),
+        (Some(certificate), None) => retire(certificate, now),
+    }
+}
+
+fn next_step(certificate: &HostCertificate, source: Source, cluster_version: u64, now: SystemTime) -> Step {
+    let HostCertificate { issued, order, failure, .. } = certificate;
+    let mut attempted = order.iter().map(|it| &it.directory).chain(failure.iter().map(|it| &it.source));
+    if attempted.any(|other| other != source.id()) {
+        return Step::Cancel;
+    }
+    let due = match (failure, issued.as_ref().filter(|issued| issued.source == source.id())) {
+        _ if certificate.active_order().is_some() => None,
+        (Some(failure), _) if failure.cluster_version == cluster_version => failure.retry_at,
+        (None, Some(_)) if matches!(source, Source::Secret(_)) => None,
+        (None, Some(issued)) => Some(issued.renew_at()),
+        _ => Some(now),
+    };
+    if due.is_some_and(|due| due <= now) { Step::Obtain(source) } else { Step::Wait(due) }
+}
+
+/// A route that is removed and added again must not cost another order.
+fn retire(certificate: &HostCertificate, now: SystemTime) -> Step {
+    let ordered = certificate.issued.as_ref().filter(|issued| issued.source.contains("://"));
+    let retry_at = certificate.failure.as_ref().and_then(|failure| failure.retry_at);
+    let until = ordered.map(|issued| issued.not_after).max(retry_at);
+    if until > Some(now) { Step::Wait(until) } else { Step::Remove }
+}
+
+fn obtain(
+    tx: &mut Transaction,
+    certificate: &mut HostCertificate,
+    source: &Source,
+    now: SystemTime,
+) -> Result<(), web::Error> {
+    let host = &certificate.id;
+    let issued = match source {
+        Source::Acme(directory) => return activate_order(certificate, directory),
+        Source::Secret(id) => {
+            let secret = tx.data_object(&id.as_str().into()).ok_or("the secret was removed")?;
+            read_certificate(host, id, secret.spec.data.expose())?
+        }
+        Source::Internal => {
+            let ca = internal_ca(tx, now)?;
+            let pem =
+                web::sign(&ca.identity, &PrivateKey::from_pem(ca.key_pem.expose())?, host.as_str(), now)?;
+            read_certificate(host, source.id(), pem.as_bytes())?
+        }
+    };
+    (certificate.issued, certificate.failure) = (Some(issued), None);
+    Ok(())
+}
+
+fn activate_order(certificate: &mut HostCertificate, directory: &str) -> Result<(), web::Error> {
+    let key_pem = Sensitive::new(PrivateKey::generate()?.expose_pem().into());
+    certificate.order.get_or_insert(CertificateOrder {
+        directory: directory.into(),
+        key_pem,
+        ..CertificateOrder::default()
+    });
+    if let Some(failure) = &mut certificate.failure {
+        failure.retry_at = None;
+    }
+    Ok(())
+}
+
+/// The first internal name creates the CA.
+fn internal_ca(tx: &mut Transaction, now: SystemTime) -> Result<Issuer, web::Error> {
+    if let Some(ca) = tx.issuer(Issuer::INTERNAL) {
+        return Ok(Issuer::clone(ca));
+    }
+    let (key, swarm) = (PrivateKey::generate()?, tx.cluster().map_or("", |cluster| cluster.id.as_str()));
+    let ca = Issuer {
+        id: Issuer::INTERNAL.into(),
+        meta: Default::default(),
+        identity: web::new_root(&key, &format!("Routes of swarm {swarm}"), now)?,
+        key_pem: Sensitive::new(key.expose_pem().into()),
+    };
+    tx.create(ca.clone());
+    Ok(ca)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use proto::model::IssuedCertificate;
+
+    use super::*;
+
+    const CA: &str = "https://ca.test";
+
+    fn day(number: u64) -> SystemTime {
+        SystemTime::UNIX_EPOCH + Duration::from_secs(number * 24 * 3600)
+    }
+
+    fn issued_by(source: &str) -> HostCertificate {
+        let issued = IssuedCertificate {
+            source: source.into(),
+            pem: Sensitive::default(),
+            not_before: day(0),
+            not_after: day(90),
+        };
+        HostCertificate { issued: Some(issued), ..HostCertificate::new("shop.test".into()) }
+    }
+
+    #[test]
+    fn a_certificate_is_ordered_once_at_two_thirds_of_its_lifetime() {
+        let (mut certificate, acme) = (issued_by(CA), || Source::Acme(CA.into()));
+        assert_eq!(next_step(&certificate, acme(), 0, day(59)), Step::Wait(Some(day(60))));
+        assert_eq!(next_step(&certificate, acme(), 0, day(60)), Step::Obtain(acme()));
+        activate_order(&mut certificate, CA).unwrap();
+        assert_eq!(next_step(&certificate, acme(), 0, day(61)), Step::Wait(None));
+        assert_eq!(next_step(&certificate, Source::Internal, 0, day(61)), Step::Cancel);
+    }
+
+    #[test]
+    fn only_new_settings_cut_the_backoff_short() {
+        let failure = CertificateFailure { source: CA.into(), retry_at: Some(day(62)), ..Default::default() };
+        let (certificate, acme) =
+            (HostCertificate { failure: Some(failure), ..issued_by(CA) }, || Source::Acme(CA.into()));
+        assert_eq!(next_step(&certificate, acme(), 0, day(61)), Step::Wait(Some(day(62))));
+        assert_eq!(next_step(&certificate, acme(), 1, day(61)), Step::Obtain(acme()));
+    }
+
+    #[test]
+    fn only_an_ordered_certificate_outlives_its_routes() {
+        assert_eq!(retire(&issued_by(CA), day(1)), Step::Wait(Some(day(90))));
+        assert_eq!(retire(&issued_by(CA), day(90)), Step::Remove);
+        assert_eq!(retire(&issued_by(Issuer::INTERNAL), day(1)), Step::Remove);
+    }
+}

@@ -1,0 +1,42 @@
+//! Lists the routes with their conditions and certificates.
+
+use proto::model::{Issuer, Route, Service};
+use proto::stats::{Condition, Query, RouteList, RouteSummary};
+
+use super::Snapshot;
+use super::query::Selection;
+use crate::error::Error;
+use crate::routes::status::{RouteJudge, ready_tasks};
+
+pub(super) fn judged<'a>(
+    snapshot: &'a Snapshot,
+    selection: &Selection<'_>,
+) -> impl Iterator<Item = (&'a Service, &'a Route, Condition)> {
+    let judge = RouteJudge::new(&snapshot.tables, snapshot.now);
+    let routes =
+        snapshot.tables.routes().filter(|(service, _)| selection.has_stack_of(&service.spec.annotations));
+    routes.map(move |(service, route)| (service, route, judge.judge(service, route)))
+}
+
+pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<RouteList, Error> {
+    let (selection, tables) = (Selection::new(query)?, &snapshot.tables);
+    let selected = judged(snapshot, &selection)
+        .filter(|(service, route, _)| selection.has(service.id.as_str(), route.host.as_str()));
+    let (page, total) =
+        selection.page(selected.collect(), |(_, route, condition)| (condition.severity(), route.location()));
+    let judge = RouteJudge::new(tables, snapshot.now);
+    let routes = page.into_iter().map(|(service, route, condition)| {
+        let (tls, expiry) = judge.certificate(route);
+        RouteSummary {
+            url: route.url(),
+            service_name: service.name().into(),
+            port: route.port.into(),
+            condition: Some(condition),
+            tls: tls.to_string(),
+            expires_at: expiry.map(Into::into),
+            ready_tasks: ready_tasks(tables, service) as u64,
+        }
+    });
+    let internal_root = tables.issuer(Issuer::INTERNAL).map(|ca| ca.identity.clone()).unwrap_or_default();
+    Ok(RouteList { routes: routes.collect(), total, internal_root })
+}

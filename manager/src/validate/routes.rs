@@ -1,0 +1,57 @@
+//! Checks the routes of one service, and the swarm's ACME settings.
+
+use std::collections::BTreeSet;
+
+use proto::model::{AcmeConfig, NetworkMode, ServiceSpec};
+
+use super::limits;
+use crate::error::Error;
+use crate::routes::refusal;
+
+pub(super) fn check(spec: &ServiceSpec) -> Result<(), Error> {
+    limits::count("spec.routes", spec.routes.len())?;
+    let mut locations = BTreeSet::new();
+    for route in &spec.routes {
+        if spec.task.network_mode != NetworkMode::Attached {
+            return Err(refusal(
+                route,
+                "a route needs a task with its own network, not --network host or none",
+            ));
+        }
+        if !locations.insert(route.location()) {
+            return Err(refusal(route, "give each host name and path once"));
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn check_acme(AcmeConfig { email, directory, directory_roots }: &AcmeConfig) -> Result<(), Error> {
+    limits::length("spec.acme.email", email)?;
+    limits::length("spec.acme.directory", directory)?;
+    let is_address =
+        email.split_once('@').is_some_and(|(user, domain)| !user.is_empty() && domain.contains('.'))
+            && email.bytes().all(|byte| byte.is_ascii_graphic() && !b",:<>?".contains(&byte));
+    if !email.is_empty() && !is_address {
+        return Err(Error::invalid(
+            "spec.acme.email",
+            email,
+            "one address such as ops@example.com is needed",
+        ));
+    }
+    if !directory.is_empty()
+        && !directory.parse::<http::Uri>().is_ok_and(|url| url.scheme_str() == Some("https"))
+    {
+        return Err(Error::invalid(
+            "spec.acme.directory",
+            directory,
+            "a URL that begins with https:// is needed",
+        ));
+    }
+    let has_root = reqwest::Certificate::from_pem_bundle(directory_roots.as_bytes())
+        .is_ok_and(|roots| !roots.is_empty());
+    if !directory_roots.is_empty() && (!has_root || directory_roots.contains("PRIVATE KEY")) {
+        let reason = "expected certificates in PEM, and no key".into();
+        return Err(Error::Refused { field: "spec.acme.directory_roots".into(), reason });
+    }
+    Ok(())
+}

@@ -1,0 +1,123 @@
+//! The proxy's process: gives up its privileges, and follows the daemon's commands.
+//!
+//! Its standard input is the listening control socket, and its argument is the directory of the access log.
+
+use std::io;
+use std::net::TcpListener;
+use std::os::fd::AsFd;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use nix::sys::prctl;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use nix::unistd::{chroot, setgid, setgroups, setuid};
+use proto::model::HTTPS_PORT;
+use proto::route::proxy_command::Kind;
+use proto::route::{ProxyCommand, ProxyStatus};
+use tokio::net::UnixListener;
+
+use crate::control::Control;
+use crate::server::{AccessLog, Server};
+
+pub const NAME: &str = "swarm-proxy";
+
+/// The user and the group `nobody`.
+const NOBODY: u32 = 65534;
+
+/// The time that requests get after the last route is gone.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Runs the proxy if the process was started under its name.
+pub fn run_if_invoked() -> Option<ExitCode> {
+    std::env::args_os().next().filter(|name| name == NAME)?;
+    Some(
+        run()
+            .inspect_err(|error| eprintln!("{NAME}: {error}"))
+            .map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS),
+    )
+}
+
+fn run() -> io::Result<()> {
+    let socket = std::os::unix::net::UnixListener::from(io::stdin().as_fd().try_clone_to_owned()?);
+    socket.set_nonblocking(true)?;
+    let threads = std::thread::available_parallelism()?.get();
+    std::env::set_current_dir(std::env::args_os().nth(1).unwrap_or_default())?;
+    confine()?;
+    let (log, writer) = AccessLog::start("/".into());
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(threads).enable_all().build()?;
+    runtime.block_on(async {
+        Process { server: Server::new(log), listeners: Vec::new() }.run(UnixListener::from_std(socket)?).await
+    })?;
+    drop(runtime);
+    writer.join().map_err(|_| io::Error::other("the writer of the access log has panicked"))
+}
+
+fn confine() -> io::Result<()> {
+    prctl::set_name(&std::ffi::CString::new(NAME)?)?;
+    let (_, max_files) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    setrlimit(Resource::RLIMIT_NOFILE, max_files, max_files)?;
+    std::os::unix::fs::chown(".", Some(NOBODY), Some(NOBODY))?;
+    chroot(".")?;
+    setgroups(&[])?;
+    setgid(NOBODY.into())?;
+    setuid(NOBODY.into())?;
+    prctl::set_no_new_privs()?;
+    // Other processes of the same user must not read the keys.
+    Ok(prctl::set_dumpable(false)?)
+}
+
+struct Process {
+    server: Arc<Server>,
+    /// Empty until the first routes have come.
+    listeners: Vec<TcpListener>,
+}
+
+impl Process {
+    async fn run(mut self, socket: UnixListener) -> io::Result<()> {
+        let grace = loop {
+            let served = async { self.serve(Control(socket.accept().await?.0)).await };
+            match served.await {
+                Ok(grace) => break grace,
+                Err(error) if self.listeners.is_empty() => return Err(error),
+                // The daemon has gone, or this process has no file descriptor left for it.
+                Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
+            }
+        };
+        // Standard input keeps the socket open, so closing it would leave a daemon waiting.
+        rustix::net::shutdown(&socket, rustix::net::Shutdown::Both)?;
+        let _ = tokio::time::timeout(grace, self.server.drained()).await;
+        Ok(())
+    }
+
+    /// Follows one daemon. After a command to exit, it returns the time that connections still get.
+    async fn serve(&mut self, mut control: Control) -> io::Result<Duration> {
+        let mut offered = control.receive_listeners().await?;
+        control.send_listeners(&self.listeners).await?;
+        loop {
+            let command: ProxyCommand = control.receive().await?;
+            let mut status = ProxyStatus { pid: std::process::id(), ..ProxyStatus::default() };
+            match command.kind() {
+                Kind::Report => self.server.report(&mut status),
+                Kind::Update | Kind::Replace => {
+                    self.server.update(command);
+                    offered.drain(..).try_for_each(|listener| self.listen(listener))?;
+                }
+                kind @ (Kind::Retire | Kind::Stop) => {
+                    self.listeners.clear();
+                    self.server.stop_accepting().await;
+                    let _ = control.send(&status).await;
+                    return Ok(if kind == Kind::Stop { STOP_TIMEOUT } else { Duration::MAX });
+                }
+            }
+            control.send(&status).await?;
+        }
+    }
+
+    fn listen(&mut self, listener: TcpListener) -> io::Result<()> {
+        let has_tls = listener.local_addr()?.port() == HTTPS_PORT;
+        self.server.listen(tokio::net::TcpListener::from_std(listener.try_clone()?)?, has_tls);
+        self.listeners.push(listener);
+        Ok(())
+    }
+}

@@ -1,0 +1,89 @@
+//! The body of a response on its way to the client.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::body::{Body, Frame, Incoming, SizeHint};
+
+use super::access_log::Entry;
+use super::backend::Lease;
+use super::connection::Exchange;
+use super::upload::Progress;
+
+pub enum Content {
+    Own(Full<Bytes>),
+    Task { body: Incoming, lease: Lease, upload: Arc<Progress>, has_ended: bool },
+}
+
+impl Content {
+    pub const fn of_task(body: Incoming, lease: Lease, upload: Arc<Progress>) -> Self {
+        Self::Task { body, lease, upload, has_ended: false }
+    }
+
+    /// The id of the task that has answered.
+    pub fn task(&self) -> Option<&str> {
+        if let Self::Task { lease, .. } = self { Some(&lease.backend.task) } else { None }
+    }
+}
+
+pub struct ResponseBody {
+    pub content: Content,
+    pub exchange: Exchange,
+    pub log: Option<Box<Entry>>,
+}
+
+impl Body for ResponseBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+        let frame = match &mut self.content {
+            Content::Own(text) => ready!(Pin::new(text).poll_frame(context)).map(|Ok(frame)| frame),
+            Content::Task { body, has_ended, .. } => {
+                let frame = ready!(Pin::new(body).poll_frame(context)).transpose()?;
+                *has_ended = frame.as_ref().is_none_or(Frame::is_trailers);
+                frame
+            }
+        };
+        if let Some((entry, data)) = self.log.as_mut().zip(frame.as_ref().and_then(Frame::data_ref)) {
+            entry.bytes += data.len();
+        }
+        if !self.is_end_stream() {
+            self.exchange.note_progress();
+        }
+        Poll::Ready(frame.map(Ok))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        match &self.content {
+            Content::Own(text) => text.is_end_stream(),
+            Content::Task { body, .. } => body.is_end_stream(),
+        }
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match &self.content {
+            Content::Own(text) => text.size_hint(),
+            Content::Task { body, .. } => body.size_hint(),
+        }
+    }
+}
+
+/// The connection to the task can be used again only if both directions are complete.
+impl Drop for ResponseBody {
+    fn drop(&mut self) {
+        if let Content::Task { body, lease, upload, has_ended } =
+            std::mem::replace(&mut self.content, Content::Own(Full::default()))
+            && (has_ended || body.is_end_stream())
+            && upload.is_complete()
+        {
+            lease.release();
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! The errors that the proxy answers by itself. They tell a stranger nothing about the swarm.
+
+use http::StatusCode;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    #[error("The request must name exactly one host.")]
+    Host,
+    #[error("The path must begin with a slash, and must not contain \".\" or \"..\" as a segment.")]
+    Path,
+    #[error("The length of the request's body is ambiguous or wrong.")]
+    Framing,
+    #[error("The request's headers are too large.")]
+    HeadTooLarge,
+    #[error("This connection has cancelled too many requests.")]
+    Flood,
+    #[error("No route matches this host name and path.")]
+    NoRoute,
+    #[error("The request's body did not arrive in time.")]
+    SlowBody,
+    #[error("The certificate for this host name has not been issued yet.")]
+    NoCertificate,
+    #[error("The service has no ready task.")]
+    NoTask,
+    #[error("The service refused or closed the connection.")]
+    TaskFailed,
+    #[error("The service did not answer in time.")]
+    SlowTask,
+}
+
+impl Refusal {
+    pub const fn status(self) -> StatusCode {
+        match self {
+            Self::Host | Self::Path | Self::Framing => StatusCode::BAD_REQUEST,
+            Self::HeadTooLarge => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
+            Self::Flood => StatusCode::TOO_MANY_REQUESTS,
+            Self::NoRoute => StatusCode::NOT_FOUND,
+            Self::SlowBody => StatusCode::REQUEST_TIMEOUT,
+            Self::NoCertificate | Self::NoTask => StatusCode::SERVICE_UNAVAILABLE,
+            Self::TaskFailed => StatusCode::BAD_GATEWAY,
+            Self::SlowTask => StatusCode::GATEWAY_TIMEOUT,
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Chooses the task for a request, and counts a service's traffic.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::time::Duration;
+
+use http::{HeaderValue, StatusCode};
+use parking_lot::RwLock;
+use proto::route::{RoutedService, ServiceTraffic};
+use ring::digest::{SHA256, digest};
+use tokio::time::{Instant, sleep};
+
+use super::backend::Backend;
+use super::refusal::Refusal;
+
+/// After a ready task has gone, requests wait so long for a replacement.
+const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Nothing announces that a new task has begun to listen.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+#[derive(Default)]
+pub struct Service {
+    pub name: String,
+    /// The name of the sticky cookie.
+    pub cookie: String,
+    tasks: RwLock<Tasks>,
+    turn: AtomicUsize,
+    responses: [AtomicU64; 5],
+    retries: AtomicU64,
+    latency_us: AtomicU64,
+}
+
+#[derive(Default)]
+struct Tasks {
+    ready: Vec<Arc<Backend>>,
+    /// Until then, a request waits if no task takes it.
+    replacing_until: Option<Instant>,
+    is_wanted: bool,
+}
+
+impl Service {
+    pub fn new(name: String) -> Self {
+        Self { cookie: format!("swarm_{}", pseudonym(&name)), name, ..Self::default() }
+    }
+
+    /// Tasks that stay keep their connections.
+    pub fn update(&self, service: &RoutedService) {
+        let mut tasks = self.tasks.write();
+        let mut earlier: HashMap<_, _> =
+            tasks.ready.drain(..).map(|backend| (backend.task.clone(), backend)).collect();
+        for (task, address) in &service.backends {
+            let new = || Some(Arc::new(Backend::new(task.clone(), pseudonym(task), address.parse().ok()?)));
+            tasks.ready.extend(earlier.remove(task).or_else(new));
+        }
+        if !earlier.is_empty() {
+            tasks.replacing_until = Some(Instant::now() + REPLACEMENT_TIMEOUT);
+        }
+        tasks.is_wanted = service.routing.as_ref().is_some_and(|routing| routing.wants_tasks);
+    }
+
+    /// Returns a task that is not among the `failed` ones. While tasks are replaced, it waits, and gives those another chance.
+    pub async fn choose(
+        &self,
+        session: Option<&[u8]>,
+        failed: &mut Vec<Arc<Backend>>,
+    ) -> Result<Arc<Backend>, Refusal> {
+        loop {
+            match self.try_choose(session, failed) {
+                Some(backend) => return Ok(backend),
+                None if self.is_replacing() => sleep(RETRY_PAUSE).await,
+                None if failed.is_empty() => return Err(Refusal::NoTask),
+                None => return Err(Refusal::TaskFailed),
+            }
+            failed.clear();
+        }
+    }
+
+    fn try_choose(&self, session: Option<&[u8]>, failed: &[Arc<Backend>]) -> Option<Arc<Backend>> {
+        let tasks = self.tasks.read();
+        let (passed, ahead) =
+            tasks.ready.split_at(self.turn.fetch_add(1, Relaxed).checked_rem(tasks.ready.len())?);
+        let sticky = session
+            .and_then(|session| tasks.ready.iter().find(|backend| backend.session.as_bytes() == session));
+        let candidates = sticky.into_iter().chain(ahead).chain(passed);
+        let mut candidates =
+            candidates.filter(|backend| !failed.iter().any(|failed| Arc::ptr_eq(failed, backend)));
+        candidates.clone().find(|backend| !backend.is_suspended()).or_else(|| candidates.next()).cloned()
+    }
+
+    fn is_replacing(&self) -> bool {
+        let tasks = self.tasks.read();
+        tasks.is_wanted && tasks.replacing_until > Some(Instant::now())
+    }
+
+    pub fn session_cookie(&self, backend: &Backend, has_tls: bool) -> HeaderValue {
+        let secure = if has_tls { "; Secure" } else { "" };
+        let cookie = format!("{}={}; Path=/; HttpOnly; SameSite=Lax{secure}", self.cookie, backend.session);
+        cookie.try_into().expect("pseudonyms are printable")
+    }
+
+    pub fn count(&self, status: StatusCode, latency: Duration) {
+        self.responses[usize::from(status.as_u16() / 100).min(5) - 1].fetch_add(1, Relaxed);
+        self.latency_us.fetch_add(latency.as_micros() as u64, Relaxed);
+    }
+
+    pub fn count_retry(&self) {
+        self.retries.fetch_add(1, Relaxed);
+    }
+
+    pub fn traffic(&self) -> ServiceTraffic {
+        ServiceTraffic {
+            service_name: self.name.clone(),
+            responses: self.responses.iter().map(|count| count.load(Relaxed)).collect(),
+            retries: self.retries.load(Relaxed),
+            latency_us: self.latency_us.load(Relaxed),
+        }
+    }
+}
+
+/// Keeps names and ids out of cookies.
+fn pseudonym(text: &str) -> String {
+    digest(&SHA256, text.as_bytes()).as_ref()[..8].iter().map(|byte| format!("{byte:02x}")).collect()
+}

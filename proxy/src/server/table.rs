@@ -1,0 +1,143 @@
+//! Finds the route and the certificate for a request. The cost depends on the depth of its path, not on the number of routes.
+
+use std::collections::{HashMap, HashSet};
+use std::fmt;
+use std::sync::Arc;
+
+use identity::web::Bundle;
+use parking_lot::RwLock;
+use proto::model::{HostName, Route, Sensitive};
+use proto::route::proxy_command::Kind;
+use proto::route::{HostKeys, ProxyCommand, Routing, ServiceTraffic};
+use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+
+use super::service::Service;
+
+#[derive(Default)]
+pub struct Table(RwLock<Maps>);
+
+#[derive(Default)]
+struct Maps {
+    hosts: HashMap<String, Host>,
+    /// The services by their ids, each with its routes.
+    services: HashMap<String, (Arc<Service>, Vec<Arc<Target>>)>,
+}
+
+#[derive(Default)]
+struct Host {
+    by_path: HashMap<String, Arc<Target>>,
+    /// No route of the host has a longer path.
+    max_path_bytes: usize,
+    pem: Sensitive<Vec<u8>>,
+    key: Option<Arc<CertifiedKey>>,
+    key_authorization: String,
+}
+
+pub struct Target {
+    pub route: Route,
+    pub service: Arc<Service>,
+}
+
+impl Table {
+    /// An exact host name comes before a wildcard, and a longer path before a shorter one.
+    pub fn find(&self, host: &str, path: &str) -> Option<Arc<Target>> {
+        self.of_host(host, |host| {
+            let reachable = &path[..path.floor_char_boundary(host.max_path_bytes + 1)];
+            let ends =
+                std::iter::once(reachable.len()).chain(reachable.rmatch_indices('/').map(|(end, _)| end));
+            let mut prefixes = ends.filter(|end| matches!(path.as_bytes().get(*end), None | Some(b'/')));
+            prefixes.find_map(|end| host.by_path.get(&path[..end])).cloned()
+        })
+    }
+
+    pub fn certificate(&self, host: &str) -> Option<Arc<CertifiedKey>> {
+        self.of_host(host, |host| host.key.clone())
+    }
+
+    pub fn key_authorization(&self, host: &str, token: &str) -> Option<String> {
+        self.of_host(host, |host| {
+            (host.key_authorization.split_once('.')?.0 == token).then(|| host.key_authorization.clone())
+        })
+    }
+
+    fn of_host<T>(&self, host: &str, get: impl Fn(&Host) -> Option<T>) -> Option<T> {
+        let hosts = &self.0.read().hosts;
+        hosts.get(host).and_then(&get).or_else(|| get(hosts.get(HostName::wildcard_for(host)?.as_str())?))
+    }
+
+    pub fn traffic(&self) -> Vec<ServiceTraffic> {
+        self.0.read().services.values().map(|(service, _)| service.traffic()).collect()
+    }
+
+    pub fn update(&self, command: ProxyCommand) {
+        let maps = &mut *self.0.write();
+        let outdated = match command.kind() {
+            Kind::Replace => Vec::from_iter(maps.services.keys().cloned()),
+            _ => command.set.iter().map(|service| service.id.clone()).chain(command.removed).collect(),
+        };
+        // All removals come first, since a route may have moved to another service.
+        let earlier: HashMap<_, _> =
+            outdated.iter().filter_map(|id| maps.services.remove_entry(id)).collect();
+        let mut touched = HashSet::new();
+        for Target { route, .. } in earlier.values().flat_map(|(_, targets)| targets).map(|target| &**target)
+        {
+            maps.hosts.entry(route.host.to_string()).or_default().by_path.remove(&route.path);
+            touched.insert(route.host.as_str());
+        }
+        for routed in &command.set {
+            let Some(routing) = &routed.routing else { continue };
+            let new = || Arc::new(Service::new(routing.service_name.clone()));
+            let service = earlier.get(&routed.id).map_or_else(new, |(service, _)| service.clone());
+            service.update(routed);
+            maps.insert(&routed.id, service, routing);
+        }
+        for host in touched {
+            if maps.hosts.get(host).is_some_and(|host| host.by_path.is_empty()) {
+                maps.hosts.remove(host);
+            }
+        }
+    }
+}
+
+impl Maps {
+    fn insert(&mut self, id: &str, service: Arc<Service>, routing: &Routing) {
+        let parse = |text: &String| {
+            text.parse().inspect_err(|error| eprintln!("skipped the route {text:?}: {error}")).ok()
+        };
+        let routes = routing.routes.iter().filter_map(parse);
+        let targets =
+            Vec::from_iter(routes.map(|route| Arc::new(Target { route, service: service.clone() })));
+        for target in &targets {
+            let host = self.hosts.entry(target.route.host.to_string()).or_default();
+            host.max_path_bytes = host.max_path_bytes.max(target.route.path.len());
+            host.by_path.insert(target.route.path.clone(), target.clone());
+        }
+        for keys in &routing.hosts {
+            self.hosts.entry(keys.host.clone()).and_modify(|host| host.set_keys(keys));
+        }
+        self.services.insert(id.into(), (service, targets));
+    }
+}
+
+impl Host {
+    fn set_keys(&mut self, keys: &HostKeys) {
+        self.key_authorization.clone_from(&keys.key_authorization);
+        if *self.pem.expose() != keys.pem {
+            self.pem = Sensitive::new(keys.pem.clone());
+            self.key = Bundle::from_pem(&keys.pem).ok().map(|bundle| bundle.key);
+        }
+    }
+}
+
+impl ResolvesServerCert for Table {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        self.certificate(hello.server_name()?.trim_end_matches('.'))
+    }
+}
+
+impl fmt::Debug for Table {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Table").finish_non_exhaustive()
+    }
+}

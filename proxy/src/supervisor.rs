@@ -1,0 +1,200 @@
+//! Keeps a proxy with the current routes running, exactly while there are routes.
+//!
+//! Invariant: a proxy of an earlier daemon is left alone until the routes are known.
+
+mod instance;
+mod listeners;
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use imbl::OrdMap;
+use proto::model::ServiceId;
+use proto::route::proxy_command::Kind;
+use proto::route::{ProxyStatus, RoutedService};
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
+
+use self::instance::Instance;
+use self::listeners::Listeners;
+
+/// A proxy that hangs must not hold up the node's networking, or its metrics.
+const PATIENCE: Duration = Duration::from_secs(2);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// The kernel does not announce that a port has become free.
+const BIND_PERIOD: Duration = Duration::from_secs(3);
+
+/// A persistent map, so that comparing two versions costs as much as their difference.
+pub type RoutedServices = OrdMap<ServiceId, Arc<RoutedService>>;
+
+#[derive(Clone, Debug)]
+pub struct Config {
+    pub socket: PathBuf,
+    /// The directory of the logs.
+    pub directory: PathBuf,
+    /// The directory of a cgroup that outlives the daemon's own.
+    pub cgroup: Option<PathBuf>,
+}
+
+/// A handle; all clones refer to the same proxy.
+#[derive(Clone, Default)]
+pub struct Proxy {
+    /// `None` until the routes are known.
+    wanted: watch::Sender<Option<RoutedServices>>,
+    /// The services of the last attempt, whether that has succeeded or not.
+    handled: watch::Sender<RoutedServices>,
+    taken_ports: watch::Sender<Vec<u16>>,
+    report_requested: Arc<Notify>,
+    report: watch::Sender<Option<ProxyStatus>>,
+}
+
+impl Proxy {
+    /// Returns when the proxy sends new requests only to these tasks.
+    pub async fn apply(&self, services: RoutedServices) {
+        if self.wanted.borrow().as_ref() != Some(&services) {
+            self.wanted.send_replace(Some(services.clone()));
+            let _ =
+                timeout(PATIENCE, self.handled.subscribe().wait_for(|handled| *handled == services)).await;
+        }
+    }
+
+    /// The ports that the proxy needs, and other programs have.
+    pub fn taken_ports(&self) -> watch::Receiver<Vec<u16>> {
+        self.taken_ports.subscribe()
+    }
+
+    /// Returns whether routes are served on the TCP port.
+    pub fn serves(&self, port: u16) -> bool {
+        listeners::PORTS.contains(&port)
+            && !self.handled.borrow().is_empty()
+            && !self.taken_ports.borrow().contains(&port)
+    }
+
+    pub async fn collect_metrics(&self, scrape: &metrics::Scrape) {
+        let mut report = self.report.subscribe();
+        self.report_requested.notify_one();
+        let status = timeout(PATIENCE, report.changed()).await.ok().and_then(|_| report.borrow().clone());
+        if status.is_some() || !self.handled.borrow().is_empty() {
+            scrape
+                .gauge("swarm_proxy_up", "1 if the proxy of this entry node has answered.", [])
+                .add([], status.is_some().into());
+        }
+        status.iter().for_each(|status| add_metrics(scrape, status));
+    }
+
+    /// Runs until it is dropped, which leaves the proxy running.
+    #[compile_once::compile_once]
+    pub async fn supervise(self, config: Config) {
+        let (instance, listeners) = Instance::adopt(&config).await.unzip();
+        let mut supervisor =
+            Supervisor { config, instance, listeners: Listeners::new(listeners.unwrap_or_default()) };
+        let mut wanted = self.wanted.subscribe();
+        loop {
+            let services = wanted.borrow_and_update().clone();
+            let pause = match services {
+                Some(services) => self.attempt(&mut supervisor, services).await,
+                None => None,
+            };
+            tokio::select! {
+                _ = wanted.changed() => {}
+                () = sleep(pause.unwrap_or_default()), if pause.is_some() => {}
+                () = supervisor.until_exit() => {}
+                () = self.report_requested.notified() => drop(self.report.send_replace(supervisor.report().await)),
+            }
+        }
+    }
+
+    /// Returns the pause before another attempt, if one is needed.
+    async fn attempt(&self, supervisor: &mut Supervisor, services: RoutedServices) -> Option<Duration> {
+        let result = supervisor.ensure(&services).await;
+        let taken = supervisor.listeners.taken();
+        if *self.taken_ports.borrow() != taken {
+            self.taken_ports.send_replace(taken.clone());
+        }
+        self.handled.send_replace(services);
+        if let Err(error) = result {
+            let log = supervisor.config.directory.join(instance::ERROR_LOG);
+            tracing::error!(%error, log = %log.display(), "cannot run the proxy for routes");
+            return Some(RETRY_PAUSE);
+        }
+        (!taken.is_empty()).then_some(BIND_PERIOD)
+    }
+}
+
+/// Stops the proxy when the machine shuts down. No supervisor may be running.
+pub async fn stop(config: &Config) {
+    if let Some((instance, _)) = Instance::adopt(config).await {
+        instance.end(Kind::Stop).await;
+    }
+}
+
+struct Supervisor {
+    config: Config,
+    instance: Option<Instance>,
+    listeners: Listeners,
+}
+
+impl Supervisor {
+    async fn ensure(&mut self, services: &RoutedServices) -> io::Result<()> {
+        if services.is_empty() {
+            self.listeners = Listeners::default();
+            if let Some(instance) = self.instance.take() {
+                instance.end(Kind::Stop).await;
+                std::fs::remove_file(&self.config.socket)?;
+            }
+            return Ok(());
+        }
+        if let Some(mut instance) = self.instance.take() {
+            instance.update(services).await?;
+            self.instance = Some(instance);
+        }
+        let listeners = self.listeners.ensure()?;
+        if listeners.is_empty()
+            || self.instance.as_ref().is_some_and(|instance| instance.is_current(listeners))
+        {
+            return Ok(());
+        }
+        let successor = Instance::start(&self.config, listeners, services).await?;
+        instance::promote_successor(&self.config, self.instance.replace(successor)).await
+    }
+
+    async fn report(&mut self) -> Option<ProxyStatus> {
+        self.instance.as_mut()?.ask(Kind::Report).await.ok()
+    }
+
+    async fn until_exit(&mut self) {
+        let Some(instance) = &mut self.instance else { return std::future::pending().await };
+        instance.exited().await;
+        tracing::error!("the proxy for routes has exited");
+        self.instance = None;
+    }
+}
+
+fn add_metrics(scrape: &metrics::Scrape, status: &ProxyStatus) {
+    scrape
+        .gauge("swarm_proxy_connections", "Open connections of clients.", [])
+        .add([], status.connections as f64);
+    let responses = scrape.counter(
+        "swarm_route_responses_total",
+        "Responses, by the class of their status.",
+        ["service", "code"],
+    );
+    let latency =
+        scrape.counter("swarm_route_latency_seconds_total", "The time until responses began.", ["service"]);
+    let retries = scrape.counter(
+        "swarm_route_retries_total",
+        "Requests that were repeated after a task had failed.",
+        ["service"],
+    );
+    for traffic in &status.traffic {
+        let service = traffic.service_name.as_str();
+        for (class, count) in (1..).zip(&traffic.responses) {
+            responses.add([service, &format!("{class}xx")], *count as f64);
+        }
+        latency.add([service], traffic.latency_us as f64 / 1e6);
+        retries.add([service], traffic.retries as f64);
+    }
+}
