@@ -4,6 +4,7 @@
 
 pub mod baseline;
 pub mod etcd;
+mod https;
 pub mod iperf;
 pub(crate) mod orchestrator;
 pub mod poll;

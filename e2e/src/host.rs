@@ -176,7 +176,22 @@ impl Host {
         self.spawn(command);
     }
 
+    /// Starts a copy of `swarmd`, which looks like an upgrade.
+    pub fn launch_copy(&self) {
+        let folder = self.folder.join("bin").display().to_string();
+        run("install", &["-Dt", &folder, &program("swarmd"), &program("swarm-logger")]).ok();
+        let mut command = self.command(&format!("{folder}/swarmd"));
+        command.args(self.usual_arguments());
+        self.spawn(command);
+    }
+
     fn usual_command(&self) -> Command {
+        let mut command = self.command(&program("swarmd"));
+        command.args(self.usual_arguments());
+        command
+    }
+
+    fn usual_arguments(&self) -> Vec<String> {
         let (data, exec) = (self.data_root().display().to_string(), self.exec_root().display().to_string());
         let cgroup = format!("/{}", self.cgroup());
         let arguments = [
@@ -184,9 +199,7 @@ impl Host {
             &["--host", &self.socket(), "--hostname", &self.name, "--log-level", "debug"],
             &["--insecure-registry", registry::ADDRESS],
         ];
-        let mut command = self.command(&program("swarmd"));
-        command.args(arguments.concat());
-        command
+        arguments.concat().into_iter().map(Into::into).collect()
     }
 
     /// Starts `swarmd` with its default log level and registries, without waiting.

@@ -44,10 +44,15 @@ impl Load {
 
     /// Starts clients in network namespaces, each of which calls an address of its own.
     pub fn between(paths: &[(String, SocketAddr)]) -> Self {
+        Self::with_timeout(TIMEOUT, paths)
+    }
+
+    /// Like [`between`](Self::between), for clients that wait so long for an answer.
+    pub fn with_timeout(timeout: Duration, paths: &[(String, SocketAddr)]) -> Self {
         let (stop, answered) = (Arc::<AtomicBool>::default(), Arc::<AtomicU64>::default());
         let client = |path: &(String, SocketAddr), keep_alive| {
             let (stop, answered, (netns, to)) = (stop.clone(), answered.clone(), path.clone());
-            std::thread::spawn(move || run(&netns, to, keep_alive, &stop, &answered))
+            std::thread::spawn(move || run(&netns, Client { to, keep_alive, timeout }, &stop, &answered))
         };
         let clients = paths.iter().flat_map(|path| [client(path, true), client(path, false)]).collect();
         Self { stop, answered, clients }
@@ -87,12 +92,19 @@ impl Drop for Load {
     }
 }
 
-fn run(netns: &str, to: SocketAddr, keep_alive: bool, stop: &AtomicBool, answered: &AtomicU64) -> Tally {
+#[derive(Clone, Copy)]
+struct Client {
+    to: SocketAddr,
+    keep_alive: bool,
+    timeout: Duration,
+}
+
+fn run(netns: &str, client: Client, stop: &AtomicBool, answered: &AtomicU64) -> Tally {
     netns::enter(netns);
     let (mut tally, mut connection, begun) = (Tally::default(), None, Instant::now());
     while !stop.load(Ordering::Relaxed) {
         let was_open = connection.is_some();
-        match request(to, keep_alive, &mut connection) {
+        match request(client, &mut connection) {
             Ok(answer) => {
                 tally.answered += 1;
                 tally.reused += u64::from(was_open);
@@ -111,12 +123,15 @@ fn run(netns: &str, to: SocketAddr, keep_alive: bool, stop: &AtomicBool, answere
 }
 
 /// Sends one request. If the server keeps the connection open, it is left in `connection`.
-fn request(to: SocketAddr, keep_alive: bool, connection: &mut Option<TcpStream>) -> io::Result<String> {
+fn request(
+    Client { to, keep_alive, timeout }: Client,
+    connection: &mut Option<TcpStream>,
+) -> io::Result<String> {
     let mut stream = match connection.take() {
         Some(stream) => stream,
         None => TcpStream::connect_timeout(&to, TIMEOUT)?,
     };
-    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_read_timeout(Some(timeout))?;
     let end = if keep_alive { "" } else { "Connection: close\r\n" };
     stream.write_all(format!("GET / HTTP/1.1\r\nHost: service\r\n{end}\r\n").as_bytes())?;
     let mut answer = BufReader::new(&stream);

@@ -30,7 +30,7 @@ const REPORT: &str = "done = function(summary, latency)
         e.connect + e.read + e.write + e.status + e.timeout)
 end";
 
-/// A server with one thread, which ends when it is dropped.
+/// A server, which ends when it is dropped.
 #[derive(Debug)]
 pub struct Server(Child);
 
@@ -85,7 +85,7 @@ impl Server {
         Self::start(netns, port, "nginx", &["-e", "stderr", "-c"], &file)
     }
 
-    fn start(netns: &str, port: u16, program: &str, arguments: &[&str], config: &Path) -> Self {
+    pub(super) fn start(netns: &str, port: u16, program: &str, arguments: &[&str], config: &Path) -> Self {
         let mut command = netns_command(netns, program);
         let server = Self(start_logged(command.args(arguments).arg(config), &config.with_extension("log")));
         wait(&format!("{program} to listen"), TIMEOUT, || {
@@ -97,7 +97,7 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        stop(&mut self.0, Signal::SIGKILL);
+        stop(&mut self.0, Signal::SIGTERM);
     }
 }
 
@@ -121,10 +121,14 @@ pub struct Requests {
 ///
 /// Panics if a request fails.
 pub fn requests(lab: &Lab, client: &str, to: SocketAddr, keep_alive: bool) -> Requests {
-    let (script, url) = (write(lab, "report.lua", REPORT).display().to_string(), format!("http://{to}/"));
+    requests_for(lab, client, &format!("http://{to}/"), keep_alive)
+}
+
+/// Like [`requests`], for a URL.
+pub fn requests_for(lab: &Lab, client: &str, url: &str, keep_alive: bool) -> Requests {
+    let script = write(lab, "report.lua", REPORT).display().to_string();
     let header = if keep_alive { "Connection: keep-alive" } else { "Connection: close" };
-    let arguments =
-        ["-t1", "-c", &CONNECTIONS.to_string(), "-d", DURATION, "-H", header, "-s", &script, &url];
+    let arguments = ["-t1", "-c", &CONNECTIONS.to_string(), "-d", DURATION, "-H", header, "-s", &script, url];
     let output = run_in_netns(client, "wrk", &arguments).ok();
     let figures = output
         .lines()
@@ -168,7 +172,7 @@ fn pin(thread: Pid, cpu: usize) {
     cpus.set(cpu).and_then(|()| sched_setaffinity(thread, &cpus)).expect("the machine has two CPUs");
 }
 
-fn write(lab: &Lab, name: &str, text: &str) -> PathBuf {
+pub(super) fn write(lab: &Lab, name: &str, text: &str) -> PathBuf {
     let file = lab.folder().join(name);
     fs::write(&file, text).unwrap_or_else(|error| panic!("cannot write {}: {error}", file.display()));
     file

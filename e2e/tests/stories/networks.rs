@@ -9,5 +9,6 @@ pub mod names;
 pub mod overlay_basics;
 mod packet_filters;
 pub mod published_ports;
+mod routes;
 mod trace;
 mod underlay;

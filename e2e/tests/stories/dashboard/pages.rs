@@ -12,7 +12,7 @@ services:
     image: $IMG
     ports: ["8080:80"]
     deploy:
-      labels: { note: "<img src=x onerror=alert(1)>" }
+      labels: { note: "<img src=x onerror=alert(1)>", swarmd.routes: "shop.internal:80" }
       update_config: { monitor: 1s }
   db:
     image: $IMG
@@ -146,6 +146,7 @@ fn every_page_is_accessible_and_keeps_text_as_text() {
         ("/networks?from=shop_web&to=shop_db&port=1", ".path", "is broken"),
         ("/logs?service=shop_web", ".log", MARKUP),
         ("/events?q=db", "td", "→ running"),
+        ("/routes", "td", "https://shop.internal"),
         ("/audit", "td", MARKUP),
         ("/services/%3Cimg%3E", ".empty", "There is no service <img>"),
     ];

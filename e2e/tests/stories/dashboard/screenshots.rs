@@ -22,7 +22,7 @@ const LOAD: &str = r#"for second in $(seq 900); do
         rate=$(awk -v t=$second 'BEGIN { print int(15 + (t < 100 ? t : 100) / 2.5 + 7 * sin(t / 7)) }')
         curl -s --noproxy '*' --rate $rate/s "http://192.168.77.11:8080/?[1-$rate]" > /dev/null
     done"#;
-const PAGES: [(&str, &str, &str); 14] = [
+const PAGES: [(&str, &str, &str); 15] = [
     ("overview", "/", "need"),
     ("nodes", "/nodes", "worker"),
     ("node", "/nodes/h4", "Drain"),
@@ -32,6 +32,7 @@ const PAGES: [(&str, &str, &str); 14] = [
     ("service", "/services/shop_web", "tasks replaced"),
     ("action", "/services/shop_api?action=scale&value=2", "This stops"),
     ("networks", "/networks?from=shop_api&to=shop_db&port=5432", "is broken"),
+    ("routes", "/routes", "shop.internal"),
     ("network", "/networks/shop_front", "publishes"),
     ("logs", "/logs?service=shop_web", "GET"),
     ("events", "/events", "Object"),

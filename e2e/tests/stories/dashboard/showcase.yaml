@@ -21,7 +21,7 @@ services:
     ports: ["8080:80"]
     networks: [front]
     deploy:
-      labels: { swarmd.replicas: 2..8, swarmd.scale-on: connections=12 }
+      labels: { swarmd.replicas: 2..8, swarmd.scale-on: connections=12, swarmd.routes: "shop.internal:80,sticky" }
       resources: { limits: { memory: 128M }, reservations: { cpus: "0.05", memory: 64M } }
   api:
     <<: *server
