@@ -27,6 +27,7 @@ use proto::local::node_client::NodeClient;
 use proto::model::NodeId;
 use proto::network::diagnosis_client::DiagnosisClient;
 use proto::network::keys_client::KeysClient;
+use proto::network::policies_client::PoliciesClient;
 use proto::stats::summaries_client::SummariesClient;
 use proto::wire::ca_client::CaClient;
 use proto::wire::control_client::ControlClient;
@@ -147,6 +148,10 @@ impl Client {
 
     pub fn keys(&self) -> KeysClient<Transport> {
         KeysClient::new(self.channel.clone())
+    }
+
+    pub fn policies(&self) -> PoliciesClient<Transport> {
+        PoliciesClient::new(self.channel.clone())
     }
 
     pub fn diagnosis(&self) -> DiagnosisClient<Transport> {

@@ -15,6 +15,7 @@ mod mounts;
 mod names;
 mod networks;
 mod places;
+mod policy;
 mod project_files;
 mod routes;
 mod traefik;
@@ -157,6 +158,7 @@ impl<'a> Service<'a> {
         let mut labels = context.labels(deploy);
         labels.insert(IMAGE_LABEL.into(), task.container.image.clone());
         routes::translate(context, self, &mut labels);
+        policy::translate(context, &mut labels);
 
         let mode = deploy::mode(context, self, dependencies.waiter_for(self.key))?;
         let restart = deploy::restart_policy(self.node, mode)?;
@@ -177,6 +179,7 @@ impl<'a> Service<'a> {
             dependencies: dependencies.of_service(context, self.key),
             volume_group: Vec::new(),
             routes: Vec::new(),
+            inbound: Default::default(),
         };
         Ok(StackService {
             spec,

@@ -83,6 +83,10 @@ impl NetworkEndpoints {
         self.by_task.get(task)
     }
 
+    pub fn iter(&self) -> impl Iterator<Item = (&TaskId, &Arc<Endpoint>)> {
+        self.by_task.iter()
+    }
+
     /// The endpoints that differ from those in `before`. Costs as much as there are differences.
     pub fn changes_since<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = EndpointChange<'a>> {
         before.by_task.diff(&self.by_task).map(|difference| match difference {
@@ -246,13 +250,6 @@ fn names_of_endpoint<'a>(
 fn names_of_virtual_ip(virtual_ip: &VirtualIp) -> impl Iterator<Item = String> + use<'_> {
     let names = std::iter::once(&virtual_ip.service_name).chain(&virtual_ip.aliases);
     names.filter(|name| !name.is_empty()).map(|name| name.to_ascii_lowercase())
-}
-
-#[cfg(test)]
-impl NetworkEndpoints {
-    pub fn iter(&self) -> impl Iterator<Item = (&TaskId, &Arc<Endpoint>)> {
-        self.by_task.iter()
-    }
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use ipnet::IpNet;
 use netdriver::{
-    Action, Capture, CaptureFilter, ChecksumErrors, Desired, HostChange, HostPort, Netdriver, Netns,
+    Action, Capture, CaptureFilter, ChecksumErrors, Desired, Flow, HostChange, HostPort, Netdriver, Netns,
     NetworkKey, PathQuery, PathState, PortForward, PortSocket, Probe, ProbeResult, Report, ResolverSockets,
     SandboxKey, Scope, Subject, SubnetPool, TakenPort,
 };
@@ -146,6 +146,18 @@ pub trait Kernel: Send + Sync + 'static {
 
     async fn probe(&self, _: &Probe) -> Result<ProbeResult, String> {
         Err(NO_TRACES.to_owned())
+    }
+
+    fn can_enforce_policy(&self) -> bool {
+        true
+    }
+
+    async fn read_flows(&self, _: &Netns) -> Result<Vec<(Flow, u64)>, String> {
+        Ok(Vec::new())
+    }
+
+    async fn delete_flows(&self, _: &Netns, _: Vec<Flow>) -> Result<(), String> {
+        Ok(())
     }
 }
 
@@ -320,5 +332,17 @@ impl Kernel for Netdriver {
 
     async fn probe(&self, probe: &Probe) -> Result<ProbeResult, String> {
         Ok(self.diagnosis.probe(probe).await)
+    }
+
+    fn can_enforce_policy(&self) -> bool {
+        Self::can_enforce_policy(self)
+    }
+
+    async fn read_flows(&self, netns: &Netns) -> Result<Vec<(Flow, u64)>, String> {
+        self.namespaces.read_flows(netns).await.map_err(|error| with_causes(&error))
+    }
+
+    async fn delete_flows(&self, netns: &Netns, flows: Vec<Flow>) -> Result<(), String> {
+        self.namespaces.delete_flows(netns, flows).await.map_err(|error| with_causes(&error))
     }
 }

@@ -16,9 +16,11 @@ mod directory;
 mod directory_cache;
 mod encryption;
 mod error;
+mod flows;
 pub mod local;
 mod mesh_ports;
 mod node_local;
+pub mod policy;
 mod port_sockets;
 pub mod published_ports;
 mod reconciler;
@@ -50,6 +52,7 @@ pub use directory::Error as DirectoryError;
 pub use directory_cache::writer::CacheWriter;
 pub use encryption::KeysReport;
 pub use error::Error;
+pub use flows::Flows;
 pub(crate) use node_local::NodeLocalDrivers;
 pub use reconciler::{Membership, NetworkState, SandboxState};
 pub use routes::HostRoutes;
@@ -76,6 +79,7 @@ pub struct Networks {
     kernel: Arc<dyn Kernel>,
     resolver: Resolver,
     proxy: Proxy,
+    flows: Arc<Flows>,
     claims: Claims,
     /// The reference is weak, since the drivers have a handle of the networking too.
     drivers: Arc<OnceLock<Weak<dyn NodeLocalDrivers>>>,
@@ -115,9 +119,18 @@ impl Networks {
         let following = taken_ports::follow(kernel.clone(), proxy.taken_ports(), programs);
         let ports = serve_ports(following, relays.clone(), port_sockets.clone(), stop.clone());
         let claims = Claims::new(stop.clone());
+        let flows = Arc::new(Flows::new(kernel.clone(), requests.clone()));
+        let counting = stop.clone().run_until_cancelled_owned(flows.clone().collect_periodically());
         let run = async move {
             let reconciliations = reconciler.run(received, stop);
-            tokio::join!(reconciliations, name_servers.until_stopped(), checksum_errors, routing, ports);
+            tokio::join!(
+                reconciliations,
+                name_servers.until_stopped(),
+                checksum_errors,
+                routing,
+                ports,
+                counting
+            );
         };
         let networks = Self {
             owner,
@@ -125,6 +138,7 @@ impl Networks {
             kernel,
             resolver,
             proxy,
+            flows,
             claims,
             drivers: Arc::default(),
             relays,
@@ -322,6 +336,7 @@ impl Networks {
     pub async fn collect_metrics(&self, scrape: &metrics::Scrape) {
         // An error means that the engine has stopped.
         let _ = self.request(|done| Request::CollectMetrics(scrape.clone(), done)).await;
+        self.flows.collect_metrics(scrape);
     }
 
     pub fn kernel(&self) -> &Arc<dyn Kernel> {
@@ -336,6 +351,10 @@ impl Networks {
     /// The caller must supervise it.
     pub fn proxy(&self) -> &Proxy {
         &self.proxy
+    }
+
+    pub fn flows(&self) -> &Flows {
+        &self.flows
     }
 
     pub fn resolver(&self) -> &Resolver {

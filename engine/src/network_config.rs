@@ -33,6 +33,9 @@ pub struct NetworkConfig {
     pub local: Option<LocalSandbox>,
     /// The interfaces of a task for those `attachments` that are no overlays. [`Networks`](crate::network::Networks) adds them.
     pub node_local: Vec<LocalAttachment>,
+    /// The task must not start before this node has applied the policies of its networks.
+    pub has_policy: bool,
+    pub egress: Option<EgressRules>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -43,6 +46,13 @@ pub struct LocalSandbox {
     pub overlay_interfaces: BTreeMap<NetworkKey, String>,
     /// True if a name server answers at 127.0.0.11.
     pub has_resolver: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EgressRules {
+    /// The name under which drops are counted.
+    pub service: String,
+    pub rules: Arc<netdriver::Egress>,
 }
 
 /// The attachment of a task to one network.
@@ -135,6 +145,7 @@ impl NetworkConfig {
             resolver: self.has_resolver(),
             ingress: self.ingress.as_ref().map(Attachment::to_netdriver),
             host_ports: self.host_ports.clone(),
+            egress: self.egress.as_ref().map(|egress| egress.rules.clone()),
             local: has_local.then(|| netdriver::LocalInterfaces {
                 attachments: self.local_attachments().cloned().collect(),
                 overlays: self

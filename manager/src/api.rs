@@ -12,6 +12,7 @@ pub mod consistency;
 mod data;
 mod filter;
 mod network_keys;
+mod network_policy;
 mod networks;
 mod nodes;
 mod page;

@@ -8,6 +8,8 @@
 
 mod checks;
 mod destination;
+mod flows;
+mod policy;
 mod published_port;
 mod route;
 mod target;
@@ -23,8 +25,8 @@ use proto::capabilities::Capability;
 use proto::model::NodeId;
 use proto::network::questions_client::QuestionsClient;
 use proto::network::{
-    Answer, AnswerRequest, AnswerResponse, Question, QuestionsRequest, RelayRequest, RelayResponse,
-    TraceRequest, TraceResponse, answer, diagnosis_server, question, questions_server,
+    Answer, AnswerRequest, AnswerResponse, Flows, FlowsRequest, Question, QuestionsRequest, RelayRequest,
+    RelayResponse, TraceRequest, TraceResponse, answer, diagnosis_server, question, questions_server,
 };
 use proto::requests::node_request::Kind;
 use raft_store::Store;
@@ -54,6 +56,7 @@ pub struct Diagnosis {
     registry: Arc<Registry>,
     callers: Pending<oneshot::Sender<Answer>>,
     traces: Arc<Semaphore>,
+    flow_lists: Arc<Semaphore>,
 }
 
 impl Diagnosis {
@@ -73,6 +76,7 @@ impl Diagnosis {
             registry,
             callers: Pending::default(),
             traces: Arc::new(Semaphore::new(MAX_TRACES)),
+            flow_lists: Arc::new(Semaphore::new(1)),
         }
     }
 
@@ -153,6 +157,11 @@ impl diagnosis_server::Diagnosis for Diagnosis {
         let busy = || Status::resource_exhausted(format!("{MAX_TRACES} traces are under way: try again"));
         let _trace = self.traces.try_acquire().map_err(|_| busy())?;
         Ok(Response::new(Box::pin(trace::run(self, request.into_inner())).await?))
+    }
+
+    async fn list_flows(&self, request: Request<FlowsRequest>) -> Result<Response<Flows>, Status> {
+        let _only_one = self.flow_lists.acquire().await;
+        Ok(Response::new(flows::list(self, request.get_ref()).await?))
     }
 }
 

@@ -4,5 +4,6 @@
 
 pub(crate) mod data;
 pub(crate) mod network;
+pub(crate) mod policy;
 pub(crate) mod service;
 pub(crate) mod task_policy;

@@ -26,6 +26,11 @@ pub const TARGETS: &[Target] = &[
         seeds: || texts(&["cpu=70%,memory=1.5g", "Connections = 9/s,memory=5%"]),
         check: scale_targets,
     },
+    Target {
+        name: "policy-rules",
+        seeds: || texts(&["api:5432", "stack=shop:1-9/udp", "[fd00::/64]:443", "10.0.0.0/8"]),
+        check: round_trip::<model::PolicyRule>,
+    },
     Target { name: "routes", seeds: || texts(ROUTES), check: round_trip::<model::Route> },
     Target { name: "tunnel-requests", seeds: || texts(REQUESTS), check: tunnel_request },
 ];

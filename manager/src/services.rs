@@ -8,6 +8,7 @@ use proto::network::confirmations_server::ConfirmationsServer;
 use proto::network::diagnosis_server::DiagnosisServer;
 use proto::network::directory_server::DirectoryServer;
 use proto::network::keys_server::KeysServer;
+use proto::network::policies_server::PoliciesServer;
 use proto::network::questions_server::QuestionsServer;
 use proto::raft::liveness_server::LivenessServer;
 use proto::requests::node_requests_server::NodeRequestsServer;
@@ -159,6 +160,7 @@ impl Builder<'_> {
         let requests = NodeRequests { sessions, registry, tunnels, audit: self.audit.clone() };
         self.routes
             .add_service(KeysServer::new(control.clone()))
+            .add_service(PoliciesServer::new(control.clone()))
             .add_service(ControlServer::new(control).max_decoding_message_size(MAX_REQUEST_BYTES))
             .add_service(SummariesServer::new(Summaries::new(store.clone(), Arc::clone(&self.stats))))
             .add_service(LogsServer::new(logs.clone()))

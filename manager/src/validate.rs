@@ -11,6 +11,7 @@ mod mount;
 mod name_resolution;
 mod network;
 mod network_mode;
+mod policy;
 mod ports;
 mod routes;
 mod runnable;

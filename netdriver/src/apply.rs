@@ -152,6 +152,7 @@ async fn apply_one(handles: &mut NetnsHandles<'_>, action: &Action) -> Result<()
         | Change::SetExceptions { .. }
         | Change::UpdateServices(_)
         | Change::UpdatePorts(_)
+        | Change::UpdatePolicy(_)
         | Change::DeleteConnections(_)
         | Change::AddAssociation(_)
         | Change::RemoveAssociation(_)

@@ -4,6 +4,7 @@
 //! it. Keys become file names and, hashed, device names, so they must not change.
 
 mod local;
+mod policy;
 mod ports;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,7 @@ pub use local::{
     IpvlanMode, LocalAttachment, LocalDriver, LocalInterfaces, LocalNetwork, LocalNetworks, MacvlanMode,
     PortForward,
 };
+pub use policy::{AllowedPorts, Egress, Guard, Member, NetworkPolicy, Tag};
 pub use ports::{Frontend, HostPort, Mesh, MeshMember, MeshPorts, Port, Restriction, TakenPort, Transport};
 
 use crate::esp::Encryption;
@@ -90,6 +92,8 @@ pub struct Overlay {
     pub peers: Peers,
     /// The services whose addresses each attached sandbox can reach.
     pub services: Services,
+    /// `None`: the network's frames are not checked.
+    pub policy: Option<NetworkPolicy>,
 }
 
 impl Overlay {
@@ -146,6 +150,8 @@ pub struct Sandbox {
     pub host_ports: Vec<HostPort>,
     /// Always set for the sandbox of a user. Of the other fields, that can have only attachments and the resolver.
     pub local: Option<LocalInterfaces>,
+    /// `None`: outbound access is not restricted.
+    pub egress: Option<Arc<Egress>>,
 }
 
 impl Sandbox {

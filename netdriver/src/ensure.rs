@@ -6,6 +6,7 @@
 //! reading only, in the order of their keys.
 
 mod device_filter;
+pub(crate) mod egress;
 pub(crate) mod encryption_filter;
 pub(crate) mod firewall;
 pub(crate) mod gateway;
@@ -13,6 +14,7 @@ pub(crate) mod ip_forwarding;
 mod ipsec;
 pub(crate) mod local_networks;
 pub(crate) mod network;
+pub(crate) mod policy;
 pub(crate) mod ports;
 pub(crate) mod sandbox;
 
@@ -37,6 +39,8 @@ pub(crate) struct Covered {
     pub all: bool,
     /// True if there are networks that the call does not know, although it covers the whole node.
     pub spares_networks: bool,
+    /// The same for sandboxes.
+    pub spares_sandboxes: bool,
 }
 
 fn validate_key(field: &'static str, key: &str) -> Result<(), Error> {

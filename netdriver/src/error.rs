@@ -86,6 +86,9 @@ pub enum Error {
     #[error("cannot publish ports: {cause}")]
     Ports { cause: String },
 
+    #[error("cannot apply the network policy: {cause}")]
+    Policy { cause: String },
+
     #[error("port {port} is in use by {holder}")]
     PortTaken { port: PortForward, holder: String },
 
@@ -116,6 +119,10 @@ pub enum Error {
 impl Error {
     pub(crate) fn file(action: &'static str, path: impl Into<PathBuf>, cause: impl Into<io::Error>) -> Self {
         Self::File { action, path: path.into(), cause: cause.into() }
+    }
+
+    pub(crate) fn policy(cause: impl ToString) -> Self {
+        Self::Policy { cause: cause.to_string() }
     }
 
     pub(crate) fn read(what: impl Into<String>) -> impl FnOnce(NetlinkError) -> Self {

@@ -42,12 +42,14 @@ mod namespaces;
 mod netdriver;
 mod observe;
 mod plan;
+mod policy;
 mod ports;
 mod report;
 
 pub use crate::key::Netns;
 pub use crate::key::{NetworkKey, PeerKey, SandboxKey};
 pub use config::Config;
+pub use desired::{AllowedPorts, Egress, Guard, Member, NetworkPolicy, Tag};
 pub use desired::{
     Attachment, Desired, Network, Overlay, Peer, Peers, RESOLVER_PORT, Sandbox, Scope, Service, Services,
     Subnet,
@@ -83,6 +85,7 @@ pub use namespaces::sockets::ResolverSockets;
 pub use netdriver::Netdriver;
 pub use netdriver::check::MissingFeature;
 pub use plan::{Action, Change, LinkChange};
+pub use policy::flows::{Flow, FlowKind, FlowSource};
 pub use report::{Report, Subject};
 
 #[cfg(test)]

@@ -32,7 +32,7 @@ const INBOUND_LINK_PREFIX: &str = "swarm_in_";
 /// `IFNAMSIZ` less the terminating zero.
 pub const DEVICE_NAME_MAX: usize = 15;
 
-const GATEWAY_PORT_PREFIX: &str = "swg";
+pub const GATEWAY_PORT_PREFIX: &str = "swg";
 const HOST_MACVLAN_PREFIX: &str = "mv-";
 
 /// The file of a namespace in `netns_dir`. The host's namespace has none there.
@@ -146,6 +146,12 @@ fn is_hash(text: &str) -> bool {
 
 pub fn hash(key: &str) -> String {
     format!("{:012x}", fnv(key.as_bytes()) >> 16)
+}
+
+/// A hash for which users cannot construct a collision.
+pub fn secure_hash(text: &str) -> String {
+    let hash = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
+    hash.as_ref()[..12].iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// The comment by which the driver recognises nftables rules of its own: a hash of the rules. Their text cannot be

@@ -16,11 +16,13 @@ use tokio::sync::Semaphore;
 use crate::config::Config;
 use crate::diagnosis::Diagnosis;
 use crate::driver::{gateway, gateway_subnet};
+use crate::ensure::egress::EgressFilter;
 use crate::ensure::encryption_filter::EncryptionFilter;
 use crate::ensure::gateway::NatGateway;
 use crate::ensure::ip_forwarding::IpForwarding;
 use crate::ensure::local_networks::LocalDevices;
 use crate::ensure::network::Overlays;
+use crate::ensure::policy;
 use crate::ensure::ports::Ports;
 use crate::ensure::sandbox::Sandboxes;
 use crate::error::Error;
@@ -49,6 +51,7 @@ pub struct Netdriver {
     encryption: Arc<EncryptionFilter>,
     overlays: Arc<Overlays>,
     local: LocalDevices,
+    egress: EgressFilter,
 }
 
 impl Netdriver {
@@ -113,6 +116,7 @@ impl Netdriver {
             caches: Default::default(),
             used_associations: Default::default(),
             marks_frames: encryption_support::can_mark_frames().await,
+            policy_support: policy::try_support().await.map_err(|error| error.to_string()),
         });
         let ports = Arc::new(Ports {
             namespaces: namespaces.clone(),
@@ -142,6 +146,11 @@ impl Netdriver {
             local: Default::default(),
             watched: Default::default(),
         };
+        let egress = EgressFilter {
+            config: config.clone(),
+            namespaces: namespaces.clone(),
+            wanted: Default::default(),
+        };
         let diagnosis = Diagnosis { namespaces: namespaces.clone() };
         Self {
             namespaces,
@@ -156,6 +165,7 @@ impl Netdriver {
             encryption,
             overlays,
             local,
+            egress,
         }
     }
 
@@ -194,6 +204,10 @@ impl Netdriver {
             state.insert(netns, observed.state);
         }
         Ok(state)
+    }
+
+    pub fn can_enforce_policy(&self) -> bool {
+        self.overlays.policy_support.is_ok()
     }
 
     /// The features for encrypted networks that this kernel lacks; empty if it has all of them.

@@ -86,6 +86,8 @@ capabilities! {
     Accounts = "accounts", "access tokens and the dashboard";
     Autoscaling = "autoscaling", "autoscaling";
     Routes = "routes", "HTTPS routes";
+    Policy = "policy", "network policy";
+    PolicyEnforcement = "policy-enforcement", "enforcing network policy";
 }
 
 /// A set of capabilities. It is displayed as in reports: names, separated by commas.

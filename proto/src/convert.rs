@@ -19,6 +19,7 @@ mod job;
 mod keyring;
 mod network;
 mod node;
+mod policy;
 mod port;
 mod scalar;
 mod service;

@@ -23,6 +23,7 @@ mod meta;
 mod name_rule;
 mod network;
 mod node;
+mod policy;
 mod port;
 mod registry;
 mod route;
@@ -81,6 +82,7 @@ pub use node::{
     NodeSpec, NodeState, NodeStatus, Platform, ROUTES_LABEL, Reachability, Role, SHUTDOWN_LABEL, TlsInfo,
     VTEP_LABEL,
 };
+pub use policy::{DefaultPolicy, POLICY_OPTION, Party, Policy, PolicyRule, PortRange, Selector};
 pub use port::{
     DYNAMIC_HOST_PORTS, DYNAMIC_MESH_PORTS, INGRESS_LABEL, MAX_MESH_NODES, MAX_PORTS, MESH_NODE_ADDRESSES,
     Port, PortConfig, PortIndex, Protocol, PublishMode, TakenPort, address_or_subnet,

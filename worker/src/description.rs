@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use engine::network::Kernel;
 use ipnet::IpNet;
-use proto::capabilities::{self, Capabilities};
+use proto::capabilities::{self, Capabilities, Capability};
 use proto::model::{
     ENCRYPTION_LABEL, EngineDescription, IPV6_LABEL, Node, NodeDescription, NodeId, OVERLAY_DRIVER, Platform,
     ROUTES_LABEL, VTEP_LABEL,
@@ -68,6 +69,15 @@ pub fn describe(
         tls: None,
         generic_resources: Default::default(),
     }
+}
+
+/// Leaves out the capabilities that need more than this kernel has.
+pub fn with_capabilities(mut description: NodeDescription, kernel: &dyn Kernel) -> NodeDescription {
+    let works =
+        |capability: &Capability| *capability != Capability::PolicyEnforcement || kernel.can_enforce_policy();
+    let usable: Capabilities = Capabilities::OWN.iter().filter(works).collect();
+    description.engine.labels.insert(capabilities::LABEL.into(), usable.to_string());
+    description
 }
 
 /// Adds the destinations of the node's own `routes`, so that new networks get subnets that the node does not use

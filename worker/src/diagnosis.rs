@@ -111,6 +111,9 @@ impl Responder {
             Some(Kind::Listen(listen)) => self.start_capture(&task, listen.trail.unwrap_or_default()).await,
             Some(Kind::Heard(heard)) => self.finish_capture(heard.token),
             Some(Kind::Probe(probe)) => self.probe(&task, probe).await,
+            Some(Kind::ListFlows(request)) => {
+                self.networks.flows().list(&request.network_id).await.map(answer::Kind::Flows)
+            }
             Some(Kind::ListSockets(_)) => self.list_sockets(&task).await,
             None => Err("its version does not know this question".to_owned()),
         };

@@ -106,6 +106,7 @@ impl Config {
         let missing = self.engine.networks.kernel().missing_for_encryption();
         let description =
             description::describe(&self.hostname, self.labels.clone(), self.data_path_addr, missing);
+        let description = description::with_capabilities(description, &**self.engine.networks.kernel());
         let description =
             NodeDescription { generic_resources: self.generic_resources.clone(), ..description };
         Arc::new(NodeInfo::new(self.node_id.clone(), description))

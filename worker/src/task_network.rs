@@ -3,15 +3,16 @@
 //! The manager's objects are checked here; an error names the field that is wrong.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 
-use engine::network::published_ports;
-use engine::network_config::{Attachment, NetworkConfig, SwarmNetwork};
+use engine::network::{policy, published_ports};
+use engine::network_config::{Attachment, EgressRules, NetworkConfig, SwarmNetwork};
 use engine::runtime::Dns;
 use ipnet::IpNet;
 use netdriver::{HostPort, SandboxKey};
 use proto::convert::{Error, Within};
-use proto::model::{DnsConfig, NetworkMode, PortConfig, TaskId};
+use proto::model::{DnsConfig, NetworkMode, Policy, PortConfig, TaskId};
 use proto::wire;
 
 pub fn from_task(task: &wire::Task) -> Result<NetworkConfig, Error> {
@@ -32,7 +33,18 @@ pub fn from_task(task: &wire::Task) -> Result<NetworkConfig, Error> {
         return Err(Error::invalid("networks", &repeated.network.id, "each network once"));
     }
     let ingress = attachments.extract_if(.., |attachment| attachment.network.ingress).last();
-    Ok(NetworkConfig { attachments, ingress, host_ports: host_ports(task)?, ..names })
+    let has_policy = task.endpoint.as_ref().is_some_and(|endpoint| endpoint.has_policy);
+    let egress = egress(task, &names.nameservers)?;
+    Ok(NetworkConfig { attachments, ingress, host_ports: host_ports(task)?, has_policy, egress, ..names })
+}
+
+fn egress(task: &wire::Task, nameservers: &[IpAddr]) -> Result<Option<EgressRules>, Error> {
+    let policy =
+        Policy::try_from(task.spec.as_ref().and_then(|spec| spec.egress.clone())).within("spec.egress")?;
+    Ok(policy.is_set().then(|| EgressRules {
+        service: task.service_annotations.as_ref().map(|it| it.name.clone()).unwrap_or_default(),
+        rules: Arc::new(policy::egress(&policy, nameservers)),
+    }))
 }
 
 fn mode(task: &wire::Task) -> NetworkMode {

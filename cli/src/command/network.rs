@@ -3,8 +3,10 @@
 mod audit;
 mod connect;
 mod create;
+mod flows;
 mod inspect;
 mod ls;
+mod policy;
 mod rm;
 mod rotate_key;
 mod scope;
@@ -41,6 +43,11 @@ pub enum Command {
     Audit(audit::Audit),
     /// Trace a packet from a task to its destination, and report the first step that fails
     Trace(trace::Trace),
+    /// Show who talks to whom, and what rules have dropped
+    Flows(flows::Flows),
+    /// Suggest rules, or set the default for services without any
+    #[command(subcommand)]
+    Policy(policy::Command),
 }
 
 impl Command {
@@ -56,6 +63,8 @@ impl Command {
             Self::RotateKey(command) => command.run(client).await,
             Self::Audit(command) => command.run(client).await,
             Self::Trace(command) => command.run(client).await,
+            Self::Flows(command) => command.run(client).await,
+            Self::Policy(command) => command.run(client).await,
         }
     }
 }

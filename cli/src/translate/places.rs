@@ -15,6 +15,8 @@ const KEYS: &[(&str, &str)] = &[
     ("ipam", "ipam"),
     ("autoscale", "deploy.labels"),
     ("routes", "deploy.labels"),
+    ("inbound", "deploy.labels"),
+    ("task.egress", "deploy.labels"),
     ("mode", "deploy.replicas scale deploy.mode"),
     ("rollback", "deploy.rollback_config"),
     ("schedule", "deploy.labels"),

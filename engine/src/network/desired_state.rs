@@ -260,6 +260,7 @@ impl DesiredState {
             encryption: network.encrypted.then(|| encryption().unwrap_or_else(Encryption::without_keys)),
             peers: self.directory.peers(&network.id),
             services: self.directory.services(&network.id),
+            policy: self.directory.policy(&network.id).cloned(),
         })
     }
 }

@@ -8,8 +8,10 @@
 //! Invariant: the entry of a network is complete up to its moment. Its index never decreases within a stream.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
 
-use netdriver::{PeerKey, Peers, Services};
+use netdriver::{NetworkPolicy, PeerKey, Peers, Services};
 use proto::model::{NetworkId, NodeId};
 use proto::network::network_update::Kind;
 use proto::network::{self as wire, Known, Moment, NetworkDifference, NetworkUpdate};
@@ -17,6 +19,7 @@ use proto::network::{self as wire, Known, Moment, NetworkDifference, NetworkUpda
 use super::attached_nodes::{AttachedNodes, NodeAttachment};
 use super::encryption::KeysAndMembers;
 use super::mesh_ports::MeshDirectory;
+use super::policy::PolicyDirectory;
 use super::service_backends;
 use crate::endpoints::{Endpoint, EndpointChange, NetworkEndpoints, VirtualIp};
 
@@ -41,6 +44,8 @@ pub struct Directory {
     moment: Option<Moment>,
 }
 
+pub type Departed = BTreeMap<IpAddr, Arc<Endpoint>>;
+
 /// The part of an entry that is saved for the next process of this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SavedEntry {
@@ -63,6 +68,9 @@ struct Entry {
     endpoints: NetworkEndpoints,
     nodes: AttachedNodes,
     mesh: MeshDirectory,
+    policy: PolicyDirectory,
+    /// The endpoints that have ended since their flows were last collected.
+    departed: Departed,
     /// The endpoints on other nodes, and those nodes themselves.
     peers: Peers,
     /// The virtual IPs with their backends.
@@ -129,13 +137,14 @@ impl Directory {
         self.moment = moment.or(self.moment);
     }
 
-    /// The entries to save. Keys, attached nodes and ports are left out, so a manager has to send a network that has them
+    /// The entries to save. Keys, attached nodes, ports and policies are left out, so a manager has to send a network that has them
     /// completely.
     pub fn to_save(&self) -> impl Iterator<Item = (&NetworkId, SavedEntry)> {
         self.networks.iter().map(|(network, entry)| {
             let moment = self
                 .moment_of(entry)
-                .filter(|_| entry.encryption.is_none() && entry.nodes.is_empty() && entry.mesh.is_empty());
+                .filter(|_| entry.encryption.is_none() && entry.nodes.is_empty() && entry.mesh.is_empty())
+                .filter(|_| entry.policy.desired().is_none());
             (network, SavedEntry { index: entry.index, moment, endpoints: entry.endpoints.clone() })
         })
     }
@@ -157,12 +166,15 @@ impl Directory {
                     set_virtual_ips: directory.virtual_ips,
                     set_nodes: directory.nodes,
                     set_ports: directory.ports,
+                    set_policies: directory.policies,
+                    default_policy: Some(directory.default_policy),
                     network: directory.network,
                     ..NetworkDifference::default()
                 };
                 let entry = self.networks.entry(id.clone()).or_default();
                 entry.nodes.clear(&mut entry.peers);
-                entry.mesh = MeshDirectory::default();
+                (entry.mesh, entry.policy) = Default::default();
+                entry.policy.change(&everything);
                 entry.mesh.change(&everything);
                 entry.nodes.change(&everything, &self.own, &mut entry.peers);
                 let mut endpoints = NetworkEndpoints::default();
@@ -183,6 +195,7 @@ impl Directory {
                     entry.encryption = read_encryption(&id, wire);
                 }
                 entry.mesh.change(&difference);
+                entry.policy.change(&difference);
                 entry.nodes.change(&difference, &self.own, &mut entry.peers);
                 let mut endpoints = entry.endpoints.clone();
                 change(&mut endpoints, &id, difference);
@@ -216,6 +229,21 @@ impl Directory {
     /// The virtual IPs of a network with their backends.
     pub fn services(&self, network: &NetworkId) -> Services {
         self.networks.get(network).map(|entry| entry.services.clone()).unwrap_or_default()
+    }
+
+    pub fn policy(&self, network: &NetworkId) -> Option<&NetworkPolicy> {
+        self.networks.get(network)?.policy.desired()
+    }
+
+    pub fn own(&self) -> &NodeId {
+        &self.own
+    }
+
+    pub fn take_departed(&mut self) -> BTreeMap<NetworkId, Departed> {
+        self.networks
+            .iter_mut()
+            .map(|(id, entry)| (id.clone(), std::mem::take(&mut entry.departed)))
+            .collect()
     }
 
     /// The attachments of this node itself.
@@ -262,7 +290,10 @@ impl Entry {
     /// Costs as much as there are differences between the old and the new endpoints.
     fn replace(&mut self, endpoints: NetworkEndpoints, own: &NodeId) {
         let before = std::mem::replace(&mut self.endpoints, endpoints);
-        for EndpointChange { task, new, .. } in self.endpoints.changes_since(&before) {
+        for EndpointChange { task, old, new } in self.endpoints.changes_since(&before) {
+            if let (Some(old), None) = (old, new) {
+                self.departed.extend(old.peer.addresses.iter().map(|address| (*address, old.clone())));
+            }
             let key = PeerKey::new(task.as_str());
             match new.filter(|endpoint| endpoint.node != *own) {
                 Some(endpoint) => _ = self.peers.insert(key, endpoint.peer.clone()),
@@ -270,6 +301,7 @@ impl Entry {
             }
         }
         service_backends::update(&mut self.services, &before, &self.endpoints);
+        self.policy.update(&self.endpoints, own);
         if self.nodes.own().is_some() {
             self.mesh.update(&self.endpoints);
         }

@@ -4,12 +4,15 @@ use netdriver::{HostPort, Restriction, Transport};
 use proto::model::{Port, PortConfig, Protocol, TakenPort};
 
 pub fn port(Port { protocol, number }: Port) -> netdriver::Port {
-    let transport = match protocol {
+    netdriver::Port { number, transport: transport(protocol) }
+}
+
+pub(crate) fn transport(protocol: Protocol) -> Transport {
+    match protocol {
         Protocol::Tcp => Transport::Tcp,
         Protocol::Udp => Transport::Udp,
         Protocol::Sctp => Transport::Sctp,
-    };
-    netdriver::Port { number, transport }
+    }
 }
 
 pub(crate) fn restriction(config: &PortConfig) -> Restriction {

@@ -6,6 +6,7 @@
 //! follows.
 
 mod clients;
+mod flow_names;
 mod local_networks;
 mod network_metrics;
 mod new_backends;
@@ -20,7 +21,7 @@ use std::time::Duration;
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use compile_once::compile_once;
 use futures_util::future::BoxFuture;
-use netdriver::{Incarnation, SandboxKey, Services};
+use netdriver::{FlowSource, Incarnation, Netns, SandboxKey, Services};
 use proto::model::NetworkId;
 use proto::network::{self as wire, NetworkUpdate, WatchResponse};
 use proxy::Proxy;
@@ -34,6 +35,7 @@ use super::directory;
 use super::directory_cache::writer::CacheWriter;
 use super::encryption::KeysReport;
 use super::error::Error;
+use super::flows::Names;
 use crate::dns::{Zones, resolvable};
 use crate::endpoints::NetworkEndpoints;
 use crate::kernel::{Kernel, Outcome};
@@ -73,6 +75,8 @@ pub(super) enum Request {
     /// The state of a task, and of the network if the task is on it; none if there is no such task.
     SandboxState(SandboxKey, Option<NetworkId>, oneshot::Sender<Option<SandboxState>>),
     Audit(AuditReply),
+    /// The owners of the addresses in each namespace that counts flows.
+    FlowNames(oneshot::Sender<BTreeMap<Netns, Names>>),
     CollectMetrics(metrics::Scrape, oneshot::Sender<()>),
     /// Removes all that the owner has.
     Clear(Owner, Reply),
@@ -111,6 +115,10 @@ pub(super) struct Reconciler {
     key_reports: watch::Sender<BTreeMap<NetworkId, KeysReport>>,
     /// The networks that the kernel has as the present directory stream sent them.
     applied: BTreeSet<NetworkId>,
+    /// The networks whose last reconciliation has failed.
+    failed: BTreeSet<NetworkId>,
+    /// The services of the restricted sandboxes that were detached since their flows were last collected.
+    departed: BTreeMap<FlowSource, String>,
     /// The tasks whose sandbox exists.
     sandboxes: BTreeSet<SandboxKey>,
     attaching: BTreeMap<SandboxKey, (NetworkConfig, Reply)>,
@@ -144,6 +152,8 @@ impl Reconciler {
             confirmations: Confirmations::default(),
             key_reports,
             applied: BTreeSet::new(),
+            failed: BTreeSet::new(),
+            departed: BTreeMap::new(),
             sandboxes: BTreeSet::new(),
             attaching: BTreeMap::new(),
             detaching: BTreeMap::new(),
@@ -250,6 +260,7 @@ impl Reconciler {
                 self.collect_metrics(&scrape);
                 let _ = done.send(());
             }
+            Request::FlowNames(reply) => drop(reply.send(self.take_flow_names())),
             Request::Audit(reply) => self.audits.push(reply),
             Request::Clear(owner, reply) => {
                 self.desired.remove_all(owner);
@@ -286,6 +297,7 @@ impl Reconciler {
 
     fn detach(&mut self, sandbox: SandboxKey, network: &NetworkConfig, reply: Reply) {
         self.desired.remove(&sandbox);
+        self.departed.extend(flow_names::of_sandbox(&sandbox, network));
         self.sandboxes.remove(&sandbox);
         self.attaching.remove(&sandbox);
         self.leave_networks_of(&sandbox, network);
@@ -303,6 +315,7 @@ impl Reconciler {
     fn leave_if_unused(&mut self, network: &NetworkId) {
         if !self.desired.is_used(network) {
             self.applied.remove(network);
+            self.failed.remove(network);
             self.desired.memberships.leave(network);
             self.dirty.networks.insert(network.clone());
         }
@@ -437,9 +450,19 @@ impl Reconciler {
         let (sandboxes, applied, desired) = (&self.sandboxes, &self.applied, &self.desired);
         let is_current = |id: &NetworkId| applied.contains(id) && desired.directory.is_current(id);
         let is_announced = |attachment: &Attachment| desired.is_announced(&attachment.network);
+        // The directory sends a policy no later than the endpoints that it protects.
+        let is_guarded = |sandbox: &SandboxKey, config: &NetworkConfig| {
+            config.networks().filter(|id| config.has_policy || desired.directory.policy(id).is_some()).all(
+                |id| {
+                    !self.failed.contains(id)
+                        && self.in_kernel.get(id).is_some_and(|it| it.get(&sandbox.as_str().into()).is_some())
+                },
+            )
+        };
         let is_complete = |sandbox: &SandboxKey, network: &NetworkConfig| {
             sandboxes.contains(sandbox)
                 && network.networks().all(is_current)
+                && is_guarded(sandbox, network)
                 && network.all_attachments().all(is_announced)
         };
         for (_, (_, reply)) in

@@ -2,7 +2,7 @@
 //! has sent.
 
 /// The paths that differ in more than their spelling. The first entry that fits counts.
-const PATHS: [(&str, &str); 35] = [
+const PATHS: [(&str, &str); 37] = [
     ("spec.annotations", ""),
     ("spec.task.container.pids_limit", "TaskTemplate.Resources.Limits.Pids"),
     ("spec.task.container.privileged", "Labels[swarmd.privileged]"),
@@ -16,6 +16,8 @@ const PATHS: [(&str, &str); 35] = [
     ("spec.schedule.cron", "Labels[swarmd.schedule]"),
     ("spec.schedule.timezone", "Labels[swarmd.schedule-timezone]"),
     ("spec.schedule", "Labels[swarmd.schedule]"),
+    ("spec.inbound.rules", "Labels[swarmd.allow-from]"),
+    ("spec.task.egress.rules", "Labels[swarmd.allow-egress]"),
     ("spec.routes", "Labels[swarmd.routes]"),
     ("spec.autoscale.max_replicas", "Labels[swarmd.replicas]"),
     ("spec.autoscale.targets", "Labels[swarmd.scale-on]"),

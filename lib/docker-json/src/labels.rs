@@ -22,6 +22,10 @@ const REPLICAS: &str = "swarmd.replicas";
 const SCALE_ON: &str = "swarmd.scale-on";
 const SCALE_DOWN_DELAY: &str = "swarmd.scale-down-delay";
 pub const ROUTES: &str = "swarmd.routes";
+pub const ALLOW_FROM: &str = "swarmd.allow-from";
+const POLICY_MODE: &str = "swarmd.policy-mode";
+const ALLOW_EGRESS: &str = "swarmd.allow-egress";
+const EGRESS_MODE: &str = "swarmd.egress-mode";
 const PINNED_SECRETS: &str = "swarmd.pinned-secrets";
 const PINNED_CONFIGS: &str = "swarmd.pinned-configs";
 const PRIVILEGED: &str = "swarmd.privileged";
@@ -33,6 +37,7 @@ const OVERLAPS: [(&str, Overlap); 3] =
     [("skip", Overlap::Skip), ("queue", Overlap::Queue), ("replace", Overlap::Replace)];
 const MISSED_RUNS: [(&str, Missed); 2] = [("run-once", Missed::RunOnce), ("skip", Missed::Skip)];
 const REBALANCING: [(&str, bool); 2] = [("on-join", true), ("never", false)];
+const AUDITING: [(&str, bool); 2] = [("audit", true), ("enforce", false)];
 const SWITCH: [(&str, bool); 2] = [("true", true), ("false", false)];
 
 /// A setting that has its default gets no label.
@@ -57,6 +62,10 @@ pub fn of_service(spec: &ServiceSpec) -> Labels {
     labels.extend(filled([
         (REBALANCE, word(&REBALANCING, spec.rebalance_on_join)),
         (ROUTES, join(&spec.routes)),
+        (ALLOW_FROM, join(&spec.inbound.rules)),
+        (POLICY_MODE, word(&AUDITING, spec.inbound.is_audit)),
+        (ALLOW_EGRESS, join(&spec.task.egress.rules)),
+        (EGRESS_MODE, word(&AUDITING, spec.task.egress.is_audit)),
     ]));
     labels
 }
@@ -119,6 +128,8 @@ pub fn take_settings(spec: &mut wire::ServiceSpec) -> Result<(), Error> {
     spec.rebalance_on_join = settings.rebalance_on_join()?;
     spec.autoscale = settings.autoscale()?;
     spec.routes = settings.routes();
+    spec.inbound = settings.inbound()?;
+    spec.task.get_or_insert_default().egress = settings.egress()?;
     annotations.labels = settings.labels;
     Ok(())
 }
@@ -169,6 +180,22 @@ impl<'a> Settings<'a> {
 
     pub fn routes(&mut self) -> Vec<String> {
         split(&self.text(ROUTES))
+    }
+
+    pub fn inbound(&mut self) -> Result<Option<wire::Policy>, Error> {
+        self.rules(ALLOW_FROM, POLICY_MODE)
+    }
+
+    pub fn egress(&mut self) -> Result<Option<wire::Policy>, Error> {
+        self.rules(ALLOW_EGRESS, EGRESS_MODE)
+    }
+
+    /// An empty list, such as an unset variable leaves, allows nothing.
+    fn rules(&mut self, list: &str, mode: &str) -> Result<Option<wire::Policy>, Error> {
+        let rules =
+            self.labels.remove(list).map(|list| split(if list.trim().is_empty() { "none" } else { &list }));
+        let policy = wire::Policy { rules: rules.unwrap_or_default(), audit: self.choice(mode, &AUDITING)? };
+        Ok((policy != wire::Policy::default()).then_some(policy))
     }
 
     pub fn rebalance_on_join(&mut self) -> Result<bool, Error> {

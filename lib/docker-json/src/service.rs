@@ -96,6 +96,7 @@ pub fn spec(spec: &ServiceSpec) -> json::ServiceSpec {
         rebalance_on_join: _,
         autoscale: _,
         routes: _,
+        inbound: _,
         dependencies: _,
         volume_group: _,
     } = spec;
@@ -153,7 +154,7 @@ pub fn task_template(spec: &TaskSpec) -> json::TaskSpec {
         container, limits, reservations, generic_resources, swap_bytes, swappiness, restart, placement, network_mode,
         networks, log_driver, force_update,
         // Docker has no such setting, so an update keeps it.
-        network_owner: _,
+        network_owner: _, egress: _,
     } = spec;
     let generic = generic_resources
         .iter()

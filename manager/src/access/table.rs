@@ -2,7 +2,7 @@
 
 use proto::account::{CreateTokenRequest, RevokeTokenRequest, SetDashboardRequest};
 use proto::local::ListEventsResponse;
-use proto::network::{RotateRequest, TraceRequest};
+use proto::network::{FlowsRequest, RotateRequest, SetDefaultRequest, TraceRequest};
 use proto::stats::{HistoryRequest, Query};
 use proto::wire::*;
 use proto::{image, stack};
@@ -111,7 +111,13 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         admin("ListAudit").named("audit"),
     ]),
     ("swarm.network.v1.Keys", OPERATORS, &[operator("Rotate").on::<RotateRequest>().audited("network rotate-key")]),
-    ("swarm.network.v1.Diagnosis", OPERATORS, &[viewer("Trace").on::<TraceRequest>().named("network trace")]),
+    ("swarm.network.v1.Diagnosis", OPERATORS, &[
+        viewer("Trace").on::<TraceRequest>().named("network trace"),
+        viewer("ListFlows").on::<FlowsRequest>().named("network flows"),
+    ]),
+    ("swarm.network.v1.Policies", OPERATORS, &[
+        operator("SetDefault").on::<SetDefaultRequest>().audited("network policy default"),
+    ]),
     // `audit::tunnel` records the requests in a tunnel.
     ("swarm.requests.v1.NodeRequests", OPERATORS, &[admin("Open").named("access to a task or node")]),
     ("swarm.image.v1.Images", OPERATORS, &[

@@ -146,6 +146,8 @@ targets! { |request, tables|
     wire::CreateNetworkRequest => new_network(request.spec.unwrap_or_default());
     wire::RemoveNetworkRequest => network(tables, &request.network_id, &request.name);
     network::RotateRequest => network(tables, &request.network_id, "");
+    network::SetDefaultRequest => network(tables, &request.network_id, "");
+    network::FlowsRequest => match request.network_id.as_str() { "" => Target::of_swarm(""), id => network(tables, id, "") };
     network::TraceRequest => trace(tables, &request);
     wire::RemoveVolumePlacementRequest => Target::of_swarm(request.volume);
     wire::SubscribeLogsRequest => logs(tables, &request.selector.unwrap_or_default());

@@ -4,8 +4,8 @@
 
 use proto::capabilities::{Capabilities, Capability};
 use proto::model::{
-    ContainerSpec, DataTarget, MountType, Network, NetworkMode, PortConfig, PortIndex, SeccompMode,
-    ServiceId, ServiceSpec, Task, TaskPolicy, TaskSpec,
+    ContainerSpec, DataTarget, DefaultPolicy, MountType, Network, NetworkMode, PortConfig, PortIndex,
+    SeccompMode, ServiceId, ServiceSpec, Task, TaskPolicy, TaskSpec,
 };
 use raft_store::{Kind, Tables};
 
@@ -15,7 +15,7 @@ use crate::volume_affinity;
 pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
     #[rustfmt::skip]
     let ServiceSpec {
-        mode, rebalance_on_join, ports, task, dependencies, volume_group, autoscale, routes,
+        mode, rebalance_on_join, ports, task, dependencies, volume_group, autoscale, routes, inbound,
         // Only jobs have a schedule.
         schedule: _,
         // Every release knows these.
@@ -26,6 +26,7 @@ pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
         (*rebalance_on_join, Capability::Rebalancing),
         (autoscale.is_some(), Capability::Autoscaling),
         (!routes.is_empty(), Capability::Routes),
+        (inbound.is_set(), Capability::Policy),
         (!ports.is_empty(), Capability::PublishedPorts),
         (volume_affinity::are_placed(spec), Capability::VolumePlacements),
         (!dependencies.is_empty() || !volume_group.is_empty(), Capability::Stacks),
@@ -37,7 +38,7 @@ pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
 
 /// The capabilities that a worker needs for a task on `networks`. Without them, the worker would reject the task, or run it
 /// without the feature.
-pub(crate) fn to_run(task: &Task, networks: &[&Network]) -> Capabilities {
+pub(crate) fn to_run(tables: &Tables, task: &Task, networks: &[&Network]) -> Capabilities {
     let ports = || task.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
     let of_networking = used([
         (ports().next().is_some(), Capability::PublishedPorts),
@@ -47,6 +48,10 @@ pub(crate) fn to_run(task: &Task, networks: &[&Network]) -> Capabilities {
         ),
         (ports().any(|port| port.host_ip.is_some() || !port.allow.is_empty()), Capability::RestrictedPorts),
         (networks.iter().any(|network| !network.spec.is_node_local()), Capability::Overlays),
+        (
+            task.spec.egress.is_set() || networks.iter().any(|network| tables.has_policy(&network.id)),
+            Capability::PolicyEnforcement,
+        ),
         (networks.iter().any(|network| network.spec.is_node_local()), Capability::NodeLocalNetworks),
     ]);
     of_networking.chain(of_container(task)).chain(of_task_spec(&task.spec)).collect()
@@ -71,6 +76,10 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
             Capability::Routes,
         ),
         (has_policy, Capability::TaskPolicy),
+        (
+            tables.networks().any(|network| network.spec.default_policy() != DefaultPolicy::Allow),
+            Capability::Policy,
+        ),
         (tables.ingress_network().is_some(), Capability::PublishedPorts),
         (shares_ports, Capability::SharedPorts),
         (tables.networks().any(|network| network.spec.is_node_local()), Capability::NodeLocalNetworks),
@@ -129,7 +138,7 @@ fn of_container(task: &Task) -> impl Iterator<Item = Capability> + use<> {
 fn of_task_spec(spec: &TaskSpec) -> impl Iterator<Item = Capability> + use<> {
     #[rustfmt::skip]
     let TaskSpec {
-        container, swap_bytes, swappiness, network_mode, network_owner,
+        container, swap_bytes, swappiness, network_mode, network_owner, egress,
         // See the callers.
         generic_resources: _, networks: _, log_driver: _,
         // Every release knows these.
@@ -141,6 +150,7 @@ fn of_task_spec(spec: &TaskSpec) -> impl Iterator<Item = Capability> + use<> {
         (has_archive || network_owner.is_some(), Capability::Stacks),
         (!container.data_references.is_empty(), Capability::Data),
         (container.privileged, Capability::Privileged),
+        (egress.is_set(), Capability::Policy),
         (!container.devices.is_empty(), Capability::Devices),
         (swap_bytes.is_some() || swappiness.is_some(), Capability::Swap),
         (*network_mode != NetworkMode::Attached, Capability::NetworkModes),

@@ -131,25 +131,29 @@ impl Trace<'_> {
         let owner = published_port::node_with(&self.view, address);
         let place = owner.map_or("outside the swarm".to_owned(), |owner| format!("node {}", owner.name()));
         step.saw("", format!("{address} is {place}: packets leave through the network of {node}"));
+        let mut steps = Vec::from_iter(std::iter::once(step.done()).chain(self.egress_policy(address)));
+        if checks::first_wrong(&steps).is_some() {
+            return steps;
+        }
         let to = owner.zip(self.host_and_port.port);
         if let Some(port) =
             to.and_then(|(owner, port)| PublishedPort::find(&self.view, owner, (address, port).into()))
         {
-            return self.trace_published(step, &port, address).await;
+            return self.trace_published(steps, &port, address).await;
         }
         let probed = self.probe_outside(address).await;
         let outside = ExternalProbe { node: node.clone(), address, port: self.host_and_port.port, probed };
-        std::iter::once(step.done()).chain(checks::outside(&outside)).collect()
+        steps.extend(checks::outside(&outside));
+        steps
     }
 
     async fn trace_published(
         &self,
-        network: StepBuilder,
+        mut steps: Vec<TraceStep>,
         port: &PublishedPort<'_>,
         address: IpAddr,
     ) -> Vec<TraceStep> {
         let source_node = self.source.node.as_ref().and_then(|node| self.view.node(node));
-        let mut steps = vec![network.done()];
         steps.extend(port.steps(source_node.and_then(|node| node.vtep())));
         if checks::first_wrong(&steps).is_none() {
             steps.push(self.programs(port.ready().collect(), port.target()).await);

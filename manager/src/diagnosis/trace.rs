@@ -78,7 +78,15 @@ pub async fn run(diagnosis: &Diagnosis, request: TraceRequest) -> Result<TraceRe
         Err(()) => shown(steps, &from, &request.destination),
         Ok(destination) => {
             let called = format!("{} ({})", request.destination, destination.called);
-            steps.extend(trace.trace_backends(&destination).await);
+            let policy = destination
+                .backends
+                .iter()
+                .find_map(|backend| trace.inbound_policy(&destination.network, backend));
+            let is_allowed = first_wrong(policy.as_slice()).is_none();
+            steps.extend(policy);
+            if is_allowed {
+                steps.extend(trace.trace_backends(&destination).await);
+            }
             shown(steps, &from, &called)
         }
     }

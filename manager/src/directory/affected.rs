@@ -11,6 +11,7 @@ use raft_store::{Change, Commit, Object, Tables};
 use super::entry::{Scope, is_leaving, is_ready, is_starting};
 use super::handover::Recipients;
 use super::routing;
+use crate::reconcile::versions;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct AffectedEntries {
@@ -30,6 +31,8 @@ pub struct Entries {
     pub nodes: BTreeSet<NodeId>,
     /// The nodes for which the keys or members of the network have changed.
     pub encryption: Recipients,
+    pub policies: BTreeSet<ServiceId>,
+    pub has_default_policy: bool,
 }
 
 impl Entries {
@@ -44,11 +47,18 @@ impl Entries {
         } else {
             self.nodes.extend(other.nodes.get(node).cloned());
         }
+        self.policies.extend(other.policies.iter().cloned());
+        self.has_default_policy |= other.has_default_policy;
+        let policy = other.has_default_policy || !other.policies.is_empty();
         let encryption = other.encryption.has(node);
         if encryption {
             self.encryption = Recipients::All;
         }
-        encryption || !other.tasks.is_empty() || !other.services.is_empty() || !self.nodes.is_empty()
+        encryption
+            || policy
+            || !other.tasks.is_empty()
+            || !other.services.is_empty()
+            || !self.nodes.is_empty()
     }
 }
 
@@ -57,6 +67,7 @@ impl AffectedEntries {
         let mut affected = Self::default();
         for change in &commit.changes {
             affected.add(change, &commit.view);
+            affected.add_policy(change);
         }
         affected.add_members(commit);
         affected.can_wait =
@@ -170,6 +181,22 @@ impl AffectedEntries {
         }
     }
 
+    fn add_policy(&mut self, change: &Change) {
+        let (before, after) = versions(change, Object::as_service);
+        if before.map(|it| inbound(it)) != after.map(|it| inbound(it)) {
+            for service in before.into_iter().chain(after) {
+                for network in service.protected_networks() {
+                    self.networks.entry(network.clone()).or_default().policies.insert(service.id.clone());
+                }
+            }
+        }
+        if let (Some(before), Some(after)) = versions(change, Object::as_network)
+            && before.spec.default_policy() != after.spec.default_policy()
+        {
+            self.networks.entry(after.id.clone()).or_default().has_default_policy = true;
+        }
+    }
+
     fn add_routes(&mut self, host: &HostName, tables: &Tables) {
         for (service, _) in tables.routes_of(host) {
             if let Some(ingress) = &service.endpoint.ingress {
@@ -272,4 +299,8 @@ fn addresses(service: &Service) -> impl PartialEq + use<'_> {
 /// The properties of a node that the endpoints on it contain.
 fn location(node: &Node) -> impl PartialEq + use<'_> {
     (node.vtep(), node.status.state == NodeState::Down)
+}
+
+fn inbound(service: &Service) -> impl PartialEq + use<'_> {
+    (&service.spec.inbound, Vec::from_iter(service.protected_networks()))
 }

@@ -9,7 +9,8 @@ use proto::model::{
     Task, TaskId, TaskState,
 };
 use proto::network::{
-    Encryption, Endpoint, Member, NetworkDirectory, NetworkKey, NodeEndpoint, ServicePorts, VirtualIp,
+    DefaultPolicy, Encryption, Endpoint, Member, NetworkDirectory, NetworkKey, NodeEndpoint, ServicePolicy,
+    ServicePorts, VirtualIp,
 };
 use proto::wire;
 use raft_store::Tables;
@@ -59,6 +60,8 @@ pub fn complete(tables: &Tables, network: &NetworkId, recipient: &NodeId, scope:
         encryption: encryption(tables, network, recipient),
         nodes: nodes.into_iter().filter_map(|node| node_endpoint(network, node)).collect(),
         network: attached_network(tables, network, recipient),
+        policies: tables.protected_services(network).map(|service| policy(network, service)).collect(),
+        default_policy: default_policy(tables, network).into(),
         ports: tables
             .services_by_network(network)
             .filter_map(|service| ports(tables, network, service, recipient))
@@ -91,6 +94,18 @@ pub fn ports(
         ports: ports(),
         routing: routing::of(tables, network, service, recipient),
     })
+}
+
+pub fn policy(network: &NetworkId, service: &Service) -> ServicePolicy {
+    let holds = service.protected_networks().any(|protected| protected == network);
+    ServicePolicy {
+        service_id: service.id.to_string(),
+        policy: if holds { (&service.spec.inbound).into() } else { None },
+    }
+}
+
+pub fn default_policy(tables: &Tables, network: &NetworkId) -> DefaultPolicy {
+    tables.network(network).map(|network| network.spec.default_policy()).unwrap_or_default()
 }
 
 pub fn node_endpoint(network: &NetworkId, node: &Node) -> Option<NodeEndpoint> {

@@ -42,6 +42,8 @@ enum ChangedEntry {
     Service(ServiceId),
     Node(NodeId),
     Encryption,
+    Policy(ServiceId),
+    DefaultPolicy,
 }
 
 pub fn moment(tables: &Tables) -> Moment {
@@ -77,6 +79,8 @@ impl RecentChanges {
                 ChangedEntry::Task(task) => _ = entries.tasks.insert(task.clone()),
                 ChangedEntry::Service(service) => _ = entries.services.insert(service.clone()),
                 ChangedEntry::Node(node) => _ = entries.nodes.insert(node.clone()),
+                ChangedEntry::Policy(service) => _ = entries.policies.insert(service.clone()),
+                ChangedEntry::DefaultPolicy => entries.has_default_policy = true,
                 ChangedEntry::Encryption => entries.encryption = Recipients::All,
             }
         }
@@ -115,6 +119,12 @@ fn changed_entries(affected: &AffectedEntries) -> impl Iterator<Item = (NetworkI
         let nodes = entries.nodes.iter().cloned().map(ChangedEntry::Node);
         // The recipients are not recorded: some nodes are sent more than they need.
         let encryption = (entries.encryption != Recipients::None).then_some(ChangedEntry::Encryption);
-        tasks.chain(services).chain(nodes).chain(encryption).map(|what| (network.clone(), what))
+        tasks
+            .chain(services)
+            .chain(nodes)
+            .chain(encryption)
+            .chain(entries.policies.iter().cloned().map(ChangedEntry::Policy))
+            .chain(entries.has_default_policy.then_some(ChangedEntry::DefaultPolicy))
+            .map(|what| (network.clone(), what))
     })
 }

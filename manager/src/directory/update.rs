@@ -90,6 +90,14 @@ fn difference(tables: &Tables, network: &NetworkId, entries: &Entries, node: &No
             }
         }
     }
+    for id in &entries.policies {
+        match tables.service(id) {
+            Some(service) => difference.set_policies.push(entry::policy(network, service)),
+            None => difference.removed_policies.push(id.to_string()),
+        }
+    }
+    difference.default_policy =
+        entries.has_default_policy.then(|| entry::default_policy(tables, network).into());
     for id in &entries.nodes {
         match tables.node(id).and_then(|node| entry::node_endpoint(network, node)) {
             Some(endpoint) => difference.set_nodes.push(endpoint),

@@ -31,6 +31,7 @@ pub(crate) fn create(tx: &mut Transaction, id: NetworkId, mut spec: NetworkSpec)
         return Err(Error::Exists { kind: "network", name: other.name().into() });
     }
     check_conflicts(tx, &spec)?;
+    super::policy::check_network(tx, &id, &spec)?;
     tx.create(Network { id, meta: Default::default(), spec, state: None });
     Ok(())
 }

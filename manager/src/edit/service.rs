@@ -13,7 +13,7 @@ use std::time::SystemTime;
 use proto::model::{Mode, Service, ServiceId, ServiceSpec, UpdateState, UpdateStatus};
 use raft_store::{Tables, Transaction};
 
-use super::task_policy;
+use super::{policy, task_policy};
 use crate::error::Error;
 use crate::loops::orchestrator;
 use crate::published_ports::{self, Attempt};
@@ -35,6 +35,7 @@ pub(crate) fn create(
     let spec = resolve(tx, id, spec, None)?;
     task_policy::check_service(tx, &spec.task)?;
     task_limit::check(tx, &spec, None)?;
+    policy::check_service(tx, &spec)?;
     let job_status = job::created(&spec, tx.now());
     let endpoint = published_ports::publish(tx, id, &spec, None, attempt)?;
     tx.create(Service {
@@ -71,6 +72,7 @@ pub(crate) fn roll_back(tx: &mut Transaction, current: &Service, attempt: Attemp
 fn replace(tx: &mut Transaction, current: &Service, next: Service, attempt: Attempt) -> Result<(), Error> {
     task_policy::check_service(tx, &next.spec.task)?;
     task_limit::check(tx, &next.spec, Some(current))?;
+    policy::check_service(tx, &next.spec)?;
     let endpoint = published_ports::publish(tx, &current.id, &next.spec, Some(current), attempt)?;
     tx.update(Service { endpoint, ..next });
     Ok(())

@@ -53,7 +53,7 @@ impl<'a> Requirements<'a> {
             constraints: constraints.collect(),
             has_overlay: networks.iter().any(|network| !network.spec.is_node_local()),
             is_encrypted: networks.iter().any(|network| network.is_encrypted()),
-            capabilities: needs::to_run(task, &networks),
+            capabilities: needs::to_run(view, task, &networks),
             now,
         }
     }

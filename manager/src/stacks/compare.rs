@@ -27,12 +27,13 @@ pub(crate) fn differences(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
         annotations: "deploy.labels", mode: "replicas", update: "update_config", rollback: "rollback_config",
         endpoint: "endpoint_mode", ports: "ports", schedule: "schedule", rebalance_on_join: "rebalance",
         dependencies: "depends_on", volume_group: "placement of volumes", autoscale: "autoscaling",
-        routes: "routes"; task
+        routes: "routes", inbound: "allow-from"; task
     });
     let of_task = differing!(&*old.task, new.task, TaskSpec {
         limits: "resources", reservations: "resources", generic_resources: "resources", swap_bytes: "swap",
         swappiness: "swap", restart: "restart", placement: "placement", network_mode: "network_mode",
-        network_owner: "network_mode", networks: "networks", log_driver: "logging"; container, force_update
+        network_owner: "network_mode", networks: "networks", log_driver: "logging",
+        egress: "allow-egress"; container, force_update
     });
     let of_container = differing!(old_container, new_container, ContainerSpec {
         image: "image", labels: "labels", command: "entrypoint", args: "command", dir: "working_dir", user: "user",
@@ -101,6 +102,7 @@ pub(super) fn canonical(spec: &ServiceSpec) -> ServiceSpec {
     let mut spec = ServiceSpec { task: Arc::new(canonical_task(&spec.task)), ..spec.clone() };
     spec.ports.sort_by_key(|port| (port.published, port.target, port.protocol, port.mode, port.host_ip));
     spec.routes.sort_by_cached_key(Route::location);
+    spec.inbound.rules.sort();
     spec.dependencies.sort();
     spec.volume_group.sort();
     spec
@@ -116,6 +118,7 @@ fn canonical_task(task: &TaskSpec) -> TaskSpec {
     task.placement.constraints = sorted(task.placement.constraints.iter().map(|it| without_padding(it)));
     task.placement.platforms.sort_by(|a, b| (&a.os, &a.architecture).cmp(&(&b.os, &b.architecture)));
     task.placement.platforms.dedup();
+    task.egress.rules.sort();
     task.log_driver.take_if(|driver| driver.name.is_empty() && driver.options.is_empty());
 
     let container = &mut task.container;

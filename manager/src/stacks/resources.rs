@@ -1,6 +1,8 @@
 //! Creates the networks, secrets and configs of a revision, and makes new versions of those whose content has changed.
 
-use proto::model::{DataId, DataObject, DataSpec, Effect, Meta, Network, NetworkId, NetworkSpec};
+use proto::model::{
+    DataId, DataObject, DataSpec, Effect, Meta, Network, NetworkId, NetworkSpec, POLICY_OPTION,
+};
 use raft_store::Transaction;
 
 use super::members::check_owner;
@@ -18,8 +20,16 @@ pub(super) fn ensure_network(tx: &mut Transaction, spec: &NetworkSpec) -> Result
     }
     // A project that names no subnet accepts any, such as the one that an import has kept.
     let ipam = if spec.ipam.is_empty() { &network.spec.ipam } else { &spec.ipam };
-    let spec = &NetworkSpec { ipam: ipam.clone(), ..spec.clone() };
-    if (NetworkSpec { annotations: spec.annotations.clone(), ..network.spec.clone() }) != *spec {
+    let spec = &mut NetworkSpec { ipam: ipam.clone(), ..spec.clone() };
+    let mut changed = NetworkSpec { annotations: spec.annotations.clone(), ..network.spec.clone() };
+    // The default policy can change, and a project that names none keeps the operator's.
+    if let Some(policy) =
+        [&*spec, &network.spec].iter().find_map(|it| it.driver.options.get(POLICY_OPTION).cloned())
+    {
+        spec.driver.options.insert(POLICY_OPTION.into(), policy.clone());
+        changed.driver.options.insert(POLICY_OPTION.into(), policy);
+    }
+    if changed != *spec {
         return Err(Error::Precondition(
             "the network exists with other settings, and these cannot change: give it another name, or remove the stack \
              first"
@@ -29,7 +39,7 @@ pub(super) fn ensure_network(tx: &mut Transaction, spec: &NetworkSpec) -> Result
     if network.spec == *spec {
         return Ok(Effect::Keep);
     }
-    tx.update(Network { spec: spec.clone(), ..Network::clone(&network) });
+    edit::policy::update_network(tx, Network { spec: changed, ..Network::clone(&network) })?;
     Ok(Effect::Update)
 }
 

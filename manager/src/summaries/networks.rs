@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::model::{Network, Node, Service};
+use proto::model::{DefaultPolicy, Network, Node, Service};
 use proto::stats::network_summary::{Link, Member, Subnet};
 use proto::stats::{Condition, NetworkList, NetworkSummary, Query, Severity};
 
@@ -124,6 +124,8 @@ fn summary(
         nodes: nodes.iter().map(|node| node_member(snapshot, node)).collect(),
         total_services,
         total_nodes,
+        policy: policy(snapshot, network).into(),
+        has_flows: !network.spec.ingress,
     }
 }
 
@@ -160,5 +162,14 @@ fn node_member(snapshot: &Snapshot, node: &Node) -> Member {
         severity: nodes::judge(snapshot, node).severity,
         addr: nodes::address(node).into(),
         ports: Vec::new(),
+    }
+}
+
+fn policy(snapshot: &Snapshot, network: &Network) -> &'static str {
+    match network.spec.default_policy() {
+        DefaultPolicy::Deny => "denies by default",
+        DefaultPolicy::Audit => "audits by default",
+        DefaultPolicy::Allow if snapshot.tables.has_policy(&network.id) => "has rules",
+        DefaultPolicy::Allow => "",
     }
 }

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use proto::convert::Within;
 use proto::model::{
-    Driver, ENCRYPTED, Hosts, IpamConfig, MAX_IPV4_MASK, MAX_VNI, NetworkMode, NetworkSpec, OVERLAY_DRIVER,
-    VXLAN_ID_LIST,
+    DefaultPolicy, Driver, ENCRYPTED, Hosts, IpamConfig, MAX_IPV4_MASK, MAX_VNI, NetworkMode, NetworkSpec,
+    OVERLAY_DRIVER, POLICY_OPTION, VXLAN_ID_LIST,
 };
 use proto::wire;
 
@@ -116,7 +116,7 @@ fn check_node_local(field: &str, spec: &NetworkSpec) -> Result<(), Error> {
 }
 
 /// The options of the driver. Others are refused: ignoring them would hide a mistake.
-const OPTIONS: [&str; 3] = [ENCRYPTED, MTU, VXLAN_ID_LIST];
+const OPTIONS: [&str; 4] = [ENCRYPTED, MTU, VXLAN_ID_LIST, POLICY_OPTION];
 
 fn check_options(field: &str, spec: &NetworkSpec) -> Result<(), Error> {
     let options = &spec.driver.options;
@@ -130,6 +130,11 @@ fn check_options(field: &str, spec: &NetworkSpec) -> Result<(), Error> {
         && !matches!(value.as_str(), "" | "true" | "1" | "false" | "0")
     {
         return Err(Error::invalid(format!("{field}.{ENCRYPTED}"), value, "true or false is needed"));
+    }
+    if let Some(value) = options.get(POLICY_OPTION)
+        && let Err(expected) = value.parse::<DefaultPolicy>()
+    {
+        return Err(Error::invalid(format!("{field}.{POLICY_OPTION}"), value, expected.to_string()));
     }
     let min_mtu = if spec.ipv6 { MIN_V6_MTU } else { MIN_MTU };
     for (name, allowed) in [(MTU, min_mtu..=u16::MAX.into()), (VXLAN_ID_LIST, 1..=MAX_VNI)] {

@@ -42,6 +42,7 @@ pub fn check(spec: Option<wire::ServiceSpec>) -> Result<ServiceSpec, Error> {
     network_mode::check(&spec)?;
     ports::check(&spec)?;
     super::routes::check(&spec)?;
+    super::policy::check(&spec)?;
     Ok(spec)
 }
 

@@ -119,6 +119,20 @@ fn load_vni(version: &IpVersion, ports: &BTreeSet<u16>) -> Vec<Instruction> {
     part
 }
 
+/// The program that drops all packets without this bit in their mark.
+pub fn requiring_mark(bit: u32) -> Vec<u8> {
+    /// `SKF_AD_OFF + SKF_AD_MARK` of linux/filter.h.
+    const MARK: u32 = 0xffff_f014;
+    let instructions = [
+        Instruction::new(LOAD_WORD, MARK),
+        Instruction::new(AND, bit),
+        Instruction::jump_if_equal(0, 0, 1),
+        Instruction::new(RETURN, DROP),
+        Instruction::new(RETURN, PASS),
+    ];
+    instructions.map(Instruction::to_bytes).concat()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -15,6 +15,7 @@ use std::net::Ipv4Addr;
 use ethernet::{Mac, mac_for};
 use ipnet::{IpNet, Ipv4Net};
 
+use crate::desired::Tag;
 use crate::error::Error;
 use crate::kernel::nft::OwnedTable;
 use crate::kernel::state::{BridgePort, Link, LinkKind, LinkRef, NetnsState};
@@ -22,6 +23,12 @@ use crate::key::{Netns, SandboxKey};
 use crate::name;
 
 pub const TABLE: OwnedTable = OwnedTable { family: "ip", name: "swarmd_gateway" };
+
+/// A task must not put frames into an overlay by sending VXLAN packets to a node. The first bytes of the inner MAC addresses
+/// give such frames away, whatever the UDP port is.
+const IS_VXLAN: &str = "meta l4proto udp @th,64,32 0x08000000 @th,120,8 0";
+const INNER_DESTINATION: &str = "@th,128,16";
+const INNER_SOURCE: &str = "@th,176,8";
 
 #[derive(Debug, Clone, Copy)]
 pub struct Gateway<'a> {
@@ -75,7 +82,15 @@ impl Gateway<'_> {
     pub fn chains(&self) -> String {
         let Self { bridge, subnet } = self;
         format!(
-            r#"    chain forward {{
+            r#"    chain prerouting {{
+        type filter hook prerouting priority raw; policy accept;
+        iifname "{bridge}" {IS_VXLAN} goto forged_frames
+    }}
+    chain forged_frames {{
+        {INNER_DESTINATION} 0x0242 drop
+        {INNER_SOURCE} {tag} drop
+    }}
+    chain forward {{
         type filter hook forward priority filter; policy accept;
         iifname "{bridge}" oifname "{bridge}" drop comment "MARK"
         iifname "{bridge}" ip saddr != {subnet} drop
@@ -86,7 +101,8 @@ impl Gateway<'_> {
         ip saddr {subnet} oifname != "{bridge}" masquerade
     }}
 "#,
-            subnet = subnet.trunc()
+            subnet = subnet.trunc(),
+            tag = Tag::PREFIX
         )
     }
 }

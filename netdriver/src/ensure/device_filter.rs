@@ -48,8 +48,8 @@ async fn apply_to_all(
     let mut result = Ok(());
     for link in links {
         let applied = match networks.is_empty() {
-            true => remove(&host.netlink, link.index).await,
-            false => set(&host.netlink, link.index, &program).await,
+            true => remove(&host.netlink, tc::Place::egress(link.index)).await,
+            false => set(&host.netlink, tc::Place::egress(link.index), &program).await,
         };
         // Devices of others come and go.
         let applied = ignore(applied, &[Errno::ENODEV]);
@@ -60,18 +60,18 @@ async fn apply_to_all(
 
 /// Changes nothing if the device has the filter: the kernel reports each change, and after too many at once nobody knows
 /// what they were, so that all devices would be looked at again.
-async fn set(netlink: &Netlink, device: u32, program: &[u8]) -> Result<(), NetlinkError> {
+pub(super) async fn set(netlink: &Netlink, place: tc::Place, program: &[u8]) -> Result<(), NetlinkError> {
     // The kernel replies with an error if there is no filter.
-    let found = netlink.get(tc::get_filter(device)).await.unwrap_or_default();
+    let found = netlink.get(tc::get_filter(place)).await.unwrap_or_default();
     if found.iter().any(|found| tc::has_program(found, program)) {
         return Ok(());
     }
-    netlink.apply(tc::set_clsact(device), Mode::Replace).await?;
-    netlink.apply(tc::set_filter(device, program), Mode::Replace).await
+    netlink.apply(tc::set_clsact(place.device), Mode::Replace).await?;
+    netlink.apply(tc::set_filter(place, program), Mode::Replace).await
 }
 
 /// The qdisc stays, since others may use it. A kernel without filters has none to remove.
-async fn remove(netlink: &Netlink, device: u32) -> Result<(), NetlinkError> {
-    let removed = netlink.apply(tc::delete_filter(device), Mode::Change).await;
+pub(super) async fn remove(netlink: &Netlink, place: tc::Place) -> Result<(), NetlinkError> {
+    let removed = netlink.apply(tc::delete_filter(place), Mode::Change).await;
     ignore(removed, &[Errno::ENOENT, Errno::EINVAL, Errno::EOPNOTSUPP])
 }

@@ -26,6 +26,8 @@ use crate::namespaces::Namespaces;
 use crate::namespaces::handle::NetnsHandles;
 use crate::observe::{Extent, observe};
 use crate::plan::{Action, Change, LinkChange, plan};
+use crate::policy::inbound::Inbound;
+use crate::policy::transaction::Applied;
 use crate::ports::{self, links};
 use crate::report::{Outcome, Report, Subject};
 use crate::{apply, name};
@@ -39,6 +41,7 @@ pub struct NetworkCache {
     pub mtu: RwLock<Option<u32>>,
     /// The entries that the VXLAN device was given, if all of them were accepted.
     pub tables: Mutex<Option<VxlanTables>>,
+    pub policy: Mutex<Option<Applied<Inbound>>>,
 }
 
 impl LockMapValue for NetworkCache {
@@ -58,6 +61,8 @@ pub struct Overlays {
     pub(crate) used_associations: parking_lot::Mutex<BTreeSet<AssociationId>>,
     /// The kernel can mark the frames of encrypted networks in their own namespaces.
     pub(crate) marks_frames: bool,
+    /// The error says why the kernel cannot record flows or enforce a policy.
+    pub(crate) policy_support: Result<(), String>,
 }
 
 impl Overlays {
@@ -90,7 +95,9 @@ impl Overlays {
             }
             Err(error) => Err(error),
         };
-        Report::new(&subject, result)
+        let mut report = Report::new(&subject, result);
+        report.append(Report::new(&subject, self.ensure_policy(key, overlay).await));
+        report
     }
 
     /// Updates the entries for remote endpoints, while sandboxes may be attached to the network. `None` if the bridge
@@ -137,6 +144,7 @@ impl Overlays {
         *cached_mtu = None;
         let mut cached_tables = cache.tables.lock().await;
         *cached_tables = None;
+        *cache.policy.lock().await = None;
         let mut outcome = Outcome::default();
         if overlay.encryption.is_some() {
             self.encryption.require_encryption()?;

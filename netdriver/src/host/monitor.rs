@@ -24,6 +24,8 @@ use crate::kernel::nf_tables::{chain, message, rule, table};
 use crate::kernel::{link, netns, tc};
 use crate::key::Netns;
 use crate::namespaces::Namespaces;
+use crate::policy::egress::Restricted;
+use crate::policy::transaction::PolicyTable;
 use crate::{local, ports};
 use host_devices::Suspects;
 pub(crate) use sandbox_tables::watch as watch_sandbox;
@@ -139,8 +141,12 @@ impl Source {
                 let table = text(message, table::NAME);
                 let is_about_gateway = table == Some(gateway::TABLE.name) || may_lack_exceptions(message);
                 has_gateway_changed.fetch_or(is_about_gateway, Ordering::Relaxed);
-                let others =
-                    [encryption_filter::TABLE.name, forwarding_guard::TABLE.name, return_path::TABLE.name];
+                let others = [
+                    encryption_filter::TABLE.name,
+                    forwarding_guard::TABLE.name,
+                    return_path::TABLE.name,
+                    Restricted::TABLE.name,
+                ];
                 is_about_gateway || table.is_some_and(|table| others.contains(&table))
             }
             Self::Ports => {

@@ -121,6 +121,11 @@ pub mod element_list {
 pub mod element {
     pub const KEY: u16 = 1;
     pub const DATA: u16 = 2;
+    pub const EXPRESSION: u16 = 7;
+}
+
+pub mod counter {
+    pub const PACKETS: u16 = 2;
 }
 
 /// An entry of a list of expressions or elements.

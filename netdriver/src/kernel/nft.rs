@@ -3,8 +3,10 @@
 //! A script is one transaction. A run costs 4 ms of CPU time, and one that removes something also waits for a
 //! grace period of the kernel, 5 to 30 ms. What changes with every task is therefore sent over netlink (`nfnetlink`).
 
+mod chains;
 mod owned_table;
 
+pub use chains::{Chain, ChainComments};
 pub use owned_table::{OwnedTable, Rules};
 
 use std::ffi::OsStr;

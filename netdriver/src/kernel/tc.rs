@@ -1,6 +1,6 @@
 //! Netlink messages for traffic control: `RTM_NEWQDISC`, `RTM_NEWTFILTER`, `RTM_GETTFILTER`, `RTM_DELTFILTER`.
 //!
-//! The qdisc `clsact` delays no packet. It only has a list of filters for the packets that leave by the device. The
+//! The qdisc `clsact` delays no packet. It only has a list of filters for each direction of the device. The
 //! driver has one entry there: a program that decides by itself what becomes of a packet.
 
 use netlink_packet_core::DefaultNla;
@@ -21,6 +21,23 @@ const INSTRUCTION_BYTES: usize = 8;
 /// The handle of the qdisc `clsact` of each device, and of `ingress`.
 const CLSACT: TcHandle = TcHandle { major: TcHandle::CLSACT.major, minor: 0 };
 
+/// One direction of a device.
+#[derive(Clone, Copy)]
+pub struct Place {
+    pub device: u32,
+    direction: u16,
+}
+
+impl Place {
+    pub const fn ingress(device: u32) -> Self {
+        Self { device, direction: TcHandle::MIN_INGRESS }
+    }
+
+    pub const fn egress(device: u32) -> Self {
+        Self { device, direction: TcHandle::MIN_EGRESS }
+    }
+}
+
 /// Adds the qdisc to a device, or leaves it as it is. Fails with `EINVAL` if the device has the qdisc `ingress` instead.
 pub fn set_clsact(device: u32) -> RouteNetlinkMessage {
     let mut message = TcMessage::with_index(device.cast_signed());
@@ -30,8 +47,8 @@ pub fn set_clsact(device: u32) -> RouteNetlinkMessage {
     RouteNetlinkMessage::NewQueueDiscipline(message)
 }
 
-/// Adds or replaces the driver's filter for the packets that leave by a device. `program` is classic BPF.
-pub fn set_filter(device: u32, program: &[u8]) -> RouteNetlinkMessage {
+/// Adds or replaces the driver's filter. `program` is classic BPF.
+pub fn set_filter(place: Place, program: &[u8]) -> RouteNetlinkMessage {
     let count = u16::try_from(program.len() / INSTRUCTION_BYTES).unwrap_or(u16::MAX);
     let options = [
         TcFilterBpfOption::Other(DefaultNla::new(INSTRUCTIONS, count.to_ne_bytes().to_vec())),
@@ -39,7 +56,7 @@ pub fn set_filter(device: u32, program: &[u8]) -> RouteNetlinkMessage {
         TcFilterBpfOption::Flags(TcBpfFlags::DirectAction),
         TcFilterBpfOption::FlagsGeneric(TcU32OptionFlags::SkipHw),
     ];
-    let mut message = filter(device);
+    let mut message = filter(place);
     message.attributes.push(TcAttribute::Kind(TcFilterBpf::KIND.to_owned()));
     message.attributes.push(TcAttribute::Options(Vec::from(options.map(TcOption::Bpf))));
     RouteNetlinkMessage::NewTrafficFilter(message)
@@ -50,8 +67,8 @@ fn program_attribute(program: &[u8]) -> TcFilterBpfOption {
 }
 
 /// Requests the driver's filter of a device.
-pub fn get_filter(device: u32) -> RouteNetlinkMessage {
-    RouteNetlinkMessage::GetTrafficFilter(filter(device))
+pub fn get_filter(place: Place) -> RouteNetlinkMessage {
+    RouteNetlinkMessage::GetTrafficFilter(filter(place))
 }
 
 /// Returns whether the reply to [`get_filter`] is a filter with this program.
@@ -64,8 +81,8 @@ pub fn has_program(message: &RouteNetlinkMessage, program: &[u8]) -> bool {
     })
 }
 
-pub fn delete_filter(device: u32) -> RouteNetlinkMessage {
-    RouteNetlinkMessage::DelTrafficFilter(filter(device))
+pub fn delete_filter(place: Place) -> RouteNetlinkMessage {
+    RouteNetlinkMessage::DelTrafficFilter(filter(place))
 }
 
 /// Returns whether the kernel reports that the driver's filter was deleted, or the qdisc that had it. `body` is that of
@@ -75,9 +92,9 @@ pub fn is_about_filter(body: &[u8]) -> bool {
     header.is_ok_and(|header| header.handle == CLSACT || header.info >> 16 == PREFERENCE)
 }
 
-fn filter(device: u32) -> TcMessage {
+fn filter(Place { device, direction }: Place) -> TcMessage {
     let mut message = TcMessage::with_index(device.cast_signed());
-    message.header.parent = TcHandle { major: TcHandle::CLSACT.major, minor: TcHandle::MIN_EGRESS };
+    message.header.parent = TcHandle { major: TcHandle::CLSACT.major, minor: direction };
     message.header.handle = TcHandle { major: 0, minor: 1 };
     // The protocol is in network order.
     message.header.info = PREFERENCE << 16 | u32::from(ALL_PROTOCOLS.to_be());

@@ -67,6 +67,13 @@ impl Netdriver {
         let encryption = if missing.is_empty() { Ok(()) } else { Err(missing.to_owned()) };
         trials.push(("encryption is", encryption, "no task of an encrypted network runs here", false));
 
+        let policy = self.overlays.policy_support.clone();
+        trials.push((
+            "nftables for bridges, or cls_bpf, is",
+            policy,
+            "no task that needs a network policy runs here",
+            false,
+        ));
         let failed = trials.into_iter().filter_map(|(feature, result, consequence, fatal)| {
             result.err().map(|reason| MissingFeature { feature, reason, consequence, fatal })
         });

@@ -57,7 +57,8 @@ impl Netdriver {
             }
         }
         let spares_networks = spared.iter().any(|netns| matches!(netns, Netns::Network(_)));
-        Ok(Covered { networks, sandboxes, all: true, spares_networks })
+        let spares_sandboxes = spared.iter().any(|netns| matches!(netns, Netns::Sandbox(_)));
+        Ok(Covered { networks, sandboxes, all: true, spares_networks, spares_sandboxes })
     }
 
     async fn ensure_covered(&self, desired: &Desired, covered: &Covered) -> Report {
@@ -79,6 +80,7 @@ impl Netdriver {
         let sandboxes = sandboxes
             .map(|(key, sandbox)| self.sandboxes.ensure_sandbox(key, sandbox, desired, &failures).boxed());
         run_all(&mut report, sandboxes).await;
+        report.append(self.egress.ensure_egress(desired, covered).await);
 
         let attached = desired.sandboxes.iter().filter_map(|(key, sandbox)| {
             let mut networks = sandbox.attachments.iter().map(|attachment| &attachment.network);

@@ -13,6 +13,7 @@ impl Netdriver {
     #[compile_once]
     pub async fn restore_rules(&self) -> Report {
         let mut report = Report::new(&Subject::Host, self.encryption.restore_encryption_filter().await);
+        report.append(Report::new(&Subject::Gateway, self.egress.restore_egress().await));
         // The packet filters of others can be long, and most reports are not about them.
         if self.gateway.has_changed.swap(false, Ordering::Relaxed) {
             let restored = Report::new(&Subject::Gateway, self.gateway.restore_gateway().await);

@@ -60,6 +60,8 @@ pub enum Change {
     UpdateServices(usize),
     /// Updates the tables of published ports, by so many changes.
     UpdatePorts(usize),
+    /// Updates a table of flows and network policy, by so many changes.
+    UpdatePolicy(usize),
     /// Deletes so many tracked connections to backends that are gone.
     DeleteConnections(usize),
     AddAssociation(Association),
@@ -147,6 +149,7 @@ impl fmt::Display for Action {
             Change::DeleteRoute(route) => write!(f, "delete route {route}"),
             Change::ReturnDevice { name, device } => write!(f, "{name}: move to the host as {device}"),
             Change::UpdateBridges(count) => write!(f, "update the rules of bridges: {count} changes"),
+            Change::UpdatePolicy(count) => write!(f, "update the network policy: {count} changes"),
             Change::UpdatePorts(count) => write!(f, "update published ports: {count} changes"),
             Change::SetExceptions { table, wanted: true } => {
                 write!(f, "add exceptions to nftables table {table}")

@@ -21,6 +21,7 @@ use crate::desired::{Frontend, Port};
 use crate::family::Family;
 use crate::kernel::address::octets;
 use crate::kernel::nf_tables::{Elements, Value};
+use crate::kernel::nft::Chain;
 use crate::name;
 
 /// The set of all ports.
@@ -39,12 +40,6 @@ const HAS_SOCKET: &str = "socket transparent <= 1";
 /// The frontends of a port number their backends in blocks of this size. A change to one frontend's backends therefore
 /// does not renumber the next frontend's, which could send a packet to the wrong service.
 const FRONTEND_NUMBERS: u32 = 1 << 16;
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Chain {
-    pub hook: Option<&'static str>,
-    pub rules: Vec<String>,
-}
 
 /// The chains of a table, and the elements for some of its ports.
 #[derive(Debug, Default)]

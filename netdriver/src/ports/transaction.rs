@@ -5,23 +5,18 @@
 //! gap.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
 use std::fs::File;
 
 use super::TABLE;
-use super::host_table::{self, Chain, Contents, SETS};
+use super::host_table::{self, Contents, SETS};
 use super::served::ServedPorts;
 use crate::desired::Port;
 use crate::error::Error;
 use crate::family::Family;
 use crate::kernel::netlink::NetlinkError;
-use crate::kernel::nf_tables::{self, Elements, Generation, TableName, comment_for, reconcile};
+use crate::kernel::nf_tables::{self, Elements, Generation, TableName, reconcile};
 use crate::kernel::nfnetlink::{BlockingSocket, Message};
-use crate::kernel::nft::{self, TableError};
-use crate::name;
-
-/// The comments of the rules of each chain.
-type ChainComments = BTreeMap<String, Vec<Vec<u8>>>;
+use crate::kernel::nft::{self, Chain, ChainComments, OwnedTable, TableError};
 
 /// The tables as this driver left them.
 #[derive(Debug)]
@@ -162,27 +157,9 @@ fn plan(wanted: &ServedPorts, mut found: BTreeMap<Family, Found>, only: Option<&
 
 impl Plan {
     fn set_chains(&mut self, family: Family, wanted: &BTreeMap<String, Chain>, found: &mut ChainComments) {
-        let place = format!("{} {TABLE}", family.name());
-        let (mut declarations, mut rules) = (String::new(), String::new());
-        for (name, chain) in wanted {
-            let hook = chain.hook.map(|hook| format!("{hook};")).unwrap_or_default();
-            let hashed = |rule: &String| format!("{hook}{rule}").into_bytes();
-            let comments: Vec<Vec<u8>> = chain.rules.iter().map(|rule| comment_for(&hashed(rule))).collect();
-            if found.get(name) == Some(&comments) {
-                continue;
-            }
-            let _ = writeln!(declarations, "chain {name} {{ {hook} }}");
-            let _ = writeln!(rules, "flush chain {place} {name}");
-            for rule in &chain.rules {
-                let comment = name::rules_comment(&hashed(rule));
-                let _ = writeln!(rules, "add rule {place} {name} {rule} comment \"{comment}\"");
-            }
-            found.insert(name.clone(), comments);
-            self.changes += 1;
-        }
-        if !rules.is_empty() {
-            let sets = host_table::set_declarations(family);
-            let _ = write!(self.script, "table {place} {{\n{sets}{declarations}}}\n{rules}");
-        }
+        let table = OwnedTable { family: family.name(), name: TABLE };
+        let (script, changes) = table.change_chains(&host_table::set_declarations(family), wanted, found);
+        self.script += &script;
+        self.changes += changes;
     }
 }

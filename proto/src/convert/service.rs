@@ -95,6 +95,7 @@ impl TryFrom<wire::ServiceSpec> for ServiceSpec {
             volume_group: each("volume_group", spec.volume_group, |name| id("", name))?,
             autoscale: spec.autoscale.map(TryInto::try_into).transpose().within("autoscale")?,
             routes: parse_each("routes", spec.routes)?,
+            inbound: spec.inbound.try_into().within("inbound")?,
         })
     }
 }
@@ -114,6 +115,7 @@ impl From<&ServiceSpec> for wire::ServiceSpec {
             volume_group: spec.volume_group.iter().map(ToString::to_string).collect(),
             autoscale: spec.autoscale.as_ref().map(Into::into),
             routes: spec.routes.iter().map(ToString::to_string).collect(),
+            inbound: (&spec.inbound).into(),
             ..Default::default()
         }
     }
@@ -189,6 +191,7 @@ impl TryFrom<wire::Endpoint> for Endpoint {
             virtual_ips: each("virtual_ips", endpoint.virtual_ips, VirtualIp::try_from)?,
             ports: each("ports", endpoint.ports, PortConfig::try_from)?,
             ingress: optional_id(endpoint.ingress_network_id),
+            has_policy: endpoint.has_policy,
         })
     }
 }
@@ -198,6 +201,7 @@ impl From<&Endpoint> for wire::Endpoint {
         Self {
             spec: Some(endpoint_spec_out(endpoint.mode, &[])),
             ports: endpoint.ports.iter().map(Into::into).collect(),
+            has_policy: endpoint.has_policy,
             ingress_network_id: endpoint.ingress.as_ref().map(ToString::to_string).unwrap_or_default(),
             virtual_ips: endpoint.virtual_ips.iter().map(Into::into).collect(),
         }

@@ -37,6 +37,7 @@ impl TryFrom<wire::TaskSpec> for TaskSpec {
             network_mode,
             networks,
             network_owner: optional_id(spec.network_owner),
+            egress: spec.egress.try_into().within("egress")?,
             log_driver: spec.log_driver.map(Into::into),
             force_update: spec.force_update,
         })
@@ -61,6 +62,7 @@ impl From<&TaskSpec> for wire::TaskSpec {
             log_driver: spec.log_driver.as_ref().map(Into::into),
             networks: networks_out(spec),
             network_owner: spec.network_owner.clone().unwrap_or_default(),
+            egress: (&spec.egress).into(),
             force_update: spec.force_update,
             attachment: None,
             generic: None,

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::{Annotations, Driver, Meta, NetworkId};
+use super::{Annotations, DefaultPolicy, Driver, Meta, NetworkId, POLICY_OPTION};
 
 /// The driver that networks have unless another is named.
 pub const OVERLAY_DRIVER: &str = "overlay";
@@ -94,6 +94,12 @@ impl NetworkSpec {
     /// The config-only network of the swarm whose settings these are.
     pub fn config_from_swarm(&self) -> Option<&str> {
         self.config_from.as_deref().filter(|_| !self.is_node_local())
+    }
+
+    /// The options of other drivers than overlay have their own meaning.
+    pub fn default_policy(&self) -> DefaultPolicy {
+        let option = self.driver.options.get(POLICY_OPTION).filter(|_| !self.is_node_local());
+        option.map_or(DefaultPolicy::Allow, |name| name.parse().unwrap_or(DefaultPolicy::Deny))
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use ipnet::IpNet;
 
 use super::{
-    Annotations, Autoscale, ContainerSpec, Driver, JobStatus, Meta, NetworkId, Platform, PortConfig,
+    Annotations, Autoscale, ContainerSpec, Driver, JobStatus, Meta, NetworkId, Platform, Policy, PortConfig,
     PortIndex, Route, Scaling, Schedule, ServiceId, VolumeName,
 };
 
@@ -54,6 +54,13 @@ impl Service {
             ..self.clone()
         }
     }
+
+    /// The networks on which the inbound rules hold. Tasks of the previous spec may still be on its networks.
+    pub fn protected_networks(&self) -> impl Iterator<Item = &NetworkId> {
+        let specs =
+            std::iter::once(&self.spec).chain(&self.previous_spec).filter(|_| self.spec.inbound.is_set());
+        specs.flat_map(|spec| &spec.task.networks).map(|config| &config.network)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -76,6 +83,8 @@ pub struct ServiceSpec {
     /// If it is set, the managers change the number of replicas in `mode`.
     pub autoscale: Option<Autoscale>,
     pub routes: Vec<Route>,
+    /// Who may reach the service on its overlay networks.
+    pub inbound: Policy,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -196,6 +205,8 @@ pub struct TaskSpec {
     pub log_driver: Option<Driver>,
     /// A counter; raising it replaces the tasks though nothing else changed.
     pub force_update: u64,
+    /// What the task may reach outside of the swarm.
+    pub egress: Policy,
 }
 
 /// 0 means: not limited, nothing reserved.
@@ -343,6 +354,8 @@ pub struct Endpoint {
     pub ports: Vec<PortConfig>,
     /// The ingress network, if the service has a route or a port in the mesh.
     pub ingress: Option<NetworkId>,
+    /// In a task: one of its networks has a policy, which its node must apply first.
+    pub has_policy: bool,
 }
 
 impl Endpoint {

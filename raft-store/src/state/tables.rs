@@ -96,6 +96,7 @@ pub struct Tables {
     ports: Index<Port, (PublishMode, ServiceId, Option<IpNet>)>,
     /// The routes of each host name, as a service and a position in its spec.
     routes: Index<HostName, (ServiceId, usize)>,
+    protected_services: Index<NetworkId, ServiceId>,
     ingress: Option<NetworkId>,
     vnis: OrdMap<u32, NetworkId>,
     subnets: Subnets,

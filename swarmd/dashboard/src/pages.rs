@@ -2,6 +2,7 @@
 
 mod audit;
 mod events;
+mod flows;
 mod logs;
 mod networks;
 mod nodes;
@@ -47,6 +48,7 @@ pub async fn render(visit: &Visit) -> Result<Page> {
         ["routes", host] => routes::page(visit, Some(host)).await,
         ["networks"] => networks::page(visit, None).await,
         ["networks", name] => networks::page(visit, Some(name)).await,
+        ["networks", name, "flows"] => flows::page(visit, name).await,
         ["logs"] => logs::page(visit).await,
         ["events"] => events::page(visit).await,
         ["audit"] => audit::page(visit).await,

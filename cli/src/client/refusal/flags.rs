@@ -72,6 +72,7 @@ const SERVICE: Setter = all_fields!(wire::ServiceSpec {
     dependencies: NoFlag,
     volume_group: NoFlag,
     routes: Flag("route"),
+    inbound: Flag("allow-from"),
     autoscale: all_fields!(wire::Autoscale {
         min_replicas: Flag("replicas"),
         max_replicas: Flag("replicas"),
@@ -83,6 +84,7 @@ const SERVICE: Setter = all_fields!(wire::ServiceSpec {
 const TASK: Setter = all_fields!(wire::TaskSpec {
     runtime as "container": CONTAINER,
     network_owner: NoFlag,
+    egress: Flag("allow-egress"),
     resources: all_fields!(wire::ResourceRequirements {
         limits: Fields(&[("memory_bytes", Flag("limit-memory")), ("nano_cpus", Flag("limit-cpu"))]),
         reservations: all_fields!(wire::Resources {

@@ -58,16 +58,20 @@ pub(super) fn only_sets_endpoints(update: &NetworkUpdate) -> bool {
         network: None,
         set_ports,
         removed_ports,
+        set_policies,
+        removed_policies,
+        default_policy: None,
     } = difference
     else {
         return false;
     };
-    let removals = [removed_endpoints, removed_virtual_ips, removed_nodes, removed_ports];
+    let removals = [removed_endpoints, removed_virtual_ips, removed_nodes, removed_ports, removed_policies];
     !update.confirm
         && removals.into_iter().all(Vec::is_empty)
         && set_virtual_ips.is_empty()
         && set_nodes.is_empty()
         && set_ports.is_empty()
+        && set_policies.is_empty()
 }
 
 /// Returns whether each change is a known task that has become ready, in a service that already had a ready one.

@@ -176,6 +176,8 @@ impl Reconciler {
 
     fn finish_network(&mut self, network: NetworkId, endpoints: NetworkEndpoints, outcome: &Outcome) {
         let has_failed = concerns_network(outcome, &network_key(&network));
+        self.failed.remove(&network);
+        self.failed.extend(has_failed.then(|| network.clone()));
         // The first time, names are published even after a failure: a part of a network is better than nothing.
         if !has_failed || !self.in_kernel.contains_key(&network) {
             self.in_kernel.insert(network.clone(), endpoints);

@@ -57,6 +57,7 @@ pub fn service_spec(json: &Object<'_>, current: &wire::ServiceSpec) -> Result<wi
         rebalance_on_join: settings.rebalance_on_join()?,
         autoscale: settings.autoscale()?,
         routes: settings.routes(),
+        inbound: settings.inbound()?,
         dependencies: current.dependencies.clone(),
         volume_group: current.volume_group.clone(),
         annotations: Some(wire::Annotations { name: json.get("Name")?, labels: settings.labels }),
@@ -142,6 +143,7 @@ fn task(json: &Object<'_>, settings: &mut Settings<'_>) -> Result<wire::TaskSpec
     settings.apply_to(&mut container)?;
     Ok(wire::TaskSpec {
         network_owner: String::new(),
+        egress: settings.egress()?,
         runtime: Some(Runtime::Container(Box::new(container))),
         resources: Some(wire::ResourceRequirements {
             limits: Some(resources(&limits)?),

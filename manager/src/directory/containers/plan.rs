@@ -85,6 +85,9 @@ impl Granting<'_> {
         let network = tables.network(&claim.network_id.as_str().into()).ok_or("the network was removed")?;
         check_attachable(network)?;
         check_node(node, network)?;
+        if tables.has_policy(&network.id) && !node.can(Capability::PolicyEnforcement) {
+            return Err("this node cannot enforce the network's policy".into());
+        }
         if let Some((other, _)) = tables.container(&network.id, &claim.container_id.as_str().into()) {
             return Err(format!("a container with the same id runs on node {}", other.hostname()));
         }

@@ -9,6 +9,7 @@ use proto::model::{
 };
 use raft_store::Tables;
 
+use crate::edit::policy;
 use crate::error::enumerate;
 use crate::routes;
 
@@ -21,6 +22,7 @@ pub(crate) fn of(tables: &Tables, service: &ServiceId) -> Vec<String> {
     full_mesh(tables.nodes(), service)
         .into_iter()
         .chain(names)
+        .chain(policy::warnings(tables, &service.spec))
         .chain(routes::warnings(tables, &service.spec))
         .chain(line_breaks(tables, service))
         .chain(without_effect(service))

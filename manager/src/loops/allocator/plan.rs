@@ -197,7 +197,8 @@ impl<'a> Planner<'a> {
         let Some(service) = self.view.service(&task.service) else { return };
         let endpoint = self.endpoint(service);
         match endpoint.and_then(|endpoint| Ok((self.attachments(task, &endpoint)?, endpoint))) {
-            Ok((attachments, endpoint)) => {
+            Ok((attachments, mut endpoint)) => {
+                endpoint.has_policy = attachments.iter().any(|it| self.view.has_policy(&it.network));
                 self.actions.push(Action::AttachTask { task: task.id.clone(), attachments, endpoint });
             }
             Err(reason) if reason != task.status.err => {

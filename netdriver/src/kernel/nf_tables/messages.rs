@@ -7,7 +7,8 @@ use nix::errno::Errno;
 
 use super::builder::Rule;
 use super::{
-    LIST_ENTRY, chain, data, element, element_list, generation, hook, message, rule, set, table, verdict,
+    LIST_ENTRY, chain, counter, data, element, element_list, expression, generation, hook, message, rule,
+    set, table, verdict,
 };
 use crate::kernel::netlink::NetlinkError;
 use crate::kernel::netlink::attributes::{Attributes, find, list, number};
@@ -127,6 +128,15 @@ impl TableName {
         self.message(message::DELETE_CHAIN, 0, self.chain_attributes(name))
     }
 
+    /// Deletes the rules of a chain.
+    pub fn flush_chain(self, name: &str) -> Message {
+        self.message(
+            message::DELETE_RULE,
+            0,
+            Attributes::default().text(rule::TABLE, self.name).text(rule::CHAIN, name),
+        )
+    }
+
     fn chain_attributes(self, name: &str) -> Attributes {
         Attributes::default().text(chain::TABLE, self.name).text(chain::NAME, name)
     }
@@ -211,6 +221,27 @@ impl TableName {
         socket: &mut BlockingSocket,
         set: &str,
     ) -> Result<Vec<(Vec<u8>, Value)>, NetlinkError> {
+        self.read_set(socket, set, value)
+    }
+
+    /// The keys of a set with counters, each with its number of packets.
+    pub fn counters(
+        self,
+        socket: &mut BlockingSocket,
+        set: &str,
+    ) -> Result<Vec<(Vec<u8>, u64)>, NetlinkError> {
+        self.read_set(socket, set, |element| {
+            let packets = find(element, &[element::EXPRESSION, expression::DATA, counter::PACKETS]);
+            packets.and_then(|bytes| bytes.try_into().ok()).map_or(0, u64::from_be_bytes)
+        })
+    }
+
+    fn read_set<T>(
+        self,
+        socket: &mut BlockingSocket,
+        set: &str,
+        value: fn(&[u8]) -> T,
+    ) -> Result<Vec<(Vec<u8>, T)>, NetlinkError> {
         let message = self.message(message::GET_ELEMENT, NLM_F_DUMP, self.set_attributes(set));
         // A long list comes in several replies.
         let replies = socket.request(&message)?;

@@ -37,10 +37,10 @@ prop_compose! {
         endpoint in value::<wire::endpoint_spec::ResolutionMode, _>(),
         ports in few(port()),
         schedule in option::of(schedule()),
-        (rebalance_on_join, autoscale, routes) in (any::<bool>(), option::of(autoscale()), few(route())),
+        (rebalance_on_join, autoscale, routes, inbound) in (any::<bool>(), option::of(autoscale()), few(route()), policy()),
         (dependencies, volume_group) in (few(dependency()), few(id())),
     ) -> Arc<ServiceSpec> {
-        Arc::new(ServiceSpec { annotations, task, mode, update, rollback, endpoint, ports, schedule, rebalance_on_join, dependencies, volume_group, autoscale, routes })
+        Arc::new(ServiceSpec { annotations, task, mode, update, rollback, endpoint, ports, schedule, rebalance_on_join, dependencies, volume_group, autoscale, routes, inbound })
     }
 }
 
@@ -120,7 +120,7 @@ prop_compose! {
         reservations in resources(),
         restart in restart(),
         placement in placement(),
-        ((network_mode, networks), network_owner) in (networks(), option::of(id())),
+        ((network_mode, networks), network_owner, egress) in (networks(), option::of(id()), policy()),
         generic_resources in btree_map(id(), amount(), 0..3),
         (swap_bytes, swappiness) in (option::of(-1..i64::MAX), option::of(0..=100u8)),
         log_driver in option::of(driver()),
@@ -138,6 +138,7 @@ prop_compose! {
             generic_resources,
             network_mode,
             network_owner,
+            egress,
             swap_bytes,
             swappiness,
         })
@@ -237,4 +238,9 @@ fn subnet() -> impl Strategy<Value = ipnet::IpNet> {
 fn route() -> impl Strategy<Value = proto::model::Route> {
     "[a-z]{1,9}(\\.com)?(/[a-z]{1,5})?:[1-9]{1,4}(,sticky)?(,tls=none)?"
         .prop_map(|text| text.parse().unwrap())
+}
+
+fn policy() -> impl Strategy<Value = proto::model::Policy> {
+    let rule = "(stack=)?[a-z]{1,3}(:[1-9]{1,4}(/udp)?)?".prop_map(|text| text.parse().unwrap());
+    (few(rule), any::<bool>()).prop_map(|(rules, is_audit)| proto::model::Policy { rules, is_audit })
 }

@@ -94,6 +94,8 @@ fn settings(service: &Service) -> Markup {
             html! { @if let Some(stack) = spec.annotations.stack() { (link("stacks", stack, stack)) } },
         ),
         ("Routes", chips(spec.routes.iter().map(ToString::to_string))),
+        ("Allowed clients", chips(spec.inbound.words())),
+        ("Allowed egress", chips(spec.task.egress.words())),
         ("Published ports", chips(service.endpoint.ports.iter().map(port))),
         ("Virtual IPs", chips(service.endpoint.virtual_ips.iter().map(|vip| vip.addr.addr().to_string()))),
         ("Constraints", chips(spec.task.placement.constraints.iter().cloned())),

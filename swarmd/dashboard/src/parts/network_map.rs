@@ -41,7 +41,9 @@ fn heading(network: &NetworkSummary) -> Markup {
                 Some(keys) => { (state(Some(keys))) small { (keys.reason) } },
                 None => (badge(Severity::Idle, "not encrypted")),
             }
+            @if !network.policy.is_empty() { (badge(Severity::Healthy, &network.policy)) }
             small { "VNI " (network.vni) }
+            @if network.has_flows { small { a href=(Address::new(&["networks", &network.name, "flows"])) { "Flows" } } }
             div.tools {
                 @for subnet in &network.subnets {
                     @let all = subnet.used.saturating_add(subnet.free);

@@ -55,6 +55,8 @@ pub fn page(service: &Service, networks: &[Network]) -> Page {
     });
     page.words("Networks", attached.chain(spec.task.network_mode.network()));
     page.words("Routes", &spec.routes);
+    page.words("Allow From", spec.inbound.words());
+    page.words("Allow Egress", spec.task.egress.words());
     page.optional("Network Of", spec.task.network_owner.as_ref());
     page.words("Depends On", spec.dependencies.iter().map(|dependency| &dependency.service));
     page.words("Placed With", &spec.volume_group);
@@ -128,7 +130,7 @@ fn task(page: &mut Page, spec: &TaskSpec) {
         container, limits, reservations, generic_resources, swap_bytes, swappiness, restart, log_driver,
         // These have sections of their own.
         placement: _, network_mode: _, network_owner: _, networks: _,
-        force_update: _,
+        force_update: _, egress: _,
     } = spec;
     page.section("RestartPolicy", |page| {
         page.field(" Condition", word(restart.condition));

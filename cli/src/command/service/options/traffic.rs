@@ -1,11 +1,12 @@
-//! The options that say who reaches a service.
+//! The options that say who reaches a service, and what it reaches.
 
 use anyhow::{Result, ensure};
-use clap::Args;
-use proto::model::Route;
+use clap::{Args, ValueEnum};
+use proto::model::{PolicyRule, Route};
 use proto::wire;
 
-use crate::input::list_changes::change_by_key;
+use crate::input::list_changes::{change_by_key, change_list};
+use crate::output::warning::warn;
 
 #[derive(Debug, Args)]
 pub struct Traffic {
@@ -13,11 +14,33 @@ pub struct Traffic {
     /// tls=acme|internal|secret:NAME|none, sticky, strip-prefix, h2c, log, timeout=1m, idle-timeout=10m, trust=SUBNET
     #[arg(long, value_name = "ROUTE")]
     route: Vec<Route>,
+    /// Let only these clients reach the service: SERVICE, stack=NAME, SUBNET, any or none, with an optional
+    /// :PORT[-PORT][/udp]; an update replaces all rules
+    #[arg(long, value_name = "RULE")]
+    allow_from: Vec<PolicyRule>,
+    /// Drop what --allow-from does not allow, or only count it [default: enforce]
+    #[arg(long, value_name = "MODE", value_enum, ignore_case = true)]
+    policy_mode: Option<Mode>,
+    /// Let the service reach only these addresses outside: SUBNET, any or none, with an optional :PORT[-PORT][/udp]; an
+    /// update replaces all rules
+    #[arg(long, value_name = "RULE")]
+    allow_egress: Vec<PolicyRule>,
+    /// Drop what --allow-egress does not allow, or only count it [default: enforce]
+    #[arg(long, value_name = "MODE", value_enum, ignore_case = true)]
+    egress_mode: Option<Mode>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Mode {
+    Enforce,
+    Audit,
 }
 
 impl Traffic {
     pub fn apply(&self, spec: &mut wire::ServiceSpec) {
         replace(&mut spec.routes, &self.route);
+        set_policy(&mut spec.inbound, &self.allow_from, self.policy_mode);
+        set_policy(&mut spec.task.get_or_insert_default().egress, &self.allow_egress, self.egress_mode);
     }
 }
 
@@ -29,6 +52,18 @@ pub struct TrafficChanges {
     /// Remove a route
     #[arg(long, value_name = "HOST[/PATH]", value_parser = Route::parse_location, conflicts_with = "route")]
     route_rm: Vec<String>,
+    /// Add an inbound rule
+    #[arg(long, value_name = "RULE", conflicts_with = "allow_from")]
+    allow_from_add: Vec<PolicyRule>,
+    /// Remove an inbound rule
+    #[arg(long, value_name = "RULE", conflicts_with = "allow_from")]
+    allow_from_rm: Vec<PolicyRule>,
+    /// Add an egress rule
+    #[arg(long, value_name = "RULE", conflicts_with = "allow_egress")]
+    allow_egress_add: Vec<PolicyRule>,
+    /// Remove an egress rule
+    #[arg(long, value_name = "RULE", conflicts_with = "allow_egress")]
+    allow_egress_rm: Vec<PolicyRule>,
 }
 
 impl TrafficChanges {
@@ -42,7 +77,13 @@ impl TrafficChanges {
             );
         }
         change_by_key(&mut spec.routes, self.route_add.iter().map(ToString::to_string), location);
-        Ok(())
+        change_rules("--allow-from-rm", &mut spec.inbound, &self.allow_from_add, &self.allow_from_rm)?;
+        change_rules(
+            "--allow-egress-rm",
+            &mut spec.task.get_or_insert_default().egress,
+            &self.allow_egress_add,
+            &self.allow_egress_rm,
+        )
     }
 }
 
@@ -50,4 +91,40 @@ fn replace(list: &mut Vec<String>, given: &[impl ToString]) {
     if !given.is_empty() {
         *list = given.iter().map(ToString::to_string).collect();
     }
+}
+
+fn set_policy(policy: &mut Option<wire::Policy>, rules: &[PolicyRule], mode: Option<Mode>) {
+    if !rules.is_empty() {
+        replace(&mut policy.get_or_insert_default().rules, rules);
+    }
+    if let Some(mode) = mode {
+        policy.get_or_insert_default().audit = mode == Mode::Audit;
+    }
+}
+
+fn change_rules(
+    flag: &str,
+    policy: &mut Option<wire::Policy>,
+    added: &[PolicyRule],
+    removed: &[PolicyRule],
+) -> Result<()> {
+    if added.is_empty() && removed.is_empty() {
+        return Ok(());
+    }
+    let rules = &mut policy.get_or_insert_default().rules;
+    let [added, removed] =
+        [added, removed].map(|rules| Vec::from_iter(rules.iter().map(ToString::to_string)));
+    for rule in &removed {
+        ensure!(
+            rules.contains(rule),
+            "{flag} {rule}: the service has no such rule; \"swarmctl service inspect --pretty\" lists them"
+        );
+    }
+    change_list(rules, &added, &removed);
+    if rules.is_empty() {
+        warn(format!(
+            "{flag}: without any rule, the service is no longer restricted; the rule \"none\" allows nothing"
+        ));
+    }
+    Ok(())
 }

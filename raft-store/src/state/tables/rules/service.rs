@@ -4,7 +4,9 @@
 use std::collections::BTreeSet;
 
 use proto::capabilities::Capability;
-use proto::model::{DataId, JobState, Mode, NetworkId, Port, PortConfig, Service, Text, VirtualIp};
+use proto::model::{
+    DataId, DefaultPolicy, JobState, Mode, NetworkId, Port, PortConfig, Service, Text, VirtualIp,
+};
 
 use super::{Check, Rules, data};
 use crate::state::object::{Kind, Object, ObjectId};
@@ -67,6 +69,9 @@ impl Rules for Service {
     fn add_to_indexes(&self, tables: &mut Tables) {
         tables.service_names.insert((dns_name(self.name()), self.id.clone()));
         tables.task_memory += TaskMemory::of(&self.spec);
+        for network in self.protected_networks() {
+            tables.protected_services.insert(network, self.id.clone());
+        }
         for (position, route) in self.spec.routes.iter().enumerate() {
             tables.routes.insert(&route.host, (self.id.clone(), position));
         }
@@ -90,6 +95,9 @@ impl Rules for Service {
     fn remove_from_indexes(&self, tables: &mut Tables) {
         tables.service_names.remove(&(dns_name(self.name()), self.id.clone()));
         tables.task_memory -= TaskMemory::of(&self.spec);
+        for network in self.protected_networks() {
+            tables.protected_services.remove(network, &self.id);
+        }
         for (position, route) in self.spec.routes.iter().enumerate() {
             tables.routes.remove(&route.host, &(self.id.clone(), position));
         }
@@ -144,5 +152,22 @@ impl Rules for Service {
             }
             None => Ok(()),
         }
+    }
+}
+
+impl Tables {
+    /// The services whose inbound rules hold on the network.
+    pub fn protected_services(&self, network: &NetworkId) -> impl Iterator<Item = &Service> {
+        self.protected_services
+            .get(network)
+            .into_iter()
+            .flatten()
+            .filter_map(|id| self.service(id).map(|it| &**it))
+    }
+
+    /// Returns whether all nodes on the network must check their tasks' packets.
+    pub fn has_policy(&self, network: &NetworkId) -> bool {
+        self.protected_services.get(network).is_some()
+            || self.network(network).is_some_and(|it| it.spec.default_policy() != DefaultPolicy::Allow)
     }
 }

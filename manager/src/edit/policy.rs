@@ -1,0 +1,71 @@
+//! Refuses a network policy that could not be enforced.
+
+use proto::capabilities::Capability;
+use proto::model::{DefaultPolicy, Network, NetworkId, NetworkSpec, POLICY_OPTION, Selector, ServiceSpec};
+use raft_store::{Tables, Transaction};
+
+use crate::capabilities;
+use crate::error::Error;
+
+/// The networks of `spec` are resolved.
+pub(crate) fn check_service(tables: &Tables, spec: &ServiceSpec) -> Result<(), Error> {
+    for network in spec.task.networks.iter().filter_map(|config| tables.network(&config.network)) {
+        if network.spec.is_node_local() && (spec.inbound.is_set() || spec.task.egress.is_set()) {
+            let remedy =
+                "rules cannot be enforced on it, only on overlay networks: remove the network or the rules";
+            return Err(Error::invalid("spec.task.networks", network.name(), remedy));
+        }
+        if spec.inbound.is_set() {
+            check_nodes(tables, &network.id, network.name())?;
+        }
+    }
+    Ok(())
+}
+
+/// Writes a network whose spec may have another default policy. Clients also read the options from its state.
+pub(crate) fn update_network(tx: &mut Transaction, mut network: Network) -> Result<(), Error> {
+    check_network(tx, &network.id, &network.spec)?;
+    if let Some((state, policy)) = network.state.as_mut().zip(network.spec.driver.options.get(POLICY_OPTION))
+    {
+        state.options.insert(POLICY_OPTION.into(), policy.clone());
+    }
+    tx.update(network);
+    Ok(())
+}
+
+pub(crate) fn check_network(tables: &Tables, id: &NetworkId, spec: &NetworkSpec) -> Result<(), Error> {
+    if spec.default_policy() == DefaultPolicy::Allow {
+        return Ok(());
+    }
+    if spec.ingress {
+        return Err(Error::Precondition(
+            "the ingress network has no policy: its tasks cannot reach each other anyway".into(),
+        ));
+    }
+    capabilities::check(tables, Capability::Policy)?;
+    check_nodes(tables, id, &spec.annotations.name)
+}
+
+/// Once a network has a policy, the scheduler keeps such nodes off it.
+fn check_nodes(tables: &Tables, network: &NetworkId, name: &str) -> Result<(), Error> {
+    let mut nodes = tables.nodes_by_network(network).filter_map(|id| tables.node(id));
+    match nodes.find(|node| !node.can(Capability::PolicyEnforcement)) {
+        None => Ok(()),
+        Some(node) => Err(Error::Precondition(format!(
+            "node {} is on network {name}, and cannot enforce a policy: upgrade its swarmd or kernel, or drain it",
+            node.name()
+        ))),
+    }
+}
+
+/// A misspelled name would lock a client out. The services of the same stack may be created later.
+pub(crate) fn warnings(tables: &Tables, spec: &ServiceSpec) -> impl Iterator<Item = String> {
+    spec.inbound.rules.iter().filter_map(|rule| {
+        let Selector::Service(name) = &rule.peer else { return None };
+        let is_sibling = spec.annotations.stack().is_some_and(|stack| name.starts_with(&format!("{stack}_")));
+        let is_known = is_sibling || tables.services_by_dns_name(name).next().is_some();
+        (!is_known).then(|| {
+            format!("the rule {rule} allows nothing yet, because no service has the full name {name}")
+        })
+    })
+}
