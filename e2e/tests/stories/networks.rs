@@ -8,6 +8,7 @@ mod many_networks;
 pub mod names;
 pub mod overlay_basics;
 mod packet_filters;
+mod policy;
 pub mod published_ports;
 mod routes;
 mod trace;

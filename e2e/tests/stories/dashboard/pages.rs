@@ -147,6 +147,7 @@ fn every_page_is_accessible_and_keeps_text_as_text() {
         ("/logs?service=shop_web", ".log", MARKUP),
         ("/events?q=db", "td", "→ running"),
         ("/routes", "td", "https://shop.internal"),
+        ("/networks/shop_default/flows", "h1", "Flows on shop_default"),
         ("/audit", "td", MARKUP),
         ("/services/%3Cimg%3E", ".empty", "There is no service <img>"),
     ];
