@@ -1,11 +1,11 @@
 //! The networks that one container is attached to, its ports and its name servers.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use ethernet::interface_mac;
-use ipnet::IpNet;
+use ipnet::{IpNet, Ipv4Net};
 use netdriver::{HostPort, NetworkKey, Subnet};
 use proto::convert::Error;
 use proto::model::{DriverState, Network, NetworkId};
@@ -16,6 +16,9 @@ use crate::resolv_conf::Dns;
 
 /// The driver option that sets the MTU of a network, with the name that Docker's drivers give it.
 const MTU_OPTION: &str = "com.docker.network.driver.mtu";
+/// Without these routes, programs that name no interface would send multicast and broadcast to the gateway bridge.
+const GROUP_ROUTES: [Ipv4Net; 2] =
+    [Ipv4Net::new_assert(Ipv4Addr::new(224, 0, 0, 0), 4), Ipv4Net::new_assert(Ipv4Addr::BROADCAST, 32)];
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NetworkConfig {
@@ -74,6 +77,7 @@ pub struct SwarmNetwork {
     pub internal: bool,
     pub encrypted: bool,
     pub ingress: bool,
+    pub multicast: bool,
     /// The managers' object, for node-local drivers and for Docker's API on workers. Only the networks of tests have none.
     pub object: Option<Arc<Network>>,
 }
@@ -137,10 +141,14 @@ impl NetworkConfig {
 
     pub fn to_sandbox(&self) -> netdriver::Sandbox {
         let overlays = self.attachments.iter().filter(|attachment| attachment.network.is_overlay());
+        let mut attachments = Vec::from_iter(overlays.clone().map(Attachment::to_netdriver));
+        if let Some((first, _)) = attachments.iter_mut().zip(overlays).find(|(_, of)| of.network.multicast) {
+            first.subnets.extend(GROUP_ROUTES.map(IpNet::V4));
+        }
         let has_gateway = self.node_local.iter().flat_map(|of| &of.gateways).any(IpAddr::is_ipv4);
         let has_local = self.local.is_some() || !self.node_local.is_empty();
         netdriver::Sandbox {
-            attachments: overlays.map(Attachment::to_netdriver).collect(),
+            attachments,
             outbound: self.local.is_none() && self.has_outbound_access() && !has_gateway,
             resolver: self.has_resolver(),
             ingress: self.ingress.as_ref().map(Attachment::to_netdriver),
@@ -213,6 +221,7 @@ impl SwarmNetwork {
             internal: network.spec.internal,
             encrypted: network.is_encrypted(),
             ingress: network.spec.ingress,
+            multicast: network.spec.has_multicast(),
             object: Some(Arc::new(network)),
         })
     }

@@ -9,6 +9,7 @@
 mod checks;
 mod destination;
 mod flows;
+mod multicast;
 mod policy;
 mod published_port;
 mod route;

@@ -17,6 +17,7 @@ pub fn collect_metrics(scrape: &Scrape, store: &Store) {
     nodes(scrape, &view);
     networks(scrape, &view);
     routes(scrape, &view);
+    multicast(scrape, &view);
     raft(scrape, store);
 }
 
@@ -84,6 +85,17 @@ fn networks(scrape: &Scrape, view: &Tables) {
             free.add(labels, usage.available as f64);
             used.add(labels, usage.in_use as f64);
         }
+    }
+}
+
+fn multicast(scrape: &Scrape, view: &Tables) {
+    let nodes = scrape.gauge(
+        "swarm_network_multicast_nodes",
+        "Nodes that get a network's multicast and broadcast.",
+        ["network"],
+    );
+    for network in view.networks().filter(|network| network.spec.has_multicast()) {
+        nodes.add([network.name()], view.nodes_by_network(&network.id).count() as f64);
     }
 }
 

@@ -344,6 +344,8 @@ async fn request(
         }
         LinkChange::SetVxlanFdb(..)
         | LinkChange::DeleteVxlanFdb(..)
+        | LinkChange::StartFlooding(_)
+        | LinkChange::StopFlooding(_)
         | LinkChange::SetNeighbour(..)
         | LinkChange::DeleteNeighbour(..) => return Ok(table_entry(index, change)),
         LinkChange::Create { .. }
@@ -357,13 +359,19 @@ async fn request(
 
 /// The request for a change to an entry of a VXLAN device's tables.
 fn table_entry(index: u32, change: &LinkChange) -> Option<Request> {
-    use Mode::{Change, Replace};
+    use Mode::{Append, Change, Replace};
     Some(match change {
         LinkChange::SetVxlanFdb(mac, vtep) => {
             Request::new(neigh::replace_vxlan_fdb(index, *mac, *vtep), Replace)
         }
         LinkChange::DeleteVxlanFdb(mac, vtep) => {
             Request::new(neigh::delete_vxlan_fdb(index, *mac, *vtep), Change).ignoring(Errno::ENOENT)
+        }
+        LinkChange::StartFlooding(vtep) => {
+            Request::new(neigh::replace_vxlan_fdb(index, neigh::FLOOD, *vtep), Append)
+        }
+        LinkChange::StopFlooding(vtep) => {
+            Request::new(neigh::delete_vxlan_fdb(index, neigh::FLOOD, *vtep), Change).ignoring(Errno::ENOENT)
         }
         LinkChange::SetNeighbour(address, mac) => {
             Request::new(neigh::replace_neighbour(index, *address, *mac), Replace)

@@ -86,6 +86,8 @@ pub struct Overlay {
     pub internal: bool,
     /// The network carries the mesh: its sandboxes exchange packets with hosts, and not with each other.
     pub ingress: bool,
+    /// Multicast and broadcast frames go to each node that has a peer.
+    pub multicast: bool,
     /// `None`: the network is not encrypted.
     pub encryption: Option<Encryption>,
     /// The network's endpoints. Those with this node's [VTEP](Self::vtep) are on this node and are passed over.
@@ -178,7 +180,7 @@ pub struct Attachment {
     pub mac: Mac,
     /// Addresses with the prefix length of their subnet.
     pub addresses: Vec<IpNet>,
-    /// The network's other subnets. They are on the same link, so the sandbox reaches them without a gateway.
+    /// Further destinations on the same link: the network's other subnets, and multicast groups.
     pub subnets: Vec<IpNet>,
 }
 

@@ -164,6 +164,9 @@ async fn read_tables(handle: &NetnsHandle, links: &mut [ParsedLink]) -> Result<(
     for family in [AddressFamily::Bridge, AddressFamily::Unspec] {
         for entry in handle.netlink.dump(neigh::dump(family)).await?.iter().filter_map(neigh::parse) {
             match entry {
+                neigh::Entry::VxlanFdb { index, mac: neigh::FLOOD, vtep } => {
+                    by_index(links, index).map(|link| link.flood_list.insert(vtep));
+                }
                 neigh::Entry::VxlanFdb { index, mac, vtep } => {
                     by_index(links, index).map(|link| link.vxlan_fdb.insert(mac, vtep));
                 }

@@ -88,6 +88,7 @@ capabilities! {
     Routes = "routes", "HTTPS routes";
     Policy = "policy", "network policy";
     PolicyEnforcement = "policy-enforcement", "enforcing network policy";
+    Multicast = "multicast", "multicast on overlay networks";
 }
 
 /// A set of capabilities. It is displayed as in reports: names, separated by commas.

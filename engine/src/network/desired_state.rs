@@ -256,6 +256,7 @@ impl DesiredState {
             mtu: network.mtu,
             internal: network.internal,
             ingress: network.ingress,
+            multicast: network.multicast,
             // A network without keys is not configured yet. If it were, it must not be created without encryption.
             encryption: network.encrypted.then(|| encryption().unwrap_or_else(Encryption::without_keys)),
             peers: self.directory.peers(&network.id),

@@ -48,6 +48,7 @@ pub(crate) fn to_run(tables: &Tables, task: &Task, networks: &[&Network]) -> Cap
         ),
         (ports().any(|port| port.host_ip.is_some() || !port.allow.is_empty()), Capability::RestrictedPorts),
         (networks.iter().any(|network| !network.spec.is_node_local()), Capability::Overlays),
+        (networks.iter().any(|network| network.spec.has_multicast()), Capability::Multicast),
         (
             task.spec.egress.is_set() || networks.iter().any(|network| tables.has_policy(&network.id)),
             Capability::PolicyEnforcement,
@@ -81,6 +82,7 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
             Capability::Policy,
         ),
         (tables.ingress_network().is_some(), Capability::PublishedPorts),
+        (tables.networks().any(|network| network.spec.has_multicast()), Capability::Multicast),
         (shares_ports, Capability::SharedPorts),
         (tables.networks().any(|network| network.spec.is_node_local()), Capability::NodeLocalNetworks),
         (tables.nodes().any(|node| !node.containers.is_empty()), Capability::AttachableNetworks),

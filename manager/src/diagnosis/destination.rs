@@ -3,7 +3,7 @@
 //! An address or id is looked up in the store, and a name also at the name server of the source. The steps have the
 //! result, or the fault. The path to an address outside the swarm ends here, with a probe.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
@@ -78,6 +78,9 @@ impl Trace<'_> {
                 };
                 step.wrong(reason, "trace to a task or a service");
                 Err(vec![step.done()])
+            }
+            None if address.is_multicast() || address == Ipv4Addr::BROADCAST => {
+                Err(vec![self.multicast(address)])
             }
             None => Err(self.unowned_address(address).await),
         }

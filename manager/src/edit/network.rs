@@ -27,6 +27,9 @@ pub(crate) fn create(tx: &mut Transaction, id: NetworkId, mut spec: NetworkSpec)
     if spec.is_node_local() {
         capabilities::check(tx, Capability::NodeLocalNetworks)?;
     }
+    if spec.has_multicast() {
+        capabilities::check(tx, Capability::Multicast)?;
+    }
     if let Some(other) = twin(tx, &id, &spec) {
         return Err(Error::Exists { kind: "network", name: other.name().into() });
     }

@@ -117,6 +117,7 @@ fn summary(
         name: network.name().into(),
         condition: Some(condition),
         vni: network.vni().unwrap_or_default(),
+        has_multicast: network.spec.has_multicast(),
         subnets: subnets(snapshot, network),
         keys: keys(snapshot, network),
         links: links.filter(|link| link.tasks > 0).collect(),

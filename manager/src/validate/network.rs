@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use proto::convert::Within;
 use proto::model::{
-    DefaultPolicy, Driver, ENCRYPTED, Hosts, IpamConfig, MAX_IPV4_MASK, MAX_VNI, NetworkMode, NetworkSpec,
-    OVERLAY_DRIVER, POLICY_OPTION, VXLAN_ID_LIST,
+    DefaultPolicy, Driver, ENCRYPTED, Hosts, IpamConfig, MAX_IPV4_MASK, MAX_VNI, MULTICAST, NetworkMode,
+    NetworkSpec, OVERLAY_DRIVER, POLICY_OPTION, VXLAN_ID_LIST,
 };
 use proto::wire;
 
@@ -116,7 +116,7 @@ fn check_node_local(field: &str, spec: &NetworkSpec) -> Result<(), Error> {
 }
 
 /// The options of the driver. Others are refused: ignoring them would hide a mistake.
-const OPTIONS: [&str; 4] = [ENCRYPTED, MTU, VXLAN_ID_LIST, POLICY_OPTION];
+const OPTIONS: [&str; 5] = [ENCRYPTED, MTU, VXLAN_ID_LIST, POLICY_OPTION, MULTICAST];
 
 fn check_options(field: &str, spec: &NetworkSpec) -> Result<(), Error> {
     let options = &spec.driver.options;
@@ -130,6 +130,15 @@ fn check_options(field: &str, spec: &NetworkSpec) -> Result<(), Error> {
         && !matches!(value.as_str(), "" | "true" | "1" | "false" | "0")
     {
         return Err(Error::invalid(format!("{field}.{ENCRYPTED}"), value, "true or false is needed"));
+    }
+    if let Some(value) = options.get(MULTICAST) {
+        let refuse = |remedy| Err(Error::invalid(format!("{field}.{MULTICAST}"), value, remedy));
+        if !matches!(value.to_ascii_lowercase().as_str(), "" | "true" | "1" | "false" | "0") {
+            return refuse("true or false is needed");
+        }
+        if spec.ingress && spec.has_multicast() {
+            return refuse("the tasks of the ingress network cannot reach each other: use another network");
+        }
     }
     if let Some(value) = options.get(POLICY_OPTION)
         && let Err(expected) = value.parse::<DefaultPolicy>()

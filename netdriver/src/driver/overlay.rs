@@ -1,12 +1,12 @@
 //! The namespace of a VXLAN network: a bridge, a VXLAN device, and a bridge port for each local sandbox.
 //!
-//! No device learns addresses, and no frame to an unknown address leaves the node.
+//! No device learns addresses, and no frame to an unknown address leaves the node, unless the network has multicast.
 //!
 //! - The bridge has a static entry for the MAC address of each local sandbox. Since ports do not learn, a task cannot
 //!   take another's traffic, and no stale entry remains when an address moves. Frames to other addresses go to the
 //!   VXLAN device.
 //! - The VXLAN device answers ARP requests and neighbour solicitations from its permanent neighbours. It sends to the
-//!   MAC addresses in its forwarding database and drops all other frames, since it has no default entry.
+//!   MAC addresses in its forwarding database and drops all other frames, or copies them to its flood list.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -56,6 +56,9 @@ pub fn wanted(overlay: &Overlay, mtu: u32, checksum_offload: bool) -> NetnsState
     if let Some(vxlan) = state.links.get_mut(name::VXLAN) {
         let remote = || overlay.peers.values().filter(|peer| is_remote(overlay.vtep(), peer));
         vxlan.vxlan_fdb = remote().map(|peer| (peer.mac, peer.vtep)).collect();
+        if overlay.multicast {
+            vxlan.flood_list = remote().map(|peer| peer.vtep).collect();
+        }
         let neighbours = |peer: &Peer| peer.addresses.iter().map(|address| (*address, peer.mac)).collect();
         vxlan.neighbours = remote().flat_map(|peer| -> Vec<_> { neighbours(peer) }).collect();
     }

@@ -24,6 +24,8 @@ pub struct VxlanTables {
     peers: Peers,
     fdb: BTreeMap<Mac, IpAddr>,
     neighbours: BTreeMap<IpAddr, Mac>,
+    /// The number of peers behind each remote VTEP; `None` without multicast.
+    flood_list: Option<BTreeMap<IpAddr, usize>>,
     /// Peers that cannot be reached, with their VTEPs.
     unreachable: BTreeMap<PeerKey, IpAddr>,
 }
@@ -33,6 +35,7 @@ pub struct VxlanTables {
 struct PreviousEntries {
     fdb: BTreeMap<Mac, Option<IpAddr>>,
     neighbours: BTreeMap<IpAddr, Option<Mac>>,
+    flood_list: BTreeMap<IpAddr, bool>,
 }
 
 impl VxlanTables {
@@ -43,6 +46,7 @@ impl VxlanTables {
             peers: Peers::new(),
             fdb: BTreeMap::new(),
             neighbours: BTreeMap::new(),
+            flood_list: overlay.multicast.then(BTreeMap::new),
             unreachable: BTreeMap::new(),
         };
         tables.update(overlay)?;
@@ -52,7 +56,7 @@ impl VxlanTables {
     /// Follows the overlay's peers, and returns the changes in the order of `plan`. After `None` the tables are
     /// unusable.
     pub fn update(&mut self, overlay: &Overlay) -> Option<Vec<LinkChange>> {
-        if self.own_vtep != overlay.vtep() {
+        if self.own_vtep != overlay.vtep() || self.flood_list.is_some() != overlay.multicast {
             return None;
         }
         let before = std::mem::replace(&mut self.peers, overlay.peers.clone());
@@ -89,6 +93,7 @@ impl VxlanTables {
         if !is_remote(self.own_vtep, peer) {
             return;
         }
+        self.count_peers(peer.vtep, -1, touched);
         let before = self.fdb.remove(&peer.mac);
         touched.fdb.entry(peer.mac).or_insert(before);
         for address in &peer.addresses {
@@ -102,6 +107,7 @@ impl VxlanTables {
         if !is_remote(self.own_vtep, peer) {
             return Some(());
         }
+        self.count_peers(peer.vtep, 1, touched);
         touched.fdb.entry(peer.mac).or_insert(None);
         let mut is_unique = self.fdb.insert(peer.mac, peer.vtep).is_none();
         for address in &peer.addresses {
@@ -109,6 +115,15 @@ impl VxlanTables {
             is_unique &= self.neighbours.insert(*address, peer.mac).is_none();
         }
         is_unique.then_some(())
+    }
+
+    fn count_peers(&mut self, vtep: IpAddr, difference: isize, touched: &mut PreviousEntries) {
+        let Some(flood_list) = &mut self.flood_list else { return };
+        let before = flood_list.remove(&vtep).unwrap_or_default();
+        touched.flood_list.entry(vtep).or_insert(before > 0);
+        if let count @ 1.. = before.saturating_add_signed(difference) {
+            flood_list.insert(vtep, count);
+        }
     }
 
     fn changes(&self, touched: &PreviousEntries) -> Vec<LinkChange> {
@@ -133,6 +148,11 @@ impl VxlanTables {
                 changes.push(LinkChange::SetNeighbour(*address, *mac));
             }
         }
+        let floods = |vtep| self.flood_list.as_ref().is_some_and(|list| list.contains_key(vtep));
+        let stopped = touched.flood_list.iter().filter(|(vtep, before)| **before && !floods(*vtep));
+        changes.extend(stopped.map(|(vtep, _)| LinkChange::StopFlooding(*vtep)));
+        let started = touched.flood_list.iter().filter(|(vtep, before)| !**before && floods(*vtep));
+        changes.extend(started.map(|(vtep, _)| LinkChange::StartFlooding(*vtep)));
         changes
     }
 }

@@ -11,6 +11,9 @@ use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 
 use super::address::from_octets;
 
+/// The MAC address of the default entry of a VXLAN device, which can have many VTEPs.
+pub const FLOOD: Mac = Mac([0; 6]);
+
 /// An entry of one of the three tables, with the index of its device.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Entry {

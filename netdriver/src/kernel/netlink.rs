@@ -16,8 +16,8 @@ use std::io;
 
 use futures_util::{Stream, StreamExt};
 use netlink_packet_core::{
-    NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_DUMP_INTR, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST,
-    NetlinkMessage, NetlinkPayload,
+    NLM_F_ACK, NLM_F_APPEND, NLM_F_CREATE, NLM_F_DUMP, NLM_F_DUMP_INTR, NLM_F_EXCL, NLM_F_REPLACE,
+    NLM_F_REQUEST, NetlinkMessage, NetlinkPayload,
 };
 use netlink_packet_route::RouteNetlinkMessage;
 use netlink_sys::AsyncSocket;
@@ -43,6 +43,8 @@ pub enum Mode {
     Create,
     /// Creates or replaces the object.
     Replace,
+    /// Creates the object, or adds to it.
+    Append,
     /// Changes or deletes the object; fails if it is missing.
     Change,
 }
@@ -54,6 +56,7 @@ impl Mode {
             | match self {
                 Self::Create => NLM_F_CREATE | NLM_F_EXCL,
                 Self::Replace => NLM_F_CREATE | NLM_F_REPLACE,
+                Self::Append => NLM_F_CREATE | NLM_F_APPEND,
                 Self::Change => 0,
             }
     }

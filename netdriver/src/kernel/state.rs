@@ -99,6 +99,8 @@ pub struct Link {
     pub bridge_fdb: BTreeSet<Mac>,
     /// Forwarding database of a VXLAN device: the VTEP behind which a MAC address is.
     pub vxlan_fdb: BTreeMap<Mac, IpAddr>,
+    /// The VTEPs to which a VXLAN device copies the frames that have no entry.
+    pub flood_list: BTreeSet<IpAddr>,
     /// Permanent entries of the neighbour table.
     pub neighbours: BTreeMap<IpAddr, Mac>,
     /// True if a VXLAN device leaves the checksums of what it sends to the device below. `None`: left as it is, or not
@@ -205,6 +207,7 @@ impl Link {
             routes: BTreeSet::new(),
             bridge_fdb: BTreeSet::new(),
             vxlan_fdb: BTreeMap::new(),
+            flood_list: BTreeSet::new(),
             neighbours: BTreeMap::new(),
             checksum_offload: None,
             sysctls: &[],

@@ -96,6 +96,8 @@ pub enum LinkChange {
     /// Adds an entry or replaces it.
     SetVxlanFdb(Mac, IpAddr),
     DeleteVxlanFdb(Mac, IpAddr),
+    StartFlooding(IpAddr),
+    StopFlooding(IpAddr),
     /// Adds an entry or replaces it.
     SetNeighbour(IpAddr, Mac),
     DeleteNeighbour(IpAddr),
@@ -119,9 +121,19 @@ impl Action {
     /// Returns whether the action changes an entry of a VXLAN device's tables. Such entries depend on nothing but the
     /// device.
     pub(crate) fn is_table_entry(&self) -> bool {
-        use LinkChange::{DeleteNeighbour, DeleteVxlanFdb, SetNeighbour, SetVxlanFdb};
+        use LinkChange::{
+            DeleteNeighbour, DeleteVxlanFdb, SetNeighbour, SetVxlanFdb, StartFlooding, StopFlooding,
+        };
         let Change::Link { change, .. } = &self.change else { return false };
-        matches!(change, SetVxlanFdb(..) | DeleteVxlanFdb(..) | SetNeighbour(..) | DeleteNeighbour(..))
+        matches!(
+            change,
+            SetVxlanFdb(..)
+                | DeleteVxlanFdb(..)
+                | SetNeighbour(..)
+                | DeleteNeighbour(..)
+                | StartFlooding(_)
+                | StopFlooding(_)
+        )
     }
 }
 
@@ -200,6 +212,8 @@ impl fmt::Display for LinkChange {
             Self::SetNeighbour(address, mac) => write!(f, "put neighbour {address} lladdr {mac}"),
             Self::DeleteNeighbour(address) => write!(f, "remove neighbour {address}"),
             Self::DeleteHostRoute(destination) => write!(f, "delete route {destination}"),
+            Self::StartFlooding(vtep) => write!(f, "add {vtep} to the flood list"),
+            Self::StopFlooding(vtep) => write!(f, "remove {vtep} from the flood list"),
             Self::SetUp => f.write_str("set up"),
             Self::SetSysctls(_) => f.write_str("set kernel parameters"),
             Self::AddRoute(destination) | Self::AddHostRoute(destination) => {

@@ -99,5 +99,7 @@ fn table_entries(wanted: &Link, current: &Link) -> Vec<LinkChange> {
     changes.extend(set.map(|(mac, vtep)| LinkChange::SetVxlanFdb(*mac, *vtep)));
     let set = wanted.neighbours.iter().filter(|(address, mac)| current.neighbours.get(address) != Some(mac));
     changes.extend(set.map(|(address, mac)| LinkChange::SetNeighbour(*address, *mac)));
+    changes.extend(current.flood_list.difference(&wanted.flood_list).copied().map(LinkChange::StopFlooding));
+    changes.extend(wanted.flood_list.difference(&current.flood_list).copied().map(LinkChange::StartFlooding));
     changes
 }

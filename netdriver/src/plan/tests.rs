@@ -98,6 +98,8 @@ fn apply_link(kernel: &mut KernelState, netns: &Netns, name: &str, change: &Link
         LinkChange::SetNeighbour(address, mac) => _ = link.neighbours.insert(*address, *mac),
         LinkChange::DeleteNeighbour(address) => assert!(link.neighbours.remove(address).is_some()),
         LinkChange::DeleteHostRoute(net) => assert!(link.routes.remove(net)),
+        LinkChange::StartFlooding(vtep) => assert!(link.flood_list.insert(*vtep)),
+        LinkChange::StopFlooding(vtep) => assert!(link.flood_list.remove(vtep)),
         LinkChange::SetUp => link.up = true,
         LinkChange::SetSysctls(_) => assert!(!link.up, "{name} is up without its parameters"),
         LinkChange::AddRoute(net) | LinkChange::AddHostRoute(net) => {

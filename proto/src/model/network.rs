@@ -33,6 +33,8 @@ pub const HOST_GATEWAY: &str = "host-gateway";
 
 /// Driver option for networks whose packets are encrypted between nodes. As in Docker, an empty value means yes.
 pub const ENCRYPTED: &str = "encrypted";
+/// The driver option that makes an overlay carry multicast and broadcast between nodes.
+pub const MULTICAST: &str = "multicast";
 
 /// Returns whether the driver is macvlan, ipvlan or a plugin. Such a driver connects the containers of each node by itself, and the
 /// swarm gives only addresses and names.
@@ -59,7 +61,7 @@ impl Network {
     }
 
     pub fn is_encrypted(&self) -> bool {
-        self.spec.driver.options.get(ENCRYPTED).is_some_and(|value| value != "false" && value != "0")
+        self.spec.is_on(ENCRYPTED)
     }
 }
 
@@ -94,6 +96,17 @@ impl NetworkSpec {
     /// The config-only network of the swarm whose settings these are.
     pub fn config_from_swarm(&self) -> Option<&str> {
         self.config_from.as_deref().filter(|_| !self.is_node_local())
+    }
+
+    pub fn has_multicast(&self) -> bool {
+        self.is_on(MULTICAST) && !self.is_node_local()
+    }
+
+    fn is_on(&self, option: &str) -> bool {
+        self.driver
+            .options
+            .get(option)
+            .is_some_and(|value| !value.eq_ignore_ascii_case("false") && value != "0")
     }
 
     /// The options of other drivers than overlay have their own meaning.

@@ -85,6 +85,9 @@ impl Granting<'_> {
         let network = tables.network(&claim.network_id.as_str().into()).ok_or("the network was removed")?;
         check_attachable(network)?;
         check_node(node, network)?;
+        if network.spec.has_multicast() {
+            node.require(Capability::Multicast)?;
+        }
         if tables.has_policy(&network.id) && !node.can(Capability::PolicyEnforcement) {
             return Err("this node cannot enforce the network's policy".into());
         }

@@ -42,7 +42,7 @@ fn heading(network: &NetworkSummary) -> Markup {
                 None => (badge(Severity::Idle, "not encrypted")),
             }
             @if !network.policy.is_empty() { (badge(Severity::Healthy, &network.policy)) }
-            small { "VNI " (network.vni) }
+            small { "VNI " (network.vni) @if network.has_multicast { ", multicast" } }
             @if network.has_flows { small { a href=(Address::new(&["networks", &network.name, "flows"])) { "Flows" } } }
             div.tools {
                 @for subnet in &network.subnets {
