@@ -152,6 +152,10 @@ pub trait Kernel: Send + Sync + 'static {
         true
     }
 
+    fn has_ipv6_egress(&self) -> bool {
+        false
+    }
+
     async fn read_flows(&self, _: &Netns) -> Result<Vec<(Flow, u64)>, String> {
         Ok(Vec::new())
     }
@@ -336,6 +340,10 @@ impl Kernel for Netdriver {
 
     fn can_enforce_policy(&self) -> bool {
         Self::can_enforce_policy(self)
+    }
+
+    fn has_ipv6_egress(&self) -> bool {
+        self.gateway.has_ipv6()
     }
 
     async fn read_flows(&self, netns: &Netns) -> Result<Vec<(Flow, u64)>, String> {

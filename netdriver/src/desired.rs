@@ -143,7 +143,7 @@ pub struct Peer {
 pub struct Sandbox {
     /// The sandbox's networks, each at most once. The first attachment becomes `eth0`, the next `eth1`, and so on.
     pub attachments: Vec<Attachment>,
-    /// Adds a last interface on the node's NAT bridge, with the IPv4 default route.
+    /// Adds a last interface on the node's NAT bridge, with the default routes.
     pub outbound: bool,
     /// Redirects 127.0.0.11:53 (UDP and TCP) to [`RESOLVER_PORT`] of the same address.
     pub resolver: bool,

@@ -91,6 +91,7 @@ impl Netdriver {
             config: config.clone(),
             namespaces: namespaces.clone(),
             level: Default::default(),
+            has_ipv6_gateway: Default::default(),
         });
         let gateway = Arc::new(NatGateway {
             config: config.clone(),

@@ -7,6 +7,7 @@ use ethernet::Mac;
 use netlink_packet_route::AddressFamily;
 use nix::errno::Errno;
 
+use crate::driver::gateway;
 use crate::error::Error;
 use crate::kernel::ethtool::Ethtool;
 use crate::kernel::link::{self, ParsedLink};
@@ -216,13 +217,13 @@ async fn read_routes(
             by_index(links, index).map(|link| link.routes.insert(route.destination));
         }
     }
+    let gateway_route = |(route, table): (route::Route, u32)| {
+        let link = links.iter().find(|link| Some(link.index) == route.index)?;
+        let via = route.via.filter(|via| via.is_ipv6() || table != route::MAIN_TABLE)?;
+        Some(GatewayRoute { table, via, link: link.name.clone() })
+    };
+    state.gateway_routes = routes.iter().filter_map(route::parse_default).filter_map(gateway_route).collect();
     if links.iter().any(|link| name::is_inbound_interface(&link.name)) {
-        let gateway_route = |(route, table): (route::Route, u32)| {
-            let link = links.iter().find(|link| Some(link.index) == route.index)?;
-            Some(GatewayRoute { table, via: route.via?, link: link.name.clone() })
-        };
-        state.gateway_routes =
-            routes.iter().filter_map(route::parse_default).filter_map(gateway_route).collect();
         let rules = handle.netlink.dump(routing_rule::dump()).await?;
         state.routing_rules = rules.iter().filter_map(routing_rule::parse).collect();
     }
@@ -231,7 +232,7 @@ async fn read_routes(
 
 /// Only a few devices have routes of the driver, and the host may have very many of its own.
 async fn read_host_routes(handle: &NetnsHandle, links: &mut [ParsedLink]) -> Result<(), NetlinkError> {
-    if links.iter().any(|link| name::has_host_routes(&link.name)) {
+    if links.iter().any(|link| name::has_host_routes(&link.name) || gateway::is_bridge(&link.link)) {
         for route in handle.netlink.dump(route::dump()).await?.iter().filter_map(route::parse_host_route) {
             route
                 .index

@@ -15,8 +15,11 @@ mod tests;
 pub use action::{Action, Change, LinkChange};
 pub(crate) use ipsec::{Ipsec, plan_ipsec};
 
-use crate::kernel::state::{KernelState, Link, LinkKind, LinkRef, NetnsState};
+use crate::kernel::route::MAIN_TABLE;
+use crate::kernel::state::{KernelState, Link, LinkKind, LinkRef, NetnsState, StaticRoute};
 use crate::key::Netns;
+use crate::name;
+use ipnet::Ipv6Net;
 use link::{addresses_in_the_way, plan_link};
 
 /// Removals come first, then namespaces, then devices (bridges before their ports, veth pairs before the changes to
@@ -165,9 +168,23 @@ fn rules_and_routes(netns: &Netns, wanted: &NetnsState, found: &NetnsState) -> V
     if let (Some(route), None) = (&wanted.default_route, &found.default_route) {
         actions.push(Action::new(netns, Change::AddDefaultRoute(route.clone())));
     }
+    actions
+        .extend(displaced_route(wanted, found).map(|route| Action::new(netns, Change::DeleteRoute(route))));
     let routes =
         wanted.gateway_routes.difference(&found.gateway_routes).cloned().map(Change::AddGatewayRoute);
     let rules = wanted.routing_rules.difference(&found.routing_rules).cloned().map(Change::AddRoutingRule);
     actions.extend(routes.chain(rules).map(|change| Action::new(netns, change)));
     actions
+}
+
+/// An interface for published ports has the IPv6 default route only until the sandbox gets IPv6 egress.
+fn displaced_route(wanted: &NetnsState, found: &NetnsState) -> Option<StaticRoute> {
+    let [new, old] =
+        [wanted, found].map(|state| state.gateway_routes.iter().find(|route| route.table == MAIN_TABLE));
+    let (new, old) = new.zip(old)?;
+    (new != old && name::is_inbound_interface(&old.link)).then(|| StaticRoute {
+        destination: Ipv6Net::default().into(),
+        via: Some(old.via),
+        link: old.link.clone(),
+    })
 }

@@ -97,6 +97,7 @@ impl FilterTable {
         let chain = &chain.name;
         let remedy = match (family.as_str(), name.as_str(), chain.as_str()) {
             ("ip", "filter", "FORWARD") => iptables("iptables", bridge),
+            ("ip6", "filter", "FORWARD") => iptables("ip6tables", bridge),
             _ => {
                 let insert = format!("insert rule {family} {name} {chain}");
                 format!("nft '{insert} iifname {bridge} accept; {insert} oifname {bridge} accept'")

@@ -9,6 +9,8 @@
 //! Other packet filters of the host may drop these packets in their forward chain, and this table cannot accept them
 //! again: see `forwarding`.
 
+pub mod ipv6;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
@@ -105,6 +107,11 @@ impl Gateway<'_> {
             tag = Tag::PREFIX
         )
     }
+}
+
+/// Recognises the gateway among the driver's bridges on the host: only it has a MAC address like those of sandboxes.
+pub fn is_bridge(link: &Link) -> bool {
+    link.kind == LinkKind::Bridge && matches!(link.mac, Some(Mac([0x02, 0x42, ..])))
 }
 
 /// The MAC address of a sandbox's bridge port: `02:43:` and the octets of the sandbox's IP address.

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use crate::driver::filter_table::{BlockingFilter, FilterTable, Hook};
 use crate::driver::forwarding::is_firewalld;
+use crate::family::Family;
 use crate::host::filters::Firewall;
 use crate::kernel::{netns, nft};
 use crate::key::Netns;
@@ -23,11 +24,16 @@ const FIREWALLD_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Firewall {
     /// Adds the exceptions that are missing, or removes them if they are not `wanted`.
-    pub(crate) async fn set_exceptions(&self, host: Option<&File>, wanted: bool) -> Vec<Action> {
+    pub(crate) async fn set_exceptions(
+        &self,
+        host: Option<&File>,
+        families: &[Family],
+        wanted: bool,
+    ) -> Vec<Action> {
         let tables = self.host_filters(host, Hook::Forward).await;
         change_exceptions(
             host,
-            tables.iter().filter(|table| sees_ipv4(table)).collect(),
+            tables.iter().filter(|table| sees_ipv4(table) || families.contains(&Family::V6)).collect(),
             &self.config.gateway_bridge,
             wanted,
         )
@@ -80,7 +86,6 @@ impl Firewall {
     }
 }
 
-/// Tasks reach the outside by IPv4 only.
 pub fn sees_ipv4(table: &FilterTable) -> bool {
     table.family != "ip6"
 }

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use ipnet::{IpNet, Ipv4Net};
 use lock_map::LockMap;
@@ -21,10 +21,11 @@ use super::ip_forwarding::Forwarding;
 use super::plan_and_apply;
 use crate::config::Config;
 use crate::desired::Desired;
-use crate::driver::gateway::{self, Gateway, addresses_in_use};
+use crate::driver::gateway::{self, Gateway, addresses_in_use, ipv6};
 use crate::driver::gateway_subnet::{self, DEFAULT_POOLS, OtherNetwork, SubnetPool};
 use crate::ensure::ip_forwarding::IpForwarding;
 use crate::error::Error;
+use crate::family::{Family, MIN_IPV6_MTU};
 use crate::host::Host;
 use crate::host::filters::Firewall;
 use crate::kernel::nft;
@@ -82,6 +83,7 @@ impl NatGateway {
         let name = self.config.gateway_bridge.as_str();
         let bridge = observe_host(&mut handles, Extent::Links(&[name])).await?.state;
         let address = bridge.links.values().flat_map(|bridge| &bridge.addresses).find_map(ipv4);
+        self.set_ipv6(bridge.links.values().any(|bridge| bridge.addresses.contains(&ipv6::ROUTER)));
         let sandboxes: Vec<Ipv4Addr> = cache.addresses.values().copied().collect();
         cache.subnet = gateway_subnet::in_use(&self.config.gateway_pools, address, &sandboxes);
         Ok(())
@@ -186,6 +188,17 @@ impl NatGateway {
         if self.config.gateway_pools == DEFAULT_POOLS { &[] } else { &self.config.gateway_pools }
     }
 
+    /// Returns whether sandboxes reach the outside over IPv6. A bridge keeps that if the host loses its route: sandboxes
+    /// keep theirs, and need an answer.
+    pub fn has_ipv6(&self) -> bool {
+        let has_begun = self.forwarding.has_ipv6_gateway.load(Ordering::Relaxed);
+        (has_begun || self.host.has_default_route(Family::V6)) && self.host.host_mtu() >= MIN_IPV6_MTU
+    }
+
+    fn set_ipv6(&self, is_on: bool) {
+        self.forwarding.has_ipv6_gateway.store(is_on, Ordering::Relaxed);
+    }
+
     fn gateway_in(&self, subnet: Ipv4Net) -> Gateway<'_> {
         Gateway { bridge: &self.config.gateway_bridge, subnet }
     }
@@ -259,12 +272,20 @@ impl NatGateway {
         if let Some(name) = foreign_links.into_iter().next() {
             return Err(Error::NameInUse { name });
         }
-        let mut outcome = plan_and_apply(&mut handles, &host(gateway.wanted()), &host(found)).await;
+        // The bridge follows the MTU of its ports, which may not have been raised yet.
+        let has_ipv6 = self.has_ipv6() && found.links.values().all(|bridge| bridge.mtu >= Some(MIN_IPV6_MTU));
+        self.set_ipv6(has_ipv6);
+        let mut wanted = gateway.wanted();
+        wanted.links.values_mut().filter(|_| has_ipv6).for_each(ipv6::add_to_bridge);
+        let mut outcome = plan_and_apply(&mut handles, &host(wanted), &host(found)).await;
         cache.is_ready = false;
         let file = handles.get(&Netns::Host).and_then(|host| host.file.as_ref());
-        outcome.changes.extend(self.firewall.set_exceptions(file, true).await);
+        let chains = has_ipv6.then(|| ipv6::chains(gateway.bridge, self.host.has_default_route(Family::V4)));
+        outcome.changes.extend(set_table(file, &ipv6::TABLE, chains).await?);
+        let needed = self.forwarding.for_gateway();
+        outcome.changes.extend(self.firewall.set_exceptions(file, needed.families(), true).await);
         if outcome.errors.is_empty() {
-            outcome.changes.extend(self.forwarding.require_forwarding(file, Forwarding::Outbound).await?);
+            outcome.changes.extend(self.forwarding.require_forwarding(file, needed).await?);
         }
         cache.is_ready = outcome.errors.is_empty();
         let is_table_new = outcome.changes.iter().any(|action| matches!(action.change, Change::SetRules(_)));
@@ -283,7 +304,9 @@ impl NatGateway {
         let (found, _) = self.observe_gateway(&mut handles, None, cache).await?;
         let mut outcome = plan_and_apply(&mut handles, &host(NetnsState::default()), &host(found)).await;
         let file = handles.get(&Netns::Host).and_then(|host| host.file.as_ref());
-        outcome.changes.extend(self.firewall.set_exceptions(file, false).await);
+        self.set_ipv6(false);
+        outcome.changes.extend(set_table(file, &ipv6::TABLE, None).await?);
+        outcome.changes.extend(self.firewall.set_exceptions(file, &Family::ALL, false).await);
         outcome.changes.extend(self.forwarding.release_forwarding(&mut handles).await?);
         Ok(outcome)
     }

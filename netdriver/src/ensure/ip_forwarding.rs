@@ -11,6 +11,7 @@ mod switch;
 use std::fs::File;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::Mutex;
 
@@ -59,6 +60,8 @@ pub struct IpForwarding {
     pub(crate) config: Arc<Config>,
     pub(crate) namespaces: Arc<Namespaces>,
     pub(crate) level: Mutex<Forwarding>,
+    /// The gateway bridge has an IPv6 address.
+    pub(crate) has_ipv6_gateway: AtomicBool,
 }
 
 impl IpForwarding {
@@ -120,11 +123,15 @@ impl IpForwarding {
         Ok(changes)
     }
 
+    pub(crate) fn for_gateway(&self) -> Forwarding {
+        if self.has_ipv6_gateway.load(Ordering::Relaxed) { Forwarding::Ports } else { Forwarding::Outbound }
+    }
+
     fn most_forwarding_for(&self, link: &ParsedLink) -> Forwarding {
         if !link.is_ours {
             Forwarding::Nothing
         } else if link.name == self.config.gateway_bridge {
-            Forwarding::Outbound
+            self.for_gateway()
         } else if link.link.kind == LinkKind::Bridge || name::is_inbound_link(&link.name) {
             Forwarding::Ports
         } else {
@@ -160,7 +167,7 @@ async fn set_guard(host: Option<&File>, switched_on: &SwitchedOn) -> Result<Opti
 }
 
 /// Gives the table these chains in one transaction, or removes it. Returns the change, if one was needed.
-async fn set_table(
+pub(crate) async fn set_table(
     host: Option<&File>,
     table: &OwnedTable,
     chains: Option<String>,

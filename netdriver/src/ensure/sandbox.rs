@@ -168,12 +168,16 @@ impl Sandboxes {
         inbound.interfaces.extend(host_link.map(InboundInterface::host_link));
         inbound.outbound.extend(interfaces::default_sources(sandbox.local_attachments()));
         inbound.outbound.extend(outbound.map(|(_, address)| IpAddr::V4(address)));
+        let outbound_ipv6 =
+            outbound.filter(|_| self.gateway.has_ipv6()).map(|(_, address)| gateway::ipv6::address(address));
+        inbound.outbound.extend(outbound_ipv6);
         let caches = self.overlay_caches(sandbox, desired);
         let (mtus, locks) = lock_mtus(&caches).await?;
         let context = wanted::Context {
             mtus: &mtus,
             host_mtu: self.host.host_mtu(),
             outbound,
+            outbound_ipv6,
             host_link,
             inbound: &inbound,
         };

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::error::Error;
+use crate::family::Family;
 use crate::host::Host;
 use crate::kernel::route::{self, Route};
 use crate::key::Netns;
@@ -18,6 +19,8 @@ pub struct HostMtus {
     by_index: BTreeMap<u32, u32>,
     /// The devices that have a default route.
     uplinks: BTreeSet<u32>,
+    /// The families that have one.
+    families: BTreeSet<Family>,
 }
 
 impl HostMtus {
@@ -31,12 +34,14 @@ impl HostMtus {
     /// Devices that come and go matter only if they change the egress: no tunnel uses them yet, or any more.
     fn differs_from(&self, before: &Self) -> bool {
         let has_changed = |(index, mtu)| before.by_index.get(index).is_some_and(|known| known != mtu);
-        self.egress() != before.egress() || self.by_index.iter().any(has_changed)
+        self.egress() != before.egress()
+            || self.families != before.families
+            || self.by_index.iter().any(has_changed)
     }
 }
 
 impl Host {
-    /// Reads the MTUs of the host's devices again. Returns whether one has changed, so that the next
+    /// Reads the MTUs of the host's devices again. Returns whether one or a default route has changed, so that the next
     /// [`ensure`](crate::Netdriver::ensure) of the whole node changes the interfaces of networks and sandboxes.
     pub async fn refresh_mtus(&self) -> Result<bool, Error> {
         let mut handles = self.namespaces.handles().await;
@@ -44,8 +49,11 @@ impl Host {
         let routes = host.netlink.dump(route::dump()).await.map_err(Error::read("the host's routes"))?;
         let routes: Vec<Route> = routes.iter().filter_map(route::parse).collect();
         let defaults = routes.iter().filter(|route| route.destination.prefix_len() == 0);
-        let mut mtus =
-            HostMtus { uplinks: defaults.filter_map(|route| route.index).collect(), ..HostMtus::default() };
+        let mut mtus = HostMtus {
+            families: defaults.clone().map(|route| Family::of(&route.destination.addr())).collect(),
+            uplinks: defaults.filter_map(|route| route.index).collect(),
+            ..HostMtus::default()
+        };
         let specific = routes.iter().filter(|route| route.is_specific()).filter_map(|route| route.index);
         let devices: BTreeSet<u32> = specific.chain(mtus.uplinks.iter().copied()).collect();
         for index in devices {
@@ -57,6 +65,10 @@ impl Host {
         let has_changed = mtus.differs_from(&known);
         *known = mtus;
         Ok(has_changed)
+    }
+
+    pub(crate) fn has_default_route(&self, family: Family) -> bool {
+        self.mtus.lock().families.contains(&family)
     }
 
     /// The MTU of egress interfaces, of links for published ports, and of bridges without one of their own.

@@ -7,7 +7,7 @@ mod chains;
 mod owned_table;
 
 pub use chains::{Chain, ChainComments};
-pub use owned_table::{OwnedTable, Rules};
+pub use owned_table::{OwnedTable, Rules, base_chain};
 
 use std::ffi::OsStr;
 use std::fs::File;

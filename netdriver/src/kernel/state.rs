@@ -27,7 +27,7 @@ pub type KernelState = BTreeMap<Netns, NetnsState>;
 pub struct NetnsState {
     pub links: BTreeMap<String, Link>,
     pub default_route: Option<DefaultRoute>,
-    /// The further default routes of a sandbox with published ports, and the rules that choose their tables.
+    /// The further default routes of a sandbox, for IPv6 and for published ports, and the rules that choose their tables.
     pub gateway_routes: BTreeSet<GatewayRoute>,
     pub routing_rules: BTreeSet<RoutingRule>,
     /// The driver's nftables table: the gateway's, or the one that marks the frames of an encrypted network.

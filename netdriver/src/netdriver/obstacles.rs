@@ -99,8 +99,10 @@ impl Netdriver {
         let host = host.file.as_ref();
         let tables = self.firewall.host_filters(host, Hook::Forward).await;
         let legacy = netns::run_in(host, legacy_rules).await.unwrap_or_default();
-        let obstacles =
-            tables.iter().filter(|table| sees_ipv4(table)).filter_map(|table| table.obstacle(bridge));
+        let obstacles = tables
+            .iter()
+            .filter(|table| sees_ipv4(table) || self.gateway.has_ipv6())
+            .filter_map(|table| table.obstacle(bridge));
         let zones = tables.iter().filter(|_| needs_zone).filter_map(|table| table.zone_obstacle(bridge));
         let obstacles = obstacles.chain(zones).chain(legacy_obstacle(&legacy, bridge));
         let has_ports = !self.ports.served.borrow().is_empty();

@@ -18,6 +18,7 @@ use super::links;
 use super::served::ServedPorts;
 use crate::desired::Transport::{self, Sctp, Tcp, Udp};
 use crate::desired::{Frontend, Port};
+use crate::driver::gateway;
 use crate::family::Family;
 use crate::kernel::address::octets;
 use crate::kernel::nf_tables::{Elements, Value};
@@ -155,8 +156,10 @@ fn source_translations(family: Family, served: &ServedPorts) -> Vec<String> {
     let mut rules: Vec<String> =
         mesh.map(|subnet| from_loopback(name::MESH_LINK, subnet.gateway)).into_iter().collect();
     rules.push(from_loopback(&links, links::host_link_gateway(family)));
-    if let Some(tasks) = served.gateway.filter(|_| family == Family::V4) {
-        rules.push(format!("oifname \"{links}\" ip saddr {} snat to ct original ip daddr", tasks.trunc()));
+    if let Some(subnet) = served.gateway {
+        let tasks =
+            if family == Family::V4 { IpNet::V4(subnet.trunc()) } else { gateway::ipv6::SUBNET.into() };
+        rules.push(format!("oifname \"{links}\" {ip} saddr {tasks} snat to ct original {ip} daddr"));
     }
     rules
 }

@@ -27,6 +27,9 @@ impl Reconciler {
                 backends.add([&network.name, &virtual_ip.service_name], ready.count() as f64);
             }
         }
+        scrape
+            .gauge("swarm_ipv6_egress", "1 if this node's tasks reach the outside over IPv6.", [])
+            .add([], self.kernel.has_ipv6_egress().into());
         collect_ipsec_errors(scrape);
     }
 }

@@ -8,7 +8,7 @@ use ethernet::mac_for;
 use ipnet::{IpNet, Ipv4Net};
 
 use crate::desired::{Attachment, Desired, Network, Sandbox};
-use crate::driver::gateway::Gateway;
+use crate::driver::gateway::{Gateway, ipv6};
 use crate::driver::{eth, overlay};
 use crate::error::Error;
 use crate::kernel::route::MAIN_TABLE;
@@ -30,6 +30,7 @@ pub struct Context<'a> {
     pub host_mtu: u32,
     /// The gateway, and the sandbox's address on its bridge, if the sandbox has outbound access.
     pub outbound: Option<(Gateway<'a>, Ipv4Addr)>,
+    pub outbound_ipv6: Option<IpAddr>,
     /// The number of the link to the host, if the sandbox has ports in host mode.
     pub host_link: Option<u16>,
     pub inbound: &'a Inbound,
@@ -52,7 +53,11 @@ pub fn wanted(key: &SandboxKey, sandbox: &Sandbox, context: &Context<'_>) -> Ker
         let peer = LinkRef { netns: Netns::Host, name: name::gateway_port(key) };
         let net = Ipv4Net::new_assert(address, gateway.subnet.prefix_len());
         let mtu = Some(context.host_mtu);
-        let link = eth(peer, mac_for(address), mtu, BTreeSet::from([IpNet::V4(net)]));
+        let mut link = eth(peer, mac_for(address), mtu, BTreeSet::from([IpNet::V4(net)]));
+        if let Some(address) = context.outbound_ipv6 {
+            link.addresses.insert(address.into());
+            inside.gateway_routes.insert(ipv6::default_route(&interface));
+        }
         inside.links.insert(interface.clone(), link);
         inside.default_route = Some(DefaultRoute { via: gateway.address(), link: interface.clone() });
         let port = Link { mtu, ..gateway.port(key, address, interface) };

@@ -80,6 +80,12 @@ impl OwnedTable {
     }
 }
 
+/// A chain in which each rule has a `MARK`, as [`OwnedTable::has_rules`] needs it.
+pub fn base_chain(name: &str, kind: &str, rules: &[String]) -> String {
+    let rules: String = rules.iter().map(|rule| format!("{rule} comment \"{MARK}\"\n")).collect();
+    format!("chain {name} {{\ntype {kind}; policy accept;\n{rules}}}\n")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
