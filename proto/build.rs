@@ -24,6 +24,7 @@ const FILES: &[&str] = &[
     "swarm/stack.proto",
     "swarm/account.proto",
     "swarm/route.proto",
+    "swarm/underlay.proto",
     "swarm/stats.proto",
     "swarm/store.proto",
     "swarm/raft.proto",

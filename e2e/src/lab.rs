@@ -5,6 +5,7 @@
 //! `target/e2e/<story>`. Every story ends with an `audit` of the swarm and of each node's kernel.
 
 mod audit;
+pub(crate) mod home;
 mod software;
 pub(crate) mod underlay;
 

@@ -47,6 +47,7 @@ pub use command::{Background, Output, run, run_within};
 pub use dns::{Answer, NameServer};
 pub use host::Host;
 pub use lab::Lab;
+pub use lab::home::{Home, Nat};
 pub use lab::underlay::LoopBack;
 pub use load::{Load, Tally};
 pub use paths::program;

@@ -9,6 +9,7 @@ use compile_once::async_trait;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use ipnet::IpNet;
+use netdriver::wireguard::Wireguard;
 use netdriver::{
     Action, Capture, CaptureFilter, ChecksumErrors, Desired, Flow, HostChange, HostPort, Netdriver, Netns,
     NetworkKey, PathQuery, PathState, PortForward, PortSocket, Probe, ProbeResult, Report, ResolverSockets,
@@ -150,6 +151,11 @@ pub trait Kernel: Send + Sync + 'static {
 
     fn can_enforce_policy(&self) -> bool {
         true
+    }
+
+    /// `None` if the kernel lacks it.
+    fn wireguard(&self) -> Option<&Wireguard> {
+        None
     }
 
     fn has_ipv6_egress(&self) -> bool {
@@ -340,6 +346,10 @@ impl Kernel for Netdriver {
 
     fn can_enforce_policy(&self) -> bool {
         Self::can_enforce_policy(self)
+    }
+
+    fn wireguard(&self) -> Option<&Wireguard> {
+        self.wireguard.as_ref()
     }
 
     fn has_ipv6_egress(&self) -> bool {

@@ -37,7 +37,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use compile_once::compile_once;
-use netdriver::SandboxKey;
+use netdriver::{SandboxKey, wireguard};
 use proto::model::{NetworkId, TakenPort};
 use proto::network::{WatchRequest, WatchResponse};
 use proxy::Proxy;
@@ -286,6 +286,22 @@ impl Networks {
     pub fn start_directory(&self, underlay: Underlay) {
         self.underlay.send_replace(Some(underlay));
         self.send(Request::StartDirectory(underlay));
+    }
+
+    /// Creates or removes the WireGuard device. A failure is logged, and part of the device's status.
+    pub async fn set_wireguard(&self, device: Option<wireguard::Device>) {
+        if let Some(wireguard) = self.kernel.wireguard() {
+            let _ = wireguard.set_device(device).await;
+        }
+    }
+
+    /// Networks and sandboxes follow the MTU that comes with the peers.
+    pub async fn set_wireguard_peers(&self, peers: wireguard::Peers) {
+        if let Some(wireguard) = self.kernel.wireguard()
+            && wireguard.set_peers(peers).await
+        {
+            self.send(Request::FollowHost);
+        }
     }
 
     /// The underlay of the latest session; none before the first one.

@@ -93,6 +93,7 @@ fn first_node(first: FirstNode) -> Node {
         id: first.id,
         attachments: Vec::new(),
         taken_ports: Vec::new(),
+        wireguard: None,
         containers: Vec::new(),
     }
 }

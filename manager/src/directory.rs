@@ -21,7 +21,6 @@ mod entry;
 mod feed;
 mod handover;
 mod members;
-mod rate_limit;
 mod recent_changes;
 mod report;
 mod routing;
@@ -55,13 +54,13 @@ use crate::access::caller;
 use crate::dispatcher::Sessions;
 use crate::fanout::{BatchWindow, Fanout, Subscription};
 use crate::managers::Connections;
+use crate::rate_limit::RateLimit;
 pub use confirmation_relay::{ConfirmationReceiver, ConfirmationSender};
 pub use confirmations::Confirmations;
 use confirmations::Confirmed;
 pub use entry::{is_ready, mac};
 pub use handover::is_over;
-pub use members::members;
-use rate_limit::RateLimit;
+pub use members::{members, networks};
 pub use stream::SentNetworks;
 
 /// Changes that follow each other within this time are sent together.

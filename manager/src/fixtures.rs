@@ -93,6 +93,7 @@ pub fn node(number: u8) -> Node {
         attachments: Vec::new(),
         taken_ports: Vec::new(),
         containers: Vec::new(),
+        wireguard: None,
     }
 }
 
@@ -183,6 +184,7 @@ pub fn service(number: u8, networks: &[u8]) -> Service {
             volume_group: Vec::new(),
             schedule: None,
             routes: Vec::new(),
+            inbound: Default::default(),
         }),
         spec_version: 1,
         previous_spec: None,
@@ -191,6 +193,7 @@ pub fn service(number: u8, networks: &[u8]) -> Service {
             virtual_ips: virtual_ips.collect(),
             ingress: None,
             ports: Vec::new(),
+            has_policy: false,
         },
         update_status: None,
         job_status: None,

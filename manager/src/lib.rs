@@ -54,6 +54,7 @@ mod node_streams;
 mod orphaned_task;
 mod placement;
 mod published_ports;
+mod rate_limit;
 pub mod reconcile;
 mod routes;
 mod services;
@@ -63,6 +64,7 @@ mod store_wait;
 mod summaries;
 mod swarm_metrics;
 mod throttle;
+mod underlay;
 pub mod validate;
 pub mod volume_affinity;
 

@@ -14,6 +14,7 @@ use proto::raft::liveness_server::LivenessServer;
 use proto::requests::node_requests_server::NodeRequestsServer;
 use proto::stats::stats_server::StatsServer;
 use proto::stats::summaries_server::SummariesServer;
+use proto::underlay::underlay_server::UnderlayServer;
 use proto::wire::ca_server::CaServer;
 use proto::wire::control_server::ControlServer;
 use proto::wire::dispatcher_server::DispatcherServer;
@@ -49,6 +50,7 @@ use crate::middleware::Middleware;
 use crate::node_requests::{NodeRequests, Registry, Tunnels};
 use crate::stats::{self, Stats};
 use crate::summaries::Summaries;
+use crate::underlay::Underlay;
 use crate::{Config, images, liveness, loops, node_requests, reconcile, routes, stacks};
 
 /// A client without a certificate can only request one, which takes some KiB.
@@ -182,12 +184,15 @@ impl Builder<'_> {
         let liveness = Arc::new(Liveness::default());
         let (dispatcher, dispatcher_tasks) =
             Dispatcher::new(store.clone(), Arc::clone(&sessions), Arc::clone(&liveness));
+        let underlay = Underlay::new(store.clone(), Arc::clone(&sessions));
+        let peers = Arc::clone(&underlay.fanout);
         let (directory, directory_tasks) =
             Directory::new(store.clone(), sessions, node.clone(), connections.clone(), confirmations);
         let reports = stats::Receiver::new(store.clone(), Arc::clone(&stats));
         routes
             .add_service(DispatcherServer::new(dispatcher).max_decoding_message_size(MAX_REQUEST_BYTES))
             .add_service(DirectoryServer::new(directory))
+            .add_service(UnderlayServer::new(underlay).max_decoding_message_size(Underlay::MAX_MESSAGE_BYTES))
             .add_service(ConfirmationsServer::new(directory_tasks.receiver))
             .add_service(
                 StatsServer::from_arc(Arc::clone(&reports))
@@ -204,7 +209,11 @@ impl Builder<'_> {
         tasks.tracker.spawn(async move { dispatcher_tasks.run(&stop).await });
         let stop = tasks.stop.clone();
         tasks.tracker.spawn(async move {
-            tokio::join!(directory_tasks.fanout.run(&stop), directory_tasks.sender.run(&stop))
+            tokio::join!(
+                directory_tasks.fanout.run(&stop),
+                directory_tasks.sender.run(&stop),
+                peers.run(&stop)
+            )
         });
         let stop = tasks.stop.clone();
         tasks.tracker.spawn(async move { liveness.run(&store, &connections, &*ping, &stop).await });

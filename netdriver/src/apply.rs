@@ -15,7 +15,7 @@ use crate::driver::gateway;
 use crate::error::Error;
 use crate::kernel::ethtool::Ethtool;
 use crate::kernel::netlink::{Mode, NetlinkError, batch, ignore};
-use crate::kernel::state::{DUMMY, Link, LinkKind, StaticRoute};
+use crate::kernel::state::{DUMMY, Link, LinkKind, StaticRoute, WIREGUARD};
 use crate::kernel::{address, link, neigh, netns, nft, route, routing_rule, sysctl};
 use crate::key::Netns;
 use crate::namespaces::handle::{NetnsHandle, NetnsHandles};
@@ -253,6 +253,9 @@ async fn create_link(
             let (host, target) = (handle_of(&Netns::Host)?, descriptor(handle)?);
             let request = link::move_to(index(host, device).await?, target.as_fd(), name, link);
             host.netlink.apply(request, Mode::Change).await
+        }
+        (LinkKind::Other(kind), _) if kind == WIREGUARD => {
+            handle.netlink.apply(link::wireguard(name, link), Mode::Create).await
         }
         (LinkKind::Other(kind), _) if kind == DUMMY => {
             handle.netlink.apply(link::dummy(name, link), Mode::Create).await

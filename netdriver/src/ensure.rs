@@ -65,7 +65,7 @@ fn name_missing_kind(mut outcome: Outcome) -> Outcome {
     outcome
 }
 
-async fn plan_and_apply(
+pub(crate) async fn plan_and_apply(
     handles: &mut NetnsHandles<'_>,
     wanted: &KernelState,
     found: &KernelState,

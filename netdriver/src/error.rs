@@ -27,11 +27,12 @@ pub enum Error {
     VniInUse { vni: u32, port: u16 },
 
     #[error(
-        "UDP port {port} is in use by another program of this host{}; stop it, VXLAN needs the port",
+        "UDP port {port} is in use by another program of this host{}; stop it, {user} needs the port",
         program.as_ref().map(|program| format!(", {program}")).unwrap_or_default()
     )]
     PortInUse {
         port: u16,
+        user: &'static str,
         /// Name and process id, if they could be found.
         program: Option<String>,
     },
@@ -86,6 +87,8 @@ pub enum Error {
     #[error("cannot publish ports: {cause}")]
     Ports { cause: String },
 
+    #[error("cannot configure WireGuard: {cause}")]
+    Wireguard { cause: NetlinkError },
     #[error("cannot apply the network policy: {cause}")]
     Policy { cause: String },
 

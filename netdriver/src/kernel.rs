@@ -18,4 +18,5 @@ pub(crate) mod sockets;
 pub(crate) mod state;
 pub(crate) mod sysctl;
 pub(crate) mod tc;
+pub(crate) mod wireguard;
 pub(crate) mod xfrm;

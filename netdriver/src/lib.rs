@@ -45,6 +45,7 @@ mod plan;
 mod policy;
 mod ports;
 mod report;
+pub mod wireguard;
 
 pub use crate::key::Netns;
 pub use crate::key::{NetworkKey, PeerKey, SandboxKey};

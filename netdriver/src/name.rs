@@ -8,7 +8,7 @@
 //! | `netns_dir` | `n-<network>`, `s-<sandbox>` |
 //! | a network's namespace | `br0`, `vx0`, and a bridge port `v<hash>` for each sandbox; `host` for the host |
 //! | a sandbox | `eth0`, `eth1`, …; `ingress` and `published` for published ports |
-//! | the host's namespace | the gateway bridge, and a port `swg<hash>` of it for each sandbox; `swarm_in_…` for published ports |
+//! | the host's namespace | the gateway bridge, and a port `swg<hash>` of it for each sandbox; `swarm_in_…` for published ports; `swarm_wg` |
 //! | the same, for local networks | bridges and VLAN devices as the caller names them; `dm-<network>`; `mv-<network>`; `veth<hash>` for each attachment |
 //!
 //! A hash is 48 bits of the sandbox's key as 12 hex digits, since a device name has at most 15 bytes.
@@ -20,6 +20,7 @@ use crate::key::{Netns, NetworkKey, SandboxKey};
 pub const BRIDGE: &str = "br0";
 pub const VXLAN: &str = "vx0";
 pub const LOOPBACK: &str = "lo";
+pub const WIREGUARD: &str = "swarm_wg";
 
 /// The ends of the host's link to the ingress network: the host's, and the port of the network's bridge.
 pub const MESH_LINK: &str = "swarm_in_mesh";

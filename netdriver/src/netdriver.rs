@@ -35,6 +35,7 @@ use crate::key::Netns;
 use crate::namespaces::Namespaces;
 use crate::namespaces::handle::MAX_CONCURRENT;
 use crate::observe::{Extent, observe};
+use crate::wireguard::Wireguard;
 
 /// The kernel networking of one node. All methods may be called at the same time, so it can be shared behind an `Arc`.
 #[derive(Debug)]
@@ -45,6 +46,8 @@ pub struct Netdriver {
     pub ports: Arc<Ports>,
     pub sandboxes: Sandboxes,
     pub diagnosis: Diagnosis,
+    /// `None` if the kernel lacks it.
+    pub wireguard: Option<Wireguard>,
     config: Arc<Config>,
     firewall: Arc<Firewall>,
     forwarding: Arc<IpForwarding>,
@@ -154,6 +157,7 @@ impl Netdriver {
         };
         let diagnosis = Diagnosis { namespaces: namespaces.clone() };
         Self {
+            wireguard: Wireguard::open(namespaces.clone()).await,
             namespaces,
             host,
             gateway,

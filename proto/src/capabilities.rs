@@ -89,6 +89,8 @@ capabilities! {
     Policy = "policy", "network policy";
     PolicyEnforcement = "policy-enforcement", "enforcing network policy";
     Multicast = "multicast", "multicast on overlay networks";
+    Underlay = "underlay", "the WireGuard underlay";
+    Wireguard = "wireguard", "WireGuard in the kernel";
 }
 
 /// A set of capabilities. It is displayed as in reports: names, separated by commas.

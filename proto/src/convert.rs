@@ -28,6 +28,7 @@ mod stack;
 mod swarm_image;
 mod task;
 mod volume;
+mod wireguard;
 
 pub use scalar::duration;
 

@@ -1,6 +1,7 @@
 //! The wire protocol, the typed model of the objects, and the conversion between them.
 //!
-//! [`wire`], [`health`], [`network`], [`requests`], [`image`], [`stack`], [`account`], [`route`], [`stats`], [`raft`] and [`local`] are generated from
+//! [`wire`], [`health`], [`network`], [`requests`], [`image`], [`stack`], [`account`], [`route`], [`underlay`],
+//! [`stats`], [`raft`] and [`local`] are generated from
 //! `proto/*.proto`, and travel between processes. [`store`] is the format of the managers' files. In these messages, any
 //! field may be missing or wrong. So decisions are made on [`model`], in which required fields are not optional.
 //! [`convert`] checks a message once, where it enters a process:
@@ -47,6 +48,8 @@ pub use generated::swarm::stack::v1 as stack;
 pub use generated::swarm::stats::v1 as stats;
 /// Log entries and snapshots.
 pub use generated::swarm::store::v1 as store;
+/// The peers of the WireGuard underlay.
+pub use generated::swarm::underlay::v1 as underlay;
 
 pub mod capabilities;
 mod causes;

@@ -37,6 +37,7 @@ mod swarm_image;
 mod task;
 mod text;
 mod volume;
+mod wireguard;
 
 pub use account::{AccessRole, Dashboard, Grant, Token, TokenKind};
 pub use autoscale::{Autoscale, ReplicaRange, ScaleMetric, ScaleTarget, Scaling};
@@ -107,3 +108,4 @@ pub use swarm_image::{Holder, SwarmImage};
 pub use task::{ContainerStatus, Slot, Task, TaskStatus};
 pub use text::Text;
 pub use volume::VolumePlacement;
+pub use wireguard::{TunnelNames, WireguardNode, WireguardReport};

@@ -58,7 +58,8 @@ pub fn taken_ports(own: Option<&Node>, networks: &Networks, view: Option<&Tables
 pub fn different_mtus(view: &Tables) -> Option<String> {
     let mut by_mtu = BTreeMap::<u32, Vec<&str>>::new();
     for node in view.nodes().filter(|node| node.status.state != NodeState::Down) {
-        if let Some(mtu) = node.mtu() {
+        // The WireGuard underlay adapts to the smallest one.
+        if let Some(mtu) = node.mtu().filter(|_| node.wireguard.is_none()) {
             by_mtu.entry(mtu).or_default().push(node.hostname());
         }
     }

@@ -73,8 +73,11 @@ pub fn describe(
 
 /// Leaves out the capabilities that need more than this kernel has.
 pub fn with_capabilities(mut description: NodeDescription, kernel: &dyn Kernel) -> NodeDescription {
-    let works =
-        |capability: &Capability| *capability != Capability::PolicyEnforcement || kernel.can_enforce_policy();
+    let works = |capability: &Capability| match capability {
+        Capability::PolicyEnforcement => kernel.can_enforce_policy(),
+        Capability::Wireguard => kernel.wireguard().is_some(),
+        _ => true,
+    };
     let usable: Capabilities = Capabilities::OWN.iter().filter(works).collect();
     description.engine.labels.insert(capabilities::LABEL.into(), usable.to_string());
     description

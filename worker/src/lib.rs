@@ -187,6 +187,9 @@ impl Worker {
         let (adopted, is_adopted) = oneshot::channel();
         let supervision = supervisor.run(saved.tasks, instruction_receiver, adopted, worker.stop.clone());
         worker.tracker.spawn(supervision);
+        let kernel = worker.networks.kernel().clone();
+        let paths = async move { Some(kernel.wireguard()?.maintain().await) };
+        worker.tracker.spawn(worker.stop_agent.clone().run_until_cancelled_owned(Box::pin(paths)));
         if let Some(dial) = &config.dial {
             let context = worker.session_context(&config, dial.clone(), node, address_sender);
             let agent = Agent::new(context, saved.managers, &config.managers, session_sender);
@@ -333,6 +336,7 @@ impl Worker {
         let _ = self.instructions.send(Instruction::RemoveAll(removed)).await;
         let _ = all_removed.await;
         let networks_removed = self.networks.clear().await;
+        self.networks.set_wireguard(None).await;
         if let Err(error) = self.database.write(vec![Change::Clear]).await {
             // The tasks are gone all the same, and a node that leaves removes the file.
             tracing::warn!(error = with_causes(&error), "cannot clear the local database");

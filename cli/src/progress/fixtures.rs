@@ -25,6 +25,7 @@ pub fn service(condition: RestartCondition, mode: Mode) -> Service {
         volume_group: Vec::new(),
         schedule: None,
         routes: Vec::new(),
+        inbound: Default::default(),
     };
     Service {
         id: "s1".into(),

@@ -14,6 +14,8 @@ pub enum Baseline {
     SameLayout { mtu: u32 },
     /// Has only a VXLAN device in each host's own namespace.
     HostVxlan { mtu: u32 },
+    /// The same layout inside a WireGuard tunnel.
+    InWireguard { mtu: u32 },
 }
 
 /// One end of the network: a network namespace and its address.
@@ -31,13 +33,28 @@ impl Baseline {
 
     fn endpoint(self, own: &Host, peer: &Host, number: u8) -> Endpoint {
         match self {
-            Self::SameLayout { mtu } => same_layout(own, peer, number, mtu),
+            Self::SameLayout { mtu } => same_layout(own, [own.addr(), peer.addr()], number, mtu),
+            Self::InWireguard { mtu } => same_layout(own, wireguard(own, peer, number), number, mtu),
             Self::HostVxlan { mtu } => host_vxlan(own, peer, number, mtu),
         }
     }
 }
 
-fn same_layout(own: &Host, peer: &Host, number: u8, mtu: u32) -> Endpoint {
+/// Returns the addresses of both hosts inside the tunnel. The keys protect nothing, so they may be public.
+fn wireguard(own: &Host, peer: &Host, number: u8) -> [Ipv4Addr; 2] {
+    let [(near, own_key), (far, peer_key)] =
+        [number, 3 - number].map(|end| (Ipv4Addr::new(172, 31, 97, end), end.to_string().repeat(42) + "A="));
+    own.sh(&format!(
+        "ip link add handwg up type wireguard; ip address add {near}/24 dev handwg
+        echo {own_key} | wg set handwg listen-port 51820 private-key /dev/stdin \
+            peer $(echo {peer_key} | wg pubkey) endpoint {}:51820 allowed-ips {far}",
+        peer.addr()
+    ))
+    .ok();
+    [near, far]
+}
+
+fn same_layout(own: &Host, vteps: [Ipv4Addr; 2], number: u8, mtu: u32) -> Endpoint {
     let address = Ipv4Addr::new(172, 31, 99, number);
     let name = format!("{}-hand", own.netns().trim_start_matches("/run/netns/"));
     let script = format!(
@@ -54,7 +71,7 @@ fn same_layout(own: &Host, peer: &Host, number: u8, mtu: u32) -> Endpoint {
              ip link set handbr mtu {mtu} up'
          nsenter --net=/run/netns/{name} sh -ec 'ip link set lo up
              ip address add {address}/24 dev eth0; ip link set eth0 mtu {mtu} up'",
-        device("hand0", 4999, own, peer)
+        device("hand0", 4999, vteps)
     );
     own.sh(&script).ok();
     Endpoint { netns: format!("/run/netns/{name}"), address }
@@ -65,19 +82,17 @@ fn host_vxlan(own: &Host, peer: &Host, number: u8, mtu: u32) -> Endpoint {
     let script = format!(
         "{}
          ip address add {address}/24 dev bare0; ip link set bare0 mtu {mtu} up",
-        device("bare0", 4998, own, peer)
+        device("bare0", 4998, [own.addr(), peer.addr()])
     );
     own.sh(&script).ok();
     Endpoint { netns: own.netns(), address }
 }
 
 /// Returns the commands that create a VXLAN device which sends everything to the other host.
-fn device(name: &str, vni: u32, own: &Host, peer: &Host) -> String {
+fn device(name: &str, vni: u32, [own, peer]: [Ipv4Addr; 2]) -> String {
     format!(
-        "ip link add {name} type vxlan id {vni} dstport {PORT} local {} nolearning noudpcsum
-         bridge fdb append 00:00:00:00:00:00 dev {name} dst {}",
-        own.addr(),
-        peer.addr()
+        "ip link add {name} type vxlan id {vni} dstport {PORT} local {own} nolearning noudpcsum
+         bridge fdb append 00:00:00:00:00:00 dev {name} dst {peer}"
     )
 }
 

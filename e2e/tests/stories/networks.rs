@@ -3,8 +3,10 @@
 pub mod addresses;
 mod encryption;
 mod firewalls;
+mod ipv6_egress;
 mod load_balancing;
 mod many_networks;
+mod multicast;
 pub mod names;
 pub mod overlay_basics;
 mod packet_filters;
@@ -13,3 +15,4 @@ pub mod published_ports;
 mod routes;
 mod trace;
 mod underlay;
+mod wireguard;

@@ -42,6 +42,7 @@ fn decide(message: &[u8]) -> Decision {
         internal: false,
         ingress: false,
         object: None,
+        multicast: false,
     };
     let zones = vec![Zone { network: &network, endpoints: ENDPOINTS.clone().into() }];
     reply::decide(message, &Lookup { task: &"t1".into(), zones }, Transport::Udp, 1)

@@ -30,6 +30,7 @@ fn network(name: &str, octet: u8) -> SwarmNetwork {
         internal: false,
         ingress: false,
         object: None,
+        multicast: false,
     }
 }
 

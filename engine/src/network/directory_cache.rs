@@ -206,6 +206,8 @@ mod tests {
             network: None,
             nodes: Vec::new(),
             ports: Vec::new(),
+            default_policy: Default::default(),
+            policies: Default::default(),
         })
     }
 

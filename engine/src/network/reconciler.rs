@@ -324,7 +324,10 @@ impl Reconciler {
     fn start_directory(&mut self, underlay: Underlay) {
         self.desired.directory.start_stream();
         self.applied.clear();
-        if self.desired.underlay.replace(underlay) != Some(underlay) {
+        let before = self.desired.underlay.replace(underlay);
+        if before != Some(underlay) {
+            // The new address may be on a device with another MTU, which sandboxes must follow.
+            self.dirty.all |= before.is_some() && self.desired.is_any_adopted();
             self.dirty.networks.extend(self.desired.networks().into_keys().cloned());
         }
     }

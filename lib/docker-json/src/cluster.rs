@@ -33,7 +33,7 @@ fn spec(spec: &ClusterSpec) -> json::ClusterSpec {
         ca_cert: String::from_utf8_lossy(&ca.root).into(),
     });
     json::ClusterSpec {
-        annotations: parts::annotations_with(&spec.annotations, labels::of_policy(spec.task_policy)),
+        annotations: parts::annotations_with(&spec.annotations, labels::of_swarm(spec)),
         orchestration: json::Orchestration {
             task_history_retention_limit: spec.orchestration.task_history_retention_limit,
         },

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use proto::model::{
-    Autoscale, ContainerSpec, DataKind, Missed, Overlap, ScaleTarget, ServiceSpec, Spelled, TaskPolicy,
+    Autoscale, ClusterSpec, ContainerSpec, DataKind, Missed, Overlap, ScaleTarget, ServiceSpec, Spelled,
 };
 use proto::{units, wire};
 
@@ -31,6 +31,8 @@ const PINNED_CONFIGS: &str = "swarmd.pinned-configs";
 const PRIVILEGED: &str = "swarmd.privileged";
 const DEVICES: &str = "swarmd.devices";
 const ALLOW_PRIVILEGED: &str = "swarmd.allow-privileged";
+const UNDERLAY: &str = "swarmd.underlay";
+const ACME_EMAIL: &str = "swarmd.acme-email";
 const ALLOW_DEVICES: &str = "swarmd.allow-devices";
 
 const OVERLAPS: [(&str, Overlap); 3] =
@@ -38,6 +40,7 @@ const OVERLAPS: [(&str, Overlap); 3] =
 const MISSED_RUNS: [(&str, Missed); 2] = [("run-once", Missed::RunOnce), ("skip", Missed::Skip)];
 const REBALANCING: [(&str, bool); 2] = [("on-join", true), ("never", false)];
 const AUDITING: [(&str, bool); 2] = [("audit", true), ("enforce", false)];
+const UNDERLAYS: [(&str, bool); 2] = [("wireguard", true), ("plain", false)];
 const SWITCH: [(&str, bool); 2] = [("true", true), ("false", false)];
 
 /// A setting that has its default gets no label.
@@ -83,8 +86,11 @@ pub fn of_container(container: &ContainerSpec) -> Labels {
     ])
 }
 
-pub(crate) fn of_policy(policy: TaskPolicy) -> Labels {
+pub(crate) fn of_swarm(spec: &ClusterSpec) -> Labels {
+    let policy = spec.task_policy;
     filled([
+        (UNDERLAY, word(&UNDERLAYS, spec.wireguard_underlay)),
+        (ACME_EMAIL, spec.acme.email.clone()),
         (ALLOW_PRIVILEGED, word(&SWITCH, policy.allow_privileged)),
         (ALLOW_DEVICES, word(&SWITCH, policy.allow_devices)),
     ])
@@ -220,6 +226,17 @@ impl<'a> Settings<'a> {
             allow_privileged: self.choice(ALLOW_PRIVILEGED, &SWITCH)?,
             allow_devices: self.choice(ALLOW_DEVICES, &SWITCH)?,
         })
+    }
+
+    /// These stay as they are without their label, so that a client that sets its own labels cuts no node off.
+    pub fn apply_to_swarm(&mut self, spec: &mut wire::ClusterSpec) -> Result<(), Error> {
+        if self.labels.contains_key(UNDERLAY) {
+            spec.wireguard_underlay = self.choice(UNDERLAY, &UNDERLAYS)?;
+        }
+        if self.labels.contains_key(ACME_EMAIL) {
+            spec.acme.get_or_insert_default().email = self.text(ACME_EMAIL);
+        }
+        Ok(())
     }
 
     fn text(&mut self, key: &str) -> String {

@@ -185,6 +185,6 @@ fn peers(network: &Network, attached: &[(&Task, &[IpNet])], nodes: &[Node]) -> V
 }
 
 fn peer(node: &Node) -> json::Peer {
-    let ip = node.vtep().map(|addr| addr.to_string()).unwrap_or_default();
+    let ip = node.data_path_addr().map(|addr| addr.to_string()).unwrap_or_default();
     json::Peer { name: node.id.to_string(), ip, hostname: None, tasks: None }
 }

@@ -1,4 +1,6 @@
-//! The parts of packets that both managers and nodes compute: MAC addresses from IP addresses, and checksums.
+//! The parts of packets that both managers and nodes compute: MAC addresses from IP addresses, checksums, and tunnel addresses.
+
+pub mod wireguard;
 
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};

@@ -19,10 +19,10 @@ use super::filter::common;
 use super::{Control, write};
 use crate::ca::join_token;
 use crate::ca::settings::{self, NextRoot};
-use crate::capabilities;
 use crate::edit::task_policy;
 use crate::error::{Error, status};
 use crate::validate::{self, limits};
+use crate::{capabilities, underlay};
 
 /// A root certificate that an operator gives must still be valid for a year, as in Docker.
 const MIN_ROOT_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -79,6 +79,12 @@ pub(super) async fn update(
     }
     if spec.acme != cluster.spec.acme {
         capabilities::check(&api.store.view(), Capability::Routes)?;
+    }
+    if !client.can(Capability::Underlay) {
+        spec.wireguard_underlay = cluster.spec.wireguard_underlay;
+    }
+    if spec.wireguard_underlay && !cluster.spec.wireguard_underlay {
+        underlay::admission::check_switch(&api.store.view())?;
     }
     let prepared = settings::prepare(&cluster, spec, next_root, &api.signers, now).await?;
     let updated = write::once(&api.store, rand::random(), |tx, _| {

@@ -53,6 +53,7 @@ fn node(Node { spec: old, .. }: &Node, Node { spec: new, .. }: &Node) -> String 
 fn cluster(old: &Cluster, new: &Cluster) -> String {
     list([
         (old.spec.task_policy != new.spec.task_policy, "task policy"),
+        (old.spec.wireguard_underlay != new.spec.wireguard_underlay, "underlay"),
         (old.spec.ca != new.spec.ca || old.root_ca.rotation != new.root_ca.rotation, "certificates"),
         (old.root_ca.join_tokens != new.root_ca.join_tokens, "join tokens"),
         (old.unlock_key != new.unlock_key, "unlock key"),

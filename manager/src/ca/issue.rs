@@ -82,6 +82,7 @@ pub fn admit(
         role,
         attachments: Vec::new(),
         taken_ports: Vec::new(),
+        wireguard: None,
         containers: Vec::new(),
     });
     Ok(true)

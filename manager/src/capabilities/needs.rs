@@ -76,6 +76,7 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
             has_acme || tables.count(Kind::Issuer) + tables.count(Kind::HostCertificate) > 0,
             Capability::Routes,
         ),
+        (tables.cluster().is_some_and(|cluster| cluster.spec.wireguard_underlay), Capability::Underlay),
         (has_policy, Capability::TaskPolicy),
         (
             tables.networks().any(|network| network.spec.default_policy() != DefaultPolicy::Allow),

@@ -157,7 +157,7 @@ impl Trace<'_> {
         address: IpAddr,
     ) -> Vec<TraceStep> {
         let source_node = self.source.node.as_ref().and_then(|node| self.view.node(node));
-        steps.extend(port.steps(source_node.and_then(|node| node.vtep())));
+        steps.extend(port.steps(source_node.and_then(|node| node.data_path_addr())));
         if checks::first_wrong(&steps).is_none() {
             steps.push(self.programs(port.ready().collect(), port.target()).await);
         }

@@ -15,7 +15,7 @@ impl Trace<'_> {
         match networks.find(|network| network.spec.has_multicast()) {
             Some(network) => {
                 let nodes = view.nodes_by_network(&network.id).filter_map(|id| view.node(id));
-                let mut names = Vec::from_iter(nodes.map(|node| node.name()));
+                let mut names = Vec::from_iter(nodes.map(|node| node.name().to_owned()));
                 names.sort_unstable();
                 step.saw("", format!("{} carries {group} to {}", network.name(), enumerate(&names)))
             }

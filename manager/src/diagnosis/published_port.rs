@@ -33,7 +33,7 @@ pub struct PublishedPort<'a> {
 /// Finds the node that has the address.
 pub fn node_with(tables: &Tables, address: IpAddr) -> Option<&Arc<Node>> {
     let has_address =
-        |node: &&Arc<Node>| node.vtep() == Some(address) || node.status.addr.parse() == Ok(address);
+        |node: &&Arc<Node>| node.data_path_addr() == Some(address) || node.status.addr.parse() == Ok(address);
     tables.nodes().filter(has_address).min_by_key(|node| node.status.state == NodeState::Down)
 }
 

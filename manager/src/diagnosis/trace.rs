@@ -194,7 +194,11 @@ impl Trace<'_> {
             captured: None,
         };
         self.send(destination, backend, virtual_ip, &mut evidence).await;
-        checks::path(&evidence)
+        let mut steps = checks::path(&evidence);
+        if let Some(at) = steps.iter().position(|step| step.name == "underlay") {
+            steps.splice(at..at, self.wireguard_path(backend));
+        }
+        steps
     }
 
     /// Sends a probe, if there is an interface to send it from.

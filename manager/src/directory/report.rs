@@ -9,8 +9,8 @@ use tonic::Status;
 
 use super::handover::{Report, apply_report};
 use super::members;
-use super::rate_limit::RateLimit;
 use crate::error::{Error, status};
+use crate::rate_limit::RateLimit;
 
 /// Ignores reports about networks that have no keys, or on which the node has no task any more: they are out of date.
 pub async fn write(

@@ -6,8 +6,8 @@ use proto::wire;
 use raft_store::{Store, Tables};
 use tonic::Status;
 
-use super::rate_limit::RateLimit;
 use crate::error::{Error, status};
+use crate::rate_limit::RateLimit;
 use crate::validate::limits;
 
 /// The kernel keeps 15 bytes of the name of a program, and its process id follows.

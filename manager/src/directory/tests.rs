@@ -17,7 +17,6 @@ use proto::network::{
 use raft_store::{Store, Tables};
 
 use super::entry::Scope;
-use super::rate_limit::RateLimit;
 use super::shared::Shared;
 use super::stream::SentNetworks;
 use super::{entry, members, report};
@@ -25,6 +24,7 @@ use crate::fanout::{History, PendingChanges};
 use crate::fixtures::{
     in_state, network, network_id, node, node_id, put, remove, service, store, task, task_id,
 };
+use crate::rate_limit::RateLimit;
 
 /// The directory as a node has it after the updates: the entries of each network, and the nodes attached to each.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -21,6 +21,7 @@ use tonic::Status;
 use super::sessions::{Session, Sessions};
 use crate::ca::rotation;
 use crate::error::{Error, status};
+use crate::underlay;
 use crate::validate::limits;
 
 /// Checks the description that a node gives of itself.
@@ -161,6 +162,7 @@ pub async fn register(
             node.status.rebooted_at = Some(tx.now());
         }
         node.description = Some(description.clone());
+        node.wireguard = underlay::admission::admit(tx, &node)?;
         if rotation::must_renew(tx, &node) {
             // The node may have lost the certificate that it was given.
             node.certificate.state = IssuanceState::Rotate;

@@ -12,6 +12,7 @@ use tonic::Status;
 use super::sessions::Session;
 use crate::fanout::{NoHistory, PendingChanges, Subscription};
 use crate::managers::Managers;
+use crate::underlay;
 
 /// Sends a message at once and whenever its content has changed. Ends with an error that says why.
 ///
@@ -32,6 +33,10 @@ pub fn messages(
             let message = match view.node(session.node()) {
                 Some(node) if registered(node) != machine => {
                     yield Err(Status::aborted("another machine has registered as this node: register again"));
+                    return;
+                }
+                Some(node) if node.wireguard.is_some() != underlay::admission::is_on(&view) => {
+                    yield Err(Status::aborted("the swarm has changed its underlay: register again"));
                     return;
                 }
                 Some(node) if node.status.state != NodeState::Down => {

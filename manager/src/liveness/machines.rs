@@ -7,6 +7,7 @@ use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
+use ethernet::wireguard::probe_address;
 use proto::model::{Node, NodeId};
 use tokio::time::Instant;
 
@@ -76,7 +77,7 @@ impl Machines {
         let mut known = std::mem::take(&mut self.by_node);
         self.by_node.reserve(known.len());
         for (node, last_heartbeat) in nodes {
-            let Ok(addr) = node.status.addr.parse() else { continue };
+            let Some(addr) = ping_target(node) else { continue };
             let same = known.remove_entry(&node.id).filter(|(_, machine)| machine.addr == addr);
             let (id, mut machine) = same.unwrap_or_else(|| (node.id.clone(), Machine::new(addr)));
             if answers.contains(&addr) {
@@ -130,5 +131,13 @@ impl Machine {
             self.last_ping = Some(round.now);
             self.unanswered += u32::from(ping.send(self.addr) && is_late);
         }
+    }
+}
+
+/// The router of a node behind NAT would answer in its place.
+fn ping_target(node: &Node) -> Option<IpAddr> {
+    match &node.wireguard {
+        Some(own) if node.nat_addr().is_some() => Some(probe_address(own.address).into()),
+        _ => node.status.addr.parse().ok(),
     }
 }

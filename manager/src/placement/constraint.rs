@@ -188,6 +188,7 @@ mod tests {
             role: Role::Manager,
             attachments: Vec::new(),
             taken_ports: Vec::new(),
+            wireguard: None,
             containers: Vec::new(),
         }
     }

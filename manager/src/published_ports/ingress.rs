@@ -71,7 +71,8 @@ pub(crate) fn check_new(tables: &Tables, spec: &NetworkSpec) -> Result<(), Error
     capabilities::check(tables, Capability::PublishedPorts)?;
     for (i, subnet) in spec.ipam.iter().map(|config| config.subnet).enumerate() {
         for node in tables.nodes() {
-            let addresses = node.vtep().into_iter().chain(node.status.addr.parse().ok()).map(IpNet::from);
+            let addresses =
+                node.data_path_addr().into_iter().chain(node.status.addr.parse().ok()).map(IpNet::from);
             if let Some(used) =
                 node.route_into(&subnet).or_else(|| addresses.into_iter().find(|own| subnet.contains(own)))
             {

@@ -1,6 +1,8 @@
 //! The condition and the load of nodes.
 
-use proto::model::{self, Availability, Node, NodeState, Reachability, Role};
+use std::sync::Arc;
+
+use proto::model::{self, Availability, Node, NodeState, Reachability, Role, TunnelNames};
 use proto::stats::{Condition, NodeList, NodeSummary, Query, Resources, Severity};
 
 use super::query::Selection;
@@ -16,7 +18,8 @@ pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<NodeList, Error
     let nodes = snapshot.tables.nodes().filter(|node| selection.has(node.id.as_str(), node.name())).collect();
     let (nodes, total) = selection
         .page(nodes, |node| (judge(snapshot, node).severity(), (node.role != Role::Manager, node.name())));
-    Ok(NodeList { nodes: nodes.into_iter().map(|node| summary(snapshot, node)).collect(), total })
+    let names = TunnelNames::new(snapshot.tables.nodes().map(Arc::as_ref));
+    Ok(NodeList { nodes: nodes.into_iter().map(|node| summary(snapshot, node, &names)).collect(), total })
 }
 
 pub(super) fn capacity(node: &Node) -> Resources {
@@ -57,6 +60,12 @@ pub(super) fn judge(snapshot: &Snapshot, node: &Node) -> Condition {
             "Check its daemon: `systemctl status swarmd`",
         ),
         (NodeState::Unknown, _) => condition(Severity::Changing, "connecting"),
+        _ if node.wireguard.as_ref().is_some_and(|own| own.report.is_cut_off()) => problem(
+            Severity::Warning,
+            "tunnel down",
+            "it does not reach all of its WireGuard peers",
+            "See `swarmctl node ls`. The managers must accept 2377/udp.",
+        ),
         _ if let Some(taken) = node.taken_ports.first() => problem(
             Severity::Warning,
             "port taken",
@@ -75,7 +84,7 @@ pub(super) fn judge(snapshot: &Snapshot, node: &Node) -> Condition {
     }
 }
 
-fn summary(snapshot: &Snapshot, node: &Node) -> NodeSummary {
+fn summary(snapshot: &Snapshot, node: &Node, names: &TunnelNames<'_>) -> NodeSummary {
     let tasks = || snapshot.tables.tasks_by_node(&node.id).filter(|task| task.is_placed());
     let is_leader = snapshot.members.iter().any(|member| member.node_id == node.id && member.leader);
     NodeSummary {
@@ -84,6 +93,7 @@ fn summary(snapshot: &Snapshot, node: &Node) -> NodeSummary {
         condition: Some(judge(snapshot, node)),
         role: if is_leader { "leader".into() } else { node.role.to_string() },
         addr: address(node).into(),
+        paths: names.paths(node),
         tasks: snapshot.tables.node_load(&node.id).live_tasks,
         usage: snapshot.usage(&Subject::Node(node.id.clone())),
         capacity: Some(capacity(node)),

@@ -197,6 +197,7 @@ pub fn node(id: &str) -> Node {
         role: Role::Worker,
         attachments: Vec::new(),
         taken_ports: Vec::new(),
+        wireguard: None,
         containers: Vec::new(),
     }
 }
@@ -228,6 +229,7 @@ pub fn service(name: &str, replicas: u64) -> Service {
             volume_group: Vec::new(),
             schedule: None,
             routes: Vec::new(),
+            inbound: Default::default(),
         }),
         spec_version: 1,
         previous_spec: None,

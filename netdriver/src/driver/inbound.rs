@@ -81,6 +81,9 @@ impl Inbound<'_> {
 pub fn describe(protocol: Protocol, BlockingFilter { filter, remedy }: &BlockingFilter) -> String {
     let (effect, packets, caution) = match protocol {
         Protocol::Tcp(port) => ("other nodes cannot connect to this manager", format!("{port}/tcp"), ""),
+        Protocol::Udp(port @ ethernet::wireguard::PORT) => {
+            ("nodes behind NAT may not reach this node directly", format!("{port}/udp"), "")
+        }
         Protocol::Udp(port) => (
             "tasks of other nodes do not reach this node's tasks",
             format!("{port}/udp"),

@@ -193,6 +193,8 @@ mod tests {
             peers: peers.iter().map(|(key, of)| (PeerKey::new(format!("t{key}")), peer(of))).collect(),
             services: Default::default(),
             ingress: false,
+            multicast: true,
+            policy: None,
         }
     }
 

@@ -17,13 +17,12 @@ use ipnet::{IpNet, Ipv4Net};
 use lock_map::LockMap;
 use tokio::sync::Mutex;
 
-use super::ip_forwarding::Forwarding;
 use super::plan_and_apply;
 use crate::config::Config;
 use crate::desired::Desired;
 use crate::driver::gateway::{self, Gateway, addresses_in_use, ipv6};
 use crate::driver::gateway_subnet::{self, DEFAULT_POOLS, OtherNetwork, SubnetPool};
-use crate::ensure::ip_forwarding::IpForwarding;
+use crate::ensure::ip_forwarding::{IpForwarding, set_table};
 use crate::error::Error;
 use crate::family::{Family, MIN_IPV6_MTU};
 use crate::host::Host;

@@ -272,7 +272,7 @@ impl Overlays {
                 let mut handles = self.namespaces.handles().await;
                 let host = handles.open(&Netns::Host).await.ok().flatten();
                 let program = program_on_udp_port(host.and_then(|host| host.file.as_ref()), port).await;
-                Error::PortInUse { port, program }
+                Error::PortInUse { port, user: "VXLAN", program }
             }
             _ => error,
         }

@@ -26,7 +26,7 @@ use crate::key::Netns;
 use crate::namespaces::Namespaces;
 use crate::policy::egress::Restricted;
 use crate::policy::transaction::PolicyTable;
-use crate::{local, ports};
+use crate::{local, ports, wireguard};
 use host_devices::Suspects;
 pub(crate) use sandbox_tables::watch as watch_sandbox;
 
@@ -146,6 +146,7 @@ impl Source {
                     forwarding_guard::TABLE.name,
                     return_path::TABLE.name,
                     Restricted::TABLE.name,
+                    wireguard::device::FILTER.name,
                 ];
                 is_about_gateway || table.is_some_and(|table| others.contains(&table))
             }

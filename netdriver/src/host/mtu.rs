@@ -85,6 +85,7 @@ mod tests {
         HostMtus {
             by_index: (1..).zip(mtus.iter().copied()).collect(),
             uplinks: uplinks.iter().copied().collect(),
+            families: Default::default(),
         }
     }
 

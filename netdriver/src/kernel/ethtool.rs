@@ -3,17 +3,9 @@
 //!
 //! The socket blocks, and belongs to the namespace of the thread that opened it.
 
-use nix::errno::Errno;
-
 use super::netlink::NetlinkError;
 use super::netlink::attributes::{Attributes, find, read};
 use super::nfnetlink::{BlockingSocket, Message};
-
-/// Constants of linux/genetlink.h.
-const CONTROLLER: u16 = 0x10;
-const GET_FAMILY: u8 = 3;
-const FAMILY_ID: u16 = 1;
-const FAMILY_NAME: u16 = 2;
 
 /// Constants of linux/ethtool_netlink.h.
 const GET_FEATURES: u8 = 11;
@@ -37,12 +29,7 @@ pub struct Ethtool {
 
 impl Ethtool {
     pub fn open() -> Result<Self, NetlinkError> {
-        let mut socket = BlockingSocket::open_generic()?;
-        let attributes = Attributes::default().text(FAMILY_NAME, "ethtool");
-        let reply =
-            socket.request(&Message { kind: CONTROLLER, flags: 0, family: GET_FAMILY, attributes })?;
-        let id = reply.first().and_then(|family| find(family, &[FAMILY_ID])?.try_into().ok());
-        let family = u16::from_ne_bytes(id.ok_or(Errno::EPROTO)?);
+        let (socket, family) = BlockingSocket::open_generic("ethtool")?;
         Ok(Self { socket, family })
     }
 

@@ -13,7 +13,7 @@ use netlink_packet_route::link::{
 use nix::libc::{IFLA_GROUP, IFLA_MASTER};
 use rtnetlink::{
     LinkBridge, LinkBridgePort, LinkDummy, LinkIpVlan, LinkMacVlan, LinkMessageBuilder, LinkUnspec, LinkVeth,
-    LinkVlan, LinkVxlan,
+    LinkVlan, LinkVxlan, LinkWireguard,
 };
 
 use super::netlink::attributes::find;
@@ -128,6 +128,10 @@ pub fn veth(name: &str, link: &Link, master: Option<u32>, peer: &VethPeer<'_>) -
     let other_end = attributes(builder.setns_by_fd(peer.namespace.as_raw_fd()), peer.link, None);
     let builder = LinkVeth::new(name, peer.name).set_info_data(InfoData::Veth(InfoVeth::Peer(other_end)));
     new_link(attributes(builder, link, master))
+}
+
+pub fn wireguard(name: &str, link: &Link) -> RouteNetlinkMessage {
+    new_link(attributes(LinkWireguard::new(name), link, None))
 }
 
 pub fn dummy(name: &str, link: &Link) -> RouteNetlinkMessage {

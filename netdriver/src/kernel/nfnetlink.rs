@@ -14,7 +14,7 @@ use netlink_sys::protocols::{NETLINK_GENERIC, NETLINK_NETFILTER};
 use nix::errno::Errno;
 use nix::libc::MSG_DONTWAIT;
 
-use super::netlink::attributes::Attributes;
+use super::netlink::attributes::{Attributes, find};
 use super::netlink::blocking::{self, HEADER_BYTES, NLMSG_DONE, NLMSG_ERROR, RECEIVE_BYTES, Reply};
 use super::netlink::{DUMP_ATTEMPTS, NetlinkError};
 
@@ -27,6 +27,12 @@ pub const CONNTRACK: u16 = 1 << 8;
 const BATCH_BEGIN: u16 = 0x10;
 const BATCH_END: u16 = 0x11;
 const BATCH_GENID: u16 = 1;
+
+/// Constants of linux/genetlink.h.
+const CONTROLLER: u16 = 0x10;
+const GET_FAMILY: u8 = 3;
+const FAMILY_ID: u16 = 1;
+const FAMILY_NAME: u16 = 2;
 
 /// Room for a transaction that names every backend of thousands of services.
 const BUFFER_BYTES: usize = 64 << 20;
@@ -53,9 +59,14 @@ impl BlockingSocket {
         Ok(Self { socket: blocking::open(NETLINK_NETFILTER, BUFFER_BYTES)?, sequence: 0 })
     }
 
-    /// Opens a socket to the generic netlink families in the namespace of the calling thread.
-    pub fn open_generic() -> io::Result<Self> {
-        Ok(Self { socket: blocking::open(NETLINK_GENERIC, BUFFER_BYTES)?, sequence: 0 })
+    /// Opens a socket to a generic netlink family in the namespace of the calling thread. Also returns the family's id.
+    pub fn open_generic(name: &str) -> Result<(Self, u16), NetlinkError> {
+        let mut socket = Self { socket: blocking::open(NETLINK_GENERIC, BUFFER_BYTES)?, sequence: 0 };
+        let attributes = Attributes::default().text(FAMILY_NAME, name);
+        let reply =
+            socket.request(&Message { kind: CONTROLLER, flags: 0, family: GET_FAMILY, attributes })?;
+        let id = reply.first().and_then(|family| find(family, &[FAMILY_ID])?.try_into().ok());
+        Ok((socket, u16::from_ne_bytes(id.ok_or(Errno::EPROTO)?)))
     }
 
     /// Sends one request, and returns the attributes of each object in the reply. A list whose objects have changed

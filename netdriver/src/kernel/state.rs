@@ -19,6 +19,7 @@ use crate::key::Netns;
 /// The kernel's names for kinds of devices.
 pub const DUMMY: &str = "dummy";
 pub const VLAN: &str = "vlan";
+pub const WIREGUARD: &str = "wireguard";
 
 /// Several namespaces, each whole or in part.
 pub type KernelState = BTreeMap<Netns, NetnsState>;

@@ -108,7 +108,7 @@ mod tests {
     #[test]
     fn the_filter_is_recognised_by_its_program() {
         let program = [6_u8, 0, 0, 0, 2, 0, 0, 0, 6, 0, 0, 0, 0, 0, 0, 0];
-        let sent = set_filter(7, &program);
+        let sent = set_filter(Place::egress(7), &program);
         assert!(has_program(&sent, &program) && !has_program(&sent, &program[..8]));
         assert!(!has_program(&set_clsact(7), &program));
     }

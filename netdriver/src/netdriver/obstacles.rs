@@ -40,7 +40,12 @@ impl Netdriver {
         }
         let encrypts =
             self.encryption.cache.lock().await.networks.as_ref().is_some_and(|networks| !networks.is_empty());
+        let below = match &self.wireguard {
+            Some(wireguard) => wireguard.device().await.map(|device| device.local),
+            None => None,
+        };
         let destinations = [
+            below.map(|local| (local, Protocol::Udp(ethernet::wireguard::PORT))),
             control.map(|control| (control.ip(), Protocol::Tcp(control.port()))),
             tunnel.map(|tunnel| (tunnel.ip(), Protocol::Udp(tunnel.port()))),
             tunnel.filter(|_| encrypts).map(|tunnel| (tunnel.ip(), Protocol::Esp)),
@@ -57,7 +62,7 @@ impl Netdriver {
             let found = tables.iter().filter_map(|table| traffic.obstacle(table));
             obstacles.extend(found.map(|obstacle| inbound::describe(protocol, &obstacle)));
         }
-        if let Some(address) = tunnel.map(|tunnel| tunnel.ip())
+        if let Some(address) = below.or(tunnel.map(|tunnel| tunnel.ip()))
             && let Ok((device, _)) = self.host.underlay(address).await
         {
             obstacles.extend(self.closed_ports(&tables, &device, address));

@@ -62,8 +62,11 @@ impl Netdriver {
     }
 
     async fn ensure_covered(&self, desired: &Desired, covered: &Covered) -> Report {
-        let mut report =
-            if covered.all { self.gateway.move_gateway(desired).await } else { Report::default() };
+        let mut report = Report::default();
+        if covered.all {
+            report.append(self.restore_wireguard().await);
+            report.append(self.gateway.move_gateway(desired).await);
+        }
         let unwanted = covered.sandboxes.iter().filter(|key| !desired.sandboxes.contains_key(key));
         run_all(&mut report, unwanted.map(|key| self.sandboxes.remove_sandbox(key).boxed())).await;
 

@@ -14,6 +14,7 @@ impl Netdriver {
     pub async fn restore_rules(&self) -> Report {
         let mut report = Report::new(&Subject::Host, self.encryption.restore_encryption_filter().await);
         report.append(Report::new(&Subject::Gateway, self.egress.restore_egress().await));
+        report.append(self.restore_wireguard().await);
         // The packet filters of others can be long, and most reports are not about them.
         if self.gateway.has_changed.swap(false, Ordering::Relaxed) {
             let restored = Report::new(&Subject::Gateway, self.gateway.restore_gateway().await);
@@ -31,5 +32,11 @@ impl Netdriver {
         let mut report = Report::new(&Subject::Host, self.ports.rewrite_ports().await);
         report.append(Report::new(&Subject::Host, self.local.restore_bridge_rules().await));
         report
+    }
+
+    /// Its errors are left to its own status, since the rest of the node works without it.
+    pub(super) async fn restore_wireguard(&self) -> Report {
+        let Some(wireguard) = &self.wireguard else { return Report::default() };
+        Report::new(&Subject::Host, Ok(wireguard.restore().await.unwrap_or_default()))
     }
 }

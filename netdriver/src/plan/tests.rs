@@ -152,6 +152,8 @@ fn network(vni: u32, peers: &[(u8, u8)]) -> Overlay {
         peers: peers.collect(),
         services: Default::default(),
         ingress: false,
+        multicast: false,
+        policy: None,
     }
 }
 
@@ -181,6 +183,7 @@ fn node(vnis: &[u32], peers: &[(u8, u8)], sandboxes: &[(u8, bool, bool)], mtu: u
             host_ports: Vec::new(),
             ingress: None,
             local: None,
+            egress: Default::default(),
         };
         let mtus = names.iter().map(|(name, _)| ((**name).into(), mtu)).collect();
         let outbound = outbound.then_some((gateway, [172, 18, 0, *number].into()));
@@ -190,6 +193,7 @@ fn node(vnis: &[u32], peers: &[(u8, u8)], sandboxes: &[(u8, bool, bool)], mtu: u
             outbound,
             host_link: None,
             inbound: &Default::default(),
+            outbound_ipv6: None,
         };
         for (netns, part) in wanted::wanted(&key, &sandbox, &context) {
             let state = kernel.entry(netns).or_default();

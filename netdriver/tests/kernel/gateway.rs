@@ -14,6 +14,7 @@ fn outbound(count: usize) -> Desired {
         host_ports: Vec::new(),
         ingress: None,
         local: None,
+        egress: Default::default(),
     };
     Desired {
         sandboxes: (0..count).map(|n| (format!("t{n}").into(), sandbox.clone())).collect(),

@@ -27,6 +27,7 @@ fn desired_state(name: &str) -> Desired {
         host_ports: Vec::new(),
         ingress: None,
         local: None,
+        egress: Default::default(),
     };
     let service = |backends: &[u16]| {
         let backends = backends.iter().map(|number| addresses(9, *number)[0].addr()).collect();

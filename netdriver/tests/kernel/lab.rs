@@ -235,6 +235,8 @@ pub fn overlay(vni: u8, local: IpAddr) -> Overlay {
         peers: Default::default(),
         services: Default::default(),
         ingress: false,
+        multicast: false,
+        policy: None,
     }
 }
 
@@ -273,6 +275,7 @@ pub fn joined(hosts: &[Host], network: &str, vni: u8) -> Vec<Desired> {
             host_ports: Vec::new(),
             ingress: None,
             local: None,
+            egress: Default::default(),
         };
         all.push(Desired {
             networks: [(NetworkKey::new(network), overlay.into())].into(),

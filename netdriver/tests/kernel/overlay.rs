@@ -254,6 +254,7 @@ async fn a_task_cannot_receive_the_traffic_of_another() {
         host_ports: Vec::new(),
         ingress: None,
         local: None,
+        egress: Default::default(),
     };
     desired[0].sandboxes.insert("thief".into(), thief);
     for (host, desired) in hosts.iter().zip(&desired) {

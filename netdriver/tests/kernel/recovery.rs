@@ -116,6 +116,7 @@ async fn a_damaged_network_is_repaired_for_a_new_sandbox() {
         host_ports: Vec::new(),
         ingress: None,
         local: None,
+        egress: Default::default(),
     };
     desired[0].sandboxes.insert("late".into(), late);
     ensure(&hosts[0], &desired[0], Scope::sandbox("late")).await;
@@ -159,6 +160,7 @@ async fn twenty_sandboxes_are_created_concurrently() {
                     host_ports: Vec::new(),
                     ingress: None,
                     local: None,
+                    egress: Default::default(),
                 },
             )
         })
@@ -197,6 +199,7 @@ async fn undesired_networks_and_sandboxes_are_removed() {
             host_ports: Vec::new(),
             ingress: None,
             local: None,
+            egress: Default::default(),
         },
     );
     ensure_all(&hosts[0], &less).await;

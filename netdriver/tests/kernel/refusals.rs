@@ -82,6 +82,7 @@ async fn a_failed_sandbox_does_not_affect_others() {
         host_ports: Vec::new(),
         ingress: None,
         local: None,
+        egress: Default::default(),
     };
     desired.sandboxes.insert("lost".into(), lost);
     let report = host.driver.ensure(&desired, Scope::All).await;

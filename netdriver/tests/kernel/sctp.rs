@@ -89,6 +89,7 @@ fn desired(hosts: &[Host], own: usize) -> Desired {
         host_ports: Vec::new(),
         ingress: None,
         local: None,
+        egress: Default::default(),
     };
     let here = places.iter().filter(|(_, host)| *host == own);
     Desired {
@@ -152,6 +153,7 @@ fn with_published_ports(hosts: &[Host], own: usize) -> Desired {
         host_ports: vec![HostPort { port: port(9001), target: PORT, restriction: Default::default() }],
         ingress: Some(attachment("mesh", VNI, 10)),
         local: None,
+        egress: Default::default(),
     };
     Desired {
         networks: [(NetworkKey::new("mesh"), overlay.into())].into(),

@@ -40,6 +40,7 @@ fn desired(host: &Host, tasks: std::ops::Range<u16>, services: Services) -> Desi
         host_ports: Vec::new(),
         ingress: None,
         local: None,
+        egress: Default::default(),
     };
     Desired {
         networks: [(NetworkKey::new("red"), overlay.into())].into(),

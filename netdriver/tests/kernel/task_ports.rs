@@ -34,6 +34,7 @@ pub fn published() -> Desired {
             .map(|port| HostPort { port, target: 80, restriction: Default::default() })
             .into(),
         local: None,
+        egress: Default::default(),
     };
     let networks = [("red", overlay(9, vtep)), ("mesh", Overlay { ingress: true, ..overlay(8, vtep) })];
     Desired {

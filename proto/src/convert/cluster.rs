@@ -80,6 +80,7 @@ impl TryFrom<wire::ClusterSpec> for ClusterSpec {
             auto_lock_managers: spec.encryption_config.is_some_and(|config| config.auto_lock_managers),
             task_policy: spec.task_policy.map(Into::into).unwrap_or_default(),
             acme: spec.acme.map(Into::into).unwrap_or_default(),
+            wireguard_underlay: spec.wireguard_underlay,
         })
     }
 }
@@ -106,6 +107,7 @@ impl From<&ClusterSpec> for wire::ClusterSpec {
             encryption_config: Some(wire::EncryptionConfig { auto_lock_managers: spec.auto_lock_managers }),
             task_policy: Some(spec.task_policy.into()),
             acme: (spec.acme != Default::default()).then(|| spec.acme.clone().into()),
+            wireguard_underlay: spec.wireguard_underlay,
         }
     }
 }

@@ -30,6 +30,11 @@ impl TryFrom<wire::Node> for Node {
             attachments: each("attachments", node.attachments, Attachment::try_from)?,
             taken_ports: each("taken_ports", node.taken_ports, TakenPort::try_from)?,
             containers: each("containers", node.containers, |wire| wire.try_into().map(Arc::new))?,
+            wireguard: node
+                .wireguard
+                .map(|wire| wire.try_into().map(Arc::new))
+                .transpose()
+                .within("wireguard")?,
         })
     }
 }
@@ -48,6 +53,7 @@ impl From<&Node> for wire::Node {
             attachments: node.attachments.iter().map(Into::into).collect(),
             taken_ports: node.taken_ports.iter().map(Into::into).collect(),
             containers: node.containers.iter().map(|container| (&**container).into()).collect(),
+            wireguard: node.wireguard.as_deref().map(Into::into),
             ..Default::default()
         }
     }

@@ -35,6 +35,7 @@ pub struct ClusterSpec {
     pub auto_lock_managers: bool,
     pub task_policy: TaskPolicy,
     pub acme: AcmeConfig,
+    pub wireguard_underlay: bool,
 }
 
 /// The settings that give a task power over its node, and that services may therefore have only on request.

@@ -9,6 +9,7 @@ use ipnet::IpNet;
 
 use super::{
     Annotations, Attachment, ContainerId, GenericResource, INGRESS_LABEL, Meta, NetworkId, NodeId, TakenPort,
+    WireguardNode,
 };
 use crate::capabilities::{self, Capabilities, Capability};
 
@@ -58,6 +59,8 @@ pub struct Node {
     pub taken_ports: Vec<TakenPort>,
     /// The containers of the node's users on attachable networks, the oldest first.
     pub containers: Vec<Arc<ContainerAttachment>>,
+    /// Present if the node has registered with the WireGuard underlay.
+    pub wireguard: Option<Arc<WireguardNode>>,
 }
 
 /// A container that a user runs, on one attachable network.
@@ -83,6 +86,11 @@ impl Node {
 
     /// The address to which other nodes send VXLAN packets for the node's tasks (RFC 7348).
     pub fn vtep(&self) -> Option<IpAddr> {
+        self.wireguard.as_ref().map(|own| own.address.into()).or_else(|| self.data_path_addr())
+    }
+
+    /// The address of the machine for the traffic of tasks.
+    pub fn data_path_addr(&self) -> Option<IpAddr> {
         let named = self.description.as_ref().and_then(|d| d.engine.labels.get(VTEP_LABEL));
         named.unwrap_or(&self.status.addr).parse().ok()
     }
@@ -181,7 +189,7 @@ impl Node {
         label.is_some_and(|value| ["false", "no", "off", "0"].iter().any(|no| value.eq_ignore_ascii_case(no)))
     }
 
-    fn engine_label(&self, key: &str) -> Option<&str> {
+    pub fn engine_label(&self, key: &str) -> Option<&str> {
         self.description.as_ref()?.engine.labels.get(key).map(String::as_str)
     }
 

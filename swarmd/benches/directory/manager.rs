@@ -173,6 +173,7 @@ fn node(number: usize) -> Node {
         role: Role::Worker,
         attachments: Vec::new(),
         taken_ports: Vec::new(),
+        wireguard: None,
         containers: Vec::new(),
     }
 }
@@ -230,6 +231,7 @@ fn service(number: usize) -> Service {
             volume_group: Vec::new(),
             schedule: None,
             routes: Vec::new(),
+            inbound: Default::default(),
         }),
         spec_version: 1,
         previous_spec: None,
@@ -238,6 +240,7 @@ fn service(number: usize) -> Service {
             virtual_ips: vec![virtual_ip],
             ingress: None,
             ports: Vec::new(),
+            has_policy: false,
         },
         update_status: None,
         job_status: None,

@@ -35,6 +35,11 @@ impl Swarm {
             &locals,
         )?;
         let settings = InitSettings::read(request)?;
+        if settings.spec.wireguard_underlay && context.netdriver.wireguard.is_none() {
+            let reason =
+                "this machine's kernel lacks WireGuard: install the module wireguard, and restart swarmd";
+            return Err(Error::Invalid { field: "--underlay", reason: reason.into() });
+        }
         let begun = create(context, record, settings).await;
         undo_on_error(context, begun)
     }

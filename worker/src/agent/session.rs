@@ -14,6 +14,7 @@ mod registered_routes;
 mod requests;
 mod stats;
 mod status_reporter;
+mod underlay;
 mod usage;
 
 use std::convert::Infallible;
@@ -24,6 +25,7 @@ use std::time::Duration;
 use engine::network::{DirectoryError, Networks, Underlay};
 use engine::services::Services;
 use futures_util::{FutureExt as _, TryFutureExt};
+use netdriver::wireguard;
 use proto::model::{ContainerAttachment, DEFAULT_VXLAN_PORT, MTU_LABEL, Node, SHUTDOWN_LABEL, TlsInfo};
 use proto::wire::dispatcher_client::DispatcherClient;
 use proto::wire::{AssignmentsRequest, SessionMessage, SessionRequest};
@@ -267,6 +269,7 @@ impl<'a> Session<'a> {
         let confirmations = directory::confirm_updates(networks.applied_updates(), channel.clone(), &id);
         let keys = directory::report_keys(networks, channel.clone(), &id);
         let ports = directory::report_ports(networks.taken_ports(), channel.clone(), &id);
+        let peers = Box::pin(underlay::serve(networks, tunnel_end.local, channel.clone(), &id));
         let drains = async { Ok(drain_requests::serve(&context.draining, channel.clone(), &id).await) };
         let manager_of_claims = Arc::new(SessionManager::new(channel.clone(), &id));
         let claims = async { Ok(networks.claims().serve(manager_of_claims, containers.subscribe()).await) };
@@ -279,8 +282,9 @@ impl<'a> Session<'a> {
             }
             Err::<Infallible, _>(Error::CertificateRenewed)
         };
-        let network =
-            async { tokio::try_join!(directory, confirmations, keys, ports, drains, claims, address_change) };
+        let network = async {
+            tokio::try_join!(directory, confirmations, keys, ports, peers, drains, claims, address_change)
+        };
         let others = async {
             tokio::try_join!(requests, images, stats, renewal, routes.until_new(&context.route_reports))
         };
@@ -312,7 +316,12 @@ impl SessionContext {
     async fn start_directory(&self, local: IpAddr, first: &SessionMessage) {
         let port = first.node.as_ref().map_or(0, |node| node.vxlan_udp_port);
         let port = u16::try_from(port).ok().filter(|port| *port > 0).unwrap_or(DEFAULT_VXLAN_PORT);
-        let vtep = node(first).ok().and_then(|node| node.vtep());
+        let node = node(first).ok();
+        let address = node.as_ref().and_then(|node| Some(node.wireguard.as_ref()?.address));
+        self.networks
+            .set_wireguard(address.map(|address| wireguard::Device { address, local, vxlan_port: port }))
+            .await;
+        let (local, vtep) = (address.map_or(local, IpAddr::V4), node.and_then(|node| node.vtep()));
         let advertised = vtep.filter(|vtep| *vtep != local && vtep.is_ipv4() == local.is_ipv4());
         let underlay = Underlay { local, advertised, port };
         self.save(vec![Change::Underlay(underlay.to_string())]).await;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use clap::Args;
 use proto::local::InfoRequest;
-use proto::model::{Membership, Node, Reachability, RootCa};
+use proto::model::{Cluster, Membership, Node, Reachability, RootCa, TunnelNames};
 use serde_json::{Value, json};
 
 use crate::client::consistency::ReadOptions;
@@ -32,29 +32,32 @@ impl Ls {
         let conditions = self.filters.conditions(&FILTERS)?;
         conditions.check_words("role", &["manager", "worker"])?;
         conditions.check_words("membership", &["accepted", "pending"])?;
-        let mut nodes = Node::list(client, vec![], vec![]).await?;
-        nodes.retain(|node| matches(node, &conditions));
+        let all = Node::list(client, vec![], vec![]).await?;
+        let mut nodes = Vec::from_iter(all.iter().filter(|node| matches(node, &conditions)));
         nodes.sort_by(|a, b| (a.hostname(), &a.id).cmp(&(b.hostname(), &b.id)));
         let own = client.node().info(InfoRequest::QUICK).await.answer()?.node_id;
-        let root_ca = resolve::cluster(client).await?.root_ca;
+        let Cluster { root_ca, spec, .. } = resolve::cluster(client).await?;
         let mut rows = Vec::from_iter(nodes.iter().map(|node| row(node, node.id.as_str() == own, &root_ca)));
         if self.format.is_table() {
             rows.iter_mut()
                 .filter(|row| row["Self"] == true)
                 .for_each(|row| row["ID"] = format!("{own} *").into());
         }
-        self.format.print(
-            &[
-                ("ID", "ID"),
-                ("HOSTNAME", "Hostname"),
-                ("STATUS", "Status"),
-                ("AVAILABILITY", "Availability"),
-                ("MANAGER STATUS", "ManagerStatus"),
-                ("LAG", "Lag"),
-                ("ENGINE VERSION", "EngineVersion"),
-            ],
-            &rows,
-        )
+        let mut columns = vec![
+            ("ID", "ID"),
+            ("HOSTNAME", "Hostname"),
+            ("STATUS", "Status"),
+            ("AVAILABILITY", "Availability"),
+            ("MANAGER STATUS", "ManagerStatus"),
+            ("LAG", "Lag"),
+            ("ENGINE VERSION", "EngineVersion"),
+        ];
+        if spec.wireguard_underlay {
+            let names = TunnelNames::new(&all);
+            rows.iter_mut().zip(nodes).for_each(|(row, node)| row["Paths"] = names.paths(node).into());
+            columns.push(("PATHS", "Paths"));
+        }
+        self.format.print(&columns, &rows)
     }
 }
 

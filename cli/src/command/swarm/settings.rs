@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use clap::Args;
 use clap::builder::BoolishValueParser;
+use clap::{Args, ValueEnum};
 use proto::wire::{
     AcmeConfig, CaConfig, ClusterSpec, DispatcherConfig, EncryptionConfig, OrchestrationConfig, RaftConfig,
 };
@@ -49,6 +49,15 @@ pub struct Settings {
     /// Root certificate with which managers verify a private ACME directory; "" for the machine's roots
     #[arg(long, value_name = "FILE", value_parser = file_content)]
     acme_directory_ca: Option<String>,
+    /// Transport of overlay networks between nodes; wireguard encrypts it, and works behind NAT [default: plain]
+    #[arg(long, value_enum, ignore_case = true)]
+    underlay: Option<Underlay>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Underlay {
+    Plain,
+    Wireguard,
 }
 
 impl Settings {
@@ -65,6 +74,7 @@ impl Settings {
             && self.acme_email.is_none()
             && self.acme_directory.is_none()
             && self.acme_directory_ca.is_none()
+            && self.underlay.is_none()
     }
 
     /// Applies the settings that were given to `spec`; the others stay as they are.
@@ -81,6 +91,9 @@ impl Settings {
         }
         if let Some(auto_lock_managers) = self.autolock {
             spec.encryption_config = Some(EncryptionConfig { auto_lock_managers });
+        }
+        if let Some(underlay) = self.underlay {
+            spec.wireguard_underlay = underlay == Underlay::Wireguard;
         }
         let mut raft = spec.raft.unwrap_or_else(|| RaftConfig::from(proto::model::RaftConfig::default()));
         raft.snapshot_interval = self.snapshot_interval.unwrap_or(raft.snapshot_interval);

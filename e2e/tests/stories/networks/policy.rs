@@ -9,7 +9,7 @@ use e2e::{Lab, TIMEOUT, TaskProcess, wait};
 /// A connection that is not answered within this time counts as dropped.
 const SILENCE: Duration = Duration::from_millis(700);
 
-fn create(lab: &Lab, name: &str, node: &str, flags: &str) -> TaskProcess {
+pub fn create(lab: &Lab, name: &str, node: &str, flags: &str) -> TaskProcess {
     lab.host(1)
         .sh(&format!(
             "swarmctl service create -d --name {name} --constraint node.hostname=={node} {flags} $IMG"
@@ -23,17 +23,17 @@ fn connects(from: TaskProcess, to: IpAddr, port: u16) -> bool {
 }
 
 #[track_caller]
-fn wait_until(what: &str, holds: impl Fn() -> bool) {
+pub fn wait_until(what: &str, holds: impl Fn() -> bool) {
     wait(what, TIMEOUT, || holds().then_some(()).ok_or("not yet"));
 }
 
 /// The addresses of the first interface, IPv4 first.
-fn addresses(task: TaskProcess) -> Vec<IpAddr> {
+pub fn addresses(task: TaskProcess) -> Vec<IpAddr> {
     let listed = task.net("sh", &["-c", "ip -j addr show eth0 | jq -r '.[0].addr_info[].local'"]).ok();
     listed.lines().map(|line| line.parse().unwrap()).collect()
 }
 
-fn bind(task: TaskProcess, address: IpAddr, port: u16) -> UdpSocket {
+pub fn bind(task: TaskProcess, address: IpAddr, port: u16) -> UdpSocket {
     let socket = task.in_netns(|| UdpSocket::bind((address, port))).unwrap();
     socket.set_read_timeout(Some(SILENCE)).unwrap();
     socket
@@ -177,4 +177,18 @@ fn egress_is_limited_even_without_the_firewall() {
     wait_until("the table to go", || {
         !h1.sh("nft list tables").ok().contains("swarmd_egress") && connects(free, node, 2377)
     });
+}
+
+#[test]
+fn a_task_cannot_send_vxlan_frames_to_a_node() {
+    let lab = Lab::swarm("policy forged frames", 1, 0);
+    let from = bind(create(&lab, "web", "h1", ""), [0; 4].into(), 0);
+    let node = lab.host(1).bind_udp((&lab.host(1).addr().to_string(), 0));
+    node.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let mut frame = vec![8, 0, 0, 0, 0, 0x10, 1, 0, 0x02, 0x42, 10, 0, 9, 2];
+    frame.resize(64, 0);
+    for datagram in [&frame[..], b"ordinary"] {
+        from.send_to(datagram, node.local_addr().unwrap()).unwrap();
+    }
+    assert_eq!(node.recv(&mut frame).unwrap(), "ordinary".len());
 }

@@ -1,6 +1,7 @@
 //! Reports the load balancing and the encryption that this node's kernel has been given.
 
 use metrics::Scrape;
+use netdriver::wireguard::Wireguard;
 
 use super::Reconciler;
 
@@ -31,6 +32,7 @@ impl Reconciler {
             .gauge("swarm_ipv6_egress", "1 if this node's tasks reach the outside over IPv6.", [])
             .add([], self.kernel.has_ipv6_egress().into());
         collect_ipsec_errors(scrape);
+        self.kernel.wireguard().into_iter().for_each(|wireguard| collect_paths(scrape, wireguard));
     }
 }
 
@@ -45,5 +47,17 @@ fn collect_ipsec_errors(scrape: &Scrape) {
     for (name, count) in counters.lines().filter_map(|line| line.split_once(char::is_whitespace)) {
         let direction = if name.starts_with("XfrmIn") { "receive" } else { "transmit" };
         errors.add([direction], count.trim().parse().unwrap_or_default());
+    }
+}
+
+fn collect_paths(scrape: &Scrape, wireguard: &Wireguard) {
+    let Some(status) = wireguard.status().borrow().clone() else { return };
+    let peers =
+        scrape.gauge("swarm_wireguard_peers", "This node's WireGuard peers, by their path.", ["path"]);
+    let relayed = status.detours.values().flatten().count();
+    for (path, count) in
+        [("direct", status.direct.len()), ("relayed", relayed), ("none", status.detours.len() - relayed)]
+    {
+        peers.add([path], count as f64);
     }
 }

@@ -50,6 +50,7 @@ pub fn change_cluster(json: &Object<'_>, spec: &mut wire::ClusterSpec) -> Result
     if json.object("Labels")?.is_present() {
         let mut settings = Settings::new(json)?;
         spec.task_policy = Some(settings.policy()?);
+        settings.apply_to_swarm(spec)?;
         spec.annotations.get_or_insert_default().labels = settings.labels;
     }
     if let Some(limit) = json.object("Orchestration")?.optional("TaskHistoryRetentionLimit")? {

@@ -6,7 +6,7 @@
 //! Invariant: the same chains always give the same text. Otherwise each upgrade would replace the tables of all nodes.
 
 use crate::family::Family;
-use crate::kernel::nf_tables::{BRIDGE, INET, TableName, comment_for};
+use crate::kernel::nf_tables::{BRIDGE, INET, NETDEV, TableName, comment_for};
 use crate::name;
 
 /// The text that stands in the chains for the comment with the hash.
@@ -14,7 +14,7 @@ const MARK: &str = "MARK";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OwnedTable {
-    /// `ip`, `inet` or `bridge`.
+    /// `ip`, `inet`, `bridge` or `netdev`.
     pub family: &'static str,
     pub name: &'static str,
 }
@@ -69,6 +69,7 @@ impl OwnedTable {
         let family = match self.family {
             "ip" => Family::V4.number(),
             "bridge" => BRIDGE,
+            "netdev" => NETDEV,
             _ => INET,
         };
         TableName { family, name: self.name }

@@ -1,6 +1,10 @@
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+
 use proptest::option;
 use proptest::prelude::*;
 use proto::model::*;
+use proto::model::{WireguardNode, WireguardReport};
 use proto::wire;
 
 use super::part::{amount, annotations, few, generic_resource, id, map, meta, text, time, value};
@@ -16,9 +20,9 @@ prop_compose! {
         manager in option::of(manager()),
         certificate in certificate(),
         role in value::<wire::NodeRole, _>(),
-        (attachments, taken_ports, containers) in (few(attachment()), few(taken_port()), few(container())),
+        (wireguard, attachments, taken_ports, containers) in (proptest::option::of(wireguard()), few(attachment()), few(taken_port()), few(container())),
     ) -> Node {
-        Node { id, meta, spec, description, status, manager, certificate, role, attachments, taken_ports, containers }
+        Node { id, meta, spec, description, status, manager, certificate, role, attachments, taken_ports, containers, wireguard }
     }
 }
 
@@ -118,5 +122,22 @@ prop_compose! {
         cn in text(),
     ) -> Certificate {
         Certificate { role, csr, state, error, chain, cn }
+    }
+}
+
+prop_compose! {
+    fn wireguard()(
+        (address, peer, public_key) in any::<(Ipv4Addr, Ipv4Addr, Option<[u8; 32]>)>(),
+        (local, port, is_relayed) in any::<(Option<IpAddr>, u16, bool)>(),
+    ) -> Arc<WireguardNode> {
+        let report = WireguardReport {
+            public_key,
+            local,
+            problem: port.to_string(),
+            relays: [peer].into(),
+            detours: [(peer, is_relayed.then_some(Ipv4Addr::LOCALHOST))].into(),
+            observed: local.map(|local| (peer, (local, port).into())).into_iter().collect(),
+        };
+        Arc::new(WireguardNode { address, report })
     }
 }

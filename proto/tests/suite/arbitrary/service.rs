@@ -215,7 +215,7 @@ prop_compose! {
         ports in few(port()),
         ingress in option::of(id()),
     ) -> Endpoint {
-        Endpoint { mode, virtual_ips, ports, ingress }
+        Endpoint { mode, virtual_ips, ports, ingress, has_policy: false }
     }
 }
 

@@ -55,6 +55,7 @@ pub fn node(id: &str) -> Node {
         role: Role::Worker,
         attachments: Vec::new(),
         taken_ports: Vec::new(),
+        wireguard: None,
         containers: Vec::new(),
     }
 }
@@ -84,6 +85,7 @@ pub fn service(id: &str, networks: &[&str]) -> Service {
             volume_group: Vec::new(),
             schedule: None,
             routes: Vec::new(),
+            inbound: Default::default(),
         }),
         spec_version: 1,
         previous_spec: None,

@@ -30,7 +30,10 @@ pub async fn list(visit: &Visit) -> Result<Page> {
 fn row(node: &NodeSummary) -> [Markup; 6] {
     let (capacity, reserved) = (node.capacity.unwrap_or_default(), node.reserved.unwrap_or_default());
     [
-        html! { (link("nodes", &node.id, &node.name)) small { (text(&node.addr)) } },
+        html! {
+            (link("nodes", &node.id, &node.name))
+            small { (text(&node.addr)) @if !node.paths.is_empty() { " · WireGuard: " (text(&node.paths)) } }
+        },
         state(node.condition.as_ref()),
         html! { (node.role) },
         html! { (node.tasks) },

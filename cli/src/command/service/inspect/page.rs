@@ -214,6 +214,7 @@ mod tests {
             dependencies: Vec::new(),
             volume_group: Vec::new(),
             routes: Vec::new(),
+            inbound: Default::default(),
         };
         let service = Service {
             id: "s1".into(),
