@@ -13,6 +13,7 @@ mod packet_filters;
 mod policy;
 pub mod published_ports;
 mod routes;
+mod tasks;
 mod trace;
 mod underlay;
 mod wireguard;

@@ -48,3 +48,35 @@ pub fn wants_tasks(service: &Service) -> bool {
 pub fn has_challenge(entry: &ServicePorts) -> bool {
     entry.routing.iter().flat_map(|routing| &routing.hosts).any(|host| !host.key_authorization.is_empty())
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use proto::capabilities::{self, Capabilities};
+
+    use super::*;
+    use crate::fixtures::{network, network_id, node, node_id, put, service, store, task};
+
+    #[tokio::test]
+    async fn a_node_that_only_runs_a_task_gets_no_routes() {
+        let (store, mut service, mut nodes) = (store().await, service(1, &[1]), [node(1), node(2)]);
+        for node in &mut nodes {
+            node.description
+                .as_mut()
+                .unwrap()
+                .engine
+                .labels
+                .insert(capabilities::LABEL.into(), Capabilities::OWN.to_string());
+        }
+        nodes[0].attachments = task(9, &service, 1, &[1]).attachments;
+        Arc::make_mut(&mut service.spec).routes = vec!["wiki.internal:80".parse().unwrap()];
+        put(&store, [network(1)]).await;
+        put(&store, nodes).await;
+        put(&store, [service.clone()]).await;
+        put(&store, [task(1, &service, 2, &[1])]).await;
+        let gets_routes =
+            [1, 2].map(|node| of(&store.view(), &network_id(1), &service, &node_id(node)).is_some());
+        assert_eq!(gets_routes, [true, false]);
+    }
+}

@@ -69,3 +69,40 @@ pub(crate) fn warnings(tables: &Tables, spec: &ServiceSpec) -> impl Iterator<Ite
         })
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use proto::capabilities::{Capabilities, LABEL};
+
+    use super::*;
+    use crate::capabilities::needs;
+    use crate::fixtures::{network, node, put, service, store, task};
+
+    #[tokio::test]
+    async fn a_policy_and_a_node_that_cannot_enforce_it_never_meet() {
+        let (store, mut network, mut old, service) = (store().await, network(1), node(1), service(1, &[1]));
+        old.description
+            .as_mut()
+            .unwrap()
+            .engine
+            .labels
+            .insert(LABEL.into(), Capabilities::VERSION_0_2.to_string());
+        let task = task(1, &service, 1, &[1]);
+        put(&store, [network.clone()]).await;
+        put(&store, [old.clone()]).await;
+        put(&store, [service]).await;
+        put(&store, [task.clone()]).await;
+        let lacks =
+            |network: &Network| old.capabilities().lacks(needs::to_run(&store.view(), &task, &[network]));
+        assert_eq!(lacks(&network), None);
+
+        network.spec.driver.options.insert(POLICY_OPTION.into(), "deny".into());
+        let refusal = check_network(&store.view(), &network.id, &network.spec).unwrap_err();
+        assert!(
+            refusal.to_string().contains("node host1 is on network net1, and cannot enforce"),
+            "{refusal}"
+        );
+        put(&store, [network.clone()]).await;
+        assert_eq!(lacks(&network), Some(Capability::PolicyEnforcement));
+    }
+}

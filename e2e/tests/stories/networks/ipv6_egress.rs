@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use e2e::{Lab, TaskProcess, netns};
 
-use super::policy::{create, wait_until};
+use super::tasks::{create, launch_observed, metrics, wait_until};
 
 const OUTSIDE: &str = "[2001:db8:99::1]:9000";
 
@@ -24,7 +24,8 @@ fn tasks_follow_their_host_from_ipv4_to_both_families_and_to_ipv6_alone() {
         .ok();
     let server = netns::run_in(&lab.bridge_netns(), || TcpListener::bind("[::]:9000")).unwrap();
     host.sh("ip address add 2001:db8:77::11/64 dev eth0 nodad").ok();
-    host.start();
+    launch_observed(host);
+    host.wait_ready();
     host.sh("swarmctl swarm init --advertise-addr 2001:db8:77::11").ok();
     host.create_network("net", "10.0.9.0/24");
     let web = create(&lab, "web", "h1", "--network net -p 8080:80");
@@ -35,6 +36,8 @@ fn tasks_follow_their_host_from_ipv4_to_both_families_and_to_ipv6_alone() {
     assert_eq!(server.accept().unwrap().1.ip().to_string(), "2001:db8:77::11");
     host.sh(&format!("swarmctl network trace web {OUTSIDE}")).prints("outside the swarm");
     wait_until("the task's own published port", || connect(web, "[2001:db8:77::11]:8080").is_ok());
+
+    metrics(host).prints("\nswarm_ipv6_egress 1");
 
     let limited = create(&lab, "limited", "h1", "--allow-egress 2001:db8:99::/64");
     wait_until("the allowed subnet", || connect(limited, OUTSIDE).is_ok());

@@ -2,16 +2,16 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use e2e::{Capture, Lab};
+use e2e::Capture;
 
-use super::policy::{bind, create, wait_until};
+use super::tasks::{bind, create, metrics, observed_swarm, wait_until};
 
 const GROUP: Ipv4Addr = Ipv4Addr::new(239, 1, 2, 3);
 const GROUP_V6: Ipv6Addr = Ipv6Addr::new(0xff05, 0, 0, 0, 0, 0, 0, 0x123);
 
 #[test]
 fn groups_and_broadcasts_reach_the_nodes_of_the_network_and_no_others() {
-    let lab = Lab::swarm("multicast", 1, 3);
+    let lab = observed_swarm("multicast", 4);
     let manager = lab.host(1);
     manager.sh("swarmctl network create -d overlay --opt multicast=often lan").fails("true or false");
     manager.sh("swarmctl network create -d overlay --opt multicast --ipv6 --subnet 10.0.9.0/24 lan").ok();
@@ -41,6 +41,7 @@ fn groups_and_broadcasts_reach_the_nodes_of_the_network_and_no_others() {
     let sent_to = |number| capture.count(&format!("udp port 4789 and dst host {}", lab.host(number).addr()));
     wait_until("the capture to have the copies", || sent_to(3) >= destinations.len());
     assert_eq!(sent_to(4), 0);
+    metrics(manager).prints(r#"swarm_network_multicast_nodes{network="lan"} 3"#);
     manager.sh("swarmctl network trace on-h1 239.1.2.3").prints("lan carries 239.1.2.3 to h1, h2");
     assert!(manager.sh("swarmctl network trace apart 239.1.2.3").to_string().contains("--opt multicast"));
 

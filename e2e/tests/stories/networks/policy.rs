@@ -2,41 +2,13 @@
 
 use std::io::{Read, Write};
 use std::net::{IpAddr, TcpListener, TcpStream, UdpSocket};
-use std::time::Duration;
 
-use e2e::{Lab, TIMEOUT, TaskProcess, wait};
+use e2e::{Lab, TIMEOUT, TaskProcess};
 
-/// A connection that is not answered within this time counts as dropped.
-const SILENCE: Duration = Duration::from_millis(700);
-
-pub fn create(lab: &Lab, name: &str, node: &str, flags: &str) -> TaskProcess {
-    lab.host(1)
-        .sh(&format!(
-            "swarmctl service create -d --name {name} --constraint node.hostname=={node} {flags} $IMG"
-        ))
-        .ok();
-    lab.enter(&lab.host(1).wait_running(name, 1)[0])
-}
+use super::tasks::{SILENCE, addresses, bind, create, metrics, observed_swarm, wait_until};
 
 fn connects(from: TaskProcess, to: IpAddr, port: u16) -> bool {
     from.in_netns(|| TcpStream::connect_timeout(&(to, port).into(), SILENCE)).is_ok()
-}
-
-#[track_caller]
-pub fn wait_until(what: &str, holds: impl Fn() -> bool) {
-    wait(what, TIMEOUT, || holds().then_some(()).ok_or("not yet"));
-}
-
-/// The addresses of the first interface, IPv4 first.
-pub fn addresses(task: TaskProcess) -> Vec<IpAddr> {
-    let listed = task.net("sh", &["-c", "ip -j addr show eth0 | jq -r '.[0].addr_info[].local'"]).ok();
-    listed.lines().map(|line| line.parse().unwrap()).collect()
-}
-
-pub fn bind(task: TaskProcess, address: IpAddr, port: u16) -> UdpSocket {
-    let socket = task.in_netns(|| UdpSocket::bind((address, port))).unwrap();
-    socket.set_read_timeout(Some(SILENCE)).unwrap();
-    socket
 }
 
 fn arrives(from: &UdpSocket, to: &UdpSocket, bytes: usize) -> bool {
@@ -147,7 +119,7 @@ fn neither_a_forged_nor_a_reused_address_has_rights() {
 
 #[test]
 fn egress_is_limited_even_without_the_firewall() {
-    let lab = Lab::swarm("egress policy", 1, 0);
+    let lab = observed_swarm("egress policy", 1);
     lab.expect_repairs();
     let (h1, registry) = (lab.host(1), IpAddr::from([192, 168, 77, 1]));
     let node = IpAddr::from(h1.addr());
@@ -164,6 +136,7 @@ fn egress_is_limited_even_without_the_firewall() {
     assert_eq!(limited.lookup("limited").records.len(), 1);
     assert!(has_counted(&lab, "--egress", &format!("limited {node} 2377/tcp"), "Dropped"));
     assert!(has_counted(&lab, "--egress", &format!("tried {node} 2377/tcp"), "WouldDrop"));
+    metrics(lab.host(1)).prints(r#"source="limited""#);
     h1.sh(&format!("swarmctl network trace limited {node}:2377 2>&1 || true")).prints("--allow-egress-add");
 
     h1.freeze();

@@ -7,6 +7,8 @@ use std::net::TcpListener;
 
 use e2e::{Host, Lab, Output, TIMEOUT, wait};
 
+use super::tasks::{metrics, observed_swarm};
+
 /// Requests the URL from `entry`, and trusts the root certificate in the lab's `root.pem`.
 fn curl(lab: &Lab, entry: &Host, arguments: &str) -> Output {
     let root = lab.folder().join("root.pem");
@@ -96,7 +98,7 @@ secrets:
 
 #[test]
 fn a_stack_brings_its_own_certificate() {
-    let lab = Lab::swarm("routes with a secret", 1, 0);
+    let lab = observed_swarm("routes with a secret", 1);
     let h1 = lab.host(1);
     std::fs::write(lab.folder().join("compose.yaml"), STACK).unwrap();
     let deploy = |name: &str| {
@@ -114,6 +116,8 @@ fn a_stack_brings_its_own_certificate() {
         wait_output("200", || curl(&lab, h1, "-w %{http_code} https://www.shop.test"));
     }
     assert_eq!(h1.files_containing(&h1.sh("sed -n 9p key.pem").ok()), [""; 0]);
+    metrics(h1).prints("swarm_route_responses_total{");
+    metrics(h1).prints(r#"swarm_route_certificate_failing{host="*.shop.test"} 0"#);
     h1.sh("swarmctl secret rm shop_certificate").fails("is the certificate of *.shop.test");
     h1.sh("swarmctl swarm leave --force").ok();
     wait_proxies(h1, 0);

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use e2e::{Host, Lab, Nat, TIMEOUT, TaskProcess, wait};
 
-use super::policy::{addresses, create, wait_until};
+use super::tasks::{addresses, create, launch_observed, metrics, wait_until};
 
 /// A guest can be too slow for the default heartbeat.
 const SLOW: &str = "--dispatcher-heartbeat 15s";
@@ -52,6 +52,10 @@ fn a_swarm_gets_the_underlay_or_is_told_that_a_kernel_lacks_it() {
     }
     host.sh("swarmctl swarm init --underlay WireGuard").fails("this machine's kernel lacks WireGuard");
     host.init("");
+    host.sh(r#"api() { curl -sS --unix-socket "${DOCKER_HOST#unix://}" "$@"; }
+               api --json '{"Labels": {"swarmd.underlay": "wireguard"}}' \
+                   "localhost/swarm/update?version=$(api localhost/swarm | jq .Version.Index)""#)
+        .prints("its kernel lacks WireGuard");
     host.sh("swarmctl swarm update --underlay wireguard")
         .fails("node h1 cannot use the WireGuard underlay: its kernel lacks");
 }
@@ -64,7 +68,7 @@ fn machines_in_two_homes_join_a_manager_in_a_cloud() {
     lab.move_home(&[desk, cellar], 101, Nat::Cone);
     let other_home = lab.move_home(&[away], 102, Nat::Symmetric);
     away.sh("ip link set eth0 mtu 1460").ok();
-    lab.hosts().iter().for_each(Host::launch);
+    lab.hosts().iter().for_each(launch_observed);
     lab.form(1, &format!("--underlay wireguard {SLOW}"));
     wait_until("a tunnel to the manager alone", || show(desk, "peers") == show(cloud, "public-key"));
     cloud.create_network("net", "10.0.9.0/24");
@@ -75,6 +79,7 @@ fn machines_in_two_homes_join_a_manager_in_a_cloud() {
     wait_paths(&lab, &["direct", "h4 via h1", "h4 via h1", "h2 via h1, h3 via h1"]);
     wait_reaches(one, two, 1330);
     wait_reaches(one, far, 1330);
+    metrics(away).prints(r#"swarm_wireguard_peers{path="relayed"} 2"#);
     assert!(show(desk, "endpoints").contains("192.168.1.13:2377"));
     cloud.sh("swarmctl network trace one far:80").prints("to h4 via h1, from behind NAT at 192.168.77.101");
     for entry in [cloud, desk] {

@@ -63,6 +63,9 @@ fn a_ci_job_deploys_one_stack_and_touches_nothing_else() {
     ] {
         ci(&format!("swarmctl {command}")).fails(reason);
     }
+    lab.host(1).sh("swarmctl service create -d --name wiki --replicas 0 --route wiki.internal:80 $IMG").ok();
+    ci("swarmctl service update -d --route-add wiki.internal/login:80 shop_web")
+        .fails("another stack's host name");
     ci("sed 's/environment: IMG/external: true, name: vault/' compose.yaml > thief.yaml; swarmctl stack deploy -c thief.yaml shop")
         .fails("has the external secret vault");
 
