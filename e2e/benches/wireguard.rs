@@ -3,7 +3,7 @@
 
 use e2e::bench::baseline::Baseline;
 use e2e::bench::iperf::gigabits;
-use e2e::bench::{Table, median};
+use e2e::bench::median;
 use e2e::{Lab, Orchestrator, Swarmd, guest};
 
 /// The MTU of 1500, less 80 bytes for WireGuard and 50 for VXLAN.
@@ -35,7 +35,10 @@ fn main() {
             sides.each_ref().map(|[client, server]| gigabits(&client.0, &server.0, server.1) * 1000.0)
         }));
     let rate = |side: usize| median(turns.iter().map(|turn| turn[side]).collect());
-    let table = Table::new("WireGuard, in an emulated guest", "by hand");
-    table.compare("TCP, by hand on the same hosts", "Mbit/s", rate(0), rate(1));
-    table.compare("TCP, by hand on bare hosts", "Mbit/s", rate(0), rate(2));
+    println!("| | Mbit/s | swarmd's ratio |\n|---|---:|---:|");
+    for (side, name) in
+        ["swarmd", "by hand, on the same hosts", "by hand, on hosts without swarmd"].iter().enumerate()
+    {
+        println!("| {name} | {:.1} | {:.2} |", rate(side), rate(0) / rate(side));
+    }
 }

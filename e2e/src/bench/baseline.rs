@@ -46,7 +46,7 @@ fn wireguard(own: &Host, peer: &Host, number: u8) -> [Ipv4Addr; 2] {
         [number, 3 - number].map(|end| (Ipv4Addr::new(172, 31, 97, end), end.to_string().repeat(42) + "A="));
     own.sh(&format!(
         "ip link add handwg up type wireguard; ip address add {near}/24 dev handwg
-        echo {own_key} | wg set handwg listen-port 51820 private-key /dev/stdin \
+        echo {own_key} | wg set handwg listen-port 51820 private-key /proc/self/fd/0 \
             peer $(echo {peer_key} | wg pubkey) endpoint {}:51820 allowed-ips {far}",
         peer.addr()
     ))

@@ -54,8 +54,8 @@ impl Contents {
 
     /// Adds the chains `dropped` and `audited`, which count a packet by `source`. For a protocol without ports, the first two bytes
     /// stand in, because the next two of ICMP are a checksum.
-    pub fn verdict_chains(&mut self, source: &str, source_type: &str) {
-        for (kind, verdict) in [(FlowKind::Dropped, "drop"), (FlowKind::Audited, "accept")] {
+    pub fn verdict_chains(&mut self, source: &str, source_type: &str, pass: &str) {
+        for (kind, verdict) in [(FlowKind::Dropped, "drop"), (FlowKind::Audited, pass)] {
             let (name, key) = (kind.name(), format!("{source} . IP daddr . meta l4proto"));
             self.declare(&format!(
                 "set IP_{name} {{ type {source_type} . ADDRESS . inet_proto . inet_service; {COUNTING} }}"
@@ -70,21 +70,26 @@ impl Contents {
     }
 }
 
-/// The rules that accept packets to these ports. A later fragment has no ports, and is useless without the first one.
-pub fn accepting(ports: &AllowedPorts) -> String {
-    let AllowedPorts::Only(ranges) = ports else { return "accept\n".into() };
+/// The rules that give packets to these ports the verdict `pass`.
+/// A later fragment has no ports, and is useless without the first one.
+pub fn accepting(ports: &AllowedPorts, pass: &str) -> String {
+    let AllowedPorts::Only(ranges) = ports else { return format!("{pass}\n") };
     let of_transport = |transport: Transport| {
         let ranges = ranges.iter().filter(|(of, ..)| *of == transport);
         let list = Vec::from_iter(ranges.map(|(_, first, last)| {
             if first == last { first.to_string() } else { format!("{first}-{last}") }
         }));
-        (!list.is_empty()).then(|| format!("{} dport {{ {} }} accept\n", transport.name(), list.join(", ")))
+        (!list.is_empty()).then(|| format!("{} dport {{ {} }} {pass}\n", transport.name(), list.join(", ")))
     };
     String::from_iter([Transport::Tcp, Transport::Udp, Transport::Sctp].into_iter().filter_map(of_transport))
-        + "icmp type echo-request accept
-           icmpv6 type echo-request accept
-           ip frag-off & 0x1fff != 0 accept
-           frag frag-off != 0 accept\n"
+        + &[
+            "icmp type echo-request",
+            "icmpv6 type echo-request",
+            "ip frag-off & 0x1fff != 0",
+            "frag frag-off != 0",
+        ]
+        .map(|packet| format!("{packet} {pass}\n"))
+        .concat()
 }
 
 /// The name of a device as a part of an element's key.

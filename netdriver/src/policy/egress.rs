@@ -35,7 +35,7 @@ impl PolicyTable for Restricted {
             r#"iifname "{GATEWAY_PORT_PREFIX}*" meta mark set meta mark | {CHECKED} iifname vmap @restricted"#
         );
         contents.base_chain("input", "type filter hook input priority 10", &rule);
-        contents.verdict_chains("iifname", "ifname");
+        contents.verdict_chains("iifname", "ifname", "accept");
         for (sandbox, egress) in &self.sandboxes {
             let chain = add_chains(&mut contents, egress);
             contents
@@ -54,7 +54,8 @@ impl PolicyTable for Restricted {
 fn add_chains(contents: &mut Contents, egress: &Egress) -> String {
     let mut rules = Vec::new();
     for (ports, subnets) in &egress.allowed {
-        let (chain, subnets) = (contents.shared_chain(&accepting(ports)), IpNet::aggregate(subnets));
+        let (chain, subnets) =
+            (contents.shared_chain(&accepting(ports, "accept")), IpNet::aggregate(subnets));
         for family in Family::ALL {
             let list = Vec::from_iter(
                 subnets.iter().filter(|net| Family::of(&net.addr()) == family).map(ToString::to_string),

@@ -15,6 +15,9 @@ use crate::name::{self, VXLAN};
 
 /// The target of a neighbour advertisement (RFC 4861, section 4.4). nft 1.0 has no name for it.
 const ADVERTISED: &str = "@th,64,128";
+const FORWARD: &str = "type filter hook forward priority 10";
+/// The verdict for an allowed frame. A second hook for the recorder would make each frame slower.
+const PASS: &str = "goto record";
 
 /// Without a policy, the table only records.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -27,11 +30,14 @@ impl PolicyTable for Inbound {
 
     fn contents(&self) -> Contents {
         let mut contents = Contents::default();
-        recorder::add(&mut contents);
+        let recording = recorder::add(&mut contents);
         if let Some(policy) = &self.0 {
+            contents.chain("record", &recording);
             add_source_check(&mut contents);
             add_filter(&mut contents);
             add_changes(&NetworkPolicy::new(), policy, [&mut Contents::default(), &mut contents]);
+        } else {
+            contents.base_chain("forward", FORWARD, &recording);
         }
         contents
     }
@@ -51,17 +57,18 @@ fn add_source_check(contents: &mut Contents) {
     ));
     let tag = |ip: &str| format!("ether saddr set iifname . {ip} saddr map @{ip}_tags");
     let rules = format!(
-        r#"iifname "{VXLAN}" goto deliver
-           {} goto deliver
+        r#"oifname "{VXLAN}" {0} {PASS}
+           iifname "{VXLAN}" goto deliver
+           {0} goto deliver
            icmpv6 type nd-neighbor-advert iifname . {ADVERTISED} != @ip6_owners drop
            icmpv6 type {{ nd-router-advert, nd-redirect }} drop
-           {} goto deliver
+           {1} goto deliver
            iifname . arp saddr ip @ip_owners accept
            drop"#,
         tag("ip"),
         tag("ip6"),
     );
-    contents.base_chain("forward", "type filter hook forward priority 10", &rules);
+    contents.base_chain("forward", FORWARD, &rules);
     // The bridge itself would send its answer to a forged address.
     let rules = format!("{} accept\niifname . arp saddr ip @ip_owners accept\ndrop", tag("IP"));
     contents.base_chain("input", "type filter hook input priority 10", &rules);
@@ -74,15 +81,15 @@ fn add_filter(contents: &mut Contents) {
          set audit_ports { type ifname; }",
     );
     let rules = format!(
-        r#"oifname "{VXLAN}" accept
-           oifname @open_ports accept
+        r#"oifname @open_ports {PASS}
            oifname . ether saddr vmap @clients
+           oifname "{VXLAN}" {PASS}
            goto without_rule"#
     );
     contents.chain("deliver", &rules);
     let rules = format!(
         "tcp flags & syn == 0 {CONNECTION_OF_REPLY} @IP_connections accept
-         {DATAGRAM_OF_REPLY} @IP_datagrams accept
+         {DATAGRAM_OF_REPLY} @IP_datagrams {PASS}
          IP daddr . IP saddr @IP_contacts jump from_contact
          ip frag-off & 0x1fff != 0 accept
          frag frag-off != 0 accept
@@ -94,12 +101,12 @@ fn add_filter(contents: &mut Contents) {
     contents.chain("without_rule", &rules);
     contents.chain(
         "from_contact",
-        "tcp flags & (syn | ack) == syn | ack accept
+        "tcp flags & (syn | ack) == syn | ack goto record
          tcp flags & rst != 0 accept
          icmp type { echo-reply, destination-unreachable, time-exceeded } accept
          icmpv6 type { echo-reply, destination-unreachable, packet-too-big, time-exceeded } accept",
     );
-    contents.verdict_chains("IP saddr", "ADDRESS");
+    contents.verdict_chains("IP saddr", "ADDRESS", PASS);
 }
 
 /// Adds the elements in which two policies may differ to `sides`: those before, and those after.
@@ -114,7 +121,7 @@ fn add_changes(before: &NetworkPolicy, after: &NetworkPolicy, mut sides: [&mut C
         for (tag, ports) in old.diff(&new).map(versions) {
             for (contents, ports) in sides.iter_mut().zip(ports) {
                 let Some(ports) = ports else { continue };
-                let chain = contents.shared_chain(&(accepting(ports) + "goto without_rule"));
+                let chain = contents.shared_chain(&(accepting(ports, PASS) + "goto without_rule"));
                 contents
                     .elements
                     .insert(("clients", [&port, &tag.0[..], &[0, 0]].concat()), Value::GoTo(chain));
