@@ -103,7 +103,9 @@ impl<T: PolicyTable> nf_tables::Table for Wanted<'_, T> {
         elements.retain(|key, _| self.0.is_complete() || wanted.elements.contains_key(key));
         let mut messages: Vec<Message> = table.change_elements(&elements, &wanted.elements);
 
-        let first = wanted.chains.iter().filter(|(_, chain)| chain.hook.is_none() || messages.is_empty());
+        // A hook must not filter before its elements are there, nor after they are gone.
+        let hooks_wait = !messages.is_empty() && !wanted.elements.is_empty();
+        let first = wanted.chains.iter().filter(|(_, chain)| chain.hook.is_none() || !hooks_wait);
         let (script, first_count) = T::TABLE.change_chains(&wanted.sets, first, &mut chains);
         let (last_script, last_count) = T::TABLE.change_chains("", &wanted.chains, &mut chains);
         if first_count > 0 {
