@@ -33,6 +33,7 @@ fn all_calls() -> BTreeSet<String> {
         "swarm/node.proto",
         "swarm/account.proto",
         "swarm/stats.proto",
+        "swarm/underlay.proto",
     ];
     let mut calls = BTreeSet::new();
     for file in protox::compile(files, [root]).unwrap().file {
@@ -66,6 +67,7 @@ fn workers_may_call_only_the_services_for_nodes() {
         ".Dispatcher/",
         ".LogBroker/",
         ".Directory/",
+        ".Underlay/",
         ".CA/GetRoot",
         ".NodeCA/",
         ".Questions/Watch",

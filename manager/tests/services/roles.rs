@@ -17,10 +17,10 @@ use crate::swarm::{Client, Swarm};
 
 const VIEWER: &str = "Control/GetNode Control/ListNodes Control/GetTask Control/ListTasks Control/GetService Control/ListService \
     Control/GetNetwork Control/ListNetworks Control/GetCluster Control/ListClusters Control/ListVolumePlacements Control/ListStacks \
-    .Logs/ Summaries/ WhoAmI GetDashboard CreateLogin LogIn LogOut Images/List Node/Info Node/ListEvents";
+    .Logs/ Summaries/ WhoAmI GetDashboard CreateLogin LogIn LogOut Images/List Node/Info Node/ListEvents ListFlows";
 /// A viewer may trace only between two services.
 const OPERATOR: &str = "Control/UpdateNode RemoveTask Service Control/CreateNetwork Control/RemoveNetwork Secret Config Stack \
-    Keys/Rotate Diagnosis/Trace ResolveImage";
+    Keys/Rotate Diagnosis/Trace ResolveImage Policies/";
 const ADMIN: &str =
     "Control/ Token SetDashboard ListAudit NodeRequests/Open Images/Push Images/Remove GetUnlockKey";
 

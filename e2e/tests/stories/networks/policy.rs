@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::{IpAddr, TcpListener, TcpStream, UdpSocket};
 
-use e2e::{Lab, TIMEOUT, TaskProcess};
+use e2e::{Lab, TIMEOUT, TaskProcess, wait};
 
 use super::tasks::{SILENCE, addresses, bind, create, metrics, observed_swarm, wait_until};
 
@@ -61,7 +61,6 @@ fn rules_are_learned_tried_and_enforced() {
     lab.bridge_sh(&format!("curl -fsm 9 --noproxy '*' {}:8080", h1.addr())).ok();
     h1.sh("swarmctl network trace api db:80").prints("allowed by --allow-from api:80 of db");
     h1.sh("swarmctl network trace far db:80 2>&1 || true").prints("--allow-from-add far:80 db");
-    println!("{}", h1.sh("swarmctl network flows back").ok());
 
     // A daemon that was away catches up.
     h1.sh("docker service update -d --label-rm swarmd.allow-from db").ok();

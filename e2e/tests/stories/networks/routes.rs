@@ -117,6 +117,7 @@ fn a_stack_brings_its_own_certificate() {
     }
     assert_eq!(h1.files_containing(&h1.sh("sed -n 9p key.pem").ok()), [""; 0]);
     metrics(h1).prints("swarm_route_responses_total{");
+    h1.sh("curl -s --noproxy '*' 127.0.0.1:9323/metrics | promtool check metrics").ok();
     metrics(h1).prints(r#"swarm_route_certificate_failing{host="*.shop.test"} 0"#);
     h1.sh("swarmctl secret rm shop_certificate").fails("is the certificate of *.shop.test");
     h1.sh("swarmctl swarm leave --force").ok();
