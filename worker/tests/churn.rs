@@ -203,7 +203,11 @@ async fn five_hundred_crashes_of_a_task_leak_nothing() {
     let before = node.traces().await;
     let standing = Member { network: 9, host: 254 };
     let start = Instant::now();
-    let (mut early, mut late) = ([0; 3], [0; 3]);
+    let (mut early, mut late) = ([usize::MAX; 3], [usize::MAX; 3]);
+    // The node's monitors open sockets for a moment, so the lowest figures of ten rounds count.
+    let lower = |least: &mut [usize; 3]| {
+        least.iter_mut().zip(resource_usage()).for_each(|(least, now)| *least = now.min(*least));
+    };
     for round in 0..500_u16 {
         // Like a service whose tasks crash again and again: each time there is another task with the next address.
         let member = Member { network: 9, host: u8::try_from(2 + round % 250).unwrap() };
@@ -215,10 +219,10 @@ async fn five_hundred_crashes_of_a_task_leak_nothing() {
         node.networks.attach(id.as_str().into(), member.task_network()).await.unwrap();
         node.networks.detach(id.as_str().into(), member.task_network()).await.unwrap();
         match round {
-            49 => early = resource_usage(),
+            40..50 => lower(&mut early),
             // Until now the network was created and removed with each task. From now on, another task keeps it.
             50 => node.networks.attach("standing".into(), standing.task_network()).await.unwrap(),
-            499 => late = resource_usage(),
+            490.. => lower(&mut late),
             _ => {}
         }
     }
