@@ -78,7 +78,7 @@ pub(crate) fn warnings(tables: &Tables, spec: &ServiceSpec) -> impl Iterator<Ite
         let (chosen, location) = (tables.certifying_route(&route.host)?, route.location());
         if chosen.tls != route.tls {
             return Some(format!(
-                "a host name has one certificate, so {location} gets that of {} (tls={})",
+                "a host name has one certificate, so {location} shares it with {} (tls={})",
                 chosen.location(),
                 chosen.tls
             ));

@@ -21,7 +21,7 @@ const DNS_PORT: u16 = 53;
 pub(super) struct PolicyDirectory {
     default: Option<Policy>,
     services: BTreeMap<ServiceId, Policy>,
-    /// Those of the `services` that are kept only for their last tasks.
+    /// The entries in `services` that are kept only for their last tasks.
     removed: BTreeSet<ServiceId>,
     /// The fields below follow from these endpoints.
     endpoints: NetworkEndpoints,
@@ -37,7 +37,7 @@ impl PolicyDirectory {
         self.desired.as_ref()
     }
 
-    /// What cannot be read allows nothing.
+    /// An unreadable policy allows nothing.
     pub fn change(&mut self, difference: &NetworkDifference) {
         if let Some(default) = difference.default_policy {
             self.default = DefaultPolicy::try_from(default).unwrap_or(DefaultPolicy::Deny).policy();

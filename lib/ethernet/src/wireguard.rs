@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 /// The number of the managers' TCP port, since 51820 often belongs to a VPN of the operator.
 pub const PORT: u16 = 2377;
-/// The subnet of tunnel addresses. That of probe addresses follows it, and has the same size.
+/// The subnet of tunnel addresses. The probe subnet follows it, and has the same size.
 pub const SUBNET: Ipv4Addr = Ipv4Addr::new(169, 254, 64, 0);
 pub const PREFIX_LEN: u8 = 19;
 

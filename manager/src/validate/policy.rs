@@ -11,7 +11,7 @@ pub(super) fn check(spec: &ServiceSpec) -> Result<(), Error> {
     for (field, policy) in [("spec.inbound.rules", &spec.inbound), (EGRESS, &spec.task.egress)] {
         limits::count(field, policy.rules.len())?;
         if policy.is_set() && spec.task.network_mode != NetworkMode::Attached {
-            let reason = "rules need a task with its own network, not host, none or that of another service";
+            let reason = "rules need a task with its own network, not host, none or another service's";
             return Err(Error::Refused { field: field.into(), reason: reason.into() });
         }
     }

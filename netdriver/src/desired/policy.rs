@@ -1,4 +1,4 @@
-//! Who may reach the sandboxes on a network, and what a sandbox may reach outside.
+//! The inbound rules of a network's sandboxes, and each sandbox's egress rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

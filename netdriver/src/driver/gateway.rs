@@ -109,7 +109,7 @@ impl Gateway<'_> {
     }
 }
 
-/// Recognises the gateway among the driver's bridges on the host: only it has a MAC address like those of sandboxes.
+/// Recognises the gateway among the driver's bridges on the host: only its MAC address begins with `02:42`.
 pub fn is_bridge(link: &Link) -> bool {
     link.kind == LinkKind::Bridge && matches!(link.mac, Some(Mac([0x02, 0x42, ..])))
 }

@@ -99,7 +99,7 @@ impl Flow {
 }
 
 impl Namespaces {
-    /// The flows of a network with their counts. Those of the host's namespace are about egress.
+    /// The flows of a network with their counts. The host's namespace has the egress flows.
     pub async fn read_flows(&self, netns: &Netns) -> Result<Vec<(Flow, u64)>, Error> {
         let is_egress = *netns == Netns::Host;
         let read = move |socket: &mut BlockingSocket, table: TableName| {

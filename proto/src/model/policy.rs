@@ -17,7 +17,7 @@ pub const POLICY_OPTION: &str = "policy";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Policy {
     pub rules: Vec<PolicyRule>,
-    /// What the rules do not allow is counted, but not dropped.
+    /// Packets that no rule allows are counted, but not dropped.
     pub is_audit: bool,
 }
 

@@ -83,7 +83,7 @@ pub struct ServiceSpec {
     /// If it is set, the managers change the number of replicas in `mode`.
     pub autoscale: Option<Autoscale>,
     pub routes: Vec<Route>,
-    /// Who may reach the service on its overlay networks.
+    /// The rules for clients on the service's overlay networks.
     pub inbound: Policy,
 }
 
@@ -205,7 +205,7 @@ pub struct TaskSpec {
     pub log_driver: Option<Driver>,
     /// A counter; raising it replaces the tasks though nothing else changed.
     pub force_update: u64,
-    /// What the task may reach outside of the swarm.
+    /// The rules for the task's connections to the outside.
     pub egress: Policy,
 }
 

@@ -1,4 +1,4 @@
-//! Who talks to whom on one network, and what its policy drops.
+//! The page with one network's flows, and the packets that its policy drops.
 
 use maud::{Markup, html};
 use proto::network::diagnosis_client::DiagnosisClient;
