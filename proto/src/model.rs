@@ -78,10 +78,10 @@ pub use network::{
     OVERLAY_DRIVER, Subnet, VXLAN_ID_LIST, is_node_local_driver,
 };
 pub use node::{
-    Availability, Certificate, ContainerAttachment, ENCRYPTION_LABEL, EngineDescription, IPV6_LABEL,
-    IssuanceState, MACHINE_LABEL, METRICS_LABEL, MTU_LABEL, ManagerStatus, Membership, Node, NodeDescription,
-    NodeSpec, NodeState, NodeStatus, Platform, ROUTES_LABEL, Reachability, Role, SHUTDOWN_LABEL, TlsInfo,
-    VTEP_LABEL,
+    Availability, Certificate, ContainerAttachment, ENCRYPTION_LABEL, EngineDescription, IPV6_EGRESS_LABEL,
+    IPV6_LABEL, IssuanceState, MACHINE_LABEL, METRICS_LABEL, MTU_LABEL, ManagerStatus, Membership, Node,
+    NodeDescription, NodeSpec, NodeState, NodeStatus, Platform, ROUTES_LABEL, Reachability, Role,
+    SHUTDOWN_LABEL, TlsInfo, VTEP_LABEL,
 };
 pub use policy::{DefaultPolicy, POLICY_OPTION, Party, Policy, PolicyRule, PortRange, Selector};
 pub use port::{

@@ -30,6 +30,8 @@ pub struct HostRoutes {
     pub bridges: BTreeSet<IpNet>,
     /// The destinations of all other routes, without those of overlay networks.
     pub others: BTreeSet<IpNet>,
+    /// Tasks reach the outside over IPv6.
+    pub has_ipv6_egress: bool,
 }
 
 /// Keeps `published` up to date until `stop`. If another part sets it to `None`, the routes are read at once.
@@ -42,14 +44,18 @@ pub(super) async fn monitor(
     let mut changes = kernel.route_changes().await;
     let (mut pauses, mut reader) = (PAUSE.build(), published.subscribe());
     loop {
-        let routes =
-            Some(HostRoutes { bridges: kernel.bridge_subnets().await, others: kernel.routes().await });
+        let has_host_changed = kernel.refresh_mtus().await;
+        let routes = Some(HostRoutes {
+            bridges: kernel.bridge_subnets().await,
+            others: kernel.routes().await,
+            has_ipv6_egress: kernel.has_ipv6_egress(),
+        });
         published.send_if_modified(|known| {
             let has_changed = *known != routes;
             *known = routes;
             has_changed
         });
-        if kernel.refresh_mtus().await || kernel.must_move_gateway().await {
+        if has_host_changed || kernel.must_move_gateway().await {
             // The reconciler ends only when the engine stops.
             let _ = requests.send(Request::FollowHost);
         }

@@ -20,6 +20,9 @@ pub const VTEP_LABEL: &str = "swarm.data-path-addr";
 /// Engine label with the MTU of the device below the node's VXLAN tunnels.
 pub const MTU_LABEL: &str = "swarm.mtu";
 
+/// The engine label of a node whose tasks reach the outside over IPv6.
+pub const IPV6_EGRESS_LABEL: &str = "swarm.ipv6-egress";
+
 /// The engine label with the node's `--metrics-addr`.
 pub const METRICS_LABEL: &str = "swarm.metrics-addr";
 
@@ -98,6 +101,10 @@ impl Node {
     /// The MTU below the node's tunnels, if it has reported one.
     pub fn mtu(&self) -> Option<u32> {
         self.engine_label(MTU_LABEL)?.parse().ok()
+    }
+
+    pub fn has_ipv6_egress(&self) -> bool {
+        self.engine_label(IPV6_EGRESS_LABEL).is_some()
     }
 
     /// The address at which other machines can read the node's metrics.

@@ -26,7 +26,9 @@ use engine::network::{DirectoryError, Networks, Underlay};
 use engine::services::Services;
 use futures_util::{FutureExt as _, TryFutureExt};
 use netdriver::wireguard;
-use proto::model::{ContainerAttachment, DEFAULT_VXLAN_PORT, MTU_LABEL, Node, SHUTDOWN_LABEL, TlsInfo};
+use proto::model::{
+    ContainerAttachment, DEFAULT_VXLAN_PORT, IPV6_EGRESS_LABEL, MTU_LABEL, Node, SHUTDOWN_LABEL, TlsInfo,
+};
 use proto::wire::dispatcher_client::DispatcherClient;
 use proto::wire::{AssignmentsRequest, SessionMessage, SessionRequest};
 use proto::{Dial, Heartbeats, with_causes};
@@ -195,6 +197,9 @@ impl<'a> Session<'a> {
         let mut description = with_routes(context.node.description.clone(), &routes.all());
         let mtu = context.tunnel_address.mtu(manager).await;
         description.engine.labels.extend(mtu.map(|mtu| (MTU_LABEL.to_owned(), mtu.to_string())));
+        if routes.has_ipv6_egress() {
+            description.engine.labels.insert(IPV6_EGRESS_LABEL.into(), true.to_string());
+        }
         let mut tls = context.tls.clone();
         description.tls = Some(tls.borrow_and_update().clone());
         if context.shutdown.is_cancelled() {

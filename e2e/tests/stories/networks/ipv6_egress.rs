@@ -39,7 +39,12 @@ fn tasks_follow_their_host_from_ipv4_to_both_families_and_to_ipv6_alone() {
 
     metrics(host).prints("\nswarm_ipv6_egress 1");
 
-    let limited = create(&lab, "limited", "h1", "--allow-egress 2001:db8:99::/64");
+    let limited = create(
+        &lab,
+        "limited",
+        "h1",
+        "--allow-egress 2001:db8:99::/64 --constraint engine.labels.swarm.ipv6-egress==true",
+    );
     wait_until("the allowed subnet", || connect(limited, OUTSIDE).is_ok());
     assert!(connect(limited, "[2001:db8:77::1]:9000").is_err());
     lab.bridge_sh("ip route add fd73:7761:726d:1::/64 via 2001:db8:77::11").ok();

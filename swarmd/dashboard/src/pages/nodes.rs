@@ -68,6 +68,7 @@ pub async fn one(visit: &Visit, id: &str) -> Result<Page> {
     let details = facts(&[
         ("Role", html! { (summary.role) }),
         ("Address", html! { (text(&summary.addr)) }),
+        ("IPv6 egress", html! { @if node.has_ipv6_egress() { "yes" } @else { "no" } }),
         ("Engine", html! { (text(&node.software())) }),
         (
             "Architecture",

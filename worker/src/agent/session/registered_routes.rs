@@ -72,12 +72,19 @@ impl RegisteredRoutes {
         &self.registered.others | &self.registered.bridges
     }
 
+    pub fn has_ipv6_egress(&self) -> bool {
+        self.registered.has_ipv6_egress
+    }
+
     /// Returns an error once the node has a route that the manager does not know, but not before the pause after the
     /// last report ends.
     pub async fn until_new(self, reports: &RouteReports) -> Result<Infallible, Error> {
         let Self { registered, mut latest } = self;
         let has_new = |latest: &Option<HostRoutes>| {
-            latest.as_ref().is_some_and(|latest| has_new_route(&registered.others, &latest.others))
+            latest.as_ref().is_some_and(|latest| {
+                has_new_route(&registered.others, &latest.others)
+                    || latest.has_ipv6_egress != registered.has_ipv6_egress
+            })
         };
         while latest.wait_for(has_new).await.is_ok() {
             reports.until_pause_ends().await;
