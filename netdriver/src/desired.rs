@@ -94,7 +94,7 @@ pub struct Overlay {
     pub peers: Peers,
     /// The services whose addresses each attached sandbox can reach.
     pub services: Services,
-    /// `None`: the network's frames are not checked.
+    /// `None`: the network's frames are not checked. On the ingress network, any policy only turns on the barriers.
     pub policy: Option<NetworkPolicy>,
 }
 

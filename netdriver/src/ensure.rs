@@ -6,7 +6,6 @@
 //! reading only, in the order of their keys.
 
 mod device_filter;
-pub(crate) mod egress;
 pub(crate) mod encryption_filter;
 pub(crate) mod firewall;
 pub(crate) mod gateway;

@@ -63,6 +63,10 @@ pub fn network_port(sandbox: &SandboxKey) -> String {
     format!("v{}", hash(sandbox.as_str()))
 }
 
+pub fn is_network_port(device: &str) -> bool {
+    device.strip_prefix('v').is_some_and(is_hash)
+}
+
 /// The port of the gateway bridge that leads to a sandbox.
 pub fn gateway_port(sandbox: &SandboxKey) -> String {
     format!("{GATEWAY_PORT_PREFIX}{}", hash(sandbox.as_str()))

@@ -9,20 +9,20 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use compile_once::compile_once;
-use futures_util::stream::BoxStream;
+use futures_util::stream::{self, BoxStream, StreamExt};
 use ipnet::IpNet;
 use tokio::sync::Semaphore;
 
 use crate::config::Config;
 use crate::diagnosis::Diagnosis;
 use crate::driver::{gateway, gateway_subnet};
-use crate::ensure::egress::EgressFilter;
 use crate::ensure::encryption_filter::EncryptionFilter;
 use crate::ensure::gateway::NatGateway;
 use crate::ensure::ip_forwarding::IpForwarding;
 use crate::ensure::local_networks::LocalDevices;
 use crate::ensure::network::Overlays;
 use crate::ensure::policy;
+use crate::ensure::policy::host::HostPolicy;
 use crate::ensure::ports::Ports;
 use crate::ensure::sandbox::Sandboxes;
 use crate::error::Error;
@@ -54,7 +54,7 @@ pub struct Netdriver {
     encryption: Arc<EncryptionFilter>,
     overlays: Arc<Overlays>,
     local: LocalDevices,
-    egress: EgressFilter,
+    policy: HostPolicy,
 }
 
 impl Netdriver {
@@ -69,6 +69,7 @@ impl Netdriver {
         driver.host.refresh_mtus().await?;
         driver.gateway.read_gateway().await?;
         driver.ports.read_inbound_links().await?;
+        driver.policy.read_barriers().await?;
         if driver.encryption.missing.is_empty()
             && let Err(error) = driver.encryption.restore_encryption_filter().await
         {
@@ -121,6 +122,7 @@ impl Netdriver {
             used_associations: Default::default(),
             marks_frames: encryption_support::can_mark_frames().await,
             policy_support: policy::try_support().await.map_err(|error| error.to_string()),
+            flushed: Default::default(),
         });
         let ports = Arc::new(Ports {
             namespaces: namespaces.clone(),
@@ -150,10 +152,11 @@ impl Netdriver {
             local: Default::default(),
             watched: Default::default(),
         };
-        let egress = EgressFilter {
-            config: config.clone(),
+        let policy = HostPolicy {
             namespaces: namespaces.clone(),
-            wanted: Default::default(),
+            ports: ports.clone(),
+            is_supported: overlays.policy_support.is_ok(),
+            cache: Default::default(),
         };
         let diagnosis = Diagnosis { namespaces: namespaces.clone() };
         Self {
@@ -170,7 +173,7 @@ impl Netdriver {
             encryption,
             overlays,
             local,
-            egress,
+            policy,
         }
     }
 
@@ -194,7 +197,7 @@ impl Netdriver {
             &self.namespaces,
             &self.gateway.has_changed,
             can_encrypt,
-            self.sandboxes.watched.changes(),
+            stream::select(self.sandboxes.watched.changes(), self.overlays.flushes()).boxed(),
         )
         .await
     }

@@ -1,8 +1,9 @@
 //! The nftables tables that record flows and enforce network policy. See `docs/internals/policy.md`.
 //!
-//! `recorder`, `inbound` and `egress` are pure, and say what the tables contain. `transaction` writes that, and `flows` reads what
-//! the kernel has counted.
+//! `recorder`, `inbound`, `egress` and `barriers` are pure, and define the tables. `transaction` writes them, and `flows` reads
+//! the kernel's counters.
 
+pub mod barriers;
 pub mod contents;
 pub mod egress;
 pub mod flows;

@@ -4,8 +4,8 @@
 
 use proto::capabilities::{Capabilities, Capability};
 use proto::model::{
-    ContainerSpec, DataTarget, DefaultPolicy, MountType, Network, NetworkMode, PortConfig, PortIndex,
-    SeccompMode, ServiceId, ServiceSpec, Task, TaskPolicy, TaskSpec,
+    ContainerSpec, DataTarget, MountType, Network, NetworkMode, PortConfig, PortIndex, SeccompMode,
+    ServiceId, ServiceSpec, Task, TaskPolicy, TaskSpec,
 };
 use raft_store::{Kind, Tables};
 
@@ -78,10 +78,7 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         ),
         (tables.cluster().is_some_and(|cluster| cluster.spec.wireguard_underlay), Capability::Underlay),
         (has_policy, Capability::TaskPolicy),
-        (
-            tables.networks().any(|network| network.spec.default_policy() != DefaultPolicy::Allow),
-            Capability::Policy,
-        ),
+        (tables.networks().any(|network| network.spec.has_policy()), Capability::Policy),
         (tables.ingress_network().is_some(), Capability::PublishedPorts),
         (tables.networks().any(|network| network.spec.has_multicast()), Capability::Multicast),
         (shares_ports, Capability::SharedPorts),

@@ -67,7 +67,7 @@ impl AffectedEntries {
         let mut affected = Self::default();
         for change in &commit.changes {
             affected.add(change, &commit.view);
-            affected.add_policy(change);
+            affected.add_policy(change, &commit.view);
         }
         affected.add_members(commit);
         affected.can_wait =
@@ -181,7 +181,7 @@ impl AffectedEntries {
         }
     }
 
-    fn add_policy(&mut self, change: &Change) {
+    fn add_policy(&mut self, change: &Change, tables: &Tables) {
         let (before, after) = versions(change, Object::as_service);
         if before.map(|it| inbound(it)) != after.map(|it| inbound(it)) {
             for service in before.into_iter().chain(after) {
@@ -194,6 +194,11 @@ impl AffectedEntries {
             && before.spec.default_policy() != after.spec.default_policy()
         {
             self.networks.entry(after.id.clone()).or_default().has_default_policy = true;
+        }
+        if change.before.as_ref().is_some_and(has_policy) != change.after.as_ref().is_some_and(has_policy)
+            && let Some(ingress) = tables.ingress_network()
+        {
+            self.networks.entry(ingress.id.clone()).or_default().has_default_policy = true;
         }
     }
 
@@ -303,4 +308,12 @@ fn location(node: &Node) -> impl PartialEq + use<'_> {
 
 fn inbound(service: &Service) -> impl PartialEq + use<'_> {
     (&service.spec.inbound, Vec::from_iter(service.protected_networks()))
+}
+
+fn has_policy(object: &Object) -> bool {
+    match object {
+        Object::Service(service) => service.has_policy(),
+        Object::Network(network) => network.spec.has_policy(),
+        _ => false,
+    }
 }

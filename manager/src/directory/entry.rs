@@ -104,8 +104,13 @@ pub fn policy(network: &NetworkId, service: &Service) -> ServicePolicy {
     }
 }
 
+/// The mesh could lead around any policy of the swarm, so all of its nodes must know that there is one.
 pub fn default_policy(tables: &Tables, network: &NetworkId) -> DefaultPolicy {
-    tables.network(network).map(|network| network.spec.default_policy()).unwrap_or_default()
+    match tables.network(network) {
+        Some(network) if network.spec.ingress && tables.has_any_policy() => DefaultPolicy::Deny,
+        Some(network) => network.spec.default_policy(),
+        None => DefaultPolicy::Allow,
+    }
 }
 
 pub fn node_endpoint(network: &NetworkId, node: &Node) -> Option<NodeEndpoint> {

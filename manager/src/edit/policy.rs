@@ -1,7 +1,7 @@
 //! Refuses a network policy that could not be enforced.
 
 use proto::capabilities::Capability;
-use proto::model::{DefaultPolicy, Network, NetworkId, NetworkSpec, POLICY_OPTION, Selector, ServiceSpec};
+use proto::model::{Network, NetworkId, NetworkSpec, POLICY_OPTION, Selector, ServiceSpec};
 use raft_store::{Tables, Transaction};
 
 use crate::capabilities;
@@ -34,7 +34,7 @@ pub(crate) fn update_network(tx: &mut Transaction, mut network: Network) -> Resu
 }
 
 pub(crate) fn check_network(tables: &Tables, id: &NetworkId, spec: &NetworkSpec) -> Result<(), Error> {
-    if spec.default_policy() == DefaultPolicy::Allow {
+    if !spec.has_policy() {
         return Ok(());
     }
     if spec.ingress {

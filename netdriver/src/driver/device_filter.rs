@@ -3,6 +3,8 @@
 //! It sees a packet when nftables, address translation and IPsec are done with it. So it holds back cleartext whatever
 //! others have done to these. It is a program for the kernel's packet filter (classic BPF), like those of captures.
 
+pub mod conditions;
+
 use std::collections::BTreeSet;
 
 use super::encryption_filter::EncryptedNetworks;
@@ -117,20 +119,6 @@ fn load_vni(version: &IpVersion, ports: &BTreeSet<u16>) -> Vec<Instruction> {
     part.push(Instruction::new(RETURN, PASS));
     part.push(Instruction::new(LOAD_WORD, udp_header + 12));
     part
-}
-
-/// The program that drops all packets without this bit in their mark.
-pub fn requiring_mark(bit: u32) -> Vec<u8> {
-    /// `SKF_AD_OFF + SKF_AD_MARK` of linux/filter.h.
-    const MARK: u32 = 0xffff_f014;
-    let instructions = [
-        Instruction::new(LOAD_WORD, MARK),
-        Instruction::new(AND, bit),
-        Instruction::jump_if_equal(0, 0, 1),
-        Instruction::new(RETURN, DROP),
-        Instruction::new(RETURN, PASS),
-    ];
-    instructions.map(Instruction::to_bytes).concat()
 }
 
 #[cfg(test)]

@@ -61,9 +61,7 @@ async fn apply_to_all(
 /// Changes nothing if the device has the filter: the kernel reports each change, and after too many at once nobody knows
 /// what they were, so that all devices would be looked at again.
 pub(super) async fn set(netlink: &Netlink, place: tc::Place, program: &[u8]) -> Result<(), NetlinkError> {
-    // The kernel replies with an error if there is no filter.
-    let found = netlink.get(tc::get_filter(place)).await.unwrap_or_default();
-    if found.iter().any(|found| tc::has_program(found, program)) {
+    if is_set(netlink, place, program).await {
         return Ok(());
     }
     netlink.apply(tc::set_clsact(place.device), Mode::Replace).await?;
@@ -74,4 +72,10 @@ pub(super) async fn set(netlink: &Netlink, place: tc::Place, program: &[u8]) -> 
 pub(super) async fn remove(netlink: &Netlink, place: tc::Place) -> Result<(), NetlinkError> {
     let removed = netlink.apply(tc::delete_filter(place), Mode::Change).await;
     ignore(removed, &[Errno::ENOENT, Errno::EINVAL, Errno::EOPNOTSUPP])
+}
+
+pub(super) async fn is_set(netlink: &Netlink, place: tc::Place, program: &[u8]) -> bool {
+    // The kernel replies with an error if there is no filter.
+    let found = netlink.get(tc::get_filter(place)).await.unwrap_or_default();
+    found.iter().any(|found| tc::has_program(found, program))
 }

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use lock_map::{LockMap, LockMapValue};
 use nix::errno::Errno;
-use tokio::sync::{Mutex, RwLock};
+use tokio::sync::{Mutex, RwLock, watch};
 
+use super::policy::network::PolicyCache;
 use super::{ipsec, plan_and_apply, validate_key};
 use crate::config::Config;
 use crate::desired::{Network, Overlay};
@@ -26,8 +27,6 @@ use crate::namespaces::Namespaces;
 use crate::namespaces::handle::NetnsHandles;
 use crate::observe::{Extent, observe};
 use crate::plan::{Action, Change, LinkChange, plan};
-use crate::policy::inbound::Inbound;
-use crate::policy::transaction::Applied;
 use crate::ports::{self, links};
 use crate::report::{Outcome, Report, Subject};
 use crate::{apply, name};
@@ -41,7 +40,7 @@ pub struct NetworkCache {
     pub mtu: RwLock<Option<u32>>,
     /// The entries that the VXLAN device was given, if all of them were accepted.
     pub tables: Mutex<Option<VxlanTables>>,
-    pub policy: Mutex<Option<Applied<Inbound>>>,
+    pub policy: Mutex<PolicyCache>,
 }
 
 impl LockMapValue for NetworkCache {
@@ -63,6 +62,8 @@ pub struct Overlays {
     pub(crate) marks_frames: bool,
     /// The error says why the kernel cannot record flows or enforce a policy.
     pub(crate) policy_support: Result<(), String>,
+    /// Changes when a network with barriers loses its tables.
+    pub(crate) flushed: watch::Sender<()>,
 }
 
 impl Overlays {
@@ -144,7 +145,7 @@ impl Overlays {
         *cached_mtu = None;
         let mut cached_tables = cache.tables.lock().await;
         *cached_tables = None;
-        *cache.policy.lock().await = None;
+        cache.policy.lock().await.clear().await;
         let mut outcome = Outcome::default();
         if overlay.encryption.is_some() {
             self.encryption.require_encryption()?;
@@ -241,6 +242,7 @@ impl Overlays {
         let mut cached_mtu = cache.mtu.write().await;
         *cached_mtu = None;
         *cache.tables.lock().await = None;
+        cache.policy.lock().await.clear().await;
         let mut handles = self.namespaces.handles().await;
         let netns = Netns::Network(key.clone());
         let found = match observe(&mut handles, &netns, Extent::All).await? {

@@ -1,39 +1,54 @@
-//! Gives a network the table that records its flows and enforces its policy.
+//! Enforces network policy: `network` in the namespace of each overlay, and `host` on the paths that lead around overlays.
+//!
+//! Invariant: a barrier is added after the table that opens it, and removed before that table.
 
-use super::egress;
-use super::network::Overlays;
-use crate::desired::{NetworkPolicy, Overlay};
+pub(crate) mod host;
+mod host_devices;
+pub(crate) mod network;
+
+use nix::errno::Errno;
+
+use super::device_filter;
+use crate::desired::NetworkPolicy;
 use crate::error::Error;
+use crate::kernel::netlink::{Netlink, ignore};
 use crate::kernel::netns;
-use crate::key::{Netns, NetworkKey};
+use crate::key::Netns;
+use crate::name;
 use crate::plan::{Action, Change};
+use crate::policy::barriers::{Barrier, FromTasks};
 use crate::policy::inbound::Inbound;
 use crate::policy::transaction;
 use crate::report::Outcome;
 
-/// Tries both kinds of policy in a namespace that is removed afterwards.
+/// Tries the kernel's features in a namespace that is removed afterwards.
 pub(crate) async fn try_support() -> Result<(), Error> {
+    const LOOPBACK: u32 = 1;
     let namespace = netns::create_unnamed().await.map_err(Error::policy)?;
-    transaction::apply(Some(&namespace), Inbound(Some(NetworkPolicy::new())), None).await?;
-    egress::try_filter(&namespace).await
+    transaction::apply(Some(&namespace), Inbound::Enforcing(NetworkPolicy::new()), None).await?;
+    let links = [(LOOPBACK, name::LOOPBACK.into())].into();
+    transaction::apply(Some(&namespace), FromTasks { links }, None).await?;
+    let netlink = Netlink::open(Some(&namespace)).await.map_err(Error::policy)?;
+    add_barrier(&netlink, LOOPBACK, Barrier::Vxlan).await
 }
 
-impl Overlays {
-    /// A kernel without the features records no flows, but fails only for a network with a policy.
-    pub(super) async fn ensure_policy(&self, key: &NetworkKey, overlay: &Overlay) -> Result<Outcome, Error> {
-        let (cache, wanted) = (self.caches.get(key), Inbound(overlay.policy.clone()));
-        let mut applied = cache.policy.lock().await;
-        let is_needed = overlay.policy.is_some() || (!overlay.ingress && self.policy_support.is_ok());
-        if !is_needed || applied.as_ref().is_some_and(|applied| applied.table == wanted) {
-            return Ok(Outcome::default());
-        }
-        let (netns, mut handles) = (Netns::Network(key.clone()), self.namespaces.handles().await);
-        let Some(handle) = handles.open(&netns).await? else { return Ok(Outcome::default()) };
-        let (table, count) = transaction::apply(handle.file.as_ref(), wanted, applied.take()).await?;
-        *applied = Some(table);
-        Ok(Outcome {
-            changes: Vec::from_iter((count > 0).then(|| Action::new(&netns, Change::UpdatePolicy(count)))),
-            errors: Vec::new(),
-        })
+/// A device that has just been removed is no error, here and in [`remove_barrier`].
+async fn add_barrier(netlink: &Netlink, device: u32, barrier: Barrier) -> Result<(), Error> {
+    for (place, program) in barrier.filters(device) {
+        ignore(device_filter::set(netlink, place, &program).await, &[Errno::ENODEV])
+            .map_err(Error::policy)?;
     }
+    Ok(())
+}
+
+async fn remove_barrier(netlink: &Netlink, device: u32, barrier: Barrier) -> Result<(), Error> {
+    for (place, _) in barrier.filters(device) {
+        ignore(device_filter::remove(netlink, place).await, &[Errno::ENODEV]).map_err(Error::policy)?;
+    }
+    Ok(())
+}
+
+fn outcome(netns: &Netns, changes: usize) -> Outcome {
+    let action = (changes > 0).then(|| Action::new(netns, Change::UpdatePolicy(changes)));
+    Outcome { changes: Vec::from_iter(action), errors: Vec::new() }
 }

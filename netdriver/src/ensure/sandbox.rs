@@ -188,6 +188,9 @@ impl Sandboxes {
             outcome.changes.extend(self.ensure_inbound_tables(&mut handles, key, inbound).await?);
         }
         drop((locks, handles));
+        for network in caches.keys() {
+            outcome.errors.extend(self.overlays.ensure_barrier(network, key).await.err());
+        }
         if !sandbox.outbound {
             report.append(self.gateway.release_gateway_address(key).await);
         }

@@ -24,6 +24,7 @@ use crate::kernel::nf_tables::{chain, message, rule, table};
 use crate::kernel::{link, netns, tc};
 use crate::key::Netns;
 use crate::namespaces::Namespaces;
+use crate::policy::barriers;
 use crate::policy::egress::Restricted;
 use crate::policy::transaction::PolicyTable;
 use crate::{local, ports, wireguard};
@@ -59,8 +60,8 @@ pub enum HostChange {
     /// Another program has deleted all IPsec associations or policies. The remedy is [`Netdriver::ensure`] for the
     /// encrypted networks.
     Associations,
-    /// One of the driver's devices was set down, or has lost its bridge, an address or a route. The remedy is
-    /// [`Netdriver::ensure`] for the whole node.
+    /// One of the driver's devices was set down, or has lost its bridge, an address or a route, or a network has
+    /// lost the table of its policy. The remedy is [`Netdriver::ensure`] for the whole node.
     Devices,
     /// A container has removed rules of the driver from its sandbox. The remedy is [`Netdriver::restore_sandboxes`].
     Sandboxes,
@@ -71,7 +72,7 @@ impl HostChange {
     pub const ALL: [Self; 5] = [Self::Associations, Self::Devices, Self::Rules, Self::Ports, Self::Sandboxes];
 }
 
-/// Subscribes to the changes in the host's namespace. `sandboxes` reports those in sandboxes.
+/// Subscribes to the changes in the host's namespace. `sandboxes` reports those in sandboxes and networks.
 pub async fn host_changes(
     namespaces: &Namespaces,
     has_gateway_changed: &Arc<AtomicBool>,
@@ -146,6 +147,7 @@ impl Source {
                     forwarding_guard::TABLE.name,
                     return_path::TABLE.name,
                     Restricted::TABLE.name,
+                    barriers::TABLE,
                     wireguard::device::FILTER.name,
                 ];
                 is_about_gateway || table.is_some_and(|table| others.contains(&table))

@@ -74,6 +74,7 @@ impl Netdriver {
         report.append(local);
 
         report.append(self.encryption.complete_encryption_filter(desired).await);
+        report.append(self.policy.prepare(desired).await);
         let networks = covered.networks.iter().filter_map(|key| Some((key, desired.networks.get(key)?)));
         let networks =
             networks.map(|(key, network)| self.overlays.ensure_network(key, network, covered.all).boxed());
@@ -83,7 +84,6 @@ impl Netdriver {
         let sandboxes = sandboxes
             .map(|(key, sandbox)| self.sandboxes.ensure_sandbox(key, sandbox, desired, &failures).boxed());
         run_all(&mut report, sandboxes).await;
-        report.append(self.egress.ensure_egress(desired, covered).await);
 
         let attached = desired.sandboxes.iter().filter_map(|(key, sandbox)| {
             let mut networks = sandbox.attachments.iter().map(|attachment| &attachment.network);
@@ -112,6 +112,7 @@ impl Netdriver {
             report.append(self.gateway.audit_gateway(desired).await);
             report.append(Report::new(&Subject::Gateway, self.forwarding.audit_forwarding().await));
         }
+        self.policy.ensure(desired, covered, &mut report).await;
         report
     }
 }

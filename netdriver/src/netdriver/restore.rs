@@ -13,7 +13,6 @@ impl Netdriver {
     #[compile_once]
     pub async fn restore_rules(&self) -> Report {
         let mut report = Report::new(&Subject::Host, self.encryption.restore_encryption_filter().await);
-        report.append(Report::new(&Subject::Gateway, self.egress.restore_egress().await));
         report.append(self.restore_wireguard().await);
         // The packet filters of others can be long, and most reports are not about them.
         if self.gateway.has_changed.swap(false, Ordering::Relaxed) {
@@ -22,6 +21,8 @@ impl Netdriver {
             report.append(restored);
         }
         report.append(Report::new(&Subject::Host, self.forwarding.restore_forwarding().await));
+        // The barriers open last, when the gateway filters again.
+        report.append(Report::new(&Subject::Gateway, self.policy.restore().await));
         report
     }
 

@@ -41,8 +41,8 @@ impl Contents {
         self.chains.entry(name.into()).or_insert_with(|| Chain { hook: None, rules: lines(rules).collect() });
     }
 
-    pub fn base_chain(&mut self, name: &str, hook: &'static str, rules: &str) {
-        self.chains.insert(name.into(), Chain { hook: Some(hook), rules: lines(rules).collect() });
+    pub fn base_chain(&mut self, name: &str, hook: &str, rules: &str) {
+        self.chains.insert(name.into(), Chain { hook: Some(hook.into()), rules: lines(rules).collect() });
     }
 
     /// Returns the chain's name, which is the same for all users of the same rules.

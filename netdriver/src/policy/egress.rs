@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 
+use super::barriers::CHECKED;
 use super::contents::{Contents, NEIGHBOUR_DISCOVERY, accepting, device_key};
 use super::transaction::PolicyTable;
 use crate::desired::Egress;
@@ -13,9 +14,6 @@ use crate::kernel::nf_tables::Value;
 use crate::kernel::nft::OwnedTable;
 use crate::key::SandboxKey;
 use crate::name::{self, GATEWAY_PORT_PREFIX};
-
-/// The bit in the mark of each frame that the table has seen. Kubernetes, Calico, Cilium and Tailscale use others.
-pub const CHECKED: u32 = 0x2000;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Restricted {

@@ -4,14 +4,15 @@
 
 use imbl::ordmap::DiffItem;
 
+use super::barriers::{CHECKED, VIRTUAL_MAC};
 use super::contents::{Contents, NEIGHBOUR_DISCOVERY, accepting, device_key};
 use super::recorder::{self, CONNECTION_OF_REPLY, DATAGRAM_OF_REPLY};
 use super::transaction::PolicyTable;
-use crate::desired::{Member, NetworkPolicy};
+use crate::desired::{Member, NetworkPolicy, Overlay};
 use crate::kernel::address::octets;
 use crate::kernel::nf_tables::{Elements, Value};
 use crate::kernel::nft::OwnedTable;
-use crate::name::{self, VXLAN};
+use crate::name::{self, HOST_PORT, VXLAN};
 
 /// The target of a neighbour advertisement (RFC 4861, section 4.4). nft 1.0 has no name for it.
 const ADVERTISED: &str = "@th,64,128";
@@ -19,9 +20,32 @@ const FORWARD: &str = "type filter hook forward priority 10";
 /// The verdict for an allowed frame. A second hook for the recorder would make each frame slower.
 const PASS: &str = "goto record";
 
-/// Without a policy, the table only records.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Inbound(pub Option<NetworkPolicy>);
+/// The chain that marks the bridge's own frames. It exists as long as the network has barriers.
+pub const OUTPUT_CHAIN: &str = "output";
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Inbound {
+    Recording,
+    Enforcing(NetworkPolicy),
+    /// Another table keeps the tasks of the ingress network apart, so this one only opens the barriers.
+    Mesh {
+        has_barriers: bool,
+    },
+}
+
+impl Inbound {
+    pub fn of(overlay: &Overlay) -> Self {
+        match &overlay.policy {
+            policy if overlay.ingress => Self::Mesh { has_barriers: policy.is_some() },
+            Some(policy) => Self::Enforcing(policy.clone()),
+            None => Self::Recording,
+        }
+    }
+
+    pub fn has_barriers(&self) -> bool {
+        matches!(self, Self::Enforcing(_) | Self::Mesh { has_barriers: true })
+    }
+}
 
 impl PolicyTable for Inbound {
     const TABLE: OwnedTable = OwnedTable { family: "bridge", name: "swarmd_policy" };
@@ -30,23 +54,41 @@ impl PolicyTable for Inbound {
 
     fn contents(&self) -> Contents {
         let mut contents = Contents::default();
-        let recording = recorder::add(&mut contents);
-        if let Some(policy) = &self.0 {
-            contents.chain("record", &recording);
-            add_source_check(&mut contents);
-            add_filter(&mut contents);
-            add_changes(&NetworkPolicy::new(), policy, [&mut Contents::default(), &mut contents]);
-        } else {
-            contents.base_chain("forward", FORWARD, &recording);
+        match self {
+            Self::Recording => {
+                let recording = recorder::add(&mut contents);
+                contents.base_chain("forward", FORWARD, &recording);
+            }
+            Self::Enforcing(policy) => {
+                let recording = recorder::add(&mut contents);
+                contents.chain("record", &recording);
+                add_source_check(&mut contents);
+                add_filter(&mut contents);
+                add_changes(&NetworkPolicy::new(), policy, [&mut Contents::default(), &mut contents]);
+            }
+            Self::Mesh { has_barriers: true } => {
+                let to_host = format!(r#"oifname "{HOST_PORT}" ether daddr set {VIRTUAL_MAC} accept"#);
+                contents.base_chain("forward", FORWARD, &[to_host, mark_rule()].join("\n"));
+            }
+            Self::Mesh { has_barriers: false } => {}
+        }
+        if self.has_barriers() {
+            contents.base_chain(OUTPUT_CHAIN, "type filter hook output priority 10", &mark_rule());
         }
         contents
     }
 
     fn changes_since(&self, before: &Self) -> Option<(Elements, Contents)> {
+        let (Self::Enforcing(before), Self::Enforcing(after)) = (before, self) else { return None };
         let (mut old, mut new) = Default::default();
-        add_changes(before.0.as_ref()?, self.0.as_ref()?, [&mut old, &mut new]);
+        add_changes(before, after, [&mut old, &mut new]);
         Some((old.elements, new))
     }
+}
+
+/// Frames to other nodes get no mark, because the VXLAN device caches routes only for unmarked packets.
+fn mark_rule() -> String {
+    format!(r#"oifname != "{VXLAN}" meta mark set {CHECKED}"#)
 }
 
 fn add_source_check(contents: &mut Contents) {
@@ -58,7 +100,8 @@ fn add_source_check(contents: &mut Contents) {
     let tag = |ip: &str| format!("ether saddr set iifname . {ip} saddr map @{ip}_tags");
     let rules = format!(
         r#"oifname "{VXLAN}" {0} {PASS}
-           iifname "{VXLAN}" goto deliver
+           iifname "{VXLAN}" meta mark set {CHECKED} goto deliver
+           {2}
            {0} goto deliver
            icmpv6 type nd-neighbor-advert iifname . {ADVERTISED} != @ip6_owners drop
            icmpv6 type {{ nd-router-advert, nd-redirect }} drop
@@ -67,6 +110,7 @@ fn add_source_check(contents: &mut Contents) {
            drop"#,
         tag("ip"),
         tag("ip6"),
+        mark_rule(),
     );
     contents.base_chain("forward", FORWARD, &rules);
     // The bridge itself would send its answer to a forged address.
@@ -173,7 +217,7 @@ mod tests {
             guard,
         });
         btree_map("[a-c]".prop_map(SandboxKey::new), member, 0..3)
-            .prop_map(|members| Inbound(Some(members.into_iter().collect())))
+            .prop_map(|members| Inbound::Enforcing(members.into_iter().collect()))
     }
 
     proptest! {

@@ -61,6 +61,21 @@ pub async fn apply<T: PolicyTable>(
         .map_err(Error::policy)
 }
 
+pub async fn exists(namespace: Option<&File>, table: OwnedTable) -> Result<bool, Error> {
+    nf_tables::with_socket(namespace, move |socket| table.for_netlink().exists(socket))
+        .await
+        .map_err(Error::policy)
+}
+
+/// Returns whether there was a table.
+pub async fn remove(namespace: Option<&File>, table: OwnedTable) -> Result<bool, Error> {
+    let table = table.for_netlink();
+    let removed = nf_tables::with_socket(namespace, move |socket| {
+        if table.exists(socket)? { socket.commit(None, &[table.delete()]).map(|()| true) } else { Ok(false) }
+    });
+    removed.await.map_err(Error::policy)
+}
+
 struct Wanted<'a, T>(&'a T);
 
 #[derive(Default)]

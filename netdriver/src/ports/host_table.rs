@@ -75,7 +75,9 @@ const fn backends_map(transport: Transport) -> &'static str {
 pub fn contents(family: Family, served: &ServedPorts, ports: &BTreeSet<Port>) -> Contents {
     let mut contents = Contents::default();
     let chains = incoming_chains(family).into_iter().chain(translating_chains(family, served));
-    contents.chains.extend(chains.map(|(name, hook, rules)| (name.to_owned(), Chain { hook, rules })));
+    contents.chains.extend(
+        chains.map(|(name, hook, rules)| (name.to_owned(), Chain { hook: hook.map(String::from), rules })),
+    );
     for port in ports {
         contents.add_port(family, served, *port);
     }
@@ -220,7 +222,7 @@ impl Contents {
         // Every packet that the host receives pays for this lookup, so it is added only for a restricted port.
         if !guard.is_empty() {
             let rules = vec![format!("{PORT} vmap @{GUARDS}")];
-            self.chains.insert("restrict".to_owned(), Chain { hook: Some(AFTER_CONNTRACK), rules });
+            self.chains.insert("restrict".to_owned(), Chain { hook: Some(AFTER_CONNTRACK.into()), rules });
         }
         for (map, rules) in [(GUARDS, guard), (ADMISSIONS, admission), (TRANSLATIONS, translation)] {
             self.add_chain(map, port, rules);

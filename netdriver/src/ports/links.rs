@@ -137,7 +137,7 @@ pub fn host_link_gateway(family: Family) -> IpAddr {
 }
 
 /// The host has no IPv6 address but a link-local one, since its programs would take that for a connection to the internet.
-fn host_link_router(family: Family) -> IpAddr {
+pub fn host_link_router(family: Family) -> IpAddr {
     match family {
         Family::V4 => host_link_gateway(family),
         Family::V6 => HOST_LINK_ROUTER.into(),

@@ -114,6 +114,10 @@ impl NetworkSpec {
         let option = self.driver.options.get(POLICY_OPTION).filter(|_| !self.is_node_local());
         option.map_or(DefaultPolicy::Allow, |name| name.parse().unwrap_or(DefaultPolicy::Deny))
     }
+
+    pub fn has_policy(&self) -> bool {
+        self.default_policy() != DefaultPolicy::Allow
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -55,6 +55,10 @@ impl Service {
         }
     }
 
+    pub fn has_policy(&self) -> bool {
+        self.spec.inbound.is_set() || self.spec.task.egress.is_set()
+    }
+
     /// The networks on which the inbound rules hold. Tasks of the previous spec may still be on its networks.
     pub fn protected_networks(&self) -> impl Iterator<Item = &NetworkId> {
         let specs =

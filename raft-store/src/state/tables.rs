@@ -97,6 +97,8 @@ pub struct Tables {
     /// The routes of each host name, as a service and a position in its spec.
     routes: Index<HostName, (ServiceId, usize)>,
     protected_services: Index<NetworkId, ServiceId>,
+    /// The number of services and networks that have a network policy.
+    policy_count: usize,
     ingress: Option<NetworkId>,
     vnis: OrdMap<u32, NetworkId>,
     subnets: Subnets,

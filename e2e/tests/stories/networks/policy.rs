@@ -1,5 +1,7 @@
 //! Network policy, as tasks meet it. The stories act as root in the tasks' namespaces, like a task with `NET_ADMIN`.
 
+mod flushes;
+
 use std::io::{Read, Write};
 use std::net::{IpAddr, TcpListener, TcpStream, UdpSocket};
 

@@ -24,7 +24,12 @@ pub fn wait_until(what: &str, holds: impl Fn() -> bool) {
 
 /// The addresses of the first interface, IPv4 first.
 pub fn addresses(task: TaskProcess) -> Vec<IpAddr> {
-    let listed = task.net("sh", &["-c", "ip -j addr show eth0 | jq -r '.[0].addr_info[].local'"]).ok();
+    addresses_on(task, "eth0")
+}
+
+pub fn addresses_on(task: TaskProcess, interface: &str) -> Vec<IpAddr> {
+    let script = format!("ip -j addr show {interface} | jq -r '.[0].addr_info[].local'");
+    let listed = task.net("sh", &["-c", &script]).ok();
     listed.lines().map(|line| line.parse().unwrap()).collect()
 }
 

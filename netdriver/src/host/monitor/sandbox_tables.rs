@@ -1,4 +1,5 @@
 //! Notices that a container has removed rules of the driver from its own namespace, as a firewall in it does when it starts.
+//! Networks with a policy are watched in the same way.
 
 use std::fs::File;
 use std::io;
@@ -12,6 +13,8 @@ use crate::kernel::netlink::attributes;
 use crate::kernel::netlink::blocking::Reply;
 use crate::kernel::netns;
 use crate::kernel::nf_tables::{message, rule, table};
+use crate::policy::inbound::{Inbound, OUTPUT_CHAIN};
+use crate::policy::transaction::PolicyTable;
 use crate::{load_balancer, ports};
 
 /// The messages that the driver causes with each change of a service.
@@ -42,6 +45,12 @@ fn without_routine() -> Vec<SockFilter> {
 
 /// Returns whether the message reports that a table or a rule of the driver was deleted, other than by the driver.
 pub fn removes_rules(report: &Reply) -> bool {
+    if text(report, table::NAME) == Some(Inbound::TABLE.name) {
+        // The driver rewrites the other chains itself.
+        let is_flushed =
+            report.kind == message::DELETE_RULE && text(report, rule::CHAIN) == Some(OUTPUT_CHAIN);
+        return is_flushed || report.kind == message::DELETE_TABLE;
+    }
     let is_own_table = text(report, table::NAME)
         .is_some_and(|name| [load_balancer::TABLE.name, ports::TABLE].contains(&name));
     let is_own_rule = || {

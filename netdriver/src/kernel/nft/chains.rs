@@ -12,7 +12,7 @@ pub type ChainComments = BTreeMap<String, Vec<Vec<u8>>>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Chain {
-    pub hook: Option<&'static str>,
+    pub hook: Option<String>,
     pub rules: Vec<String>,
 }
 
@@ -28,7 +28,7 @@ impl OwnedTable {
         let place = format!("{} {}", self.family, self.name);
         let (mut declarations, mut rules, mut count) = (String::new(), String::new(), 0);
         for (name, chain) in wanted {
-            let hook = chain.hook.map(|hook| format!("{hook};")).unwrap_or_default();
+            let hook = chain.hook.as_ref().map(|hook| format!("{hook};")).unwrap_or_default();
             let hashed = |rule: &String| format!("{hook}{rule}").into_bytes();
             let comments: Vec<Vec<u8>> = chain.rules.iter().map(|rule| comment_for(&hashed(rule))).collect();
             if found.get(name) == Some(&comments) {

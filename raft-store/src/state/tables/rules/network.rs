@@ -41,6 +41,7 @@ impl Rules for Network {
 
     fn add_to_indexes(&self, tables: &mut Tables) {
         tables.network_names.insert(self.name().into(), self.id.clone());
+        tables.policy_count += usize::from(self.spec.has_policy());
         if self.spec.ingress {
             tables.ingress = Some(self.id.clone());
         }
@@ -54,6 +55,7 @@ impl Rules for Network {
 
     fn remove_from_indexes(&self, tables: &mut Tables) {
         tables.ingress.take_if(|id| *id == self.id);
+        tables.policy_count -= usize::from(self.spec.has_policy());
         if tables.network_names.get(self.name()) == Some(&self.id) {
             tables.network_names.remove(self.name());
         }

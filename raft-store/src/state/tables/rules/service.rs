@@ -4,9 +4,7 @@
 use std::collections::BTreeSet;
 
 use proto::capabilities::Capability;
-use proto::model::{
-    DataId, DefaultPolicy, JobState, Mode, NetworkId, Port, PortConfig, Service, Text, VirtualIp,
-};
+use proto::model::{DataId, JobState, Mode, NetworkId, Port, PortConfig, Service, Text, VirtualIp};
 
 use super::{Check, Rules, data};
 use crate::state::object::{Kind, Object, ObjectId};
@@ -69,6 +67,7 @@ impl Rules for Service {
     fn add_to_indexes(&self, tables: &mut Tables) {
         tables.service_names.insert((dns_name(self.name()), self.id.clone()));
         tables.task_memory += TaskMemory::of(&self.spec);
+        tables.policy_count += usize::from(self.has_policy());
         for network in self.protected_networks() {
             tables.protected_services.insert(network, self.id.clone());
         }
@@ -95,6 +94,7 @@ impl Rules for Service {
     fn remove_from_indexes(&self, tables: &mut Tables) {
         tables.service_names.remove(&(dns_name(self.name()), self.id.clone()));
         tables.task_memory -= TaskMemory::of(&self.spec);
+        tables.policy_count -= usize::from(self.has_policy());
         for network in self.protected_networks() {
             tables.protected_services.remove(network, &self.id);
         }
@@ -168,6 +168,10 @@ impl Tables {
     /// Returns whether all nodes on the network must check their tasks' packets.
     pub fn has_policy(&self, network: &NetworkId) -> bool {
         self.protected_services.get(network).is_some()
-            || self.network(network).is_some_and(|it| it.spec.default_policy() != DefaultPolicy::Allow)
+            || self.network(network).is_some_and(|it| it.spec.has_policy())
+    }
+
+    pub fn has_any_policy(&self) -> bool {
+        self.policy_count > 0
     }
 }

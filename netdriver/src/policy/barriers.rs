@@ -1,0 +1,125 @@
+//! The filters that close a path while its nftables table is missing, and the host's tables that open them. Pure.
+//!
+//! The host's tables repeat a few rules of the gateway and of published ports, so that they can be restored before those.
+
+use std::collections::BTreeMap;
+
+use ethernet::Mac;
+
+use super::contents::{Contents, NEIGHBOUR_DISCOVERY};
+use super::transaction::PolicyTable;
+use crate::desired::Tag;
+use crate::driver::device_filter::conditions::{Condition, refusing, requiring};
+use crate::kernel::nft::OwnedTable;
+use crate::kernel::tc::Place;
+use crate::name;
+
+pub const TABLE: &str = "swarmd_barriers";
+
+/// The mark bit of a frame that a table has checked. Kubernetes, Calico, Cilium and Tailscale use other bits.
+pub const CHECKED: u32 = 0x2000;
+
+/// No device has this address, so the host ignores frames to it unless [`FromTasks`] accepts them.
+pub const VIRTUAL_MAC: Mac = Mac([0x02, 0x45, 0, 0, 0, 1]);
+
+const IS_CHECKED: Condition = Condition::has_mark(CHECKED);
+const HAS_TAG: Condition = Condition::source_mac_starts_with([Tag::PREFIX, 0, 0, 0], 8);
+const IS_FROM_MESH_HOST: Condition = Condition::source_mac_starts_with([0x02, 0x42, 169, 254], 32);
+
+/// The role of a device that has a barrier.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Barrier {
+    /// A sandbox's port on an overlay's bridge.
+    OverlayPort,
+    /// A sandbox's port on the ingress network's bridge.
+    MeshPort,
+    Vxlan,
+    NatBridge,
+    /// The host's link to the ingress network.
+    MeshLink,
+    /// The host's link to a sandbox with ports in host mode.
+    HostLink,
+}
+
+impl Barrier {
+    /// The filter programs for the device with this index.
+    pub fn filters(self, device: u32) -> impl Iterator<Item = (Place, Vec<u8>)> {
+        let arriving = match self {
+            Self::OverlayPort => Some(refusing(HAS_TAG)),
+            Self::MeshPort => Some(refusing(IS_FROM_MESH_HOST)),
+            Self::NatBridge => Some(requiring(&[IS_CHECKED])),
+            Self::HostLink => Some(requiring(&[Condition::IS_FOR_OTHER_HOST, Condition::IS_ARP])),
+            Self::Vxlan | Self::MeshLink => None,
+        };
+        let leaving = match self {
+            Self::OverlayPort | Self::MeshPort => requiring(&[IS_CHECKED]),
+            Self::Vxlan => requiring(&[HAS_TAG, Condition::IS_ARP]),
+            Self::NatBridge | Self::MeshLink | Self::HostLink => requiring(&[IS_CHECKED, Condition::IS_ARP]),
+        };
+        let arriving = arriving.map(|program| (Place::ingress(device), program));
+        arriving.into_iter().chain([(Place::egress(device), leaving)])
+    }
+}
+
+/// Marks the packets that the host may send to tasks.
+#[derive(Debug)]
+pub struct ToTasks {
+    pub nat_bridge: String,
+}
+
+impl PolicyTable for ToTasks {
+    const TABLE: OwnedTable = OwnedTable { family: "inet", name: TABLE };
+    const SETS: &[&str] = &[];
+
+    fn contents(&self) -> Contents {
+        let (bridge, links) = (&self.nat_bridge, name::inbound_links());
+        let mut contents = Contents::default();
+        let rules = format!(
+            r#"iifname != "{links}" accept
+               ct state established,related accept
+               {NEIGHBOUR_DISCOVERY} accept
+               drop"#
+        );
+        contents.base_chain("input", "type filter hook input priority 10", &rules);
+        let rules = format!(
+            r#"ct state established,related accept
+               iifname "{links}" drop
+               oifname "{bridge}" drop
+               ct status dnat accept
+               oifname "{links}" drop"#
+        );
+        contents.base_chain("forward", "type filter hook forward priority 10", &rules);
+        let rules = format!(
+            r#"oifname "{links}" meta mark set meta mark | {CHECKED}
+               oifname "{bridge}" meta mark set meta mark | {CHECKED}"#
+        );
+        // The priority is after the chains in which other programs overwrite marks.
+        contents.base_chain("postrouting", "type filter hook postrouting priority 1000", &rules);
+        contents
+    }
+}
+
+/// Accepts frames to [`VIRTUAL_MAC`] on the links for published ports.
+#[derive(Debug)]
+pub struct FromTasks {
+    /// The names of the links, by their index.
+    pub links: BTreeMap<u32, String>,
+}
+
+impl PolicyTable for FromTasks {
+    const TABLE: OwnedTable = OwnedTable { family: "netdev", name: TABLE };
+    const SETS: &[&str] = &[];
+
+    fn contents(&self) -> Contents {
+        let mut contents = Contents::default();
+        for (index, link) in &self.links {
+            let hook = format!(r#"type filter hook ingress device "{link}" priority 0"#);
+            contents.base_chain(
+                &format!("link_{index}"),
+                &hook,
+                &format!("ether daddr {VIRTUAL_MAC} meta pkttype set host"),
+            );
+        }
+        contents
+    }
+}
