@@ -57,6 +57,7 @@ fn the_package_serves_on_a_whole_machine() {
     let chapters = chapters![
         package::it_installs_and_a_member_of_the_group_can_work,
         swarm::the_commands_of_the_readme_work,
+        swarm::a_route_leads_to_a_service_with_a_policy,
         unit::a_restart_or_a_stop_interrupts_nothing,
         unit::a_start_reports_the_truth,
         unit::ports_come_back_after_the_firewall_and_the_network_restart,

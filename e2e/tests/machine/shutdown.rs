@@ -1,7 +1,7 @@
 //! A reboot and a power cut, with PostgreSQL.
 
 use crate::Server;
-use crate::swarm::{both_tasks_answer_on_both_nodes, wait_for_replicas};
+use crate::swarm::{both_tasks_answer_on_both_nodes, wait_for_replicas, wait_for_route};
 
 /// On SIGUSR1 this waits, uses the network, and then leaves the file `/notes/$0`. Other signals leave none.
 const FAREWELL: &str =
@@ -46,6 +46,7 @@ pub fn a_reboot_stops_containers_in_order(server: &Server) {
     let log = server.sh("swarmctl service logs --raw db 2>&1");
     assert!(log.contains("received fast shutdown request") && !log.contains("recovery"), "{log}");
     both_tasks_answer_on_both_nodes(server);
+    wait_for_route(server);
 }
 
 pub fn committed_data_survives_a_power_cut(server: &Server) {

@@ -27,6 +27,27 @@ pub fn the_commands_of_the_readme_work(server: &Server) {
     assert!(!info.to_lowercase().contains("warning"), "{info}");
 }
 
+/// The later chapters restart, reboot and remove a node that has both.
+pub fn a_route_leads_to_a_service_with_a_policy(server: &Server) {
+    server.sh("swarmctl service update --route-add web.internal:80 --allow-from my-web:80 my-web");
+    wait_for_route(server);
+    let proxy = "pgrep --full ^swarm-proxy";
+    let before = server.sh(proxy);
+    assert_ne!(server.sh(&format!("stat -c %u /proc/{before}")), "0");
+    server.sh("systemctl stop swarmd");
+    wait_for_route(server);
+    server.sh("systemctl start swarmd");
+    assert_eq!(server.sh(proxy), before);
+}
+
+pub fn wait_for_route(server: &Server) {
+    wait("the route", TIMEOUT, || {
+        let flags = format!("--noproxy '*' --resolve web.internal:443:{ADDRESS}");
+        let answer = server.lab.bridge_sh(&format!("curl -ksSf -m 5 {flags} https://web.internal"));
+        if answer.stdout.starts_with("nginx on ") { Ok(()) } else { Err(answer) }
+    });
+}
+
 pub fn both_tasks_answer_on_both_nodes(server: &Server) {
     for node in [ADDRESS.to_owned(), server.lab.host(1).addr().to_string()] {
         wait(&format!("two tasks to answer on {node}"), TIMEOUT, || {

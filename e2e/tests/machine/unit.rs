@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use e2e::wait;
 
-use crate::Server;
 use crate::guest::{ADDRESS, TIMEOUT};
+use crate::{Server, swarm};
 
 /// Checks that the guest keeps its nginx, and answers every request to the published port, while `work` runs.
 pub fn without_interruption(server: &Server, work: impl FnOnce() + Send) {
@@ -66,6 +66,7 @@ pub fn ports_come_back_after_the_firewall_and_the_network_restart(server: &Serve
         wait_for_port(server, port);
         println!("port {port} answers {:.1?} after the restart", start.elapsed());
     }
+    swarm::wait_for_route(server);
     server.sh("docker rm -f published");
 }
 
