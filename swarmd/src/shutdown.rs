@@ -28,6 +28,10 @@ pub async fn remove_networks(netdriver: &Netdriver, proxy: &proxy::Config) -> Re
     for (_, error) in netdriver.ensure(&Desired { local, ..Desired::default() }, Scope::All).await.errors {
         tracing::warn!(error = with_causes(&error), "cannot remove a part of this node's network");
     }
+    if let Some(wireguard) = &netdriver.wireguard {
+        // A failure is logged.
+        let _ = wireguard.set_device(None).await;
+    }
     netdriver.namespaces.remove_netns_dir()?;
     tracing::info!("all containers have stopped");
     Ok(())
