@@ -93,6 +93,11 @@ firewalls: build ## Run a swarm beside the real Docker, ufw and firewalld, in em
 	@scripts/setup run demo test firewalls
 	cargo test --locked --workspace --bins --lib --tests --quiet -- --ignored --test-threads=1 firewalls::
 
+.PHONY: relays
+relays: build ## Let a WireGuard swarm on IPv6 lose its relay, in an emulated guest (takes minutes)
+	@scripts/setup run demo test
+	cargo test --locked --workspace --test stories -- --ignored --nocapture networks::relays::
+
 .PHONY: buildkit
 buildkit: build ## Build images with the real BuildKit (needs buildkitd, buildctl and docker-buildx on the PATH)
 	@scripts/setup run demo test

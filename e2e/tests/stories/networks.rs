@@ -12,6 +12,7 @@ pub mod overlay_basics;
 mod packet_filters;
 mod policy;
 pub mod published_ports;
+mod relays;
 mod routes;
 mod tasks;
 mod trace;

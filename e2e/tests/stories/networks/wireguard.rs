@@ -7,7 +7,7 @@ use e2e::{Host, Lab, Nat, TIMEOUT, TaskProcess, wait};
 use super::tasks::{addresses, create, launch_observed, metrics, wait_until};
 
 /// A guest can be too slow for the default heartbeat.
-const SLOW: &str = "--dispatcher-heartbeat 15s";
+pub const SLOW: &str = "--dispatcher-heartbeat 15s";
 
 #[test]
 fn in_a_guest() {
@@ -24,7 +24,7 @@ fn wait_paths(lab: &Lab, expected: &[&str]) {
 
 /// Waits until the interface has this MTU, and a packet of that size is answered.
 #[track_caller]
-fn wait_reaches(from: TaskProcess, to: TaskProcess, mtu: u32) {
+pub fn wait_reaches(from: TaskProcess, to: TaskProcess, mtu: u32) {
     let script = format!(
         "ip link show eth0 | grep 'mtu {mtu} ' && ping -nc1 -W1 -Mdo -s{} {}",
         mtu - 28,
@@ -36,7 +36,19 @@ fn wait_reaches(from: TaskProcess, to: TaskProcess, mtu: u32) {
     });
 }
 
-fn show(host: &Host, what: &str) -> String {
+/// Gives the host a firewall that drops the matching packets.
+pub fn block(host: &Host, packets: &str) {
+    host.sh(&format!(
+        "nft 'table inet wall {{ chain input {{ type filter hook input priority 0; {packets} drop; }}; }}'"
+    ))
+    .ok();
+}
+
+fn has_wireguard(host: &Host) -> bool {
+    host.sh("ip link").ok().contains("swarm_wg") || host.sh("nft list tables").ok().contains("wireguard")
+}
+
+pub fn show(host: &Host, what: &str) -> String {
     host.sh(&format!("wg show swarm_wg {what}")).ok()
 }
 
@@ -95,6 +107,22 @@ fn machines_in_two_homes_join_a_manager_in_a_cloud() {
     wait_paths(&lab, &["direct"; 4]);
     wait_reaches(two, far, 1330);
 
+    // A laptop gets another lease. Its neighbour must find it in the LAN again.
+    cellar
+        .sh("ip address flush dev eth0 scope global; ip address add 192.168.1.50/24 dev eth0
+               ip route replace default via 192.168.1.1")
+        .ok();
+    let changed = Instant::now();
+    wait_reaches(one, two, 1330);
+    wait_reaches(far, two, 1330);
+    eprintln!("back {:.1?} after a change of its own address", changed.elapsed());
+    wait_until("the new LAN address", || show(desk, "endpoints").contains("192.168.1.50:2377"));
+
+    // The package's removal runs this.
+    cellar.terminate();
+    cellar.launch_with_more(&["shutdown"]);
+    assert!(cellar.wait_exit().success() && !has_wireguard(cellar));
+
     // Only a ping through the tunnel can tell a stopped daemon from a dead machine.
     away.kill();
     cloud.wait_status("h4", "Disconnected", TIMEOUT);
@@ -130,11 +158,7 @@ fn a_running_swarm_switches_over_and_back() {
     left.start();
     lab.expect_repairs();
     // The manager forwards while a firewall separates the two.
-    left.sh(&format!(
-        "nft 'table ip wall {{ chain input {{ type filter hook input priority 0; ip saddr {} drop; }}; }}'",
-        right.addr()
-    ))
-    .ok();
+    block(left, &format!("ip saddr {}", right.addr()));
     wait_paths(&lab, &["direct", "h3 via h1", "h2 via h1"]);
     wait_reaches(one, two, 1336);
     assert_eq!(show(left, "private-key"), key);
@@ -147,9 +171,6 @@ fn a_running_swarm_switches_over_and_back() {
     manager.sh("swarmctl swarm update --underlay plain").ok();
     wait_reaches(one, two, 1416);
     for host in lab.hosts() {
-        wait_until("WireGuard to go", || {
-            !host.sh("ip link").ok().contains("swarm_wg")
-                && !host.sh("nft list tables").ok().contains("wireguard")
-        });
+        wait_until("WireGuard to go", || !has_wireguard(host));
     }
 }
