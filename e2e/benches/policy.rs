@@ -67,7 +67,8 @@ impl Variant {
         let h1 = lab.host(1);
         h1.create_network(&format!("net{number}"), &format!("10.9.{number}.0/24"));
         let tasks = [("client", "h1", ""), ("server", "h2", rules)].map(|(role, node, flags)| {
-            h1.sh(&format!("swarmctl service create --name {role}{number} --constraint node.hostname=={node} --network net{number} {flags} $IMG")).ok();
+            let place = format!("--constraint node.hostname=={node} --network net{number}");
+            h1.sh(&format!("swarmctl service create --name {role}{number} {place} {flags} $IMG")).ok();
             h1.wait_running(&format!("{role}{number}"), 1).remove(0)
         });
         let [client, server] = tasks.each_ref().map(|task| lab.enter(task).netns());

@@ -8,7 +8,7 @@
 //! | `netns_dir` | `n-<network>`, `s-<sandbox>` |
 //! | a network's namespace | `br0`, `vx0`, and a bridge port `v<hash>` for each sandbox; `host` for the host |
 //! | a sandbox | `eth0`, `eth1`, …; `ingress` and `published` for published ports |
-//! | the host's namespace | the gateway bridge, and a port `swg<hash>` of it for each sandbox; `swarm_in_…` for published ports; `swarm_wg` |
+//! | the host's namespace | the gateway bridge and its ports `swg<hash>`; `swarm_in_…` for published ports; `swarm_wg` |
 //! | the same, for local networks | bridges and VLAN devices as the caller names them; `dm-<network>`; `mv-<network>`; `veth<hash>` for each attachment |
 //!
 //! A hash is 48 bits of the sandbox's key as 12 hex digits, since a device name has at most 15 bytes.

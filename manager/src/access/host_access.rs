@@ -32,7 +32,8 @@ fn of_task(task: &TaskSpec) -> Option<String> {
         container, network_mode,
         // See `ownership`.
         networks: _, network_owner: _, log_driver: _,
-        limits: _, reservations: _, generic_resources: _, swap_bytes: _, swappiness: _, restart: _, placement: _, force_update: _, egress: _,
+        limits: _, reservations: _, generic_resources: _, swap_bytes: _, swappiness: _, restart: _,
+        placement: _, force_update: _, egress: _,
     } = task;
     #[rustfmt::skip]
     let ContainerSpec {

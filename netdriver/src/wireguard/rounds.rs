@@ -34,7 +34,7 @@ impl Wireguard {
         }
     }
 
-    /// Returns when the device is no longer wanted, or has a problem that a new beginning may solve.
+    /// Returns when the device is no longer wanted, or has a problem that starting over may solve.
     async fn follow_peers(&self) -> Result<(), Error> {
         drop(self.restore().await?);
         let probes = self.open_probes().await?;

@@ -41,13 +41,13 @@ pub struct Connection {
     pub address_header: HeaderValue,
     ticket: Ticket,
     activity: Mutex<Activity>,
-    /// The watchdog must look before its alarm.
+    /// Wakes the watchdog before its alarm.
     attention: Notify,
 }
 
 struct Activity {
     open_requests: u32,
-    /// Those among them whose response has not begun. They have their own timeout.
+    /// The open requests whose response has not begun. They have their own timeout.
     waiting_requests: u32,
     cancellations: u32,
     deadline: Instant,
@@ -156,7 +156,7 @@ impl Exchange {
         self.connection.activity.lock().cancellations > MAX_CANCELLATIONS
     }
 
-    /// Call this once. `idle_timeout` is that of the route, if there is one.
+    /// Call this once. `idle_timeout` comes from the route, if there is one.
     pub fn begin_response(&mut self, idle_timeout: Option<Duration>) {
         self.idle_timeout = idle_timeout.or(Some(KEEP_ALIVE_TIMEOUT));
         self.note_progress();

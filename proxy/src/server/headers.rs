@@ -76,7 +76,7 @@ pub fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a [u8]> {
     items(headers, &COOKIE, b';').find_map(|pair| pair.strip_prefix(name.as_bytes())?.strip_prefix(b"="))
 }
 
-/// Turns the head of a client's request into that for a task, which speaks `version`.
+/// Rewrites the head of a client's request for a task that speaks `version`.
 pub fn rewrite(
     head: &mut Parts,
     connection: &Connection,

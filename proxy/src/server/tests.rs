@@ -155,7 +155,8 @@ async fn the_most_specific_route_wins() {
 #[tokio::test]
 async fn only_a_trusted_client_sets_forwarding_headers() {
     let setup = Setup::new("").await;
-    let forged = "X-Forwarded-For: forged\nX_Real_IP: forged\nForwarded: forged\nX-Forwarded-Proto: https\nHop: forged\nConnection: hop, x-real-ip\n";
+    let forged = "X-Forwarded-For: forged\nX_Real_IP: forged\nForwarded: forged\n\
+                  X-Forwarded-Proto: https\nHop: forged\nConnection: hop, x-real-ip\n";
     let answer = setup.ask("GET /", &format!("{forged}Cookie: a=1\nCookie: b=2\n")).await;
     assert!(!answer.contains("forged") && !answer.contains("https"), "{answer}");
     for header in

@@ -20,7 +20,8 @@ prop_compose! {
         manager in option::of(manager()),
         certificate in certificate(),
         role in value::<wire::NodeRole, _>(),
-        (wireguard, attachments, taken_ports, containers) in (proptest::option::of(wireguard()), few(attachment()), few(taken_port()), few(container())),
+        (wireguard, attachments, taken_ports, containers) in
+            (proptest::option::of(wireguard()), few(attachment()), few(taken_port()), few(container())),
     ) -> Node {
         Node { id, meta, spec, description, status, manager, certificate, role, attachments, taken_ports, containers, wireguard }
     }

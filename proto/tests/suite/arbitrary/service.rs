@@ -40,7 +40,10 @@ prop_compose! {
         (rebalance_on_join, autoscale, routes, inbound) in (any::<bool>(), option::of(autoscale()), few(route()), policy()),
         (dependencies, volume_group) in (few(dependency()), few(id())),
     ) -> Arc<ServiceSpec> {
-        Arc::new(ServiceSpec { annotations, task, mode, update, rollback, endpoint, ports, schedule, rebalance_on_join, dependencies, volume_group, autoscale, routes, inbound })
+        Arc::new(ServiceSpec {
+            annotations, task, mode, update, rollback, endpoint, ports, schedule, rebalance_on_join, dependencies,
+            volume_group, autoscale, routes, inbound,
+        })
     }
 }
 

@@ -69,7 +69,6 @@ fn a_certificate_is_issued_and_renewed_once_the_ca_is_up() {
     h1.sh("swarmctl service update -d --route-add lost.example.com:80 shop").ok();
     wait_output("connection refused; next attempt at", || h1.sh("swarmctl route ls"));
     wait("the renewal", TIMEOUT, || (serial(&lab, h1)? != first).then_some(()).ok_or(first.clone()));
-    println!("{}", h1.sh("swarmctl route ls").ok());
 }
 
 #[test]

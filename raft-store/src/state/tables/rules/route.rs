@@ -1,4 +1,4 @@
-//! Routes, their certificates and the issuers of those.
+//! Routes, certificates and issuers.
 
 use std::sync::Arc;
 
