@@ -29,8 +29,15 @@ pub const TABLE: OwnedTable = OwnedTable { family: "ip", name: "swarmd_gateway" 
 /// A task must not put frames into an overlay by sending VXLAN packets to a node. The first bytes of the inner MAC addresses
 /// give such frames away, whatever the UDP port is.
 const IS_VXLAN: &str = "meta l4proto udp @th,64,32 0x08000000 @th,120,8 0";
-const INNER_DESTINATION: &str = "@th,128,16";
-const INNER_SOURCE: &str = "@th,176,8";
+
+/// The rules for VXLAN frames that are addressed to a task, carry a tag, or pose as a host of the mesh.
+fn forged_frame_rules() -> [String; 3] {
+    [
+        "@th,128,16 0x0242 drop".into(),
+        format!("@th,176,8 {} drop", Tag::PREFIX),
+        "@th,176,32 0x0242a9fe drop".into(),
+    ]
+}
 
 #[derive(Debug, Clone, Copy)]
 pub struct Gateway<'a> {
@@ -89,8 +96,7 @@ impl Gateway<'_> {
         iifname "{bridge}" {IS_VXLAN} goto forged_frames
     }}
     chain forged_frames {{
-        {INNER_DESTINATION} 0x0242 drop
-        {INNER_SOURCE} {tag} drop
+        {forged_frames}
     }}
     chain forward {{
         type filter hook forward priority filter; policy accept;
@@ -104,7 +110,7 @@ impl Gateway<'_> {
     }}
 "#,
             subnet = subnet.trunc(),
-            tag = Tag::PREFIX
+            forged_frames = forged_frame_rules().join("\n")
         )
     }
 }

@@ -8,7 +8,7 @@ use super::barriers::{CHECKED, VIRTUAL_MAC};
 use super::contents::{Contents, NEIGHBOUR_DISCOVERY, accepting, device_key};
 use super::recorder::{self, CONNECTION_OF_REPLY, DATAGRAM_OF_REPLY};
 use super::transaction::PolicyTable;
-use crate::desired::{Member, NetworkPolicy, Overlay};
+use crate::desired::{Member, NetworkPolicy, Overlay, Tag};
 use crate::kernel::address::octets;
 use crate::kernel::nf_tables::{Elements, Value};
 use crate::kernel::nft::OwnedTable;
@@ -16,6 +16,8 @@ use crate::name::{self, HOST_PORT, VXLAN};
 
 /// The target of a neighbour advertisement (RFC 4861, section 4.4). nft 1.0 has no name for it.
 const ADVERTISED: &str = "@th,64,128";
+/// The first byte of the source MAC address.
+const SOURCE_PREFIX: &str = "@ll,48,8";
 const FORWARD: &str = "type filter hook forward priority 10";
 /// The verdict for an allowed frame. A second hook for the recorder would make each frame slower.
 const PASS: &str = "goto record";
@@ -91,6 +93,7 @@ fn mark_rule() -> String {
     format!(r#"oifname != "{VXLAN}" meta mark set {CHECKED}"#)
 }
 
+/// Multicast and broadcast frames from other nodes need a tag, because the NAT bridge cannot recognise forged ones.
 fn add_source_check(contents: &mut Contents) {
     contents.declare(&format!(
         "map IP_tags {{ type ifname . ADDRESS : ether_addr; }}
@@ -99,18 +102,21 @@ fn add_source_check(contents: &mut Contents) {
     ));
     let tag = |ip: &str| format!("ether saddr set iifname . {ip} saddr map @{ip}_tags");
     let rules = format!(
-        r#"oifname "{VXLAN}" {0} {PASS}
-           iifname "{VXLAN}" meta mark set {CHECKED} goto deliver
-           {2}
-           {0} goto deliver
+        r#"oifname "{VXLAN}" {tag_ipv4} {PASS}
+           iifname "{VXLAN}" meta pkttype other meta mark set {CHECKED} goto deliver
+           {mark}
+           iifname "{VXLAN}" meta pkttype host goto deliver
+           iifname "{VXLAN}" {SOURCE_PREFIX} {prefix} goto deliver
+           {tag_ipv4} goto deliver
            icmpv6 type nd-neighbor-advert iifname . {ADVERTISED} != @ip6_owners drop
            icmpv6 type {{ nd-router-advert, nd-redirect }} drop
-           {1} goto deliver
+           {tag_ipv6} goto deliver
            iifname . arp saddr ip @ip_owners accept
            drop"#,
-        tag("ip"),
-        tag("ip6"),
-        mark_rule(),
+        tag_ipv4 = tag("ip"),
+        tag_ipv6 = tag("ip6"),
+        mark = mark_rule(),
+        prefix = Tag::PREFIX
     );
     contents.base_chain("forward", FORWARD, &rules);
     // The bridge itself would send its answer to a forged address.
@@ -204,7 +210,7 @@ mod tests {
 
     use super::*;
     use crate::SandboxKey;
-    use crate::desired::{AllowedPorts, Guard, Tag, Transport};
+    use crate::desired::{AllowedPorts, Guard, Transport};
 
     fn inbound() -> impl Strategy<Value = Inbound> {
         let ports = (1..3_u16).prop_map(|port| AllowedPorts::Only([(Transport::Tcp, port, port)].into()));

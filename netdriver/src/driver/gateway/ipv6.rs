@@ -4,8 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv6Net};
 
-use super::{INNER_DESTINATION, INNER_SOURCE, IS_VXLAN};
-use crate::desired::Tag;
+use super::{IS_VXLAN, forged_frame_rules};
 use crate::kernel::nft::{self, OwnedTable};
 use crate::kernel::route::MAIN_TABLE;
 use crate::kernel::state::{GatewayRoute, Link};
@@ -36,10 +35,7 @@ pub fn add_to_bridge(bridge: &mut Link) {
 
 pub fn chains(bridge: &str, has_ipv4_route: bool) -> String {
     let from_task = format!(r#"iifname "{bridge}" meta nfproto ipv6"#);
-    let forged_frames = [
-        format!("{from_task} {IS_VXLAN} {INNER_DESTINATION} 0x0242 drop"),
-        format!("{from_task} {IS_VXLAN} {INNER_SOURCE} {} drop", Tag::PREFIX),
-    ];
+    let forged_frames = forged_frame_rules().map(|rule| format!("{from_task} {IS_VXLAN} {rule}"));
     let forward = [
         format!(r#"{from_task} oifname "{bridge}" drop"#),
         format!("{from_task} ip6 saddr != {SUBNET} drop"),
