@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use compose::Node;
 use proto::model::{
-    AttachmentConfig, Driver, ENCRYPTED, IpamConfig, NetworkMode, NetworkSpec, OVERLAY_DRIVER, PortConfig,
-    Protocol, PublishMode, TaskSpec, parse_address_or_subnet,
+    AttachmentConfig, Driver, ENCRYPTED, IpamConfig, MULTICAST, NetworkMode, NetworkSpec, OVERLAY_DRIVER,
+    POLICY_OPTION, PortConfig, Protocol, PublishMode, TaskSpec, parse_address_or_subnet,
 };
 
 use super::{Context, Result, Service, choice, is_set, parse, parsed};
 
 /// The options that a bridge keeps when it becomes an overlay.
-const KEPT_OPTIONS: [&str; 2] = ["com.docker.network.driver.mtu", ENCRYPTED];
+const KEPT_OPTIONS: [&str; 4] = ["com.docker.network.driver.mtu", ENCRYPTED, MULTICAST, POLICY_OPTION];
 
 pub(super) fn specs(context: &mut Context<'_>) -> Result<Vec<NetworkSpec>> {
     let own = context.root().entries("networks").filter(|(_, node)| !is_set(node, "external"));
