@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use docker_json::labels::{ALLOW_FROM, split};
+use docker_json::labels::{ALLOW_FROM, split_rules};
 use proto::model::{PolicyRule, Selector};
 
 use super::Context;
@@ -14,6 +14,6 @@ pub(super) fn translate(context: &Context<'_>, labels: &mut BTreeMap<String, Str
         let (key, _) = context.root().entries("services").find(|(key, _)| key.eq_ignore_ascii_case(&name))?;
         Some(PolicyRule { peer: Selector::Service(context.service_name(key)), ports }.to_string())
     };
-    *list =
-        Vec::from_iter(split(list).into_iter().map(|text| with_full_name(&text).unwrap_or(text))).join(" ");
+    *list = Vec::from_iter(split_rules(list).into_iter().map(|text| with_full_name(&text).unwrap_or(text)))
+        .join(" ");
 }

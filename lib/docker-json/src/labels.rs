@@ -108,6 +108,11 @@ fn join(values: &[impl ToString]) -> String {
     Vec::from_iter(values.iter().map(ToString::to_string)).join(" ")
 }
 
+/// Splits a label at white space and at commas, which no rule contains.
+pub fn split_rules(list: &str) -> Vec<String> {
+    split(&list.replace(',', " "))
+}
+
 /// Splits a label at white space, except next to a comma.
 pub fn split(list: &str) -> Vec<String> {
     Vec::from_iter(list.split(',').map(str::trim)).join(",").split_whitespace().map(Into::into).collect()
@@ -198,8 +203,8 @@ impl<'a> Settings<'a> {
 
     /// An empty list, such as an unset variable leaves, allows nothing.
     fn rules(&mut self, list: &str, mode: &str) -> Result<Option<wire::Policy>, Error> {
-        let rules =
-            self.labels.remove(list).map(|list| split(if list.trim().is_empty() { "none" } else { &list }));
+        let rules = self.labels.remove(list).map(|list| split_rules(&list));
+        let rules = rules.map(|rules| if rules.is_empty() { vec!["none".into()] } else { rules });
         let policy = wire::Policy { rules: rules.unwrap_or_default(), audit: self.choice(mode, &AUDITING)? };
         Ok((policy != wire::Policy::default()).then_some(policy))
     }
