@@ -29,7 +29,7 @@ pub(crate) async fn try_support() -> Result<(), Error> {
     let links = [(LOOPBACK, name::LOOPBACK.into())].into();
     transaction::apply(Some(&namespace), FromTasks { links }, None).await?;
     let netlink = Netlink::open(Some(&namespace)).await.map_err(Error::policy)?;
-    add_barrier(&netlink, LOOPBACK, Barrier::Vxlan).await
+    add_barrier(&netlink, LOOPBACK, Barrier::OverlayPort).await
 }
 
 /// A device that has just been removed is no error, here and in [`remove_barrier`].

@@ -8,7 +8,6 @@ use ethernet::Mac;
 
 use super::contents::{Contents, NEIGHBOUR_DISCOVERY};
 use super::transaction::PolicyTable;
-use crate::desired::Tag;
 use crate::driver::device_filter::conditions::{Condition, refusing, requiring};
 use crate::kernel::nft::OwnedTable;
 use crate::kernel::tc::Place;
@@ -23,8 +22,7 @@ pub const CHECKED: u32 = 0x2000;
 pub const VIRTUAL_MAC: Mac = Mac([0x02, 0x45, 0, 0, 0, 1]);
 
 const IS_CHECKED: Condition = Condition::has_mark(CHECKED);
-const HAS_TAG: Condition = Condition::source_mac_starts_with([Tag::PREFIX, 0, 0, 0], 8);
-const IS_FROM_MESH_HOST: Condition = Condition::source_mac_starts_with([0x02, 0x42, 169, 254], 32);
+const IS_FROM_MESH_HOST: Condition = Condition::source_mac_starts_with([0x02, 0x42, 169, 254]);
 
 /// The role of a device that has a barrier.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,7 +31,6 @@ pub enum Barrier {
     OverlayPort,
     /// A sandbox's port on the ingress network's bridge.
     MeshPort,
-    Vxlan,
     NatBridge,
     /// The host's link to the ingress network.
     MeshLink,
@@ -45,15 +42,13 @@ impl Barrier {
     /// The filter programs for the device with this index.
     pub fn filters(self, device: u32) -> impl Iterator<Item = (Place, Vec<u8>)> {
         let arriving = match self {
-            Self::OverlayPort => Some(refusing(HAS_TAG)),
             Self::MeshPort => Some(refusing(IS_FROM_MESH_HOST)),
             Self::NatBridge => Some(requiring(&[IS_CHECKED])),
             Self::HostLink => Some(requiring(&[Condition::IS_FOR_OTHER_HOST, Condition::IS_ARP])),
-            Self::Vxlan | Self::MeshLink => None,
+            Self::OverlayPort | Self::MeshLink => None,
         };
         let leaving = match self {
             Self::OverlayPort | Self::MeshPort => requiring(&[IS_CHECKED]),
-            Self::Vxlan => requiring(&[HAS_TAG, Condition::IS_ARP]),
             Self::NatBridge | Self::MeshLink | Self::HostLink => requiring(&[IS_CHECKED, Condition::IS_ARP]),
         };
         let arriving = arriving.map(|program| (Place::ingress(device), program));

@@ -161,8 +161,60 @@ fn a_task_cannot_send_vxlan_frames_to_a_node() {
     node.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut frame = vec![8, 0, 0, 0, 0, 0x10, 1, 0, 0x02, 0x42, 10, 0, 9, 2];
     frame.resize(64, 0);
-    for datagram in [&frame[..], b"ordinary"] {
+    let from_mesh_host = [&frame[..8], &[0xff; 6], &[0x02, 0x42, 169, 254], &frame[18..]].concat();
+    for datagram in [&frame[..], &from_mesh_host, b"ordinary"] {
         from.send_to(datagram, node.local_addr().unwrap()).unwrap();
     }
     assert_eq!(node.recv(&mut frame).unwrap(), "ordinary".len());
+}
+
+const STACK: &str = r#"
+services:
+  api: { image: "${IMG}" }
+  web: { image: "${IMG}" }
+  db:
+    image: ${IMG}
+    deploy:
+      labels: { swarmd.allow-from: "api:80, WEB:53/udp", swarmd.allow-egress: none }
+networks:
+  default:
+    driver_opts: { policy: deny, multicast: "true" }
+"#;
+
+#[test]
+fn a_stack_file_names_its_own_services() {
+    let lab = Lab::swarm("policy in a stack", 1, 0);
+    let host = lab.host(1);
+    std::fs::write(lab.folder().join("compose.yaml"), STACK).unwrap();
+    host.sh("swarmctl stack deploy -c compose.yaml shop").ok();
+    host.sh("docker service inspect shop_db").prints("shop_api:80 shop_web:53/udp");
+    host.sh("swarmctl network trace shop_api 239.1.2.3").prints("shop_default carries");
+    let [api, web, db] =
+        ["shop_api", "shop_web", "shop_db"].map(|name| lab.enter(&host.wait_running(name, 1)[0]));
+    wait_until("api to reach db", || connects(api, addresses(db)[0], 80));
+    assert!(!connects(web, addresses(db)[0], 80) && !connects(web, addresses(api)[0], 80));
+    assert!(!connects(db, host.addr().into(), 2377));
+}
+
+#[test]
+fn a_broadcast_from_another_node_needs_a_tag() {
+    let lab = Lab::swarm("policy and broadcasts", 1, 1);
+    lab.host(1).sh("swarmctl network create -d overlay --opt multicast --opt policy=audit lan").ok();
+    let [server, client] =
+        [("server", "h1"), ("client", "h2")].map(|(name, node)| create(&lab, name, node, "--network lan"));
+    let [to, from] = [server, client].map(|task| bind(task, [0; 4].into(), 53));
+    from.set_broadcast(true).unwrap();
+    let arrives = || from.send_to(&[0], "255.255.255.255:53").and_then(|_| to.recv(&mut [0])).is_ok();
+    wait_until("a broadcast", arrives);
+    while to.recv(&mut [0]).is_ok() {}
+
+    // The client's node now sends what a forger would.
+    lab.expect_repairs();
+    let h2 = lab.host(2);
+    h2.kill();
+    let network = format!("nsenter --net=$(echo {}/netns/n-*)", h2.exec_root().display());
+    h2.sh(&format!("{network} nft flush ruleset")).ok();
+    assert!(!arrives());
+    h2.start();
+    wait_until("the repair", arrives);
 }

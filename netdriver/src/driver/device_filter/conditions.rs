@@ -27,8 +27,8 @@ impl Condition {
         Self { offset: MARK, mask: bit, value: bit }
     }
 
-    pub const fn source_mac_starts_with(prefix: [u8; 4], bits: u32) -> Self {
-        Self { offset: SOURCE_MAC, mask: u32::MAX << (u32::BITS - bits), value: u32::from_be_bytes(prefix) }
+    pub const fn source_mac_starts_with(prefix: [u8; 4]) -> Self {
+        Self { offset: SOURCE_MAC, mask: u32::MAX, value: u32::from_be_bytes(prefix) }
     }
 }
 

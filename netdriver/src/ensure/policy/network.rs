@@ -67,7 +67,7 @@ impl Overlays {
         let (network, port) = (self.caches.get(key), name::network_port(sandbox));
         let cache = network.policy.lock().await;
         let table = cache.table().filter(|table| table.has_barriers());
-        let Some(barrier) = table.and_then(|table| barrier_of(table, &port)) else { return Ok(()) };
+        let Some(barrier) = table.map(barrier_of) else { return Ok(()) };
         let mut handles = self.namespaces.handles().await;
         let Some(handle) = handles.open(&Netns::Network(key.clone())).await? else { return Ok(()) };
         let Some(device) = handle.index(&port).await.map_err(Error::policy)? else { return Ok(()) };
@@ -102,26 +102,22 @@ async fn apply_with_barriers(
     table: Inbound,
 ) -> Result<(Applied<Inbound>, usize), Error> {
     let links = handle.netlink.dump(link::dump()).await.map_err(Error::policy)?;
-    let links = links.iter().filter_map(link::parse);
-    let barriers =
-        Vec::from_iter(links.filter_map(|link| Some((link.index, barrier_of(&table, &link.name)?))));
+    let ports =
+        Vec::from_iter(links.iter().filter_map(link::parse).filter(|link| name::is_network_port(&link.name)));
+    let barrier = barrier_of(&table);
     if !table.has_barriers() {
-        for (device, barrier) in barriers {
-            remove_barrier(&handle.netlink, device, barrier).await?;
+        for port in ports {
+            remove_barrier(&handle.netlink, port.index, barrier).await?;
         }
         return transaction::apply(handle.file.as_ref(), table, None).await;
     }
     let applied = transaction::apply(handle.file.as_ref(), table, None).await?;
-    for (device, barrier) in barriers {
-        add_barrier(&handle.netlink, device, barrier).await?;
+    for port in ports {
+        add_barrier(&handle.netlink, port.index, barrier).await?;
     }
     Ok(applied)
 }
 
-fn barrier_of(table: &Inbound, device: &str) -> Option<Barrier> {
-    match table {
-        Inbound::Mesh { .. } => name::is_network_port(device).then_some(Barrier::MeshPort),
-        _ if device == name::VXLAN => Some(Barrier::Vxlan),
-        _ => name::is_network_port(device).then_some(Barrier::OverlayPort),
-    }
+fn barrier_of(table: &Inbound) -> Barrier {
+    if matches!(table, Inbound::Mesh { .. }) { Barrier::MeshPort } else { Barrier::OverlayPort }
 }
