@@ -138,6 +138,7 @@ fn every_page_is_accessible_and_keeps_text_as_text() {
         ("/", ".chart", "CPUs"),
         ("/nodes", "td", "leader"),
         ("/nodes/h1?period=day", "td", "shop_db.1"),
+        ("/nodes/h1", "dl", "IPv6 egressno"),
         ("/stacks", "td", MARKUP),
         ("/stacks/shop", "td", "Revision 1"),
         ("/services", "td", "odd"),
