@@ -1,6 +1,7 @@
 //! Puts the filter that drops cleartext packets of encrypted networks on the host's devices.
 //!
 //! It is the last of several barriers. So a device that cannot have it is logged, and the networks work without it.
+//! Network policy sets and removes its own filters with the same functions.
 
 use nix::errno::Errno;
 

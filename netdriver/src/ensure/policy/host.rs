@@ -150,9 +150,13 @@ impl HostPolicy {
         if restricted.is_complete || transaction::exists(file, Restricted::TABLE).await? {
             changes += transaction::apply(file, restricted.clone(), None).await?.1;
         }
+        Ok(changes + self.write_link_chains(host, devices).await?)
+    }
+
+    /// A link can vanish with its sandbox at any moment, and the kernel then refuses its chain.
+    async fn write_link_chains(&self, host: &NetnsHandle, devices: &[Device]) -> Result<usize, Error> {
         let mut links = Vec::from_iter(devices.iter().filter(|device| device.barrier != Barrier::NatBridge));
         let mut failure = None;
-        // A link can vanish with its sandbox at any moment, and the kernel then refuses its chain.
         loop {
             let (count, existing) = (links.len(), self.devices(host).await?);
             links.retain(|link| existing.contains(link));
@@ -161,8 +165,8 @@ impl HostPolicy {
             }
             let table =
                 FromTasks { links: links.iter().map(|link| (link.index, link.name.clone())).collect() };
-            match transaction::apply(file, table, None).await {
-                Ok((_, more)) => return Ok(changes + more),
+            match transaction::apply(host.file.as_ref(), table, None).await {
+                Ok((_, changes)) => return Ok(changes),
                 Err(error) => failure = Some(error),
             }
         }
