@@ -38,10 +38,12 @@ demo: ## Show a swarm of three hosts on this machine (KEEP=1 leaves it running)
 demo-clean: ## Remove what `make demo KEEP=1` left running
 	@scripts/demo --clean
 
+# With `--lib`, cargo would build the macros of `compile-once` with other settings than the tests do, and so compile all their
+# users twice.
 .PHONY: build
 build: ## Build programs and tests for development
 	@scripts/setup build
-	cargo build --locked --workspace --bins --lib --tests
+	cargo build --locked --workspace --bins --tests
 
 .PHONY: test
 test: build ## Run the tests (root: they make namespaces, devices and containers)
@@ -104,8 +106,8 @@ buildkit: build ## Build images with the real BuildKit (needs buildkitd, buildct
 	@hash buildkitd buildctl docker-buildx
 	cargo test --locked --workspace --bins --lib --tests --quiet -- --ignored builds::buildkit::
 
-# The releases 0.1.0 and 0.2.0.
-FROM ?= b4bea57 f67cb850
+# The releases 0.1.0, 0.2.0 and 0.3.0.
+FROM ?= b4bea57 f67cb850 439ad38e
 
 .PHONY: upgrade
 upgrade: build ## Upgrade a swarm node by node from each release, with tasks running (FROM=<revision>)
