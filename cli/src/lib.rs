@@ -39,7 +39,6 @@ mod input;
 mod node_choice;
 mod progress;
 mod session;
-mod translate;
 mod units;
 
 use std::io::Write;

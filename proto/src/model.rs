@@ -46,9 +46,10 @@ pub use cluster::{
     RaftConfig, RootCa, RootRotation, TaskPolicy,
 };
 pub use container::{
-    AFFINITY_LABEL, AppArmorMode, BindOptions, Consistency, ContainerSpec, Device, DnsConfig, HealthCheck,
-    HealthTest, HostAddress, HostEntry, InvalidDevice, InvalidHostEntry, Mount, MountType, Privileges,
-    Propagation, SeLinuxContext, Seccomp, SeccompMode, Spelled, TmpfsOptions, Ulimit, VolumeOptions,
+    AFFINITY_LABEL, AppArmorMode, BindOptions, Consistency, ContainerSpec, Device, DnsConfig, GPU_PREFIX,
+    HealthCheck, HealthTest, HostAddress, HostEntry, InvalidDevice, InvalidHostEntry, Mount, MountType,
+    Privileges, Propagation, SeLinuxContext, Seccomp, SeccompMode, Spelled, TmpfsOptions, Ulimit,
+    VolumeOptions, gpus,
 };
 pub use data::{
     ARCHIVE_TARGET, DataKind, DataObject, DataReference, DataSpec, DataTarget, ENV_TARGET, MAX_UNPACKED_BYTES,

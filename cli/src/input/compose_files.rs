@@ -51,7 +51,8 @@ impl ComposeFiles {
     }
 }
 
-struct LocalFiles;
+/// The files of this machine.
+pub struct LocalFiles;
 
 impl compose::Files for LocalFiles {
     fn read(&self, path: &Path) -> io::Result<String> {
@@ -62,5 +63,15 @@ impl compose::Files for LocalFiles {
             return Err(io::Error::other(format!("it is larger than {} MiB", MAX_FILE_BYTES >> 20)));
         }
         text_file::decode(&bytes).map_err(io::Error::other)
+    }
+}
+
+impl translate::FileTree for LocalFiles {
+    fn open(&self, path: &Path) -> io::Result<Box<dyn Read + '_>> {
+        Ok(Box::new(File::open(path)?))
+    }
+
+    fn exists(&self, path: &Path) -> bool {
+        path.exists()
     }
 }

@@ -14,8 +14,9 @@ use proto::wire;
 use super::csv;
 use super::text_file::is_blank;
 pub use data::{DataFlag, data};
-pub use device::{GPU_PREFIX, device, gpus, is_cdi_name, path_in_container};
+pub use device::{device, is_cdi_name, path_in_container};
 pub use mount::{mount, mount_with, volume_option};
+pub use proto::model::{GPU_PREFIX, gpus};
 
 pub fn boolean(key: &str, value: &str) -> Result<bool, String> {
     match value.to_ascii_lowercase().as_str() {

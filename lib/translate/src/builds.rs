@@ -1,14 +1,33 @@
 //! Translates the key `build`.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use compose::Node;
 use serde_json::json;
 
-use super::{Context, Result, amount, container, is_set};
-use crate::build::{Build, Source};
-use crate::input::text_file;
+use super::{Context, FileTree, Result, amount, container, is_set};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Build {
+    pub source: BuildSource,
+    /// The parameters of the request to the Engine API.
+    pub parameters: Vec<(&'static str, String)>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BuildSource {
+    /// `dockerfile` is the text, and `ignore_file` has the patterns of the files that are left out.
+    Folder {
+        folder: PathBuf,
+        dockerfile: String,
+        ignore_file: PathBuf,
+    },
+    Remote {
+        url: String,
+        dockerfile: String,
+    },
+}
 
 /// As in Compose, a service without `image` gets its name from the project.
 pub(super) fn image_name(stack: &str, key: &str, service: &Node) -> String {
@@ -16,11 +35,11 @@ pub(super) fn image_name(stack: &str, key: &str, service: &Node) -> String {
 }
 
 /// Returns whether the service's image is built. If its context is missing, a service with `image` can do without.
-pub(super) fn is_built(service: &Node) -> bool {
+fn is_built(tree: &dyn FileTree, service: &Node) -> bool {
     let Some(build) = service.get("build") else { return false };
     let folder = Path::new(build.text_of("context").unwrap_or_default());
     let is_missing =
-        folder.is_absolute() && !folder.join(build.text_of("dockerfile").unwrap_or_default()).exists();
+        folder.is_absolute() && !tree.exists(&folder.join(build.text_of("dockerfile").unwrap_or_default()));
     service.text_of("image").is_none() || !(is_missing || service.text_of("pull_policy") == Some("always"))
 }
 
@@ -30,12 +49,12 @@ pub(super) fn all(context: &mut Context<'_>) -> Result<BTreeMap<String, Build>> 
     for (key, service) in context.root().entries("services") {
         let Some(node) = service.get("build") else { continue };
         let image = image_name(context.stack, key, service);
-        if !is_built(service) {
+        if !is_built(context.tree, service) {
             let alternative = "it is built if its Dockerfile exists, unless pull_policy is \"always\"";
             context.decide(key, &format!("{image} is pulled, not built"), alternative);
             continue;
         }
-        let build = Build { source: source(node)?, parameters: parameters(service, node)? };
+        let build = Build { source: source(context, node)?, parameters: parameters(service, node)? };
         if builds.insert(image.clone(), build.clone()).is_some_and(|other| other != build) {
             return Err(node.says(format!("another service builds a different image with the name {image}")));
         }
@@ -45,22 +64,22 @@ pub(super) fn all(context: &mut Context<'_>) -> Result<BTreeMap<String, Build>> 
     Ok(builds)
 }
 
-fn source(build: &Node) -> Result<Source> {
+fn source(context: &Context<'_>, build: &Node) -> Result<BuildSource> {
     let (location, file) = (build.text_of("context").unwrap_or_default(), build.text_of("dockerfile"));
     let folder = Path::new(location);
     let inline = build.text_of("dockerfile_inline");
     if !folder.is_absolute() {
         let file = file.filter(|_| inline.is_none());
         let file = file.ok_or_else(|| build.says("a context that is a URL must have its own Dockerfile"))?;
-        return Ok(Source::Remote { url: location.into(), dockerfile: file.into() });
+        return Ok(BuildSource::Remote { url: location.into(), dockerfile: file.into() });
     }
     let file = file.unwrap_or_default();
     let dockerfile = match inline {
         Some(text) => text.into(),
-        None => text_file::read(&folder.join(file)).map_err(|error| build.says(format!("{error:#}")))?,
+        None => context.read_text(&folder.join(file), build)?,
     };
-    let own = Some(folder.join(format!("{file}.dockerignore"))).filter(|path| path.exists());
-    Ok(Source::Folder {
+    let own = Some(folder.join(format!("{file}.dockerignore"))).filter(|path| context.tree.exists(path));
+    Ok(BuildSource::Folder {
         folder: folder.into(),
         dockerfile,
         ignore_file: own.unwrap_or_else(|| folder.join(".dockerignore")),

@@ -8,8 +8,6 @@ use proto::model::{
 };
 
 use super::{Context, Result, amount, is_set, parse, parsed};
-use crate::input::settings;
-use crate::input::text_file;
 
 pub(super) fn spec(context: &mut Context<'_>, key: &str, service: &Node) -> Result<ContainerSpec> {
     let text = |key| service.text_of(key).unwrap_or_default().to_owned();
@@ -121,8 +119,8 @@ fn privileges(context: &mut Context<'_>, service: &Node) -> Result<Option<Privil
                 privileges.seccomp = Some(Seccomp { mode: SeccompMode::Unconfined, profile: Vec::new() });
             }
             ("seccomp", file) => {
-                let profile = text_file::read(&context.project.directory().join(file));
-                let profile = profile.map_err(|error| option.says(format!("{error:#}")))?.into_bytes();
+                let profile =
+                    context.read_text(&context.project.directory().join(file), option)?.into_bytes();
                 privileges.seccomp = Some(Seccomp { mode: SeccompMode::Custom, profile });
             }
             ("apparmor", "unconfined") => privileges.apparmor = Some(AppArmorMode::Disabled),
@@ -163,9 +161,9 @@ fn requested_devices(request: &Node) -> std::result::Result<Vec<String>, String>
     match (request.text_of("driver"), request.integer_of("count")) {
         _ if request.entries("options").next().is_some() => Err("tasks have no options for devices".into()),
         (Some("cdi"), _) => Ok(ids),
-        (None | Some("nvidia"), None) => settings::gpus(&format!("device={}", ids.join(","))),
-        (None | Some("nvidia"), Some(..0)) => settings::gpus("all"),
-        (None | Some("nvidia"), Some(count)) => settings::gpus(&count.to_string()),
+        (None | Some("nvidia"), None) => proto::model::gpus(&format!("device={}", ids.join(","))),
+        (None | Some("nvidia"), Some(..0)) => proto::model::gpus("all"),
+        (None | Some("nvidia"), Some(count)) => proto::model::gpus(&count.to_string()),
         (Some(driver), _) => Err(format!("expected the driver nvidia or cdi, found {driver:?}")),
     }
 }

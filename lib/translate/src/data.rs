@@ -1,7 +1,7 @@
 //! Translates secrets and configs, and reads their content.
 
-use std::fs::File;
 use std::io::Read as _;
+use std::path::Path;
 use std::sync::Arc;
 
 use compose::Node;
@@ -48,7 +48,11 @@ fn content(
         return Ok(node.text_of("content").unwrap_or_default().into());
     };
     let (mut bytes, limit) = (Vec::new(), kind.max_bytes());
-    match File::open(path).and_then(|file| file.take(limit as u64 + 1).read_to_end(&mut bytes)) {
+    match context
+        .tree
+        .open(Path::new(path))
+        .and_then(|file| file.take(limit as u64 + 1).read_to_end(&mut bytes))
+    {
         Ok(size) if size > limit => {
             Err(place.says(format!("{path} is larger than {}", proto::units::bytes(limit as u64))))
         }

@@ -19,9 +19,11 @@ mod policy;
 mod project_files;
 mod routes;
 mod traefik;
+mod tree;
 mod volume_groups;
 
 use std::collections::{BTreeMap, HashSet};
+use std::path::Path;
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -32,8 +34,9 @@ use proto::stack::{self, DeployStackRequest};
 use self::dependencies::Dependencies;
 use self::networks::Links;
 use self::project_files::ProjectFiles;
-use crate::build::Build;
+pub use builds::{Build, BuildSource};
 pub use places::locate;
+pub use tree::FileTree;
 
 type Result<T> = std::result::Result<T, Diagnostic>;
 
@@ -48,10 +51,10 @@ pub struct Translation {
     pub decisions: Vec<String>,
 }
 
-/// It reads the files that the project mounts, and those of its secrets and configs. Unless it `may_build`, it ignores
-/// the key `build`.
+/// Reads the project's mounted files, secrets and configs from `tree`. Ignores the key `build` unless it `may_build`.
 pub fn translate(
     project: &Project,
+    tree: &dyn FileTree,
     may_build: bool,
     warn: &mut dyn FnMut(Diagnostic),
 ) -> Result<Translation> {
@@ -65,7 +68,7 @@ pub fn translate(
     keys::check(project, may_build, warn)?;
     let root = project.root();
     let stack = root.text_of("name").unwrap_or_default();
-    let mut context = Context { project, stack, warn, decisions: Vec::new() };
+    let mut context = Context { project, tree, stack, warn, decisions: Vec::new() };
     names::announce_changes(&mut context);
     let builds = if may_build { builds::all(&mut context)? } else { BTreeMap::new() };
     let networks = networks::specs(&mut context)?;
@@ -96,6 +99,7 @@ pub fn translate(
 
 struct Context<'a> {
     project: &'a Project,
+    tree: &'a dyn FileTree,
     stack: &'a str,
     warn: &'a mut dyn FnMut(Diagnostic),
     decisions: Vec<String>,
@@ -104,6 +108,11 @@ struct Context<'a> {
 impl<'a> Context<'a> {
     const fn root(&self) -> &'a Node {
         self.project.root()
+    }
+
+    /// Reads a text file that the key at `place` names.
+    fn read_text(&self, path: &Path, place: &Node) -> Result<String> {
+        self.tree.read(path).map_err(|error| place.says(format!("cannot read {}: {error}", path.display())))
     }
 
     fn service_name(&self, key: &str) -> String {

@@ -27,11 +27,11 @@ fn translate_in(folder: &Path, text: &str) -> std::result::Result<Translated, St
         name: Some("shop".into()),
         ..Default::default()
     };
-    let project =
-        compose::load(&options, &BTreeMap::from([(file.to_str().unwrap(), text)]), &mut |_| {}).unwrap();
+    let files = BTreeMap::from([(file.to_str().unwrap(), text)]);
+    let project = compose::load(&options, &files, &mut |_| {}).unwrap();
     let mut warnings = Vec::new();
     let Translation { request, .. } =
-        translate(&project, true, &mut |warning| warnings.push(warning.to_string()))
+        translate(&project, &files, true, &mut |warning| warnings.push(warning.to_string()))
             .map_err(|error| error.to_string())?;
     Ok(Translated { spec: request.spec.clone().unwrap().try_into().unwrap(), request, warnings })
 }
@@ -55,7 +55,7 @@ fn the_reference_has_the_table_of_keys() {
         `swarmctl stack deploy` supports each key of the [Compose specification](compose-files.md), warns that it has no effect, or\n\
         refuses it. A row also covers the keys below, unless these have their own. A key that is false, zero or empty is\n\
         always accepted, and so are `ipc: private` and `isolation: default`.\n\n\
-        <!-- Generated from cli/src/translate/keys.rs by `make golden`. -->\n\n\
+        <!-- Generated from lib/translate/src/keys.rs by `make golden`. -->\n\n\
         | Under | Keys | Result | Remark |\n|---|---|---|---|\n"
         .to_owned();
     for (under, keys, support) in KEYS {
@@ -68,7 +68,7 @@ fn the_reference_has_the_table_of_keys() {
         let keys = Vec::from_iter(keys.split_whitespace().map(|key| format!("`{key}`"))).join(", ");
         writeln!(page, "| {under} | {keys} | {result} | {} |", remark.replace('"', "`")).unwrap();
     }
-    expect_test::expect_file![concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/compose-keys.md")]
+    expect_test::expect_file![concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/compose-keys.md")]
         .assert_eq(&page);
 }
 

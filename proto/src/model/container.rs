@@ -19,7 +19,7 @@ mod privileges;
 mod spec;
 mod spelled;
 
-pub use device::{Device, InvalidDevice};
+pub use device::{Device, GPU_PREFIX, InvalidDevice, gpus};
 pub use health_check::{HealthCheck, HealthTest};
 pub use host_entry::{HostAddress, HostEntry, InvalidHostEntry};
 pub use mount::{

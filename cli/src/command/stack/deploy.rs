@@ -5,6 +5,7 @@ use clap::Args;
 use compose::Project;
 use proto::model::RolloutState;
 use proto::stack::{DeployStackRequest, Effect, RolloutResponse};
+use translate::Translation;
 
 use super::images::{self, Building};
 use super::{changes, volumes};
@@ -13,10 +14,9 @@ use crate::client::refusal::Refusal;
 use crate::client::{Client, idempotent};
 use crate::command::service::image::ImageOptions;
 use crate::exit;
-use crate::input::compose_files::ComposeFiles;
+use crate::input::compose_files::{ComposeFiles, LocalFiles};
 use crate::output::warning::{note, warn};
 use crate::progress::{WaitOptions, rollout};
-use crate::translate::{self, Translation};
 
 #[derive(Debug, Args)]
 struct Source {
@@ -94,7 +94,7 @@ impl Source {
     /// An error in the project needs no daemon to be found.
     async fn prepare(self, host: &HostOptions, building: Building) -> Result<(Client, Project, Translation)> {
         let project = self.files.load()?;
-        let mut translation = translate::translate(&project, !self.no_build, &mut warn)?;
+        let mut translation = translate::translate(&project, &LocalFiles, !self.no_build, &mut warn)?;
         translation.request.prune = self.prune;
         let client = Client::connect(host).await?;
         let built = Box::pin(images::build(&client, &translation.builds, building)).await?;

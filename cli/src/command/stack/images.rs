@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use futures_util::{StreamExt as _, stream};
 use proto::wire::{Platform, TaskSpec};
+use translate::Build;
 
-use crate::build::Build;
 use crate::client::Client;
 use crate::command::image::swarm::{self, Held};
 use crate::command::service::image::ImageOptions;
@@ -32,7 +32,7 @@ pub async fn build(
 ) -> Result<BTreeMap<String, Held>> {
     let mut versions = BTreeMap::new();
     for (name, build) in builds {
-        let input = build.input_digest()?;
+        let input = crate::build::input_digest(build)?;
         let held = match (swarm::find(client, name).await?, building) {
             (Some((held, known)), Building::DryRun | Building::Real { is_forced: false, .. })
                 if known == input =>
@@ -46,7 +46,7 @@ pub async fn build(
             }
             (_, Building::Real { is_quiet, .. }) => {
                 (!is_quiet).then(|| note(format_args!("building {name}")));
-                Box::pin(build.run(client.engine(), name, is_quiet)).await?;
+                Box::pin(crate::build::run(build, client.engine(), name, is_quiet)).await?;
                 swarm::push(client, name, &input).await?
             }
         };

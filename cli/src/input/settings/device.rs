@@ -1,9 +1,6 @@
-//! Parses `--device` and `--gpus`.
+//! Parses `--device`.
 
-/// The beginning of the CDI names that `--gpus` stands for.
-pub const GPU_PREFIX: &str = "nvidia.com/gpu=";
-/// No machine has more: a larger number is a mistake.
-const MAX_GPUS: usize = 64;
+use proto::model::GPU_PREFIX;
 
 /// Checks `<path>[:<path in the container>][:<rwm>]`, or the name of a CDI device.
 pub fn device(text: &str) -> Result<String, String> {
@@ -41,26 +38,11 @@ fn is_cdi_word(text: &str) -> bool {
     !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:".contains(c))
 }
 
-/// Parses `all`, a number or `device=<id>,…` into CDI names.
-pub fn gpus(text: &str) -> Result<Vec<String>, String> {
-    // Docker needs these quotes around a list of devices.
-    let bare = text.strip_prefix('"').and_then(|text| text.strip_suffix('"')).unwrap_or(text);
-    let ids: Option<Vec<String>> = match (bare.strip_prefix("device="), bare.trim_start_matches("count=")) {
-        (Some(ids), _) => ids.split(',').map(|id| is_cdi_word(id).then(|| id.to_owned())).collect(),
-        (None, "all") => Some(vec!["all".into()]),
-        (None, count) => {
-            let count = count.parse::<usize>().ok().filter(|count| *count <= MAX_GPUS);
-            count.map(|count| (0..count).map(|id| id.to_string()).collect())
-        }
-    };
-    let ids =
-        ids.ok_or_else(|| format!("{text:?}: expected all, a number up to {MAX_GPUS}, or device=<id>,…"))?;
-    Ok(ids.iter().map(|id| format!("{GPU_PREFIX}{id}")).collect())
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+
+    use proto::model::gpus;
 
     use super::*;
 

@@ -4,6 +4,10 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 const ALL_PERMISSIONS: &str = "rwm";
+/// The beginning of the CDI names that `--gpus` stands for.
+pub const GPU_PREFIX: &str = "nvidia.com/gpu=";
+/// No machine has more: a larger number is a mistake.
+const MAX_GPUS: usize = 64;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Device {
@@ -63,6 +67,26 @@ fn is_cdi_name(text: &str) -> bool {
     let Some((kind, name)) = text.split_once('=') else { return false };
     let Some((vendor, class)) = kind.split_once('/') else { return false };
     is_word(vendor, "_-.") && is_word(class, "_-.") && is_word(name, "_-.:")
+}
+
+/// Parses `all`, a number or `device=<id>,…` into CDI names.
+pub fn gpus(text: &str) -> Result<Vec<String>, String> {
+    // Docker needs these quotes around a list of devices.
+    let bare = text.strip_prefix('"').and_then(|text| text.strip_suffix('"')).unwrap_or(text);
+    let ids: Option<Vec<String>> = match (bare.strip_prefix("device="), bare.trim_start_matches("count=")) {
+        (Some(ids), _) => ids
+            .split(',')
+            .map(|id| is_cdi_name(&format!("{GPU_PREFIX}{id}")).then(|| id.to_owned()))
+            .collect(),
+        (None, "all") => Some(vec!["all".into()]),
+        (None, count) => {
+            let count = count.parse::<usize>().ok().filter(|count| *count <= MAX_GPUS);
+            count.map(|count| (0..count).map(|id| id.to_string()).collect())
+        }
+    };
+    let ids =
+        ids.ok_or_else(|| format!("{text:?}: expected all, a number up to {MAX_GPUS}, or device=<id>,…"))?;
+    Ok(ids.iter().map(|id| format!("{GPU_PREFIX}{id}")).collect())
 }
 
 #[cfg(test)]
