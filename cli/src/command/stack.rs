@@ -3,12 +3,14 @@
 mod changes;
 mod config;
 mod deploy;
+mod held_layer;
 mod history;
 mod images;
 mod logs;
 mod ls;
 mod members;
 mod ps;
+mod pull;
 mod rm;
 mod rollback;
 mod services;

@@ -2,15 +2,19 @@
 //!
 //! The public functions of the modules below share a swarm, which `side_by_side` forms.
 
+mod commands;
 mod config;
+mod data;
 pub mod deploys;
 pub mod docker_client;
 mod example;
 pub mod failures;
 pub mod images;
 mod import;
+mod lives;
 pub mod machines;
 pub mod order;
+mod postgres;
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,0 +1,1 @@
+//! The commands for a stack that runs: `run`, `exec`, `restart`, `stop` and `start`.

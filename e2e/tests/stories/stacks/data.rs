@@ -1,0 +1,1 @@
+//! The data of a stack outlive updates, renames and rejoins.

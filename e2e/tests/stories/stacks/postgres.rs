@@ -1,0 +1,1 @@
+//! PostgreSQL keeps its rows from Compose to a restored swarm.
