@@ -74,7 +74,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn each_gpu_is_a_device(count in 0..=MAX_GPUS) {
+        fn each_gpu_is_a_device(count in 0..=64_usize) {
             let names = gpus(&count.to_string()).unwrap();
             prop_assert_eq!(names.iter().filter(|name| device(name).is_ok()).count(), count);
         }
