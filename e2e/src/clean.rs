@@ -41,14 +41,18 @@ fn write_owner(folder: &Path, owner: &str) {
 
 /// Removes the labs whose process ended without cleaning up.
 pub fn sweep() {
-    let entries = fs::read_dir(LABS).into_iter().flatten().flatten();
-    for entry in entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(PREFIX)) {
+    for entry in lab_folders() {
         // The lock is held until the lab is gone, so that only one of several concurrent runs removes it.
         let Ok(owner) = File::open(entry.path().join("owner")) else { continue };
         if owner.try_lock().is_ok() && is_orphaned(&entry.path()) {
             remove(&entry.file_name().to_string_lossy());
         }
     }
+}
+
+fn lab_folders() -> impl Iterator<Item = fs::DirEntry> {
+    let entries = fs::read_dir(LABS).into_iter().flatten().flatten();
+    entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(PREFIX))
 }
 
 /// Returns whether the lab's process is gone. A folder without a readable owner is one that is just being
@@ -121,8 +125,14 @@ pub(crate) fn unmount_below(folder: &Path) {
     }
 }
 
+/// Unmounts what any lab has mounted. This is only for a new mount namespace, which has copies of those mounts.
+pub(crate) fn unmount_all_labs() {
+    lab_folders().for_each(|lab| unmount_below(&lab.path()));
+}
+
+/// Returns the mount points below `folder` in the mount namespace of this thread.
 pub(crate) fn mounts_below(folder: &Path) -> Vec<PathBuf> {
-    let table = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    let table = fs::read_to_string("/proc/thread-self/mountinfo").unwrap_or_default();
     let points = table.lines().filter_map(|line| line.split(' ').nth(4));
     let points = points.map(|point| PathBuf::from(point.replace("\\040", " ")));
     points.filter(|point| point.starts_with(folder) && point != folder).collect()

@@ -1,19 +1,22 @@
 //! A host of a lab: a network namespace with an address on the bridge, folders of its own, and a `swarmd`.
 
+mod mounts;
 mod state;
 
 use std::fs;
 use std::net::{Ipv4Addr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus};
+use std::sync::Arc;
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::command::{Background, netns_command, run, run_in_netns, start_logged};
-use crate::paths::{LabPaths, program};
+use self::mounts::MountNamespace;
+use crate::command::{Background, run, run_in_netns, start_logged};
+use crate::paths::{LabPaths, Srv, program};
 use crate::process::find_processes;
 use crate::registry;
 use crate::wait::wait;
@@ -28,6 +31,8 @@ pub struct Host {
     addr: Ipv4Addr,
     folder: PathBuf,
     daemon: Mutex<Option<Child>>,
+    /// Absent if the host shares the machine's mounts, and while it is switched off.
+    mounts: Mutex<Option<Arc<MountNamespace>>>,
 }
 
 impl Host {
@@ -38,8 +43,15 @@ impl Host {
         fs::create_dir_all(&folder)
             .unwrap_or_else(|error| panic!("cannot make {}: {error}", folder.display()));
         let addr = Ipv4Addr::new(192, 168, 77, 10 + number);
-        let host = Self { paths: paths.clone(), name, addr, folder, daemon: Mutex::new(None) };
-        host.attach_to_bridge();
+        let host = Self {
+            paths: paths.clone(),
+            name,
+            addr,
+            folder,
+            daemon: Mutex::new(None),
+            mounts: Mutex::new(None),
+        };
+        host.power_on();
         host
     }
 
@@ -58,6 +70,17 @@ impl Host {
 
     pub fn folder(&self) -> &Path {
         &self.folder
+    }
+
+    /// Returns the folder that this host sees at `/srv`.
+    ///
+    /// # Panics
+    ///
+    /// Panics unless the lab was made by [`Lab::with_own_folders`](crate::Lab::with_own_folders).
+    #[track_caller]
+    pub fn srv(&self) -> PathBuf {
+        assert!(self.paths.srv == Srv::PerHost, "{} has no /srv of its own", self.name);
+        self.folder.join("srv")
     }
 
     pub fn socket(&self) -> String {
@@ -122,6 +145,20 @@ impl Host {
         netns::run_in(&self.netns(), work)
     }
 
+    /// Runs `work` on a thread that has the host's network and sees the host's mounts.
+    pub(crate) fn inside<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
+        self.in_netns(|| self.with_mounts(work))
+    }
+
+    /// Runs `work` on a thread that sees the host's mounts.
+    fn with_mounts<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
+        let mounts = self.mounts.lock().clone();
+        match mounts {
+            Some(mounts) => mounts.run(work),
+            None => work(),
+        }
+    }
+
     /// Occupies a UDP port of the host until the socket is dropped.
     pub fn bind_udp(&self, address: (&str, u16)) -> UdpSocket {
         let bound = self.in_netns(|| UdpSocket::bind(address));
@@ -129,7 +166,13 @@ impl Host {
     }
 
     pub(crate) fn command(&self, program: &str) -> Command {
-        netns_command(&self.netns(), program)
+        let mut command = Command::new("nsenter");
+        command.arg(format!("--net={}", self.netns()));
+        if let Some(mounts) = &*self.mounts.lock() {
+            command.arg(format!("--mount={}", mounts.path()));
+        }
+        command.arg(program);
+        command
     }
 
     /// Starts `swarmd` and waits until it answers.
@@ -347,6 +390,7 @@ impl Host {
         }
         clean::kill(&self.cgroup(), &self.folder);
         clean::unmount_below(&self.folder);
+        *self.mounts.lock() = None;
         // The kernel removes a namespace with a delay, in which it would still answer pings; a link goes at
         // once.
         run_in_netns(&self.paths.bridge_netns(), "ip", &["link", "delete", &self.name]).ok();
@@ -356,13 +400,19 @@ impl Host {
 
     /// Boots the host after `power_off`, with `swarmd` not yet started.
     pub fn power_on(&self) {
+        if self.paths.srv == Srv::PerHost {
+            let mounts = MountNamespace::create(&self.srv());
+            let mounts =
+                mounts.unwrap_or_else(|error| panic!("cannot give {} its own /srv: {error}", self.name));
+            *self.mounts.lock() = Some(Arc::new(mounts));
+        }
         self.attach_to_bridge();
     }
 
     /// Returns the state in the kernel that networks and tasks leave on this host, one line for each object,
     /// to compare before and after.
     pub fn kernel_state(&self) -> std::collections::BTreeSet<String> {
-        state::kernel_state(&self.netns(), &self.folder, &self.cgroup())
+        self.with_mounts(|| state::kernel_state(&self.netns(), &self.folder, &self.cgroup()))
     }
 
     /// Returns what containers leave on this host beside the kernel's networking, one line for each object.
@@ -377,7 +427,7 @@ impl Host {
 
     /// Returns the paths of the network namespaces of tasks and overlay networks on this host.
     pub fn namespaces(&self) -> Vec<PathBuf> {
-        state::namespaces(&self.folder)
+        self.with_mounts(|| state::namespaces(&self.folder))
     }
 
     /// Runs a program on this host until the result is dropped. Its output is among the host's logs.
@@ -405,7 +455,8 @@ impl Host {
         let views = ["node ls", "service ls", "task ls --format json", "info"];
         let views =
             views.map(|view| self.sh_within(Duration::from_secs(5), &format!("swarmctl {view}")).to_string());
-        format!("{}\n{}", views.join("\n"), state::describe(&self.netns(), &self.folder, &self.cgroup()))
+        let kernel = self.with_mounts(|| state::describe(&self.netns(), &self.folder, &self.cgroup()));
+        format!("{}\n{kernel}", views.join("\n"))
     }
 
     fn daemon(&self) -> MutexGuard<'_, Option<Child>> {

@@ -17,7 +17,7 @@ use crate::clean;
 use crate::command::{Output, run, run_in_netns};
 use crate::host::Host;
 use crate::image;
-use crate::paths::{LabPaths, build_folder};
+use crate::paths::{LabPaths, Srv, build_folder};
 use crate::registry::{self, Options, Registry};
 
 #[derive(Debug)]
@@ -32,12 +32,21 @@ pub struct Lab {
 impl Lab {
     /// Creates a network with `hosts` hosts, named from h1, and the registry. No `swarmd` runs yet.
     pub fn new(story: &str, hosts: u8) -> Self {
+        Self::create(story, hosts, Srv::Machine)
+    }
+
+    /// Creates a lab like `new`, in which each host has its own mounts and its own, empty `/srv`.
+    pub fn with_own_folders(story: &str, hosts: u8) -> Self {
+        Self::create(story, hosts, Srv::PerHost)
+    }
+
+    fn create(story: &str, hosts: u8, srv: Srv) -> Self {
         clean::sweep();
         let folder = clean::create_folder();
         let name = folder.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
         let logs = create_log_folder(story);
         let mut lab = Self {
-            paths: LabPaths { name, folder, logs },
+            paths: LabPaths { name, folder, logs, srv },
             hosts: Vec::new(),
             registry: None,
             kept: false,

@@ -10,12 +10,16 @@ use nix::sched::{CloneFlags, setns};
 ///
 /// Panics if the namespace cannot be entered.
 pub fn run_in<T: Send>(netns: &str, work: impl FnOnce() -> T + Send) -> T {
+    on_new_thread(|| {
+        enter(netns);
+        work()
+    })
+}
+
+/// Runs `work` on a thread that ends with it, so that the caller stays in its namespaces.
+pub(crate) fn on_new_thread<T: Send>(work: impl FnOnce() -> T + Send) -> T {
     std::thread::scope(|scope| {
-        let thread = scope.spawn(|| {
-            enter(netns);
-            work()
-        });
-        thread.join().unwrap_or_else(|cause| std::panic::resume_unwind(cause))
+        scope.spawn(work).join().unwrap_or_else(|cause| std::panic::resume_unwind(cause))
     })
 }
 

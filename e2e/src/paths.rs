@@ -11,6 +11,16 @@ pub(crate) struct LabPaths {
     pub(crate) name: String,
     pub(crate) folder: PathBuf,
     pub(crate) logs: PathBuf,
+    pub(crate) srv: Srv,
+}
+
+/// The folder that the hosts of a lab see at `/srv`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Srv {
+    /// The machine's, which stories leave alone.
+    Machine,
+    /// Each host has its own.
+    PerHost,
 }
 
 impl LabPaths {

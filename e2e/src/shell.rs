@@ -7,7 +7,7 @@ use crate::command::{self, Output};
 use crate::engine_api::clients;
 use crate::host::Host;
 use crate::paths::program;
-use crate::{netns, registry};
+use crate::registry;
 
 /// Begins the line with which the shell reports the command that has ended a script.
 const FAILED: &str = "\nfailed command: ";
@@ -57,7 +57,7 @@ impl Host {
         );
         // Bash, because it can name the command that has failed. The options make it behave as `sh` does.
         let arguments = ["--posix", "+B", "-O", "xpg_echo", "-ec", &format!("{prelude}\n{script}")];
-        let mut output = netns::run_in(&self.netns(), || command::run_within(bound, "bash", &arguments));
+        let mut output = self.inside(|| command::run_within(bound, "bash", &arguments));
         output.command = format!("{}$ {script}", self.name());
         if let Some((stderr, failed)) = output.stderr.rsplit_once(FAILED) {
             if script.contains('\n') {

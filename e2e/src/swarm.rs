@@ -33,6 +33,14 @@ impl Lab {
         lab
     }
 
+    /// Forms a swarm like `swarm`, in which each host has its own `/srv`.
+    pub fn swarm_with_own_folders(story: &str, managers: u8, workers: u8) -> Self {
+        let lab = Self::with_own_folders(story, managers + workers);
+        lab.hosts().iter().for_each(Host::launch);
+        lab.form(managers, "");
+        lab
+    }
+
     /// Forms a swarm of managers that run with default settings, so without a debug log.
     pub fn swarm_with_defaults(story: &str, managers: u8) -> Self {
         let lab = Self::new(story, managers);
