@@ -1,10 +1,13 @@
 //! An upgrade from an earlier version, node by node.
 
 mod second_release;
+mod third_release;
 
 use std::path::{Path, PathBuf};
 
-use e2e::{Host, Lab, Load, TIMEOUT, TaskRow, run, wait};
+use e2e::{Host, Lab, Load, TIMEOUT, TaskProcess, run, wait};
+
+use self::third_release::Stacks;
 
 /// The variable with the folder of this version's programs. The earlier ones are where this program is.
 const UPGRADE_TO: &str = "SWARMD_UPGRADE_TO";
@@ -12,54 +15,58 @@ const UPGRADE_TO: &str = "SWARMD_UPGRADE_TO";
 const UPGRADE_FROM: &str = "SWARMD_UPGRADE_FROM";
 const PROGRAMS: [&str; 3] = ["swarmd", "swarmctl", "swarm-logger"];
 
+/// The releases from which a swarm is upgraded, oldest first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Release {
+    First,
+    Second,
+    ThirdOrLater,
+}
+
+impl Release {
+    fn of(version: &str) -> Self {
+        match version.split('.').take(2).collect::<Vec<_>>()[..] {
+            ["0", "1"] => Self::First,
+            ["0", "2"] => Self::Second,
+            _ => Self::ThirdOrLater,
+        }
+    }
+}
+
 #[test]
 #[ignore = "needs the programs of an earlier version: see scripts/try-upgrade"]
 fn nodes_are_upgraded_one_by_one_while_tasks_serve_requests() {
     let upgrade_to = PathBuf::from(std::env::var_os(UPGRADE_TO).expect(UPGRADE_TO));
-    let mut lab = Lab::swarm("an upgrade", 3, 1);
+    let mut lab = Lab::swarm_with_own_folders("an upgrade", 3, 1);
     // This host keeps the earlier daemon running, outside the swarm.
     lab.add_host();
-    let (members, late) = (&lab.hosts()[..4], lab.host(5));
+    let members = &lab.hosts()[..4];
+    let late = lab.host(5);
     late.start();
+
     let h1 = lab.host(1);
     let earlier = engine_version(h1, "h1");
+    let release = Release::of(&earlier);
+
     h1.create_network("net", "10.0.9.0/24");
-    h1.sh(&format!(
-        "swarmctl service create --replicas 4 --network net --name web {}:1 /bin/graceful",
-        lab.graceful_image()
-    ))
-    .ok();
-    let tasks = h1.wait_running("web", 4);
-    let is_first_release = earlier.starts_with("0.1.");
-    let described = (!is_first_release).then(|| second_release::create(&lab));
-    let pids = |tasks: &[TaskRow]| tasks.iter().map(|task| lab.enter(task).pid).collect::<Vec<_>>();
-    let (before, ids) = (pids(&tasks), h1.object_ids());
+    let image = lab.graceful_image();
+    h1.sh(&format!("swarmctl service create --replicas 4 --network net --name web {image}:1 /bin/graceful"))
+        .ok();
+    let described = (release >= Release::Second).then(|| second_release::create(&lab));
+    let stacks = (release >= Release::ThirdOrLater).then(|| Stacks::create(&lab, late));
+
+    let web = web_processes(&lab);
+    let ids = h1.object_ids();
     let snapshot = h1.folder().join("earlier.snapshot").display().to_string();
     h1.sh(&format!("swarmctl swarm snapshot save {snapshot}")).ok();
-    let clients: Vec<_> = tasks.iter().map(|task| lab.enter(task)).collect();
-    let address = clients[0].lookup("web").records[0].parse().unwrap();
-    let load = Load::start(&clients, address);
+    let address = web[0].lookup("web").records[0].parse().unwrap();
+    let load = Load::start(&web, address);
 
     replace_programs(&upgrade_to);
     // Workers first, and the leader last.
     for host in members.iter().rev() {
-        assert!(host.terminate().success());
-        host.start();
-        h1.wait_status(host.name(), "Ready", TIMEOUT);
-        wait(&format!("{} to report its new version", host.name()), TIMEOUT, || {
-            let version = engine_version(h1, host.name());
-            if version == earlier { Err(version) } else { Ok(()) }
-        });
-        let manager = if host.name() == "h4" { h1 } else { host };
-        let name = format!("created-after-{}", host.name());
-        manager.sh(&format!("swarmctl network create --driver overlay {name}")).ok();
-        manager.sh(&format!("swarmctl network rm {name}")).ok();
-        assert_eq!(
-            pids(&h1.wait_running("web", 4)),
-            before,
-            "the upgrade of {} has restarted a task",
-            host.name()
-        );
+        upgrade(&lab, host, &earlier);
+        assert_eq!(web_processes(&lab), web, "the upgrade of {} has restarted a task", host.name());
     }
 
     assert_eq!(h1.object_ids(), ids);
@@ -68,14 +75,43 @@ fn nodes_are_upgraded_one_by_one_while_tasks_serve_requests() {
     let tally = load.finish();
     println!("{} requests were answered during the upgrade", tally.answered);
     assert_eq!(tally.failures, [""; 0], "of {} requests", tally.answered);
+
     described.inspect(|before| second_release::check(&lab, before));
+    stacks.inspect(|stacks| stacks.check(&earlier_client()));
     everything_can_be_changed(&lab, members);
     the_earlier_client_works(&lab);
-    if is_first_release {
+
+    if release == Release::First {
         let refused = late.join(&h1.token("manager"), h1);
         assert!(refused.stderr.contains("runs a version without"), "{refused}");
         h1.wait_nodes(members.len());
     }
+}
+
+fn web_processes(lab: &Lab) -> Vec<TaskProcess> {
+    lab.host(1).wait_running("web", 4).iter().map(|task| lab.enter(task)).collect()
+}
+
+/// Restarts the daemon of a host with the new program, and checks that the swarm accepts changes afterwards.
+fn upgrade(lab: &Lab, host: &Host, earlier_version: &str) {
+    let h1 = lab.host(1);
+    assert!(host.terminate().success());
+    host.start();
+
+    h1.wait_status(host.name(), "Ready", TIMEOUT);
+    wait(&format!("{} to report its new version", host.name()), TIMEOUT, || {
+        let version = engine_version(h1, host.name());
+        if version == earlier_version { Err(version) } else { Ok(()) }
+    });
+
+    let manager = if host.name() == "h4" { h1 } else { host };
+    let name = format!("created-after-{}", host.name());
+    manager.sh(&format!("swarmctl network create --driver overlay {name}")).ok();
+    manager.sh(&format!("swarmctl network rm {name}")).ok();
+}
+
+fn earlier_client() -> String {
+    std::env::var(UPGRADE_FROM).expect(UPGRADE_FROM) + "/swarmctl"
 }
 
 fn everything_can_be_changed(lab: &Lab, members: &[Host]) {
@@ -90,7 +126,8 @@ fn everything_can_be_changed(lab: &Lab, members: &[Host]) {
 
 /// The swarm has a published port and a job by now, which 0.1 does not know.
 fn the_earlier_client_works(lab: &Lab) {
-    let (client, image) = (std::env::var(UPGRADE_FROM).expect(UPGRADE_FROM) + "/swarmctl", lab.web_image());
+    let client = earlier_client();
+    let image = lab.web_image();
     lab.host(1).sh("swarmctl service create --name job --mode global-job $IMG true").ok();
     let earlier = |line: &str| {
         let line = format!("-H {} {line}", lab.host(1).socket());
