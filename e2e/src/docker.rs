@@ -80,6 +80,20 @@ impl<'a> Daemon<'a> {
         Self { host, process }
     }
 
+    /// Starts the daemon, and waits until `docker-compose` can use it.
+    ///
+    /// # Panics
+    ///
+    /// Panics if Compose is missing or too old, as Debian's version 1 is.
+    pub fn start_for_compose(host: &'a Host) -> Self {
+        let daemon = Self::start(host);
+        daemon.wait_ready();
+
+        let listed = daemon.sh("docker-compose ls");
+        assert!(listed.succeeded(), "Docker Compose 5 must be on the PATH as docker-compose: {listed}");
+        daemon
+    }
+
     fn socket(host: &Host) -> String {
         format!("unix://{}/dockerd.sock", host.folder().display())
     }
