@@ -13,9 +13,9 @@ DESTDIR ?=
 UNITDIR ?= /lib/systemd/system
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 
-# The proofs that keep a core busy for a long time: guests, crashes at every step, churn, and real databases.
+# The proofs that keep a core busy for a long time: guests, crashes at every step, churn, real databases, and Docker Compose.
 SLOW_TESTS := binary(churn) | test(/(^|::)in_a_guest$$/) | test(/^(kill_points|simulation::tests|size)::/) \
-	| package(e2e) & test(/^(services::(endurance|real_software)|stacks::(example|import)|swarm::(histories|role_changes))::/)
+	| package(e2e) & test(/^(services::(endurance|real_software)|stacks::(example|import|lives|postgres)|swarm::(histories|role_changes))::/)
 
 # Without nextest, `make test` includes the slow tests, and a single test has no time limit.
 ifneq ($(shell cargo nextest --version 2>/dev/null),)
@@ -64,7 +64,7 @@ story: build ## Run the stories whose name contains NAME, each in a lab of its o
 .PHONY: golden
 golden: build ## Rewrite the golden files and the generated reference from what the binaries print
 	@scripts/setup run demo
-	UPDATE_EXPECT=1 cargo test --locked --workspace --test stories -- golden::
+	UPDATE_EXPECT=1 cargo test --locked --workspace --test stories -- golden:: the_reference_lists_the_differences
 	UPDATE_EXPECT=1 cargo test --locked --workspace --lib -- the_reference_has_the_table_of_keys
 
 .PHONY: screenshots
