@@ -6,6 +6,7 @@
 //!
 //! Invariant: once [`Resolver::stop_serving`] has returned, nothing here keeps the task's network namespace open.
 
+mod container_name;
 mod datagrams;
 mod encode;
 mod forward;

@@ -128,7 +128,7 @@ impl NetworkEndpoints {
     }
 
     /// The services and tasks that have the name or alias `name`, which is in lower case.
-    pub fn name_owners(&self, name: &str) -> impl Iterator<Item = &NameOwner> {
+    pub fn name_owners(&self, name: &str) -> impl Iterator<Item = &NameOwner> + use<'_> {
         self.names.get(name).into_iter().flatten().map(|(owner, _)| owner)
     }
 

@@ -9,6 +9,7 @@ use std::net::IpAddr;
 
 use proto::model::{ServiceId, TaskId};
 
+use super::container_name;
 use super::zones::Zone;
 use crate::endpoints::{Endpoint, NameOwner, NetworkEndpoints};
 
@@ -71,12 +72,17 @@ impl Names for Lookup<'_> {
         let scopes = || stack.map(Scope::Stack).into_iter().chain([Scope::All]);
         let unqualified = |scope| self.zones.iter().find_map(|zone| self.find(&zone.endpoints, name, scope));
         let qualified = |scope| {
-            self.zones.iter().find_map(|zone| {
-                let network = zone.network.name.to_ascii_lowercase();
-                self.find(&zone.endpoints, name.strip_suffix(&network)?.strip_suffix('.')?, scope)
-            })
+            self.zones.iter().find_map(|zone| self.find(&zone.endpoints, without_network(name, zone)?, scope))
         };
-        scopes().find_map(unqualified).or_else(|| scopes().find_map(qualified))
+        let of_container = |zone: &Zone<'_>| {
+            let name = without_network(name, zone).unwrap_or(name);
+            container_name::addresses(&zone.endpoints, name, self.task)
+        };
+
+        scopes()
+            .find_map(unqualified)
+            .or_else(|| scopes().find_map(qualified))
+            .or_else(|| self.zones.iter().find_map(of_container))
     }
 
     fn reverse_name(&self, address: IpAddr) -> ReverseName {
@@ -126,13 +132,28 @@ impl Lookup<'_> {
 
     fn addresses_of(&self, endpoints: &NetworkEndpoints, owner: &NameOwner) -> Vec<IpAddr> {
         match owner {
-            NameOwner::Service(service) => match endpoints.virtual_ip(service) {
-                Some(virtual_ip) => virtual_ip.addresses.clone(),
-                None => selected_addresses(endpoints, service, READY).collect(),
-            },
+            NameOwner::Service(service) => self.addresses_of_service(endpoints, service),
             NameOwner::Task(task) => {
                 let endpoint = endpoints.get(task);
                 endpoint.map(|endpoint| self.addresses_of_task(task, endpoint).to_vec()).unwrap_or_default()
+            }
+        }
+    }
+
+    /// As under Compose, a task of a stack finds itself by its service's name. The virtual IP would refuse its health check
+    /// until it is healthy, and cannot be listened on.
+    fn addresses_of_service(&self, endpoints: &NetworkEndpoints, service: &ServiceId) -> Vec<IpAddr> {
+        let own = endpoints.get(self.task).filter(|own| own.service == *service && !own.stack.is_empty());
+
+        match (endpoints.virtual_ip(service), own) {
+            (Some(_), Some(own)) => own.peer.addresses.clone(),
+            (Some(virtual_ip), None) => virtual_ip.addresses.clone(),
+            (None, own) => {
+                let mut addresses = Vec::from_iter(selected_addresses(endpoints, service, READY));
+                if let Some(own) = own.filter(|own| !own.ready) {
+                    addresses.extend(&own.peer.addresses);
+                }
+                addresses
             }
         }
     }
@@ -151,6 +172,11 @@ impl Lookup<'_> {
             }
         }
     }
+}
+
+/// Returns the first part of `<name>.<network>`, if the network is that of `zone`.
+fn without_network<'a>(name: &'a str, zone: &Zone<'_>) -> Option<&'a str> {
+    name.strip_suffix(&zone.network.name.to_ascii_lowercase())?.strip_suffix('.')
 }
 
 /// The addresses of the selected tasks of the services named `service`; none if there is no such service.

@@ -163,6 +163,71 @@ fn a_name_means_the_own_stack_first() {
     assert_eq!(find("t1", "queue."), "10.0.1.42 10.0.1.43");
 }
 
+/// On the network `front`, the service `web-api` of the stack `my-shop` has a ready task in slot 1, with its successor, and
+/// a starting task in slot 2.
+fn client_with_stack() -> Client {
+    let mut client = Client::new();
+    for (slot, host, ready) in [(1, 51, true), (2, 52, false), (1, 50, false)] {
+        let task = format!("t{host}");
+        let endpoint = Endpoint {
+            stack: "my-shop".into(),
+            task_name: format!("my-shop_web-api.{slot}.{task}"),
+            aliases: vec!["web-api".into()],
+            starting: !ready,
+            ..endpoint("my-shop_web-api", &task, [10, 0, 1, host], ready)
+        };
+        client.endpoints[0].insert(task.into(), endpoint);
+    }
+    client
+}
+
+fn addresses_for(client: &mut Client, task: &str, name: &str) -> Option<String> {
+    client.task = task.into();
+    let (_, mut addresses) = client.ask(name, RecordType::A)?;
+    addresses.sort();
+    Some(addresses.join(" "))
+}
+
+#[test]
+fn a_task_of_a_stack_finds_itself_by_the_name_of_its_service() {
+    let mut client = client_with_stack();
+    // Without a virtual IP, it also finds its ready peers.
+    assert_eq!(addresses_for(&mut client, "t52", "web-api.").unwrap(), "10.0.1.51 10.0.1.52");
+    assert_eq!(addresses_for(&mut client, "t51", "web-api.").unwrap(), "10.0.1.51");
+
+    let virtual_ip = VirtualIp { stack: "my-shop".into(), ..virtual_ip("my-shop_web-api", [10, 0, 1, 5]) };
+    client.endpoints[0].insert_virtual_ip("id-my-shop_web-api".into(), virtual_ip);
+    for (task, name, expected) in [
+        ("t52", "web-api.", "10.0.1.52"),
+        ("t52", "my-shop_web-api.", "10.0.1.52"),
+        ("t52", "web-api.front.", "10.0.1.52"),
+        ("t52", "tasks.web-api.", "10.0.1.51"),
+        ("t52", "web.", "10.0.1.2"),
+        ("t1", "web-api.", "10.0.1.5"),
+        // A service outside of a stack behaves as in Docker's swarm mode.
+        ("t1", "web.", "10.0.1.2"),
+    ] {
+        assert_eq!(addresses_for(&mut client, task, name).unwrap(), expected, "{name} in {task}");
+    }
+}
+
+#[test]
+fn the_container_names_of_compose_lead_to_slots() {
+    let mut client = client_with_stack();
+    for (task, name, expected) in [
+        ("t1", "my-shop-web-api-1.", Some("10.0.1.51")),
+        ("t1", "my-shop-web-api-2.", Some("10.0.1.52")),
+        ("t1", "my-shop_web-api_2.front.", Some("10.0.1.52")),
+        ("t1", "my-shop-web-api-3.", Some("")),
+        ("t50", "my-shop-web-api-1.", Some("10.0.1.50")),
+        ("t1", "my-shop-web-api.", None),
+        ("t1", "shop-web-api-1.", None),
+        ("t1", "web-1.", None),
+    ] {
+        assert_eq!(addresses_for(&mut client, task, name).as_deref(), expected, "{name} in {task}");
+    }
+}
+
 #[test]
 fn only_the_addresses_of_a_domain_are_ours() {
     let mut client = Client::new();
