@@ -190,11 +190,13 @@ pub fn subnet(field: &str, net: IpNet) -> Result<(), Error> {
     let first = net.network();
     let special =
         first.is_loopback() || first.is_multicast() || first.is_unspecified() || net.prefix_len() == 0;
+    // Linux treats 240.0.0.0/4 as unicast, except for its last address.
+    let has_broadcast = net.contains(&IpAddr::from([255; 4]));
     let link_local = match first {
-        IpAddr::V4(first) => first.is_link_local() || first.octets()[0] >= 240,
+        IpAddr::V4(first) => first.is_link_local(),
         IpAddr::V6(first) => first.is_unicast_link_local(),
     };
-    if special || link_local {
+    if special || has_broadcast || link_local {
         return Err(Error::invalid(
             field,
             net,
@@ -323,6 +325,7 @@ mod tests {
             assert!(refusal(special).contains("unicast"), "{special}");
         }
         spec(&["10.0.9.0/30"], |_| ()).unwrap();
+        spec(&["247.16.14.0/24"], |_| ()).unwrap();
     }
 
     #[test]
