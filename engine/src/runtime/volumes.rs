@@ -130,7 +130,7 @@ impl Volume {
             std::fs::create_dir_all(directory).map_err(Error::io("create volume", directory))?;
         }
         if let Some(image) = image.filter(|_| mount.copy) {
-            self.fill(image).map_err(Error::io("fill volume", directory))?;
+            self.fill(image).map_err(|error| self.explain_failed_fill(error))?;
         }
         Ok(BindMount::new(directory.clone(), mount.target.clone(), mount.read_only))
     }
@@ -153,10 +153,28 @@ impl Volume {
         };
         File::create(&self.mark)?;
         match copy::copy_directory(&path_of(&opened).join("."), &File::open(&self.directory)?) {
+            // Another attempt would fail too. Without the mark, the volume is taken as it is once it contains a file.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                std::fs::remove_file(&self.mark)?;
+                Err(error)
+            }
             Err(error) if error.kind() != io::ErrorKind::ReadOnlyFilesystem => Err(error),
             // A read-only device is taken as it is.
             _ => std::fs::remove_file(&self.mark),
         }
+    }
+
+    fn explain_failed_fill(&self, error: io::Error) -> Error {
+        if error.kind() != io::ErrorKind::PermissionDenied {
+            return Error::io("fill volume", &self.directory)(error);
+        }
+
+        let target = self.mount.target.display();
+        let reason = format!(
+            "cannot copy the image's files at {target} into the empty volume: {error}; if it is a share that squashes \
+             root, mount it with nocopy (volume-nocopy in --mount)"
+        );
+        Error::Volume { reason }
     }
 }
 
@@ -231,6 +249,28 @@ mod tests {
         // A file that a container has removed is not copied again.
         std::fs::remove_file(directory.join("0")).unwrap();
         assert_eq!(count(), 199);
+    }
+
+    #[test]
+    fn a_share_that_squashes_root_stays_empty_and_works_once_it_has_a_file() {
+        let root = tempfile::tempdir().unwrap();
+        let image = root.path().join("image");
+        let volume = volume_at(root.path(), "www");
+        std::fs::create_dir_all(image.join("www/sub/empty")).unwrap();
+        std::fs::create_dir_all(&volume.directory).unwrap();
+        for folder in volume.directory.ancestors().take(4) {
+            std::os::unix::fs::chown(folder, Some(65534), None).unwrap();
+        }
+
+        // With another user for files, this thread may not change owners, like root on such a share.
+        let before = nix::unistd::setfsuid(65534.into());
+        let refused = volume.prepare(Some(&image));
+        nix::unistd::setfsuid(before);
+
+        assert!(refused.unwrap_err().to_string().contains("nocopy"));
+        assert_eq!(std::fs::read_dir(&volume.directory).unwrap().count(), 0);
+        std::fs::write(volume.directory.join("file"), "").unwrap();
+        assert!(!volume.needs_image());
     }
 
     #[test]

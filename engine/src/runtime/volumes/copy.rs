@@ -18,6 +18,7 @@ use nix::unistd::{UnlinkatFlags, fchownat, symlinkat, unlinkat};
 use crate::volume::digest;
 
 /// A file that exists stays as it is, since a container may have written it after an earlier attempt, also from another node.
+/// An entry that cannot be completed is removed, so a volume that refuses all owners stays empty.
 pub(super) fn copy_directory(from: &Path, to: &File) -> io::Result<()> {
     for entry in std::fs::read_dir(from)? {
         let entry = entry?;
@@ -34,12 +35,21 @@ pub(super) fn copy_directory(from: &Path, to: &File) -> io::Result<()> {
             if there.is_none() {
                 mkdirat(to, &*name, Mode::S_IRWXU)?;
             }
-            copy_directory(&source, &open(to, &name, OFlag::O_DIRECTORY)?)?;
+            let copied = copy_directory(&source, &open(to, &name, OFlag::O_DIRECTORY)?);
+            if copied.is_err() && there.is_none() {
+                // It fails if the directory contains a file.
+                let _ = unlinkat(to, &*name, UnlinkatFlags::RemoveDir);
+            }
+            copied?;
         } else if metadata.is_symlink() {
             if there.is_none() {
                 symlinkat(&std::fs::read_link(&source)?, to, &*name)?;
             }
-            copy_link_metadata(&metadata, to, &name)?;
+            let copied = copy_link_metadata(&metadata, to, &name);
+            if copied.is_err() && there.is_none() {
+                let _ = unlinkat(to, &*name, UnlinkatFlags::NoRemoveDir);
+            }
+            copied?;
         } else if metadata.is_file() && there.is_none() {
             copy_file(&source, &metadata, to, &name)?;
         }
