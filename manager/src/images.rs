@@ -1,10 +1,12 @@
 //! The images that the swarm holds itself: their names, and the nodes that have them. See `docs/internals/images.md`.
 //!
-//! `service` answers operators and nodes. The leader's loop [`Holders`] keeps two copies of each image, and forgets those that
+//! `service` answers operators and nodes, and `upload` receives images from clients. The leader's loop [`Holders`] keeps two copies of each image, and forgets those that
 //! nothing needs.
 
 mod holders;
+mod own_images;
 mod service;
+mod upload;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,8 +18,8 @@ use raft_store::{Tables, Transaction};
 use crate::capabilities;
 use crate::error::Error;
 pub use holders::{Action, Holders};
+pub use own_images::{ByteChunks, Loaded, OwnImages};
 pub(crate) use service::Images;
-pub use service::ReadBlob;
 
 /// Returns the image that `reference` means, if the swarm holds it. A digest wins over a tag.
 pub fn find<'a>(tables: &'a Tables, reference: &str) -> Option<&'a Arc<SwarmImage>> {
@@ -25,7 +27,10 @@ pub fn find<'a>(tables: &'a Tables, reference: &str) -> Option<&'a Arc<SwarmImag
     tables.swarm_images().next()?;
     let reference: ImageReference = reference.parse().ok()?;
     match &reference.digest {
-        Some(digest) => tables.swarm_image(&digest.as_str().into()),
+        // An image that a stack has uploaded must not stand in for the image of a registry.
+        Some(digest) => tables
+            .swarm_image(&digest.as_str().into())
+            .filter(|image| !image.is_of_stacks() || reference.registry == SwarmImage::STACK_REGISTRY),
         None => tables.swarm_images_by_tag(&reference.with_tag()).next(),
     }
 }
@@ -54,6 +59,9 @@ pub fn push(tx: &mut Transaction, pushed: &Pushed) -> Result<(), Error> {
         platform: pushed.platform.clone(),
         holders: BTreeMap::new(),
     });
+    if image.is_of_stacks() && SwarmImage::stack_of_name(&tag).is_none() {
+        image.repository = pushed.reference.without_tag();
+    }
     image.tags.insert(tag, pushed.build_digest.clone());
     image.holders.insert(pushed.node.clone(), Holder::Has);
     if is_new {

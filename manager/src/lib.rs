@@ -99,8 +99,8 @@ pub struct Config {
     pub signers: Arc<identity::Signers>,
     /// The wall clock, for certificates. The control loops have the clock of the store.
     pub clock: Clock,
-    /// Reads this node's image layers directly. If it is `None`, they are read through a tunnel.
-    pub own_blobs: Option<images::ReadBlob>,
+    /// This node's images. If it is `None`, their layers are read through a tunnel, and uploads are refused.
+    pub own_images: Option<Box<dyn images::OwnImages>>,
     /// The socket of this node's daemon, which answers a few calls of remote clients.
     pub own_daemon: Option<Channel>,
 }

@@ -138,7 +138,7 @@ impl Builder<'_> {
 
     /// Returns the two that nodes call as well.
     fn add_services_for_clients(&mut self) -> (Logs, Diagnosis) {
-        let own_blobs = self.config.own_blobs.take();
+        let own_images = self.config.own_images.take();
         let Config { store, node, clock, signers, .. } = &self.config;
         let (registry, sessions, stop) = (self.registry.clone(), self.sessions.clone(), &self.tasks.stop);
         let control = Control::new(store.clone(), clock.clone(), Arc::clone(signers));
@@ -158,7 +158,7 @@ impl Builder<'_> {
             stop.clone(),
         ));
         let images =
-            images::Images { own: node.clone(), store: store.clone(), tunnels: tunnels.clone(), own_blobs };
+            images::Images { own: node.clone(), store: store.clone(), tunnels: tunnels.clone(), own_images };
         let requests = NodeRequests { sessions, registry, tunnels, audit: self.audit.clone() };
         self.routes
             .add_service(KeysServer::new(control.clone()))

@@ -32,6 +32,7 @@ mod man;
 mod manager_availability;
 mod membership;
 mod metrics_server;
+mod own_images;
 mod plain_http;
 mod port_status;
 mod record;

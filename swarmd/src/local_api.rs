@@ -22,9 +22,11 @@ use proto::local::{
     RemoveImageRequest, RemoveImageResponse, ResolveImageRequest, ResolveImageResponse,
     RestoreSnapshotRequest, RestoreSnapshotResponse, SaveSnapshotRequest, UnlockRequest, UnlockResponse,
 };
+use proto::model::SwarmImage;
 use proto::wire::{NodeRole, Platform};
 use proto::with_causes;
 use tokio_util::io::StreamReader;
+use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status, Streaming};
 use zeroize::Zeroizing;
 
@@ -229,7 +231,7 @@ impl Node for LocalApi {
             return Ok(Response::new(ResolveImageResponse { digest: image.id.to_string(), platforms }));
         }
         let auth = RegistryAuth::parse(&request.registry_auth).map_err(refused)?;
-        let image = self.images.resolve(&request.image, auth.as_ref()).await.map_err(refused)?;
+        let image = self.images.resolve(&request.image, auth.as_ref()).await.map_err(failed_lookup)?;
         // The managers know no variants.
         let platforms = BTreeSet::from_iter(
             image.platforms.into_iter().map(|platform| (platform.architecture, platform.os)),
@@ -247,6 +249,15 @@ fn to_wire(image: ImageSummary) -> Image {
         size_bytes: i64::try_from(image.size_bytes).unwrap_or(i64::MAX),
         created_at: image.created.map(SystemTime::into),
     }
+}
+
+fn failed_lookup(error: engine::Error) -> Status {
+    let is_denied = matches!(error, engine::Error::Denied { .. });
+    let mut status = refused(error);
+    if is_denied {
+        status.metadata_mut().insert(SwarmImage::DENIED_BY_REGISTRY, MetadataValue::from_static("yes"));
+    }
+    status
 }
 
 fn refused(error: engine::Error) -> Status {

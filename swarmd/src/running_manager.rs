@@ -9,8 +9,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::Containers;
 use engine::events::Events;
+use engine::image::Images;
 use futures_util::FutureExt as _;
 use identity::server::serve_nodes;
 use identity::{CertificateDir, Credentials, Dialer, Signers, listener};
@@ -30,6 +30,7 @@ use crate::catch_up::wait_until_caught_up;
 use crate::dashboard_server::DashboardServer;
 use crate::error::{Error, Removal};
 use crate::manager_availability::ManagerAvailability;
+use crate::own_images::EngineImages;
 use crate::sealing::{self, Sealing};
 use crate::{removed_nodes, swarm_events};
 
@@ -51,7 +52,7 @@ pub struct LocalNode<'a> {
     pub credentials: Credentials,
     pub dialer: Dialer,
     pub events: Events,
-    pub containers: Containers,
+    pub images: Images,
 }
 
 pub struct RunningManager {
@@ -91,11 +92,6 @@ impl RunningManager {
         listener: TcpListener,
         manager_availability: watch::Sender<ManagerAvailability>,
     ) -> Self {
-        let containers = node.containers.clone();
-        let read_blob = move |blob| {
-            let containers = containers.clone();
-            async move { containers.read_blob(&blob).await.ok() }.boxed()
-        };
         let manager = Manager::start(manager::Config {
             store: store.clone(),
             cluster: node.credentials.current().identity().subject().cluster.clone(),
@@ -104,7 +100,7 @@ impl RunningManager {
             ping: Box::new(manager::Icmp::open()),
             signers: Arc::new(Signers::new(node.credentials.clone(), Clock::system())),
             clock: Clock::system(),
-            own_blobs: Some(Box::new(read_blob)),
+            own_images: Some(Box::new(EngineImages(node.images.clone()))),
             own_daemon: Some(swarm_client::socket::connect_lazily(node.socket.into())),
         });
         let stop = CancellationToken::new();

@@ -46,7 +46,7 @@ pub(crate) use pull::holds_snapshot;
 pub use push::{Pushed, RegistryError};
 pub use save::SavedArchive;
 
-use super::name::Name;
+use super::name::{Name, repository_of};
 use super::registry::retry::Retry;
 use super::registry::{Registries, remote};
 use super::{ImageSummary, PullProgress, RegistryAuth, RemoteImage, ResolvedImage, manifest};
@@ -58,8 +58,9 @@ use shared_pulls::SharedPulls;
 
 /// The number of image configurations in memory, each with a few KiB.
 const MAX_CACHED_INFOS: usize = 256;
-/// The time limit for a digest for which a user waits, with all that is repeated.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(4);
+/// The time limit for a digest for which a user waits, with all that is repeated. It leaves a busy registry
+/// time for several attempts.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The rules for pulls and names differ between the swarm and the users of Docker's API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -193,15 +194,25 @@ impl Shared {
             Some(digest) => format!("target.digest==\"{digest}\""),
             None => labels::tag_filter(&name.full()),
         }];
-        let newest = self.list(filters).await?.into_iter().max_by_key(labels::created);
+        let images = self.list(filters).await?;
+        let is_known_in_repository =
+            images.iter().any(|image| repository_of(&image.name) == repository_of(&name.full()));
+        let newest = images.into_iter().max_by_key(labels::created);
         let Some((is_pulled, target)) =
             newest.and_then(|image| Some((labels::is_pulled(&image), image.target?)))
         else {
             return Ok(None);
         };
+
         let digest = target.digest.clone();
         if !Name::is_of_id(&name.full()) {
-            self.write_name(name.full(), target, labels::new(name, is_pulled)).await?;
+            // Otherwise a service could move any tag of this node to its own image, with `debian:12@<its digest>`.
+            let labels = if is_known_in_repository {
+                labels::new(name, is_pulled)
+            } else {
+                labels::untagged(is_pulled)
+            };
+            self.write_name(name.full(), target, labels).await?;
         }
         Ok(Some(digest))
     }

@@ -3,14 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use compile_once::compile_once;
+use proto::requests::Blob;
 use tokio::io::AsyncRead;
 use tokio::sync::watch;
 
 use super::name::{Name, repository_of, short_name};
 use super::store::{CatalogEntry, Loaded, Pushed, RegistryError, Requester, SavedArchive};
 use super::summary::LayerProgress;
-use super::{Images, PullProgress, RegistryAuth, lookup};
+use super::{ImageDetails, Images, PullProgress, RegistryAuth, lookup};
 use crate::Error;
+use crate::services::Bytes;
 
 /// The result of a pull.
 #[derive(Debug)]
@@ -99,6 +101,25 @@ impl Images {
             loaded.extend(names.is_empty().then_some(id));
         }
         Ok(BTreeSet::from_iter(loaded).into_iter().collect())
+    }
+
+    /// Imports the only image of an archive from an untrusted client. The image is stored as if it had been pulled as
+    /// `name`, and the names in the archive are ignored.
+    #[compile_once]
+    pub async fn load_as(
+        &self,
+        name: &str,
+        archive: Box<dyn AsyncRead + Send + Unpin>,
+    ) -> Result<ImageDetails, Error> {
+        let id = self.store.load_as(name, archive).await?;
+        self.publish("load", &id, name);
+        self.inspect(&id).await
+    }
+
+    /// Reads a blob only if it is a part of the image that the request names.
+    #[compile_once]
+    pub async fn read_blob(&self, blob: &Blob) -> Result<Bytes, Error> {
+        self.store.read_blob(blob).await
     }
 
     /// Imports an archive that this machine has made of one image, and returns the id.

@@ -1,9 +1,10 @@
 //! Identifies the sender of a request.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use identity::{Connection, Peer};
-use proto::model::{NodeId, Role};
+use proto::model::{NodeId, Role, Token};
 use tonic::{Extensions, Request, Status};
 
 /// The node that sent the request. The access table lets only nodes make the calls that need one.
@@ -16,6 +17,16 @@ pub fn sender(extensions: &Extensions) -> Option<NodeId> {
     match Peer::of(extensions) {
         Peer::Node { id, .. } => Some(id.clone()),
         Peer::Local | Peer::Anonymous => None,
+    }
+}
+
+/// Refuses a token that is limited to another stack. This is for a stream of requests, whose target the guard cannot see.
+pub fn check_stack(extensions: &Extensions, stack: &str) -> Result<(), Status> {
+    match extensions.get::<Arc<Token>>() {
+        Some(token) if !token.grant.covers(Some(stack)) => {
+            Err(Status::permission_denied(super::outside_of_stack(stack, &token.grant)))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -2,9 +2,12 @@
 //!
 //! Invariant: such a token can neither give a task power over its node, nor change what a task with that power runs.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use proto::model::{AccessRole, Annotations, Grant, NetworkSpec, Node, NodeSpec, Revision, ServiceSpec};
+use proto::model::{
+    AccessRole, Annotations, Grant, NetworkSpec, Node, NodeSpec, Revision, ServiceSpec, SwarmImage,
+};
 use raft_store::{Change, Object, Tables, Transaction};
 
 use super::host_access::host_access;
@@ -59,11 +62,10 @@ impl Check<'_> {
             | Object::Keyring(_)
             | Object::VolumePlacement(_)
             | Object::Token(_) => Ok(()),
-            Object::Cluster(_)
-            | Object::SwarmImage(_)
-            | Object::Dashboard(_)
-            | Object::Issuer(_)
-            | Object::HostCertificate(_) => self.refuse("a change to the swarm's settings"),
+            Object::SwarmImage(_) => self.image_names(before, after),
+            Object::Cluster(_) | Object::Dashboard(_) | Object::Issuer(_) | Object::HostCertificate(_) => {
+                self.refuse("a change to the swarm's settings")
+            }
         }
     }
 
@@ -102,6 +104,22 @@ impl Check<'_> {
         }
         if spec.is_node_local() {
             return self.refuse(&format!("a network with the driver {}", spec.driver.name));
+        }
+        Ok(())
+    }
+
+    /// Only the names of the token's stack may lead to another image.
+    fn image_names(&self, before: Option<&Object>, after: Option<&Object>) -> Result<(), String> {
+        let names = |object: Option<&Object>| match object {
+            Some(Object::SwarmImage(image)) => BTreeSet::from_iter(image.tags.clone()),
+            _ => BTreeSet::new(),
+        };
+
+        for (name, _) in names(before).symmetric_difference(&names(after)) {
+            let stack = SwarmImage::stack_of_name(name);
+            if stack.is_none() || !self.grant.covers(stack) {
+                return self.refuse(&format!("the image name {name}"));
+            }
         }
         Ok(())
     }

@@ -95,8 +95,10 @@ pub(super) fn is_spreading(view: &Tables, image: &SwarmImage, now: SystemTime) -
     choose(view, image, now).iter().any(is_coming)
 }
 
+/// The name of a stack keeps no image, since nobody would remove it after the stack.
 fn is_expired(image: &SwarmImage, now: SystemTime) -> bool {
-    image.tags.is_empty() && image.meta.updated_at + UNTAGGED_GRACE <= now
+    let is_kept_by_name = image.tags.keys().any(|name| SwarmImage::stack_of_name(name).is_none());
+    !is_kept_by_name && image.meta.updated_at + UNTAGGED_GRACE <= now
 }
 
 /// The digests of the images of all services, revisions and tasks that may still run.

@@ -2,39 +2,30 @@
 
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
-use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use prost::bytes::Bytes;
 use proto::image::{
     FindRequest, FindResponse, ListRequest, ListResponse, Listed, PushRequest, PushResponse, RemoveRequest,
-    RemoveResponse, ReportRequest, ReportResponse, images_server,
+    RemoveResponse, ReportRequest, ReportResponse, UploadRequest, UploadResponse, images_server,
 };
 use proto::model::{Holder, ImageReference, NodeId, Role, SwarmImage};
 use proto::requests::{Blob, Chunk};
 use raft_store::{Store, Tables};
 use rand::seq::SliceRandom as _;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 
-use super::{Pushed, find, holders, sources};
+use super::upload::{Upload, check_word};
+use super::{OwnImages, Pushed, find, holders, sources};
 use crate::access::caller;
 use crate::error::{Error, status};
 use crate::node_requests::{Chunks, Tunnels};
-
-/// The longest digest, and the longest name of an architecture or an operating system.
-const MAX_WORD_BYTES: usize = 160;
 
 pub struct Images {
     /// The node on which this manager runs.
     pub own: NodeId,
     pub store: Store,
     pub tunnels: Arc<Tunnels>,
-    pub own_blobs: Option<ReadBlob>,
+    pub own_images: Option<Box<dyn OwnImages>>,
 }
-
-/// Reads a blob of the node on which the manager runs. The result is `None` if the node lacks it.
-pub type ReadBlob =
-    Box<dyn Fn(Blob) -> BoxFuture<'static, Option<BoxStream<'static, Result<Bytes, String>>>> + Send + Sync>;
 
 #[compile_once::async_trait]
 impl images_server::Images for Images {
@@ -45,6 +36,24 @@ impl images_server::Images for Images {
         self.linearize().await?;
         self.store.update(|tx| super::push(tx, &pushed)).await.map_err(status)?;
         Ok(Response::new(PushResponse {}))
+    }
+
+    async fn upload(
+        &self,
+        request: Request<Streaming<UploadRequest>>,
+    ) -> Result<Response<UploadResponse>, Status> {
+        let upload = Upload::begin(request, &self.store.view()).await?;
+        let Some(own_images) = self.own_images.as_deref() else {
+            return Err(Status::failed_precondition("this manager has no image store"));
+        };
+        let pushed = upload.load(own_images, self.own.clone()).await?;
+
+        self.linearize().await?;
+        self.store.update(|tx| super::push(tx, &pushed)).await.map_err(status)?;
+
+        let digest = pushed.reference.digest.as_deref().unwrap_or_default();
+        let reference = format!("{}@{digest}", pushed.reference.with_tag());
+        Ok(Response::new(UploadResponse { reference, platform: Some((&pushed.platform).into()) }))
     }
 
     async fn list(&self, request: Request<ListRequest>) -> Result<Response<ListResponse>, Status> {
@@ -90,11 +99,11 @@ impl images_server::Images for Images {
         let (reader, blob) = (caller::node_id(&request)?, request.into_inner());
         check_word("digest", &blob.digest)?;
         let mut holders = holders_for(&self.store.view(), &reader, &blob.image)?;
-        if let Some(read) = self.own_blobs.as_ref().filter(|_| holders.contains(&self.own))
-            && let Some(parts) = read(blob.clone()).await
+        if let Some(own_images) = self.own_images.as_ref().filter(|_| holders.contains(&self.own))
+            && let Some(parts) = own_images.read_blob(&blob).await
         {
             let chunks = parts.map_ok(|data| Chunk { data, ..Chunk::default() });
-            return Ok(Response::new(chunks.map_err(Status::unavailable).boxed()));
+            return Ok(Response::new(chunks.map_err(|error| Status::unavailable(error.to_string())).boxed()));
         }
         holders.shuffle(&mut rand::rng());
         let mut failure =
@@ -168,10 +177,4 @@ fn parse_tag(name: &str) -> Result<ImageReference, Error> {
         Ok(_) => Err(Error::invalid("name", name, "expected a name without a digest")),
         Err(error) => Err(Error::invalid("name", name, error.to_string())),
     }
-}
-
-fn check_word(field: &str, word: &str) -> Result<(), Error> {
-    let too_long =
-        || Error::Refused { field: field.into(), reason: format!("it has more than {MAX_WORD_BYTES} bytes") };
-    (word.len() <= MAX_WORD_BYTES).then_some(()).ok_or_else(too_long)
 }

@@ -106,3 +106,37 @@ async fn an_image_without_a_name_stays_while_a_service_needs_it() {
     world.work().await;
     assert_eq!(after_a_while().await, [digest(3)]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_image_of_a_stack_stands_in_for_no_other_and_ends_with_its_services() {
+    let world = world().await;
+    let reference = format!("{}@{}", SwarmImage::name_in_stack("shop", "example.com/app:1"), digest(7));
+    let pushed = Pushed {
+        reference: reference.parse().unwrap(),
+        platform: Platform::default(),
+        node: "n1".into(),
+        build_digest: String::new(),
+    };
+    world.write(|tx| images::push(tx, &pushed).unwrap()).await;
+    let is_held = |name: &str| images::find(&world.store.view(), name).is_some();
+    let wait_long = async || {
+        advance(LONG).await;
+        world.settle(&Holders).await;
+        advance(LONG).await;
+        world.settle(&Holders).await;
+    };
+
+    assert!(is_held("stack.invalid/example-com-app-1:shop"));
+    assert!(!is_held("example.com/app:1"));
+    assert!(!is_held(&format!("debian:12@{}", digest(7))));
+
+    let mut app = service("app", 0);
+    set_image(spec_of(&mut app), &reference);
+    world.put(app).await;
+    wait_long().await;
+    assert!(is_held(&reference));
+
+    world.write(|tx| tx.remove(ServiceId::from("app"))).await;
+    wait_long().await;
+    assert!(!is_held(&reference));
+}

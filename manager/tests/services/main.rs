@@ -17,3 +17,4 @@ mod session;
 mod story;
 mod swarm;
 mod tunnels;
+mod uploads;

@@ -87,7 +87,7 @@ impl Swarm {
             ping: Box::new(manager::NoPing),
             signers: Arc::new(Signers::anonymous(Clock::system())),
             clock: Clock::system(),
-            own_blobs: None,
+            own_images: None,
             own_daemon: None,
         });
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();

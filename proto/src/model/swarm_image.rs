@@ -5,16 +5,47 @@ use std::time::SystemTime;
 
 use super::{ImageDigest, Meta, NodeId, Platform};
 
+/// It leaves room for the registry within the 255 bytes of a repository.
+const MAX_NAME_BYTES: usize = 200;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SwarmImage {
     pub id: ImageDigest,
     pub meta: Meta,
-    /// The full name without a tag under which it was first pushed.
+    /// The full name without a tag under which it was first pushed. A name for the whole swarm replaces that of a stack.
     pub repository: String,
     /// The full names that lead to it now, each with the digest of the input from which it was built, or an empty text.
     pub tags: BTreeMap<String, String>,
     pub platform: Platform,
     pub holders: BTreeMap<NodeId, Holder>,
+}
+
+impl SwarmImage {
+    /// The registry in the names that belong to one stack. It cannot exist (RFC 6761), so such a name hides no other image.
+    pub const STACK_REGISTRY: &str = "stack.invalid";
+    /// Marks, in its metadata, the failure of a lookup that the registry has refused.
+    pub const DENIED_BY_REGISTRY: &str = "swarm-registry-denied";
+
+    /// Returns the stack's own name for an image. The stack is the tag, since a repository allows fewer characters.
+    pub fn name_in_stack(stack: &str, name: &str) -> String {
+        let words = name.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+        let joined = Vec::from_iter(words).join("-").to_ascii_lowercase();
+        let end = joined[joined.len().saturating_sub(MAX_NAME_BYTES)..].trim_start_matches('-');
+
+        let repository = if end.is_empty() { "image" } else { end };
+        format!("{}/{repository}:{stack}", Self::STACK_REGISTRY)
+    }
+
+    /// Returns the stack to which a full name with a tag belongs.
+    pub fn stack_of_name(name: &str) -> Option<&str> {
+        let (_, stack) = name.strip_prefix(Self::STACK_REGISTRY)?.strip_prefix('/')?.split_once(':')?;
+        Some(stack)
+    }
+
+    /// Returns whether it has only ever had names of stacks.
+    pub fn is_of_stacks(&self) -> bool {
+        self.repository.split('/').next() == Some(Self::STACK_REGISTRY)
+    }
 }
 
 /// The state of a node that is to keep a copy of an image.

@@ -90,7 +90,7 @@ async fn begin(store: &Store) -> SocketAddr {
         ping: Box::new(manager::NoPing),
         signers: Arc::new(Signers::anonymous(Clock::system())),
         clock: Clock::system(),
-        own_blobs: None,
+        own_images: None,
         own_daemon: None,
     });
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();

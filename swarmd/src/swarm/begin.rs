@@ -308,7 +308,7 @@ pub(super) fn local_node<'a>(
         credentials: credentials.clone(),
         dialer: Dialer::new(credentials.clone()),
         events: context.engine.events.clone(),
-        containers: context.engine.for_tasks.containers.clone(),
+        images: context.engine.images.clone(),
     }
 }
 

@@ -15,8 +15,14 @@ const TAG: &str = "swarm.tag";
 
 /// The labels for a new name of an image.
 pub(super) fn new(name: &Name, is_pulled: bool) -> HashMap<String, String> {
-    let pulled = is_pulled.then(|| (PULLED.to_owned(), "true".to_owned()));
-    pulled.into_iter().chain(name.tagged().map(|tag| (TAG.to_owned(), tag))).collect()
+    let mut labels = untagged(is_pulled);
+    labels.extend(name.tagged().map(|tag| (TAG.to_owned(), tag)));
+    labels
+}
+
+/// The labels for a new name that does not give its tag to the image.
+pub(super) fn untagged(is_pulled: bool) -> HashMap<String, String> {
+    HashMap::from_iter(is_pulled.then(|| (PULLED.to_owned(), "true".to_owned())))
 }
 
 pub(super) fn is_pulled(image: &Image) -> bool {

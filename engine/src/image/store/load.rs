@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use tokio::io::AsyncRead;
 
 use super::archive::{self, StoredImage};
-use super::{Requester, Shared, Store};
+use super::{Requester, Shared, Store, labels};
 use crate::Error;
 use crate::image::name::Name;
 
@@ -40,6 +40,23 @@ impl Store {
         }
     }
 
+    /// Gives the only image of an archive no other name than `name` with its digest. Returns the digest.
+    pub(crate) async fn load_as(
+        &self,
+        name: &str,
+        archive: Box<dyn AsyncRead + Send + Unpin>,
+    ) -> Result<String, Error> {
+        let shared = &self.shared;
+        let lease = self.leases.take(&shared.client).await?;
+        let loaded = match archive::load(lease.client(), &shared.snapshotter, &shared.scratch, archive).await
+        {
+            Ok(images) => shared.name_only_image(images, name).await,
+            Err(error) => Err(error),
+        };
+        lease.release().await;
+        loaded
+    }
+
     /// Saves any archive as a plain file without a name, within the limits of a load.
     pub(crate) async fn receive(
         &self,
@@ -66,6 +83,18 @@ impl Store {
 }
 
 impl Shared {
+    async fn name_only_image(&self, mut images: Vec<StoredImage>, name: &str) -> Result<String, Error> {
+        // An OCI layout has an entry for each name of an image.
+        images.dedup_by(|a, b| a.target.digest == b.target.digest);
+        let [StoredImage { target, .. }] = &images[..] else {
+            return Err(Error::Archive { reason: format!("it has {} images instead of one", images.len()) });
+        };
+
+        let name = Name::parse(&format!("{name}@{}", target.digest))?;
+        self.write_name(name.full(), target.clone(), labels::new(&name, true)).await?;
+        Ok(target.digest.clone())
+    }
+
     async fn name_all(&self, images: Vec<StoredImage>, requester: Requester) -> Result<Vec<Loaded>, Error> {
         let mut loaded = Vec::new();
         for StoredImage { names, target } in images {
