@@ -1,5 +1,6 @@
 //! The connection to a daemon: on this machine, through SSH, or to any manager with a token.
 
+pub(crate) mod body;
 pub(crate) mod chunks;
 pub(crate) mod consistency;
 pub(crate) mod contexts;

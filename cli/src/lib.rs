@@ -30,6 +30,7 @@ mod output;
 mod build;
 mod client;
 mod command;
+mod digest;
 mod exit;
 mod filter;
 #[cfg(any(test, feature = "fuzzing"))]

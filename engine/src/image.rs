@@ -36,7 +36,7 @@ use crate::services::Services;
 pub use auth::RegistryAuth;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use build::DOCKERFILES;
-pub use build::{Build, BuildError, BuildOptions, Builder, Built};
+pub use build::{Build, BuildError, BuildOptions, Builder, Built, NamedContext};
 pub use garbage::disk_use;
 use name::Name;
 pub use name::{repository_of, short_name};

@@ -4,6 +4,7 @@ mod ls;
 pub mod pull;
 mod push;
 pub mod swarm;
+pub mod upload;
 
 use std::io::IsTerminal as _;
 use std::path::PathBuf;

@@ -2,28 +2,30 @@
 //!
 //! Either tool gets the context as a folder and the base images that this machine has, and returns an archive.
 
+mod bases;
 mod buildah;
 mod buildkit;
 mod dockerfile;
 mod job;
+mod options;
 mod workspace;
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use compile_once::compile_once;
 use tokio::io::AsyncRead;
 use tokio::sync::mpsc;
 
-use super::{Images, RegistryAuth, short_name};
+use super::{Images, short_name};
 use crate::Error;
 use buildah::Buildah;
 use buildkit::BuildKit;
 use job::{Context, IMAGE_FILE, Job};
+pub use options::{BuildOptions, NamedContext};
 use workspace::Workspace;
 
 #[cfg(any(test, feature = "fuzzing"))]
-pub use dockerfile::DOCKERFILES;
+pub use self::dockerfile::DOCKERFILES;
 
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
@@ -41,34 +43,6 @@ pub enum BuildError {
     Failed(String),
     #[error(transparent)]
     Runtime(#[from] Error),
-}
-
-/// An empty text means the default.
-#[derive(Debug, Default)]
-pub struct BuildOptions {
-    pub tags: Vec<String>,
-    /// The path in the context.
-    pub dockerfile: String,
-    /// The URL of the context. Empty: the context is the archive.
-    pub remote: String,
-    pub args: BTreeMap<String, String>,
-    pub labels: BTreeMap<String, String>,
-    pub target: String,
-    /// Takes all base images from their registries.
-    pub pull: bool,
-    pub no_cache: bool,
-    pub cache_from: Vec<String>,
-    /// `host` or `none`.
-    pub network: String,
-    /// Each is `NAME=ADDRESS`.
-    pub extra_hosts: Vec<String>,
-    pub cgroup_parent: String,
-    /// In bytes.
-    pub shm_size: String,
-    /// Each is `NAME=SOFT:HARD`.
-    pub ulimits: Vec<String>,
-    /// By the address of the registry.
-    pub logins: BTreeMap<String, RegistryAuth>,
 }
 
 /// A handle; all clones share the same folders.
@@ -105,7 +79,7 @@ impl Builder {
     pub(crate) async fn open(images: Images, host: &str, data_root: &Path) -> Self {
         let folder = data_root.join("builds");
         let _ = tokio::fs::remove_dir_all(&folder).await;
-        let buildah = Buildah::new(data_root.join("build-cache"));
+        let buildah = Buildah::open(data_root.join("build-cache")).await;
         Self { images, buildkit: BuildKit { host: host.to_owned() }, buildah, folder }
     }
 
@@ -123,11 +97,13 @@ impl Builder {
         for tag in &mut options.tags {
             *tag = short_name(&super::parse_tag(tag)?.full()).to_owned();
         }
-        let workspace = Workspace::create(&self.folder)?;
-        workspace.save_logins(&options.logins)?;
+        let workspace = Workspace::create(&self.folder, &options)?;
         let context = if options.remote.is_empty() {
             let folder = workspace.unpack(self.images.store.receive(context).await?, "context").await?;
-            Context::Folder { dockerfile: dockerfile::read(&folder, &options.dockerfile).await?, folder }
+            Context::Folder {
+                dockerfile: self::dockerfile::read(&folder, &options.dockerfile).await?,
+                folder,
+            }
         } else {
             Context::Remote
         };

@@ -1,18 +1,30 @@
 //! Translates the key `build`.
 
-use std::collections::BTreeMap;
+mod inputs;
+mod order;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use compose::Node;
 use serde_json::json;
 
 use super::{Context, FileTree, Result, amount, container, is_set};
+pub use inputs::{BuildSecret, NamedContext};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Build {
+    /// The name of the result.
+    pub image: String,
     pub source: BuildSource,
     /// The parameters of the request to the Engine API.
     pub parameters: Vec<(&'static str, String)>,
+    /// The `additional_contexts`, by name.
+    pub contexts: BTreeMap<String, NamedContext>,
+    /// By the id in the Dockerfile.
+    pub secrets: BTreeMap<String, BuildSecret>,
+    /// The [`image`](Self::image) of each other build that this one uses, by its name in the Dockerfile.
+    pub bases: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,7 +47,7 @@ pub(super) fn image_name(stack: &str, key: &str, service: &Node) -> String {
 }
 
 /// Returns whether the service's image is built. If its context is missing, a service with `image` can do without.
-fn is_built(tree: &dyn FileTree, service: &Node) -> bool {
+pub fn is_built(tree: &dyn FileTree, service: &Node) -> bool {
     let Some(build) = service.get("build") else { return false };
     let folder = Path::new(build.text_of("context").unwrap_or_default());
     let is_missing =
@@ -43,25 +55,59 @@ fn is_built(tree: &dyn FileTree, service: &Node) -> bool {
     service.text_of("image").is_none() || !(is_missing || service.text_of("pull_policy") == Some("always"))
 }
 
-/// Returns the builds by the names of their images.
-pub(super) fn all(context: &mut Context<'_>) -> Result<BTreeMap<String, Build>> {
-    let mut builds = BTreeMap::new();
+/// Returns one build for each image, in an order in which each comes after its bases.
+pub(super) fn all(context: &mut Context<'_>) -> Result<Vec<Build>> {
+    let built = built_images(context);
+    let mut entries = Vec::<order::Entry<'_>>::new();
+
     for (key, service) in context.root().entries("services") {
         let Some(node) = service.get("build") else { continue };
         let image = image_name(context.stack, key, service);
-        if !is_built(context.tree, service) {
+        if !built.contains_key(key.as_str()) {
             let alternative = "it is built if its Dockerfile exists, unless pull_policy is \"always\"";
             context.decide(key, &format!("{image} is pulled, not built"), alternative);
             continue;
         }
-        let build = Build { source: source(context, node)?, parameters: parameters(service, node)? };
-        if builds.insert(image.clone(), build.clone()).is_some_and(|other| other != build) {
-            return Err(node.says(format!("another service builds a different image with the name {image}")));
-        }
+
         let decision = format!("{image} is built here when its files have changed, and the swarm holds it");
         context.decide(key, &decision, "--no-build uses the image that the swarm or its registry has");
+
+        let build = translate(context, image, service, node, &built)?;
+        let dependencies = service.entries("depends_on").filter_map(|(key, _)| built.get(key.as_str()));
+        match entries.iter().find(|other| other.build.image == build.image) {
+            Some(other) if other.build != build => {
+                let image = &build.image;
+                return Err(
+                    node.says(format!("another service builds a different image with the name {image}"))
+                );
+            }
+            Some(_) => {}
+            None => entries.push(order::Entry { build, dependencies: dependencies.cloned().collect(), node }),
+        }
     }
-    Ok(builds)
+    order::sort(entries)
+}
+
+/// Returns the image of each service that is built, by the service's key.
+fn built_images<'a>(context: &Context<'a>) -> BTreeMap<&'a str, String> {
+    let built = context.root().entries("services").filter(|(_, service)| is_built(context.tree, service));
+    built.map(|(key, service)| (key.as_str(), image_name(context.stack, key, service))).collect()
+}
+
+fn translate(
+    context: &Context<'_>,
+    image: String,
+    service: &Node,
+    node: &Node,
+    built: &BTreeMap<&str, String>,
+) -> Result<Build> {
+    let source = source(context, node)?;
+    let contexts = inputs::contexts(context, node, &source)?;
+    let bases = inputs::bases(&image, node, &source, &contexts, built);
+
+    let parameters = parameters(service, node)?;
+    let secrets = inputs::secrets(context, node)?;
+    Ok(Build { image, source, parameters, contexts, secrets, bases })
 }
 
 fn source(context: &Context<'_>, build: &Node) -> Result<BuildSource> {
@@ -106,8 +152,11 @@ fn parameters(service: &Node, build: &Node) -> Result<Vec<(&'static str, String)
     parameters.extend(flags.map(|(name, _)| (name, "1".into())));
     parameters.extend(amount(build, "shm_size")?.map(|bytes| ("shmsize", bytes.to_string())));
     for (name, key) in [("t", "tags"), ("extrahosts", "extra_hosts")] {
-        let texts = std::collections::BTreeSet::from_iter(build.filled_texts_of(key));
+        let texts = BTreeSet::from_iter(build.filled_texts_of(key));
         parameters.extend(texts.into_iter().map(|text| (name, text)));
     }
     Ok(parameters)
 }
+
+#[cfg(test)]
+mod tests;

@@ -44,7 +44,13 @@ pub(super) const KEYS: &[(&str, &str, Support)] = &[
     ("services.", "networks ports volumes", Works("")),
     ("services.", "volumes_from", Works("Only for the mounts that the project names.")),
     ("services.", "platform", Works("Tasks run only on nodes of this platform.")),
-    ("services.", "pull_policy", Works("With `never`, the tag is not resolved to a digest.")),
+    (
+        "services.",
+        "pull_policy",
+        Works(
+            "With `missing`, a service keeps its version until `stack pull`. With `never`, the tag is not resolved to a digest. Otherwise each deploy looks for the newest version.",
+        ),
+    ),
     (
         "services.",
         "security_opt",
@@ -54,7 +60,9 @@ pub(super) const KEYS: &[(&str, &str, Support)] = &[
     (
         "services.",
         "build",
-        Works("The swarm holds the image. It is built again when its files or settings have changed."),
+        Works(
+            "The swarm holds the image. It is built again when its files, its settings or a base from the project have changed.",
+        ),
     ),
     (
         "services.build.",
@@ -63,7 +71,14 @@ pub(super) const KEYS: &[(&str, &str, Support)] = &[
     ),
     (
         "services.build.",
-        "additional_contexts entitlements isolation privileged secrets ssh",
+        "additional_contexts",
+        Works("A folder, `service:<name>`, `docker-image://<image>` or a URL."),
+    ),
+    ("services.build.", "secrets", Works("From a `file` or the `environment`.")),
+    ("services.build.secrets.", "gid mode uid", Warned("set it in the Dockerfile's \"RUN --mount\"")),
+    (
+        "services.build.",
+        "entitlements isolation privileged ssh",
         Refused("the classic build API lacks it; build the image yourself, and deploy with --no-build"),
     ),
     ("services.", "attach develop", Warned("only \"docker compose up\" and \"watch\" use it")),

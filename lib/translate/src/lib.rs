@@ -34,7 +34,8 @@ use proto::stack::{self, DeployStackRequest};
 use self::dependencies::Dependencies;
 use self::networks::Links;
 use self::project_files::ProjectFiles;
-pub use builds::{Build, BuildSource};
+pub use builds::{Build, BuildSecret, BuildSource, NamedContext, is_built};
+pub use names::service as service_name;
 pub use places::locate;
 pub use tree::FileTree;
 
@@ -45,8 +46,8 @@ const IMAGE_LABEL: &str = "com.docker.stack.image";
 
 pub struct Translation {
     pub request: DeployStackRequest,
-    /// By the names of their images.
-    pub builds: BTreeMap<String, Build>,
+    /// Each comes after its bases.
+    pub builds: Vec<Build>,
     /// One line for each decision, with the way to override it.
     pub decisions: Vec<String>,
 }
@@ -70,7 +71,7 @@ pub fn translate(
     let stack = root.text_of("name").unwrap_or_default();
     let mut context = Context { project, tree, stack, warn, decisions: Vec::new() };
     names::announce_changes(&mut context);
-    let builds = if may_build { builds::all(&mut context)? } else { BTreeMap::new() };
+    let builds = if may_build { builds::all(&mut context)? } else { Vec::new() };
     let networks = networks::specs(&mut context)?;
     let files = ProjectFiles::read(&mut context)?;
     let (links, dependencies) = (Links::of(root), Dependencies::of(root));

@@ -10,7 +10,7 @@ use super::{Context, is_set};
 const SECTIONS: [(&str, NameRule); 3] =
     [("networks", NameRule::OBJECT), ("secrets", NameRule::DATA), ("configs", NameRule::DATA)];
 
-pub(super) fn service(stack: &str, key: &str) -> String {
+pub fn service(stack: &str, key: &str) -> String {
     valid(NameRule::SERVICE, &format!("{stack}_{key}"))
 }
 

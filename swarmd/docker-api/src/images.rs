@@ -2,6 +2,7 @@
 
 pub mod archive;
 pub mod build;
+mod build_extensions;
 pub mod changes;
 pub mod commit;
 mod describe;

@@ -98,7 +98,7 @@ routes! {
         GET    "/containers/{name..}/json"   => Err(engine::container::Error::NotFound(name.into()).into());
 
         GET    "/images/json"                => images::list(engine, request).await;
-        POST   "/images/create"              => images::create(engine, request).await;
+        POST   "/images/create"       tunnel => images::create(engine, request).await;
         POST   "/images/prune"        tunnel => images::prune(engine, request).await;
         POST   "/images/load"                => archive::load(engine, request).await;
         GET    "/images/get"                 => archive::save(engine, &Vec::from_iter(request.parameters("names")), &request).await;
@@ -194,7 +194,7 @@ mod tests {
     fn tunnels_carry_only_these_requests() {
         let tunneled = ROUTES.iter().filter(|route| route.is_tunneled);
         let tunneled = BTreeSet::from_iter(tunneled.map(|route| format!("{} {}", route.method, route.path)));
-        let expected = "GET /_ping, POST /images/prune, GET /volumes, POST /volumes/prune, GET /volumes/*, DELETE /volumes/*, \
+        let expected = "GET /_ping, POST /images/create, POST /images/prune, GET /volumes, POST /volumes/prune, GET /volumes/*, DELETE /volumes/*, \
             GET /containers/*/json, GET /containers/*/top, GET /containers/*/stats, GET /containers/*/archive, \
             HEAD /containers/*/archive, PUT /containers/*/archive, POST /containers/*/attach, POST /containers/*/resize, \
             POST /containers/*/kill, POST /containers/*/wait, POST /containers/*/exec, \

@@ -22,6 +22,7 @@ const COLUMNS: [Column; 4] =
 const POLL_PERIOD: Duration = Duration::from_millis(100);
 
 /// One version of an image that the swarm holds.
+#[derive(Clone, Debug, PartialEq)]
 pub struct Held {
     /// The name with its digest.
     pub image: String,
@@ -29,8 +30,7 @@ pub struct Held {
 }
 
 pub async fn push(client: &Client, name: &str, build_digest: &str) -> Result<Held> {
-    let path = Vec::from_iter(["images"].into_iter().chain(name.split('/')).chain(["json"]));
-    let local: Image = client.engine().get(&path).json().await?;
+    let local = inspect(client, name).await?;
     let digits = name.trim_start_matches("sha256:");
     let has_name = || local.repo_tags.iter().any(|tag| tag.parse::<ImageReference>() == name.parse());
     ensure!(
@@ -47,6 +47,12 @@ pub async fn push(client: &Client, name: &str, build_digest: &str) -> Result<Hel
     };
     client.images().push(request).await.answer()?;
     Ok(Held { image: image_name::with_digest(name, &local.id), platform })
+}
+
+/// Describes an image of the daemon's own machine.
+pub async fn inspect(client: &Client, name: &str) -> Result<Image> {
+    let path = Vec::from_iter(["images"].into_iter().chain(name.split('/')).chain(["json"]));
+    client.engine().get(&path).json().await
 }
 
 /// Returns the image with this name if a node can provide it, with the digest of the input from which it was built.

@@ -49,6 +49,11 @@ impl ImageOptions {
         Self { with_registry_auth, no_resolve_image: false }
     }
 
+    /// Returns whether tags are resolved to digests.
+    pub const fn resolves(self) -> bool {
+        !self.no_resolve_image
+    }
+
     /// Sets the login for the image's registry, if the user wants to send it.
     pub fn set_login(self, container: &mut ContainerSpec) -> Result<()> {
         if !self.with_registry_auth {

@@ -97,13 +97,7 @@ impl Source {
         let mut translation = translate::translate(&project, &LocalFiles, !self.no_build, &mut warn)?;
         translation.request.prune = self.prune;
         let client = Client::connect(host).await?;
-        let built = Box::pin(images::build(&client, &translation.builds, building)).await?;
-        let services = translation.request.spec.iter_mut().flat_map(|spec| &mut spec.services);
-        let keys = project.root().entries("services");
-        let tasks = services.zip(keys).filter_map(|(service, (_, node))| {
-            Some((service.spec.as_mut()?.task.as_mut()?, node.text_of("pull_policy") != Some("never")))
-        });
-        images::resolve(&client, self.images, &built, tasks.collect()).await?;
+        Box::pin(images::assign(&client, &project, &mut translation, self.images, building)).await?;
         if let Some(spec) = &translation.request.spec {
             translation.request.found_volumes = Box::pin(volumes::find(&client, spec)).await?;
         }

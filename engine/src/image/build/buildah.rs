@@ -3,6 +3,7 @@
 //! The engine pulls the base images and copies them into the cache, so that its mirrors and certificates apply. Each command
 //! runs in its own PID and mount namespaces: when a build is cancelled, no process and no mount of it is left.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::Arc;
@@ -10,8 +11,10 @@ use std::sync::Arc;
 use tokio::process::Command;
 use tokio::sync::RwLock;
 
+use super::bases::{self, Pulls};
 use super::job::{Context, IMAGE_FILE, Job};
-use super::{BuildError, BuildOptions};
+use super::workspace::SECRET_LINKS;
+use super::{BuildError, BuildOptions, NamedContext};
 use crate::Error;
 use crate::blocking::blocking;
 use crate::image::name::Name;
@@ -19,6 +22,24 @@ use crate::image::store::CatalogEntry;
 use crate::program::find_program;
 
 const PROGRAM: &str = "buildah";
+/// The folder in the cache that is buildah's `TMPDIR`.
+const TEMPORARY: &str = "tmp";
+/// The beginning of the name under which buildah keeps the folders of `RUN --mount=type=cache` in its `TMPDIR`.
+const CACHE_MOUNTS: &str = "buildah-cache";
+/// The folder in the workspace on which a build finds its secrets.
+const SECRETS: &str = "secrets";
+
+/// Runs a command in a mount namespace in which secrets stay in memory. buildah reads them from files, and copies them
+/// into the folder of its container.
+const WITH_SECRETS: &str = r#"
+    set -e
+    links=$1 secrets=$2 storage=$3
+    shift 3
+    mkdir "$secrets"
+    for folder in "$secrets" "$storage"/*-containers; do mount -t tmpfs -o mode=700 tmpfs "$folder"; done
+    cp -L "$links"/* "$secrets"
+    exec "$@"
+"#;
 
 #[derive(Clone)]
 pub struct Buildah {
@@ -28,7 +49,18 @@ pub struct Buildah {
 }
 
 impl Buildah {
-    pub fn new(cache: PathBuf) -> Self {
+    /// Removes the temporary files that cancelled builds have left.
+    pub async fn open(cache: PathBuf) -> Self {
+        let temporary = cache.join(TEMPORARY);
+        blocking(move || {
+            for entry in std::fs::read_dir(temporary).into_iter().flatten().flatten() {
+                if !entry.file_name().to_string_lossy().starts_with(CACHE_MOUNTS) {
+                    let _ =
+                        std::fs::remove_dir_all(entry.path()).or_else(|_| std::fs::remove_file(entry.path()));
+                }
+            }
+        })
+        .await;
         Self { cache, in_use: Arc::default() }
     }
 
@@ -38,12 +70,22 @@ impl Buildah {
 
     pub async fn build(&self, job: &Job<'_>) -> Result<(), BuildError> {
         let _shared = self.in_use.read().await;
-        let (mut command, id_file) = (self.command(job, "build"), job.workspace.path("id"));
-        command.args(["--layers", "--force-rm", "--format=docker", "--pull=false", "--authfile=/dev/stdin"]);
+        let temporary = self.cache.join(TEMPORARY);
+        let created = tokio::fs::DirBuilder::new().recursive(true).mode(0o700).create(&temporary).await;
+        created.map_err(Error::io("create", &temporary))?;
+
+        let id_file = job.workspace.path("id");
+        let mut command = self.build_command(job).await?;
+        // Since buildah 1.35, `--pull=false` means never.
+        command.args([
+            "--layers",
+            "--force-rm",
+            "--format=docker",
+            "--pull=missing",
+            "--authfile=/dev/stdin",
+        ]);
         command.stdin(job.workspace.logins()?).arg("--iidfile").arg(&id_file).args(flags(job.options));
-        for (name, image) in job.base_images(true).await? {
-            command.args(self.provide(job, &name, &image).await?);
-        }
+        command.args(self.context_flags(job).await?);
         if !job.options.cache_from.is_empty() {
             job.say("[Warning] cache-from has no effect: buildah uses only its own cache".into()).await;
         }
@@ -51,7 +93,7 @@ impl Buildah {
         job.execute(command, None).await?;
 
         let id = tokio::fs::read_to_string(&id_file).await.map_err(Error::io("read", &id_file))?;
-        let mut export = self.command(job, "push");
+        let mut export = self.command("push");
         export.args(["--quiet", id.trim(), &archive(job, IMAGE_FILE)]);
         job.execute(export, None).await
     }
@@ -68,38 +110,82 @@ impl Buildah {
         .await
     }
 
-    /// Copies a base image into the cache unless it is there. Returns the flag that a name with a digest needs.
-    async fn provide(
-        &self,
-        job: &Job<'_>,
-        name: &str,
-        image: &CatalogEntry,
-    ) -> Result<Option<String>, BuildError> {
+    /// Provides the base images, and returns the flags that say what the names in the Dockerfile stand for.
+    async fn context_flags(&self, job: &Job<'_>) -> Result<Vec<String>, BuildError> {
+        let mut sources = BTreeMap::new();
+        for (name, context) in &job.options.contexts {
+            let source = match context {
+                NamedContext::Image(reference) => format!("container-image://{reference}"),
+                NamedContext::Folder(path) => job.folder_in_context(path)?.display().to_string(),
+                NamedContext::Url(url) => url.clone(),
+            };
+            sources.insert(name.clone(), source);
+        }
+
+        for (name, image) in bases::provide(job, Pulls::All).await? {
+            let id = self.import(job, &image).await?;
+            let has_digest = name.contains('@');
+
+            // Older versions look for a named context before they expand variables, so it gets the tag too.
+            if !has_digest && let Ok(tag) = Name::parse(&name) {
+                let mut command = self.command("tag");
+                command.args([&id, &tag.full()]);
+                job.execute(command, None).await?;
+            }
+            if has_digest || sources.contains_key(&name) {
+                sources.insert(name, format!("container-image://{id}"));
+            }
+        }
+        Ok(sources.iter().map(|(name, source)| format!("--build-context={name}={source}")).collect())
+    }
+
+    /// Copies an image into the cache unless it is there, and returns its id there.
+    async fn import(&self, job: &Job<'_>, image: &CatalogEntry) -> Result<String, BuildError> {
         // buildah identifies an image by its configuration.
         let id = job.images.store.describe(image.id()).await?.unwrap_or_default().config_digest.clone();
-        let mut inspect = self.command(job, "inspect");
+        let mut inspect = self.command("inspect");
         inspect.args(["--type=image", &id]).stdout(Stdio::null()).stderr(Stdio::null());
+
         if !inspect.status().await.is_ok_and(|status| status.success()) {
             job.workspace.spool(job.images.store.save(&[(image, Vec::new())]).await?, "base.tar").await?;
-            let mut import = self.command(job, "pull");
+            let mut import = self.command("pull");
             import.args(["--quiet", &archive(job, "base.tar")]);
             job.execute(import, std::fs::File::create("/dev/null").ok()).await?;
         }
-        if name.contains('@') {
-            return Ok(Some(format!("--build-context={name}=container-image://{id}")));
-        }
-        let mut tag = self.command(job, "tag");
-        tag.args([&id, &Name::parse(name)?.full()]);
-        job.execute(tag, None).await.map(|()| None)
+        Ok(id)
     }
 
-    fn command(&self, job: &Job<'_>, verb: &str) -> Command {
+    async fn build_command(&self, job: &Job<'_>) -> Result<Command, BuildError> {
+        if job.options.secrets.is_empty() {
+            return Ok(self.command("build"));
+        }
+        // The first command creates the folder of the containers.
+        job.execute(self.command("containers"), std::fs::File::create("/dev/null").ok()).await?;
+
+        let secrets = job.workspace.path(SECRETS);
         let mut command = Command::new("unshare");
+        command.args(["--mount", "--propagation=slave", "sh", "-c", WITH_SECRETS, "sh"]);
+        command.arg(job.workspace.path(SECRET_LINKS)).arg(&secrets).arg(self.cache.join("storage"));
+        self.add_arguments(command.arg("unshare"), "build");
+
+        for (position, id) in job.options.secrets.keys().enumerate() {
+            command.arg(format!("--secret=id={id},src={}/{position}", secrets.display()));
+        }
+        Ok(command)
+    }
+
+    fn command(&self, verb: &str) -> Command {
+        let mut command = Command::new("unshare");
+        self.add_arguments(&mut command, verb);
+        command
+    }
+
+    /// The last word of `command` is `unshare`.
+    fn add_arguments(&self, command: &mut Command, verb: &str) {
         command.args(["--pid", "--fork", "--kill-child", "--mount-proc", "--propagation=slave", PROGRAM]);
         command.arg("--root").arg(self.cache.join("storage")).arg("--runroot").arg(self.cache.join("run"));
-        command.args(["--cgroup-manager=cgroupfs", verb]).env("TMPDIR", job.workspace.path(""));
+        command.args(["--cgroup-manager=cgroupfs", verb]).env("TMPDIR", self.cache.join(TEMPORARY));
         command.stdin(Stdio::null()).kill_on_drop(true);
-        command
     }
 }
 
@@ -131,7 +217,7 @@ fn flags(options: &BuildOptions) -> Vec<String> {
     let BuildOptions {
         args, labels, target, no_cache, network, extra_hosts, cgroup_parent, shm_size, ulimits,
         // See `Buildah::build`.
-        dockerfile: _, remote: _, pull: _, cache_from: _, tags: _, logins: _,
+        dockerfile: _, remote: _, pull: _, cache_from: _, tags: _, logins: _, contexts: _, secrets: _,
     } = options;
     // A network of buildah's own would change the machine's firewall.
     let network = if network.is_empty() { "host" } else { network };

@@ -6,9 +6,11 @@ use std::process::Stdio;
 
 use tokio::process::Command;
 
+use super::bases::{self, Pulls};
 use super::dockerfile::context_name;
 use super::job::{Context, IMAGE_FILE, Job};
-use super::{BuildError, BuildOptions};
+use super::workspace::SECRET_LINKS;
+use super::{BuildError, BuildOptions, NamedContext};
 use crate::Error;
 use crate::program::find_program;
 
@@ -43,7 +45,12 @@ impl BuildKit {
         if let Context::Folder { folder, .. } = &job.context {
             command
                 .args(["context", "dockerfile"].map(|name| format!("--local={name}={}", folder.display())));
-            frontend.extend(provide_images(job, &mut command).await?);
+        }
+        frontend.extend(named_contexts(job, &mut command)?);
+        frontend.extend(provide_images(job, &mut command).await?);
+        for (position, id) in job.options.secrets.keys().enumerate() {
+            let link = job.workspace.path(SECRET_LINKS).join(position.to_string());
+            command.arg(format!("--secret=id={id},src={}", link.display()));
         }
         command.args((job.options.network == "host").then_some("--allow=network.host"));
         command.args(frontend.iter().map(|(name, value)| format!("--opt={name}={value}")));
@@ -52,21 +59,42 @@ impl BuildKit {
     }
 }
 
+/// Returns the options for the named contexts, as if this machine had none of their images.
+fn named_contexts(job: &Job<'_>, command: &mut Command) -> Result<BTreeMap<String, String>, BuildError> {
+    let mut options = BTreeMap::new();
+    for (position, (name, context)) in job.options.contexts.iter().enumerate() {
+        let source = match context {
+            NamedContext::Image(reference) => format!("docker-image://{reference}"),
+            NamedContext::Url(url) => url.clone(),
+            NamedContext::Folder(path) => {
+                command.arg(format!("--local=named{position}={}", job.folder_in_context(path)?.display()));
+                format!("local:named{position}")
+            }
+        };
+        options.insert(context_option(name), source);
+    }
+    Ok(options)
+}
+
+fn context_option(name: &str) -> String {
+    format!("context:{}", context_name(name).as_deref().unwrap_or(name))
+}
+
 /// Writes the base images that this machine has, and returns the options that make BuildKit use them.
 async fn provide_images(
     job: &Job<'_>,
     command: &mut Command,
 ) -> Result<BTreeMap<String, String>, BuildError> {
-    let bases = job.base_images(false).await?;
+    let bases = bases::provide(job, Pulls::OfSwarm).await?;
     if !bases.is_empty() {
-        let images = Vec::from_iter(bases.iter().map(|(_, image)| (image, Vec::new())));
+        let images = Vec::from_iter(bases.values().map(|image| (image, Vec::new())));
         let archive = job.workspace.spool(job.images.store.save(&images).await?, "images.tar").await?;
         let folder = job.workspace.unpack(archive, "images").await?;
         command.arg(format!("--oci-layout={LAYOUT}={}", folder.display()));
     }
-    let options = bases.iter().filter_map(|(name, image)| {
-        Some((format!("context:{}", context_name(name)?), format!("oci-layout://{LAYOUT}@{}", image.id())))
-    });
+    let options = bases
+        .iter()
+        .map(|(name, image)| (context_option(name), format!("oci-layout://{LAYOUT}@{}", image.id())));
     Ok(options.collect())
 }
 
@@ -74,7 +102,7 @@ fn frontend_options(options: &BuildOptions) -> BTreeMap<String, String> {
     #[rustfmt::skip]
     let BuildOptions {
         dockerfile, remote, args, labels, target, pull, no_cache, cache_from, network, extra_hosts, cgroup_parent, shm_size,
-        ulimits, tags: _, logins: _,
+        ulimits, tags: _, logins: _, contexts: _, secrets: _,
     } = options;
     let plain = [
         ("add-hosts", extra_hosts.join(",")),

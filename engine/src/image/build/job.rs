@@ -1,21 +1,18 @@
-//! The parts of a running build that both tools share: its input, its base images, and the output of its commands.
+//! The parts of a running build that both tools share: its input, and the output of its commands.
 
 use std::os::fd::OwnedFd;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use proto::model::Registry;
-use proto::with_causes;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::unix::pipe;
 use tokio::process::Command;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 
 use super::workspace::Workspace;
-use super::{BuildError, BuildOptions, dockerfile};
+use super::{BuildError, BuildOptions};
 use crate::Error;
-use crate::image::store::CatalogEntry;
-use crate::image::{Images, lookup};
+use crate::image::Images;
 
 /// The archive in the workspace to which the tool writes the result.
 pub const IMAGE_FILE: &str = "image.tar";
@@ -38,39 +35,13 @@ pub enum Context {
 }
 
 impl Job<'_> {
-    /// Returns the images of the Dockerfile that this machine has, by their names in it. Those that the swarm holds are pulled
-    /// first, and with `pulls_all` the others too.
-    pub async fn base_images(&self, pulls_all: bool) -> Result<Vec<(String, CatalogEntry)>, BuildError> {
-        let Context::Folder { dockerfile, .. } = &self.context else { return Ok(Vec::new()) };
-        let (catalog, mut usable) = (self.images.store.catalog().await?, Vec::new());
-        for name in dockerfile::images(dockerfile, &self.options.args) {
-            let is_usable = (!self.options.pull && lookup::find(&catalog, &name).is_ok())
-                || self.pull(&name, pulls_all).await?;
-            usable.extend(is_usable.then_some(name));
-        }
-        let catalog = self.images.store.catalog().await?;
-        let with_image =
-            |name: String| lookup::find(&catalog, &name).ok().map(|it| it.image.clone()).map(|it| (name, it));
-        Ok(usable.into_iter().filter_map(with_image).collect())
-    }
+    /// Returns the full path of a [`NamedContext::Folder`](super::NamedContext::Folder).
+    pub fn folder_in_context(&self, path: &Path) -> Result<PathBuf, BuildError> {
+        let missing = || BuildError::Context(format!("it has no folder {}", path.display()));
+        let Context::Folder { folder, .. } = &self.context else { return Err(missing()) };
 
-    /// Returns false if the image is left to the tool. It may belong to a stage that the build does not need.
-    async fn pull(&self, name: &str, pulls_all: bool) -> Result<bool, Error> {
-        let is_of_swarm = self.images.services.find_image(name).await.is_some();
-        if !(is_of_swarm || pulls_all) {
-            return Ok(false);
-        }
-        self.say(format!("Pulling {name}")).await;
-        let mut logins = self.options.logins.iter();
-        let login = logins.find(|(address, _)| Registry::at(address) == Registry::of_image(name));
-        match self.images.pull(name, login.map(|(_, login)| login), &watch::Sender::default()).await {
-            Ok(_) => Ok(true),
-            Err(error) if is_of_swarm => Err(error),
-            Err(error) => {
-                self.say(with_causes(&error)).await;
-                Ok(false)
-            }
-        }
+        let root = folder.canonicalize().map_err(Error::io("open", folder))?;
+        root.join(path).canonicalize().ok().filter(|found| found.starts_with(&root)).ok_or_else(missing)
     }
 
     pub async fn say(&self, line: String) {

@@ -16,44 +16,44 @@ use nix::sys::memfd::{MFdFlags, memfd_create};
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 
-use super::BuildError;
+use super::{BuildError, BuildOptions};
 use crate::Error;
 use crate::blocking::blocking;
 use crate::image::RegistryAuth;
 use crate::image::store::SavedArchive;
 
+/// The folder with a link to each secret.
+pub const SECRET_LINKS: &str = "secret-links";
+
+/// Passwords and secrets must not reach the disk. They are files in memory, to which the folder has only links.
 pub struct Workspace {
     folder: PathBuf,
-    /// A file in memory, since passwords must not reach the disk.
     logins: File,
+    secrets: Vec<File>,
 }
 
 impl Workspace {
-    pub fn create(parent: &Path) -> Result<Arc<Self>, Error> {
-        let path = parent.join(format!("{:016x}", rand::random::<u64>()));
-        DirBuilder::new().recursive(true).mode(0o700).create(&path).map_err(Error::io("create", &path))?;
-        let logins = memfd_create("logins", MFdFlags::MFD_CLOEXEC);
-        let logins = logins.map_err(|errno| Error::io("create a file for", &path)(errno.into()))?.into();
-        Ok(Arc::new(Self { folder: path, logins }))
+    /// The folder `logins` has the form of Docker's configuration. Each secret is named by its position.
+    pub fn create(parent: &Path, options: &BuildOptions) -> Result<Arc<Self>, Error> {
+        let folder = parent.join(format!("{:016x}", rand::random::<u64>()));
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&folder)
+            .map_err(Error::io("create", &folder))?;
+
+        let logins =
+            link_to_memory(&folder.join("logins"), "config.json", config(&options.logins).as_bytes())?;
+        let mut workspace = Self { folder, logins, secrets: Vec::new() };
+        for (position, secret) in options.secrets.values().enumerate() {
+            let file = link_to_memory(&workspace.path(SECRET_LINKS), &position.to_string(), secret.expose())?;
+            workspace.secrets.push(file);
+        }
+        Ok(Arc::new(workspace))
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
         self.folder.join(name)
-    }
-
-    /// Writes the folder `logins` in the form of Docker's configuration. It has only a link to the file in memory.
-    pub fn save_logins(&self, logins: &BTreeMap<String, RegistryAuth>) -> Result<(), Error> {
-        let entry = |login: &RegistryAuth| {
-            let pair = format!("{}:{}", login.username, login.password);
-            let auth = if login.username.is_empty() { String::new() } else { STANDARD.encode(pair) };
-            json!({ "auth": auth, "identitytoken": login.identity_token, "registrytoken": login.registry_token })
-        };
-        let auths = Value::from_iter(logins.iter().map(|(address, login)| (address.clone(), entry(login))));
-        let (folder, text) = (self.path("logins"), json!({ "auths": auths }).to_string());
-        let in_memory = format!("/proc/{}/fd/{}", std::process::id(), self.logins.as_raw_fd());
-        let written = self.logins.write_all_at(text.as_bytes(), 0).and_then(|()| fs::create_dir(&folder));
-        let written = written.and_then(|()| symlink(in_memory, folder.join("config.json")));
-        written.map_err(Error::io("write to", &folder))
     }
 
     /// The file in memory, for a tool that does not see swarmd's process.
@@ -80,6 +80,29 @@ impl Workspace {
         let unpacked = blocking(unpacking).await;
         unpacked.map(|()| self.path(name)).map_err(|error| BuildError::Context(proto::with_causes(&error)))
     }
+}
+
+fn config(logins: &BTreeMap<String, RegistryAuth>) -> String {
+    let entry = |login: &RegistryAuth| {
+        let pair = format!("{}:{}", login.username, login.password);
+        let auth = if login.username.is_empty() { String::new() } else { STANDARD.encode(pair) };
+        json!({ "auth": auth, "identitytoken": login.identity_token, "registrytoken": login.registry_token })
+    };
+    let auths = Value::from_iter(logins.iter().map(|(address, login)| (address.clone(), entry(login))));
+    json!({ "auths": auths }).to_string()
+}
+
+/// Writes a file in memory, and links to it from `folder`. The link works as long as the returned file is open.
+fn link_to_memory(folder: &Path, name: &str, content: &[u8]) -> Result<File, Error> {
+    let write = || {
+        let file = File::from(memfd_create(name, MFdFlags::MFD_CLOEXEC)?);
+        file.write_all_at(content, 0)?;
+
+        fs::create_dir_all(folder)?;
+        symlink(format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd()), folder.join(name))?;
+        io::Result::Ok(file)
+    };
+    write().map_err(Error::io("write to", folder))
 }
 
 /// The library writes nothing outside of `folder`, whatever names and links the archive has.

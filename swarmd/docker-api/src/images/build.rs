@@ -14,6 +14,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::mpsc;
 
+use super::build_extensions::{self, AnnouncedSecrets};
 use super::{archive, check_platform, progress};
 use crate::error::Error;
 use crate::request::Request;
@@ -35,8 +36,11 @@ const QUEUED_LINES: usize = 64;
 
 pub async fn build(engine: &Engine, mut request: Request) -> Answer {
     let options = options(&request);
-    let build = archive::receive(&mut request, |context| async {
-        Ok(engine.builder.prepare(options?, Box::new(context)).await?)
+    let announced = AnnouncedSecrets::of(&request);
+    let build = archive::receive(&mut request, |mut body| async move {
+        let mut options = options?;
+        options.secrets = announced?.read(&mut body).await?;
+        Ok(engine.builder.prepare(options, Box::new(body)).await?)
     });
     let (build, is_quiet) = (Box::pin(build).await?, request.flag("q"));
     let (output, mut lines) = mpsc::channel(QUEUED_LINES);
@@ -140,6 +144,8 @@ fn options(request: &Request) -> Result<BuildOptions, Error> {
         cgroup_parent: request.parameter("cgroupparent").to_owned(),
         shm_size: request.parameter("shmsize").trim_start_matches('0').to_owned(),
         ulimits: parameter::<Vec<Value>>(request, "ulimits")?.iter().map(ulimit).collect(),
+        contexts: build_extensions::contexts(request)?,
+        secrets: BTreeMap::new(),
         logins: logins(request)?,
     })
 }

@@ -3,6 +3,7 @@
 //! Invariant: a request is refused unless its route allows tunnels, and none reaches a container of this machine's users.
 
 use engine::container::Container;
+use engine::image::repository_of;
 use engine::{Engine, Owner};
 use http::StatusCode;
 
@@ -18,6 +19,9 @@ pub async fn answer(engine: &Engine, method: &str, path: &[&str], request: Reque
         routes::find(method, path).filter(|(route, _)| route.is_tunneled).ok_or_else(refused)?;
     match route.handler {
         Handler::Swarm(_) => Err(refused()),
+        Handler::Machine(_) if route.path == "/images/create" && !pulls_digest(&request) => {
+            Err(forbidden("an import, or the pull of a tag,"))
+        }
         Handler::Machine(handler) => handler((engine, &name, request)).await,
         Handler::Container(_) if route.action() == "exec" => {
             let (task, exec) = (find_task(engine, &name).await?, NewExec::read(request).await?);
@@ -35,6 +39,14 @@ pub async fn answer(engine: &Engine, method: &str, path: &[&str], request: Reque
             handler((&engine.exec, &name, request)).await
         }
     }
+}
+
+/// The pull of a digest moves no name that a user of this machine relies on.
+fn pulls_digest(request: &Request) -> bool {
+    let repository = request.parameter("fromImage");
+    request.parameter("fromSrc").is_empty()
+        && request.parameter("tag").starts_with("sha256:")
+        && repository == repository_of(repository)
 }
 
 async fn find_task(engine: &Engine, name: &str) -> Result<Container, Error> {

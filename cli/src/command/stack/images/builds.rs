@@ -1,0 +1,215 @@
+//! Builds the images of a project whose input has changed, and lets the swarm hold them.
+//!
+//! The swarm gets them only when all are built, and each before its bases. So after a failure at any step, the next deploy
+//! still finds a changed base, and builds what sits on it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::{self, Write};
+
+use anyhow::{Context as _, Result};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use indicatif::ProgressBar;
+use proto::local::InfoRequest;
+use proto::model::SwarmImage;
+use translate::Build;
+
+use super::deployed::Deployed;
+use super::plan::{self, Candidate};
+use crate::build::tool::Tool;
+use crate::build::{self, InputDigests};
+use crate::client::{Answer as _, Client};
+use crate::command::image::swarm::{self, Held};
+use crate::command::image::upload::Upload;
+use crate::image_name;
+use crate::output::warning::note;
+
+const WITHOUT_BUILD: &str = "push the images to a registry, and deploy with --no-build";
+
+#[derive(Clone, Copy)]
+pub enum Building {
+    /// Nothing is built. An image that would be built gets the digest of its input.
+    DryRun,
+    /// `is_forced`: even if the swarm holds an image from the same input.
+    Real { is_forced: bool, is_quiet: bool },
+}
+
+/// The builds of one deploy.
+struct Builds<'a> {
+    client: &'a Client,
+    stack: &'a str,
+    /// Each comes after its bases.
+    all: &'a [Build],
+    digests: BTreeMap<String, InputDigests>,
+    /// The images that the swarm holds from the present input, by their names.
+    current: BTreeMap<String, Held>,
+}
+
+/// Returns the versions by the names of the images.
+pub async fn ensure(
+    client: &Client,
+    all: &[Build],
+    deployed: &Deployed,
+    building: Building,
+) -> Result<BTreeMap<String, Held>> {
+    let digests = build::input_digests(all)?;
+    let candidates = candidates(client, all, deployed).await?;
+    let current = match building {
+        Building::Real { is_forced: true, .. } => BTreeMap::new(),
+        _ => plan::current(all, &digests, &candidates),
+    };
+
+    let mut builds = Builds { client, stack: &deployed.stack, all, digests, current };
+    match building {
+        _ if builds.outdated().is_empty() => {}
+        Building::DryRun => builds.pretend(&candidates)?,
+        Building::Real { is_quiet, .. } if client.manager_host().is_some() => {
+            builds.run_here(is_quiet).await?;
+        }
+        Building::Real { is_quiet, .. } => builds.run_on_daemon(is_quiet).await?,
+    }
+    Ok(builds.current)
+}
+
+async fn candidates<'a>(
+    client: &Client,
+    builds: &'a [Build],
+    deployed: &Deployed,
+) -> Result<BTreeMap<&'a str, Vec<Candidate>>> {
+    let trusts_uploads = !builds.is_empty() && !client.is_admin().await?;
+    let mut candidates = BTreeMap::new();
+
+    for build in builds {
+        let uploaded = SwarmImage::name_in_stack(&deployed.stack, &build.image);
+        let mut found = Vec::new();
+        for (name, is_trusted) in [(&build.image, true), (&uploaded, trusts_uploads)] {
+            if let Some((held, input)) = swarm::find(client, name).await? {
+                found.push(Candidate { is_deployed: deployed.runs(&held.image), held, input, is_trusted });
+            }
+        }
+        candidates.insert(build.image.as_str(), found);
+    }
+    Ok(candidates)
+}
+
+impl<'a> Builds<'a> {
+    fn outdated(&self) -> Vec<&'a Build> {
+        self.all.iter().filter(|build| !self.current.contains_key(&build.image)).collect()
+    }
+
+    fn pretend(&mut self, candidates: &BTreeMap<&str, Vec<Candidate>>) -> Result<()> {
+        for Build { image, .. } in self.outdated() {
+            try_println!("build image {image}")?;
+            let platform =
+                candidates[&**image].first().map(|it| it.held.platform.clone()).unwrap_or_default();
+            let held = Held { image: image_name::with_digest(image, &self.digests[image].whole), platform };
+            self.current.insert(image.clone(), held);
+        }
+        Ok(())
+    }
+
+    async fn run_on_daemon(&mut self, is_quiet: bool) -> Result<()> {
+        let outdated = self.outdated();
+        let mut references =
+            BTreeMap::from_iter(self.current.iter().map(|(name, held)| (name.clone(), held.image.clone())));
+
+        for build in &outdated {
+            let image = &build.image;
+            announce(image, is_quiet);
+            let bases =
+                build.bases.iter().map(|(name, base)| (name.as_str(), references[base].clone())).collect();
+            let built = Box::pin(build::daemon::build(self.client.engine(), build, &bases, is_quiet)).await;
+            built.with_context(|| format!("cannot build {image}"))?;
+
+            let digest = swarm::inspect(self.client, image).await?.id;
+            references.insert(image.clone(), image_name::with_digest(image, &digest));
+        }
+
+        for Build { image, .. } in outdated.into_iter().rev() {
+            let held = swarm::push(self.client, image, &self.digests[image].whole).await?;
+            self.current.insert(image.clone(), held);
+        }
+        Ok(())
+    }
+
+    async fn run_here(&mut self, is_quiet: bool) -> Result<()> {
+        let outdated = self.outdated();
+        let tool = Tool::find().with_context(|| {
+            format!(
+                "cannot build {}: over https://, this machine builds the images, and it has neither buildah nor a \
+                 running Docker; install one, or {WITHOUT_BUILD}",
+                outdated[0].image
+            )
+        })?;
+        let platform = self.platform_of_manager().await?;
+
+        for build in with_bases(self.all, &outdated) {
+            announce(&build.image, is_quiet);
+            let built = tool.build(build, platform.as_deref(), is_quiet);
+            built.with_context(|| {
+                format!("cannot build {} on this machine (or {WITHOUT_BUILD})", build.image)
+            })?;
+        }
+
+        for Build { image, .. } in outdated.into_iter().rev() {
+            let held = Box::pin(self.upload(tool, image, is_quiet)).await;
+            let held = held.with_context(|| format!("cannot upload {image} (or {WITHOUT_BUILD})"))?;
+            self.current.insert(image.clone(), held);
+        }
+        Ok(())
+    }
+
+    /// Returns `None` if it is that of this machine. With a platform, buildah asks the registry even for a local base.
+    async fn platform_of_manager(&self) -> Result<Option<String>> {
+        let info = self.client.node().info(InfoRequest::QUICK).await.answer()?;
+        if info.architecture == std::env::consts::ARCH {
+            return Ok(None);
+        }
+
+        // A node reports the name that its kernel uses.
+        let architecture = match info.architecture.as_str() {
+            "x86_64" => "amd64",
+            "aarch64" => "arm64",
+            "armv7l" => "arm/v7",
+            "armv6l" => "arm/v6",
+            other => other,
+        };
+        Ok(Some(format!("linux/{architecture}")))
+    }
+
+    async fn upload(&self, tool: Tool, image: &str, is_quiet: bool) -> Result<Held> {
+        let folder = tempfile::tempdir().context("cannot create a temporary folder")?;
+        let path = folder.path().join("image.tar");
+        tool.save(image, &path)?;
+        let archive = File::open(&path)?;
+
+        let upload = Upload { stack: self.stack, name: image, build_digest: &self.digests[image].whole };
+        let progress =
+            if is_quiet { ProgressBar::hidden() } else { upload.show_progress(archive.metadata()?.len())? };
+        let compress = move |output: &mut dyn Write| {
+            let mut encoder = GzEncoder::new(output, Compression::fast());
+            io::copy(&mut progress.wrap_read(archive), &mut encoder)?;
+            encoder.finish()?;
+            Ok(())
+        };
+        upload.send(self.client, compress).await
+    }
+}
+
+/// Adds the bases of the `outdated` builds. A tool on this machine cannot read them from the swarm.
+fn with_bases<'a>(all: &'a [Build], outdated: &[&'a Build]) -> Vec<&'a Build> {
+    let mut needed = BTreeSet::from_iter(outdated.iter().map(|build| &build.image));
+    for build in all.iter().rev() {
+        if needed.contains(&build.image) {
+            needed.extend(build.bases.values());
+        }
+    }
+    all.iter().filter(|build| needed.contains(&build.image)).collect()
+}
+
+fn announce(image: &str, is_quiet: bool) {
+    if !is_quiet {
+        note(format_args!("building {image}"));
+    }
+}

@@ -1,0 +1,59 @@
+//! The images that the services of a stack run now.
+
+use anyhow::Result;
+use proto::model::{ImageReference, Registry, STACK_LABEL, Service, SwarmImage};
+use proto::wire::list_services_request::Filters;
+use swarm_client::Object as _;
+
+use crate::client::{Client, explain, resolve};
+
+pub struct Deployed {
+    pub stack: String,
+    pub services: Vec<Service>,
+}
+
+impl Deployed {
+    pub async fn read(client: &Client, stack: &str) -> Result<Self> {
+        let filters = Filters { labels: [(STACK_LABEL.into(), stack.into())].into(), ..Filters::default() };
+        let services = Service::request_list(client.control(), filters).await.map_err(explain)?;
+        Ok(Self { stack: stack.into(), services: resolve::readable(Service::KIND, services) })
+    }
+
+    pub fn service(&self, name: &str) -> Option<&Service> {
+        self.services.iter().find(|service| service.name() == name)
+    }
+
+    /// `reference` has a digest.
+    pub fn runs(&self, reference: &str) -> bool {
+        self.services.iter().any(|service| image_of(service) == reference)
+    }
+
+    /// Returns the service `name` if it runs a version of `image`, and otherwise any service that does.
+    pub fn user_of(&self, name: &str, image: &str) -> Option<&Service> {
+        let uploaded = SwarmImage::name_in_stack(&self.stack, image);
+        let is_user = |service: &&Service| {
+            is_version_of(image_of(service), image) || is_version_of(image_of(service), &uploaded)
+        };
+        self.service(name).filter(is_user).or_else(|| self.services.iter().find(is_user))
+    }
+
+    /// Returns the login that the service keeps if it gets this image.
+    pub fn login(&self, name: &str, image: &str) -> Option<&str> {
+        let container = &self.service(name)?.spec.task.container;
+        let is_same_registry = Registry::of_image(&container.image) == Registry::of_image(image);
+        container.registry_auth.as_ref().filter(|_| is_same_registry).map(|login| login.expose().as_str())
+    }
+}
+
+pub fn image_of(service: &Service) -> &str {
+    &service.spec.task.container.image
+}
+
+/// Returns whether `reference` is the tag `image`, with or without a digest.
+pub fn is_version_of(reference: &str, image: &str) -> bool {
+    let tag = |text: &str| {
+        let reference = text.parse::<ImageReference>().ok()?;
+        reference.tag.is_some().then(|| reference.with_tag())
+    };
+    !image.contains('@') && tag(image).is_some() && tag(reference) == tag(image)
+}

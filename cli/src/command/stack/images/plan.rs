@@ -1,0 +1,97 @@
+//! Decides which images of a project are built, and which the swarm holds from the same input. Pure.
+
+use std::collections::BTreeMap;
+
+use translate::Build;
+
+use crate::build::InputDigests;
+use crate::command::image::swarm::Held;
+
+/// An image that the swarm holds under the name of a build.
+pub struct Candidate {
+    pub held: Held,
+    /// The digest of the input from which it is said to be built.
+    pub input: String,
+    /// A service of the stack runs it.
+    pub is_deployed: bool,
+    /// It comes from somebody with at least the rights of this client. Otherwise a token could upload any image for a
+    /// service that only an admin may change.
+    pub is_trusted: bool,
+}
+
+/// Returns the images that need no build, by their names. Each build comes after its bases.
+pub fn current(
+    builds: &[Build],
+    digests: &BTreeMap<String, InputDigests>,
+    candidates: &BTreeMap<&str, Vec<Candidate>>,
+) -> BTreeMap<String, Held> {
+    let mut current = BTreeMap::new();
+    for build in builds {
+        let has_same_bases = build.bases.values().all(|base| current.contains_key(base));
+        if has_same_bases && let Some(chosen) = choose(&candidates[&*build.image], &digests[&build.image]) {
+            current.insert(build.image.clone(), chosen.held.clone());
+        }
+    }
+    current
+}
+
+fn choose<'a>(candidates: &'a [Candidate], digests: &InputDigests) -> Option<&'a Candidate> {
+    let built_from =
+        |input: &str| Vec::from_iter(candidates.iter().filter(|candidate| candidate.input == input));
+    let same = built_from(&digests.whole);
+
+    let deployed = same.iter().find(|candidate| candidate.is_deployed);
+    let trusted = same.iter().find(|candidate| candidate.is_trusted);
+    let of_version_0_3 = built_from(&digests.own).into_iter().find(|candidate| candidate.is_deployed);
+    deployed.or(trusted).copied().or(of_version_0_3)
+}
+
+#[cfg(test)]
+mod tests {
+    use translate::BuildSource;
+
+    use super::*;
+
+    fn build(image: &str, bases: &[&str]) -> Build {
+        Build {
+            image: image.into(),
+            source: BuildSource::Remote { url: String::new(), dockerfile: String::new() },
+            parameters: Vec::new(),
+            contexts: BTreeMap::new(),
+            secrets: BTreeMap::new(),
+            bases: bases.iter().map(|base| (base.to_string(), base.to_string())).collect(),
+        }
+    }
+
+    fn candidate(input: &str, is_deployed: bool, is_trusted: bool) -> Candidate {
+        let held = Held { image: input.into(), platform: Default::default() };
+        Candidate { held, input: input.into(), is_deployed, is_trusted }
+    }
+
+    #[test]
+    fn an_image_is_built_if_its_input_or_a_base_has_changed() {
+        let builds = [build("base", &[]), build("app", &["base"])];
+        let digests = BTreeMap::from([
+            ("base".into(), InputDigests { own: "base".into(), whole: "base".into() }),
+            ("app".into(), InputDigests { own: "app".into(), whole: "app on base".into() }),
+        ]);
+
+        for (base, app, expected) in [
+            ("base", candidate("app on base", true, true), "app base"),
+            ("old base", candidate("app on base", true, true), ""),
+            ("base", candidate("app on old base", true, true), "base"),
+            // Version 0.3 has deployed these.
+            ("base", candidate("app", true, true), "app base"),
+            ("old base", candidate("app", true, true), ""),
+            // A token has uploaded these, and an admin deploys.
+            ("base", candidate("app on base", true, false), "app base"),
+            ("base", candidate("app on base", false, false), "base"),
+        ] {
+            let case = format!("{base}, {}", app.input);
+            let candidates =
+                BTreeMap::from([("base", vec![candidate(base, true, true)]), ("app", vec![app])]);
+            let current = current(&builds, &digests, &candidates);
+            assert_eq!(Vec::from_iter(current.into_keys()).join(" "), expected, "{case}");
+        }
+    }
+}

@@ -1,0 +1,23 @@
+//! Reads the key `pull_policy`.
+
+use compose::Node;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PullPolicy {
+    /// Each deploy looks for the newest version.
+    Always,
+    /// The service keeps its version until `stack pull` has found a newer one.
+    Missing,
+    /// No registry is asked.
+    Never,
+}
+
+impl PullPolicy {
+    pub fn of(service: &Node) -> Self {
+        match service.text_of("pull_policy") {
+            Some("missing" | "if_not_present") => Self::Missing,
+            Some("never") => Self::Never,
+            _ => Self::Always,
+        }
+    }
+}

@@ -1,0 +1,232 @@
+//! Chooses the version of each image that is not built.
+//!
+//! Invariant: a service stays on an old version only by its `pull_policy`, or with a warning.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Result, bail};
+use futures_util::{StreamExt as _, stream};
+use proto::model::{Service, SwarmImage};
+use proto::wire::TaskSpec;
+
+use super::deployed::{Deployed, image_of, is_version_of};
+use super::lookup::{self, Failure, Login, Version};
+use super::policy::PullPolicy;
+use super::pulled::Pulled;
+use crate::client::Client;
+use crate::command::service::image::ImageOptions;
+use crate::output::warning::warn;
+
+/// The number of images whose digests are looked up at a time.
+const CONCURRENT_LOOKUPS: usize = 8;
+
+/// A service of the project.
+pub struct Wanted<'a> {
+    pub name: String,
+    pub policy: PullPolicy,
+    pub task: &'a mut TaskSpec,
+}
+
+#[derive(Debug, PartialEq)]
+enum Plan {
+    Use(Version),
+    /// Asks for the digest of a tag, or for the platforms of a digest.
+    LookUp(String),
+}
+
+#[derive(Debug, PartialEq)]
+struct Fallback {
+    version: Version,
+    warning: Option<String>,
+}
+
+pub async fn assign(
+    client: &Client,
+    options: ImageOptions,
+    deployed: &Deployed,
+    mut services: Vec<Wanted<'_>>,
+) -> Result<()> {
+    let logins = set_logins(options, deployed, &mut services)?;
+    let mut pulled = Pulled::default();
+    if services.iter().any(|service| service.policy == PullPolicy::Missing) {
+        pulled = Pulled::read(client, &deployed.stack).await?;
+    }
+
+    let mut plans = Vec::new();
+    for service in &mut services {
+        let image = &service.task.container_mut().image;
+        let policy = if options.resolves() { service.policy } else { PullPolicy::Never };
+        plans.push(plan(image, policy, deployed.user_of(&service.name, image), &pulled));
+    }
+
+    let mut queries = BTreeSet::new();
+    for (plan, login) in plans.iter().zip(&logins) {
+        if let Plan::LookUp(image) = plan {
+            queries.insert((image, login));
+        }
+    }
+    let lookups =
+        queries.into_iter().map(async |query| (query, lookup::newest(client, query.0, query.1).await));
+    let answers: BTreeMap<_, _> = stream::iter(lookups).buffer_unordered(CONCURRENT_LOOKUPS).collect().await;
+
+    let mut warnings = BTreeSet::new();
+    for ((service, plan), login) in services.into_iter().zip(&plans).zip(&logins) {
+        let version = match plan {
+            Plan::Use(version) => version.clone(),
+            Plan::LookUp(image) => match &answers[&(image, login)] {
+                Ok(version) => version.clone(),
+                Err(failure) => {
+                    let fallback = fall_back(image, deployed.user_of(&service.name, image), failure)?;
+                    warnings.extend(fallback.warning);
+                    fallback.version
+                }
+            },
+        };
+        apply(version, service.task);
+    }
+    warnings.iter().for_each(warn);
+    Ok(())
+}
+
+/// Adds the user's logins to the tasks, and returns the login for each service's lookup.
+fn set_logins(options: ImageOptions, deployed: &Deployed, services: &mut [Wanted<'_>]) -> Result<Vec<Login>> {
+    let mut given = BTreeMap::new();
+    let mut logins = Vec::new();
+
+    for service in services {
+        let container = service.task.container_mut();
+        // A credential helper is slow, and may ask the user.
+        if !given.contains_key(&container.image) {
+            options.set_login(container)?;
+            given.insert(container.image.clone(), container.pull_options.clone());
+        }
+        container.pull_options.clone_from(&given[&container.image]);
+
+        let given = container.pull_options.as_ref().map(|options| options.registry_auth.clone());
+        logins.push(Login::choose(given, deployed.login(&service.name, &container.image)));
+    }
+    Ok(logins)
+}
+
+/// `user` is a service that runs a version of the image.
+fn plan(image: &str, policy: PullPolicy, user: Option<&Service>, pulled: &Pulled) -> Plan {
+    match (policy, user) {
+        (PullPolicy::Never, Some(user)) if is_uploaded(user) => Plan::Use(version_of(user)),
+        // The managers add the digest that the service has.
+        (PullPolicy::Never, _) => Plan::Use(as_written(image)),
+        (PullPolicy::Missing, Some(user)) => match pulled.successors.get(image_of(user)) {
+            Some(successor) if is_version_of(successor, image) => Plan::LookUp(successor.clone()),
+            _ => Plan::Use(version_of(user)),
+        },
+        (PullPolicy::Missing, None) | (PullPolicy::Always, _) => Plan::LookUp(image.into()),
+    }
+}
+
+/// Decides what a service gets whose lookup has failed.
+fn fall_back(image: &str, user: Option<&Service>, failure: &Failure) -> Result<Fallback> {
+    if image.contains('@') {
+        return Ok(Fallback { version: as_written(image), warning: None });
+    }
+    let Some(user) = user.filter(|user| image_of(user).contains('@')) else {
+        // The nodes may have the image, so even a denial is no error.
+        let warning =
+            format!("nodes may run different versions of {image}, since its digest is unknown: {failure}");
+        return Ok(Fallback { version: as_written(image), warning: Some(warning) });
+    };
+
+    let name = user.name();
+    let warning = match failure {
+        // No registry needs to have it.
+        Failure::Denied(_) if is_uploaded(user) => None,
+        Failure::Denied(_) => bail!(
+            "cannot look for a newer version of {image} for {name}: {failure}; to keep the deployed versions, add \
+             --no-resolve-image"
+        ),
+        Failure::Other(_) => {
+            Some(format!("{name} keeps its version of {image}, since the newest one is unknown: {failure}"))
+        }
+    };
+    Ok(Fallback { version: version_of(user), warning })
+}
+
+/// The `platform` of the project wins over those of the image.
+fn apply(version: Version, task: &mut TaskSpec) {
+    task.container_mut().image = version.image;
+
+    let placement = task.placement.get_or_insert_default();
+    if placement.platforms.is_empty() {
+        placement.platforms = version.platforms;
+    }
+}
+
+fn as_written(image: &str) -> Version {
+    Version { image: image.into(), platforms: Vec::new() }
+}
+
+fn version_of(service: &Service) -> Version {
+    let platforms = service.spec.task.placement.platforms.iter().map(Into::into).collect();
+    Version { image: image_of(service).into(), platforms }
+}
+
+/// Returns whether the service runs an image that a deploy with a token has built.
+fn is_uploaded(service: &Service) -> bool {
+    SwarmImage::stack_of_name(image_of(service)).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use proto::model::{Mode, RestartCondition};
+
+    use super::*;
+    use crate::progress::fixtures;
+
+    fn version(digit: u8) -> String {
+        format!("example.com/db:latest@sha256:{digit:064}")
+    }
+
+    fn running(image: &str) -> Service {
+        let mut service = fixtures::service(RestartCondition::Any, Mode::Global);
+        Arc::make_mut(&mut Arc::make_mut(&mut service.spec).task).container.image = image.into();
+        service
+    }
+
+    #[test]
+    fn with_the_policy_missing_a_service_keeps_its_version_until_a_pull() {
+        let db = running(&version(1));
+        let mut pulled = Pulled::default();
+        let tag = "example.com/db";
+
+        assert_eq!(plan(tag, PullPolicy::Missing, Some(&db), &pulled), Plan::Use(as_written(&version(1))));
+        assert_eq!(plan(tag, PullPolicy::Missing, None, &pulled), Plan::LookUp(tag.into()));
+        assert_eq!(plan(tag, PullPolicy::Always, Some(&db), &pulled), Plan::LookUp(tag.into()));
+
+        pulled.successors.insert(version(1), version(2));
+        assert_eq!(plan(tag, PullPolicy::Missing, Some(&db), &pulled), Plan::LookUp(version(2)));
+    }
+
+    #[test]
+    fn a_failed_lookup_says_which_version_runs_and_a_denial_hides_no_update() {
+        let db = running(&version(1));
+        let busy = Failure::Other("429".into());
+        let denied = Failure::Denied("denied".into());
+
+        let kept = fall_back("example.com/db", Some(&db), &busy).unwrap();
+        assert_eq!(kept.version.image, version(1));
+        assert!(kept.warning.unwrap().contains("keeps its version"));
+
+        assert!(fall_back("example.com/db", Some(&db), &denied).is_err());
+        assert!(
+            fall_back("example.com/db", None, &denied)
+                .unwrap()
+                .warning
+                .unwrap()
+                .contains("different versions")
+        );
+
+        let uploaded = running(&format!("stack.invalid/shop-app:shop@sha256:{:064}", 1));
+        let kept = Fallback { version: version_of(&uploaded), warning: None };
+        assert_eq!(fall_back("shop-app", Some(&uploaded), &denied).unwrap(), kept);
+    }
+}
