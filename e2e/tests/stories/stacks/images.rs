@@ -1,5 +1,9 @@
 //! The swarm holds images itself: those that users push to it, and those that a deploy builds.
 
+mod builds;
+mod names;
+mod versions;
+
 use e2e::{Host, Lab, TIMEOUT, wait};
 
 use super::Project;
