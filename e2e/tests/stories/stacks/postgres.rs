@@ -38,7 +38,7 @@ fn no_committed_row_is_lost_from_compose_to_a_restored_swarm() {
     let mut audit = Ledger::open(client, server, 5433);
 
     form_swarm(&lab);
-    in_project(server, &format!("swarmctl import compose --from unix://{}", dockerd.socket_path()));
+    in_project(server, &format!("swarmctl import compose --force --from unix://{}", dockerd.socket_path()));
     assert_eq!(dockerd.sh("docker ps --quiet").ok(), "");
     orders.assert_survives("the import");
     audit.assert_survives("the import");
