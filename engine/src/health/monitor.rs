@@ -1,7 +1,8 @@
 //! Decides when a health check runs next, and what its results mean.
 //!
 //! Pure. The rules are Docker's: a container is healthy from the first success on. Until then, failures within the start
-//! period do not count. A success clears the failures before it.
+//! period do not count. A success clears the failures before it. A caller may add a *slow start limit*, within which
+//! failures count but do not yet make a starting container unhealthy.
 
 use std::time::{Duration, SystemTime};
 
@@ -60,11 +61,18 @@ pub struct Monitor {
     check: HealthCheck,
     health: Health,
     recovery: Recovery,
+    slow_start_limit: Duration,
 }
 
 impl Monitor {
     pub fn new(check: HealthCheck, health: Health, recovery: Recovery) -> Self {
-        Self { check, health, recovery }
+        Self { check, health, recovery, slow_start_limit: Duration::ZERO }
+    }
+
+    /// Lets the container become healthy until it is `limit` old. Unlike a start period, this keeps the check's interval.
+    #[must_use]
+    pub fn with_slow_start_limit(self, limit: Duration) -> Self {
+        Self { slow_start_limit: limit, ..self }
     }
 
     pub fn check(&self) -> &HealthCheck {
@@ -86,7 +94,7 @@ impl Monitor {
         if probe.exit_code == Some(0) {
             self.succeed();
         } else if !self.is_in_start_period(age) {
-            self.fail();
+            self.fail(age);
         }
         let probes = &mut self.health.probes;
         probes.push(probe);
@@ -105,9 +113,11 @@ impl Monitor {
         self.health.failing_streak = 0;
     }
 
-    fn fail(&mut self) {
+    fn fail(&mut self, age: Duration) {
         self.health.failing_streak = self.health.failing_streak.saturating_add(1);
-        if self.health.failing_streak >= self.check.retries {
+
+        let may_start_late = self.health.status == HealthStatus::Starting && age < self.slow_start_limit;
+        if self.health.failing_streak >= self.check.retries && !may_start_late {
             self.health.status = HealthStatus::Unhealthy;
         }
     }
@@ -198,6 +208,20 @@ mod tests {
             course(monitor(100), &[1, 0, 1, 1, 1])[1..],
             [("healthy", 0, 30), ("healthy", 1, 30), ("healthy", 2, 30), ("unhealthy", 3, 30)]
         );
+    }
+
+    #[test]
+    fn a_slow_starter_may_become_healthy_until_its_limit() {
+        let last_status = |outcomes: &[i32]| {
+            let patient = monitor(0).with_slow_start_limit(Duration::from_secs(170));
+            course(patient, outcomes).last().unwrap().0
+        };
+
+        // The runs are 30 s apart.
+        assert_eq!(last_status(&[1, 1, 1, 1, 1]), "starting");
+        assert_eq!(last_status(&[1, 1, 1, 1, 1, 0]), "healthy");
+        assert_eq!(last_status(&[1, 1, 1, 1, 1, 1]), "unhealthy");
+        assert_eq!(last_status(&[0, 1, 1, 1]), "unhealthy", "the first success ends the start");
     }
 
     #[test]

@@ -1,12 +1,15 @@
 //! Tasks: one run of one container, on one node.
 
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use super::{
     Annotations, Attachment, Driver, Endpoint, GenericResource, Health, ImageDigest, Meta, NetworkId, NodeId,
     PortConfig, Service, ServiceId, TaskId, TaskSpec, TaskState,
 };
+
+/// Compose never gives up on a container that is slow to become healthy. A swarm must, to replace a task that hangs.
+const SLOW_START_LIMIT: Duration = Duration::from_secs(120);
 
 /// A task never changes its node; a replacement is another task in the same slot.
 #[derive(Clone, Debug, PartialEq)]
@@ -83,6 +86,14 @@ impl Task {
             && own.host_ports().count() == wanted.host_ports().count()
             && own.host_ports().zip(wanted.host_ports()).all(|(own, wanted)| own.fulfils(wanted))
             && own.retargeted_in(wanted).is_empty()
+    }
+
+    /// The time from its start in which a stack's task may become healthy, however often its check has failed. `None`
+    /// outside of stacks, and if the service has a start period of its own.
+    pub fn slow_start_limit(&self) -> Option<Duration> {
+        let start_period = self.spec.container.health_check.as_ref().and_then(|check| check.start_period);
+        let is_unset = start_period.is_none_or(|period| period.is_zero());
+        (is_unset && self.service_annotations.stack().is_some()).then_some(SLOW_START_LIMIT)
     }
 
     /// Returns whether the spec switches IPv6 off in the task's namespace, which then loses its addresses of that family.

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use engine::health::{HealthCheck, HealthStatus, Monitor, Probe, Recovery};
-use proto::model::{self, Health, HealthState};
+use proto::model::{self, Health, HealthState, Task};
+use proto::units;
 
 /// The number of results that managers get, and the largest size of their output.
 const MAX_PROBES: usize = 3;
@@ -13,9 +14,27 @@ const MAX_LINE_BYTES: usize = 200;
 /// The least time between two reports while the state stays the same. Each report is an entry in the managers' log.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
+/// The rules for a task that has not been healthy yet.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct StartRules {
+    pub slow_start_limit: Option<Duration>,
+    /// The task's settings come from a Compose file, in whose terms an error gives advice.
+    pub is_in_stack: bool,
+}
+
+impl StartRules {
+    pub fn of(task: &Task) -> Self {
+        Self {
+            slow_start_limit: task.slow_start_limit(),
+            is_in_stack: task.service_annotations.stack().is_some(),
+        }
+    }
+}
+
 #[derive(Debug, Clone)]
 pub struct HealthReports {
     monitor: Monitor,
+    rules: StartRules,
     /// The monitor's current result, shortened to fit a report.
     health: Health,
     /// The health that was last reported, and the age of the container at that time.
@@ -24,12 +43,13 @@ pub struct HealthReports {
 
 impl HealthReports {
     /// `was_healthy`: the health check had succeeded before this process started.
-    pub fn new(check: HealthCheck, was_healthy: bool) -> Self {
+    pub fn new(check: HealthCheck, rules: StartRules, was_healthy: bool) -> Self {
         let status = if was_healthy { HealthStatus::Healthy } else { HealthStatus::Starting };
         let monitor =
-            Monitor::new(check, engine::health::Health { status, ..Default::default() }, Recovery::Never);
+            Monitor::new(check, engine::health::Health { status, ..Default::default() }, Recovery::Never)
+                .with_slow_start_limit(rules.slow_start_limit.unwrap_or_default());
         let health = to_model(monitor.health(), was_healthy);
-        Self { monitor, reported: (health.clone(), Duration::ZERO), health }
+        Self { monitor, rules, reported: (health.clone(), Duration::ZERO), health }
     }
 
     pub fn check(&self) -> &HealthCheck {
@@ -83,8 +103,24 @@ impl HealthReports {
             line.truncate(line.floor_char_boundary(MAX_LINE_BYTES));
             line.push('…');
         }
-        let is_unhealthy = self.health.state == HealthState::Unhealthy;
-        format!("{}: {line}", if is_unhealthy { "unhealthy container" } else { "health check" })
+
+        if self.health.state != HealthState::Unhealthy {
+            return format!("health check: {line}");
+        }
+        format!("unhealthy container: {line}{}", self.advice().unwrap_or_default())
+    }
+
+    /// Names the remedy for a stack's task that may only have been slow to start.
+    fn advice(&self) -> Option<String> {
+        if self.health.succeeded || !self.rules.is_in_stack {
+            return None;
+        }
+
+        let allowed = self.check().start_period.max(self.rules.slow_start_limit.unwrap_or_default());
+        Some(format!(
+            "; it was not healthy within {}: if it needs longer, set a longer start_period in its healthcheck",
+            units::duration(allowed)
+        ))
     }
 }
 
@@ -134,7 +170,7 @@ mod tests {
             start_period: seconds(start_period),
             start_interval: seconds(5),
         };
-        HealthReports::new(check, false)
+        HealthReports::new(check, StartRules::default(), false)
     }
 
     fn probe(exit_code: i32) -> Probe {
@@ -159,6 +195,25 @@ mod tests {
         assert!(!should_report(output(1, "b"), 31), "nothing new");
         assert!(should_report(probe(0), 32), "it has recovered");
         assert!(!should_report(probe(0), 99));
+    }
+
+    #[test]
+    fn a_stacks_task_that_was_never_healthy_is_advised_a_start_period() {
+        let rules = StartRules { slow_start_limit: Some(seconds(120)), is_in_stack: true };
+        let mut reports = HealthReports::new(monitor(0).check().clone(), rules, false);
+
+        for age in [30, 60, 90] {
+            reports.record(output(1, "refused"), seconds(age));
+        }
+        assert_eq!(reports.problem(), "health check: refused");
+
+        reports.record(output(1, "refused"), seconds(120));
+        let problem = reports.problem();
+        assert!(
+            problem.starts_with("unhealthy container: refused; it was not healthy within 2m"),
+            "{problem}"
+        );
+        assert!(problem.contains("start_period"), "{problem}");
     }
 
     #[test]

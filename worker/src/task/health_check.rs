@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use engine::Containers;
-use engine::health::HealthCheck;
 use proto::model::Health;
 use proto::with_causes;
 use tokio::time::{Instant, sleep_until};
@@ -23,8 +22,8 @@ pub struct HealthChecker {
 impl HealthChecker {
     /// `age` is that of the container. The first run comes after the share `delay` (0 to 1) of the usual pause, so that
     /// a node that adopts many tasks at once does not check all of them at once.
-    pub fn new(check: HealthCheck, was_healthy: bool, age: Duration, delay: f64) -> Self {
-        let (reports, now) = (HealthReports::new(check, was_healthy), Instant::now());
+    pub fn new(reports: HealthReports, age: Duration, delay: f64) -> Self {
+        let now = Instant::now();
         let next = now + reports.pause(age).mul_f64(delay.clamp(0.0, 1.0));
         Self { reports, started: now.checked_sub(age).unwrap_or(now), next }
     }

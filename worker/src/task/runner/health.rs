@@ -8,7 +8,7 @@ use proto::model::{HealthState, TaskState, TaskStatus};
 use proto::with_causes;
 
 use super::{RETRY, Runner};
-use crate::task::health::HealthReports;
+use crate::task::health::{HealthReports, StartRules};
 use crate::task::health_check::HealthChecker;
 use crate::task::step::{ContainerHealth, Failure};
 
@@ -37,7 +37,10 @@ impl Runner {
             true => ContainerHealth::Healthy,
             false => ContainerHealth::Starting,
         };
-        self.checker = check.map(|check| HealthChecker::new(check, was_running, age, delay));
+
+        let rules = StartRules::of(&self.assigned.task);
+        let reports = check.map(|check| HealthReports::new(check, rules, was_running));
+        self.checker = reports.map(|reports| HealthChecker::new(reports, age, delay));
     }
 
     /// Returns when the health has changed; never for a task without a health check.
