@@ -43,16 +43,24 @@ fn spec(context: &mut Context<'_>, key: &str, node: &Node) -> Result<NetworkSpec
     }
     let ipam = node.get("ipam");
     ipam.map(|ipam| choice(ipam, "driver", &[("default", ())])).transpose()?;
-    Ok(NetworkSpec {
+    let mut spec = NetworkSpec {
         annotations: context.annotations("networks", node),
         driver,
         ipv6: is_set(node, "enable_ipv6"),
         internal: is_set(node, "internal"),
-        attachable: is_set(node, "attachable"),
+        attachable: false,
         ipam: ipam.into_iter().flat_map(|ipam| ipam.items("config")).map(pool).collect::<Result<_>>()?,
         ingress: false,
         config_from: None,
-    })
+    };
+    spec.attachable = node.bool_of("attachable").unwrap_or_else(|| is_attachable_by_default(&spec));
+    Ok(spec)
+}
+
+/// Any container can join a network of Compose. But any node can ask for the keys of an attachable network, so an
+/// encrypted one is attachable only on request.
+fn is_attachable_by_default(spec: &NetworkSpec) -> bool {
+    spec.driver.name == OVERLAY_DRIVER && !spec.is_encrypted()
 }
 
 fn pool(pool: &Node) -> Result<IpamConfig> {

@@ -41,6 +41,21 @@ fn translated(text: &str) -> Translated {
 }
 
 #[test]
+fn an_overlay_is_attachable_unless_it_is_encrypted_or_says_otherwise() {
+    for (settings, expected) in [
+        ("{}", true),
+        ("{attachable: false}", false),
+        ("{driver_opts: {encrypted: ''}}", false),
+        ("{driver_opts: {encrypted: ''}, attachable: true}", true),
+        ("{driver: macvlan}", false),
+    ] {
+        let project =
+            translated(&format!("{{services: {{a: {{image: a}}}}, networks: {{default: {settings}}}}}"));
+        assert_eq!(project.spec.networks[0].attachable, expected, "{settings}");
+    }
+}
+
+#[test]
 fn every_key_has_a_verdict() {
     let listed = Vec::from_iter(KEYS.iter().flat_map(paths));
     let covers = |row: &String, key: &String| key == row || key.starts_with(&format!("{row}."));

@@ -21,7 +21,10 @@ pub(super) fn ensure_network(tx: &mut Transaction, spec: &NetworkSpec) -> Result
     // A project that names no subnet accepts any, such as the one that an import has kept.
     let ipam = if spec.ipam.is_empty() { &network.spec.ipam } else { &spec.ipam };
     let spec = &mut NetworkSpec { ipam: ipam.clone(), ..spec.clone() };
-    let mut changed = NetworkSpec { annotations: spec.annotations.clone(), ..network.spec.clone() };
+    let mut changed = network.spec.clone();
+    changed.annotations = spec.annotations.clone();
+    // Only the managers read this setting, when a container asks to join.
+    changed.attachable = spec.attachable;
     // The default policy can change, and a project that names none keeps the operator's.
     if let Some(policy) =
         [&*spec, &network.spec].iter().find_map(|it| it.driver.options.get(POLICY_OPTION).cloned())

@@ -61,7 +61,7 @@ impl Network {
     }
 
     pub fn is_encrypted(&self) -> bool {
-        self.spec.is_on(ENCRYPTED)
+        self.spec.is_encrypted()
     }
 }
 
@@ -96,6 +96,10 @@ impl NetworkSpec {
     /// The config-only network of the swarm whose settings these are.
     pub fn config_from_swarm(&self) -> Option<&str> {
         self.config_from.as_deref().filter(|_| !self.is_node_local())
+    }
+
+    pub fn is_encrypted(&self) -> bool {
+        self.is_on(ENCRYPTED)
     }
 
     pub fn has_multicast(&self) -> bool {
