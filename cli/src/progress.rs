@@ -13,6 +13,7 @@ pub(crate) mod interrupt;
 mod job;
 mod rebalance;
 pub(crate) mod rollout;
+mod services;
 mod slots;
 mod update;
 
@@ -123,6 +124,24 @@ impl WaitOptions {
             unless_interrupted(Box::pin(rollout::until_ended(client, &stack, &mut display)), goes_on).await?
         };
         Ok(if self.quiet { Ok(()) } else { try_println!("{message}") }?)
+    }
+
+    /// Waits for a stop, a start or a restart, unless `--detach` is set. `result` is the word for a service that is done.
+    pub async fn wait_for_services(
+        self,
+        client: &Client,
+        request: &stack::StackProgressRequest,
+        result: &str,
+    ) -> Result<()> {
+        if self.detach.detach {
+            return Ok(());
+        }
+
+        let goes_on =
+            format!("The managers continue; \"swarmctl stack ps {}\" shows how far they are.", request.name);
+        let mut display = Display::new(self.quiet);
+        unless_interrupted(Box::pin(services::until_done(client, request, result, &mut display)), goes_on)
+            .await
     }
 
     pub async fn wait_for_removal(client: &Client, stack: &str) -> Result<()> {

@@ -48,6 +48,11 @@ impl Session {
         Ok(Self { tty, stdin, detach_keys })
     }
 
+    /// Returns whether both the input and the output of this process are a terminal.
+    pub fn is_on_terminal() -> bool {
+        io::stdin().is_terminal() && io::stdout().is_terminal()
+    }
+
     pub const fn has_stdin(&self) -> bool {
         self.stdin
     }

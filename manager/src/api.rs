@@ -19,6 +19,7 @@ mod page;
 mod quorum;
 mod request_id;
 mod services;
+mod stack_commands;
 mod stacks;
 mod tasks;
 mod volume_placements;
@@ -53,14 +54,15 @@ impl Control {
     }
 }
 
-/// Implements the service. Calls under `for_client` depend on what the client can do. Calls under `create` get the id of
-/// the request, with which a repeated request is recognised.
+/// Implements the service. Calls under `for_client` depend on what the client can do. Calls under `create` and `once` get
+/// the id of the request, with which a repeated request is recognised.
 macro_rules! control {
     (
         calls { $($call:ident($request:ident) -> $response:ident = $function:path;)+ }
         for_client { $($adapted:ident($adapted_request:ident) -> $adapted_response:ident = $adapted_function:path;)+ }
         create { $($create:ident($create_request:ident) -> $create_response:ident = $create_function:path;)+ }
         stacks { $($stack:ident($stack_request:ident) -> $stack_response:ident = $stack_function:path;)+ }
+        once { $($once:ident($once_request:ident) -> $once_response:ident = $once_function:path;)+ }
     ) => {
         #[compile_once::async_trait]
         impl control_server::Control for Control {
@@ -90,6 +92,13 @@ macro_rules! control {
                 request: Request<stack::$stack_request>,
             ) -> Result<Response<stack::$stack_response>, Status> {
                 $stack_function(self, request.into_inner()).await.map(Response::new)
+            })+
+            $(async fn $once(
+                &self,
+                request: Request<stack::$once_request>,
+            ) -> Result<Response<stack::$once_response>, Status> {
+                let id = RequestId::of(&request)?;
+                $once_function(self, id, request.into_inner()).await.map(Response::new)
             })+
         }
     };
@@ -140,5 +149,13 @@ control! {
         roll_back_stack(RollBackStackRequest) -> RolloutResponse = stacks::roll_back;
         remove_stack(RemoveStackRequest) -> RemoveStackResponse = stacks::remove;
         list_stacks(ListStacksRequest) -> ListStacksResponse = stacks::list;
+        get_stack_progress(StackProgressRequest) -> StackProgressResponse = stack_commands::progress;
+        renew_one_off(RenewOneOffRequest) -> RenewOneOffResponse = stack_commands::renew_one_off;
+    }
+    once {
+        stop_stack(StackServicesRequest) -> StackServicesResponse = stack_commands::stop;
+        start_stack(StackServicesRequest) -> StackServicesResponse = stack_commands::start;
+        restart_stack(StackServicesRequest) -> StackServicesResponse = stack_commands::restart;
+        create_one_off(CreateOneOffRequest) -> CreateOneOffResponse = stack_commands::create_one_off;
     }
 }

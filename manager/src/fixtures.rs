@@ -179,6 +179,7 @@ pub fn service(number: u8, networks: &[u8]) -> Service {
             endpoint: EndpointMode::Vip,
             ports: Vec::new(),
             rebalance_on_join: false,
+            at_most_one: false,
             autoscale: None,
             dependencies: Vec::new(),
             volume_group: Vec::new(),
@@ -199,6 +200,8 @@ pub fn service(number: u8, networks: &[u8]) -> Service {
         job_status: None,
         rebalance_status: None,
         scalings: Vec::new(),
+        stopped_at: None,
+        one_off: None,
         spec_written_after: 0,
     }
 }

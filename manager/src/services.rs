@@ -237,6 +237,10 @@ fn control_loops(store: &Store, stats: Arc<Stats>, confirmations: Arc<Confirmati
         loops::rolemanager::run(context, store.membership())
     });
     let rollouts = ControlLoop::new("rollouts", |context| reconcile::run(context, stacks::Rollouts));
+    let one_offs = ControlLoop::new("one-off reaper", |context| {
+        let leader_since = context.clock.now();
+        reconcile::run(context, stacks::OneOffReaper { leader_since })
+    });
     let holders = ControlLoop::new("image holders", |context| reconcile::run(context, images::Holders));
     let autoscaler = ControlLoop::new("autoscaler", move |context| {
         reconcile::run(context, Autoscaler(Arc::clone(&stats)))
@@ -248,6 +252,6 @@ fn control_loops(store: &Store, stats: Arc<Stats>, confirmations: Arc<Confirmati
     });
     loops::leader::control_loops()
         .into_iter()
-        .chain([roles, rollouts, holders, autoscaler, certificates, orders])
+        .chain([roles, rollouts, one_offs, holders, autoscaler, certificates, orders])
         .collect()
 }

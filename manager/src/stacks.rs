@@ -9,15 +9,25 @@
 mod begin;
 mod compare;
 mod history;
+mod lifecycle;
 mod members;
+mod name_check;
 mod obsolete;
+mod one_off;
+mod one_off_reaper;
 mod resources;
 mod rollouts;
 mod service;
+mod service_progress;
 mod trial;
 mod volume_group;
 
 pub use begin::{Options, Outcome, deploy, remove, roll_back};
 pub(crate) use compare::differences;
+pub use lifecycle::{restart, start, stop};
+pub use name_check::check_name;
+pub use one_off::{create_one_off, renew_one_off};
+pub use one_off_reaper::OneOffReaper;
 pub use rollouts::{Action, Rollouts, progress};
+pub use service_progress::service_progress;
 pub use volume_group::{FoundVolumes, place_found_volumes};

@@ -87,6 +87,9 @@ capabilities! {
     Autoscaling = "autoscaling", "autoscaling";
     Routes = "routes", "HTTPS routes";
     Policy = "policy", "network policy";
+    StoppedServices = "stopped-services", "stopped services";
+    OneOffTasks = "one-off-tasks", "one-off tasks";
+    AtMostOne = "at-most-one", "at-most-one";
     PolicyEnforcement = "policy-enforcement", "enforcing network policy";
     Multicast = "multicast", "multicast on overlay networks";
     Underlay = "underlay", "the WireGuard underlay";

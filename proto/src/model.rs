@@ -23,6 +23,7 @@ mod meta;
 mod name_rule;
 mod network;
 mod node;
+mod one_off;
 mod policy;
 mod port;
 mod registry;
@@ -84,6 +85,7 @@ pub use node::{
     NodeDescription, NodeSpec, NodeState, NodeStatus, Platform, ROUTES_LABEL, Reachability, Role,
     SHUTDOWN_LABEL, TlsInfo, VTEP_LABEL,
 };
+pub use one_off::{ONE_OFF_LABEL, OneOff};
 pub use policy::{DefaultPolicy, POLICY_OPTION, Party, Policy, PolicyRule, PortRange, Selector};
 pub use port::{
     DYNAMIC_HOST_PORTS, DYNAMIC_MESH_PORTS, INGRESS_LABEL, MAX_MESH_NODES, MAX_PORTS, MESH_NODE_ADDRESSES,

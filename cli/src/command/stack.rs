@@ -3,9 +3,11 @@
 mod changes;
 mod config;
 mod deploy;
+mod exec;
 mod held_layer;
 mod history;
 mod images;
+mod lifecycle;
 mod logs;
 mod ls;
 mod members;
@@ -13,12 +15,15 @@ mod ps;
 mod pull;
 mod rm;
 mod rollback;
+mod run;
+mod selection;
 mod services;
 mod volumes;
 
 use anyhow::Result;
 use clap::Subcommand;
 
+use self::lifecycle::Verb;
 use crate::client::Client;
 use crate::client::host::HostOptions;
 
@@ -45,7 +50,17 @@ pub enum Command {
     History(history::History),
     /// Bring a stack back to an earlier revision, with its secrets and configs
     Rollback(rollback::Rollback),
-    /// Remove stacks; their volumes stay
+    /// Run a command in a new task with the settings of a service
+    Run(Box<run::Run>),
+    /// Run a command in a running task of a service
+    Exec(Box<exec::Exec>),
+    /// Stop services, and keep their settings and data
+    Stop(lifecycle::Services),
+    /// Start stopped services, and those that they depend on
+    Start(lifecycle::Services),
+    /// Replace the tasks of services
+    Restart(lifecycle::Services),
+    /// Remove stacks; their volumes stay unless --volumes is given
     #[command(visible_aliases = ["remove", "down"])]
     Rm(rm::Rm),
 }
@@ -62,6 +77,13 @@ impl Command {
             Self::Logs(command) => command.run(&Client::connect(host).await?).await,
             Self::History(command) => command.run(&Client::connect(host).await?).await,
             Self::Rollback(command) => Box::pin(command.run(&Client::connect(host).await?)).await,
+            Self::Run(command) => Box::pin(command.run(host)).await,
+            Self::Exec(command) => Box::pin(command.run(&Client::connect(host).await?)).await,
+            Self::Stop(services) => Box::pin(services.run(&Client::connect(host).await?, Verb::Stop)).await,
+            Self::Start(services) => Box::pin(services.run(&Client::connect(host).await?, Verb::Start)).await,
+            Self::Restart(services) => {
+                Box::pin(services.run(&Client::connect(host).await?, Verb::Restart)).await
+            }
             Self::Rm(command) => command.run(&Client::connect(host).await?).await,
         }
     }

@@ -2,7 +2,7 @@
 
 mod inspect;
 mod ls;
-mod reach;
+pub(super) mod reach;
 mod stats;
 pub(crate) mod table;
 mod target;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use clap::Args;
 use compose::{MAX_FILE_BYTES, Project, STANDARD_INPUT};
+use proto::stack::ProjectName;
 
 use super::text_file;
 use crate::output::warning::warn;
@@ -34,21 +35,55 @@ pub struct ComposeFiles {
 
 impl ComposeFiles {
     /// Prints the warnings.
-    pub fn load(self) -> Result<Project> {
-        // A variable that is not UTF-8 counts as unset, which gives a warning where a file uses it.
-        let environment = env::vars_os()
-            .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-        let options = compose::Options {
-            working_directory: env::current_dir().context("cannot find the current directory")?,
-            environment: environment.collect(),
-            files: self.compose_file,
-            env_files: self.env_file,
-            project_directory: self.project_directory,
-            profiles: self.profile,
-            name: self.name,
-        };
-        Ok(compose::load(&options, &LocalFiles, &mut |warning| warn(warning))?)
+    pub fn load(&self) -> Result<Project> {
+        Ok(compose::load(&self.options()?, &LocalFiles, &mut |warning| warn(warning))?)
     }
+
+    /// The name that the project has by itself. `None` unless an argument replaces it.
+    pub fn project_name(&self) -> Option<ProjectName> {
+        // Standard input can be read only once.
+        let reads_stdin = self.compose_file.iter().any(|file| file == Path::new(STANDARD_INPUT));
+        if self.name.is_none() || reads_stdin {
+            return None;
+        }
+
+        // A project in a folder such as `/` has no name of its own.
+        let name =
+            compose::name(&compose::Options { name: None, ..self.options().ok()? }, &LocalFiles).ok()?;
+        Some(ProjectName { name: name.text, is_incidental: !name.is_chosen && !self.compose_file.is_empty() })
+    }
+
+    fn options(&self) -> Result<compose::Options> {
+        Ok(compose::Options {
+            files: self.compose_file.clone(),
+            env_files: self.env_file.clone(),
+            project_directory: self.project_directory.clone(),
+            profiles: self.profile.clone(),
+            name: self.name.clone(),
+            ..options_of_process()?
+        })
+    }
+}
+
+/// Returns the name of the project in `files`, or else of the one in or above `directory`.
+pub fn find_project_name(files: &[PathBuf], directory: Option<&Path>) -> Result<String> {
+    let options = compose::Options {
+        files: files.to_vec(),
+        project_directory: directory.map(Into::into),
+        ..options_of_process()?
+    };
+    Ok(compose::name(&options, &LocalFiles)?.text)
+}
+
+fn options_of_process() -> Result<compose::Options> {
+    // A variable that is not UTF-8 counts as unset, which gives a warning where a file uses it.
+    let environment = env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+    Ok(compose::Options {
+        working_directory: env::current_dir().context("cannot find the current directory")?,
+        environment: environment.collect(),
+        ..compose::Options::default()
+    })
 }
 
 /// The files of this machine.

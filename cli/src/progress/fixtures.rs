@@ -20,6 +20,7 @@ pub fn service(condition: RestartCondition, mode: Mode) -> Service {
         endpoint: EndpointMode::Vip,
         ports: Vec::new(),
         rebalance_on_join: false,
+        at_most_one: false,
         autoscale: None,
         dependencies: Vec::new(),
         volume_group: Vec::new(),
@@ -38,6 +39,8 @@ pub fn service(condition: RestartCondition, mode: Mode) -> Service {
         job_status: None,
         rebalance_status: None,
         scalings: Vec::new(),
+        stopped_at: None,
+        one_off: None,
         spec_written_after: 0,
     }
 }

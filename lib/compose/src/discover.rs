@@ -45,6 +45,8 @@ pub(crate) struct Found {
     pub documents: Vec<Node>,
     pub scope: Scope,
     pub name: String,
+    /// The project names itself. Otherwise `name` is that of its directory.
+    pub is_name_chosen: bool,
     pub profiles: Vec<String>,
 }
 
@@ -71,12 +73,14 @@ pub(crate) fn discover(reader: &mut Reader<'_>, options: &Options) -> Result<Fou
         return Err(files[0].1.place.says("the file is empty"));
     }
     let name = options.name(reader, &documents, &directory, &variables)?;
+    let is_name_chosen = variables.get(NAME_VARIABLE).is_some_and(|name| !name.is_empty())
+        || documents.iter().any(|document| document.text_of("name").is_some());
     variables.insert(NAME_VARIABLE.into(), name.clone());
     let profiles = match &options.profiles[..] {
         [] => list(&variables, "COMPOSE_PROFILES", ","),
         profiles => profiles.to_vec(),
     };
-    Ok(Found { documents, scope: Scope { directory, variables }, name, profiles })
+    Ok(Found { documents, scope: Scope { directory, variables }, name, is_name_chosen, profiles })
 }
 
 impl Options {

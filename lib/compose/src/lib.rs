@@ -73,3 +73,19 @@ pub fn load(
     complete::read_variable_files(&mut reader, &mut project, &found.scope.variables)?;
     Ok(Project::new(project, found.scope.directory, reader.contents))
 }
+
+/// The name of a project.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Name {
+    pub text: String,
+    /// It comes from the key `name` or from `COMPOSE_PROJECT_NAME`, and not from the project's directory.
+    pub is_chosen: bool,
+}
+
+/// Finds only the name of a project, so it works even if the services lack a variable or a file.
+pub fn name(options: &Options, files: &dyn Files) -> Result<Name, Diagnostic> {
+    let ignore_warning = &mut |_: &Diagnostic| {};
+    let mut reader = reader::Reader::new(files, &options.working_directory, ignore_warning);
+    let found = discover::discover(&mut reader, options)?;
+    Ok(Name { text: found.name, is_chosen: found.is_name_chosen })
+}

@@ -20,6 +20,10 @@ pub struct Event {
 type Values = Vec<(&'static str, Option<String>)>;
 
 pub fn service(before: Option<&Service>, after: Option<&Service>) -> Option<Event> {
+    if before.zip(after).is_some_and(|(before, after)| before.one_off != after.one_off) {
+        // The client of a one-off task has renewed its lease.
+        return None;
+    }
     let values = |service: &Service| {
         let replicas = match service.spec.mode {
             Mode::Replicated { replicas } => Some(replicas.to_string()),

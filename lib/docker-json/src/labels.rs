@@ -18,6 +18,7 @@ const TIMEZONE: &str = "swarmd.schedule-timezone";
 const OVERLAP: &str = "swarmd.schedule-overlap";
 const MISSED: &str = "swarmd.schedule-missed";
 const REBALANCE: &str = "swarmd.rebalance";
+const AT_MOST_ONE: &str = "swarmd.at-most-one";
 const REPLICAS: &str = "swarmd.replicas";
 const SCALE_ON: &str = "swarmd.scale-on";
 const SCALE_DOWN_DELAY: &str = "swarmd.scale-down-delay";
@@ -64,6 +65,7 @@ pub fn of_service(spec: &ServiceSpec) -> Labels {
     }
     labels.extend(filled([
         (REBALANCE, word(&REBALANCING, spec.rebalance_on_join)),
+        (AT_MOST_ONE, word(&SWITCH, spec.at_most_one)),
         (ROUTES, join(&spec.routes)),
         (ALLOW_FROM, join(&spec.inbound.rules)),
         (POLICY_MODE, word(&AUDITING, spec.inbound.is_audit)),
@@ -137,6 +139,7 @@ pub fn take_settings(spec: &mut wire::ServiceSpec) -> Result<(), Error> {
     container.devices.extend(devices);
     spec.schedule = settings.schedule()?;
     spec.rebalance_on_join = settings.rebalance_on_join()?;
+    spec.at_most_one = settings.at_most_one()?;
     spec.autoscale = settings.autoscale()?;
     spec.routes = settings.routes();
     spec.inbound = settings.inbound()?;
@@ -211,6 +214,10 @@ impl<'a> Settings<'a> {
 
     pub fn rebalance_on_join(&mut self) -> Result<bool, Error> {
         self.choice(REBALANCE, &REBALANCING)
+    }
+
+    pub fn at_most_one(&mut self) -> Result<bool, Error> {
+        self.choice(AT_MOST_ONE, &SWITCH)
     }
 
     /// A pinned name that the container lacks is no error, since `--secret-rm` leaves the label as it is.

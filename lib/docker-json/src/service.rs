@@ -94,6 +94,7 @@ pub fn spec(spec: &ServiceSpec) -> json::ServiceSpec {
         ports,
         schedule: _,
         rebalance_on_join: _,
+        at_most_one: _,
         autoscale: _,
         routes: _,
         inbound: _,

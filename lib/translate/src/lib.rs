@@ -185,6 +185,7 @@ impl<'a> Service<'a> {
             task: Arc::new(task),
             schedule: None,
             rebalance_on_join: false,
+            at_most_one: false,
             autoscale: None,
             dependencies: dependencies.of_service(context, self.key),
             volume_group: Vec::new(),

@@ -69,7 +69,7 @@ impl Clients {
         }
         let limited_to =
             token.map(|token| token.grant.clone()).filter(|grant| grant.role < AccessRole::Admin);
-        let review = Arc::new(CallReview::new(attempt, limited_to));
+        let review = Arc::new(CallReview::new(attempt, limited_to, call.is_audited));
         let response = review::scope(review.clone(), serve(request)).await?;
         match Status::from_header_map(response.headers()).filter(|_| call.is_audited) {
             Some(status) => Err(self.audit.record_error(&review.attempt, status)),

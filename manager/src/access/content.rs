@@ -47,6 +47,11 @@ impl Check<'_> {
                 if current.is_some_and(|current| only_scales_or_restarts(current, &service.spec)) {
                     return Ok(());
                 }
+                // The managers derive a one-off task from a service, so whoever may change that one may run it.
+                let origin = service.one_off.as_ref().and_then(|it| self.before.service_by_name(&it.origin));
+                if let Some(origin) = origin {
+                    return self.service(Some(&origin.spec), &origin.spec);
+                }
                 self.service(current, &service.spec)
             }
             Object::Revision(revision) => after.map_or(Ok(()), |_| self.revision(revision)),

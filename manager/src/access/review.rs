@@ -14,12 +14,12 @@ pub(super) struct CallReview {
     pub attempt: Attempt,
     /// `None` for a caller who may write anything.
     limited_to: Option<Grant>,
-    is_recorded: AtomicBool,
+    needs_entry: AtomicBool,
 }
 
 impl CallReview {
-    pub fn new(attempt: Attempt, limited_to: Option<Grant>) -> Self {
-        Self { attempt, limited_to, is_recorded: AtomicBool::new(false) }
+    pub fn new(attempt: Attempt, limited_to: Option<Grant>, is_audited: bool) -> Self {
+        Self { attempt, limited_to, needs_entry: AtomicBool::new(is_audited) }
     }
 }
 
@@ -28,7 +28,7 @@ impl Reviewer for CallReview {
         if let Some(grant) = &self.limited_to {
             content::check(tx, grant)?;
         }
-        if !self.is_recorded.load(Ordering::Relaxed) {
+        if self.needs_entry.load(Ordering::Relaxed) {
             let changes = Vec::from_iter(tx.changes().filter(|change| change.before != change.after));
             if !changes.is_empty() {
                 tx.audit(self.attempt.entry(tx.now(), Outcome::Done, &audit::describe(&changes)));
@@ -38,6 +38,6 @@ impl Reviewer for CallReview {
     }
 
     fn committed(&self) {
-        self.is_recorded.store(true, Ordering::Relaxed);
+        self.needs_entry.store(false, Ordering::Relaxed);
     }
 }

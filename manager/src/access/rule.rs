@@ -12,7 +12,7 @@ pub struct Call {
     pub role: Option<AccessRole>,
     /// The call's name in errors and in the audit log.
     pub action: &'static str,
-    /// Set if it changes something. Other calls are recorded only when they are refused.
+    /// Set if it changes something, apart from a lease. Other calls are recorded only when they are refused.
     pub is_audited: bool,
     pub(super) scope: Scope,
     pub(super) redactor: Option<Redactor>,

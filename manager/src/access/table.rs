@@ -84,6 +84,12 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
         operator("DeployStack").on::<stack::DeployStackRequest>().audited("stack deploy"),
         operator("RollBackStack").on::<stack::RollBackStackRequest>().audited("stack rollback"),
         operator("RemoveStack").on::<stack::RemoveStackRequest>().audited("stack rm"),
+        operator("StopStack").on::<stack::StackServicesRequest>().audited("stack stop"),
+        operator("StartStack").on::<stack::StackServicesRequest>().audited("stack start"),
+        operator("RestartStack").on::<stack::StackServicesRequest>().audited("stack restart"),
+        operator("GetStackProgress").on::<stack::StackProgressRequest>().named("stack progress"),
+        operator("CreateOneOff").on::<stack::CreateOneOffRequest>().audited("stack run"),
+        operator("RenewOneOff").on::<stack::RenewOneOffRequest>().named("stack run"),
     ]),
     ("docker.swarmkit.v1.Logs", OPERATORS, &[
         viewer("SubscribeLogs").on::<SubscribeLogsRequest>().redacts::<SubscribeLogsMessage>(),
@@ -123,6 +129,8 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
     ("swarm.image.v1.Images", OPERATORS, &[
         viewer("List").shared(),
         admin("Push").on::<image::PushRequest>().audited("image push"),
+        // The first message of the stream names the stack, which `caller::check_stack` checks.
+        operator("Upload").shared().audited("image upload"),
         admin("Remove").on::<image::RemoveRequest>().audited("image rm"),
     ]),
     ("docker.swarmkit.v1.CA", OPERATORS, &[admin("GetUnlockKey").named("swarm unlock-key")]),

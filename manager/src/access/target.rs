@@ -152,6 +152,8 @@ targets! { |request, tables|
     wire::RemoveVolumePlacementRequest => Target::of_swarm(request.volume);
     wire::SubscribeLogsRequest => logs(tables, &request.selector.unwrap_or_default());
     stack::DeployStackRequest, stack::RollBackStackRequest, stack::RemoveStackRequest => Target::of_stack(request.name);
+    stack::StackServicesRequest, stack::StackProgressRequest, stack::CreateOneOffRequest => Target::of_stack(request.name);
+    stack::RenewOneOffRequest => service(tables, &request.service_id);
     stack::ListStacksRequest => if request.name.is_empty() { Target::default() } else { Target::of_stack(request.name) };
     stats::Query => Target::of_stack(request.stack);
     stats::HistoryRequest => history(tables, request.subject);

@@ -13,7 +13,8 @@ use crate::stacks::{self, FoundVolumes, Options, Outcome};
 use crate::validate;
 
 pub(super) async fn deploy(api: &Control, request: DeployStackRequest) -> Result<RolloutResponse, Status> {
-    let DeployStackRequest { name, spec, secrets, configs, prune, atomic, dry_run, found_volumes } = request;
+    let DeployStackRequest { name, spec, secrets, configs, prune, atomic, dry_run, found_volumes, project } =
+        request;
     validate::stack_name(&name)?;
     let spec = validate::stack_spec(&name, spec.unwrap_or_default())?;
     let data = validate::stack_data(&name, secrets, configs)?;
@@ -22,6 +23,7 @@ pub(super) async fn deploy(api: &Control, request: DeployStackRequest) -> Result
         found.entry(volume.name.into()).or_default().push(volume.node_id.into());
     }
     let deploy = |tx: &mut Transaction| {
+        stacks::check_name(tx, &name, &spec, project.as_ref())?;
         stacks::place_found_volumes(tx, &spec, &found)?;
         stacks::deploy(tx, &name, &spec, &data, Options { prune, atomic })
     };

@@ -13,6 +13,7 @@ pub(crate) fn describe(changes: &[Change]) -> String {
 
 fn one(change: &Change) -> Option<String> {
     Some(match (&change.before, change.after.as_ref()?) {
+        (None, Object::Service(new)) if new.one_off.is_some() => new.name().into(),
         (None, Object::Service(new)) => format!("image {}", new.spec.task.container.image),
         (Some(Object::Service(old)), Object::Service(new)) => service(&old.spec, &new.spec),
         (None, Object::Node(new)) => format!("{} {}", new.role, new.id),

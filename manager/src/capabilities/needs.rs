@@ -15,7 +15,7 @@ use crate::volume_affinity;
 pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
     #[rustfmt::skip]
     let ServiceSpec {
-        mode, rebalance_on_join, ports, task, dependencies, volume_group, autoscale, routes, inbound,
+        mode, rebalance_on_join, at_most_one, ports, task, dependencies, volume_group, autoscale, routes, inbound,
         // Only jobs have a schedule.
         schedule: _,
         // Every release knows these.
@@ -24,6 +24,7 @@ pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
     let of_service = used([
         (mode.is_job(), Capability::Jobs),
         (*rebalance_on_join, Capability::Rebalancing),
+        (*at_most_one, Capability::AtMostOne),
         (autoscale.is_some(), Capability::Autoscaling),
         (!routes.is_empty(), Capability::Routes),
         (inbound.is_set(), Capability::Policy),
@@ -69,6 +70,8 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         (tables.count(Kind::DataObject) > 0, Capability::Data),
         (tables.count(Kind::VolumePlacement) > 0, Capability::VolumePlacements),
         (tables.count(Kind::Stack) > 0, Capability::Stacks),
+        (tables.services().any(|service| service.is_stopped()), Capability::StoppedServices),
+        (tables.one_offs().next().is_some(), Capability::OneOffTasks),
         (tables.count(Kind::SwarmImage) > 0, Capability::SwarmImages),
         (tables.has_many_tasks(), Capability::ManyTasks),
         (tables.count(Kind::Token) + tables.count(Kind::Dashboard) > 0, Capability::Accounts),
@@ -130,6 +133,7 @@ fn of_container(task: &Task) -> impl Iterator<Item = Capability> + use<> {
         (seccomp.is_some_and(|seccomp| seccomp.mode != SeccompMode::Default), Capability::Seccomp),
         (privileges.is_some_and(|privileges| privileges.no_new_privileges), Capability::NoNewPrivileges),
         (*open_stdin, Capability::OpenStdin),
+        (task.service_annotations.is_one_off(), Capability::OneOffTasks),
         (task.swarm_image.is_some(), Capability::SwarmImages),
     ])
 }

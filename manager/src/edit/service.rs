@@ -50,6 +50,8 @@ pub(crate) fn create(
         job_status,
         rebalance_status: None,
         scalings: Vec::new(),
+        stopped_at: None,
+        one_off: None,
     });
     Ok(())
 }
@@ -69,12 +71,20 @@ pub(crate) fn roll_back(tx: &mut Transaction, current: &Service, attempt: Attemp
     replace(tx, current, next, attempt)
 }
 
+/// Starts a stopped service, since its user expects to see the new spec run.
 fn replace(tx: &mut Transaction, current: &Service, next: Service, attempt: Attempt) -> Result<(), Error> {
+    if current.one_off.is_some() {
+        return Err(Error::Precondition(format!(
+            "service {:?} is a one-off task, which cannot change: start another with \"swarmctl stack run\"",
+            current.name()
+        )));
+    }
+
     task_policy::check_service(tx, &next.spec.task)?;
     task_limit::check(tx, &next.spec, Some(current))?;
     policy::check_service(tx, &next.spec)?;
     let endpoint = published_ports::publish(tx, &current.id, &next.spec, Some(current), attempt)?;
-    tx.update(Service { endpoint, ..next });
+    tx.update(Service { endpoint, stopped_at: None, ..next });
     Ok(())
 }
 

@@ -29,8 +29,12 @@ pub struct Scale {
     scaling: Scaling,
 }
 
-/// Returns `None` for a service with a fixed number of replicas.
+/// Returns `None` for a service that is stopped, or has a fixed number of replicas.
 pub(crate) fn decide(stats: &Stats, view: &Tables, service: &Service, now: SystemTime) -> Option<Decision> {
+    if service.is_stopped() {
+        return None;
+    }
+
     let (settings, load) = (service.spec.autoscale.as_ref()?, view.service_load(&service.id));
     Some(plan::decide(&Situation {
         settings,

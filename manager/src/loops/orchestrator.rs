@@ -4,13 +4,15 @@
 //! and `global` decide which slots a service has, `restart` when a task that has ended is followed by another one, and
 //! `update` in which order tasks of an earlier spec are replaced. `rollback` takes a failed update back,
 //! `rebalance` moves tasks to other nodes, `eviction` empties a drained node, and `job` plans the services that run to an
-//! end. `dependencies` holds tasks back until other services are ready. The `reaper`, a separate loop, removes tasks that
+//! end. `dependencies` holds tasks back until other services are ready, and `at_most_one` until their predecessors have
+//! surely ended. `stopped` empties a service that the user has stopped. The `reaper`, a separate loop, removes tasks that
 //! have ended. Addresses and nodes are left to the allocator and the scheduler.
 //!
 //! A desired state is only ever raised. Nothing is kept but the objects themselves: delays and counts are derived
 //! from the tasks of a slot, so a new leader continues where the old one stopped.
 
 mod action;
+mod at_most_one;
 mod convergence;
 mod dependencies;
 mod eviction;
@@ -28,6 +30,7 @@ mod service_plan;
 mod slot;
 mod slot_index;
 mod status;
+mod stopped;
 mod task_id;
 mod update;
 mod wait_phrase;
@@ -43,6 +46,7 @@ pub use self::action::Action;
 pub use self::convergence::{Convergence, convergence};
 pub use self::incremental::IncrementalOrchestrator;
 pub use self::reaper::Reaper;
+pub(crate) use self::restart::has_ended_for_good;
 use self::service_plan::ServicePlan;
 pub use self::slot::SlotId;
 pub(crate) use self::slot::may_still_run;
@@ -69,6 +73,7 @@ impl Reconciler for Orchestrator {
             _ => Vec::new(),
         };
         services.extend(dependencies::affected(change, view));
+        services.extend(stopped::affected(change, view));
         services
     }
 
@@ -104,6 +109,10 @@ fn plan_services(
 
 /// Returns how many tasks the service should have now.
 pub fn desired_tasks(view: &Tables, service: &Service) -> u64 {
+    if service.is_stopped() {
+        return 0;
+    }
+
     match service.spec.mode {
         Mode::Replicated { replicas } => replicas,
         Mode::Global => global::desired_tasks(view, service) as u64,
@@ -117,6 +126,8 @@ fn service_matters(change: &Change) -> bool {
         || before.update_status != after.update_status
         || before.job_status != after.job_status
         || before.rebalance_status != after.rebalance_status
+        || before.stopped_at != after.stopped_at
+        || before.one_off != after.one_off
 }
 
 /// The states on the way to `Running` change no decision, except that a job releases a task when it is `Ready`. That a

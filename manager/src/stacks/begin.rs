@@ -102,7 +102,7 @@ pub fn roll_back(
 
 /// Removes the services at once. The rollout removes the rest when their tasks have ended.
 pub fn remove(tx: &mut Transaction, name: &str) -> Result<(), Error> {
-    let members = Members::of(tx, name);
+    let members = Members::with_one_offs(tx, name);
     let mut stack = match tx.stack(name) {
         Some(stack) => Stack::clone(stack),
         None if members.is_empty() => return Err(Error::not_found("stack", name)),

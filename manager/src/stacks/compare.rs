@@ -5,8 +5,8 @@
 use std::sync::Arc;
 
 use proto::model::{
-    ContainerSpec, DataKind, DataTarget, Mount, MountType, Route, ServiceSpec, StackService, StackSpec,
-    TaskSpec, capability,
+    ContainerSpec, DataKind, DataTarget, Mount, MountType, NetworkSpec, Route, ServiceSpec, StackService,
+    StackSpec, TaskSpec, capability,
 };
 
 use crate::validate::LOCAL_VOLUME_DRIVER;
@@ -27,7 +27,7 @@ pub(crate) fn differences(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
         annotations: "deploy.labels", mode: "replicas", update: "update_config", rollback: "rollback_config",
         endpoint: "endpoint_mode", ports: "ports", schedule: "schedule", rebalance_on_join: "rebalance",
         dependencies: "depends_on", volume_group: "placement of volumes", autoscale: "autoscaling",
-        routes: "routes", inbound: "allow-from"; task
+        routes: "routes", inbound: "allow-from", at_most_one: "at-most-one"; task
     });
     let of_task = differing!(&*old.task, new.task, TaskSpec {
         limits: "resources", reservations: "resources", generic_resources: "resources", swap_bytes: "swap",
@@ -72,9 +72,15 @@ pub(super) fn is_same_stack(old: &StackSpec, new: &StackSpec) -> bool {
             && is_same_task(&old.spec.task, &new.spec.task)
             && without_task(&old.spec) == without_task(&new.spec)
     };
-    old.networks == new.networks
+    old.networks.iter().map(as_attachable).eq(new.networks.iter().map(as_attachable))
         && old.services.len() == new.services.len()
         && old.services.iter().zip(&new.services).all(is_same)
+}
+
+/// Release 0.3 made networks attachable only on request. That difference must not make a revision, which would run the
+/// stack's migrations again.
+fn as_attachable(network: &NetworkSpec) -> NetworkSpec {
+    NetworkSpec { attachable: true, ..network.clone() }
 }
 
 /// Completes the image of `new` with what `known` has for the same one: its digest if the registry was away, and its login.

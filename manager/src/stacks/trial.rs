@@ -76,8 +76,14 @@ impl<'a> Trial<'a> {
             if reasons.is_empty() && before.spec.task != after.spec.task {
                 reasons.push("login for the registry".into());
             }
-            step.effect = if reasons.is_empty() { Effect::Keep } else { Effect::Update };
             restarted_tasks = self.restarted_tasks(&before, after);
+            if before.is_stopped() {
+                reasons.push("it is stopped".into());
+                if !after.spec.mode.is_job() {
+                    restarted_tasks = vec![name.into()];
+                }
+            }
+            step.effect = if reasons.is_empty() { Effect::Keep } else { Effect::Update };
         }
         if step.effect != Effect::Keep {
             self.restarted.extend((!restarted_tasks.is_empty()).then(|| name.into()));

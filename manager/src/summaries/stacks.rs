@@ -16,7 +16,7 @@ pub(super) fn list(snapshot: &Snapshot, query: &Query) -> Result<StackList, Erro
     let mut members =
         BTreeMap::from_iter(deployed(snapshot, query).map(|stack| (stack.id.as_str(), Vec::new())));
     for service in services::of_stack(snapshot, &selection) {
-        if let Some(stack) = service.spec.annotations.stack() {
+        if let Some(stack) = service.member_of() {
             members.entry(stack).or_default().push(services::judge(snapshot, service));
         }
     }

@@ -31,6 +31,7 @@ pub fn check(spec: Option<wire::ServiceSpec>) -> Result<ServiceSpec, Error> {
     service_name("spec.annotations.name", &spec.annotations.name)?;
     labels("spec.annotations", &spec.annotations)?;
     check_mode(&spec)?;
+    check_at_most_one(&spec)?;
     super::autoscale::check(&spec)?;
     check_update_config("spec.update", &spec.update)?;
     if let Some(rollback) = &spec.rollback {
@@ -75,6 +76,29 @@ fn check_mode(spec: &ServiceSpec) -> Result<(), Error> {
         "only a job has a schedule, and this service is {mode}: use --mode replicated-job or global-job"
     );
     Err(Error::invalid("spec.schedule.cron", &schedule.cron, remedy))
+}
+
+/// Refuses the settings that let two tasks of a slot overlap.
+fn check_at_most_one(spec: &ServiceSpec) -> Result<(), Error> {
+    if !spec.at_most_one {
+        return Ok(());
+    }
+
+    let starts_first = |config: &UpdateConfig| config.order == UpdateOrder::StartFirst;
+    let remedy = if spec.mode.is_job() {
+        "a job always waits until its task has ended: leave this setting out"
+    } else if spec.mode.is_global() {
+        "a global service has a task on every node: use the mode replicated"
+    } else if starts_first(&spec.update) {
+        "the update order start-first runs two tasks at once: use stop-first"
+    } else if spec.rollback.as_ref().is_some_and(starts_first) {
+        "the rollback order start-first runs two tasks at once: use stop-first"
+    } else if spec.rebalance_on_join {
+        "a rebalance runs two tasks at once: set rebalance to never"
+    } else {
+        return Ok(());
+    };
+    Err(Error::invalid("spec.at_most_one", true, remedy))
 }
 
 /// Checks the settings that tie the service to others.

@@ -4,6 +4,7 @@
 
 mod addresses;
 mod allocator;
+mod at_most_one;
 mod chain;
 mod dependencies;
 mod driver;
@@ -25,6 +26,7 @@ mod scheduler;
 mod schedules;
 mod simulation;
 mod size;
+mod stack_commands;
 mod stacks;
 mod support;
 mod update;

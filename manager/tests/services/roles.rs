@@ -20,7 +20,7 @@ const VIEWER: &str = "Control/GetNode Control/ListNodes Control/GetTask Control/
     .Logs/ Summaries/ WhoAmI GetDashboard CreateLogin LogIn LogOut Images/List Node/Info Node/ListEvents ListFlows";
 /// A viewer may trace only between two services.
 const OPERATOR: &str = "Control/UpdateNode RemoveTask Service Control/CreateNetwork Control/RemoveNetwork Secret Config Stack \
-    Keys/Rotate Diagnosis/Trace ResolveImage Policies/";
+    OneOff Keys/Rotate Diagnosis/Trace ResolveImage Policies/ Images/Upload";
 const ADMIN: &str =
     "Control/ Token SetDashboard ListAudit NodeRequests/Open Images/Push Images/Remove GetUnlockKey";
 

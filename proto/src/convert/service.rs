@@ -9,7 +9,7 @@ use super::scalar::{
 };
 use super::{Error, Within};
 use crate::model::{
-    Dependency, Endpoint, EndpointMode, Mode, PortConfig, RebalanceStatus, Service, ServiceSpec,
+    Dependency, Endpoint, EndpointMode, Mode, OneOff, PortConfig, RebalanceStatus, Service, ServiceSpec,
     UpdateConfig, UpdateStatus, VirtualIp,
 };
 use crate::wire;
@@ -40,6 +40,8 @@ impl TryFrom<wire::Service> for Service {
                 .transpose()
                 .within("rebalance_status")?,
             scalings: each("scalings", service.scalings, TryInto::try_into)?,
+            stopped_at: time_in("stopped_at", service.stopped_at)?,
+            one_off: service.one_off.map(TryInto::try_into).transpose().within("one_off")?,
         })
     }
 }
@@ -62,6 +64,30 @@ impl From<&Service> for wire::Service {
             job_status: service.job_status.as_ref().map(Into::into),
             rebalance_status: service.rebalance_status.as_ref().map(Into::into),
             scalings: service.scalings.iter().map(Into::into).collect(),
+            stopped_at: service.stopped_at.map(Into::into),
+            one_off: service.one_off.as_ref().map(Into::into),
+        }
+    }
+}
+
+impl TryFrom<wire::OneOff> for OneOff {
+    type Error = Error;
+
+    fn try_from(one_off: wire::OneOff) -> Result<Self, Error> {
+        Ok(Self {
+            origin: one_off.origin,
+            renewed_at: required("renewed_at", time_in("renewed_at", one_off.renewed_at)?)?,
+            released_task: optional_id(one_off.released_task_id),
+        })
+    }
+}
+
+impl From<&OneOff> for wire::OneOff {
+    fn from(one_off: &OneOff) -> Self {
+        Self {
+            origin: one_off.origin.clone(),
+            renewed_at: Some(one_off.renewed_at.into()),
+            released_task_id: one_off.released_task.as_ref().map(ToString::to_string).unwrap_or_default(),
         }
     }
 }
@@ -91,6 +117,7 @@ impl TryFrom<wire::ServiceSpec> for ServiceSpec {
             ports: each("ports", endpoint.ports, PortConfig::try_from).within("endpoint")?,
             schedule: spec.schedule.map(TryInto::try_into).transpose().within("schedule")?,
             rebalance_on_join: spec.rebalance_on_join,
+            at_most_one: spec.at_most_one,
             dependencies: each("dependencies", spec.dependencies, Dependency::try_from)?,
             volume_group: each("volume_group", spec.volume_group, |name| id("", name))?,
             autoscale: spec.autoscale.map(TryInto::try_into).transpose().within("autoscale")?,
@@ -111,6 +138,7 @@ impl From<&ServiceSpec> for wire::ServiceSpec {
             endpoint: Some(endpoint_spec_out(spec.endpoint, &spec.ports)),
             schedule: spec.schedule.as_ref().map(Into::into),
             rebalance_on_join: spec.rebalance_on_join,
+            at_most_one: spec.at_most_one,
             dependencies: spec.dependencies.iter().map(Into::into).collect(),
             volume_group: spec.volume_group.iter().map(ToString::to_string).collect(),
             autoscale: spec.autoscale.as_ref().map(Into::into),

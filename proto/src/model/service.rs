@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime};
 use ipnet::IpNet;
 
 use super::{
-    Annotations, Autoscale, ContainerSpec, Driver, JobStatus, Meta, NetworkId, Platform, Policy, PortConfig,
-    PortIndex, Route, Scaling, Schedule, ServiceId, VolumeName,
+    Annotations, Autoscale, ContainerSpec, Driver, JobStatus, Meta, NetworkId, OneOff, Platform, Policy,
+    PortConfig, PortIndex, Route, Scaling, Schedule, ServiceId, VolumeName,
 };
 
 #[derive(Clone, Debug, PartialEq)]
@@ -28,11 +28,24 @@ pub struct Service {
     pub rebalance_status: Option<RebalanceStatus>,
     /// The autoscaler's last changes, the oldest first.
     pub scalings: Vec<Scaling>,
+    /// Set while the service is stopped: it keeps its spec, and runs no task.
+    pub stopped_at: Option<SystemTime>,
+    /// Set for the job of a one-off task.
+    pub one_off: Option<OneOff>,
 }
 
 impl Service {
     pub fn name(&self) -> &str {
         &self.spec.annotations.name
+    }
+
+    pub const fn is_stopped(&self) -> bool {
+        self.stopped_at.is_some()
+    }
+
+    /// The stack whose deploys manage the service. A one-off task only has the label of its stack.
+    pub fn member_of(&self) -> Option<&str> {
+        self.spec.annotations.stack().filter(|_| self.one_off.is_none())
     }
 
     /// Returns whether a client that has read this version of the service has seen the present spec. The managers make new
@@ -80,6 +93,8 @@ pub struct ServiceSpec {
     pub schedule: Option<Schedule>,
     /// The tasks are spread evenly again when a node becomes available.
     pub rebalance_on_join: bool,
+    /// A task starts only when the earlier tasks of its slot have surely ended.
+    pub at_most_one: bool,
     /// A task starts only when these are met.
     pub dependencies: Vec<Dependency>,
     /// Volumes that are placed on one node, on which all tasks then run. The service need not mount them.

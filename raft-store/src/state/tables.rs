@@ -81,6 +81,7 @@ pub struct Tables {
     /// By the name of the service that they depend on, or whose network namespace they join.
     dependents: Index<Text, ServiceId>,
     services_that_follow_nodes: OrdSet<ServiceId>,
+    one_offs: OrdSet<ServiceId>,
     images_by_tag: Index<Text, ImageDigest>,
     images_by_holder: Index<NodeId, ImageDigest>,
     tasks_by_service: ServiceTasks,

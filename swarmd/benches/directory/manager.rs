@@ -226,6 +226,7 @@ fn service(number: usize) -> Service {
             endpoint: EndpointMode::Vip,
             ports: Vec::new(),
             rebalance_on_join: false,
+            at_most_one: false,
             autoscale: None,
             dependencies: Vec::new(),
             volume_group: Vec::new(),
@@ -246,6 +247,8 @@ fn service(number: usize) -> Service {
         job_status: None,
         rebalance_status: None,
         scalings: Vec::new(),
+        stopped_at: None,
+        one_off: None,
         spec_written_after: 0,
     }
 }

@@ -59,6 +59,8 @@ pub fn config(assigned: &AssignedTask, node: &NodeInfo, netns: Netns) -> Result<
     // As in Docker, one empty word removes the entrypoint of the image.
     let clear_entrypoint = command == [""];
     let log_driver = checked_log_driver(task)?;
+    // A one-off task belongs to its client, as a container of `run` does.
+    let is_one_off = task.service_annotations.is_one_off();
     let mut config = ContainerConfig {
         id: task.id.to_string(),
         image,
@@ -74,7 +76,9 @@ pub fn config(assigned: &AssignedTask, node: &NodeInfo, netns: Netns) -> Result<
         init: init.unwrap_or(false),
         tty,
         open_stdin,
-        attachable: open_stdin,
+        stdin_once: is_one_off,
+        attachable: open_stdin || is_one_off,
+        terminal_size: task.service_annotations.terminal_size(),
         log_driver: log_driver.name,
         log_options: log_driver.options,
         mounts: mounts.into_iter().map(mounts::convert).collect(),

@@ -69,6 +69,7 @@ const SERVICE: Setter = all_fields!(wire::ServiceSpec {
         ("", Flag("schedule")),
     ]),
     rebalance_on_join: Flag("rebalance"),
+    at_most_one: Flag("at-most-one"),
     dependencies: NoFlag,
     volume_group: NoFlag,
     routes: Flag("route"),

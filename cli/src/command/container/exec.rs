@@ -64,6 +64,11 @@ pub fn split_command(arguments: &[String]) -> Result<(&str, &[String])> {
 }
 
 impl ExecOptions {
+    /// Allocates a pseudo-terminal if this command has one, as Compose does.
+    pub fn inherit_terminal(&mut self) {
+        self.tty |= self.interactive && !self.detach && Session::is_on_terminal();
+    }
+
     pub async fn run(&self, api: &EngineApi, container: &str, command: &[String]) -> Result<()> {
         let session = Session::new(self.tty, self.interactive && !self.detach, self.detach_keys.clone())?;
         let id = self.create(api, container, command, &session).await?;

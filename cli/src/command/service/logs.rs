@@ -79,6 +79,14 @@ struct Output {
     position: Position,
 }
 
+impl Output {
+    /// Prints the lines whose ends have not come.
+    fn flush(&mut self, printer: &mut Printer) -> Result<()> {
+        self.long_lines.rest().try_for_each(|line| printer.push(&line))?;
+        Ok(printer.flush()?)
+    }
+}
+
 /// Docker reads 0 as the year 1970. Here it has always been a duration, so it means now.
 fn since(text: &str) -> Result<SystemTime, time::Error> {
     time::parse(if text == "0" { "0s" } else { text })
@@ -119,6 +127,15 @@ impl LogOptions {
                 ..Default::default()
             },
         };
+        let mut output = self.output(selector);
+        let mut printer = Printer::new(self.format, services);
+
+        let ended = Box::pin(self.print_all(client, &mut output, &mut printer)).await;
+        output.flush(&mut printer)?;
+        ended
+    }
+
+    fn output(&self, selector: LogSelector) -> Output {
         let options = LogSubscriptionOptions {
             streams: vec![],
             follow: self.follow,
@@ -128,13 +145,7 @@ impl LogOptions {
             can_resubscribe: true,
             until: self.until.map(Into::into),
         };
-        let (long_lines, position) = (LongLines::default(), Position::default());
-        let (mut output, mut printer) =
-            (Output { selector, options, long_lines, position }, Printer::new(self.format, services));
-        let ended = Box::pin(self.print_all(client, &mut output, &mut printer)).await;
-        output.long_lines.rest().try_for_each(|line| printer.push(&line))?;
-        printer.flush()?;
-        ended
+        Output { selector, options, long_lines: LongLines::default(), position: Position::default() }
     }
 
     /// Prints until everything has come, or until a follower cannot continue.
@@ -199,6 +210,31 @@ impl LogOptions {
             output.options.since = Some(self.since.map_or(reached, |since| since.max(reached)).into());
         }
     }
+}
+
+/// Prints all lines of a task without its name, and returns the result of `end`, which waits until the task has ended.
+pub async fn follow_to_end<T>(
+    client: &Client,
+    task: &TaskId,
+    end: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    let options = LogOptions { follow: true, tail: ALL, since: None, until: None, format: LineFormat::raw() };
+    let mut output = options.output(LogSelector { task_ids: vec![task.to_string()], ..Default::default() });
+    let mut printer = Printer::new(options.format, Vec::new());
+
+    let ended = tokio::select! {
+        ended = end => ended?,
+        Err(error) = Box::pin(options.print_all(client, &mut output, &mut printer)) => return Err(error),
+    };
+
+    // The last lines may still have been on their way.
+    options.continue_after_interruption(&mut output, SystemTime::now());
+    output.options.follow = false;
+    let mut messages = subscribe(client, &output).await.map_err(explain)?;
+    let failure = options.print_messages(client, &mut messages, &mut output, &mut printer).await?;
+    output.flush(&mut printer)?;
+
+    failure.map_or(Ok(ended), |status| Err(explain(status)))
 }
 
 async fn subscribe(client: &Client, output: &Output) -> Result<Streaming<SubscribeLogsMessage>, Status> {

@@ -120,6 +120,9 @@ fn for_table(mut row: Value, service: &Service, no_trunc: bool) -> Value {
     if let max @ 1.. = service.spec.task.placement.max_replicas {
         row["Replicas"] = format!("{} (max {max} per node)", text(&row["Replicas"])).into();
     }
+    if service.is_stopped() {
+        row["Replicas"] = format!("{} (stopped)", text(&row["Replicas"])).into();
+    }
     let mut ports = port::list(service.endpoint.mesh_ports());
     ports.extend(host_ports(service).into_iter().map(|port| format!("{port} (host)")));
     row["Ports"] = ports.join(", ").into();

@@ -96,6 +96,7 @@ impl Source {
         let project = self.files.load()?;
         let mut translation = translate::translate(&project, &LocalFiles, !self.no_build, &mut warn)?;
         translation.request.prune = self.prune;
+        translation.request.project = self.files.project_name();
         let client = Client::connect(host).await?;
         Box::pin(images::assign(&client, &project, &mut translation, self.images, building)).await?;
         if let Some(spec) = &translation.request.spec {

@@ -7,7 +7,7 @@ use clap::Args;
 use proto::model::{RevisionStatus, RolloutState};
 use serde_json::json;
 
-use super::members;
+use super::{members, selection};
 use crate::client::Client;
 use crate::client::consistency::ReadOptions;
 use crate::output::format::{Column, ListFormat};
@@ -26,12 +26,15 @@ pub struct History {
     format: ListFormat,
     #[command(flatten)]
     read_options: ReadOptions,
-    stack: String,
+    /// Name of the stack [default: that of the project in the current directory]
+    stack: Option<String>,
 }
 
 impl History {
     pub async fn run(self, client: &Client) -> Result<()> {
-        let stack = members::with_history(&client.for_reads(self.read_options), &self.stack).await?;
+        let name = selection::stack_or_project(self.stack)?;
+        let stack = members::with_history(&client.for_reads(self.read_options), &name).await?;
+
         let row = |RevisionStatus { number, created_at, state, description }: &RevisionStatus| {
             let status = match state {
                 RolloutState::Deploying if *number == stack.revision() => "Deploying",

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 
-use super::members;
+use super::selection;
 use crate::client::Client;
 use crate::command::service::logs::LogOptions;
 
@@ -11,13 +11,15 @@ use crate::command::service::logs::LogOptions;
 pub struct Logs {
     #[command(flatten)]
     options: LogOptions,
-    stack: String,
+    /// The stack [default: that of the project in the current directory], and some of its services [default: all]
+    #[arg(value_name = "STACK|SERVICE")]
+    words: Vec<String>,
 }
 
 impl Logs {
     pub async fn run(self, client: &Client) -> Result<()> {
         self.options.check()?;
-        let services = members::services(client, &self.stack).await?;
+        let services = selection::services(client, &self.words).await?;
         self.options.print(client, services.into_iter().map(|service| service.id).collect(), None).await
     }
 }

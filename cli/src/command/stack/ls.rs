@@ -26,7 +26,7 @@ impl Ls {
     pub async fn run(self, client: &Client) -> Result<()> {
         let services = Service::list(&client.for_reads(self.read_options), vec![], vec![]).await?;
         let mut stacks = BTreeMap::<&str, usize>::new();
-        for stack in services.iter().filter_map(|service| service.spec.annotations.stack()) {
+        for stack in services.iter().filter_map(Service::member_of) {
             *stacks.entry(stack).or_default() += 1;
         }
         // Docker's client prints the number as a string too.

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 
-use super::members;
+use super::selection;
 use crate::client::Client;
 use crate::command::service;
 use crate::command::task::table::TaskTable;
@@ -12,12 +12,14 @@ use crate::command::task::table::TaskTable;
 pub struct Ps {
     #[command(flatten)]
     table: TaskTable,
-    stack: String,
+    /// The stack [default: that of the project in the current directory], and some of its services [default: all]
+    #[arg(value_name = "STACK|SERVICE")]
+    words: Vec<String>,
 }
 
 impl Ps {
     pub async fn run(self, client: &Client) -> Result<()> {
         let client = &self.table.client(client);
-        service::ps::print(client, &self.table, &members::services(client, &self.stack).await?).await
+        service::ps::print(client, &self.table, &selection::services(client, &self.words).await?).await
     }
 }

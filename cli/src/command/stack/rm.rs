@@ -1,10 +1,11 @@
-//! `stack rm`: removes stacks, but not their volumes.
+//! `stack rm`: removes stacks, and on request their volumes.
 
 use anyhow::Result;
 use clap::Args;
 use proto::model::Network;
 use proto::stack::RemoveStackRequest;
 
+use super::selection;
 use crate::client::resolve::{self, Named as _};
 use crate::client::{Client, idempotent};
 use crate::output::warning::warn;
@@ -15,14 +16,22 @@ use crate::progress::{Detach, WaitOptions};
 pub struct Rm {
     #[command(flatten)]
     detach: Detach,
-    #[arg(value_name = "STACK", required = true)]
+    /// Also delete the stacks' volumes with their data, except external ones
+    #[arg(short, long)]
+    volumes: bool,
+    /// Names of the stacks [default: that of the project in the current directory]
+    #[arg(value_name = "STACK")]
     stacks: Vec<String>,
 }
 
 impl Rm {
-    pub async fn run(self, client: &Client) -> Result<()> {
+    pub async fn run(mut self, client: &Client) -> Result<()> {
+        if self.stacks.is_empty() {
+            self.stacks.push(selection::stack_or_project(None)?);
+        }
+
         let remove = async |name: &str| {
-            let request = RemoveStackRequest { name: name.into() };
+            let request = RemoveStackRequest { name: name.into(), remove_volumes: self.volumes };
             idempotent::remove(request, async |request| client.control().remove_stack(request).await).await?;
             if self.detach.is_set() {
                 return Ok(());

@@ -4,7 +4,8 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use proto::stack::RollBackStackRequest;
 
-use super::{changes, members};
+use super::members::{self, Members};
+use super::{changes, selection};
 use crate::client::{Client, idempotent};
 use crate::output::warning::warn;
 use crate::progress::WaitOptions;
@@ -13,17 +14,20 @@ use crate::progress::WaitOptions;
 pub struct Rollback {
     #[command(flatten)]
     wait_options: WaitOptions,
-    stack: String,
+    /// Name of the stack [default: that of the project in the current directory]
+    stack: Option<String>,
     /// Number of the revision, as "stack history" shows it [default: the last earlier one that was deployed]
     revision: Option<u64>,
 }
 
 impl Rollback {
     pub async fn run(self, client: &Client) -> Result<()> {
-        let (stack, name) = (members::with_history(client, &self.stack).await?, self.stack);
-        let revision = self.revision.or_else(|| stack.deployed_revisions().find(|it| *it < stack.revision()));
+        let (name, revision) = self.stack_and_revision(client).await?;
+        let stack = members::with_history(client, &name).await?;
+        let revision = revision.or_else(|| stack.deployed_revisions().find(|it| *it < stack.revision()));
         let revision =
             revision.with_context(|| format!("stack {name} has no earlier revision that was deployed"))?;
+
         let request = RollBackStackRequest { name, revision };
         let answer =
             idempotent::send(request, async |request| client.control().roll_back_stack(request).await)
@@ -33,5 +37,17 @@ impl Rollback {
             changes::print(&answer.changes)?;
         }
         self.wait_options.wait_for_rollout(client, answer.stack).await
+    }
+
+    /// A number alone is a revision of the project's stack, unless a stack has that name.
+    async fn stack_and_revision(&self, client: &Client) -> Result<(String, Option<u64>)> {
+        if let (Some(word), None) = (&self.stack, self.revision)
+            && let Ok(revision) = word.parse()
+            && Members::find(client, word).await?.is_none()
+            && let Ok(project) = selection::stack_or_project(None)
+        {
+            return Ok((project, Some(revision)));
+        }
+        Ok((selection::stack_or_project(self.stack.clone())?, self.revision))
     }
 }

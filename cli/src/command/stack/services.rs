@@ -3,7 +3,8 @@
 use anyhow::Result;
 use clap::Args;
 
-use super::members;
+use super::members::Members;
+use super::selection;
 use crate::client::Client;
 use crate::command::service::ls::Ls;
 
@@ -11,11 +12,13 @@ use crate::command::service::ls::Ls;
 pub struct Services {
     #[command(flatten)]
     list: Ls,
-    stack: String,
+    /// Name of the stack [default: that of the project in the current directory]
+    stack: Option<String>,
 }
 
 impl Services {
     pub async fn run(self, client: &Client) -> Result<()> {
-        self.list.print(client, async |client| members::services(client, &self.stack).await).await
+        let stack = selection::stack_or_project(self.stack)?;
+        self.list.print(client, async |client| Ok(Members::of(client, &stack).await?.services)).await
     }
 }

@@ -25,9 +25,14 @@ pub struct Exec {
 impl Exec {
     pub async fn run(self, client: &Client) -> Result<()> {
         let (wanted, command) = split_command(&self.task)?;
-        let task = find_running(client, wanted).await?;
-        on_node(client, &task, async |api| self.options.run(api, task.id.as_str(), command).await).await
+        exec(client, &self.options, wanted, command).await
     }
+}
+
+/// `wanted` is a task, `<service>.<slot>` or a service.
+pub async fn exec(client: &Client, options: &ExecOptions, wanted: &str, command: &[String]) -> Result<()> {
+    let task = find_running(client, wanted).await?;
+    on_node(client, &task, async |api| options.run(api, task.id.as_str(), command).await).await
 }
 
 #[derive(Debug, Args)]

@@ -55,6 +55,7 @@ pub fn service_spec(json: &Object<'_>, current: &wire::ServiceSpec) -> Result<wi
         task: Some(task),
         schedule: settings.schedule()?,
         rebalance_on_join: settings.rebalance_on_join()?,
+        at_most_one: settings.at_most_one()?,
         autoscale: settings.autoscale()?,
         routes: settings.routes(),
         inbound: settings.inbound()?,

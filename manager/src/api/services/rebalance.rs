@@ -50,6 +50,8 @@ fn check(tables: &Tables, service: &Service) -> Result<(), Error> {
             "its mode is {}, and only the tasks of a replicated service can move",
             service.spec.mode.name()
         )
+    } else if service.spec.at_most_one {
+        "it runs at most one task in a slot, and a move starts the new task first".into()
     } else if orchestrator::is_updating(tables, service) {
         "an update of it is under way or paused: wait for its end, or roll it back".into()
     } else if let Some(reason) = capabilities::obstacle(tables, Capability::Rebalancing) {

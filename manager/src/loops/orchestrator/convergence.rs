@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use proto::model::{JobState, JobStatus, Service, Task, TaskState, UpdateState};
+use proto::model::{Health, HealthState, JobState, JobStatus, Service, Task, TaskState, UpdateState};
 use raft_store::Tables;
 
 use super::slot::{SlotId, SlotTasks, cause, is_up_to_date, may_still_run, slots};
-use super::{desired_tasks, restart, rollback, update, wait_reasons};
+use super::{at_most_one, desired_tasks, restart, rollback, update, wait_reasons};
 
 /// A slot with so many failed tasks has failed. Many programs fail once or twice while their database starts.
 const MAX_FAILURES: u64 = 3;
@@ -51,6 +51,8 @@ pub fn convergence<'a>(
         } else if let Some(task) = failed_task(view, service, slot, since) {
             let reason = format!("task {} {}: {}", task.annotations.name, task.status.state, cause(task));
             return Convergence::Failed { reason, task: Some(task) };
+        } else if let Some(phrase) = at_most_one::wait_phrase(view, service, slot).filter(|_| slot.exists()) {
+            return Convergence::Failed { reason: format!("its task waits {phrase}"), task: None };
         } else if let Some(task) = pending_task(view, slot) {
             let deadline = task.meta.created_at.max(since) + PENDING_TIMEOUT;
             if deadline <= now {
@@ -153,8 +155,17 @@ fn failed_task<'a>(
     let last = ended.last()?;
     let history =
         view.cluster().map_or(MAX_FAILURES, |it| it.spec.orchestration.task_history_retention_limit);
-    let is_repeated = ended.len() as u64 >= MAX_FAILURES.min(history) && last.status.since() >= since;
-    (is_repeated || !restart::is_allowed(slot, &service.spec.task.restart)).then_some(last)
+    let is_conclusive = ended.len() as u64 >= MAX_FAILURES.min(history) || has_outlasted_slow_start(last);
+    let has_failed_since = is_conclusive && last.status.since() >= since;
+    (has_failed_since || !restart::is_allowed(slot, &service.spec.task.restart)).then_some(last)
+}
+
+/// A task that has not become healthy in all the time for a slow start need not fail twice more.
+fn has_outlasted_slow_start(task: &Task) -> bool {
+    let age = task.status.since().duration_since(task.meta.created_at).unwrap_or_default();
+    let is_unhealthy = |health: &Health| health.state == HealthState::Unhealthy && !health.succeeded;
+    task.slow_start_limit().is_some_and(|limit| age >= limit)
+        && task.status.health().is_some_and(is_unhealthy)
 }
 
 /// A task is not stuck if its predecessor will make room, or if it waits for the owner of its network namespace.

@@ -6,7 +6,7 @@
 
 use std::time::SystemTime;
 
-use proto::model::{Condition, Dependency, JobState, Mode, NodeState, Service, ServiceId, Task, TaskState};
+use proto::model::{Condition, Dependency, JobState, NodeState, Service, ServiceId, Task, TaskState};
 use raft_store::{Change, Object, Tables};
 
 use crate::heartbeat;
@@ -53,8 +53,7 @@ pub(super) fn to_reach(view: &Tables, service: &Service) -> Vec<ServiceId> {
     };
     let healthy = service.spec.dependencies.iter().filter(|it| it.condition == Condition::Healthy);
     let others = healthy.filter_map(|dependency| view.service_by_name(&dependency.service));
-    let has_tasks =
-        |other: &Service| !other.spec.mode.is_job() && other.spec.mode != (Mode::Replicated { replicas: 0 });
+    let has_tasks = |other: &Service| !other.spec.mode.is_job() && !is_switched_off(other);
     others.filter(|other| has_tasks(other) && shares_overlay(other)).map(|other| other.id.clone()).collect()
 }
 
@@ -86,8 +85,7 @@ fn is_met(view: &Tables, dependency: &Dependency, reboot: Option<SystemTime>) ->
     let Some(service) = view.service_by_name(&dependency.service) else { return dependency.is_optional };
     let tasks = || view.tasks_by_service(&service.id);
     let is_met = match (dependency.condition, &service.job_status) {
-        // As in Compose, nobody waits for a service without replicas.
-        _ if service.spec.mode == (Mode::Replicated { replicas: 0 }) => true,
+        _ if is_switched_off(service) => true,
         (_, Some(job)) if job.has_completed || job.state == JobState::Complete => true,
         (Condition::Completed, Some(_)) => false,
         (Condition::Completed, None) => has_ended_well(view, service),
@@ -101,6 +99,11 @@ fn is_met(view: &Tables, dependency: &Dependency, reboot: Option<SystemTime>) ->
     let has_failed =
         || tasks().any(|task| matches!(task.status.state, TaskState::Failed | TaskState::Rejected));
     is_met || (dependency.is_optional && has_failed())
+}
+
+/// As in Compose, nobody waits for a service that is stopped or has no replicas. The work of a job must be done, however.
+fn is_switched_off(service: &Service) -> bool {
+    service.spec.mode.replicas() == Some(0) || (service.is_stopped() && !service.spec.mode.is_job())
 }
 
 fn is_up(view: &Tables, task: &Task, reboot: Option<SystemTime>) -> bool {

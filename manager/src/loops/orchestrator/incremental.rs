@@ -38,6 +38,11 @@ impl IncrementalOrchestrator {
     fn plan_with_index(&self, view: &Tables, id: &ServiceId, now: SystemTime) -> Option<ServicePlan> {
         let index = self.indexes.lock().remove(id);
         let service = view.service(id)?;
+        // The index does not know why the slots of these services wait.
+        if service.is_stopped() || service.spec.at_most_one {
+            return None;
+        }
+
         let replicas = match service.spec.mode {
             Mode::Replicated { replicas } if replicas >= self.min_replicas => replicas,
             _ => return None,

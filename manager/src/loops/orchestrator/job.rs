@@ -60,6 +60,14 @@ pub(super) fn has_completed(task: &Task) -> bool {
         && (task.status.state == TaskState::Complete || task.desired == TaskState::Complete)
 }
 
+/// Stops a task, and keeps the record that it has completed.
+pub(super) fn end(task: &Task, plan: &mut ServicePlan) {
+    plan.raise_desired_state(
+        task,
+        if has_completed(task) { TaskState::Complete } else { TaskState::Shutdown },
+    );
+}
+
 /// The id of the task that follows `previous` in a slot of a run. Each plan arrives at the same id, and the store has an
 /// id only once. The predecessor stands for the attempt, since the reaper removes the tasks that one could count.
 fn task_id(service: &Service, iteration: u64, slot: &SlotId, previous: Option<&Task>) -> TaskId {

@@ -10,7 +10,10 @@ use super::service_plan::ServicePlan;
 use super::slot::{Goal, SlotId, SlotTasks, is_up_to_date, is_viable, may_still_run, slots};
 use super::slot_index::Selection;
 use super::update::{self, Candidate, UpdateProgress};
-use super::{Action, dependencies, eviction, global, job, large_update, rebalance, replicated, restart};
+use super::{
+    Action, at_most_one, dependencies, eviction, global, job, large_update, rebalance, replicated, restart,
+    stopped,
+};
 
 pub(super) fn service(view: &Tables, id: &ServiceId, now: SystemTime) -> ServicePlan {
     let Some(service) = view.service(id) else {
@@ -18,6 +21,10 @@ pub(super) fn service(view: &Tables, id: &ServiceId, now: SystemTime) -> Service
         view.tasks_by_service(id).for_each(|task| plan.raise_desired_state(task, TaskState::Remove));
         return plan;
     };
+    if service.is_stopped() {
+        return stopped::plan(view, service, now);
+    }
+
     let replicas = match service.spec.mode {
         Mode::Replicated { replicas } => Some(replicas),
         Mode::Global => None,
@@ -229,6 +236,10 @@ impl<'a> Planner<'a> {
         if task.desired >= TaskState::Running || self.is_held {
             return;
         }
+        if at_most_one::holds_back(self.view, self.service, slot) {
+            return;
+        }
+
         let at = restart::start_of(self.view, slot, task, &self.stopping);
         if at <= self.now {
             self.plan.raise_desired_state(task, TaskState::Running);
@@ -245,7 +256,8 @@ impl<'a> Planner<'a> {
             return self.plan.wake_up_at(at);
         }
         let at = restart::start_of_new_task(self.view, self.service, slot, &self.stopping, self.now);
-        self.create(id, if at <= self.now { TaskState::Running } else { TaskState::Ready });
+        let may_start = at <= self.now && !at_most_one::holds_back(self.view, self.service, slot);
+        self.create(id, if may_start { TaskState::Running } else { TaskState::Ready });
     }
 
     fn create(&mut self, slot: &SlotId, desired: TaskState) {

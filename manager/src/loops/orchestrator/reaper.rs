@@ -4,7 +4,7 @@
 //! when it has ended and its slot has more ended tasks than the history limit, the oldest first. The last task of a
 //! slot stays, since it shows that the slot has ended for good, and so do those that show which nodes lack a path. A
 //! task whose node was removed, or has been down for a day, becomes orphaned: its last state will never be reported,
-//! and its addresses must become free some day.
+//! and its addresses must become free some day. The exception is a task whose replacement needs proof of its end.
 
 use std::cell::LazyCell;
 use std::cmp::Reverse;
@@ -15,6 +15,7 @@ use std::time::{Duration, SystemTime};
 use proto::model::{NodeId, NodeState, ServiceId, Slot, Task, TaskId, TaskState};
 use raft_store::{Change, Object, Tables, Transaction};
 
+use super::at_most_one::needs_proof_of_end;
 use super::job::has_completed;
 use super::restart::history_needed;
 use crate::placement::missing_paths;
@@ -84,7 +85,8 @@ impl Reconciler for Reaper {
                     Some(_) => {
                         let unfinished =
                             view.tasks_by_node(id).filter(|task| !task.status.state.is_terminal());
-                        plan.actions.extend(unfinished.map(|task| Action::Orphan(task.id.clone())));
+                        let lost = unfinished.filter(|task| !needs_proof_of_end(view, task));
+                        plan.actions.extend(lost.map(|task| Action::Orphan(task.id.clone())));
                     }
                     None => {}
                 },

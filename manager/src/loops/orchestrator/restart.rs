@@ -16,7 +16,7 @@ use proto::model::ContainerSpec;
 use proto::model::{RestartCondition, RestartPolicy, Service, Task, TaskState, TaskStatus};
 use raft_store::Tables;
 
-use super::slot::{SlotTasks, is_same_spec, is_up_to_date, may_still_run};
+use super::slot::{SlotTasks, is_same_spec, is_up_to_date, may_still_run, slots};
 
 /// The delay that is doubled if the policy's is shorter: doubling none would never slow a failing task down.
 const MIN_DOUBLED_DELAY: Duration = Duration::from_secs(1);
@@ -39,6 +39,13 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) fn is_allowed(slot: &SlotTasks<'_>, policy: &RestartPolicy) -> bool {
     let Some(last) = last_ended(slot) else { return true };
     meets_condition(last, policy) && !has_used_up_attempts(slot, last, policy)
+}
+
+/// Returns whether the service has no task left, and a slot that its restart policy does not fill again.
+pub(crate) fn has_ended_for_good(view: &Tables, service: &Service) -> bool {
+    let slots = slots(view, service);
+    let is_empty = slots.values().all(|slot| slot.viable(view).next().is_none());
+    is_empty && slots.values().any(|slot| !is_allowed(slot, &service.spec.task.restart))
 }
 
 /// Returns the last task of a slot whose attempts are used up, and what its status shall say about that.
@@ -168,11 +175,12 @@ fn delayed_since(attempts: &[&Task], previous: Option<&Task>) -> Option<SystemTi
 fn stop_timeout(view: &Tables, tasks: &[&Task], stopping: &[&Task]) -> Duration {
     let told_earlier = tasks.iter().filter(|task| task.desired > TaskState::Running);
     let running = told_earlier.chain(stopping).filter(|task| may_still_run(view, task));
-    running.map(|task| grace_period(task) + STOP_TIMEOUT).max().unwrap_or_default()
+    running.map(|task| time_to_stop(task)).max().unwrap_or_default()
 }
 
-fn grace_period(task: &Task) -> Duration {
-    task.spec.container.stop_grace_period.unwrap_or(ContainerSpec::DEFAULT_STOP_GRACE_PERIOD)
+/// The longest time for which others wait until the task has stopped.
+pub(super) fn time_to_stop(task: &Task) -> Duration {
+    task.spec.container.stop_grace_period.unwrap_or(ContainerSpec::DEFAULT_STOP_GRACE_PERIOD) + STOP_TIMEOUT
 }
 
 /// The delay before a task that follows `tasks`, which are ordered by age, and has the spec of the last one.

@@ -11,7 +11,7 @@ use raft_store::Tables;
 
 use super::slot::{SlotTasks, group, may_still_run};
 use super::wait_phrase::{for_node, for_restart, for_stop};
-use super::{dependencies, eviction, job, restart};
+use super::{at_most_one, dependencies, eviction, job, restart};
 
 /// Returns a message for the newest task of each slot that waits.
 pub fn wait_reasons<'a>(
@@ -48,7 +48,9 @@ fn in_slots<'a>(
     tasks: impl Iterator<Item = &'a Arc<Task>>,
     now: SystemTime,
 ) -> impl Iterator<Item = (&'a TaskId, String)> {
-    let reasons = if service.spec.mode.is_job() {
+    let reasons = if service.is_stopped() {
+        Vec::new()
+    } else if service.spec.mode.is_job() {
         job::wait_reasons(view, service, now)
     } else {
         let unmet = dependencies::unmet(view, service, now).map(|unmet| unmet.phrase);
@@ -72,7 +74,8 @@ fn of_slot<'a>(
         let is_restarted = restart::is_allowed(slot, &service.spec.task.restart);
         for_restart(restart::creation_delayed_until(service, slot).filter(|_| is_restarted)?, now)
     } else if task.desired == TaskState::Ready {
-        for_dependency
+        at_most_one::wait_phrase(view, service, slot)
+            .or(for_dependency)
             .or_else(|| for_predecessor(view, slot))
             .or_else(|| for_restart(restart::start_of(view, slot, task, &[]), now))
     } else {

@@ -58,6 +58,11 @@ const BAD_SETTINGS: &[(Change, &str)] = {
         (|s| s.schedule = changed(|s| scheduled(s, "@daily")).schedule, "only a job has a schedule"),
         (|s| scheduled(s, "61 * * * *"), "spec.schedule.cron has the value \"61 * * * *\""),
         (|s| *s = wire::ServiceSpec { rebalance_on_join: true, ..changed(job) }, "only a replicated service"),
+        (|s| *s = wire::ServiceSpec { at_most_one: true, ..changed(job) }, "a job always waits"),
+        (
+            |s| *s = wire::ServiceSpec { at_most_one: true, rebalance_on_join: true, ..s.clone() },
+            "a rebalance runs two tasks at once",
+        ),
         (|s| _ = volume(s, "./data"), "the name of a volume"),
         (|s| volume(s, "v").subpath = "../a".into(), "a relative path without .."),
         (
@@ -244,8 +249,9 @@ async fn nothing_is_written_that_a_manager_of_the_first_release_does_not_know() 
     let mut control = control(&swarm);
     put(&swarm.store, [of_first_release(manager(1, "192.0.2.1:2377")), of_first_release(node(2))]).await;
     let (view, code, says) = (swarm.store.view(), Code::FailedPrecondition, "manager host1 runs a version");
-    let changes: [Change; 4] = [
+    let changes: [Change; 5] = [
         job,
+        |s| s.at_most_one = true,
         |s| s.rebalance_on_join = true,
         |s| _ = volume(s, "db-{{.Task.Slot}}"),
         |s| on(s, "none", None),

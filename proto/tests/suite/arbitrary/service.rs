@@ -22,8 +22,15 @@ prop_compose! {
         job_status in option::of(job_status()),
         rebalance_status in option::of(rebalance_status()),
         scalings in few(scaling()),
+        (stopped_at, one_off) in (option::of(time()), option::of(one_off())),
     ) -> Service {
-        Service { id, meta, spec, spec_version, spec_written_after, previous_spec, endpoint, update_status, job_status, rebalance_status, scalings }
+        Service { id, meta, spec, spec_version, spec_written_after, previous_spec, endpoint, update_status, job_status, rebalance_status, scalings, stopped_at, one_off }
+    }
+}
+
+prop_compose! {
+    fn one_off()(origin in text(), renewed_at in time(), released_task in option::of(id())) -> OneOff {
+        OneOff { origin, renewed_at, released_task }
     }
 }
 
@@ -38,11 +45,11 @@ prop_compose! {
         ports in few(port()),
         schedule in option::of(schedule()),
         (rebalance_on_join, autoscale, routes, inbound) in (any::<bool>(), option::of(autoscale()), few(route()), policy()),
-        (dependencies, volume_group) in (few(dependency()), few(id())),
+        (dependencies, volume_group, at_most_one) in (few(dependency()), few(id()), any::<bool>()),
     ) -> Arc<ServiceSpec> {
         Arc::new(ServiceSpec {
             annotations, task, mode, update, rollback, endpoint, ports, schedule, rebalance_on_join, dependencies,
-            volume_group, autoscale, routes, inbound,
+            volume_group, autoscale, routes, inbound, at_most_one,
         })
     }
 }

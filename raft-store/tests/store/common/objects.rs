@@ -80,6 +80,7 @@ pub fn service(id: &str, networks: &[&str]) -> Service {
             endpoint: EndpointMode::Vip,
             ports: Vec::new(),
             rebalance_on_join: false,
+            at_most_one: false,
             autoscale: None,
             dependencies: Vec::new(),
             volume_group: Vec::new(),
@@ -94,6 +95,8 @@ pub fn service(id: &str, networks: &[&str]) -> Service {
         job_status: None,
         rebalance_status: None,
         scalings: Vec::new(),
+        stopped_at: None,
+        one_off: None,
         spec_written_after: 0,
     }
 }

@@ -22,6 +22,7 @@ pub fn page(service: &Service, networks: &[Network]) -> Page {
     if let Some(it) = &spec.schedule {
         page.section("Schedule", |page| schedule(page, it));
     }
+    page.optional("Stopped At", service.stopped_at.map(crate::units::timestamp));
     statuses(&mut page, service);
     page.section("Placement", |page| {
         let placement = &spec.task.placement;
@@ -42,6 +43,7 @@ pub fn page(service: &Service, networks: &[Network]) -> Page {
             );
         }
         page.optional(" Rebalance", spec.rebalance_on_join.then_some("on-join"));
+        page.optional(" At Most One", spec.at_most_one.then_some("true"));
     });
     page.section("UpdateConfig", |page| policy(page, &spec.update, "Update"));
     page.section("RollbackConfig", |page| {
@@ -210,6 +212,7 @@ mod tests {
             ports: Vec::new(),
             schedule: Some(Schedule { cron: "@daily".into(), ..Default::default() }),
             rebalance_on_join: false,
+            at_most_one: false,
             autoscale: None,
             dependencies: Vec::new(),
             volume_group: Vec::new(),
@@ -227,6 +230,8 @@ mod tests {
             job_status: Some(Default::default()),
             rebalance_status: None,
             scalings: Vec::new(),
+            stopped_at: None,
+            one_off: None,
             spec_written_after: 0,
         };
         let text = page(&service, &[]).into_text();

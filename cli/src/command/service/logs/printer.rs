@@ -39,6 +39,10 @@ pub struct LineFormat {
 }
 
 impl LineFormat {
+    pub fn raw() -> Self {
+        Self { raw: true, ..Self::default() }
+    }
+
     fn name(self, task: &Task, hostname: &str) -> String {
         let slot = if task.slot == Slot(0) { String::new() } else { format!(".{}", task.slot.0) };
         let (service, id) = (&task.service_annotations.name, task.id.as_str());

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail, ensure};
+use clap::builder::BoolishValueParser;
 use clap::{Args, ValueEnum};
 use proto::model::{Autoscale, Mode, ScaleTarget};
 use proto::wire;
@@ -29,6 +30,10 @@ pub struct Scaling {
     /// Spread the tasks evenly again when a node becomes available (on-join), or only on request (never)
     #[arg(long, value_enum, ignore_case = true, value_name = "WHEN")]
     rebalance: Option<Rebalance>,
+    /// Replace a task only when it has surely ended, even if its node is down
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    #[arg(value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    at_most_one: Option<bool>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -87,6 +92,7 @@ impl Scaling {
                 bail!("--rebalance on-join: it is only for --mode replicated, and the mode is {name}");
             }
         }
+        spec.at_most_one = self.at_most_one.unwrap_or(spec.at_most_one);
         spec.mode = Some(mode.into());
         Ok(())
     }

@@ -16,7 +16,7 @@ use proto::model::{
 };
 use raft_store::Tables;
 
-use super::{has_completed, task_id};
+use super::{end, has_completed, task_id};
 use crate::loops::orchestrator::service_plan::ServicePlan;
 use crate::loops::orchestrator::slot::{
     SlotId, SlotTasks, cause, group, is_viable, may_still_run, room_for_slots,
@@ -128,7 +128,7 @@ impl<'a> Run<'a> {
         let last = slot.last;
         match slot.progress {
             Progress::Held if is_viable(self.view, last) => {
-                if may_release && last.status.state >= TaskState::Ready {
+                if may_release && last.status.state >= TaskState::Ready && self.has_consent(last) {
                     plan.raise_desired_state(last, TaskState::Running);
                 }
                 true
@@ -158,6 +158,11 @@ impl<'a> Run<'a> {
             // It is stopped when the run ends: before that, it would count as released.
             Progress::Dropped => true,
         }
+    }
+
+    /// A one-off task starts only when its client is ready for the output.
+    fn has_consent(&self, task: &Task) -> bool {
+        self.service.one_off.as_ref().is_none_or(|one_off| one_off.released_task.as_ref() == Some(&task.id))
     }
 
     fn create(&self, slot: &SlotId, previous: Option<&Task>, plan: &mut ServicePlan) {
@@ -266,11 +271,4 @@ fn progress(slot: &SlotTasks<'_>, last: &Task, policy: &RestartPolicy) -> Progre
         _ if restart::is_allowed(slot, policy) => Progress::Retry,
         _ => Progress::GivenUp,
     }
-}
-
-fn end(task: &Task, plan: &mut ServicePlan) {
-    plan.raise_desired_state(
-        task,
-        if has_completed(task) { TaskState::Complete } else { TaskState::Shutdown },
-    );
 }

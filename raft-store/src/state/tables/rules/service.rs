@@ -4,7 +4,10 @@
 use std::collections::BTreeSet;
 
 use proto::capabilities::Capability;
-use proto::model::{DataId, JobState, Mode, NetworkId, Port, PortConfig, Service, Text, VirtualIp};
+use proto::model::{
+    DataId, JobState, Mode, NetworkId, Policy, PolicyRule, Port, PortConfig, Selector, Service, Text,
+    VirtualIp,
+};
 
 use super::{Check, Rules, data};
 use crate::state::object::{Kind, Object, ObjectId};
@@ -89,6 +92,9 @@ impl Rules for Service {
         if follows_nodes(self) {
             tables.services_that_follow_nodes.insert(self.id.clone());
         }
+        if self.one_off.is_some() {
+            tables.one_offs.insert(self.id.clone());
+        }
     }
 
     fn remove_from_indexes(&self, tables: &mut Tables) {
@@ -114,6 +120,7 @@ impl Rules for Service {
             tables.dependents.remove(&name, &self.id);
         }
         tables.services_that_follow_nodes.remove(&self.id);
+        tables.one_offs.remove(&self.id);
     }
 
     fn check_unique(&self, tables: &Tables) -> Check {
@@ -156,6 +163,25 @@ impl Rules for Service {
 }
 
 impl Tables {
+    /// The jobs of one-off tasks.
+    pub fn one_offs(&self) -> impl Iterator<Item = &Service> {
+        self.one_offs.iter().filter_map(|id| self.service(id).map(|job| &**job))
+    }
+
+    /// The inbound rules that nodes enforce for a service. A rule that names a service also admits its one-off tasks.
+    pub fn inbound_policy(&self, service: &Service) -> Policy {
+        let mut policy = service.spec.inbound.clone();
+        for job in self.one_offs() {
+            let Some(one_off) = &job.one_off else { continue };
+            let origin = Selector::Service(one_off.origin.to_ascii_lowercase());
+            for rule in service.spec.inbound.rules.iter().filter(|rule| rule.peer == origin) {
+                let peer = Selector::Service(job.name().to_ascii_lowercase());
+                policy.rules.push(PolicyRule { peer, ports: rule.ports });
+            }
+        }
+        policy
+    }
+
     /// The services whose inbound rules hold on the network.
     pub fn protected_services(&self, network: &NetworkId) -> impl Iterator<Item = &Service> {
         self.protected_services
