@@ -68,6 +68,14 @@ pub async fn find(client: &Client, name: &str) -> Result<Option<(Held, String)>>
     }))
 }
 
+/// Returns the time at which the swarm got the image, if it holds it.
+pub async fn held_since(client: &Client, name: &str) -> Result<Option<SystemTime>> {
+    let Some(image) = list(client, name).await?.pop().and_then(|listed| listed.image) else {
+        return Ok(None);
+    };
+    Ok(Some(SwarmImage::try_from(image)?.meta.created_at))
+}
+
 pub async fn wait_for_copies(client: &Client, held: &Held, is_quiet: bool) -> Result<()> {
     let read = async || anyhow::Ok(list(client, &held.image).await?.pop().unwrap_or_default());
     let mut listed = read().await?;

@@ -167,12 +167,10 @@ impl<'a> Builds<'a> {
             return Ok(None);
         }
 
-        // A node reports the name that its kernel uses.
+        // A node reports Rust's name of its architecture, and images have Go's.
         let architecture = match info.architecture.as_str() {
             "x86_64" => "amd64",
             "aarch64" => "arm64",
-            "armv7l" => "arm/v7",
-            "armv6l" => "arm/v6",
             other => other,
         };
         Ok(Some(format!("linux/{architecture}")))

@@ -14,6 +14,7 @@ use super::lookup::{self, Failure, Login, Version};
 use super::policy::PullPolicy;
 use super::pulled::Pulled;
 use crate::client::Client;
+use crate::command::image::swarm;
 use crate::command::service::image::ImageOptions;
 use crate::output::warning::warn;
 
@@ -55,8 +56,10 @@ pub async fn assign(
     let mut plans = Vec::new();
     for service in &mut services {
         let image = &service.task.container_mut().image;
-        let policy = if options.resolves() { service.policy } else { PullPolicy::Never };
-        plans.push(plan(image, policy, deployed.user_of(&service.name, image), &pulled));
+        let user = deployed.user_of(&service.name, image);
+        let may_ask = options.resolves() && !has_later_upload(client, image, user).await?;
+        let policy = if may_ask { service.policy } else { PullPolicy::Never };
+        plans.push(plan(image, policy, user, &pulled));
     }
 
     let mut queries = BTreeSet::new();
@@ -106,6 +109,16 @@ fn set_logins(options: ImageOptions, deployed: &Deployed, services: &mut [Wanted
         logins.push(Login::choose(given, deployed.login(&service.name, &container.image)));
     }
     Ok(logins)
+}
+
+/// Returns whether the name `image` leads to an earlier build than the one that a token has uploaded for `user`. An upload
+/// does not move the name, so `--no-build` would go back to that build.
+async fn has_later_upload(client: &Client, image: &str, user: Option<&Service>) -> Result<bool> {
+    let Some(user) = user.filter(|user| is_uploaded(user)) else { return Ok(false) };
+    let Some(named_at) = swarm::held_since(client, image).await? else { return Ok(false) };
+
+    let uploaded_at = swarm::held_since(client, image_of(user)).await?;
+    Ok(uploaded_at.is_some_and(|uploaded_at| named_at < uploaded_at))
 }
 
 /// `user` is a service that runs a version of the image.

@@ -9,6 +9,7 @@ use proto::model::{Node, NodeState, Service};
 use proto::wire::list_tasks_request::Filters;
 
 use crate::client::{Client, resolve};
+use crate::command::image::swarm;
 use crate::command::stack::images::lookup::Login;
 use crate::image_name;
 
@@ -30,6 +31,10 @@ impl<'a> Downloads<'a> {
 
     /// Downloads `image`, which has a digest, to the nodes on which the service runs. Returns their names.
     pub async fn run(&self, service: Option<&Service>, image: &str, login: &Login) -> Result<Vec<&str>> {
+        // A worker may read an image of the swarm only for a task.
+        if swarm::find(self.client, image).await?.is_some() {
+            return Ok(Vec::new());
+        }
         let nodes = self.nodes_of(service).await?;
 
         let downloads = nodes.into_iter().map(async |node| {

@@ -125,5 +125,6 @@ fn a_token_builds_on_its_own_machine(lab: &Lab, project: &Project<'_>) {
         "stack shop is up to date"
     );
     assert_eq!(project.deploy(""), "stack shop is up to date");
+    assert_eq!(ci("swarmctl stack deploy --no-build").ok(), "stack shop is up to date");
     ci("swarmctl stack deploy bank").fails("outside of stack shop");
 }
