@@ -69,7 +69,7 @@ fn images_are_built_on_their_bases_with_secrets_by_root_and_by_a_token() {
     assert_built(&project, &output, "one hammer");
     assert_has(&output, &["[secret]"]);
     project.exec("app", "cat /secret-medium").prints("tmpfs");
-    assert_eq!(manager.sh("grep -rlD skip hush-hush h1/data; swarmctl secret ls -q").ok(), "");
+    assert_eq!(manager.sh("grep -rlD skip hush-hush h1/data || [ $? = 1 ]; swarmctl secret ls -q").ok(), "");
 
     // The manager's own tag of the base is outdated, as after a deploy on another manager.
     project.write("tools/tool", "saw ");
