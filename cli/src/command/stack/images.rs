@@ -28,20 +28,26 @@ pub async fn assign(
 ) -> Result<()> {
     let Translation { request, builds, .. } = translation;
     let deployed = Deployed::read(client, &request.name).await?;
-    let built = Box::pin(builds::ensure(client, builds, &deployed, building)).await?;
 
     let specs = request.spec.iter_mut().flat_map(|spec| &mut spec.services).flat_map(|it| &mut it.spec);
-    let mut pulled = Vec::new();
+    let mut services = Vec::new();
+    let mut users = builds::Users::new();
     for (spec, (_, node)) in specs.zip(project.root().entries("services")) {
         let name = spec.annotations.as_ref().map(|it| it.name.clone()).unwrap_or_default();
         let task = spec.task.get_or_insert_default();
+        users.entry(task.container_mut().image.clone()).or_default().push(name.clone());
+        services.push(versions::Wanted { name, policy: policy::PullPolicy::of(node), task });
+    }
 
-        match built.get(&task.container_mut().image) {
+    let built = Box::pin(builds::ensure(client, builds, &users, &deployed, building)).await?;
+    let mut pulled = Vec::new();
+    for service in services {
+        match built.get(&service.task.container_mut().image) {
             Some(held) => {
-                task.container_mut().image.clone_from(&held.image);
-                task.placement.get_or_insert_default().platforms = vec![held.platform.clone()];
+                service.task.container_mut().image.clone_from(&held.image);
+                service.task.placement.get_or_insert_default().platforms = vec![held.platform.clone()];
             }
-            None => pulled.push(versions::Wanted { name, policy: policy::PullPolicy::of(node), task }),
+            None => pulled.push(service),
         }
     }
     Box::pin(versions::assign(client, options, &deployed, pulled)).await

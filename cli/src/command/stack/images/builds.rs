@@ -46,15 +46,19 @@ struct Builds<'a> {
     current: BTreeMap<String, Held>,
 }
 
+/// The names of the project's services, by the image that they name.
+pub type Users = BTreeMap<String, Vec<String>>;
+
 /// Returns the versions by the names of the images.
 pub async fn ensure(
     client: &Client,
     all: &[Build],
+    users: &Users,
     deployed: &Deployed,
     building: Building,
 ) -> Result<BTreeMap<String, Held>> {
     let digests = build::input_digests(all)?;
-    let candidates = candidates(client, all, deployed).await?;
+    let candidates = candidates(client, all, users, deployed).await?;
     let current = match building {
         Building::Real { is_forced: true, .. } => BTreeMap::new(),
         _ => plan::current(all, &digests, &candidates),
@@ -75,6 +79,7 @@ pub async fn ensure(
 async fn candidates<'a>(
     client: &Client,
     builds: &'a [Build],
+    users: &Users,
     deployed: &Deployed,
 ) -> Result<BTreeMap<&'a str, Vec<Candidate>>> {
     let trusts_uploads = !builds.is_empty() && !client.is_admin().await?;
@@ -85,7 +90,9 @@ async fn candidates<'a>(
         let mut found = Vec::new();
         for (name, is_trusted) in [(&build.image, true), (&uploaded, trusts_uploads)] {
             if let Some((held, input)) = swarm::find(client, name).await? {
-                found.push(Candidate { is_deployed: deployed.runs(&held.image), held, input, is_trusted });
+                let is_deployed =
+                    users.get(&build.image).is_some_and(|names| deployed.all_run(names, &held.image));
+                found.push(Candidate { is_deployed, held, input, is_trusted });
             }
         }
         candidates.insert(build.image.as_str(), found);

@@ -28,13 +28,18 @@ impl Deployed {
         self.services.iter().any(|service| image_of(service) == reference)
     }
 
-    /// Returns the service `name` if it runs a version of `image`, and otherwise any service that does.
+    /// Returns whether those of the `names` that are deployed all run `reference`. It is false if there are none.
+    pub fn all_run(&self, names: &[String], reference: &str) -> bool {
+        let services = Vec::from_iter(names.iter().filter_map(|name| self.service(name)));
+        !services.is_empty() && services.iter().all(|service| image_of(service) == reference)
+    }
+
+    /// Returns the service `name` if it runs a version of `image`.
     pub fn user_of(&self, name: &str, image: &str) -> Option<&Service> {
         let uploaded = SwarmImage::name_in_stack(&self.stack, image);
-        let is_user = |service: &&Service| {
+        self.service(name).filter(|service| {
             is_version_of(image_of(service), image) || is_version_of(image_of(service), &uploaded)
-        };
-        self.service(name).filter(is_user).or_else(|| self.services.iter().find(is_user))
+        })
     }
 
     /// Returns the login that the service keeps if it gets this image.

@@ -12,27 +12,40 @@ pub struct Candidate {
     pub held: Held,
     /// The digest of the input from which it is said to be built.
     pub input: String,
-    /// A service of the stack runs it.
+    /// The deployed services that are to get this image already run it.
     pub is_deployed: bool,
     /// It comes from somebody with at least the rights of this client. Otherwise a token could upload any image for a
     /// service that only an admin may change.
     pub is_trusted: bool,
 }
 
-/// Returns the images that need no build, by their names. Each build comes after its bases.
+/// Returns the images that need no build, by their names.
 pub fn current(
     builds: &[Build],
     digests: &BTreeMap<String, InputDigests>,
     candidates: &BTreeMap<&str, Vec<Candidate>>,
 ) -> BTreeMap<String, Held> {
-    let mut current = BTreeMap::new();
+    let mut chosen = BTreeMap::new();
     for build in builds {
-        let has_same_bases = build.bases.values().all(|base| current.contains_key(base));
-        if has_same_bases && let Some(chosen) = choose(&candidates[&*build.image], &digests[&build.image]) {
-            current.insert(build.image.clone(), chosen.held.clone());
+        if let Some(candidate) = choose(&candidates[&*build.image], &digests[&build.image]) {
+            chosen.insert(&build.image, candidate);
         }
     }
-    current
+
+    while let Some(image) = builds.iter().find_map(|build| outdated_by(build, &chosen)) {
+        chosen.remove(image);
+    }
+    chosen.into_iter().map(|(image, candidate)| (image.clone(), candidate.held.clone())).collect()
+}
+
+/// Returns one of the `chosen` images that must be built after all: that of `build`, or one of its bases.
+fn outdated_by<'a>(build: &'a Build, chosen: &BTreeMap<&String, &Candidate>) -> Option<&'a String> {
+    let mut bases = build.bases.values();
+    if chosen.contains_key(&build.image) {
+        return bases.any(|base| !chosen.contains_key(base)).then_some(&build.image);
+    }
+    // The builder would run the programs of the base.
+    bases.find(|base| chosen.get(base).is_some_and(|candidate| !candidate.is_trusted))
 }
 
 fn choose<'a>(candidates: &'a [Candidate], digests: &InputDigests) -> Option<&'a Candidate> {
@@ -92,6 +105,14 @@ mod tests {
                 BTreeMap::from([("base", vec![candidate(base, true, true)]), ("app", vec![app])]);
             let current = current(&builds, &digests, &candidates);
             assert_eq!(Vec::from_iter(current.into_keys()).join(" "), expected, "{case}");
+        }
+
+        // An admin keeps an uploaded base, but builds nothing on it.
+        for (app, expected) in [("app on base", 2), ("old app", 0)] {
+            let uploaded = candidate("base", true, false);
+            let candidates =
+                BTreeMap::from([("base", vec![uploaded]), ("app", vec![candidate(app, true, true)])]);
+            assert_eq!(current(&builds, &digests, &candidates).len(), expected, "{app}");
         }
     }
 }

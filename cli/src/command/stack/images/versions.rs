@@ -76,9 +76,11 @@ pub async fn assign(
     for ((service, plan), login) in services.into_iter().zip(&plans).zip(&logins) {
         let version = match plan {
             Plan::Use(version) => version.clone(),
-            Plan::LookUp(image) => match &answers[&(image, login)] {
+            Plan::LookUp(query) => match &answers[&(query, login)] {
                 Ok(version) => version.clone(),
                 Err(failure) => {
+                    // A pulled version counts only if its registry confirms it, since a token can write that record.
+                    let image = &service.task.container_mut().image;
                     let fallback = fall_back(image, deployed.user_of(&service.name, image), failure)?;
                     warnings.extend(fallback.warning);
                     fallback.version
@@ -121,7 +123,7 @@ async fn has_later_upload(client: &Client, image: &str, user: Option<&Service>) 
     Ok(uploaded_at.is_some_and(|uploaded_at| named_at < uploaded_at))
 }
 
-/// `user` is a service that runs a version of the image.
+/// `user` is the deployed service, if it runs a version of the image.
 fn plan(image: &str, policy: PullPolicy, user: Option<&Service>, pulled: &Pulled) -> Plan {
     match (policy, user) {
         (PullPolicy::Never, Some(user)) if is_uploaded(user) => Plan::Use(version_of(user)),
