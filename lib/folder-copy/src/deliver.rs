@@ -1,0 +1,178 @@
+//! Brings a copy to a new version of its folder, and remembers that version.
+//!
+//! Invariant: a delivery that was interrupted can be repeated, since a file that has its new content is no conflict.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use crate::index::{self, Content, Index};
+use crate::merge::{self, Plan, Preview};
+use crate::pack::{Folder, LocalTree};
+use crate::target::Target;
+
+const LOCK: &str = "lock";
+/// The index of the delivered version.
+const DELIVERED: &str = "delivered";
+/// The name of that version.
+const VERSION: &str = "archive-digest";
+/// The files that a version has dropped, in a folder for each delivery.
+const REMOVED: &str = "removed";
+/// 0.3.0 kept the delivered files themselves.
+const UNPACKED: &str = "archive";
+const MAX_NAMED: usize = 5;
+
+/// The copy of a folder.
+pub struct Delivery<'a> {
+    pub files: &'a Path,
+    /// A directory on the same file system, which no container can reach.
+    pub state: &'a Path,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("both a task and the project have changed {}", name_some(.0))]
+    Conflict(Vec<PathBuf>),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+impl Delivery<'_> {
+    /// Returns whether the last delivery was one of this version.
+    pub fn has(&self, version: &str) -> bool {
+        fs::read_to_string(self.state.join(VERSION)).is_ok_and(|last| last == version)
+    }
+
+    pub fn preview(&self, mut new: Index) -> io::Result<Preview> {
+        let delivered = self.delivered()?;
+        new.keep_missing_folders(&delivered);
+        Ok(merge::plan(&delivered, &new, &Target::open(self.files)?)?.preview(&delivered))
+    }
+
+    /// Reads `archive` twice. Entries without an owner get the `reader` as theirs.
+    pub fn deliver(
+        &self,
+        version: &str,
+        mut archive: impl io::Read + io::Seek,
+        reader: (u32, u32),
+    ) -> Result<(), Error> {
+        let lock = File::options().create(true).append(true).open(self.state.join(LOCK))?;
+        lock.lock()?;
+        if self.has(version) {
+            return Ok(());
+        }
+
+        let delivered = self.delivered()?;
+        let mut new = Index::of_archive(&mut archive)?;
+        new.keep_missing_folders(&delivered);
+        let target = Target::open(self.files)?;
+        let plan = merge::plan(&delivered, &new, &target)?;
+        if !plan.conflicts.is_empty() {
+            return Err(Error::Conflict(plan.preview(&delivered).conflicts));
+        }
+
+        // From here on, the copy is no longer that of the last version.
+        File::create(self.state.join(VERSION))?;
+        self.drop_entries(&plan, &delivered, &target)?;
+        archive.rewind()?;
+        write_entries(&plan, &new, &target, archive, reader)?;
+        if new.is_coarse() && delivered.0.is_empty() {
+            target.adjust(Path::new(""), reader, 0o755)?;
+        }
+        Ok(self.remember(version, &new, &lock)?)
+    }
+
+    fn delivered(&self) -> io::Result<Index> {
+        match fs::read(self.state.join(DELIVERED)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => self.unpacked(),
+            encoded => Index::decode(&encoded?),
+        }
+    }
+
+    /// The version that 0.3.0 has delivered, which is empty in a new copy.
+    fn unpacked(&self) -> io::Result<Index> {
+        let unpacked = self.state.join(UNPACKED);
+        if !unpacked.exists() {
+            return Ok(Index::default());
+        }
+        let archive = Folder::list(&LocalTree, &unpacked, &[], &[])?.pack(&LocalTree, Vec::new())?;
+        let mut index = Index::of_archive(&archive[..])?;
+        index.0.remove(Path::new(""));
+        Ok(index)
+    }
+
+    fn drop_entries(&self, plan: &Plan<'_>, delivered: &Index, target: &Target) -> io::Result<()> {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let removed = self.state.join(REMOVED).join(now.as_micros().to_string());
+        for path in &plan.drop {
+            if delivered.0[*path].content == Content::Folder {
+                target.remove_empty_folder(path)?;
+            } else {
+                let kept = removed.join(path);
+                fs::create_dir_all(kept.parent().unwrap_or(&removed))?;
+                target.move_out(path, &kept)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn remember(&self, version: &str, new: &Index, on_same_disk: &File) -> io::Result<()> {
+        let partial = self.state.join(DELIVERED).with_extension("new");
+        fs::write(&partial, new.encode())?;
+        // After a power cut, incomplete files would count as changed by a container.
+        nix::unistd::syncfs(on_same_disk)?;
+        fs::rename(&partial, self.state.join(DELIVERED))?;
+        File::open(self.state)?.sync_all()?;
+
+        fs::write(self.state.join(VERSION), version)?;
+        match fs::remove_dir_all(self.state.join(UNPACKED)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        }
+    }
+}
+
+fn write_entries(
+    plan: &Plan<'_>,
+    new: &Index,
+    target: &Target,
+    archive: impl io::Read,
+    reader: (u32, u32),
+) -> io::Result<()> {
+    let mut adjusted = plan.adjust.clone();
+    for entry in index::open(archive).entries()? {
+        let mut entry = entry?;
+        let Some(&path) = plan.write.get(&*index::path_of(&entry)?) else { continue };
+        let wanted = &new.0[path];
+        let owner = wanted.owner.unwrap_or(reader);
+
+        match &wanted.content {
+            Content::File(_) => {
+                let modified =
+                    SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(entry.header().mtime()?));
+                let modified = modified.filter(|_| !new.is_coarse()).unwrap_or_else(SystemTime::now);
+                target.write_file(path, &mut entry, owner, wanted.mode, modified)?;
+            }
+            Content::Symlink(to) => target.write_symlink(path, to, owner)?,
+            Content::Folder | Content::Special => {
+                target.create_folder(path)?;
+                adjusted.push(path);
+            }
+        }
+    }
+
+    adjusted.into_iter().try_for_each(|path| {
+        let wanted = &new.0[path];
+        target.adjust(path, wanted.owner.unwrap_or(reader), wanted.mode)
+    })
+}
+
+fn name_some(paths: &[PathBuf]) -> String {
+    let named =
+        Vec::from_iter(paths.iter().take(MAX_NAMED).map(|path| path.display().to_string())).join(", ");
+    match paths.len().saturating_sub(MAX_NAMED) {
+        0 => named,
+        more => format!("{named} and {more} more"),
+    }
+}

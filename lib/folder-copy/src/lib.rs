@@ -1,0 +1,33 @@
+//! Keeps the copy of a folder up to date, while others write to that copy. See `docs/internals/volumes.md`.
+//!
+//! ```text
+//! pack      a folder → a tar archive with gzip
+//! index     an archive → its paths, with their owners, modes and hashes
+//! merge     the delivered index, the new one and the copy → steps, or conflicts
+//! target    the copy on disk, in which no symlink is followed
+//! deliver   carries the steps out
+//! ```
+//!
+//! Invariant: no delivery destroys what somebody has written to the copy.
+
+mod deliver;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
+mod index;
+mod merge;
+mod pack;
+mod target;
+#[cfg(test)]
+mod tests;
+
+pub use deliver::{Delivery, Error};
+pub use index::{Access, Index};
+pub use merge::Preview;
+pub use pack::{Folder, Kind, LocalTree, Metadata, Tree};
+
+/// The most bytes of files that a folder may have.
+pub const MAX_BYTES: u64 = 1 << 30;
+/// The most bytes that an archive in a config has without its compression.
+pub const MAX_SMALL_BYTES: u64 = 32 << 20;
+/// The most files, folders and symlinks.
+pub const MAX_ENTRIES: usize = 500_000;

@@ -1,0 +1,87 @@
+//! Decides what a new version of a folder does to its copy. It looks only at the paths that differ from the delivered version.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use crate::index::{Content, Index};
+use crate::target::{Found, Target};
+
+#[derive(Default)]
+pub(crate) struct Plan<'a> {
+    /// Entries that leave the copy, the innermost first. A folder leaves only if it is empty by then.
+    pub drop: Vec<&'a Path>,
+    /// Entries that are created or replaced.
+    pub write: BTreeSet<&'a Path>,
+    /// Entries that get the owner and mode of the new version.
+    pub adjust: Vec<&'a Path>,
+    pub conflicts: Vec<&'a Path>,
+}
+
+/// The effects of a delivery that its user should know beforehand.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Preview {
+    /// Both the folder and the copy have changed these, so nothing is delivered.
+    pub conflicts: Vec<PathBuf>,
+    /// The files that would leave the copy.
+    pub dropped: Vec<PathBuf>,
+}
+
+pub(crate) fn plan<'a>(delivered: &'a Index, new: &'a Index, target: &Target) -> io::Result<Plan<'a>> {
+    let mut plan = Plan::default();
+    for (path, old) in delivered.0.iter().rev().filter(|(path, _)| *path != Path::new("")) {
+        let stays = new.0.get(path).is_some_and(|new| is_same_kind(&new.content, &old.content));
+        if !stays && target.find(path)? == Found::Entry(old.content.clone()) {
+            plan.drop.push(path);
+        }
+    }
+    let leaving = BTreeSet::from_iter(plan.drop.iter().copied());
+
+    for (path, wanted) in &new.0 {
+        let old = delivered.0.get(path);
+        if old.is_some_and(|old| old.content == wanted.content) {
+            // A coarse version says nothing about owners, which its containers may rely on. An entry that a container has
+            // given to another user stays as it is.
+            let is_exact = !delivered.is_coarse() && !new.is_coarse();
+            if let Some(old) = old.filter(|old| is_exact && *old != wanted)
+                && target.owner_of(path)?.is_some_and(|owner| old.owner.is_none_or(|old| old == owner))
+            {
+                plan.adjust.push(path);
+            }
+            continue;
+        }
+
+        let is_free = match target.find(path)? {
+            Found::Nothing => true,
+            Found::Obstacle(parent) => leaving.contains(&*parent),
+            Found::Entry(found) if found == wanted.content => {
+                if delivered.0.is_empty() {
+                    plan.adjust.push(path);
+                }
+                continue;
+            }
+            Found::Entry(Content::Folder) => target.holds_only(path, &leaving)?,
+            Found::Entry(found) => old.is_some_and(|old| old.content == found),
+        };
+        if is_free {
+            plan.write.insert(path);
+        } else {
+            plan.conflicts.push(path);
+        }
+    }
+    Ok(plan)
+}
+
+impl Plan<'_> {
+    pub fn preview(&self, delivered: &Index) -> Preview {
+        let files = self.drop.iter().rev().filter(|path| delivered.0[**path].content != Content::Folder);
+        Preview {
+            conflicts: self.conflicts.iter().map(PathBuf::from).collect(),
+            dropped: files.map(PathBuf::from).collect(),
+        }
+    }
+}
+
+fn is_same_kind(one: &Content, other: &Content) -> bool {
+    std::mem::discriminant(one) == std::mem::discriminant(other)
+}
