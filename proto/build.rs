@@ -21,6 +21,7 @@ const FILES: &[&str] = &[
     "swarm/diagnosis.proto",
     "swarm/requests.proto",
     "swarm/image.proto",
+    "swarm/volume.proto",
     "swarm/stack.proto",
     "swarm/account.proto",
     "swarm/route.proto",

@@ -30,6 +30,7 @@ use proto::network::diagnosis_client::DiagnosisClient;
 use proto::network::keys_client::KeysClient;
 use proto::network::policies_client::PoliciesClient;
 use proto::stats::summaries_client::SummariesClient;
+use proto::volume::volumes_client::VolumesClient;
 use proto::wire::ca_client::CaClient;
 use proto::wire::control_client::ControlClient;
 use proto::wire::{SubscribeLogsMessage, SubscribeLogsRequest};
@@ -52,6 +53,7 @@ pub struct Client {
     engine: EngineApi,
     /// With https://, the `host:port` that has answered.
     manager: Option<String>,
+    is_local: bool,
 }
 
 impl Client {
@@ -62,6 +64,7 @@ impl Client {
 
     pub async fn connect_to(host: Host, token_file: Option<&Path>) -> Result<Self> {
         let engine = EngineApi::of(host.clone());
+        let is_local = matches!(host, Host::Socket(_));
         let (channel, manager) = match host {
             Host::Socket(path) => {
                 let channel = socket::connect(path.clone()).await;
@@ -81,7 +84,16 @@ impl Client {
                 (channel, Some(manager))
             }
         };
-        Ok(Self { control: ControlChannel::new(channel.clone()), channel, engine, manager })
+        Ok(Self { control: ControlChannel::new(channel.clone()), channel, engine, manager, is_local })
+    }
+
+    /// Returns whether the daemon runs on this machine, and so sees the same files.
+    pub const fn is_local(&self) -> bool {
+        self.is_local
+    }
+
+    pub fn volumes(&self) -> VolumesClient<Transport> {
+        VolumesClient::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
     }
 
     /// With https://, the name or address by which this client reaches its manager.

@@ -25,6 +25,7 @@
 mod blocking;
 pub mod container;
 mod containerd;
+pub mod disk;
 pub mod dns;
 pub mod endpoints;
 mod error;
@@ -61,6 +62,7 @@ pub use owner::{NotOwned, Owner};
 use compile_once::compile_once;
 use container::SwarmTasks;
 use container::standalone::{Parts, UserContainers};
+use disk::Disk;
 use events::Events;
 use exec::Processes;
 use image::{Builder, Images};
@@ -102,6 +104,8 @@ pub struct Handles {
     pub containers: Containers,
     pub networks: Networks,
     pub services: Services,
+    /// `None` if the runtime has no volumes.
+    pub disk: Option<Disk>,
 }
 
 impl Engine {
@@ -135,8 +139,11 @@ impl Engine {
             tasks: tasks.clone(),
             volumes: volumes.clone(),
         };
+        let containers = UserContainers::open(parts, data_root).await?;
+        let services = for_tasks.services.clone();
+        let disk = Disk { volumes: volumes.clone(), containers: containers.clone(), services };
         Ok(Self {
-            containers: UserContainers::open(parts, data_root).await?,
+            containers,
             builder: Builder::open(images.clone(), buildkit_host, data_root).await,
             logs: runtime.logs.clone(),
             tasks,
@@ -145,7 +152,7 @@ impl Engine {
             networks,
             exec,
             events,
-            for_tasks,
+            for_tasks: Handles { disk: Some(disk), ..for_tasks },
             runtime,
         })
     }
@@ -173,6 +180,11 @@ impl Handles {
         events: Events,
         services: Services,
     ) -> Self {
-        Self { containers: Containers::new(owner, runtime, events), networks: networks.of(owner), services }
+        Self {
+            containers: Containers::new(owner, runtime, events),
+            networks: networks.of(owner),
+            services,
+            disk: None,
+        }
     }
 }

@@ -61,16 +61,7 @@ impl Records {
     pub async fn save<T: Serialize>(&self, key: &str, record: &T) -> Result<(), Error> {
         let text = serde_json::to_vec(&Versioned { format: FORMAT, record }).map_err(io::Error::from);
         let is_synced = self.is_synced;
-        self.change("write", key, move |path| {
-            let new = path.with_extension("new");
-            let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-            file.write_all(&text?)?;
-            if is_synced {
-                file.sync_data()?;
-            }
-            fs::rename(new, path)
-        })
-        .await
+        self.change("write", key, move |path| replace(path, &text?, is_synced)).await
     }
 
     /// Succeeds if there is no such record.
@@ -113,6 +104,21 @@ fn read<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
 fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error + use<> {
     let path = path.to_owned();
     move |source| Error { action, path, source }
+}
+
+/// After a crash, the file has its old content or all of the new one.
+pub(crate) fn write_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
+    replace(path, content, true)
+}
+
+fn replace(path: &Path, content: &[u8], is_synced: bool) -> io::Result<()> {
+    let new = path.with_extension("new");
+    let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
+    file.write_all(content)?;
+    if is_synced {
+        file.sync_data()?;
+    }
+    fs::rename(new, path)
 }
 
 #[cfg(test)]

@@ -42,8 +42,9 @@ use proto::requests::Blob;
 use tokio::sync::watch;
 
 pub use config::{
-    BindOptions, BlockIo, ContainerConfig, Device, DeviceLimit, DeviceRule, HostEntry, Mount, MountKind,
-    Propagation, Resources, RunningContainer, SecretFile, SharedMemory, TmpfsOptions, Ulimit, VolumeOptions,
+    Archive, BindOptions, BlockIo, ContainerConfig, Device, DeviceLimit, DeviceRule, HostEntry, Mount,
+    MountKind, Propagation, Resources, RunningContainer, SecretFile, SharedMemory, TmpfsOptions, Ulimit,
+    VolumeOptions,
 };
 pub use controllers::{CgroupSupport, Controller};
 pub use counters::Counters;

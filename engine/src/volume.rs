@@ -7,11 +7,12 @@
 mod containers;
 mod directory;
 mod error;
-mod mount_table;
+pub(crate) mod mount_table;
 mod mounting;
 mod options;
 mod plugin;
 mod removal;
+mod slots;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
@@ -25,9 +26,10 @@ use parking_lot::Mutex;
 use proto::with_causes;
 
 pub(crate) use containers::{Held, digest};
-pub(crate) use directory::size_bytes;
+pub(crate) use directory::{measure, size_bytes};
 pub use error::Error;
 pub use removal::Pruned;
+pub(crate) use slots::Replica;
 
 use super::events::{Events, Kind};
 use crate::blocking::blocking;
@@ -158,6 +160,10 @@ impl Volumes {
     /// From now on, the volumes that these services need are kept.
     pub(super) fn keep_for(&self, services: Services) {
         self.services.get_or_init(|| services);
+    }
+
+    pub(crate) fn root(&self) -> &Path {
+        &self.root
     }
 
     fn services(&self) -> Services {

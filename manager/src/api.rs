@@ -36,6 +36,7 @@ use tonic::{Request, Response, Status};
 
 pub(crate) use self::services::service_status;
 use crate::managers::Managers;
+use crate::volumes::Surveyor;
 use clients::{Client, Executables};
 use request_id::RequestId;
 
@@ -46,11 +47,18 @@ pub struct Control {
     clock: Clock,
     signers: Arc<Signers>,
     executables: Arc<Executables>,
+    surveyor: Surveyor,
 }
 
 impl Control {
     pub fn new(store: Store, clock: Clock, signers: Arc<Signers>) -> Self {
-        Self { managers: Managers::of(&store), store, clock, signers, executables: Arc::default() }
+        let managers = Managers::of(&store);
+        Self { managers, store, clock, signers, executables: Arc::default(), surveyor: Surveyor::default() }
+    }
+
+    /// Lets deploys ask the nodes about their data.
+    pub(crate) fn with_surveyor(self, surveyor: Surveyor) -> Self {
+        Self { surveyor, ..self }
     }
 }
 

@@ -202,7 +202,9 @@ impl wire::dispatcher_server::Dispatcher for Dispatcher {
         let ReportRemovedVolumesRequest { session_id, volumes } = request.into_inner();
         self.sessions.find(&node, &session_id)?;
         let dropped = self.store.update(|tx| {
-            volumes.iter().for_each(|volume| usage::drop_placement(tx, &node, &volume.as_str().into()));
+            for volume in &volumes {
+                crate::volumes::edit::drop_copy(tx, &volume.as_str().into(), &node);
+            }
             Ok::<_, Error>(())
         });
         dropped.await.map_err(status)?;

@@ -66,7 +66,7 @@ mod swarm_metrics;
 mod throttle;
 mod underlay;
 pub mod validate;
-pub mod volume_affinity;
+pub mod volumes;
 
 use std::sync::Arc;
 

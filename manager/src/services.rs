@@ -15,6 +15,7 @@ use proto::requests::node_requests_server::NodeRequestsServer;
 use proto::stats::stats_server::StatsServer;
 use proto::stats::summaries_server::SummariesServer;
 use proto::underlay::underlay_server::UnderlayServer;
+use proto::volume::volumes_server::VolumesServer;
 use proto::wire::ca_server::CaServer;
 use proto::wire::control_server::ControlServer;
 use proto::wire::dispatcher_server::DispatcherServer;
@@ -51,6 +52,7 @@ use crate::node_requests::{NodeRequests, Registry, Tunnels};
 use crate::stats::{self, Stats};
 use crate::summaries::Summaries;
 use crate::underlay::Underlay;
+use crate::volumes::{Surveyor, Volumes};
 use crate::{Config, images, liveness, loops, node_requests, reconcile, routes, stacks};
 
 /// A client without a certificate can only request one, which takes some KiB.
@@ -157,6 +159,8 @@ impl Builder<'_> {
             self.bulk.clone(),
             stop.clone(),
         ));
+        let surveyor = Surveyor::new(tunnels.clone());
+        let control = control.with_surveyor(surveyor.clone());
         let images =
             images::Images { own: node.clone(), store: store.clone(), tunnels: tunnels.clone(), own_images };
         let requests = NodeRequests { sessions, registry, tunnels, audit: self.audit.clone() };
@@ -167,6 +171,7 @@ impl Builder<'_> {
             .add_service(SummariesServer::new(Summaries::new(store.clone(), Arc::clone(&self.stats))))
             .add_service(LogsServer::new(logs.clone()))
             .add_service(DiagnosisServer::new(diagnosis.clone()))
+            .add_service(VolumesServer::new(Volumes { store: store.clone(), surveyor }))
             .add_service(ImagesServer::new(images))
             .add_service(
                 NodeRequestsServer::new(requests).max_decoding_message_size(node_requests::MAX_MESSAGE_BYTES),

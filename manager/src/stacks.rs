@@ -20,7 +20,7 @@ mod rollouts;
 mod service;
 mod service_progress;
 mod trial;
-mod volume_group;
+pub mod volumes;
 
 pub use begin::{Options, Outcome, deploy, remove, roll_back};
 pub(crate) use compare::differences;
@@ -30,4 +30,4 @@ pub use one_off::{create_one_off, renew_one_off};
 pub use one_off_reaper::OneOffReaper;
 pub use rollouts::{Action, Rollouts, progress};
 pub use service_progress::service_progress;
-pub use volume_group::{FoundVolumes, place_found_volumes};
+pub use volumes::Premises;

@@ -14,6 +14,7 @@ mod stacks;
 mod tasks;
 #[cfg(test)]
 mod tests;
+mod volumes;
 
 use std::sync::Arc;
 use std::time::SystemTime;

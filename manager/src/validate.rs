@@ -28,4 +28,4 @@ pub use network::{check as network, subnet};
 pub use ports::refusal as port_refusal;
 pub use runnable::check as runnable;
 pub use service::check as service;
-pub use stack::{data as stack_data, name as stack_name, spec as stack_spec};
+pub use stack::{data as stack_data, folders as stack_folders, name as stack_name, spec as stack_spec};

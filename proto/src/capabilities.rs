@@ -79,6 +79,7 @@ capabilities! {
     OpenStdin = "stdin", "an open stdin";
     Stacks = "stacks", "stacks";
     SwarmImages = "swarm-images", "images that the swarm holds";
+    VolumeObjects = "volume-objects", "volumes as objects of the swarm";
     SharedPorts = "shared-ports", "mesh ports that differ only in their address";
     CompactDirectory = "compact-directory", "the compact network directory";
     ManyTasks = "many-tasks", "more than 1,048,576 tasks";

@@ -50,6 +50,8 @@ pub use generated::swarm::stats::v1 as stats;
 pub use generated::swarm::store::v1 as store;
 /// The peers of the WireGuard underlay.
 pub use generated::swarm::underlay::v1 as underlay;
+/// The volumes that the managers know, and surveys of nodes.
+pub use generated::swarm::volume::v1 as volume;
 
 pub mod capabilities;
 mod causes;

@@ -47,14 +47,12 @@ pub use cluster::{
     RaftConfig, RootCa, RootRotation, TaskPolicy,
 };
 pub use container::{
-    AFFINITY_LABEL, AppArmorMode, BindOptions, Consistency, ContainerSpec, Device, DnsConfig, GPU_PREFIX,
-    HealthCheck, HealthTest, HostAddress, HostEntry, InvalidDevice, InvalidHostEntry, Mount, MountType,
-    Privileges, Propagation, SeLinuxContext, Seccomp, SeccompMode, Spelled, TmpfsOptions, Ulimit,
-    VolumeOptions, gpus,
+    AFFINITY_LABEL, AppArmorMode, BindOptions, Consistency, ContainerSpec, Device, DnsConfig,
+    FILES_DIGEST_LABEL, FILES_IMAGE_LABEL, GPU_PREFIX, HealthCheck, HealthTest, HostAddress, HostEntry,
+    InvalidDevice, InvalidHostEntry, Mount, MountType, Privileges, Propagation, SeLinuxContext, Seccomp,
+    SeccompMode, Spelled, TmpfsOptions, Ulimit, VolumeOptions, gpus,
 };
-pub use data::{
-    ARCHIVE_TARGET, DataKind, DataObject, DataReference, DataSpec, DataTarget, ENV_TARGET, MAX_UNPACKED_BYTES,
-};
+pub use data::{ARCHIVE_TARGET, DataKind, DataObject, DataReference, DataSpec, DataTarget, ENV_TARGET};
 pub use generic::GenericResource;
 pub use health::{Health, HealthState, Probe};
 pub use host_certificate::{
@@ -62,8 +60,8 @@ pub use host_certificate::{
 };
 pub use hosts::{Family, Hosts, Usage, number};
 pub use id::{
-    ClusterId, ContainerId, DashboardId, DataId, HostName, ImageDigest, IssuerId, KeyringId, NetworkId,
-    NodeId, RevisionId, ServiceId, StackName, TaskId, TokenId, VolumeName,
+    ClusterId, ContainerId, DashboardId, DataId, DiskId, HostName, ImageDigest, IssuerId, KeyringId,
+    NetworkId, NodeId, RevisionId, ServiceId, StackName, TaskId, TokenId, VolumeName,
 };
 pub use image::{ImageReference, InvalidReference};
 pub use job::{JobState, JobStatus, Missed, Overlap, Schedule};
@@ -110,5 +108,5 @@ pub use state::TaskState;
 pub use swarm_image::{Holder, SwarmImage};
 pub use task::{ContainerStatus, Slot, Task, TaskStatus};
 pub use text::Text;
-pub use volume::VolumePlacement;
+pub use volume::{DISK_LABEL, KeptData, SlotMount, Volume, VolumeCopy, VolumeKind, clean_path};
 pub use wireguard::{TunnelNames, WireguardNode, WireguardReport};

@@ -5,7 +5,7 @@
 
 use std::fmt::{Debug, Formatter, Result};
 
-use crate::{account, local, network, raft, requests, route, store, wire};
+use crate::{account, local, network, raft, requests, route, store, volume, wire};
 
 /// Replaces a secret. Its length shows whether there is one, and helps to debug the replication.
 struct Redacted(usize);
@@ -53,7 +53,9 @@ redacted! {
     local::ResolveImageRequest { image; registry_auth }
     raft::SnapshotPart { part }
     network::NetworkKey { generation; secret }
-    requests::Chunk { target, end, blob; data }
+    requests::Chunk { target, end, blob, is_survey; data }
+    volume::Question { remove; index }
+    volume::ProjectFolder { path, name, is_missing, host_path; index }
     store::Entry { log_id, payload }
     store::NetworkKey { generation; secret }
 }

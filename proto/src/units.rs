@@ -82,6 +82,13 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
     if (0.0..9.2e18).contains(&bytes) { Ok(bytes as u64) } else { Err(invalid()) }
 }
 
+impl std::fmt::Display for crate::volume::Size {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let qualifier = if self.is_lower_bound { "over " } else { "" };
+        write!(f, "{qualifier}{}", bytes(self.bytes))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

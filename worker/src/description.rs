@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use engine::disk::Disk;
 use engine::network::Kernel;
 use ipnet::IpNet;
 use proto::capabilities::{self, Capabilities, Capability};
 use proto::model::{
-    ENCRYPTION_LABEL, EngineDescription, IPV6_LABEL, Node, NodeDescription, NodeId, OVERLAY_DRIVER, Platform,
-    ROUTES_LABEL, VTEP_LABEL,
+    DISK_LABEL, ENCRYPTION_LABEL, EngineDescription, IPV6_LABEL, Node, NodeDescription, NodeId,
+    OVERLAY_DRIVER, Platform, ROUTES_LABEL, VTEP_LABEL,
 };
 
 /// Managers need only routes to smaller networks than these. Larger ones, such as the default route, say where traffic
@@ -80,6 +81,18 @@ pub fn with_capabilities(mut description: NodeDescription, kernel: &dyn Kernel) 
     };
     let usable: Capabilities = Capabilities::OWN.iter().filter(works).collect();
     description.engine.labels.insert(capabilities::LABEL.into(), usable.to_string());
+    description
+}
+
+/// Adds the identity of the disk with the node's volumes. Without it the node works, but its volumes cannot follow it to a new id.
+pub fn with_disk(mut description: NodeDescription, disk: Option<&Disk>) -> NodeDescription {
+    let labels = &mut description.engine.labels;
+    labels.remove(DISK_LABEL);
+    match disk.map(Disk::identity) {
+        Some(Ok(identity)) => _ = labels.insert(DISK_LABEL.into(), identity),
+        Some(Err(error)) => tracing::warn!(error = proto::with_causes(&error), "the disk has no identity"),
+        None => {}
+    }
     description
 }
 

@@ -107,6 +107,7 @@ impl Config {
         let description =
             description::describe(&self.hostname, self.labels.clone(), self.data_path_addr, missing);
         let description = description::with_capabilities(description, &**self.engine.networks.kernel());
+        let description = description::with_disk(description, self.engine.disk.as_ref());
         let description =
             NodeDescription { generic_resources: self.generic_resources.clone(), ..description };
         Arc::new(NodeInfo::new(self.node_id.clone(), description))
@@ -206,6 +207,7 @@ impl Worker {
     fn runner_context(&self, config: &Config, node: Arc<NodeInfo>) -> RunnerContext {
         RunnerContext {
             containers: config.engine.containers.clone(),
+            disk: config.engine.disk.clone(),
             networks: self.networks.clone(),
             draining: self.draining.clone(),
             statuses: self.statuses.clone(),
@@ -250,6 +252,7 @@ impl Worker {
             tunnels: Tunnels::new(
                 config.tunnel_socket.clone(),
                 config.engine.containers.clone(),
+                config.engine.disk.clone(),
                 self.tracker.clone(),
                 self.stop_agent.clone(),
             ),

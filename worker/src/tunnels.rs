@@ -1,7 +1,7 @@
 //! The node's end of the tunnels that operators open through the managers. See `docs/internals/node-requests.md`.
 //!
 //! The bytes of a tunnel are copied to and from a unix socket, whose server decides what a tunnel may do. A tunnel
-//! outlives the session that has asked for it. A manager also opens tunnels that only carry a blob of an image.
+//! outlives the session that has asked for it. A manager also opens tunnels that only carry a blob of an image, or a survey.
 //!
 //! Invariant: a tunnel is dropped only when it has broken, or when the manager has read all that the server wrote.
 
@@ -11,10 +11,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::Containers;
+use engine::disk::Disk;
 use futures_util::{StreamExt, TryStreamExt as _};
+use prost::Message as _;
 use proto::requests::node_requests_client::NodeRequestsClient;
 use proto::requests::{BlobTunnel, Chunk};
 use proto::tunnel::{MAX_CHUNK_BYTES, Tunnel};
+use proto::volume::Survey;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::sync::Semaphore;
@@ -32,10 +35,12 @@ const MAX_REFUSALS: usize = 16;
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time for the server to read the rest of its input after the client has gone.
 const LINGER: Duration = Duration::from_secs(30);
+const MAX_SURVEY_BYTES: u64 = 64 << 20;
 
 pub(crate) struct Tunnels {
     socket: PathBuf,
     containers: Containers,
+    disk: Option<Disk>,
     tunnels: Arc<Semaphore>,
     refusals: Arc<Semaphore>,
     tracker: TaskTracker,
@@ -47,11 +52,12 @@ impl Tunnels {
     pub fn new(
         socket: PathBuf,
         containers: Containers,
+        disk: Option<Disk>,
         tracker: TaskTracker,
         stop: CancellationToken,
     ) -> Self {
         let (tunnels, refusals) = (Semaphore::new(MAX_TUNNELS), Semaphore::new(MAX_REFUSALS));
-        Self { socket, containers, tunnels: tunnels.into(), refusals: refusals.into(), tracker, stop }
+        Self { socket, containers, disk, tunnels: tunnels.into(), refusals: refusals.into(), tracker, stop }
     }
 
     /// Begins to serve the tunnel that a manager has announced.
@@ -80,6 +86,30 @@ impl Tunnels {
             drop(permit);
         }));
     }
+
+    /// Begins to answer a manager's questions about this node's data. If the node is busy, the manager asks again.
+    pub fn answer_survey(&self, id: String, connection: Channel) {
+        let Some(disk) = self.disk.clone() else { return };
+        let Ok(permit) = self.tunnels.clone().try_acquire_owned() else { return };
+        self.tracker.spawn(self.stop.clone().run_until_cancelled_owned(async move {
+            if let Err(error) = answer_survey(&disk, &id, connection).await {
+                tracing::warn!(%error, "cannot answer a manager's questions about volumes");
+            }
+            drop(permit);
+        }));
+    }
+}
+
+async fn answer_survey(disk: &Disk, id: &str, connection: Channel) -> io::Result<()> {
+    let (mut tunnel, call_ended) = accept_in_time(id, connection).await.map_err(io::Error::other)?;
+    let mut request = Vec::new();
+    (&mut tunnel).take(MAX_SURVEY_BYTES).read_to_end(&mut request).await?;
+
+    let report = disk.survey(Survey::decode(&request[..])?).await;
+    tunnel.write_all(&report.encode_to_vec()).await?;
+    tunnel.shutdown().await?;
+    call_ended.cancelled().await;
+    Ok(())
 }
 
 async fn send_blob(containers: &Containers, request: BlobTunnel, connection: Channel) -> Result<(), String> {

@@ -4,6 +4,7 @@ mod changes;
 mod config;
 mod deploy;
 mod exec;
+mod folders;
 mod held_layer;
 mod history;
 mod images;
@@ -18,7 +19,6 @@ mod rollback;
 mod run;
 mod selection;
 mod services;
-mod volumes;
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -35,6 +35,8 @@ pub enum Command {
     Deploy(deploy::Deploy),
     /// Show what a deploy would change, and which tasks it would restart
     Diff(deploy::Diff),
+    /// Download the newest versions of a project's images, for the next deploy
+    Pull(pull::Pull),
     /// Check a Compose project, and print it with its files merged and its variables replaced
     Config(config::Config),
     /// List stacks
@@ -70,6 +72,7 @@ impl Command {
         match self {
             Self::Deploy(command) => Box::pin(command.run(host)).await,
             Self::Diff(command) => Box::pin(command.run(host)).await,
+            Self::Pull(command) => Box::pin(command.run(host)).await,
             Self::Config(command) => command.run(),
             Self::Ls(command) => command.run(&Client::connect(host).await?).await,
             Self::Services(command) => command.run(&Client::connect(host).await?).await,

@@ -2,8 +2,9 @@
 
 mod create;
 mod inspect;
+mod known;
 mod ls;
-pub(super) mod placements;
+mod placements;
 mod prune;
 mod rm;
 
@@ -29,6 +30,8 @@ pub enum Command {
     Prune(prune::PruneVolumes),
     /// Let the task of a replica start on any node, with an empty volume; the volume itself stays
     Release(placements::Release),
+    /// Let tasks use the copy of a volume that a node has
+    Place(known::Place),
 }
 
 impl Command {
@@ -40,6 +43,7 @@ impl Command {
             Self::Rm(command) => command.run(client).await,
             Self::Prune(command) => command.run(client).await,
             Self::Release(command) => command.run(client).await,
+            Self::Place(command) => command.run(client).await,
         }
     }
 }

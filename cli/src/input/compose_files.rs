@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use clap::Args;
 use compose::{MAX_FILE_BYTES, Project, STANDARD_INPUT};
+use folder_copy::{LocalTree, Metadata, Tree};
 use proto::stack::ProjectName;
 
 use super::text_file;
@@ -101,12 +102,16 @@ impl compose::Files for LocalFiles {
     }
 }
 
-impl translate::FileTree for LocalFiles {
-    fn open(&self, path: &Path) -> io::Result<Box<dyn Read + '_>> {
-        Ok(Box::new(File::open(path)?))
+impl Tree for LocalFiles {
+    fn metadata(&self, path: &Path) -> io::Result<Metadata> {
+        LocalTree.metadata(path)
     }
 
-    fn exists(&self, path: &Path) -> bool {
-        path.exists()
+    fn entries(&self, folder: &Path) -> io::Result<Vec<(PathBuf, Metadata)>> {
+        LocalTree.entries(folder)
+    }
+
+    fn open(&self, path: &Path) -> io::Result<Box<dyn Read + '_>> {
+        LocalTree.open(path)
     }
 }

@@ -1,5 +1,7 @@
 //! The test environment itself works as the stories expect.
 
+mod own_folders;
+
 use std::time::Duration;
 
 use e2e::{Lab, clean, wait};

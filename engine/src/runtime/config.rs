@@ -65,9 +65,9 @@ pub struct ContainerConfig {
     /// These variables reach the container's processes, but no disk and no description of the container.
     #[serde(skip)]
     pub secret_env: BTreeMap<String, Arc<Sensitive<Vec<u8>>>>,
-    /// Tar archives with gzip, each by the target of the volume that it fills.
+    /// By the target of the volume that each one fills.
     #[serde(skip)]
-    pub archives: BTreeMap<PathBuf, Arc<Sensitive<Vec<u8>>>>,
+    pub archives: BTreeMap<PathBuf, Archive>,
     #[serde(with = "signal_number")]
     pub stop_signal: Option<Signal>,
     pub stop_grace: Option<Duration>,
@@ -121,6 +121,16 @@ pub struct ContainerConfig {
     pub pid_of: Option<RunningContainer>,
     #[serde(skip)]
     pub ipc_of: Option<RunningContainer>,
+}
+
+/// A tar archive with gzip.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Archive {
+    Inline(Arc<Sensitive<Vec<u8>>>),
+    /// The only layer of the image with this digest, which the machine has.
+    Layer {
+        image: String,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -147,6 +147,7 @@ impl Containerd {
         let rootfs = Arc::new(RootFs::new(client.clone(), snapshotter.clone(), &config.scratch())?);
         let images =
             Store::open(client.clone(), snapshotter.clone(), config.registries()?, config.scratch()).await?;
+        let images = Arc::new(images);
         let cgroups = exits.cgroups.clone();
         let shims = Shims::open(client.clone(), socket, &config, cgroups.clone()).await?;
         let runc = config.runtime_binary.as_ref().expect("it was settled at the start");
@@ -159,6 +160,7 @@ impl Containerd {
             config: config.clone(),
             inventory: inventory.clone(),
             rootfs: rootfs.clone(),
+            images: images.clone(),
             volumes,
             host: HostMounts::new(&config.exec_root),
         });
@@ -202,7 +204,7 @@ impl Containerd {
             },
             pins: Pins { client: client.clone(), are_needed: config.containerd.is_some() },
             collector: Mutex::new(JoinSet::from_iter([garbage::collect(client.clone())])),
-            images: Arc::new(images),
+            images,
             supervisor: None,
             inventory,
             stdio,

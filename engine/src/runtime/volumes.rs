@@ -29,7 +29,7 @@ pub(super) struct VolumeMount {
     pub target: PathBuf,
     subpath: PathBuf,
     copy: bool,
-    read_only: bool,
+    pub read_only: bool,
 }
 
 /// The directory of a volume, and its mount in the container.

@@ -1,6 +1,7 @@
 //! Gives a container its volumes, and takes them back. The runtime calls this.
 //!
 //! A task has no record of its own in the engine, so the volume that it gets for a mount without a name has the task as its *owner*.
+//! In a stack, `slots` names that volume instead.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -16,6 +17,7 @@ use crate::Owner;
 use crate::blocking::blocking;
 
 /// A volume that a container holds.
+#[derive(Clone)]
 pub(crate) struct Held {
     pub name: String,
     /// The directory with the files.
@@ -119,7 +121,7 @@ impl Volumes {
         self.users.lock().owned.entry(container.to_owned()).or_default().insert(name.to_owned());
     }
 
-    fn used_by(&self, container: &str) -> BTreeSet<String> {
+    pub(super) fn used_by(&self, container: &str) -> BTreeSet<String> {
         self.users.lock().by_container.get(container).cloned().unwrap_or_default()
     }
 }

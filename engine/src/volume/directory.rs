@@ -8,14 +8,16 @@ use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::time::{Instant, SystemTime};
 
 use nix::mount::{MntFlags, umount2};
+use proto::volume::Size;
 use proto::with_causes;
 use serde::{Deserialize, Serialize};
 
 use super::{ANONYMOUS, DRIVER, Error, MAX_NAME_BYTES, Volume, VolumeSpec, mount_table};
 use crate::name::{is_name, random_id};
+use crate::records;
 
 const FORMAT: u32 = 1;
 /// A program that knows no plugins must not take their volumes for empty directories.
@@ -125,6 +127,20 @@ impl Directory {
             File::options().write(true).create_new(true).mode(0o600).open(self.path.join(RECORD))?;
         file.write_all(&serde_json::to_vec(record)?)?;
         file.sync_all()
+    }
+
+    /// Turns a task's volume into one with these labels and no owner, and renames it unless `successor` exists.
+    pub(super) fn pass_on(&self, successor: &Self, labels: BTreeMap<String, String>) -> Result<(), Error> {
+        let Volume { created, options, .. } = self.read()?;
+        let record = Record { format: FORMAT, created, options, labels, plugin: None, owner: None };
+        let path = self.path.join(RECORD);
+        let text = serde_json::to_vec(&record).map_err(io::Error::from);
+        text.and_then(|text| records::write_atomically(&path, &text)).map_err(Error::io("write", path))?;
+
+        if !successor.path.exists() {
+            fs::rename(&self.path, &successor.path).map_err(Error::io("rename", &self.path))?;
+        }
+        Ok(())
     }
 
     /// Returns whether the volume is missing, or the directory for its own files.
@@ -278,20 +294,34 @@ fn is_done<T>(outcome: io::Result<T>, needless: ErrorKind) -> io::Result<bool> {
 
 /// The bytes of the files in a directory, on its own file system. A file with several names counts once.
 pub(crate) fn size_bytes(directory: &Path) -> u64 {
-    let Ok(device) = directory.metadata().map(|metadata| metadata.dev()) else { return 0 };
-    let (mut bytes, mut linked, mut pending) = (0_u64, HashSet::new(), vec![directory.to_owned()]);
+    measure(directory, None).bytes
+}
+
+/// Like [`size_bytes`], for a file too. It stops counting at the `deadline`.
+pub(crate) fn measure(path: &Path, deadline: Option<Instant>) -> Size {
+    let mut size = Size::default();
+    let Ok(top) = path.metadata() else { return size };
+    if !top.is_dir() {
+        return Size { bytes: top.len(), ..size };
+    }
+
+    let mut linked = HashSet::new();
+    let mut pending = vec![path.to_owned()];
     while let Some(directory) = pending.pop() {
         // A container may remove files meanwhile.
         for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+            if deadline.is_some_and(|deadline| deadline < Instant::now()) {
+                return Size { is_lower_bound: true, ..size };
+            }
             match entry.metadata() {
-                Ok(metadata) if metadata.dev() != device => {}
+                Ok(metadata) if metadata.dev() != top.dev() => {}
                 Ok(metadata) if metadata.is_dir() => pending.push(entry.path()),
                 Ok(metadata) if metadata.nlink() == 1 || linked.insert(metadata.ino()) => {
-                    bytes = bytes.saturating_add(metadata.len());
+                    size.bytes = size.bytes.saturating_add(metadata.len());
                 }
                 _ => {}
             }
         }
     }
-    bytes
+    size
 }

@@ -4,7 +4,7 @@
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::Error;
 
@@ -12,6 +12,23 @@ const TABLE: &str = "/proc/self/mountinfo";
 
 pub(super) fn read() -> Result<Vec<PathBuf>, Error> {
     std::fs::read(TABLE).map(|table| parse(&table)).map_err(Error::io("read", TABLE))
+}
+
+/// The type of the file system that has this path, which is free of symlinks.
+pub(crate) fn file_system_of(path: &Path) -> Option<String> {
+    type_at(&std::fs::read(TABLE).ok()?, path)
+}
+
+/// Of several mounts on one point, the last one covers the others.
+fn type_at(table: &[u8], path: &Path) -> Option<String> {
+    let mounts = table.split(|byte| *byte == b'\n').filter_map(|line| {
+        let mut fields = line.split(|byte| *byte == b' ');
+        let point = unescape(fields.nth(4)?);
+        Some((point, fields.skip_while(|field| *field != b"-").nth(1)?))
+    });
+    let above = mounts.filter(|(point, _)| path.starts_with(point));
+    let (_, file_system) = above.max_by_key(|(point, _)| point.components().count())?;
+    Some(String::from_utf8_lossy(file_system).into())
 }
 
 fn parse(table: &[u8]) -> Vec<PathBuf> {
@@ -43,6 +60,16 @@ mod tests {
     use proptest::test_runner::RngSeed;
 
     use super::*;
+
+    #[test]
+    fn a_path_is_on_the_last_of_its_innermost_mounts() {
+        let table = b"1 0 8:1 / / rw - ext4 /dev/sda rw\n\
+            2 1 0:9 / /mnt/nas rw shared:2 - autofs systemd rw\n\
+            3 2 0:8 / /mnt/nas rw - nfs4 nas:/ rw\n";
+        for (path, expected) in [("/mnt/nas/db", "nfs4"), ("/mnt/nas2", "ext4")] {
+            assert_eq!(type_at(table, Path::new(path)).as_deref(), Some(expected));
+        }
+    }
 
     proptest! {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]

@@ -2,27 +2,28 @@
 //!
 //! Compose assumes one machine. Wherever that matters, the translation makes a *decision*, which it words for the user.
 //!
-//! Invariant: the result does not depend on who translates, or in which folder.
+//! Invariant: the result does not depend on who translates, and on the folder only for what is used in place.
 
-mod archive;
+mod affinity;
 mod builds;
 mod container;
 mod data;
 mod dependencies;
 mod deploy;
+mod folders;
 mod keys;
 mod mounts;
 mod names;
 mod networks;
+mod packing;
 mod places;
 mod policy;
 mod project_files;
 mod routes;
 mod traefik;
 mod tree;
-mod volume_groups;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::Path;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -33,9 +34,11 @@ use proto::stack::{self, DeployStackRequest};
 
 use self::dependencies::Dependencies;
 use self::networks::Links;
-use self::project_files::ProjectFiles;
+use self::project_files::{ProjectFiles, Shipment};
 pub use builds::{Build, BuildSecret, BuildSource, NamedContext, is_built};
+pub use folders::Folders;
 pub use names::service as service_name;
+pub use packing::LargeFolder;
 pub use places::locate;
 pub use tree::FileTree;
 
@@ -48,6 +51,7 @@ pub struct Translation {
     pub request: DeployStackRequest,
     /// Each comes after its bases.
     pub builds: Vec<Build>,
+    pub large_folders: Vec<LargeFolder>,
     /// One line for each decision, with the way to override it.
     pub decisions: Vec<String>,
 }
@@ -56,6 +60,7 @@ pub struct Translation {
 pub fn translate(
     project: &Project,
     tree: &dyn FileTree,
+    folders: &Folders,
     may_build: bool,
     warn: &mut dyn FnMut(Diagnostic),
 ) -> Result<Translation> {
@@ -69,20 +74,23 @@ pub fn translate(
     keys::check(project, may_build, warn)?;
     let root = project.root();
     let stack = root.text_of("name").unwrap_or_default();
-    let mut context = Context { project, tree, stack, warn, decisions: Vec::new() };
+    let mut context =
+        Context { project, tree, stack, warn, decisions: Vec::new(), creatable_paths: BTreeSet::new() };
     names::announce_changes(&mut context);
     let builds = if may_build { builds::all(&mut context)? } else { Vec::new() };
     let networks = networks::specs(&mut context)?;
-    let files = ProjectFiles::read(&mut context)?;
+    let files = ProjectFiles::read(&mut context, folders)?;
     let (links, dependencies) = (Links::of(root), Dependencies::of(root));
     let mut services = BTreeMap::new();
     for (key, node) in root.entries("services") {
         let service = Service { key, node, name: context.service_name(key) };
-        services.insert(key.as_str(), service.translate(&mut context, &files, &links, &dependencies)?);
+        let mut service = service.translate(&mut context, &files, &links, &dependencies)?;
+        affinity::declare(&mut context, key, &mut service.spec);
+        services.insert(key.as_str(), service);
     }
-    volume_groups::assign(&mut context, &mut services);
 
-    let data = Vec::from_iter(data::specs(&context)?.into_iter().chain(files.into_configs()));
+    let Shipment { configs, large_folders, folders } = files.into_shipment(&context);
+    let data = Vec::from_iter(data::specs(&context)?.into_iter().chain(configs));
     let of_kind = |kind| data.iter().filter(move |spec: &&DataSpec| spec.kind == kind);
     let services = services.iter().map(|(key, service)| with_label_settings(root, key, service));
     let request = DeployStackRequest {
@@ -93,9 +101,20 @@ pub fn translate(
         }),
         secrets: of_kind(DataKind::Secret).map(Into::into).collect(),
         configs: of_kind(DataKind::Config).map(Into::into).collect(),
+        folders,
+        creatable_paths: context.creatable_paths.into_iter().collect(),
         ..DeployStackRequest::default()
     };
-    Ok(Translation { request, builds, decisions: context.decisions })
+    Ok(Translation { request, builds, large_folders, decisions: context.decisions })
+}
+
+/// Returns whether the project mounts a relative path, so that its translation depends on [`Folders`].
+pub fn mounts_own_files(project: &Project) -> bool {
+    project
+        .root()
+        .entries("services")
+        .flat_map(|(_, service)| service.items("volumes"))
+        .any(ProjectFiles::has)
 }
 
 struct Context<'a> {
@@ -104,6 +123,7 @@ struct Context<'a> {
     stack: &'a str,
     warn: &'a mut dyn FnMut(Diagnostic),
     decisions: Vec<String>,
+    creatable_paths: BTreeSet<String>,
 }
 
 impl<'a> Context<'a> {

@@ -27,27 +27,36 @@ pub(super) fn add<'a>(
     container: &mut ContainerSpec,
 ) -> Result<()> {
     let kinds = [("volume", MountType::Volume), ("bind", MountType::Bind), ("tmpfs", MountType::Tmpfs)];
-    for (target, (node, read_only)) in with_inherited(context, service.node)? {
+    let mounts = with_inherited(context, service.node)?;
+    let targets = Vec::from_iter(mounts.keys().copied());
+    for (target, (node, read_only)) in mounts {
         let kind = choice(node, "type", &kinds)?.unwrap_or_default();
         let source = node.text_of("source").unwrap_or_default().into();
         let mut mount = Mount { kind, source, target: target.into(), read_only, ..Mount::default() };
         match kind {
             MountType::Volume => volume(context, node, &mut mount),
-            MountType::Bind if ProjectFiles::has(node) => {
-                container.data_references.push(files.mount(context, &mut mount));
-            }
-            MountType::Bind => {
-                mount.bind = node.get("bind").map(bind_options).transpose()?;
-                let effect = match mount.bind.as_ref().is_some_and(|options| options.create_source) {
-                    true => "each node has its own",
-                    false => "tasks run only where it exists",
-                };
-                let decision = format!("{} is a path on the node, so {effect}", mount.source);
-                context.decide(service.key, &decision, "a relative path travels with the stack");
-            }
+            MountType::Bind => mount.bind = node.get("bind").map(bind_options).transpose()?,
             MountType::Tmpfs => mount.tmpfs = node.get("tmpfs").map(tmpfs_options).transpose()?,
         }
-        container.mounts.push(mount);
+
+        let position = container.mounts.len();
+        if kind == MountType::Bind && ProjectFiles::has(node) {
+            files.mount(context, mount, &targets, container);
+        } else {
+            if kind == MountType::Bind {
+                let decision = format!("{} is a path on the node", mount.source);
+                context.decide(service.key, &decision, "a relative path travels with the stack");
+            }
+            container.mounts.push(mount);
+        }
+
+        // As in Compose, only the long form without `bind` needs the path to exist.
+        let added = &container.mounts[position];
+        if added.kind == MountType::Bind
+            && node.get("bind").is_some_and(|it| it.bool_of("create_host_path") != Some(false))
+        {
+            context.creatable_paths.insert(added.source.clone());
+        }
     }
     for entry in service.node.filled_items("tmpfs") {
         container.mounts.push(short_tmpfs(entry)?);

@@ -1,28 +1,85 @@
-//! Lets the files and folders travel that a project mounts by a relative path. Each becomes an archive in a config, which the
-//! node unpacks into a volume.
+//! Decides how the files and folders reach the tasks that a project mounts by a relative path. Each is used in place, or travels
+//! as an archive that the node delivers into a volume.
 //!
-//! A service may write to a folder or to an empty file, unless the mount is read-only. Such a path gets a named volume, which all
-//! mounts within it share. Every other path gets a read-only volume for each task.
+//! | A path that is mounted | gets |
+//! |---|---|
+//! | writable, as a folder or an empty file | a named volume, which all mounts in it and above it share |
+//! | writable, as any other file | a copy for each replica |
+//! | read-only | a copy for each task |
+//!
+//! Invariant: a path that has a named volume keeps it, whichever mounts come and go.
 
-use std::collections::BTreeMap;
-use std::path::{Component, Path, PathBuf};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use compose::Node;
+use folder_copy::{Access, Folder, Kind};
 use proto::model::{
-    ARCHIVE_TARGET, Annotations, DataKind, DataReference, DataSpec, Mount, MountType, PROJECT_FILES_LABEL,
-    Sensitive, VolumeOptions,
+    ARCHIVE_TARGET, Annotations, ContainerSpec, DataKind, DataReference, DataSpec, FILES_IMAGE_LABEL, Mount,
+    MountType, PROJECT_FILES_LABEL, Sensitive, VolumeOptions,
 };
+use proto::volume::ProjectFolder;
 
-use super::{Context, Result, archive, is_set, names};
+use super::folders::{Folders, InPlace, absolute, relative};
+use super::packing::{self, BUDGET_BYTES, LargeFolder};
+use super::{Context, Result, is_set, names};
 
-/// By their absolute paths.
-pub(super) struct ProjectFiles(BTreeMap<PathBuf, Packed>);
+const IN_PLACE: &str = "--in-place on a node uses it where it is";
 
-struct Packed {
-    config: DataSpec,
-    is_file: bool,
-    is_writable: bool,
+pub(super) struct ProjectFiles {
+    directory: PathBuf,
+    folders: Folders,
+    /// By their absolute paths.
+    copies: BTreeMap<PathBuf, Copy>,
+    in_place: BTreeSet<InPlace>,
+    /// The bytes of all archives in configs.
+    inline_bytes: usize,
+}
+
+struct Copy {
+    name: String,
+    /// As in the project.
+    shown: String,
+    sharing: Sharing,
+    shape: Shape,
+    carrier: Carrier,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sharing {
+    NamedVolume,
+    EachReplica,
+    EachTask,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Shape {
+    Folder,
+    File,
+    Missing,
+}
+
+enum Carrier {
+    Config(Vec<u8>),
+    Image(Folder),
+}
+
+/// A path that mounts name.
+#[derive(Clone, Copy)]
+struct Source<'a> {
+    /// One of these mounts, for messages.
+    mount: &'a Node,
+    is_written: bool,
+}
+
+/// What the project's files add to a deploy.
+#[derive(Default)]
+pub(super) struct Shipment {
+    pub configs: Vec<DataSpec>,
+    pub large_folders: Vec<LargeFolder>,
+    pub folders: Vec<ProjectFolder>,
 }
 
 impl ProjectFiles {
@@ -30,111 +87,299 @@ impl ProjectFiles {
         mount.get("source").is_some_and(Node::was_relative)
     }
 
-    pub fn read(context: &mut Context<'_>) -> Result<Self> {
-        let mounts = context.root().entries("services").flat_map(|(_, service)| service.items("volumes"));
-        let mut sources = BTreeMap::<&Path, (&Node, bool)>::new();
-        for mount in mounts.filter(|mount| Self::has(mount)) {
-            let path = Path::new(mount.text_of("source").unwrap_or_default());
-            if !path.exists()
-                && mount.get("bind").and_then(|bind| bind.bool_of("create_host_path")) == Some(false)
-            {
-                return Err(mount.says(format!("{} does not exist", path.display())));
+    pub fn read(context: &mut Context<'_>, folders: &Folders) -> Result<Self> {
+        let mut files = Self {
+            directory: context.project.directory().into(),
+            folders: folders.clone(),
+            copies: BTreeMap::new(),
+            in_place: BTreeSet::new(),
+            inline_bytes: 0,
+        };
+        let sources = files.sources(context)?;
+
+        // Writable paths come first, since the folders above them leave out their content. Among them, the outer ones do.
+        let is_shared = |path: &Path, source: &Source<'_>| source.is_written || files.has_volume(path);
+        let (shared, others): (Vec<_>, Vec<_>) =
+            sources.iter().partition(|(path, source)| is_shared(path, source));
+        for (path, source) in shared.into_iter().chain(others) {
+            let is_covered = files.volume_above(path).is_some() && !files.has_volume(path);
+            if !is_covered && files.folder_in_place(path).is_none() {
+                files.add(context, path, *source, &sources).map_err(|reason| source.mount.says(reason))?;
             }
-            sources.entry(path).or_insert((mount, false)).1 |= !is_set(mount, "read_only");
         }
-        let mut files = Self(BTreeMap::new());
-        // A folder comes before what is in it.
-        for (&path, &(mount, may_write)) in &sources {
-            if files.writable_root(path).is_none() {
-                let inner = sources
-                    .range(path..)
-                    .map(|(inner, _)| *inner)
-                    .take_while(|inner| inner.starts_with(path));
-                let packed = pack(context, path, &Vec::from_iter(inner), may_write)
-                    .map_err(|error| mount.says(error))?;
-                files.0.insert(path.into(), packed);
+
+        for (path, source) in &sources {
+            let folder = files.folder_in_place(path).filter(|folder| !files.in_place.contains(folder));
+            if let Some(folder) = folder {
+                files.announce_in_place(context, &folder, source.mount);
+                files.in_place.insert(folder);
             }
         }
         Ok(files)
     }
 
-    /// Turns a bind mount into one of a volume, and returns the reference to the archive that fills it.
-    pub fn mount(&self, context: &Context<'_>, mount: &mut Mount) -> DataReference {
+    /// The mounted paths, and those with a volume that one of them reaches.
+    fn sources<'a>(&self, context: &Context<'a>) -> Result<BTreeMap<PathBuf, Source<'a>>> {
+        let mounts = context.root().entries("services").flat_map(|(_, service)| service.items("volumes"));
+        let mut sources = BTreeMap::new();
+        for mount in mounts.filter(|mount| Self::has(mount)) {
+            let path = Path::new(mount.text_of("source").unwrap_or_default());
+            let must_exist =
+                mount.get("bind").and_then(|bind| bind.bool_of("create_host_path")) == Some(false);
+            if must_exist && !context.tree.exists(path) {
+                return Err(mount.says(format!("{} does not exist", path.display())));
+            }
+            let source = sources.entry(path.to_owned()).or_insert(Source { mount, is_written: false });
+            source.is_written |= !is_set(mount, "read_only");
+        }
+
+        for copied in self.folders.copied().map(|path| absolute(path, &self.directory)) {
+            let reaching =
+                sources.iter().find(|(path, _)| path.starts_with(&copied) || copied.starts_with(path));
+            if let Some(source) = reaching.map(|(_, source)| *source) {
+                sources.entry(copied).or_insert(source);
+            }
+        }
+        Ok(sources)
+    }
+
+    fn has_volume(&self, path: &Path) -> bool {
+        self.folders.copied().any(|copied| absolute(copied, &self.directory) == path)
+    }
+
+    /// The innermost path with a named volume that is `path`, or contains it.
+    fn volume_above<'p>(&self, path: &'p Path) -> Option<&'p Path> {
+        path.ancestors()
+            .find(|root| self.copies.get(*root).is_some_and(|it| it.sharing == Sharing::NamedVolume))
+    }
+
+    fn volumes_within<'s>(&'s self, path: &'s Path) -> impl Iterator<Item = &'s Path> {
+        let within = self.copies.iter().filter(move |(inner, _)| inner.starts_with(path) && *inner != path);
+        within.filter(|(_, copy)| copy.sharing == Sharing::NamedVolume).map(|(inner, _)| inner.as_path())
+    }
+
+    fn folder_in_place(&self, path: &Path) -> Option<InPlace> {
+        self.folders.in_place(&relative(path, &self.directory), &self.directory)
+    }
+
+    /// Packs the path, or marks it as used in place.
+    fn add(
+        &mut self,
+        context: &mut Context<'_>,
+        path: &Path,
+        source: Source<'_>,
+        sources: &BTreeMap<PathBuf, Source<'_>>,
+    ) -> std::result::Result<(), String> {
+        let shown = relative(path, &self.directory);
+        let kind = context.tree.metadata(path).ok().map(|metadata| metadata.kind);
+        let sharing = match kind {
+            _ if self.has_volume(path) => Sharing::NamedVolume,
+            _ if !source.is_written => Sharing::EachTask,
+            Some(Kind::File { size_bytes: 1.. }) => Sharing::EachReplica,
+            _ => Sharing::NamedVolume,
+        };
+
+        let needed =
+            Vec::from_iter(sources.keys().filter(|inner| inner.starts_with(path)).map(PathBuf::as_path));
+        let has_own_volume = |inner: &&Path| {
+            *inner != path && (self.has_volume(inner) || self.volume_above(inner) == Some(inner))
+        };
+        let hollow = Vec::from_iter(needed.iter().copied().filter(has_own_volume));
+        let packed = Folder::list(context.tree, path, &needed, &hollow)
+            .and_then(|folder| Ok((packing::pack_small(&folder, context.tree)?, folder)));
+
+        // A folder that cannot travel in a config mostly holds a database, or the sockets of one.
+        let is_simple =
+            packed.as_ref().is_ok_and(|(archive, folder)| archive.is_some() && folder.skipped.is_empty());
+        let has_copy = self.folders.copied().any(|it| it.starts_with(&shown) || shown.starts_with(it));
+        if !is_simple
+            && (source.is_written || kind == Some(Kind::Special))
+            && self.folders.is_on_node
+            && !has_copy
+        {
+            self.folders.use_in_place(InPlace { path: shown, host_path: path.into() });
+            return Ok(());
+        }
+
+        let shown = shown.to_string_lossy().into_owned();
+        let packed = match kind {
+            Some(Kind::Special) => Err(io::Error::other("it is a socket, a pipe or a device")),
+            _ => packed,
+        };
+        let (archive, folder) = packed.map_err(|error| {
+            format!("{shown} cannot travel with the stack: {error}; deploy with --in-place on the node that has it")
+        })?;
+        for skipped in &folder.skipped {
+            (context.warn)(
+                source.mount.says(format!(
+                    "{} does not travel: it is a socket, a pipe or a device",
+                    skipped.display()
+                )),
+            );
+        }
+
+        let carrier = match archive.filter(|archive| self.inline_bytes + archive.len() <= BUDGET_BYTES) {
+            Some(archive) => {
+                self.inline_bytes += archive.len();
+                Carrier::Config(archive)
+            }
+            None => Carrier::Image(folder),
+        };
+        let shape = match kind {
+            None => Shape::Missing,
+            Some(Kind::Folder) => Shape::Folder,
+            Some(_) => Shape::File,
+        };
+        let copy = Copy { name: names::project_files(context.stack, &shown), shown, sharing, shape, carrier };
+        copy.announce(context);
+        self.copies.insert(path.into(), copy);
+        Ok(())
+    }
+
+    fn announce_in_place(&self, context: &mut Context<'_>, folder: &InPlace, mount: &Node) {
+        let shown = folder.path.display();
+        let host_path = folder.host_path.display();
+        let release = format!("\"swarmctl volume release {}:{host_path}\"", context.stack);
+        context.decide(
+            &shown.to_string(),
+            &format!("is used in place, as {host_path} on its node"),
+            &format!("after {release}, a deploy decides anew"),
+        );
+        if self.folders.is_on_node && absolute(&folder.path, &self.directory) != folder.host_path {
+            (context.warn)(mount.says(format!(
+                "the stack uses {shown} in place at {host_path}, so tasks do not see this directory; {release} ends that"
+            )));
+        }
+    }
+
+    /// Adds a mount of the project's files to the container. `taken` are the targets of the service's own mounts.
+    pub fn mount(
+        &self,
+        context: &Context<'_>,
+        mut mount: Mount,
+        taken: &[&str],
+        container: &mut ContainerSpec,
+    ) {
         let source = PathBuf::from(std::mem::take(&mut mount.source));
-        let root = self.writable_root(&source).unwrap_or(&source);
-        let Packed { config, is_file, is_writable } = &self.0[root];
-        let subpath =
-            if *is_file { source.file_name().map(Path::new) } else { source.strip_prefix(root).ok() };
+        if let Some(folder) = self.folder_in_place(&source) {
+            let shown = relative(&source, &self.directory);
+            let within = shown.strip_prefix(&folder.path).unwrap_or(&shown);
+            mount.source = absolute(within, &folder.host_path).to_string_lossy().into();
+            return container.mounts.push(mount);
+        }
+
+        mount.bind = None;
+        let root = self.volume_above(&source).unwrap_or(&source);
+        self.mount_copy(context, root, &source, mount.clone(), container);
+        for inner in self.volumes_within(&source) {
+            let within = inner.strip_prefix(&source).unwrap_or(inner);
+            let target = Path::new(&mount.target).join(within).to_string_lossy().into_owned();
+            let is_hidden = |other: &&str| {
+                *other != mount.target
+                    && Path::new(other).starts_with(&mount.target)
+                    && Path::new(&target).starts_with(other)
+            };
+            if !taken.iter().any(is_hidden) {
+                self.mount_copy(context, inner, inner, Mount { target, ..mount.clone() }, container);
+            }
+        }
+    }
+
+    fn mount_copy(
+        &self,
+        context: &Context<'_>,
+        root: &Path,
+        source: &Path,
+        mut mount: Mount,
+        container: &mut ContainerSpec,
+    ) {
+        let copy = &self.copies[root];
+        let subpath = match copy.shape {
+            Shape::File => source.file_name().map(Path::new),
+            Shape::Folder | Shape::Missing => source.strip_prefix(root).ok(),
+        };
         let subpath = subpath.map(|path| path.to_string_lossy().into()).unwrap_or_default();
-        let name = &config.annotations.name;
-        if *is_writable {
-            mount.source.clone_from(name);
+        let mut labels = context.labels(None);
+
+        match copy.carrier {
+            Carrier::Config(_) => {
+                let reference = DataReference::new(DataKind::Config, "".into(), copy.name.clone());
+                let file = format!("{ARCHIVE_TARGET}{}", mount.target);
+                container.data_references.push(DataReference { file, ..reference });
+            }
+            Carrier::Image(_) => _ = labels.insert(FILES_IMAGE_LABEL.into(), copy.name.clone()),
+        }
+        if copy.sharing == Sharing::NamedVolume {
+            mount.source.clone_from(&copy.name);
         }
         mount.kind = MountType::Volume;
-        mount.read_only |= !is_writable;
-        mount.volume =
-            Some(VolumeOptions { no_copy: true, labels: context.labels(None), driver: None, subpath });
-        let reference = DataReference::new(DataKind::Config, "".into(), name.clone());
-        DataReference { file: format!("{ARCHIVE_TARGET}{}", mount.target), ..reference }
+        mount.volume = Some(VolumeOptions { no_copy: true, labels, driver: None, subpath });
+        container.mounts.push(mount);
     }
 
-    pub fn into_configs(self) -> impl Iterator<Item = DataSpec> {
-        self.0.into_values().map(|packed| packed.config)
-    }
+    pub fn into_shipment(self, context: &Context<'_>) -> Shipment {
+        let mut shipment = Shipment::default();
+        for InPlace { path, host_path } in self.in_place {
+            let path = path.to_string_lossy().into();
+            let host_path = host_path.to_string_lossy().into();
+            shipment.folders.push(ProjectFolder { path, host_path, ..ProjectFolder::default() });
+        }
 
-    fn writable_root<'p>(&self, path: &'p Path) -> Option<&'p Path> {
-        path.ancestors().find(|root| self.0.get(*root).is_some_and(|packed| packed.is_writable))
+        for Copy { name, shown, sharing, shape, carrier } in self.copies.into_values() {
+            let is_missing = shape == Shape::Missing;
+            shipment.folders.push(ProjectFolder {
+                path: shown.clone(),
+                name: name.clone(),
+                is_missing,
+                ..Default::default()
+            });
+            match carrier {
+                Carrier::Config(archive) => {
+                    let mut labels = context.labels(None);
+                    labels.insert(PROJECT_FILES_LABEL.into(), shown);
+                    let annotations = Annotations { name, labels };
+                    let data = Arc::new(Sensitive::new(archive));
+                    shipment.configs.push(DataSpec {
+                        kind: DataKind::Config,
+                        annotations,
+                        data,
+                        is_template: false,
+                    });
+                }
+                Carrier::Image(folder) => {
+                    let access =
+                        if sharing == Sharing::NamedVolume { Access::Writable } else { Access::ReadOnly };
+                    shipment.large_folders.push(LargeFolder { name, path: shown, folder, access });
+                }
+            }
+        }
+        shipment
     }
 }
 
-/// `inner` are the mounted paths within `path`.
-fn pack(
-    context: &mut Context<'_>,
-    path: &Path,
-    inner: &[&Path],
-    may_write: bool,
-) -> std::result::Result<Packed, String> {
-    let (metadata, shown) = (path.metadata().ok(), relative(path, context.project.directory()));
-    let is_file = metadata.as_ref().is_some_and(|metadata| !metadata.is_dir());
-    let is_writable = may_write && !(is_file && metadata.as_ref().is_some_and(|metadata| metadata.len() > 0));
-    let data = archive::pack(path, inner).map_err(|error| {
-        format!("{shown} cannot travel with the stack: {error}; use an image, a named volume, or an absolute path on the nodes")
-    })?;
-    let name = names::project_files(context.stack, &shown);
-    let (decision, alternative) = match (is_writable, &metadata) {
-        (true, None) => (
-            format!("does not exist, and becomes the empty volume {name}"),
-            "an absolute path is one on the node",
-        ),
-        (true, Some(_)) => (
-            format!(
-                "is copied into the volume {name}, which a deploy updates only until a task writes to it"
+impl Copy {
+    fn announce(&self, context: &mut Context<'_>) {
+        let name = &self.name;
+        let on_node = "an absolute path is one on the node";
+        let (decision, alternative) = match (self.sharing, self.shape) {
+            (Sharing::NamedVolume, Shape::Missing) => (
+                format!("does not exist here, so the volume {name} stays as it is, or starts empty"),
+                IN_PLACE,
             ),
-            "with :ro each task gets its own copy, on any node",
-        ),
-        (false, _) if may_write => {
-            ("travels with the stack, read-only".into(), "to write to it, mount its folder")
-        }
-        (false, None) => {
-            ("does not exist, and becomes an empty folder".into(), "an absolute path is one on the node")
-        }
-        (false, Some(_)) => ("travels with the stack".into(), "an absolute path is one on the node"),
-    };
-    context.decide(&shown, &decision, alternative);
-    let mut labels = context.labels(None);
-    labels.insert(PROJECT_FILES_LABEL.into(), shown);
-    let (annotations, data) = (Annotations { name, labels }, Arc::new(Sensitive::new(data)));
-    Ok(Packed {
-        config: DataSpec { kind: DataKind::Config, annotations, data, is_template: false },
-        is_file,
-        is_writable,
-    })
-}
-
-/// Returns the path as a Compose file in `directory` would have it: `./conf` or `../conf`.
-fn relative(path: &Path, directory: &Path) -> String {
-    let common = path.components().zip(directory.components()).take_while(|(a, b)| a == b).count();
-    let mut parts = Vec::from_iter(directory.components().skip(common).map(|_| Component::ParentDir));
-    parts.extend(parts.is_empty().then_some(Component::CurDir));
-    PathBuf::from_iter(parts.into_iter().chain(path.components().skip(common))).to_string_lossy().into()
+            (Sharing::NamedVolume, _) => (
+                format!(
+                    "is copied into the volume {name}: each deploy delivers your edits, but you do not see what tasks write"
+                ),
+                IN_PLACE,
+            ),
+            (_, Shape::Missing) => {
+                ("does not exist here, so it stays as it was deployed, or is empty".into(), on_node)
+            }
+            (Sharing::EachReplica, _) => {
+                ("travels with the stack, and each replica writes to its own copy".into(), IN_PLACE)
+            }
+            (Sharing::EachTask, _) => ("travels with the stack".into(), on_node),
+        };
+        context.decide(&self.shown, &decision, alternative);
+    }
 }

@@ -1,9 +1,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::fs;
-use std::path::Path;
 
-use proto::model::{Condition, DataTarget, Mode, NameRule, RestartCondition, StackSpec};
+use proto::model::{Condition, Mode, NameRule, RestartCondition, StackSpec, Volume, VolumeCopy, VolumeKind};
 
 use super::keys::{KEYS, Support, paths};
 use super::*;
@@ -20,24 +18,28 @@ impl Translated {
     }
 }
 
-fn translate_in(folder: &Path, text: &str) -> std::result::Result<Translated, String> {
-    let file = folder.join("compose.yaml");
-    let options = compose::Options {
-        working_directory: folder.into(),
-        name: Some("shop".into()),
-        ..Default::default()
-    };
-    let files = BTreeMap::from([(file.to_str().unwrap(), text)]);
+/// `files` are those beside the project, by their absolute paths.
+fn translate_with(
+    text: &str,
+    files: &[(&str, &str)],
+    folders: &Folders,
+) -> std::result::Result<Translated, String> {
+    let options = compose::Options { working_directory: "/shop".into(), ..Default::default() };
+    let files = BTreeMap::from_iter(files.iter().copied().chain([("/shop/compose.yaml", text)]));
     let project = compose::load(&options, &files, &mut |_| {}).unwrap();
     let mut warnings = Vec::new();
     let Translation { request, .. } =
-        translate(&project, &files, true, &mut |warning| warnings.push(warning.to_string()))
+        translate(&project, &files, folders, true, &mut |warning| warnings.push(warning.to_string()))
             .map_err(|error| error.to_string())?;
     Ok(Translated { spec: request.spec.clone().unwrap().try_into().unwrap(), request, warnings })
 }
 
+fn try_translate(text: &str) -> std::result::Result<Translated, String> {
+    translate_with(text, &[], &Folders::default())
+}
+
 fn translated(text: &str) -> Translated {
-    translate_in(Path::new("/shop"), text).unwrap()
+    try_translate(text).unwrap()
 }
 
 #[test]
@@ -105,9 +107,7 @@ fn a_key_without_effect_warns_and_one_that_cannot_work_is_refused() {
         ("deploy: {mode: everywhere}", "expected one of replicated, global"),
         ("deploy: {labels: {swarmd.rebalance: often}}", "services.a.deploy.labels: "),
     ] {
-        let found = translate_in(Path::new("/shop"), &format!("services: {{a: {{image: a, {setting}}}}}"))
-            .err()
-            .unwrap();
+        let found = try_translate(&format!("services: {{a: {{image: a, {setting}}}}}")).err().unwrap();
         assert!(found.starts_with("compose.yaml:1: ") && found.contains(error), "{found}");
     }
 }
@@ -165,13 +165,10 @@ fn a_bridge_keeps_only_the_options_that_an_overlay_has() {
 }
 
 #[test]
-fn services_that_share_volumes_through_others_form_one_group() {
+fn only_volumes_on_the_disk_of_a_node_are_placed() {
     let stack = translated(
         "services:
-           a: {image: a, volumes: [one:/1]}
            b: {image: a, volumes: [one:/1, two:/2, nfs:/3]}
-           c: {image: a, volumes: [two:/2], deploy: {placement: {constraints: [node.role==worker]}}}
-           d: {image: a, network_mode: 'service:a'}
            e: {image: a, volumes: [nfs:/3, cache:/4]}
          volumes:
            one:
@@ -181,10 +178,7 @@ fn services_that_share_volumes_through_others_form_one_group() {
             .replace("\n         ", "\n")
             .as_str(),
     );
-    for key in ["a", "b", "c", "d"] {
-        assert_eq!(stack.service(key).volume_group, ["shop_one".into(), "shop_two".into()]);
-        assert_eq!(stack.service(key).task.placement.constraints, ["node.role==worker"]);
-    }
+    assert_eq!(stack.service("b").volume_group, ["shop_one".into(), "shop_two".into()]);
     assert_eq!(stack.service("e").volume_group, []);
 }
 
@@ -212,43 +206,72 @@ fn only_the_placeholders_of_the_swarm_are_filled_in() {
     assert_eq!(stack.service("a").task.container.env, ["A={{.Task.Slot}}", r#"B={{"{{"}} .Title }}"#]);
 }
 
-#[test]
-fn project_files_give_the_same_request_in_any_folder() {
-    const PROJECT: &str = "services:
-      app: {image: a, volumes: [./data:/data, ./app.conf:/etc/app.conf]}
-      web: {image: a, volumes: ['./data/uploads:/srv:ro', '/srv/pages:/pages']}";
-    let [first, second] = [0o644, 0o664].map(|mode| {
-        let folder = tempfile::tempdir().unwrap();
-        fs::write(folder.path().join("app.conf"), "x=1").unwrap();
-        fs::set_permissions(
-            folder.path().join("app.conf"),
-            std::os::unix::fs::PermissionsExt::from_mode(mode),
-        )
-        .unwrap();
-        translate_in(folder.path(), PROJECT).unwrap()
-    });
-    assert_eq!(first.request, second.request);
+/// The mounts of a service, each as `<source or "copy">[/<subpath>] <target> <access>`. Checksums are left out.
+fn mounts(stack: &Translated, key: &str) -> Vec<String> {
+    let describe = |mount: &proto::model::Mount| {
+        let source = mount.source.rsplit_once('-').map_or(&*mount.source, |(readable, _)| readable);
+        let source = if source.is_empty() { "copy" } else { source };
+        let subpath =
+            mount.volume.iter().filter(|it| !it.subpath.is_empty()).map(|it| format!("/{}", it.subpath));
+        let access = if mount.read_only { "ro" } else { "rw" };
+        format!("{source}{} {} {access}", String::from_iter(subpath), mount.target)
+    };
+    stack.service(key).task.container.mounts.iter().map(describe).collect()
+}
 
-    let mounts =
-        |key| {
-            let mounts = first.service(key).task.container.mounts.iter();
-            Vec::from_iter(mounts.map(|it| {
-                (it.source.as_str(), it.volume.as_ref().map(|it| it.subpath.as_str()), it.read_only)
-            }))
-        };
-    let volume = first.service("app").volume_group[0].as_str();
-    assert!(volume.starts_with("shop_data-") && first.service("web").volume_group == [volume.into()]);
-    assert_eq!(mounts("app"), [(volume, Some(""), false), ("", Some("app.conf"), true)]);
-    assert_eq!(mounts("web"), [("/srv/pages", None, false), (volume, Some("uploads"), true)]);
-    assert_eq!(first.service("web").task.container.data_references[0].target(), DataTarget::Archive("/srv"));
+fn with_volume(kind: VolumeKind) -> Folders {
+    let copy = VolumeCopy { node: "n1".into(), hostname: "n1".into(), disk: None, has_data: true };
+    let mut folders = Folders::default();
+    folders.remember(&Volume { current: Some(copy), ..Volume::new("any".into(), kind) });
+    folders
 }
 
 #[test]
-fn a_folder_beyond_the_limit_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    fs::create_dir(folder.path().join("videos")).unwrap();
-    fs::File::create(folder.path().join("videos/a")).unwrap().set_len(1 << 40).unwrap();
-    let error =
-        translate_in(folder.path(), "services: {a: {image: a, volumes: [./videos:/v]}}").err().unwrap();
-    assert!(error.contains("./videos cannot travel with the stack: it is larger than 1000 KiB"), "{error}");
+fn mounts_in_a_writable_folder_share_its_volume() {
+    let project = "services:
+      app: {image: a, volumes: [./data:/data, ./app.conf:/etc/app.conf]}
+      web: {image: a, volumes: ['./data/uploads:/srv:ro', '/srv/pages:/pages']}";
+
+    let stack = translate_with(project, &[("/shop/app.conf", "x=1")], &Folders::default()).unwrap();
+
+    assert_eq!(mounts(&stack, "app"), ["shop_data /data rw", "copy/app.conf /etc/app.conf rw"]);
+    assert_eq!(mounts(&stack, "web"), ["/srv/pages /pages rw", "shop_data/uploads /srv ro"]);
+    assert_eq!(stack.request.creatable_paths, ["/srv/pages"]);
+}
+
+#[test]
+fn a_folder_keeps_its_volume_when_mounts_above_or_below_it_come_and_go() {
+    let with = |mounts: &str, copied: &str| {
+        let project = format!(
+            "services: {{a: {{image: a, volumes: [{mounts}]}}, db: {{image: a, volumes: [./data/db:/db]}}}}"
+        );
+        let folders = with_volume(VolumeKind::ProjectFolder { path: copied.into() });
+        translate_with(&project, &[("/shop/data/db/old", "1")], &folders).unwrap()
+    };
+
+    let stack = with("'./data:/src:ro'", "./data/db");
+    assert_eq!(mounts(&stack, "a"), ["copy /src ro", "shop_db /src/db ro"]);
+    let stack = with("./data:/src", "./data/db");
+    assert_eq!(mounts(&stack, "a"), ["shop_data /src rw", "shop_db /src/db rw"]);
+    assert_eq!(mounts(&stack, "db"), ["shop_db /db rw"]);
+    assert_eq!(mounts(&with("", "./data"), "db"), ["shop_data/db /db rw"]);
+}
+
+#[test]
+fn a_large_folder_stays_in_place_on_a_node_and_travels_from_elsewhere() {
+    let project = "services: {db: {image: a, volumes: [./data:/data, './conf:/conf:ro']}}";
+    let large = "x".repeat(33 << 20);
+    let db = |folders: &Folders| {
+        let stack = translate_with(project, &[("/shop/data/table", &large)], folders).unwrap();
+        (mounts(&stack, "db").join(", "), stack.request.configs.len())
+    };
+    let on_node = |folders| Folders { is_on_node: true, ..folders };
+    let copied = with_volume(VolumeKind::ProjectFolder { path: "./data".into() });
+    let recorded =
+        with_volume(VolumeKind::HostPath { path: "/srv/shop".into(), project_path: Some(".".into()) });
+
+    assert_eq!(db(&on_node(Folders::default())), ("copy /conf ro, /shop/data /data rw".into(), 1));
+    assert_eq!(db(&Folders::default()), ("copy /conf ro, shop_data /data rw".into(), 1));
+    assert_eq!(db(&on_node(copied)), ("copy /conf ro, shop_data /data rw".into(), 1));
+    assert_eq!(db(&recorded), ("/srv/shop/conf /conf ro, /srv/shop/data /data rw".into(), 0));
 }

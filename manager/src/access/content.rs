@@ -61,11 +61,18 @@ impl Check<'_> {
                 Ok(())
             }
             Object::Node(_) => self.refuse("a change to a node's role, name or labels"),
+            Object::Volume(volume) if after.is_none() && volume.kind.host_path().is_none() => {
+                let owner = volume.owner.as_ref().map(|owner| owner.as_str());
+                if Ownership::of(self.before).is_own_volume(owner, volume.id.as_str()) {
+                    return Ok(());
+                }
+                self.refuse(&format!("deleting the volume {}", volume.id))
+            }
             // These follow from a call whose target was checked.
             Object::Task(_)
             | Object::Stack(_)
             | Object::Keyring(_)
-            | Object::VolumePlacement(_)
+            | Object::Volume(_)
             | Object::Token(_) => Ok(()),
             Object::SwarmImage(_) => self.image_names(before, after),
             Object::Cluster(_) | Object::Dashboard(_) | Object::Issuer(_) | Object::HostCertificate(_) => {

@@ -3,19 +3,22 @@
 //! The specs are destructured in full, so a new field does not compile until it is judged here.
 
 use proto::model::{
-    AppArmorMode, ContainerSpec, DEFAULT_CAPABILITIES, Mount, MountType, NetworkMode, Privileges,
+    AppArmorMode, ContainerSpec, DEFAULT_CAPABILITIES, Driver, Mount, MountType, NetworkMode, Privileges,
     SeccompMode, ServiceSpec, TaskSpec, capability,
 };
 use raft_store::Tables;
 
-use super::ownership::{other_mounts_of, volume_name};
+use super::ownership::{may_be_equal, other_mounts_of, volume_name};
 use crate::validate::LOCAL_VOLUME_DRIVER;
 
 /// Describes the first such setting.
 pub(super) fn host_access(tables: &Tables, spec: &ServiceSpec) -> Option<String> {
     // A volume keeps the options with which it was created, even for a task that mounts it by name alone.
     let is_bound_by_another = |mount: &&Mount| {
-        other_mounts_of(tables, &volume_name(spec, &mount.source)).any(|(_, other)| mounts_host(other))
+        let name = volume_name(spec, &mount.source);
+        let mut stored = tables.volumes().filter(|volume| may_be_equal(&name, volume.id.as_str()));
+        other_mounts_of(tables, &name).any(|(_, other)| mounts_host(other))
+            || stored.any(|volume| volume.driver.as_ref().is_some_and(has_host_options))
     };
     let by_volume =
         || spec.task.container.mounts_of(MountType::Volume).find(is_bound_by_another).map(describe);
@@ -70,15 +73,15 @@ fn weakens_confinement(Privileges { selinux, seccomp, apparmor, no_new_privilege
         || apparmor.is_some_and(|mode| mode != AppArmorMode::Default)
 }
 
-/// The options of a local volume can mount any path or device.
 fn mounts_host(mount: &Mount) -> bool {
-    let local = mount.volume_driver().filter(|driver| ["", LOCAL_VOLUME_DRIVER].contains(&&*driver.name));
-    let has_host_options = local.is_some_and(|driver| {
-        let option = |name| driver.options.get(name).map_or("", String::as_str);
-        let is_remote = ["nfs", "nfs4", "cifs"].contains(&option("type")) && !option("o").contains("bind");
-        !driver.options.is_empty() && !is_remote
-    });
-    mount.kind == MountType::Bind || has_host_options
+    mount.kind == MountType::Bind || mount.volume_driver().is_some_and(has_host_options)
+}
+
+/// The options of a local volume can mount any path or device.
+fn has_host_options(driver: &Driver) -> bool {
+    let option = |name| driver.options.get(name).map_or("", String::as_str);
+    let is_remote = ["nfs", "nfs4", "cifs"].contains(&option("type")) && !option("o").contains("bind");
+    ["", LOCAL_VOLUME_DRIVER].contains(&&*driver.name) && !driver.options.is_empty() && !is_remote
 }
 
 fn describe(mount: &Mount) -> String {

@@ -1,7 +1,7 @@
 //! Finds the resources that a service uses, although they do not belong to its stack.
 //!
-//! Networks, secrets and configs have the label of their stack. Volumes exist only on nodes, so their name decides: it begins
-//! with `<stack>_`. The services outside of all stacks count as one more stack.
+//! Networks, secrets and configs have the label of their stack, and a volume has an owner. A volume that the store does not know
+//! is the stack's if its name begins with `<stack>_`. The services outside of all stacks count as one more stack.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -40,6 +40,15 @@ impl<'a> Ownership<'a> {
         let mut longer = self.stacks.iter().filter(|other| other.len() > stack.map_or(0, str::len));
         stack.is_none_or(|stack| name.starts_with(&format!("{stack}_")))
             && !longer.any(|other| may_be_equal(name, &format!("{other}_{PLACEHOLDER}")))
+    }
+
+    /// An owner follows from a label of the mount, which a token could put on a volume that an admin has only lent it. So the
+    /// name must begin with that of the stack too.
+    pub fn is_own_volume(&self, stack: Option<&str>, name: &str) -> bool {
+        match self.tables.volume(&name.into()).and_then(|volume| volume.owner.as_ref()) {
+            Some(owner) => stack == Some(owner.as_str()) && name.starts_with(&format!("{owner}_")),
+            None => self.is_own_name(stack, name),
+        }
     }
 
     /// `spec` may refer to objects by id or by name.
@@ -115,7 +124,7 @@ impl<'a> Ownership<'a> {
             let name = volume_name(spec, source);
             let is_shared =
                 other_mounts_of(self.tables, &name).any(|(user, _)| user.spec.annotations.stack() != stack);
-            name.is_empty() || (self.is_own_name(stack, &name) && !is_shared)
+            name.is_empty() || (self.is_own_volume(stack, &name) && !is_shared)
         };
         let is_plain =
             |driver: &Driver| ["", LOCAL_VOLUME_DRIVER].contains(&&*driver.name) && driver.options.is_empty();
@@ -128,7 +137,10 @@ impl<'a> Ownership<'a> {
             (driver.is_some() || !is_own(&mount.source))
                 .then(|| foreign(format!("the external volume {}", mount.source), usage))
         });
-        let placed = spec.volume_group.iter().filter(|name| !is_own(name.as_str()));
+        // Only a deploy that mounts a host path creates its object, and `host_access` judges that mount.
+        let is_own_path = |name: &str| stack.is_some_and(|stack| name.starts_with(&format!("{stack}:")));
+        let placed =
+            spec.volume_group.iter().filter(|name| !is_own(name.as_str()) && !is_own_path(name.as_str()));
         mounted.chain(placed.map(|name| foreign(format!("the external volume {name}"), ()))).collect()
     }
 }
@@ -163,7 +175,7 @@ pub(super) fn other_mounts_of<'t>(
 }
 
 /// A name can go on with anything from its first placeholder.
-fn may_be_equal(first: &str, second: &str) -> bool {
+pub(super) fn may_be_equal(first: &str, second: &str) -> bool {
     let can_become = |name: &str, other: &str| {
         name.split_once(PLACEHOLDER).is_some_and(|(fixed, _)| other.starts_with(fixed))
     };

@@ -37,6 +37,12 @@ impl Reviewer for CallReview {
         Ok(())
     }
 
+    fn permits(&self, trial: &dyn Fn() -> Option<Transaction>) -> bool {
+        self.limited_to
+            .as_ref()
+            .is_none_or(|grant| trial().is_some_and(|tx| content::check(&tx, grant).is_ok()))
+    }
+
     fn committed(&self) {
         self.needs_entry.store(false, Ordering::Relaxed);
     }

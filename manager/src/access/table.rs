@@ -5,7 +5,7 @@ use proto::local::ListEventsResponse;
 use proto::network::{FlowsRequest, RotateRequest, SetDefaultRequest, TraceRequest};
 use proto::stats::{HistoryRequest, Query};
 use proto::wire::*;
-use proto::{image, stack};
+use proto::{image, stack, volume};
 
 use super::callers::Callers;
 use super::rule::{Call, admin, internal, operator, viewer};
@@ -126,6 +126,10 @@ const TABLE: &[(&str, Peers, &[Call])] = &[
     ]),
     // `audit::tunnel` records the requests in a tunnel.
     ("swarm.requests.v1.NodeRequests", OPERATORS, &[admin("Open").named("access to a task or node")]),
+    ("swarm.volume.v1.Volumes", OPERATORS, &[
+        viewer("List").on::<volume::ListRequest>().named("volume ls"),
+        admin("Place").on::<volume::PlaceRequest>().audited("volume place"),
+    ]),
     ("swarm.image.v1.Images", OPERATORS, &[
         viewer("List").shared(),
         admin("Push").on::<image::PushRequest>().audited("image push"),

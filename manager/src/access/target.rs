@@ -3,7 +3,7 @@
 use prost::bytes::Bytes;
 use proto::model::{AccessRole, Annotations, Grant, STACK_LABEL};
 use proto::stats::history_request::Subject;
-use proto::{Payload, account, image, network, stack, stats, wire};
+use proto::{Payload, account, image, network, stack, stats, volume, wire};
 use raft_store::Tables;
 
 /// Returns `None` for a malformed request.
@@ -155,7 +155,8 @@ targets! { |request, tables|
     stack::StackServicesRequest, stack::StackProgressRequest, stack::CreateOneOffRequest => Target::of_stack(request.name);
     stack::RenewOneOffRequest => service(tables, &request.service_id);
     stack::ListStacksRequest => if request.name.is_empty() { Target::default() } else { Target::of_stack(request.name) };
-    stats::Query => Target::of_stack(request.stack);
+    stats::Query, volume::ListRequest => Target::of_stack(request.stack);
+    volume::PlaceRequest => Target::of_swarm(request.slot.map_or(request.name, |slot| slot.service));
     stats::HistoryRequest => history(tables, request.subject);
     image::PushRequest, image::RemoveRequest, account::CreateTokenRequest => Target::of_swarm(request.name);
     account::RevokeTokenRequest =>

@@ -1,53 +1,100 @@
 //! Begins the rollouts of stacks, and shows how far they are.
 
+use std::collections::BTreeMap;
+
+use proto::model::{DataSpec, StackSpec, clean_path};
 use proto::stack::{
-    DeployStackRequest, ListStacksRequest, ListStacksResponse, RemoveStackRequest, RemoveStackResponse,
-    RollBackStackRequest, RolloutResponse,
+    DeployStackRequest, FoundVolume, ListStacksRequest, ListStacksResponse, RemoveStackRequest,
+    RemoveStackResponse, RollBackStackRequest, RolloutResponse,
 };
-use raft_store::Transaction;
+use proto::volume::Holding;
+use raft_store::{Transaction, View, review};
 use tonic::Status;
 
 use super::{Control, write};
 use crate::error::{Error, status};
-use crate::stacks::{self, FoundVolumes, Options, Outcome};
+use crate::stacks::volumes::folders;
+use crate::stacks::{self, Options, Outcome, Premises};
 use crate::validate;
+use crate::volumes::removal;
+use crate::volumes::survey::{Questions, Survey};
 
 pub(super) async fn deploy(api: &Control, request: DeployStackRequest) -> Result<RolloutResponse, Status> {
-    let DeployStackRequest { name, spec, secrets, configs, prune, atomic, dry_run, found_volumes, project } =
-        request;
+    #[rustfmt::skip]
+    let DeployStackRequest {
+        name, spec, secrets, configs, prune, atomic, dry_run, found_volumes, project, folders, client_node_id,
+        creatable_paths,
+    } = request;
     validate::stack_name(&name)?;
     let spec = validate::stack_spec(&name, spec.unwrap_or_default())?;
     let data = validate::stack_data(&name, secrets, configs)?;
-    let mut found = FoundVolumes::new();
-    for volume in found_volumes {
-        found.entry(volume.name.into()).or_default().push(volume.node_id.into());
-    }
-    let deploy = |tx: &mut Transaction| {
-        stacks::check_name(tx, &name, &spec, project.as_ref())?;
-        stacks::place_found_volumes(tx, &spec, &found)?;
-        stacks::deploy(tx, &name, &spec, &data, Options { prune, atomic })
+    validate::stack_folders(&folders, &creatable_paths)?;
+    let mut premises = Premises {
+        folders,
+        client_node: Some(client_node_id).filter(|id| !id.is_empty()).map(Into::into),
+        creatable_paths: creatable_paths.iter().map(|path| clean_path(path)).collect(),
+        is_dry_run: dry_run,
+        ..Premises::default()
     };
+
+    let view = current_view(api).await?;
+    let Settled { spec, data, indexes } = settle(&view, &name, spec, data, &premises).await?;
+    let deploy = |tx: &mut Transaction, premises: &Premises| {
+        stacks::check_name(tx, &name, &spec, project.as_ref())?;
+        stacks::deploy(tx, &name, &spec, &data, Options { prune, atomic }, premises)
+    };
+    let questions = stacks::volumes::questions(&view, &name, &spec, &indexes);
+    premises.survey = survey(api, &view, &questions, &|tx| deploy(tx, &premises)).await;
+    add_found_volumes(&mut premises.survey, found_volumes);
+
     if dry_run {
-        api.store.linearize().await.map_err(|error| Status::unavailable(error.to_string()))?;
-        return Ok(response(deploy(&mut Transaction::trial_on(api.store.view(), api.store.clock().now()))?));
+        return Ok(response(deploy(&mut trial(api), &premises)?));
     }
-    begin(api, &deploy).await
+    begin(api, &|tx| deploy(tx, &premises)).await
 }
 
 pub(super) async fn roll_back(
     api: &Control,
     request: RollBackStackRequest,
 ) -> Result<RolloutResponse, Status> {
-    begin(api, &|tx| stacks::roll_back(tx, &request.name, request.revision, None)).await
+    let RollBackStackRequest { name, revision: number } = request;
+    let roll_back =
+        |tx: &mut Transaction, premises: &Premises| stacks::roll_back(tx, &name, number, None, premises);
+    let mut premises = Premises::default();
+
+    let view = current_view(api).await?;
+    if let Some(revision) = view.stack(&name).and_then(|stack| view.revision(&stack.revision_id(number))) {
+        let versions = revision.data.iter().filter_map(|id| view.data_object(id));
+        let data = versions.map(|version| version.spec.clone()).collect();
+        let Settled { spec, indexes, .. } =
+            settle(&view, &name, revision.spec.clone(), data, &premises).await?;
+        let questions = stacks::volumes::questions(&view, &name, &spec, &indexes);
+        premises.survey = survey(api, &view, &questions, &|tx| roll_back(tx, &premises)).await;
+    }
+    begin(api, &|tx| roll_back(tx, &premises)).await
 }
 
 pub(super) async fn remove(
     api: &Control,
     request: RemoveStackRequest,
 ) -> Result<RemoveStackResponse, Status> {
-    write::once(&api.store, rand::random(), |tx, _| stacks::remove(tx, &request.name))
-        .await
-        .map_err(status)?;
+    let RemoveStackRequest { name, remove_volumes } = request;
+    if remove_volumes {
+        removal::check(&current_view(api).await?, api.store.clock().now(), &name)?;
+    }
+
+    let removed = write::once(&api.store, rand::random(), |tx, _| match stacks::remove(tx, &name) {
+        // The volumes outlive their stack.
+        Err(Error::NotFound { .. }) if remove_volumes && tx.volumes_by_owner(&name).next().is_some() => {
+            Ok(())
+        }
+        removed => removed,
+    });
+    removed.await.map_err(status)?;
+
+    if remove_volumes {
+        removal::run(&api.store, &api.surveyor, &name).await?;
+    }
     Ok(RemoveStackResponse {})
 }
 
@@ -63,12 +110,63 @@ pub(super) async fn list(api: &Control, request: ListStacksRequest) -> Result<Li
     }))
 }
 
-async fn begin(
-    api: &Control,
-    rollout: &(dyn Fn(&mut Transaction) -> Result<Outcome, Error> + Sync),
-) -> Result<RolloutResponse, Status> {
-    // An outdated view could make a change look unnecessary.
+type Rollout<'a> = dyn Fn(&mut Transaction) -> Result<Outcome, Error> + Sync + 'a;
+
+/// A request with the files that count. See [`folders::settle`].
+struct Settled {
+    spec: StackSpec,
+    data: Vec<DataSpec>,
+    indexes: BTreeMap<String, Vec<u8>>,
+}
+
+/// An outdated view could make a change look unnecessary.
+async fn current_view(api: &Control) -> Result<View, Status> {
     api.store.linearize().await.map_err(|error| Status::unavailable(error.to_string()))?;
+    Ok(api.store.view())
+}
+
+fn trial(api: &Control) -> Transaction {
+    Transaction::trial_on(api.store.view(), api.store.clock().now())
+}
+
+async fn settle(
+    view: &View,
+    stack: &str,
+    mut spec: StackSpec,
+    mut data: Vec<DataSpec>,
+    premises: &Premises,
+) -> Result<Settled, Status> {
+    let view = view.clone();
+    let stack = stack.to_owned();
+    let folders = premises.folders.clone();
+    let settling = tokio::task::spawn_blocking(move || {
+        let indexes = folders::settle(&view, &stack, &mut spec, &mut data, &folders)?;
+        Ok(Settled { spec, data, indexes })
+    });
+    settling.await.map_err(|error| Status::internal(error.to_string()))?
+}
+
+/// A token must learn nothing about paths and volumes that it may not mount, so nodes are asked only if it may make the change.
+async fn survey(api: &Control, view: &View, questions: &Questions, rollout: &Rollout<'_>) -> Survey {
+    let tried = || {
+        let mut tx = trial(api);
+        rollout(&mut tx).ok().map(|_| tx)
+    };
+    if questions.is_empty() || !review::permits(&tried) {
+        return Survey::default();
+    }
+    api.surveyor.ask(view, questions).await
+}
+
+/// swarmctl 0.3 looks on the nodes itself, which also reaches those that answer no surveys.
+fn add_found_volumes(survey: &mut Survey, found: Vec<FoundVolume>) {
+    for FoundVolume { name, node_id } in found {
+        let report = survey.reports.entry(node_id.into()).or_default();
+        report.volumes.entry(name).or_insert_with(|| Holding { exists: true, ..Holding::default() });
+    }
+}
+
+async fn begin(api: &Control, rollout: &Rollout<'_>) -> Result<RolloutResponse, Status> {
     let mut answer = RolloutResponse::default();
     let begun = write::once(&api.store, rand::random(), |tx, _| {
         answer = response(rollout(tx)?);
@@ -78,6 +176,6 @@ async fn begin(
     Ok(answer)
 }
 
-fn response(Outcome { changes, warnings, stack, is_first }: Outcome) -> RolloutResponse {
-    RolloutResponse { changes, warnings, stack: Some((&stack).into()), is_first }
+fn response(Outcome { changes, warnings, stack, is_first, volumes, decisions }: Outcome) -> RolloutResponse {
+    RolloutResponse { changes, warnings, stack: Some((&stack).into()), is_first, volumes, decisions }
 }

@@ -1,21 +1,27 @@
-//! Lists and drops the placements of volumes. The scheduler makes them.
+//! Lists and drops the placements of volumes, as releases since 0.2 know them. `volumes` serves the whole objects.
 
 use proto::model::VolumeName;
 use proto::wire::{
     ListVolumePlacementsRequest, ListVolumePlacementsResponse, RemoveVolumePlacementRequest,
-    RemoveVolumePlacementResponse,
+    RemoveVolumePlacementResponse, VolumePlacement,
 };
 use tonic::Status;
 
 use super::Control;
 use crate::error::{Error, status};
+use crate::volumes::edit;
 
 pub(super) async fn list(
     api: &Control,
     _: ListVolumePlacementsRequest,
 ) -> Result<ListVolumePlacementsResponse, Status> {
     let view = api.store.view();
-    let placements = view.volume_placements().map(|placement| (&**placement).into());
+    let placed =
+        view.volumes().filter(|volume| volume.current.is_some() && volume.kind.host_path().is_none());
+    let placements = placed.map(|volume| {
+        let VolumePlacement { id, meta, node_id, hostname, created, .. } = (&**volume).into();
+        VolumePlacement { id, meta, node_id, hostname, created, ..VolumePlacement::default() }
+    });
     Ok(ListVolumePlacementsResponse { placements: placements.collect() })
 }
 
@@ -25,12 +31,13 @@ pub(super) async fn remove(
 ) -> Result<RemoveVolumePlacementResponse, Status> {
     let volume = VolumeName::from(request.volume);
     let removed = api.store.update(|tx| {
-        let node = tx.volume_placement(&volume).map(|placement| placement.node.as_str());
-        if !node.is_some_and(|node| request.node_id.is_empty() || request.node_id == node) {
-            return Err(Error::not_found("placement of volume", &volume));
+        if request.node_id.is_empty() {
+            edit::release(tx, &volume)
+        } else if edit::drop_copy(tx, &volume, &request.node_id.as_str().into()) {
+            Ok(())
+        } else {
+            Err(Error::not_found("placement of volume", &volume))
         }
-        tx.remove(&volume);
-        Ok(())
     });
     removed.await.map_err(status)?;
     Ok(RemoveVolumePlacementResponse {})

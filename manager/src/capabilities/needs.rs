@@ -9,7 +9,7 @@ use proto::model::{
 };
 use raft_store::{Kind, Tables};
 
-use crate::volume_affinity;
+use crate::volumes::{affinity, edit};
 
 /// The capabilities that a manager or a client needs to read the spec and to write it again unchanged.
 pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
@@ -29,7 +29,7 @@ pub(crate) fn to_store_service(spec: &ServiceSpec) -> Capabilities {
         (!routes.is_empty(), Capability::Routes),
         (inbound.is_set(), Capability::Policy),
         (!ports.is_empty(), Capability::PublishedPorts),
-        (volume_affinity::are_placed(spec), Capability::VolumePlacements),
+        (affinity::are_placed(spec), Capability::VolumePlacements),
         (!dependencies.is_empty() || !volume_group.is_empty(), Capability::Stacks),
         (!task.generic_resources.is_empty(), Capability::GenericResources),
         (task.container.data_references.iter().any(|data| data.is_pinned), Capability::PinnedData),
@@ -68,7 +68,8 @@ pub(crate) fn to_manage(tables: &Tables) -> Capabilities {
         tables.services().any(|service| shares_mesh_port(tables, &service.id, &service.endpoint.ports));
     let of_swarm = used([
         (tables.count(Kind::DataObject) > 0, Capability::Data),
-        (tables.count(Kind::VolumePlacement) > 0, Capability::VolumePlacements),
+        (tables.count(Kind::Volume) > 0, Capability::VolumePlacements),
+        (tables.volumes().any(|volume| !edit::is_plain_placement(volume)), Capability::VolumeObjects),
         (tables.count(Kind::Stack) > 0, Capability::Stacks),
         (tables.services().any(|service| service.is_stopped()), Capability::StoppedServices),
         (tables.one_offs().next().is_some(), Capability::OneOffTasks),
@@ -152,6 +153,7 @@ fn of_task_spec(spec: &TaskSpec) -> impl Iterator<Item = Capability> + use<> {
         container.data_references.iter().any(|data| matches!(data.target(), DataTarget::Archive(_)));
     used([
         (has_archive || network_owner.is_some(), Capability::Stacks),
+        (container.files_images().next().is_some(), Capability::VolumeObjects),
         (!container.data_references.is_empty(), Capability::Data),
         (container.privileged, Capability::Privileged),
         (egress.is_set(), Capability::Policy),

@@ -8,6 +8,7 @@ use raft_store::Transaction;
 
 use super::{FirstNode, first_node};
 use crate::orphaned_task::orphan_all;
+use crate::volumes;
 
 /// Demotes all managers but `survivor`. They are lost; one that comes back becomes a worker.
 pub fn demote_other_managers(tx: &mut Transaction, survivor: &NodeId) {
@@ -36,6 +37,7 @@ pub fn replace_managers(tx: &mut Transaction, first: FirstNode, hostname: &str) 
     for former in former {
         orphan_all(tx, &former.id, "the task's node was replaced when the swarm was restored");
         tx.remove(&former.id);
+        volumes::edit::pass_on(tx, &former.id, &node);
     }
     tx.create(node);
 }

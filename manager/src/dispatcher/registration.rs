@@ -112,7 +112,7 @@ pub async fn leave(store: &Store, node: &NodeId, session: &str) -> Result<(), St
         if let Some(known) = tx.node(node).filter(is_latest) {
             let mut known = Node::clone(known);
             known.status.state = NodeState::Down;
-            known.status.message = "the node has left the swarm".into();
+            known.status.message = Node::LEFT.into();
             tx.update(known);
         }
         Ok(())

@@ -14,10 +14,10 @@ use raft_store::{Store, Tables, Transaction, UpdateError};
 use tokio::sync::{mpsc, oneshot};
 use tonic::Status;
 
-use super::usage;
 use crate::error::{Error, status};
 use crate::throttle::Throttle;
 use crate::validate::limits;
+use crate::volumes::reports;
 
 /// The number of reports that may wait. Further callers wait for room.
 const MAX_QUEUED: usize = 1024;
@@ -85,6 +85,8 @@ fn read_status(status: Option<proto::wire::TaskStatus>) -> Result<TaskStatus, Ma
     limits::shorten(&mut status.err, MAX_TEXT_BYTES);
     if let Some(container) = &mut status.container {
         limits::shorten(&mut container.container_id, MAX_ID_BYTES);
+        container.kept_data.retain(|data| data.path().len() <= MAX_TEXT_BYTES);
+        container.kept_data.truncate(reports::MAX_OF_SLOT);
     }
     if let Some(health) = status.container.as_mut().and_then(|container| container.health.as_mut()) {
         let surplus = health.probes.len().saturating_sub(MAX_PROBES);
@@ -151,7 +153,7 @@ type Update<'a> = (&'a NodeId, &'a (TaskId, TaskStatus));
 fn apply(tx: &mut Transaction, (node, (id, status)): Update<'_>) {
     let Some(task) = tx.task(id).cloned() else { return };
     // A repeated report counts too, since earlier versions have not recorded this for their tasks.
-    usage::record_created_volumes(tx, &task, status.state);
+    reports::record(tx, &task, status);
     if !is_new(&task, node, status) {
         return;
     }

@@ -1,4 +1,4 @@
-//! Tells a node which of its volumes and images the services need, and records which placed volumes exist.
+//! Tells a node which of its volumes and images the services need.
 //!
 //! A service needs what its spec or its previous spec names, on every node and in every slot, even while it has no task: it may
 //! be scaled up, moved or rolled back at any time. The node names what it has, so it learns nothing about other services.
@@ -11,12 +11,11 @@ use proto::model::MountType;
 use proto::model::template::Context;
 use proto::model::{
     Annotations, Meta, Mode, Node, NodeId, Registry, Service, ServiceSpec, Slot, Task, TaskState, TaskStatus,
-    VolumeName, VolumePlacement,
 };
 use proto::wire::{GetUsageRequest, GetUsageResponse};
-use raft_store::{Tables, Transaction};
+use raft_store::Tables;
 
-use crate::volume_affinity::{self, has_placeholder};
+use crate::volumes::affinity::has_placeholder;
 
 /// Stands for all slots in the name of a volume. No service has so many replicas.
 const ANY_SLOT: Slot = Slot(u64::MAX);
@@ -34,8 +33,8 @@ struct Needs<'a> {
 pub fn find(view: &Tables, node: &NodeId, request: GetUsageRequest) -> GetUsageResponse {
     let needs = Needs::of(view, node);
     let is_created = |name: &&String| {
-        view.volume_placement(&name.as_str().into())
-            .is_some_and(|placed| placed.node == *node && placed.is_created)
+        let volume = view.volume(&name.as_str().into());
+        volume.is_some_and(|volume| volume.copies().any(|copy| copy.node == *node && copy.has_data))
     };
     GetUsageResponse {
         created_volumes: request.volumes.iter().filter(is_created).cloned().collect(),
@@ -58,6 +57,9 @@ impl<'a> Needs<'a> {
             for spec in std::iter::once(&service.spec).chain(&service.previous_spec) {
                 needs.add(view, node, &future_task(service, spec), service.name());
             }
+            for unnamed in view.volumes_by_service(service.name()) {
+                needs.volumes.insert(unnamed.id.to_string(), service.name());
+            }
         }
         // A task may have an older spec, or its own id in a name, and has no container until it is prepared.
         for task in view.tasks_by_node(node).filter(|task| task.is_placed()) {
@@ -74,6 +76,9 @@ impl<'a> Needs<'a> {
     fn add(&mut self, view: &Tables, asking: &NodeId, task: &Task, service: &'a str) {
         let container = &task.spec.container;
         self.images.entry(image_key(&container.image)).or_insert(service);
+        for digest in container.files_images() {
+            self.images.entry(digest.into()).or_insert(service);
+        }
         for mount in container.mounts_of(MountType::Volume) {
             let has = |field| has_placeholder(&mount.source, field);
             let names_node =
@@ -152,28 +157,6 @@ fn image_key(image: &str) -> String {
     let library = if registry.is_docker_hub() && !path.contains('/') { "library/" } else { "" };
     let tag = if path.contains(':') { "" } else { ":latest" };
     format!("{registry}/{library}{path}{tag}")
-}
-
-/// Marks the placed volumes of a task as created, if the `state` that its node reports shows that it has a container.
-pub fn record_created_volumes(tx: &mut Transaction, task: &Task, state: TaskState) {
-    if !(TaskState::Ready..=TaskState::Complete).contains(&state) || task.status.state.is_terminal() {
-        return;
-    }
-    for name in volume_affinity::mounted(tx.base(), task) {
-        let is_new =
-            |placed: &&Arc<VolumePlacement>| Some(&placed.node) == task.node.as_ref() && !placed.is_created;
-        if let Some(placed) = tx.volume_placement(&name).filter(is_new) {
-            let created = VolumePlacement { is_created: true, ..VolumePlacement::clone(placed) };
-            tx.update(created);
-        }
-    }
-}
-
-/// Leaves a placement on another node alone.
-pub fn drop_placement(tx: &mut Transaction, node: &NodeId, volume: &VolumeName) {
-    if tx.volume_placement(volume).is_some_and(|placed| placed.node == *node) {
-        tx.remove(volume);
-    }
 }
 
 #[cfg(test)]

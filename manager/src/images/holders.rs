@@ -109,8 +109,10 @@ fn needed(view: &Tables) -> BTreeSet<&str> {
     let of_revisions = view.revisions().flat_map(|revision| &revision.spec.services).map(|it| &it.spec);
     let specs = view.services().flat_map(|service| specs(service)).chain(of_revisions);
     let tasks = view.tasks().filter(|task| !task.status.state.is_terminal());
-    let pinned = specs.filter_map(|spec| Some(spec.task.container.image.split_once('@')?.1));
-    pinned.chain(tasks.filter_map(|task| Some(task.swarm_image.as_ref()?.as_str()))).collect()
+    let of_specs = specs.map(|spec| &spec.task.container).flat_map(|container| {
+        container.image.split_once('@').map(|(_, digest)| digest).into_iter().chain(container.files_images())
+    });
+    of_specs.chain(tasks.flat_map(|task| task.swarm_images())).collect()
 }
 
 fn choose(view: &Tables, image: &SwarmImage, now: SystemTime) -> BTreeMap<NodeId, Holder> {
@@ -146,7 +148,8 @@ fn can_hold(node: &Node, image: &SwarmImage) -> bool {
 /// The lowest is the best: a node that runs the image, then a manager, which may read any image. The hash spreads the images
 /// over the others.
 fn rank(view: &Tables, node: &Node, image: &SwarmImage) -> (bool, bool, u64) {
-    let runs_it = view.tasks_by_node(&node.id).any(|task| task.swarm_image.as_ref() == Some(&image.id));
+    let runs_it =
+        view.tasks_by_node(&node.id).any(|task| task.swarm_images().any(|own| own == image.id.as_str()));
     let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one((&node.id, &image.id));
     (!runs_it, node.role != Role::Manager, hash)
 }

@@ -150,7 +150,7 @@ fn holders_for(view: &Tables, reader: &NodeId, digest: &str) -> Result<Vec<NodeI
         let mut tasks = view.tasks_by_node(reader).filter(|task| !task.status.state.is_terminal());
         image.holders.contains_key(reader)
             || view.node(reader).is_some_and(|node| node.role == Role::Manager)
-            || tasks.any(|task| task.swarm_image.as_ref() == Some(&image.id))
+            || tasks.any(|task| task.swarm_images().any(|own| own == image.id.as_str()))
     };
     let image = view.swarm_image(&digest.into()).filter(may_read);
     let image =

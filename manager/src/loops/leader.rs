@@ -19,6 +19,7 @@ use super::scheduler::Scheduler;
 use super::secret_reaper::DataReaper;
 use crate::ca::rotation::Rotation;
 use crate::reconcile::{self, LeaderContext};
+use crate::volumes::Records;
 
 /// The pause after a loop has ended by itself. The store may refuse a write of the ended term a little before
 /// `leadership` shows the change.
@@ -55,6 +56,7 @@ pub fn control_loops() -> Vec<ControlLoop> {
             reconcile::run(context, key_manager)
         }),
         ControlLoop::new("scheduler", |context| reconcile::run(context, Scheduler)),
+        ControlLoop::new("volumes", |context| reconcile::run(context, Records)),
         ControlLoop::new("reaper", |context| reconcile::run(context, Reaper)),
         ControlLoop::new("data reaper", |context| reconcile::run(context, DataReaper)),
         ControlLoop::new("root rotation", |context| reconcile::run(context, Rotation)),

@@ -22,6 +22,7 @@ use super::pending_task;
 use crate::placement;
 use crate::placement::missing_paths::has_bind_mounts;
 use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
+use crate::volumes::edit;
 
 /// The state in which the scheduler takes tasks on.
 const INPUT_STATE: TaskState = TaskState::Pending;
@@ -38,7 +39,7 @@ impl Reconciler for Scheduler {
         match change.object() {
             Object::Node(_) if node_matters(change) => vec![()],
             Object::Task(_) if task_matters(change) || network_owner::has_started(change, view) => vec![()],
-            Object::VolumePlacement(_) if change.before.is_some() => vec![()],
+            Object::Volume(_) if change.before.is_some() => vec![()],
             _ => Vec::new(),
         }
     }
@@ -75,7 +76,8 @@ impl Reconciler for Scheduler {
                 tx.update(task);
             }
             Action::SetReason { task, reason } => pending_task::set_reason(tx, task, INPUT_STATE, reason),
-            Action::Release { volume } => tx.remove(volume),
+            // The volume may have been forgotten meanwhile.
+            Action::Release { volume } => _ = edit::release(tx, volume),
         }
     }
 }

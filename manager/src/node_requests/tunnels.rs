@@ -35,6 +35,7 @@ pub const MAX_MESSAGE_BYTES: usize = MAX_CHUNK_BYTES + 16;
 
 const MAX_OF_NODE: usize = 128;
 const MAX_TARGET_BYTES: usize = 64;
+const MAX_REPORT_BYTES: usize = 4 << 20;
 /// A node that takes longer may have moved to another manager, and left a dead stream at this one.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(3);
 const RELAY_TIMEOUT: Duration = Duration::from_secs(4);
@@ -51,6 +52,14 @@ pub struct Tunnels {
     connections: Connections,
     pending: Pending<oneshot::Sender<NodeEnd>>,
     stop: CancellationToken,
+}
+
+/// The part of a node to which a tunnel leads.
+#[derive(Clone, Copy)]
+enum Destination<'a> {
+    EngineApi,
+    Blob(&'a Blob),
+    Survey,
 }
 
 /// The call of a node, or the call to the manager that has it.
@@ -79,12 +88,17 @@ impl Tunnels {
         mut from_operator: Streaming<Chunk>,
         recording: Option<Recording>,
     ) -> Result<Chunks, Status> {
-        let Chunk { target, blob, .. } = first_chunk(&mut from_operator).await?;
+        let Chunk { target, blob, is_survey, .. } = first_chunk(&mut from_operator).await?;
+        let destination = match &blob {
+            Some(blob) => Destination::Blob(blob),
+            None if is_survey => Destination::Survey,
+            None => Destination::EngineApi,
+        };
         let id = NodeId::from(target);
         let node = self.store.view().node(&id).cloned().ok_or_else(|| Error::not_found("node", &id))?;
         let unable = |reason| Status::unimplemented(format!("cannot reach node {}: {reason}", node.name()));
         node.require(Capability::Tunnels).map_err(unable)?;
-        let end = self.connect(&node, blob.as_ref(), recording.is_none()).await?;
+        let end = self.connect(&node, destination, recording.is_none()).await?;
         let mut to_node = self.forward(from_operator, "the client".into(), None);
         let mut from_node = self.forward(end.from_node, format!("node {}", node.name()), end.held);
         if let Some(recording) = recording {
@@ -98,9 +112,35 @@ impl Tunnels {
     /// Returns the bytes of a blob that the node has.
     pub async fn read(&self, id: &NodeId, blob: &Blob) -> Result<Chunks, Status> {
         let node = self.store.view().node(id).cloned().ok_or_else(|| Error::not_found("node", id))?;
-        let NodeEnd { from_node, to_node, held } = self.connect(&node, Some(blob), false).await?;
+        let NodeEnd { from_node, to_node, held } =
+            self.connect(&node, Destination::Blob(blob), false).await?;
         // Nothing is sent to the node, but its call would end with that direction.
         Ok(self.forward(from_node, format!("node {}", node.name()), Some(Box::new((to_node, held)))))
+    }
+
+    /// Sends an encoded survey, and returns the node's encoded report.
+    pub async fn survey(&self, node: &Node, request: Vec<u8>) -> Result<Vec<u8>, Status> {
+        let NodeEnd { from_node, to_node, held } = self.connect(node, Destination::Survey, false).await?;
+        let parts = request
+            .chunks(MAX_CHUNK_BYTES)
+            .map(|part| Chunk { data: part.to_vec().into(), ..Chunk::default() });
+        let chunks = Vec::from_iter(parts.chain([Chunk { end: true, ..Chunk::default() }]));
+        // The node's call would end with this direction, so it stays open until the report is complete.
+        let answered = CancellationToken::new();
+        let _guard = answered.clone().drop_guard();
+        let open = stream::pending().take_until(answered.cancelled_owned());
+        // If the node has gone already, its chunks say so.
+        let _ = to_node.send(stream::iter(chunks).map(Ok).chain(open).boxed());
+
+        let mut report = Vec::new();
+        let mut chunks = self.forward(from_node, format!("node {}", node.name()), held);
+        while let Some(chunk) = chunks.next().await {
+            report.extend_from_slice(&chunk?.data);
+            if report.len() > MAX_REPORT_BYTES {
+                return Err(Status::resource_exhausted("its report is too large"));
+            }
+        }
+        Ok(report)
     }
 
     /// Returns the chunks from the operator.
@@ -113,25 +153,24 @@ impl Tunnels {
         Ok(chunks)
     }
 
-    /// Without a `blob`, the tunnel leads to the node's Engine API.
-    async fn connect(&self, node: &Node, blob: Option<&Blob>, is_relayed: bool) -> Result<NodeEnd, Status> {
+    async fn connect(&self, node: &Node, to: Destination<'_>, is_relayed: bool) -> Result<NodeEnd, Status> {
         let id = &node.id;
         let reaching =
-            async { if is_relayed { self.ask_here(id, blob).await } else { self.reach(id, blob).await } };
+            async { if is_relayed { self.ask_here(id, to).await } else { self.reach(id, to).await } };
         let end = self.stop.run_until_cancelled(reaching).await.ok_or_else(stopping)?;
         end.map_err(|why| explain(&self.store.view(), node, why, is_relayed))
     }
 
     /// Waits for a node that may be between two managers, but not for one that is known to be away.
-    async fn reach(&self, node: &NodeId, blob: Option<&Blob>) -> Result<NodeEnd, Unanswered> {
+    async fn reach(&self, node: &NodeId, to: Destination<'_>) -> Result<NodeEnd, Unanswered> {
         let may_come = || {
             let state = self.store.view().node(node).map(|node| node.status.state);
             matches!(state, Some(NodeState::Ready | NodeState::Unknown))
         };
         let trying = async {
             loop {
-                let end = match self.ask_here(node, blob).await {
-                    Err(Unanswered::NotConnected | Unanswered::TimedOut) => self.ask_others(node, blob).await,
+                let end = match self.ask_here(node, to).await {
+                    Err(Unanswered::NotConnected | Unanswered::TimedOut) => self.ask_others(node, to).await,
                     end => end,
                 };
                 if matches!(end, Ok(_) | Err(Unanswered::Busy)) || !may_come() {
@@ -144,15 +183,16 @@ impl Tunnels {
         timeout(OPEN_TIMEOUT, trying).await.unwrap_or(Err(Unanswered::TimedOut))
     }
 
-    async fn ask_here(&self, node: &NodeId, blob: Option<&Blob>) -> Result<NodeEnd, Unanswered> {
+    async fn ask_here(&self, node: &NodeId, to: Destination<'_>) -> Result<NodeEnd, Unanswered> {
         let (id, (operator, accepted)) = (id::encode(rand::random()), oneshot::channel());
         let ticket = self.pending.insert(node, &id, operator);
         if self.pending.count(node) > MAX_OF_NODE {
             return Err(Unanswered::Busy);
         }
-        let request = match blob {
-            Some(blob) => Kind::Blob(BlobTunnel { id, blob: Some(blob.clone()) }),
-            None => Kind::Tunnel(id),
+        let request = match to {
+            Destination::EngineApi => Kind::Tunnel(id),
+            Destination::Blob(blob) => Kind::Blob(BlobTunnel { id, blob: Some(blob.clone()) }),
+            Destination::Survey => Kind::Survey(id),
         };
         let ended = self.registry.send(node, request)?;
         match timeout(ACCEPT_TIMEOUT, ended.run_until_cancelled(accepted)).await {
@@ -163,9 +203,14 @@ impl Tunnels {
     }
 
     /// No manager knows which of the others has the stream of a node, so all are asked at once.
-    async fn ask_others(&self, node: &NodeId, blob: Option<&Blob>) -> Result<NodeEnd, Unanswered> {
+    async fn ask_others(&self, node: &NodeId, to: Destination<'_>) -> Result<NodeEnd, Unanswered> {
         let others = Managers::of(&self.store).other_addrs(&self.own);
-        let first = Chunk { target: node.to_string(), blob: blob.cloned(), ..Chunk::default() };
+        let mut first = Chunk { target: node.to_string(), ..Chunk::default() };
+        match to {
+            Destination::EngineApi => {}
+            Destination::Blob(blob) => first.blob = Some(blob.clone()),
+            Destination::Survey => first.is_survey = true,
+        }
         let calls = others.iter().map(|addr| relay(self.connections.channel(addr), first.clone()).boxed());
         let mut calls = FuturesUnordered::from_iter(calls);
         while let Some(answer) = calls.next().await {

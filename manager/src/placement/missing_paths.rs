@@ -11,7 +11,7 @@ use proto::model::MountType;
 use proto::model::{Node, NodeId, Slot, Task, TaskId, TaskSpec, TaskState};
 use raft_store::Tables;
 
-use crate::volume_affinity::has_placeholder;
+use crate::volumes::affinity::has_placeholder;
 
 /// The beginning of a node's error, and of the reason why a task waits. The path follows.
 pub const ERROR: &str = "bind source path does not exist: ";

@@ -15,7 +15,7 @@ use super::node_set::NodeSet;
 use super::rank::TOO_MANY_FAILURES;
 use super::spread::{Share, Spread};
 use super::{accepts_tasks, is_eligible};
-use crate::volume_affinity;
+use crate::volumes::affinity;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Move<'a> {
@@ -33,7 +33,7 @@ pub fn plan<'a>(
     limit: usize,
 ) -> Vec<Move<'a>> {
     let spec = &service.spec.task;
-    if volume_affinity::are_placed(&service.spec) || spec.network_owner.is_some() {
+    if affinity::has_placed_volumes(view, service) || spec.network_owner.is_some() {
         return Vec::new();
     }
     // This first look reads only the service's own tasks, and mostly finds it even.

@@ -4,13 +4,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use proto::capabilities::Capability;
-use proto::model::{DataId, DataSpec, Effect, Failure, Revision, Rollout, RolloutState, Stack, StackSpec};
+use proto::model::{
+    DataId, DataSpec, Effect, Failure, Revision, Rollout, RolloutState, Stack, StackSpec, TaskState,
+};
 use proto::stack::Change;
+use proto::volume::Planned;
 use raft_store::{Tables, Transaction};
 
 use super::members::Members;
 use super::obsolete::{self, Names};
 use super::trial::{Trial, change};
+use super::volumes::{self, Premises};
 use super::{compare, history, resources};
 use crate::capabilities;
 use crate::error::{Error, enumerate};
@@ -29,6 +33,9 @@ pub struct Outcome {
     pub warnings: Vec<String>,
     pub stack: Stack,
     pub is_first: bool,
+    pub volumes: Vec<Planned>,
+    /// One line for each decision, with the way to override it.
+    pub decisions: Vec<String>,
 }
 
 /// The state to which a rollout brings a stack.
@@ -42,6 +49,7 @@ struct Target<'a> {
     is_rollback: bool,
     is_atomic: bool,
     cause: Option<Failure>,
+    premises: &'a Premises,
 }
 
 /// `spec` and `data` have passed [`validate`](crate::validate).
@@ -51,6 +59,7 @@ pub fn deploy(
     spec: &StackSpec,
     data: &[DataSpec],
     Options { prune, atomic }: Options,
+    premises: &Premises,
 ) -> Result<Outcome, Error> {
     let target = Target {
         spec: spec.clone(),
@@ -60,6 +69,7 @@ pub fn deploy(
         is_rollback: false,
         is_atomic: atomic,
         cause: None,
+        premises,
     };
     begin(tx, name, target)
 }
@@ -71,6 +81,7 @@ pub fn roll_back(
     name: &str,
     number: u64,
     cause: Option<Failure>,
+    premises: &Premises,
 ) -> Result<Outcome, Error> {
     let stack = tx.stack(name).ok_or_else(|| Error::not_found("stack", name))?;
     let revision = |number| tx.revision(&stack.revision_id(number));
@@ -96,6 +107,7 @@ pub fn roll_back(
         is_rollback: true,
         is_atomic: false,
         cause,
+        premises,
     };
     begin(tx, name, target)
 }
@@ -122,6 +134,8 @@ fn begin(tx: &mut Transaction, name: &str, mut target: Target<'_>) -> Result<Out
     let current = tx.revision(&stack.revision_id(stack.revision())).cloned();
     current.iter().for_each(|current| inherit_images(&mut target.spec, &current.spec));
     let (data, mut changes) = ensure_resources(tx, &target)?;
+    let mut about_data = volumes::Context::new(name, target.premises, target.is_rollback);
+    volumes::place(tx, &mut about_data, &mut target.spec)?;
     let is_new =
         !current.as_ref().is_some_and(|it| it.data == data && compare::is_same_stack(&it.spec, &target.spec));
 
@@ -137,7 +151,9 @@ fn begin(tx: &mut Transaction, name: &str, mut target: Target<'_>) -> Result<Out
         obsolete: obsolete::ids(&obsolete),
         ..next_rollout(tx, &stack, RolloutState::Deploying)
     };
-    let displaced = obsolete::displaced(tx, name, &target.spec, &obsolete);
+    let mut displaced = BTreeSet::from_iter(obsolete::displaced(tx, name, &target.spec, &obsolete));
+    displaced.extend(volumes::predecessors(tx, &mut about_data, &target.spec, &obsolete)?);
+    let planned = volumes::report(tx, &about_data, &target.spec);
     displaced.iter().for_each(|service| tx.remove(service));
     rollout.displaced.extend(displaced);
 
@@ -147,11 +163,13 @@ fn begin(tx: &mut Transaction, name: &str, mut target: Target<'_>) -> Result<Out
         && stack.rollout.obsolete.services.len() >= rollout.obsolete.services.len();
     changes.append(&mut trial.changes);
     changes.extend(obsolete::changes(&obsolete));
-    let mut warnings = trial.warnings;
+    let mut warnings = [about_data.warnings, trial.warnings].concat();
     if !left.is_empty() && !target.is_rollback {
         warnings.push(format!("the project no longer has {}: --prune removes it", enumerate(&left)));
     }
-    let is_done = stack.rollout.state == RolloutState::Deployed && changes.is_empty();
+    let is_done = stack.rollout.state == RolloutState::Deployed
+        && changes.is_empty()
+        && !has_stuck_task(tx, &target.spec);
     if is_new || is_first || !(is_done || is_under_way) {
         if target.is_rollback && stack.rollout.failures().next().is_some() {
             history::set_state(&mut stack, RolloutState::Failed);
@@ -166,7 +184,18 @@ fn begin(tx: &mut Transaction, name: &str, mut target: Target<'_>) -> Result<Out
         history::set_state(&mut stack, RolloutState::Deploying);
         history::save(tx, stack.clone());
     }
-    Ok(Outcome { changes, warnings, stack, is_first })
+    Ok(Outcome { changes, warnings, stack, is_first, volumes: planned, decisions: about_data.decisions })
+}
+
+/// Returns whether a task finds no node, such as because that of its volume has gone. The stack is then not what the project
+/// says, so it gets a rollout, which ends with the reason.
+fn has_stuck_task(view: &Tables, spec: &StackSpec) -> bool {
+    let services = spec.services.iter().filter_map(|wanted| view.service_by_name(wanted.name()));
+    let mut tasks =
+        services.filter(|it| !it.spec.mode.is_global()).flat_map(|it| view.tasks_by_service(&it.id));
+    tasks.any(|it| {
+        it.desired <= TaskState::Running && it.status.state == TaskState::Pending && !it.status.err.is_empty()
+    })
 }
 
 fn open(tx: &mut Transaction, name: &str, members: &Members) -> Result<Stack, Error> {

@@ -9,6 +9,7 @@ use proto::model::{
     StackSpec, TaskSpec, capability,
 };
 
+use super::volumes::mounts_on_disk;
 use crate::validate::LOCAL_VOLUME_DRIVER;
 
 /// Lists the names of the fields in which two values differ. Those after the semicolon are skipped.
@@ -110,6 +111,9 @@ pub(super) fn canonical(spec: &ServiceSpec) -> ServiceSpec {
     spec.routes.sort_by_cached_key(Route::location);
     spec.inbound.rules.sort();
     spec.dependencies.sort();
+    // The rest of the group follows from the mounts of all services.
+    let group = std::mem::take(&mut spec.volume_group);
+    spec.volume_group = group.into_iter().filter(|name| mounts_on_disk(&spec, name)).collect();
     spec.volume_group.sort();
     spec
 }

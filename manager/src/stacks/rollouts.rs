@@ -13,6 +13,7 @@ use proto::model::{
 };
 use raft_store::{Change, Object, Tables, Transaction};
 
+use super::volumes::Premises;
 use super::{begin, history, obsolete, service};
 use crate::loops::orchestrator::{Convergence, convergence};
 use crate::reconcile::{Plan, Reconciler, WorkItems, versions};
@@ -102,8 +103,15 @@ impl Reconciler for Rollouts {
                 (step.state, step.since, step.failure) = (*state, tx.now(), failure.clone());
             }
             Work::RollBack { revision, cause } => {
-                let roll_back =
-                    |tx: &mut _| begin::roll_back(tx, stack.id.as_str(), *revision, Some(cause.clone()));
+                let roll_back = |tx: &mut _| {
+                    begin::roll_back(
+                        tx,
+                        stack.id.as_str(),
+                        *revision,
+                        Some(cause.clone()),
+                        &Premises::default(),
+                    )
+                };
                 let Err(error) = roll_back(&mut tx.trial()).and_then(|_| roll_back(tx)) else { return };
                 stack.rollout.fallback = None;
                 stack.rollout.warnings.push(format!("the stack cannot be rolled back: {error}"));

@@ -9,8 +9,8 @@ use proto::model::{
 };
 use raft_store::{Tables, Transaction};
 
+use super::compare;
 use super::members::check_owner;
-use super::{compare, volume_group};
 use crate::edit;
 use crate::error::Error;
 use crate::published_ports::Attempt;
@@ -26,13 +26,11 @@ pub(super) fn apply(
     let current = tx.services_by_dns_name(wanted.name()).next().cloned();
     let Some(current) = current else {
         edit::service::check_new(&wanted.spec, tx.now())?;
-        volume_group::place(tx, &wanted.spec, None)?;
         edit::service::create(tx, &ServiceId::from_random(rand::random()), &wanted.spec, attempt)?;
         return Ok(None);
     };
     check_owner("service", &current.spec.annotations, wanted.spec.annotations.stack())?;
     let spec = merge(tx, &current, wanted, step)?;
-    volume_group::place(tx, &spec, Some(&current))?;
     edit::service::update(tx, &current, &spec, attempt)?;
     // As with `service rollback`, a job does not run again.
     if let Some(job) = tx.service(&current.id).filter(|_| is_rollback && !step.is_forced) {

@@ -4,7 +4,7 @@ use proto::model::{NodeState, Reachability};
 use proto::stats::{Condition, Count, Overview, Problem, Query, Severity};
 
 use super::query::Selection;
-use super::{Snapshot, networks, nodes, routes, services, stacks, sum};
+use super::{Snapshot, networks, nodes, routes, services, stacks, sum, volumes};
 use crate::error::Error;
 
 pub(super) fn get(snapshot: &Snapshot, query: &Query) -> Result<Overview, Error> {
@@ -25,7 +25,10 @@ pub(super) fn get(snapshot: &Snapshot, query: &Query) -> Result<Overview, Error>
         .map(|network| ("network", network.id.as_str(), network.name(), networks::judge(snapshot, network)));
     let of_routes = routes::judged(snapshot, &selection)
         .map(|(_, route, condition)| ("route", route.host.as_str(), route.host.as_str(), condition));
-    let all = of_nodes.chain(of_services).chain(of_routes).chain(of_stacks).chain(of_networks);
+    let of_volumes = volumes::judged(snapshot, query)
+        .map(|(volume, condition)| ("volume", volume.id.as_str(), volume.id.as_str(), condition));
+    let all =
+        of_nodes.chain(of_services).chain(of_routes).chain(of_stacks).chain(of_networks).chain(of_volumes);
     let problems = all.filter(|(_, id, name, condition)| {
         condition.severity() >= Severity::Warning && selection.has(id, name)
     });

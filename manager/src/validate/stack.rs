@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::model::{Annotations, DataSpec, STACK_LABEL, StackService, StackSpec};
+use proto::volume::ProjectFolder;
 use proto::{stack, wire};
 
 use super::{annotations, data as data_checks, limits, network, service};
@@ -57,6 +58,16 @@ pub fn data(
     let bytes = all.iter().map(|spec| spec.data.expose().len()).sum();
     limits::size("the content of the stack's secrets, configs and files", bytes, MAX_DATA_BYTES)?;
     Ok(all)
+}
+
+/// Checks what the client says about the paths that the project mounts.
+pub fn folders(folders: &[ProjectFolder], creatable_paths: &[String]) -> Result<(), Error> {
+    limits::count("folders", folders.len())?;
+    limits::count("creatable_paths", creatable_paths.len())?;
+    for ProjectFolder { path, name, host_path, .. } in folders {
+        [path, name, host_path].into_iter().try_for_each(|text| limits::length("folders", text))?;
+    }
+    Ok(())
 }
 
 fn name_in(annotations: Option<&wire::Annotations>) -> String {

@@ -44,7 +44,9 @@ async fn deployed(spec: &StackSpec) -> World {
 
 async fn deploy(world: &World, spec: &StackSpec) {
     let options = Options { prune: true, ..Options::default() };
-    world.write(|tx| drop(stacks::deploy(tx, "shop", spec, &[], options).unwrap())).await;
+    world
+        .write(|tx| drop(stacks::deploy(tx, "shop", spec, &[], options, &Default::default()).unwrap()))
+        .await;
     run_for(world, 30).await;
 }
 
@@ -137,7 +139,9 @@ async fn a_rollout_does_not_start_what_was_stopped_meanwhile() {
     let mut next = shop();
     next.services.iter_mut().for_each(|service| set_image(&mut service.spec, "2"));
     let atomic = Options { atomic: true, ..Options::default() };
-    world.write(|tx| drop(stacks::deploy(tx, "shop", &next, &[], atomic).unwrap())).await;
+    world
+        .write(|tx| drop(stacks::deploy(tx, "shop", &next, &[], atomic, &Default::default()).unwrap()))
+        .await;
     run_for(&world, 1).await;
 
     command(&world, stacks::stop, &[]).await;
@@ -247,7 +251,7 @@ async fn a_one_off_task_starts_when_released_and_only_a_removal_of_the_stack_end
     let mut smaller = shop();
     smaller.services.pop();
     deploy(&world, &smaller).await;
-    world.write(|tx| drop(stacks::roll_back(tx, "shop", 1, None).unwrap())).await;
+    world.write(|tx| drop(stacks::roll_back(tx, "shop", 1, None, &Default::default()).unwrap())).await;
     run_for(&world, 30).await;
     assert_eq!(running(&world), "agent db web web web-run-boj");
 

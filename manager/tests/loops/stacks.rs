@@ -1,6 +1,6 @@
 //! Rollouts of stacks, with simulated workers.
 
-use manager::stacks::{self, Options, Rollouts};
+use manager::stacks::{self, Options, Premises, Rollouts};
 use proto::model::*;
 use tokio::time::advance;
 
@@ -33,7 +33,10 @@ impl World {
     }
 
     async fn begin(&self, services: &str, options: Options) {
-        self.write(|tx| drop(stacks::deploy(tx, "shop", &stack(services), &[], options).unwrap())).await;
+        self.write(|tx| {
+            drop(stacks::deploy(tx, "shop", &stack(services), &[], options, &Premises::default()).unwrap())
+        })
+        .await;
     }
 
     async fn roll_out_for(&self, seconds: u64) {
@@ -135,4 +138,67 @@ async fn a_stack_that_dockers_client_has_emptied_is_forgotten() {
     world.roll_out_for(70).await;
 
     assert_eq!((world.store.view().stacks().count(), world.store.view().revisions().count()), (0, 0));
+}
+
+/// Each service is `<name>=<volumes, separated by commas>`.
+fn with_volumes(services: &str) -> StackSpec {
+    let mut spec = StackSpec::default();
+    for (name, volumes) in services.split_whitespace().filter_map(|word| word.split_once('=')) {
+        let mut new = service(name, 1);
+        for volume in volumes.split(',') {
+            let target = format!("/{volume}");
+            let mount = Mount { kind: MountType::Volume, source: volume.into(), target, ..Mount::default() };
+            task_spec_of(&mut new).container.mounts.push(mount);
+            spec_of(&mut new).volume_group.push(volume.into());
+        }
+        spec_of(&mut new).annotations.labels.insert(STACK_LABEL.into(), "shop".into());
+        let spec_of_service = ServiceSpec::clone(&new.spec);
+        spec.services.push(StackService {
+            spec: spec_of_service,
+            has_default_restart: false,
+            restarts_with: Vec::new(),
+        });
+    }
+    spec
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_volumes_of_a_new_stack_are_kept_together_where_all_constraints_allow() {
+    let world = World::for_stacks().await;
+    world.put(capable_node("n2")).await;
+    world.put(capable_node("n3")).await;
+
+    for services in ["a=one b=two c=three", "a=one b=two backup=one,two,three c=three"] {
+        let mut spec = with_volumes(services);
+        let last = &mut spec.services.last_mut().unwrap().spec.task;
+        std::sync::Arc::make_mut(last).placement.constraints.push("node.hostname!=n1".into());
+        world
+            .write(|tx| drop(stacks::deploy(tx, "shop", &spec, &[], PRUNE, &Premises::default()).unwrap()))
+            .await;
+        world.roll_out_for(20).await;
+    }
+
+    let nodes = ["a", "b", "c", "backup"].map(|service| world.running_on(service).concat());
+    assert!(nodes.iter().all(|node| *node == nodes[0] && ["n2", "n3"].contains(&node.as_str())), "{nodes:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deploy_without_changes_fails_while_a_task_waits_for_its_volume() {
+    let world = World::for_stacks().await;
+    let spec = with_volumes("db=data");
+    let deploy = async || {
+        world
+            .write(|tx| drop(stacks::deploy(tx, "shop", &spec, &[], PRUNE, &Premises::default()).unwrap()))
+            .await;
+        world.roll_out_for(30).await;
+    };
+    deploy().await;
+    world.change_node("n1", |node| node.spec.availability = Availability::Drain).await;
+    world.work().await;
+
+    deploy().await;
+
+    let view = world.store.view();
+    let failure = view.stack("shop").unwrap().rollout.failures().next().unwrap();
+    assert!(failure.reason.contains("volume data is on node n1, which is drained"), "{failure:?}");
 }

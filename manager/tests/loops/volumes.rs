@@ -27,7 +27,7 @@ fn nodes(world: &World, service: &str) -> Vec<Option<NodeId>> {
 }
 
 fn placements(world: &World) -> Vec<Option<NodeId>> {
-    world.store.view().volume_placements().map(|placement| Some(placement.node.clone())).collect()
+    world.store.view().volumes().map(|volume| volume.node().cloned()).collect()
 }
 
 #[tokio::test(start_paused = true)]
@@ -69,8 +69,9 @@ async fn a_task_waits_for_the_node_of_its_volume_until_that_is_released() {
     let world = on_first_node(database("db", 1)).await;
     let waits_since_it = async |state: &str| {
         world.work().await;
+        let way_back = if state == "was removed" { "it returns when that machine joins again; " } else { "" };
         let expected = format!(
-            "no suitable node (volume db-1 is on node n1, which {state}): \"swarmctl volume release db-1\" lets the \
+            "no suitable node (volume db-1 is on node n1, which {state}): {way_back}\"swarmctl volume release db-1\" lets the \
              task start elsewhere, with an empty volume"
         );
         assert_eq!(world.live("db")[0].status.err, expected);

@@ -17,12 +17,11 @@ use crate::swarm::{Client, Swarm};
 
 const VIEWER: &str = "Control/GetNode Control/ListNodes Control/GetTask Control/ListTasks Control/GetService Control/ListService \
     Control/GetNetwork Control/ListNetworks Control/GetCluster Control/ListClusters Control/ListVolumePlacements Control/ListStacks \
-    .Logs/ Summaries/ WhoAmI GetDashboard CreateLogin LogIn LogOut Images/List Node/Info Node/ListEvents ListFlows";
+    .Logs/ Summaries/ WhoAmI GetDashboard CreateLogin LogIn LogOut Images/List Volumes/List Node/Info Node/ListEvents ListFlows";
 /// A viewer may trace only between two services.
 const OPERATOR: &str = "Control/UpdateNode RemoveTask Service Control/CreateNetwork Control/RemoveNetwork Secret Config Stack \
     OneOff Keys/Rotate Diagnosis/Trace ResolveImage Policies/ Images/Upload";
-const ADMIN: &str =
-    "Control/ Token SetDashboard ListAudit NodeRequests/Open Images/Push Images/Remove GetUnlockKey";
+const ADMIN: &str = "Control/ Token SetDashboard ListAudit NodeRequests/Open Images/Push Images/Remove Volumes/Place GetUnlockKey";
 
 async fn with_token(swarm: &Swarm, role: Role, stack: &str) -> Client {
     let grant = Some(Grant { role: role.into(), stack: stack.into() });
@@ -229,6 +228,26 @@ async fn an_operator_keeps_what_an_admin_has_granted_but_runs_no_code_with_privi
         update(&operator, &agent, changed(&agent, |it| it.container.image = "other".into())).await,
         "privileged",
     );
+    swarm.stop().await;
+}
+
+#[tokio::test]
+async fn a_volume_keeps_its_options_when_its_service_is_removed() {
+    let swarm = swarm().await;
+    let bind = [("type", "none"), ("o", "bind"), ("device", "/srv")];
+    let of_admin = spec("shop", |task| mount(task, MountType::Volume, "shop_h", &bind));
+    let service = create(&swarm.local(), &of_admin).await.unwrap();
+    let mut watch = swarm.store.watch();
+    while swarm.store.view().volume(&"shop_h".into()).is_none() {
+        let _ = watch.next().await;
+    }
+    let operator = with_token(&swarm, Role::Operator, "shop").await;
+    let removal = wire::RemoveServiceRequest { service_id: service.id.to_string() };
+    ControlClient::new(operator.clone()).remove_service(removal).await.unwrap();
+
+    let by_name = spec("shop", |task| mount(task, MountType::Volume, "shop_h", &[]));
+
+    assert_refused(create(&operator, &by_name).await, "the host mount shop_h");
     swarm.stop().await;
 }
 

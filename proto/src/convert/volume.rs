@@ -1,32 +1,112 @@
-//! Converts the placements of volumes.
+//! Converts volumes. The first fields of their message are those of a placement of 0.2, and describe the current copy.
 
 use super::Error;
-use super::scalar::{id, meta_in, meta_out};
-use crate::model::VolumePlacement;
-use crate::wire;
+use super::scalar::{id, meta_in, meta_out, optional_id};
+use crate::model::{KeptData, Slot, SlotMount, Volume, VolumeCopy, VolumeKind};
+use crate::wire::{self, volume_placement::Kind};
 
-impl TryFrom<wire::VolumePlacement> for VolumePlacement {
+impl TryFrom<wire::VolumePlacement> for Volume {
     type Error = Error;
 
-    fn try_from(placement: wire::VolumePlacement) -> Result<Self, Error> {
+    fn try_from(volume: wire::VolumePlacement) -> Result<Self, Error> {
+        let kind = kind_in(&volume)?;
+        let current = wire::VolumeCopy {
+            node_id: volume.node_id,
+            hostname: volume.hostname,
+            disk_id: volume.disk_id,
+            has_data: volume.created,
+        };
+        let current = Some(current).filter(|copy| !copy.node_id.is_empty());
+
         Ok(Self {
-            id: id("id", placement.id)?,
-            meta: meta_in(placement.meta)?,
-            node: id("node_id", placement.node_id)?,
-            hostname: placement.hostname,
-            is_created: placement.created,
+            id: id("id", volume.id)?,
+            meta: meta_in(volume.meta)?,
+            owner: optional_id(volume.owner),
+            kind,
+            driver: volume.driver.map(Into::into),
+            current: current.map(copy_in).transpose()?,
+            former: volume.former.into_iter().map(copy_in).collect::<Result<_, _>>()?,
+            epoch: volume.epoch,
         })
     }
 }
 
-impl From<&VolumePlacement> for wire::VolumePlacement {
-    fn from(placement: &VolumePlacement) -> Self {
+impl From<&Volume> for wire::VolumePlacement {
+    fn from(volume: &Volume) -> Self {
+        let current = volume.current.as_ref().map(copy_out).unwrap_or_default();
+        let slot_mount = volume.kind.slot_mount();
+        let (kind, path, project_path) = match &volume.kind {
+            VolumeKind::Named => (Kind::Named, "", None),
+            VolumeKind::Unnamed(mount) => (Kind::Unnamed, &*mount.path, None),
+            VolumeKind::ProjectFolder { path } => (Kind::ProjectFolder, "", Some(path)),
+            VolumeKind::HostPath { path, project_path } => (Kind::HostPath, &**path, project_path.as_ref()),
+            VolumeKind::SlotPath(mount) => (Kind::SlotPath, &*mount.path, None),
+        };
+
         Self {
-            id: placement.id.to_string(),
-            meta: meta_out(&placement.meta),
-            node_id: placement.node.to_string(),
-            hostname: placement.hostname.clone(),
-            created: placement.is_created,
+            id: volume.id.to_string(),
+            meta: meta_out(&volume.meta),
+            node_id: current.node_id,
+            hostname: current.hostname,
+            created: current.has_data,
+            disk_id: current.disk_id,
+            owner: volume.owner.as_ref().map(ToString::to_string).unwrap_or_default(),
+            kind: kind.into(),
+            path: path.into(),
+            project_path: project_path.cloned().unwrap_or_default(),
+            service: slot_mount.map(|mount| mount.service.clone()).unwrap_or_default(),
+            slot: slot_mount.map_or(0, |mount| mount.slot.0),
+            driver: volume.driver.as_ref().map(Into::into),
+            former: volume.former.iter().map(copy_out).collect(),
+            epoch: volume.epoch,
+        }
+    }
+}
+
+fn kind_in(volume: &wire::VolumePlacement) -> Result<VolumeKind, Error> {
+    let path = volume.path.clone();
+    let project_path = volume.project_path.clone();
+    let slot_mount = |path| SlotMount { service: volume.service.clone(), slot: Slot(volume.slot), path };
+
+    match Kind::try_from(volume.kind) {
+        Ok(Kind::Named) => Ok(VolumeKind::Named),
+        Ok(Kind::Unnamed) => Ok(VolumeKind::Unnamed(slot_mount(path))),
+        Ok(Kind::ProjectFolder) => Ok(VolumeKind::ProjectFolder { path: project_path }),
+        Ok(Kind::HostPath) => Ok(VolumeKind::HostPath { path, project_path: optional_id(project_path) }),
+        Ok(Kind::SlotPath) => Ok(VolumeKind::SlotPath(slot_mount(path))),
+        Err(unknown) => Err(Error::invalid("kind", unknown.0, "a kind of volume that this version knows")),
+    }
+}
+
+fn copy_in(copy: wire::VolumeCopy) -> Result<VolumeCopy, Error> {
+    Ok(VolumeCopy {
+        node: id("node_id", copy.node_id)?,
+        hostname: copy.hostname,
+        disk: optional_id(copy.disk_id),
+        has_data: copy.has_data,
+    })
+}
+
+fn copy_out(copy: &VolumeCopy) -> wire::VolumeCopy {
+    wire::VolumeCopy {
+        node_id: copy.node.to_string(),
+        hostname: copy.hostname.clone(),
+        disk_id: copy.disk.as_ref().map(ToString::to_string).unwrap_or_default(),
+        has_data: copy.has_data,
+    }
+}
+
+impl From<wire::KeptData> for KeptData {
+    fn from(kept: wire::KeptData) -> Self {
+        if kept.is_host_path { Self::HostPath(kept.path) } else { Self::UnnamedVolume(kept.path) }
+    }
+}
+
+impl From<&KeptData> for wire::KeptData {
+    fn from(kept: &KeptData) -> Self {
+        match kept {
+            KeptData::UnnamedVolume(path) => Self { path: path.clone(), is_host_path: false },
+            KeptData::HostPath(path) => Self { path: path.clone(), is_host_path: true },
         }
     }
 }

@@ -9,8 +9,6 @@ use super::{Annotations, DataId, Meta, Sensitive};
 pub const ENV_TARGET: &str = "env:";
 /// The beginning of a target that is the mount point of a volume.
 pub const ARCHIVE_TARGET: &str = "archive:";
-/// The size limit of such an archive without its compression.
-pub const MAX_UNPACKED_BYTES: u64 = 32 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum DataKind {

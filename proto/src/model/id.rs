@@ -87,6 +87,8 @@ ids! {
     DashboardId,
     /// One version of a secret or config.
     DataId,
+    /// The identity of a node's directory of volumes.
+    DiskId,
     /// The host name of a route, in lower case. It may begin with `*.`.
     HostName,
     /// `sha256:…`

@@ -204,4 +204,6 @@ pub struct ContainerStatus {
     pub exit_code: i32,
     /// None if it has no health check.
     pub health: Option<Health>,
+    /// Empty unless the task belongs to a stack.
+    pub kept_data: Vec<super::KeptData>,
 }

@@ -1,15 +1,251 @@
-//! The placements of volumes. The volumes themselves belong to their nodes.
+//! The volumes that the managers know. See `docs/internals/volumes.md`.
 
-use super::{Meta, NodeId, VolumeName};
+use std::path::{Path, PathBuf};
 
-/// The node that has the volume of a replica.
+use super::{
+    ContainerSpec, DataTarget, DiskId, Driver, FILES_IMAGE_LABEL, Meta, Node, NodeId, NodeState, Slot,
+    StackName, Task, TaskStatus, VolumeName,
+};
+
+/// The engine label with the identity of a node's disk.
+pub const DISK_LABEL: &str = "swarm.disk";
+/// The most characters of a path that the name of an unnamed volume repeats.
+const MAX_FOLDER_CHARS: usize = 32;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct VolumePlacement {
+pub struct Volume {
     pub id: VolumeName,
     pub meta: Meta,
+    pub owner: Option<StackName>,
+    pub kind: VolumeKind,
+    /// The driver and options with which nodes create it.
+    pub driver: Option<Driver>,
+    /// The copy at which tasks run.
+    pub current: Option<VolumeCopy>,
+    /// Copies with data that were current once, each on another node.
+    pub former: Vec<VolumeCopy>,
+    /// Grows whenever another copy becomes the current one.
+    pub epoch: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum VolumeKind {
+    #[default]
+    Named,
+    /// A replica's volume that its image or a mount without a source asks for.
+    Unnamed(SlotMount),
+    /// The copy of a project's folder. `path` is as in the project.
+    ProjectFolder { path: String },
+    /// A path on a node. `project_path` is set if it is a project's folder that is used in place.
+    HostPath { path: String, project_path: Option<String> },
+    /// A host path that each replica has on its own node.
+    SlotPath(SlotMount),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VolumeCopy {
     pub node: NodeId,
-    /// The name of the node when the volume was placed, for messages after the node's removal.
+    /// The name of the node when it got the copy, for messages after the node's removal.
     pub hostname: String,
-    /// A task has had the volume on this node, so it may hold data.
-    pub is_created: bool,
+    /// `None` until the node has reported one.
+    pub disk: Option<DiskId>,
+    /// The copy is known to exist, so no task may start without it.
+    pub has_data: bool,
+}
+
+/// A path that one replica mounts: in the container for an unnamed volume, and on the node for a host path.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SlotMount {
+    /// The name of the service, which outlives its id.
+    pub service: String,
+    pub slot: Slot,
+    pub path: String,
+}
+
+/// Data that a task keeps on its node, as the node reports it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeptData {
+    /// The path in the container.
+    UnnamedVolume(String),
+    /// A writable path on a local disk.
+    HostPath(String),
+}
+
+impl Volume {
+    pub fn new(id: VolumeName, kind: VolumeKind) -> Self {
+        let meta = Meta::default();
+        Self { id, meta, owner: None, kind, driver: None, current: None, former: Vec::new(), epoch: 0 }
+    }
+
+    pub fn host_path_name(stack: &str, path: &str) -> VolumeName {
+        format!("{stack}:{}", clean_path(path)).into()
+    }
+
+    /// The node of the current copy.
+    pub fn node(&self) -> Option<&NodeId> {
+        self.current.as_ref().map(|copy| &copy.node)
+    }
+
+    pub fn has_data_on(&self, node: &NodeId) -> bool {
+        self.current.as_ref().is_some_and(|copy| copy.has_data && copy.node == *node)
+    }
+
+    pub fn copies(&self) -> impl Iterator<Item = &VolumeCopy> {
+        self.current.iter().chain(&self.former)
+    }
+
+    pub fn is_owned_by(&self, stack: &str) -> bool {
+        self.owner.as_ref().is_some_and(|owner| owner.as_str() == stack)
+    }
+
+    /// Makes the copy on `node` the current one. The one before is remembered if it has data.
+    pub fn place_on(&mut self, node: &Node) {
+        if self.node() == Some(&node.id) {
+            return;
+        }
+        self.release();
+
+        let known = self.former.iter().position(|copy| copy.node == node.id);
+        if let Some(index) = known {
+            self.former.remove(index);
+        }
+        self.current = Some(VolumeCopy::on(node));
+        self.epoch += 1;
+    }
+
+    /// Like [`place_on`](Self::place_on), for a copy that is known to exist.
+    pub fn find_on(&mut self, node: &Node) {
+        self.place_on(node);
+        self.current = Some(VolumeCopy { has_data: true, ..VolumeCopy::on(node) });
+    }
+
+    /// Lets the next task choose any node.
+    pub fn release(&mut self) {
+        self.former.extend(self.current.take().filter(|copy| copy.has_data));
+    }
+}
+
+impl VolumeKind {
+    pub const fn slot_mount(&self) -> Option<&SlotMount> {
+        match self {
+            Self::Unnamed(mount) | Self::SlotPath(mount) => Some(mount),
+            Self::Named | Self::ProjectFolder { .. } | Self::HostPath { .. } => None,
+        }
+    }
+
+    /// `None` if the data are in a node's directory of volumes.
+    pub fn host_path(&self) -> Option<&str> {
+        match self {
+            Self::HostPath { path, .. } | Self::SlotPath(SlotMount { path, .. }) => Some(path),
+            Self::Named | Self::Unnamed(_) | Self::ProjectFolder { .. } => None,
+        }
+    }
+
+    pub const fn name(&self) -> &'static str {
+        match self {
+            Self::Named => "named",
+            Self::Unnamed(_) => "unnamed",
+            Self::ProjectFolder { .. } => "project folder",
+            Self::HostPath { .. } | Self::SlotPath(_) => "host path",
+        }
+    }
+}
+
+impl VolumeCopy {
+    pub fn on(node: &Node) -> Self {
+        Self { node: node.id.clone(), hostname: node.hostname().into(), disk: node.disk(), has_data: false }
+    }
+}
+
+impl SlotMount {
+    /// The name of the unnamed volume. It never changes between releases, or replicas would lose their data.
+    pub fn volume_name(&self) -> VolumeName {
+        let path = clean_path(&self.path);
+        let folder = path.rsplit('/').next().unwrap_or_default();
+        let folder =
+            String::from_iter(folder.chars().filter(char::is_ascii_alphanumeric).take(MAX_FOLDER_CHARS));
+        format!("{}.{}-{folder}-{:08x}", self.service, self.slot.0, crc32fast::hash(path.as_bytes())).into()
+    }
+
+    /// The name under which the store has the host path.
+    pub fn host_path_name(&self) -> VolumeName {
+        format!("{}.{}:{}", self.service, self.slot.0, clean_path(&self.path)).into()
+    }
+}
+
+impl KeptData {
+    pub fn path(&self) -> &str {
+        let (Self::UnnamedVolume(path) | Self::HostPath(path)) = self;
+        path
+    }
+}
+
+impl ContainerSpec {
+    /// The digests of the images that carry files of a project.
+    pub fn files_images(&self) -> impl Iterator<Item = &str> {
+        self.mounts.iter().filter_map(|mount| Some(mount.volume_label(FILES_IMAGE_LABEL)?.split_once('@')?.1))
+    }
+
+    /// Returns whether files of a project fill the volume at this path.
+    pub fn has_project_files_at(&self, path: &str) -> bool {
+        let is_there = |target: &str| Path::new(target) == Path::new(path);
+        let mut targets = self.data_references.iter().map(|reference| reference.target());
+        targets.any(|target| matches!(target, DataTarget::Archive(target) if is_there(target)))
+            || self
+                .mounts
+                .iter()
+                .any(|it| is_there(&it.target) && it.volume_label(FILES_IMAGE_LABEL).is_some())
+    }
+}
+
+impl Task {
+    /// The digests of all images that the task's node reads from the swarm.
+    pub fn swarm_images(&self) -> impl Iterator<Item = &str> {
+        self.swarm_image.iter().map(|digest| digest.as_str()).chain(self.spec.container.files_images())
+    }
+
+    /// Returns whether the next task of its slot would write to the same unnamed volume. The copies of a project's files do not
+    /// count, since nearly all of them are only read.
+    pub fn has_unnamed_volume(&self) -> bool {
+        let mut kept = self.status.container.iter().flat_map(|container| &container.kept_data);
+        kept.any(|data| matches!(data, KeptData::UnnamedVolume(path) if !self.spec.container.has_project_files_at(path)))
+    }
+}
+
+impl TaskStatus {
+    pub fn keeps_data(&self) -> bool {
+        self.container.as_ref().is_some_and(|container| !container.kept_data.is_empty())
+    }
+}
+
+impl Node {
+    /// The message of a node's status after `swarm leave`.
+    pub const LEFT: &str = "the node has left the swarm";
+
+    pub fn has_left(&self) -> bool {
+        self.status.state == NodeState::Down && self.status.message == Self::LEFT
+    }
+
+    /// The identity of the disk with the node's volumes.
+    pub fn disk(&self) -> Option<DiskId> {
+        Some(self.description.as_ref()?.engine.labels.get(DISK_LABEL)?.as_str().into())
+    }
+}
+
+/// Gives all spellings of an absolute path one form, without repeated or final slashes.
+pub fn clean_path(path: &str) -> String {
+    PathBuf::from_iter(Path::new(path).components()).to_string_lossy().into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_spellings_of_a_path_name_one_volume_in_every_release() {
+        for path in ["/var/lib/postgresql/data", "/var/lib//postgresql/./data/"] {
+            let mount = SlotMount { service: "shop_db".into(), slot: Slot(1), path: path.into() };
+            assert_eq!(mount.volume_name().as_str(), "shop_db.1-data-b9979e13");
+        }
+    }
 }

@@ -15,7 +15,7 @@ mod task;
 
 pub use account::{dashboard, token};
 pub use cluster::cluster;
-pub use data::{data_object, volume_placement};
+pub use data::{data_object, volume};
 pub use keyring::keyring;
 pub use network::network;
 pub use node::node;

@@ -90,9 +90,9 @@ proptest! {
     }
 
     #[test]
-    fn secrets_configs_and_placements_come_back(data in arbitrary::data_object(), placement in arbitrary::volume_placement()) {
+    fn secrets_configs_and_volumes_come_back(data in arbitrary::data_object(), volume in arbitrary::volume()) {
         comes_back::<store::DataObject, _>(data);
-        comes_back::<wire::VolumePlacement, _>(placement);
+        comes_back::<wire::VolumePlacement, _>(volume);
     }
 
     #[test]

@@ -10,8 +10,7 @@ use std::sync::Arc;
 use proto::model::{
     Cluster, ClusterId, Dashboard, DashboardId, DataId, DataObject, HostCertificate, HostName, ImageDigest,
     Issuer, IssuerId, Keyring, KeyringId, Meta, Network, NetworkId, Node, NodeId, Revision, RevisionId,
-    Service, ServiceId, Stack, StackName, SwarmImage, Task, TaskId, Token, TokenId, VolumeName,
-    VolumePlacement,
+    Service, ServiceId, Stack, StackName, SwarmImage, Task, TaskId, Token, TokenId, Volume, VolumeName,
 };
 
 /// Passes the kinds of objects to the macro `$generate`: the type of the objects, the type of their ids, and the name
@@ -27,7 +26,7 @@ macro_rules! for_all_kinds {
             Network, NetworkId, networks;
             Keyring, KeyringId, keyrings;
             DataObject, DataId, data_objects;
-            VolumePlacement, VolumeName, volume_placements;
+            Volume, VolumeName, volumes;
             SwarmImage, ImageDigest, swarm_images;
             Revision, RevisionId, revisions;
             Stack, StackName, stacks;
@@ -149,6 +148,10 @@ impl Object {
         if let Self::DataObject(object) = self { Some(object) } else { None }
     }
 
+    pub fn as_volume(&self) -> Option<&Arc<Volume>> {
+        if let Self::Volume(volume) = self { Some(volume) } else { None }
+    }
+
     pub fn as_service(&self) -> Option<&Arc<Service>> {
         if let Self::Service(service) = self { Some(service) } else { None }
     }
@@ -187,7 +190,6 @@ impl fmt::Display for Kind {
             Self::DataObject => f.write_str("secret or config"),
             Self::HostCertificate => f.write_str("certificate"),
             Self::SwarmImage => f.write_str("image"),
-            Self::VolumePlacement => f.write_str("placement of volume"),
             _ => f.write_str(&format!("{self:?}").to_lowercase()),
         }
     }

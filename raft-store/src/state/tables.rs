@@ -20,6 +20,7 @@ mod subnets;
 mod task_memory;
 #[cfg(test)]
 mod tests;
+mod volumes;
 mod write;
 
 use std::borrow::Borrow;
@@ -33,7 +34,7 @@ use ipnet::IpNet;
 use proto::model::{
     Availability, Cluster, ContainerAttachment, ContainerId, HostName, ImageDigest, Keyring, KeyringId,
     Network, NetworkId, Node, NodeId, Port, PortConfig, PublishMode, Revision, RevisionId, Service,
-    ServiceId, Slot, Stack, StackName, SwarmImage, Task, TaskId, Text, VolumeName, VolumePlacement,
+    ServiceId, Slot, Stack, StackName, SwarmImage, Task, TaskId, Text, VolumeName,
 };
 
 use self::addresses::Addresses;
@@ -109,6 +110,11 @@ pub struct Tables {
     scheduling: SchedulingIndexes,
     /// Tasks whose container exists, by the sources of their volumes as their specs have them.
     tasks_by_volume: Index<Text, TaskId>,
+    volumes_by_owner: Index<StackName, VolumeName>,
+    /// Unnamed volumes and the host paths of slots, by the name of their service.
+    volumes_by_service: Index<Text, (Slot, VolumeName)>,
+    /// By the nodes of all their copies.
+    volumes_by_node: Index<NodeId, VolumeName>,
     managers: OrdSet<NodeId>,
     shutting_down: OrdSet<NodeId>,
     nodes_by_route: Index<IpNet, NodeId>,
@@ -170,14 +176,6 @@ impl Tables {
     /// The destinations of all nodes' own routes.
     pub fn node_routes(&self) -> impl Iterator<Item = &IpNet> {
         self.nodes_by_route.keys()
-    }
-
-    pub fn volume_placement(&self, volume: &VolumeName) -> Option<&Arc<VolumePlacement>> {
-        self.objects.volume_placements.get(volume)
-    }
-
-    pub fn volume_placements(&self) -> impl Iterator<Item = &Arc<VolumePlacement>> {
-        self.objects.volume_placements.values()
     }
 
     pub fn stack(&self, name: &str) -> Option<&Arc<Stack>> {

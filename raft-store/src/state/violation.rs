@@ -71,7 +71,6 @@ pub enum Violation {
 fn plural(kind: Kind) -> String {
     match kind {
         Kind::DataObject => "secrets and configs".into(),
-        Kind::VolumePlacement => "placements of volumes".into(),
         _ => format!("{kind}s"),
     }
 }

@@ -11,6 +11,7 @@ use proto::capabilities;
 use proto::local::node_client::NodeClient;
 use proto::model::Grant;
 use proto::stats::summaries_client::SummariesClient;
+use proto::volume::volumes_client::VolumesClient;
 use proto::wire::control_client::ControlClient;
 use swarm_client::{MAX_ANSWER_BYTES, Object, Transport};
 use tonic::Status;
@@ -63,6 +64,10 @@ impl Api {
 
     pub fn summaries(&self) -> SummariesClient<Transport> {
         SummariesClient::new(self.transport())
+    }
+
+    pub fn volumes(&self) -> VolumesClient<Transport> {
+        VolumesClient::new(self.transport())
     }
 
     pub async fn user(&self) -> Result<User> {

@@ -12,6 +12,7 @@ mod service;
 mod services;
 mod stacks;
 pub mod trace;
+mod volumes;
 
 use maud::{Markup, html};
 use proto::stats::{Query, ServiceSummary};
@@ -44,6 +45,8 @@ pub async fn render(visit: &Visit) -> Result<Page> {
         ["stacks", name] => stacks::one(visit, name).await,
         ["services"] => services::page(visit).await,
         ["services", name] => service::page(visit, name).await,
+        ["volumes"] => volumes::page(visit, None).await,
+        ["volumes", name] => volumes::page(visit, Some(name)).await,
         ["routes"] => routes::page(visit, None).await,
         ["routes", host] => routes::page(visit, Some(host)).await,
         ["networks"] => networks::page(visit, None).await,

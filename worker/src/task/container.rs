@@ -13,7 +13,9 @@ use engine::health::HealthSettings;
 use engine::runtime::{ContainerConfig, Resources, Ulimit};
 use proto::log_driver;
 use proto::model::template::{self, Context};
-use proto::model::{ContainerSpec, Driver, GenericResource, HOST_GATEWAY, HealthCheck, Task, TaskSpec};
+use proto::model::{
+    ContainerSpec, Driver, GenericResource, HOST_GATEWAY, HealthCheck, ONE_OFF_LABEL, Task, TaskSpec,
+};
 
 pub use data::add_data;
 pub use network::{Netns, names_of_node};
@@ -156,6 +158,9 @@ fn with_swarm_labels(
         (BOOT_LABEL, node.boot_id.clone()),
     ];
     labels.extend(own.map(|(name, value)| (name.to_owned(), value)));
+    if let Some(service) = task.service_annotations.labels.get(ONE_OFF_LABEL) {
+        labels.insert(ONE_OFF_LABEL.into(), service.clone());
+    }
     labels
 }
 

@@ -6,6 +6,7 @@
 
 mod data;
 mod dependencies;
+mod files;
 mod health;
 mod prepare;
 
@@ -14,12 +15,13 @@ use std::time::{Duration, SystemTime};
 
 use crate::task_network::sandbox_key;
 use backon::{BackoffBuilder, ExponentialBuilder};
+use engine::disk::Disk;
 use engine::network::Networks;
 use engine::runtime::{Exit, Status};
 use engine::timed::timed;
 use engine::{Containers, Verdict};
 use proto::model::ContainerSpec;
-use proto::model::{ContainerStatus, TaskId, TaskState, TaskStatus};
+use proto::model::{ContainerStatus, KeptData, TaskId, TaskState, TaskStatus};
 use proto::with_causes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
@@ -41,6 +43,7 @@ const RETRY: ExponentialBuilder = backoff::between(Duration::from_millis(250), D
 pub struct RunnerContext {
     pub containers: Containers,
     pub networks: Networks,
+    pub disk: Option<Disk>,
     pub draining: DrainingTasks,
     pub statuses: TaskStatuses,
     pub database: Database,
@@ -67,6 +70,8 @@ pub struct Runner {
     /// The time at which the task reached its present state.
     since: SystemTime,
     failures: Arc<SlotFailures>,
+    /// Known once the task has a container.
+    kept_data: Vec<KeptData>,
 }
 
 impl Runner {
@@ -88,11 +93,15 @@ impl Runner {
             permit: None,
             checker: None,
             since: SystemTime::now(),
+            kept_data: Vec::new(),
         }
     }
 
     /// Returns when the task is no longer assigned and nothing is left of it, or when it has ended for a shutdown.
     pub async fn run(mut self) -> TaskId {
+        if self.progress.container != Container::Absent {
+            self.find_kept_data().await;
+        }
         let mut was_stopped = false;
         loop {
             let mut goal = *self.goal.borrow_and_update();
@@ -153,8 +162,15 @@ impl Runner {
             Ok(permit) => {
                 self.permit = permit;
                 self.progress.container = Container::Created;
+                self.find_kept_data().await;
             }
             Err(failure) => self.progress.failure = Some(failure),
+        }
+    }
+
+    async fn find_kept_data(&mut self) {
+        if let Some(disk) = &self.context.disk {
+            self.kept_data = disk.kept_data(&self.assigned.task).await;
         }
     }
 
@@ -424,8 +440,9 @@ impl Runner {
             Container::Exited(exit) => (0, exit_code(exit)),
         };
         let health = self.checker.as_ref().map(|checker| checker.health().clone());
-        status.container =
-            Some(ContainerStatus { container_id: self.id().to_string(), pid, exit_code, health });
+        let container_id = self.id().to_string();
+        let kept_data = self.kept_data.clone();
+        status.container = Some(ContainerStatus { container_id, pid, exit_code, health, kept_data });
         status
     }
 

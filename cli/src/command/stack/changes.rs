@@ -2,6 +2,8 @@
 
 use anyhow::Result;
 use proto::stack::{Change, Effect};
+use proto::volume::Planned;
+use proto::volume::planned::State;
 
 /// The number of restarted tasks that a line names.
 const MAX_NAMED: usize = 4;
@@ -26,4 +28,22 @@ fn describe(change: &Change) -> String {
         count => format!("; restarts {count} tasks"),
     };
     format!("{verb} {kind} {name}{reasons}{restarts}")
+}
+
+pub fn print_volumes(volumes: &[Planned]) -> Result<()> {
+    Ok(volumes.iter().try_for_each(|volume| try_println!("{}", describe_volume(volume)))?)
+}
+
+fn describe_volume(volume: &Planned) -> String {
+    let Planned { subject, node, size, remark, state: _ } = volume;
+    let place = if node.is_empty() { String::new() } else { format!(" on {node}") };
+    let size = size.map(|size| format!(", {size}")).unwrap_or_default();
+    let state = match volume.state() {
+        State::New => format!("new and empty{place}"),
+        State::Found => format!("found{place}{size}"),
+        State::LeftBehind => format!("left behind{place}{size}"),
+        State::Unplaced => "not tied to a node".into(),
+    };
+    let remark = if remark.is_empty() { String::new() } else { format!(" ({remark})") };
+    format!("{subject}: {state}{remark}")
 }

@@ -1,14 +1,14 @@
 //! `stack deploy` and `stack diff`, which sends the same request as a dry run.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::Args;
 use compose::Project;
 use proto::model::RolloutState;
 use proto::stack::{DeployStackRequest, Effect, RolloutResponse};
-use translate::Translation;
+use translate::{Folders, Translation};
 
 use super::images::{self, Building};
-use super::{changes, volumes};
+use super::{changes, folders};
 use crate::client::host::HostOptions;
 use crate::client::refusal::Refusal;
 use crate::client::{Client, idempotent};
@@ -28,6 +28,9 @@ struct Source {
     /// Build no images; use those that the swarm or their registries have
     #[arg(long)]
     no_build: bool,
+    /// Use the project's folders where they are on this node, as Compose does; the stack remembers it
+    #[arg(long)]
+    in_place: bool,
     #[command(flatten)]
     images: ImageOptions,
 }
@@ -68,7 +71,10 @@ impl Deploy {
         let answer = send(&client, &project, DeployStackRequest { atomic: self.atomic, ..request }).await?;
         if !self.wait_options.is_quiet() {
             if answer.is_first || answer.changes.iter().any(|change| change.effect() == Effect::Create) {
-                decisions.iter().try_for_each(|line| try_println!("{line}"))?;
+                decisions.iter().chain(&answer.decisions).try_for_each(|line| try_println!("{line}"))?;
+            }
+            if answer.is_first || !answer.changes.is_empty() {
+                changes::print_volumes(&answer.volumes)?;
             }
             changes::print(&answer.changes)?;
         }
@@ -80,8 +86,9 @@ impl Diff {
     pub async fn run(self, host: &HostOptions) -> Result<()> {
         let (client, project, Translation { request, decisions, .. }) =
             self.source.prepare(host, Building::DryRun).await?;
-        let answer = send(&client, &project, DeployStackRequest { dry_run: true, ..request }).await?;
-        decisions.iter().try_for_each(|line| try_println!("{line}"))?;
+        let answer = send(&client, &project, request).await?;
+        decisions.iter().chain(&answer.decisions).try_for_each(|line| try_println!("{line}"))?;
+        changes::print_volumes(&answer.volumes)?;
         if answer.changes.is_empty() {
             return Ok(try_println!("no changes")?);
         }
@@ -94,16 +101,40 @@ impl Source {
     /// An error in the project needs no daemon to be found.
     async fn prepare(self, host: &HostOptions, building: Building) -> Result<(Client, Project, Translation)> {
         let project = self.files.load()?;
-        let mut translation = translate::translate(&project, &LocalFiles, !self.no_build, &mut warn)?;
+        let client = match Client::connect(host).await {
+            Ok(client) => client,
+            Err(error) => {
+                translate::translate(&project, &LocalFiles, &Folders::default(), !self.no_build, &mut warn)?;
+                return Err(error);
+            }
+        };
+        let mut translation = Box::pin(translate(&client, &project, self.in_place, !self.no_build)).await?;
+        translation.request.dry_run = matches!(building, Building::DryRun);
         translation.request.prune = self.prune;
         translation.request.project = self.files.project_name();
-        let client = Client::connect(host).await?;
         Box::pin(images::assign(&client, &project, &mut translation, self.images, building)).await?;
-        if let Some(spec) = &translation.request.spec {
-            translation.request.found_volumes = Box::pin(volumes::find(&client, spec)).await?;
-        }
+        Box::pin(folders::send(&client, &translation.large_folders, &mut translation.request)).await?;
         Ok((client, project, translation))
     }
+}
+
+async fn translate(
+    client: &Client,
+    project: &Project,
+    in_place: bool,
+    may_build: bool,
+) -> Result<Translation> {
+    ensure!(
+        !in_place || client.is_local(),
+        "--in-place uses the folders of this machine, which tasks cannot reach: run the deploy on a manager, in the \
+         project's directory"
+    );
+    let (mut folders, node_id) = folders::recall(client, project).await?;
+    folders.wants_in_place = in_place;
+
+    let mut translation = translate::translate(project, &LocalFiles, &folders, may_build, &mut warn)?;
+    translation.request.client_node_id = node_id;
+    Ok(translation)
 }
 
 async fn send(client: &Client, project: &Project, request: DeployStackRequest) -> Result<RolloutResponse> {

@@ -2,8 +2,6 @@
 //!
 //! Invariant: the image's digest depends only on the bytes of the archive.
 
-#![expect(dead_code, reason = "project folders will travel this way")]
-
 use std::fs::File;
 use std::io::{self, BufReader, Read, Write};
 use std::path::{Path, PathBuf};

@@ -2,8 +2,6 @@
 //!
 //! Invariant: no task restarts. The next deploy runs the new versions, also with `pull_policy: missing`.
 
-#![expect(dead_code, reason = "the command is not listed yet")]
-
 mod download;
 
 use std::collections::BTreeMap;

@@ -1,25 +1,35 @@
-//! `volume ls`: lists the volumes of this machine, or those of nodes with their placements.
+//! `volume ls`: lists the volumes of this machine, those of nodes with what the managers know, or those of a stack.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::io::IsTerminal as _;
 
 use anyhow::Result;
 use clap::Args;
 use docker_json::answer::volume::{List, Volume};
 use go_template::text;
-use proto::model::{NodeId, VolumePlacement};
+use proto::model::NodeId;
+use proto::volume::ListRequest;
 use serde_json::{Value, json};
 
-use super::placements::{self, Placements};
+use super::known::{self, Known, KnownVolumes};
 use crate::client::engine_api::{EngineApi, pairs};
 use crate::client::{Client, resolve};
 use crate::filter::Filters;
 use crate::node_choice::{self, NodeChoice, READ_TIMEOUT};
 use crate::output::format::{Column, ListFormat};
+use crate::output::warning::note;
 
 const FILTERS: [&str; 4] = ["dangling", "driver", "label", "name"];
 /// The volumes of this machine have only the first two.
-const COLUMNS: [Column; 4] =
-    [("DRIVER", "Driver"), ("VOLUME NAME", "Name"), ("NODE", "Node"), ("PLACEMENT", "Placement")];
+const COLUMNS: [Column; 7] = [
+    ("DRIVER", "Driver"),
+    ("VOLUME NAME", "Name"),
+    ("NODE", "Node"),
+    ("PLACEMENT", "Placement"),
+    ("OWNER", "Owner"),
+    ("SIZE", "Size"),
+    ("USERS", "Users"),
+];
 
 #[derive(Debug, Args)]
 pub struct Ls {
@@ -29,36 +39,51 @@ pub struct Ls {
     format: ListFormat,
     #[command(flatten)]
     nodes: NodeChoice,
+    /// List the volumes and host paths of this stack, as the managers know them
+    #[arg(long, value_name = "STACK", conflicts_with_all = ["node", "all_nodes", "filter"])]
+    stack: Option<String>,
 }
 
 impl Ls {
     pub async fn run(self, client: &Client) -> Result<()> {
-        if self.nodes.is_local() {
-            return self.print(&COLUMNS[..2], self.list(client.engine()).await?);
+        if let Some(stack) = &self.stack {
+            let known = known::list(
+                client,
+                ListRequest { stack: stack.clone(), measure: true, ..Default::default() },
+            )
+            .await?;
+            let mut rows = Vec::from_iter(known.values().flat_map(recorded_rows));
+            add_known(&mut rows, &known);
+            return self.print(&COLUMNS[1..], rows);
         }
+        if self.nodes.is_local() {
+            self.print(&COLUMNS[..2], self.list(client.engine()).await?)?;
+            if std::io::stdout().is_terminal() && !self.format.is_quiet() && client.is_manager().await {
+                note(
+                    "These are on this machine. --all-nodes lists those of the swarm, with owner, size and users.",
+                );
+            }
+            return Ok(());
+        }
+
         // Otherwise each node would refuse the key.
         self.filters.conditions(&FILTERS)?;
         let nodes = self.nodes.nodes(client).await?;
-        let names = BTreeMap::from_iter(nodes.iter().map(|node| (node.id.clone(), node.name().to_owned())));
-        let mut placements = placements::list(client).await?;
-        // A node may have got another name since.
-        for placement in placements.values_mut() {
-            if let Some(name) = names.get(&placement.node) {
-                placement.hostname.clone_from(name);
-            }
-        }
+        let chosen = BTreeSet::from_iter(nodes.iter().map(|node| node.id.to_string()));
+        let known =
+            known::list(client, ListRequest { measure: !self.format.is_quiet(), ..Default::default() })
+                .await?;
         let answers = node_choice::ask(client, nodes, READ_TIMEOUT, async |api| self.list(api).await).await;
         let mut rows = Vec::new();
         for (node, listed) in answers.received {
             rows.extend(listed.into_iter().map(|row| on_node(row, &node.id, node.name())));
         }
         if self.filters.parameter().is_none() && !self.format.is_quiet() {
-            let is_chosen =
-                |placement: &&VolumePlacement| self.nodes.is_all() || names.contains_key(&placement.node);
-            let missing = without_volume(placements.values().filter(is_chosen), &rows);
+            let mut missing = not_listed(&known, &rows);
+            missing.retain(|row| self.nodes.is_all() || chosen.contains(&text(&row["NodeID"])));
             rows.extend(missing);
         }
-        add_placements(&mut rows, &placements);
+        add_known(&mut rows, &known);
         self.print(&COLUMNS, rows)?;
         resolve::fail_with(&answers.failures)
     }
@@ -90,42 +115,55 @@ fn on_node(mut row: Value, id: &NodeId, name: &str) -> Value {
     row
 }
 
-/// Returns a row for each placement whose node has not listed the volume: a task may wait for it all the same.
-fn without_volume<'a>(placements: impl Iterator<Item = &'a VolumePlacement>, rows: &[Value]) -> Vec<Value> {
-    let listed = BTreeSet::from_iter(rows.iter().map(|row| (row["Name"].as_str(), row["NodeID"].as_str())));
-    let missing = placements.filter(|it| !listed.contains(&(Some(it.id.as_str()), Some(it.node.as_str()))));
-    missing
-        .map(|it| {
-            on_node(
-                row(&Volume { name: it.id.to_string(), driver: "-".into(), ..Volume::default() }),
-                &it.node,
-                &it.hostname,
-            )
-        })
-        .collect()
+/// One row for each copy, or one without a node if the volume has none.
+fn recorded_rows(Known { volume, .. }: &Known) -> Vec<Value> {
+    let bare = || row(&Volume { name: volume.id.to_string(), driver: "-".into(), ..Volume::default() });
+    let rows = Vec::from_iter(volume.copies().map(|copy| on_node(bare(), &copy.node, &copy.hostname)));
+    if rows.is_empty() { vec![on_node(bare(), &"".into(), "")] } else { rows }
 }
 
-fn add_placements(rows: &mut [Value], placements: &Placements) {
+/// Returns a row for each copy that its node has not listed, such as a host path: a task may wait for it all the same.
+fn not_listed(known: &KnownVolumes, rows: &[Value]) -> Vec<Value> {
+    let key = |row: &Value| (text(&row["Name"]), text(&row["NodeID"]));
+    let listed = BTreeSet::from_iter(rows.iter().map(key));
+    let recorded = known.values().flat_map(recorded_rows);
+    recorded.filter(|row| row["NodeID"] != "" && !listed.contains(&key(row))).collect()
+}
+
+/// Only the current copy has a size.
+fn add_known(rows: &mut [Value], known: &KnownVolumes) {
     for row in rows {
-        let placement = row["Name"].as_str().and_then(|name| placements.get(name));
-        row["Placement"] = placement.map_or("", |placement| &placement.hostname).into();
+        let known = row["Name"].as_str().and_then(|name| known.get(name));
+        let current = known.and_then(|known| known.volume.current.as_ref());
+        let is_current = current.is_some_and(|copy| row["NodeID"] == copy.node.as_str());
+        let size = known.and_then(|known| known.size).filter(|_| is_current);
+
+        row["Placement"] = current.map_or("", |copy| &copy.hostname).into();
+        row["Owner"] = known.map_or("", Known::owner).into();
+        row["Kind"] = known.map_or("", |known| known.volume.kind.name()).into();
+        row["Size"] = size.map(|size| size.to_string()).unwrap_or_default().into();
+        row["Users"] = known.map(|known| known.users.join(",")).unwrap_or_default().into();
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use proto::model::Meta;
+    use proto::model::{self, VolumeCopy, VolumeKind};
+    use proto::volume::Size;
 
     use super::*;
 
     #[test]
     fn each_placement_is_shown() {
-        let placement = |name: &str, node: &str| {
-            let (id, hostname) = (name.into(), node.to_uppercase());
-            let (meta, node) = (Meta::default(), node.into());
-            (name.into(), VolumePlacement { id, meta, node, hostname, is_created: true })
+        let placed = |name: &str, node: &str| {
+            let copy =
+                VolumeCopy { node: node.into(), hostname: node.to_uppercase(), disk: None, has_data: true };
+            let new = model::Volume::new(name.into(), VolumeKind::Named);
+            let volume = model::Volume { owner: Some("shop".into()), current: Some(copy), ..new };
+            let size = Some(Size { bytes: 2048, is_lower_bound: false });
+            (name.into(), Known { volume, users: vec!["db".into()], size, problem: String::new() })
         };
-        let placements = Placements::from([placement("db-1", "a"), placement("db-2", "b")]);
+        let known = KnownVolumes::from([placed("db-1", "a"), placed("db-2", "b")]);
         let volume = |name: &str| {
             on_node(
                 row(&Volume { name: name.into(), driver: "local".into(), ..Volume::default() }),
@@ -134,11 +172,18 @@ mod tests {
             )
         };
         let mut rows = vec![volume("db-1"), volume("db-2"), volume("other")];
-        let missing = without_volume(placements.values(), &rows);
-        rows.extend(missing);
-        add_placements(&mut rows, &placements);
+
+        rows.extend(not_listed(&known, &rows));
+        add_known(&mut rows, &known);
+
         let lines =
-            Vec::from_iter(rows.iter().map(|row| COLUMNS.map(|(_, field)| text(&row[field])).join(" ")));
-        assert_eq!(lines, ["local db-1 A A", "local db-2 A B", "local other A ", "- db-2 B B"]);
+            Vec::from_iter(rows.iter().map(|row| COLUMNS.map(|(_, field)| text(&row[field])).join(",")));
+        let expected = [
+            "local,db-1,A,A,shop,2 KiB,db",
+            "local,db-2,A,B,shop,,db",
+            "local,other,A,,,,",
+            "-,db-2,B,B,shop,2 KiB,db",
+        ];
+        assert_eq!(lines, expected);
     }
 }

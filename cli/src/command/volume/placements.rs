@@ -4,13 +4,11 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use proto::model::{NodeId, VolumeName, VolumePlacement};
+use proto::model::{NodeId, Volume, VolumeName};
 use proto::wire::{ListVolumePlacementsRequest, RemoveVolumePlacementRequest};
 use tonic::Code;
 
 use crate::client::{Answer as _, Client, explain, idempotent, resolve};
-
-pub type Placements = BTreeMap<VolumeName, VolumePlacement>;
 
 #[derive(Debug, Args)]
 pub struct Release {
@@ -31,10 +29,10 @@ impl Release {
     }
 }
 
-pub async fn list(client: &Client) -> Result<Placements> {
+pub async fn list(client: &Client) -> Result<BTreeMap<VolumeName, Volume>> {
     let answer = client.control().list_volume_placements(ListVolumePlacementsRequest {}).await.answer()?;
-    let placements: Vec<VolumePlacement> = resolve::model(answer.placements)?;
-    Ok(placements.into_iter().map(|placement| (placement.id.clone(), placement)).collect())
+    let placed: Vec<Volume> = resolve::model(answer.placements)?;
+    Ok(placed.into_iter().map(|volume| (volume.id.clone(), volume)).collect())
 }
 
 /// Drops the placement of a volume that was removed from `node`, unless it names another node.

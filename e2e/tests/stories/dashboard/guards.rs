@@ -38,7 +38,7 @@ fn every_route_needs_its_role() {
     let routes: [(&str, &str); _] = [
         ("GET / GET /services/shop_web GET /assets/app.js", "200 200 200 200 200"),
         ("GET /view/ GET /view/stacks GET /view/services GET /view/networks", "401 200 200 200 200"),
-        ("GET /view/logs GET /view/events POST /session", "401 200 200 200 200"),
+        ("GET /view/logs GET /view/events GET /view/volumes POST /session", "401 200 200 200 200"),
         (
             "GET /view/nodes GET /view/nodes/h1 GET /view/stacks/shop GET /trace?from=shop_web&to=shop_web",
             "401 403 200 200 200",

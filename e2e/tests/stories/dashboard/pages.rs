@@ -16,9 +16,11 @@ services:
       update_config: { monitor: 1s }
   db:
     image: $IMG
+    volumes: ["data:/data"]
     deploy:
       placement: { constraints: [node.hostname==h1] }
       update_config: { monitor: 1s }
+volumes: { data: }
 "#;
 
 fn deploy(lab: &Lab) {
@@ -148,6 +150,7 @@ fn every_page_is_accessible_and_keeps_text_as_text() {
         ("/logs?service=shop_web", ".log", MARKUP),
         ("/events?q=db", "td", "→ running"),
         ("/routes", "td", "https://shop.internal"),
+        ("/volumes", "td", "shop_data"),
         ("/networks/shop_default/flows", "h1", "Flows on shop_default"),
         ("/audit", "td", MARKUP),
         ("/services/%3Cimg%3E", ".empty", "There is no service <img>"),

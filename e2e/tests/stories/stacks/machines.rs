@@ -93,7 +93,7 @@ pub fn files_travel_and_a_written_folder_is_never_overwritten(lab: &Lab) {
         .ok();
 
     project.write("data/start", "newest");
-    project.deploy("");
+    project.sh("swarmctl stack deploy").fails("both a task and the project have changed start");
     assert_eq!(project.exec("wiki", "cat /data/start").ok(), "written");
     project.remove();
 }

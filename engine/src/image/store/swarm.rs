@@ -34,6 +34,16 @@ impl Store {
         self.pulls.join(key, progress, |handle| shared.pull_from_swarm(name, handle)).await
     }
 
+    /// Reads the layer of an image that carries an archive. `image` is its digest.
+    pub(crate) async fn read_only_layer(&self, image: &str) -> Result<Bytes, Error> {
+        let lease = self.leases.take(&self.shared.client).await?;
+        let layers = info::hold(&lease, image).await?.parsed.layers;
+        let [layer] = &layers[..] else {
+            return Err(Error::config("files of a volume", format!("image {image} must have one layer")));
+        };
+        self.read_blob(&Blob { image: image.into(), digest: layer.digest.clone(), offset: 0 }).await
+    }
+
     /// Reads a blob only if it is a part of the image that the request names.
     pub(crate) async fn read_blob(&self, Blob { image, digest, offset }: &Blob) -> Result<Bytes, Error> {
         let lease = self.leases.take(&self.shared.client).await?;

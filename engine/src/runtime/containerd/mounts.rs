@@ -15,13 +15,14 @@ use proto::with_causes;
 use super::inventory::Inventory;
 use super::record::SavedSpec;
 use crate::blocking::blocking;
+use crate::image::Store;
 use crate::image::manifest::ImageConfig;
 use crate::runtime::host_mounts::HostMounts;
 use crate::runtime::rootfs::RootFs;
 use crate::runtime::spec::BindMount;
 use crate::runtime::volumes::{self, Volume};
 use crate::runtime::{Config, ContainerConfig, MountKind, Status};
-use crate::volume::Volumes;
+use crate::volume::{Replica, Volumes};
 use crate::{Error, Owner};
 
 /// The treatment of a mount whose subpath does not exist in its volume.
@@ -37,12 +38,13 @@ pub struct Mounts {
     pub(super) config: Arc<Config>,
     pub(super) inventory: Arc<Inventory>,
     pub(super) rootfs: Arc<RootFs>,
+    pub(super) images: Arc<Store>,
     pub(super) volumes: Volumes,
     pub(super) host: HostMounts,
 }
 
 impl Mounts {
-    /// Creates, mounts and fills the volumes of a container. The files of its archives get `owner`.
+    /// Creates, mounts and fills the volumes of a container. Files of its archives that have no owner get `owner`.
     pub(super) async fn provide_volumes(
         &self,
         config: &ContainerConfig,
@@ -53,14 +55,18 @@ impl Mounts {
     ) -> Result<Vec<BindMount>, Error> {
         let declared: Vec<_> = image.volumes.iter().flat_map(|volumes| volumes.keys().cloned()).collect();
         let mut placed = Vec::new();
-        for (index, (spec, mount)) in volumes::wanted(&config.mounts, &declared)?.into_iter().enumerate() {
-            let mut held = self.volumes.acquire(spec, &config.id, &mount.target).await?;
-            if let Some(archive) = config.archives.get(&mount.target).cloned() {
-                let fill = move || match volumes::archive::fill(&held, archive.expose(), owner) {
-                    Ok(()) => Ok(held),
-                    Err(error) => Err(Error::io("fill volume", &held.files)(error)),
-                };
-                held = blocking(fill).await?;
+        let replica = Replica::of(&config.id, &config.labels);
+        for (index, (mut spec, mount)) in volumes::wanted(&config.mounts, &declared)?.into_iter().enumerate()
+        {
+            if let Some(replica) = &replica
+                && spec.name.is_none()
+                && !mount.read_only
+            {
+                replica.name(&mut spec, &mount.target);
+            }
+            let held = self.volumes.acquire(spec, &config.id, &mount.target).await?;
+            if let Some(archive) = config.archives.get(&mount.target) {
+                volumes::archive::deliver(&held, archive, &self.images, owner).await?;
             }
             if !mount.has_subpath() {
                 placed.push(mount.of_whole(&held));
@@ -112,6 +118,7 @@ impl Mounts {
 
     /// Takes over the mounts of the containers that have not ended, and frees all others.
     pub(super) async fn adopt_mounts(&self) -> Result<(), Error> {
+        self.pass_volumes_to_slots().await?;
         let containers = self
             .inventory
             .list_as(|this, container, task| (mount_sources(&container), this.state(container, task)))
@@ -136,6 +143,28 @@ impl Mounts {
         }
         self.volumes.adopt_holders(Owner::SwarmTask, &live).await?;
         Ok(self.volumes.adopt_owned(&existing, &mounted).await?)
+    }
+
+    /// Up to 0.3.0, the unnamed volumes of a stack's task were removed with its container.
+    async fn pass_volumes_to_slots(&self) -> Result<(), Error> {
+        let listed = self
+            .inventory
+            .list_as(|this, container, task| (writable_mounts(&container), this.state(container, task)));
+        let mut containers = listed.await?;
+        // A task that is only prepared has no data yet, so it must not take the slot's name first.
+        containers.sort_by_key(|(_, state)| match state.status {
+            Status::Running { .. } => 0,
+            Status::Exited(_) => 1,
+            Status::Created => 2,
+        });
+
+        for (mounts, state) in &containers {
+            let Some(replica) = Replica::of(&state.id, &state.labels) else { continue };
+            for (source, target) in mounts {
+                self.volumes.pass_to_slot(&state.id, &replica, source, target).await?;
+            }
+        }
+        Ok(())
     }
 
     /// The tasks that version 0.1 has started use their volumes without holding them.
@@ -167,4 +196,14 @@ pub(super) fn create_bind_sources(config: &ContainerConfig) -> Result<(), Error>
 
 fn mount_sources(container: &Container) -> Vec<PathBuf> {
     SavedSpec::of(container).mounts().iter().filter_map(|mount| mount.source().clone()).collect()
+}
+
+/// Each as its source and its target.
+fn writable_mounts(container: &Container) -> Vec<(PathBuf, PathBuf)> {
+    let spec = SavedSpec::of(container);
+    let writable = spec
+        .mounts()
+        .iter()
+        .filter(|mount| !mount.options().iter().flatten().any(|it| it == "ro" || it == "rro"));
+    writable.filter_map(|mount| Some((mount.source().clone()?, mount.destination().clone()))).collect()
 }

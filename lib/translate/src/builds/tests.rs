@@ -6,7 +6,7 @@ fn builds(text: &str) -> std::result::Result<Vec<Build>, String> {
     let files = BTreeMap::from([("/shop/compose.yaml", text), ("/shop/Dockerfile", dockerfile)]);
 
     let project = compose::load(&options, &files, &mut |_| {}).unwrap();
-    let translation = crate::translate(&project, &files, true, &mut |_| {});
+    let translation = crate::translate(&project, &files, &Default::default(), true, &mut |_| {});
     translation.map(|translation| translation.builds).map_err(|error| error.to_string())
 }
 

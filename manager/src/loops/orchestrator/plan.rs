@@ -203,7 +203,7 @@ impl<'a> Planner<'a> {
         let outdated = self.furthest(&viable, |task| !is_up_to_date(service, task));
         let start_first = update::config(service).order == UpdateOrder::StartFirst;
         if let (Some(up_to_date), Some(outdated)) = (up_to_date, outdated)
-            && (!start_first || update::is_alive(up_to_date))
+            && (!start_first || outdated.has_unnamed_volume() || update::is_alive(up_to_date))
         {
             self.stop(outdated);
             self.start(slot, up_to_date);

@@ -13,7 +13,7 @@ use proto::model::{NodeId, Service, Slot, TaskState};
 use raft_store::Tables;
 
 use super::slot::{Goal, SlotId, SlotTasks, room_for_slots};
-use crate::volume_affinity;
+use crate::volumes::affinity;
 
 pub(super) fn goals(
     view: &Tables,
@@ -23,7 +23,7 @@ pub(super) fn goals(
 ) -> BTreeMap<SlotId, Goal> {
     let replicas = usize::try_from(replicas).unwrap_or(usize::MAX);
     let mut existing = Vec::from_iter(slots.iter().filter(|(_, slot)| slot.exists()).map(|(id, _)| id));
-    if existing.len() > replicas && !volume_affinity::are_placed(&service.spec) {
+    if existing.len() > replicas && !affinity::has_placed_volumes(view, service) {
         existing = in_order_to_keep(view, slots);
     }
     let surplus = existing.split_off(replicas.min(existing.len()));

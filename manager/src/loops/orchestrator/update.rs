@@ -119,7 +119,8 @@ impl UpdateProgress<'_> {
 impl NextSteps<'_> {
     /// Returns whether the old task continues until the new one runs. One that does not run yet is stopped first.
     pub(super) fn starts_first(&self, candidate: &Candidate<'_>) -> bool {
-        self.start_first && candidate.outdated.is_some_and(|task| task.status.state == TaskState::Running)
+        let may_overlap = |task: &Task| task.status.state == TaskState::Running && !task.has_unnamed_volume();
+        self.start_first && candidate.outdated.is_some_and(may_overlap)
     }
 }
 

@@ -3,17 +3,18 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::SystemTime;
 
-use proto::model::{GenericResource, NodeId, ServiceId, Slot, Task, TaskId, VolumeName};
+use proto::model::{GenericResource, NodeId, ServiceId, ServiceSpec, Slot, Task, TaskId, VolumeName};
 use raft_store::Tables;
 
-use super::volumes::{PlacedVolume, Placements};
+use super::volumes::{self, Placements};
 use super::{INPUT_STATE, network_owner, slot_runs};
 use crate::placement::filter::{self, Requirements};
+use crate::placement::is_eligible;
 use crate::placement::missing_paths;
 use crate::placement::node_set::{NodeInfo, NodeSet};
 use crate::placement::rank::Ranking;
 use crate::reconcile::Plan;
-use crate::volume_affinity::{self, Affinity};
+use crate::volumes::affinity;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
@@ -52,7 +53,7 @@ pub fn plan(view: &Tables, now: SystemTime) -> Plan<(), Action> {
     for (requirements, tasks) in groups.iter().filter(|(_, tasks)| !tasks.is_empty()) {
         let first_action = planner.actions.len();
         planner.place_on_best_nodes(tasks, requirements);
-        if volume_affinity::of(view, tasks[0]).is_empty() {
+        if affinity::of(view, tasks[0]).is_empty() {
             slot_runs::arrange(&mut planner.actions[first_action..]);
         }
     }
@@ -78,6 +79,10 @@ fn group_by_requirements<'a>(view: &Tables, waiting: Vec<&'a Task>) -> Vec<Vec<&
     let waits_since = |group: &Vec<&Task>| group.iter().map(|task| task.meta.created_at).min();
     groups.sort_by_cached_key(|group| (group[0].node.is_none(), waits_since(group)));
     groups
+}
+
+fn is_avoided(requirements: &Requirements<'_>, info: &NodeInfo<'_>) -> bool {
+    info.is_avoided || requirements.missing_paths.retry_at(&info.node.id).is_some()
 }
 
 struct Planner<'a> {
@@ -115,19 +120,27 @@ impl<'a> Planner<'a> {
         self.actions.extend(unused.into_iter().map(|volume| Action::Release { volume }));
         let volumes = self.placements.of(task);
         let Some(first) = volumes.first() else { return false };
-        let is_required = |volume: &PlacedVolume<'_>| volume.affinity == Affinity::Required;
-        if let Some(other) = volumes.iter().find(|other| is_required(other) && other.node != first.node) {
+        if let Some(other) = volumes.iter().find(|other| other.is_required && other.node != first.node) {
             self.set_reason(task, &self.placements.explain(&[first, other], Vec::new()));
             return true;
         }
-        let is_usable = |info: &NodeInfo<'_>| info.accepts_tasks && (is_required(first) || !info.is_avoided);
+
+        let is_usable = |info: &NodeInfo<'_>| info.accepts_tasks && (first.is_required || !info.is_avoided);
         let index = self.nodes.index_of(first.node).filter(|index| is_usable(self.nodes.info(*index)));
         match index {
             Some(index) if filter::fits(requirements, &self.nodes, index) => {
+                if let Some(writer) = volumes::previous_writer(self.view, task, first.node) {
+                    let name = &writer.annotations.name;
+                    self.set_reason(
+                        task,
+                        &format!("waits until task {name} has stopped, which writes to the same volume"),
+                    );
+                    return true;
+                }
                 self.nodes.place(index, task);
                 self.assign(task, index);
             }
-            _ if is_required(first)
+            _ if first.is_required
                 || index.is_some_and(|index| self.gets_room(task, requirements, index)) =>
             {
                 let reasons = filter::reasons(requirements, &self.nodes, index.into_iter());
@@ -136,6 +149,32 @@ impl<'a> Planner<'a> {
             _ => return false,
         }
         true
+    }
+
+    /// Keeps the volumes of a stack together, so that a later service can mount several of them. Returns false if the task
+    /// has no group, or if no node suits the whole group.
+    fn place_with_stack(&mut self, task: &'a Task, requirements: &Requirements<'_>) -> bool {
+        let Some(companions) = self.placements.companions(task) else { return false };
+        let suits = |specs: &[&ServiceSpec], info: &NodeInfo<'_>| {
+            specs.iter().all(|it| is_eligible(&it.task, info.node))
+        };
+        let choices: [&dyn Fn(&NodeInfo<'_>) -> bool; 3] = [
+            &|info| companions.nodes.contains(&&info.node.id) && suits(&companions.of_group, info),
+            &|info| suits(&companions.all, info),
+            &|info| suits(&companions.of_group, info),
+        ];
+
+        for is_chosen in choices {
+            let is_candidate = |info: &NodeInfo<'_>| {
+                info.accepts_tasks && !is_avoided(requirements, info) && is_chosen(info)
+            };
+            let mut ranking = Ranking::new(requirements, &self.nodes, 1, is_candidate);
+            if let Some(index) = ranking.place(requirements, &mut self.nodes, task) {
+                self.assign(task, index);
+                return true;
+            }
+        }
+        false
     }
 
     /// Returns whether the node lacks only room, while the task that `task` replaces is still there. Leaving then would
@@ -148,16 +187,14 @@ impl<'a> Planner<'a> {
     }
 
     fn place_on_best_nodes(&mut self, group: &[&'a Task], requirements: &Requirements<'_>) {
-        let is_avoided = |info: &NodeInfo<'_>| {
-            info.is_avoided || requirements.missing_paths.retry_at(&info.node.id).is_some()
-        };
+        let is_avoided = |info: &NodeInfo<'_>| is_avoided(requirements, info);
         let mut sound = Ranking::new(requirements, &self.nodes, group.len(), |info| {
             info.accepts_tasks && !is_avoided(info)
         });
         let (mut avoided, mut reason) = (None, None);
         for task in group {
             // This plan may have placed one of the task's volumes with another task meanwhile.
-            if self.place_at_volumes(task, requirements) {
+            if self.place_at_volumes(task, requirements) || self.place_with_stack(task, requirements) {
                 continue;
             }
             let nodes = &mut self.nodes;

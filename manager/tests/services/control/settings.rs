@@ -1,6 +1,6 @@
 //! Jobs, volumes, the policy for tasks, and what has to wait for the upgrade of a manager.
 
-use proto::model::{Node, Service, Task, TaskState, VolumePlacement};
+use proto::model::{Node, Service, Task, TaskState, Volume, VolumeCopy, VolumeKind};
 use proto::wire::job_status::State;
 use proto::wire::mount::{Type, VolumeOptions};
 
@@ -189,13 +189,8 @@ async fn other_options_are_refused_while_a_task_has_the_volume() {
 async fn a_placement_is_dropped_only_on_its_own_node() {
     let swarm = Swarm::start().await;
     let mut control = control(&swarm);
-    let placement = VolumePlacement {
-        id: "db-1".into(),
-        meta: Default::default(),
-        node: node_id(1),
-        hostname: "host1".into(),
-        is_created: true,
-    };
+    let copy = VolumeCopy { node: node_id(1), hostname: "host1".into(), disk: None, has_data: true };
+    let placement = Volume { current: Some(copy), ..Volume::new("db-1".into(), VolumeKind::Named) };
     put(&swarm.store, [placement]).await;
     for (node, is_removed) in [("node2", false), ("node1", true)] {
         let request = wire::RemoveVolumePlacementRequest { volume: "db-1".into(), node_id: node.into() };

@@ -20,12 +20,45 @@ pub struct Mount {
     pub tmpfs: Option<TmpfsOptions>,
 }
 
-/// The label of a volume by which users choose whether tasks return to its node.
+/// The label by which users choose whether tasks return to the node of a volume. On a service, it is about its host paths.
 pub const AFFINITY_LABEL: &str = "swarmd.affinity";
+/// The label of a volume whose files are the layer of this image, because they are too large for a config.
+pub const FILES_IMAGE_LABEL: &str = "swarmd.files-image";
+/// Beside it, a digest that stays the same as long as those files mean the same.
+pub const FILES_DIGEST_LABEL: &str = "swarmd.files-digest";
 
 impl Mount {
+    pub fn volume_label(&self, name: &str) -> Option<&str> {
+        self.volume.as_ref()?.labels.get(name).map(String::as_str)
+    }
+
+    /// Returns whether the source is the same for all tasks.
+    pub fn has_plain_name(&self) -> bool {
+        !self.source.is_empty() && !self.source.contains("{{")
+    }
+
+    /// The path on the node of a bind mount, or of a volume that binds one.
+    pub fn host_path(&self) -> Option<&str> {
+        if self.kind == MountType::Bind {
+            return Some(&self.source);
+        }
+        let binds =
+            self.local_option("o")?.split(',').any(|option| ["bind", "rbind"].contains(&option.trim()));
+        self.local_option("device").filter(|_| binds)
+    }
+
+    /// Returns whether this is a volume whose files are in the memory of its node.
+    pub fn is_volume_in_memory(&self) -> bool {
+        self.local_option("type") == Some("tmpfs")
+    }
+
+    fn local_option(&self, name: &str) -> Option<&str> {
+        let local = self.volume_driver().filter(|driver| matches!(driver.name.as_str(), "" | "local"))?;
+        local.options.get(name).map(String::as_str)
+    }
+
     pub fn affinity_label(&self) -> Option<&str> {
-        self.volume.as_ref()?.labels.get(AFFINITY_LABEL).map(String::as_str)
+        self.volume_label(AFFINITY_LABEL)
     }
 
     /// Returns whether a volume is a directory of its node, and neither a device nor a plugin's.

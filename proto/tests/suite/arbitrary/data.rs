@@ -22,7 +22,38 @@ prop_compose! {
 }
 
 prop_compose! {
-    pub fn volume_placement()(id in id(), meta in meta(), node in id(), hostname in text(), is_created in any::<bool>()) -> VolumePlacement {
-        VolumePlacement { id, meta, node, hostname, is_created }
+    fn volume_copy()(node in id(), hostname in text(), disk in proptest::option::of(id()), has_data in any::<bool>()) -> VolumeCopy {
+        VolumeCopy { node, hostname, disk, has_data }
+    }
+}
+
+fn volume_kind() -> impl Strategy<Value = VolumeKind> {
+    let slot_mount = || {
+        (text(), any::<u64>(), text()).prop_map(|(service, slot, path)| SlotMount {
+            service,
+            slot: Slot(slot),
+            path,
+        })
+    };
+    prop_oneof![
+        Just(VolumeKind::Named),
+        slot_mount().prop_map(VolumeKind::Unnamed),
+        slot_mount().prop_map(VolumeKind::SlotPath),
+        text().prop_map(|path| VolumeKind::ProjectFolder { path }),
+        (text(), proptest::option::of("[./a-z]{1,8}"))
+            .prop_map(|(path, project_path)| VolumeKind::HostPath { path, project_path }),
+    ]
+}
+
+prop_compose! {
+    pub fn volume()(
+        (id, meta, owner) in (id(), meta(), proptest::option::of(id())),
+        kind in volume_kind(),
+        driver in proptest::option::of(text().prop_map(|name| Driver { name, ..Driver::default() })),
+        current in proptest::option::of(volume_copy()),
+        former in few(volume_copy()),
+        epoch in any::<u64>(),
+    ) -> Volume {
+        Volume { id, meta, owner, kind, driver, current, former, epoch }
     }
 }

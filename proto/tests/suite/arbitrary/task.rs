@@ -65,8 +65,9 @@ prop_compose! {
         pid: i32,
         exit_code: i32,
         health in option::of(health()),
+        kept_data in few(prop_oneof![text().prop_map(KeptData::UnnamedVolume), text().prop_map(KeptData::HostPath)]),
     ) -> ContainerStatus {
-        ContainerStatus { container_id, pid, exit_code, health }
+        ContainerStatus { container_id, pid, exit_code, health, kept_data }
     }
 }
 

@@ -7,7 +7,7 @@ use imbl::ordmap::DiffItem;
 use proto::model::{
     Cluster, ClusterId, Dashboard, DashboardId, DataId, DataObject, HostCertificate, HostName, ImageDigest,
     Issuer, IssuerId, Keyring, KeyringId, Network, NetworkId, Node, NodeId, Revision, RevisionId, Service,
-    ServiceId, Stack, StackName, SwarmImage, Task, TaskId, Token, TokenId, VolumeName, VolumePlacement,
+    ServiceId, Stack, StackName, SwarmImage, Task, TaskId, Token, TokenId, Volume, VolumeName,
 };
 
 use crate::state::change::Change;

@@ -11,8 +11,9 @@ mod service;
 mod stack;
 mod swarm_image;
 mod task;
+mod volume;
 
-use proto::model::{Cluster, Keyring, VolumePlacement};
+use proto::model::{Cluster, Keyring};
 
 use super::Tables;
 use super::addresses::HeldAddress;
@@ -81,8 +82,6 @@ macro_rules! generate_dispatch {
 for_all_kinds!(generate_dispatch);
 
 impl Rules for Keyring {}
-
-impl Rules for VolumePlacement {}
 
 impl Rules for Cluster {
     fn limit(&self, _tables: &Tables) -> usize {

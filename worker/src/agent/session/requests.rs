@@ -58,6 +58,7 @@ impl Handlers<'_> {
                 }
             }
             Kind::Blob(request) => self.tunnels.send_blob(request, self.transfers.clone()),
+            Kind::Survey(id) => self.tunnels.answer_survey(id, self.transfers.clone()),
             Kind::Tunnel(id) => self.tunnels.start(id, self.transfers.clone()),
         }
     }

@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use engine::runtime::{ContainerConfig, SecretFile};
+use engine::runtime::{Archive, ContainerConfig, SecretFile};
 use go_template::{Function, render_document};
 use proto::model::template::Context;
 use proto::model::{DataKind, DataReference, DataSpec, DataTarget, Sensitive, Task};
@@ -49,7 +49,7 @@ pub fn add_data(
                 check_variable(name, data.expose()).map_err(refuse)?;
                 config.secret_env.insert(name.to_owned(), data);
             }
-            DataTarget::Archive(target) => drop(config.archives.insert(target.into(), data)),
+            DataTarget::Archive(target) => drop(config.archives.insert(target.into(), Archive::Inline(data))),
         }
     }
     Ok(config)

@@ -15,7 +15,7 @@ use proto::with_causes;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Instant, sleep_until};
 
-use super::{RunnerContext, data};
+use super::{RunnerContext, data, files};
 use crate::task::assigned::AssignedTask;
 use crate::task::container::{self, Netns};
 use crate::task::data::TaskData;
@@ -41,7 +41,8 @@ pub(super) async fn prepare(
     let config = container::config(assigned, &context.node, netns(context, assigned).await);
     // The spec is checked before anything is pulled.
     let config = config.map_err(|error| Failure::rejected(error.to_string()))?;
-    let config = Box::pin(data::add(context, assigned, data, config)).await?;
+    let mut config = Box::pin(data::add(context, assigned, data, config)).await?;
+    Box::pin(files::provide(context, &assigned.task, &mut config)).await?;
     if is_left_over && !(config.secret_files.is_empty() && config.secret_env.is_empty()) {
         remove_created(context, id).await?;
     }

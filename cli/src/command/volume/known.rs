@@ -1,0 +1,89 @@
+//! The volumes that the managers know: their owners, sizes and users, and `volume place`.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use clap::Args;
+use proto::model::{Volume, VolumeName};
+use proto::volume::{ListRequest, PlaceRequest, Size};
+use serde_json::{Value, json};
+use tonic::Code;
+
+use super::placements;
+use crate::client::{Answer as _, Client, resolve};
+
+pub type KnownVolumes = BTreeMap<VolumeName, Known>;
+
+pub struct Known {
+    pub volume: Volume,
+    pub users: Vec<String>,
+    pub size: Option<Size>,
+    pub problem: String,
+}
+
+#[derive(Debug, Args)]
+pub struct Place {
+    /// Name of the volume, as "volume ls --all-nodes" shows it
+    volume: String,
+    /// Node that has its data
+    node: String,
+}
+
+impl Place {
+    pub async fn run(self, client: &Client) -> Result<()> {
+        let node = resolve::node(client, &self.node).await?;
+        let request = PlaceRequest { name: self.volume.clone(), node_id: node.id.to_string(), slot: None };
+        client.volumes().place(request).await.answer()?;
+        Ok(try_println!("{}", self.volume)?)
+    }
+}
+
+/// A manager of an earlier release knows only placements.
+pub async fn list(client: &Client, request: ListRequest) -> Result<KnownVolumes> {
+    let listed = match client.volumes().list(request.clone()).await {
+        Err(status)
+            if request.stack.is_empty()
+                && matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) =>
+        {
+            let bare = |volume| Known { volume, users: Vec::new(), size: None, problem: String::new() };
+            return Ok(placements::list(client)
+                .await?
+                .into_iter()
+                .map(|(name, volume)| (name, bare(volume)))
+                .collect());
+        }
+        listed => listed.answer()?,
+    };
+
+    let mut known = KnownVolumes::new();
+    for listed in listed.volumes {
+        let volume = Volume::try_from(listed.volume.unwrap_or_default())?;
+        known.insert(
+            volume.id.clone(),
+            Known { volume, users: listed.users, size: listed.size, problem: listed.problem },
+        );
+    }
+    Ok(known)
+}
+
+impl Known {
+    pub fn owner(&self) -> &str {
+        self.volume.owner.as_ref().map_or("", |owner| owner.as_str())
+    }
+
+    /// The part of `volume inspect` that comes from the managers.
+    pub fn to_json(&self) -> Value {
+        let volume = &self.volume;
+        json!({
+            "Owner": self.owner(),
+            "Kind": volume.kind.name(),
+            "Node": volume.current.as_ref().map_or("", |copy| &copy.hostname),
+            "NodeID": volume.node().map_or("", |node| node.as_str()),
+            "Size": self.size.map(|size| size.bytes),
+            "Users": self.users,
+            "Epoch": volume.epoch,
+            "FormerNodes": Vec::from_iter(volume.former.iter().map(|copy| &copy.hostname)),
+            "Problem": self.problem,
+        })
+    }
+}

@@ -1,0 +1,89 @@
+//! Tells the managers which data this machine holds. See `docs/internals/volumes.md`.
+
+mod docker;
+mod paths;
+mod survey;
+
+use std::path::{Path, PathBuf};
+
+use compile_once::compile_once;
+use proto::model::{KeptData, Task, Volume, clean_path};
+use proto::volume::holding::Storage;
+
+use crate::Error;
+use crate::blocking::blocking;
+use crate::container::standalone::UserContainers;
+use crate::name::random_id;
+use crate::records;
+use crate::services::Services;
+use crate::volume::Volumes;
+
+/// The file among the volumes with the identity of their disk. No name of a volume begins with a dot.
+const IDENTITY: &str = ".disk";
+
+/// A handle; all clones share the same volumes.
+#[derive(Clone)]
+pub struct Disk {
+    pub(crate) volumes: Volumes,
+    pub(crate) containers: UserContainers,
+    pub(crate) services: Services,
+}
+
+impl Disk {
+    /// The first call chooses the identity. It lies with the volumes, so it outlives the node's membership in a swarm.
+    pub fn identity(&self) -> Result<String, Error> {
+        let path = self.volumes.root().join(IDENTITY);
+        let known = match std::fs::read_to_string(&path) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
+            known => known.map_err(Error::io("read", &path))?,
+        };
+        if !known.trim().is_empty() {
+            return Ok(known.trim().into());
+        }
+
+        let identity = random_id()[..32].to_owned();
+        records::write_atomically(&path, identity.as_bytes()).map_err(Error::io("write", &path))?;
+        Ok(identity)
+    }
+
+    /// The unnamed volumes and writable local paths of a stack's task that has a container.
+    #[compile_once]
+    pub async fn kept_data(&self, task: &Task) -> Vec<KeptData> {
+        let service = &task.service_annotations;
+        if service.stack().is_none() {
+            return Vec::new();
+        }
+        let unnamed = self.volumes.unnamed_paths(task.id.as_str(), &service.name, task.slot).await;
+        let mut kept = Vec::from_iter(unnamed.into_iter().map(KeptData::UnnamedVolume));
+
+        let writable = task.spec.container.mounts.iter().filter(|mount| !mount.read_only);
+        let mut host_paths = Vec::from_iter(writable.filter_map(|mount| mount.host_path()).map(clean_path));
+        if !host_paths.is_empty() {
+            let local = blocking(move || {
+                host_paths.retain(|path| paths::locate(Path::new(path)) == Some(Storage::Disk));
+                host_paths
+            });
+            kept.extend(local.await.into_iter().map(KeptData::HostPath));
+        }
+        kept
+    }
+
+    /// Returns a host path that the task would create empty, although the managers know that it has held data here.
+    #[compile_once]
+    pub async fn lost_path(&self, task: &Task) -> Option<PathBuf> {
+        let stack = task.service_annotations.stack()?;
+        let created =
+            task.spec.container.mounts.iter().filter(|it| it.bind.is_some_and(|bind| bind.create_source));
+        for mount in created {
+            if tokio::fs::try_exists(&mount.source).await.unwrap_or(true) {
+                continue;
+            }
+            let name = Volume::host_path_name(stack, &mount.source).to_string();
+            if self.services.of_volumes(vec![name]).await.is_ok_and(|usage| !usage.created_volumes.is_empty())
+            {
+                return Some(mount.source.clone().into());
+            }
+        }
+        None
+    }
+}

@@ -1,0 +1,172 @@
+//! Answers a manager's questions about volumes and host paths.
+
+use std::cell::LazyCell;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use compile_once::compile_once;
+use folder_copy::{Delivery, Index};
+use proto::volume::holding::Storage;
+use proto::volume::{Holding, Question, Report, Survey};
+use proto::with_causes;
+
+use super::docker::{Docker, PROJECT_LABEL};
+use super::{Disk, paths};
+use crate::blocking::blocking;
+use crate::runtime::MountKind;
+use crate::volume::{self, Volume, measure};
+
+/// The time that one survey spends on sizes. A deploy waits for it.
+const MEASURING_TIME: Duration = Duration::from_millis(500);
+/// The most files that an answer names.
+const MAX_FILES: usize = 100;
+
+/// The containers of users that run, each once for everything that it may write to.
+#[derive(Default)]
+struct Writers {
+    by_volume: Vec<(String, String)>,
+    by_path: Vec<(String, PathBuf)>,
+}
+
+impl Disk {
+    #[compile_once]
+    pub async fn survey(&self, survey: Survey) -> Report {
+        let mut report = Report::default();
+        let mut found = Vec::new();
+        for (name, question) in survey.volumes {
+            let looked_up = if question.remove { self.remove(&name).await } else { self.find(&name).await };
+            match looked_up {
+                Ok(volume) if !question.remove => found.push((name, volume, question)),
+                Ok(volume) => {
+                    _ = report
+                        .volumes
+                        .insert(name, Holding { exists: volume.is_some(), ..Holding::default() });
+                }
+                Err(error) => {
+                    _ = report
+                        .volumes
+                        .insert(name, Holding { error: with_causes(&error), ..Holding::default() });
+                }
+            }
+        }
+
+        let mut writers = self.writers(&survey.project);
+        blocking(move || {
+            let docker = LazyCell::new(Docker::find);
+            let deadline = survey.measure.then(|| Instant::now() + MEASURING_TIME);
+            for (name, volume, question) in found {
+                let mut holding = volume.map(|it| of_volume(&it, &question, deadline)).unwrap_or_default();
+                holding.is_in_docker = !holding.exists && docker.has_volume(&name);
+                holding.writers = writers.of_volume(&name);
+                report.volumes.insert(name, holding);
+            }
+
+            if !survey.paths.is_empty() && !survey.project.is_empty() {
+                writers.by_path.extend(docker.writers(&survey.project));
+            }
+            for path in survey.paths {
+                let holding =
+                    Holding { writers: writers.of_path(&path), ..of_path(Path::new(&path), deadline) };
+                report.paths.insert(path, holding);
+            }
+            report
+        })
+        .await
+    }
+
+    async fn find(&self, name: &str) -> Result<Option<Volume>, volume::Error> {
+        match self.volumes.inspect(name).await {
+            Err(volume::Error::NotFound { .. }) => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    /// Returns the volume if there was one.
+    async fn remove(&self, name: &str) -> Result<Option<Volume>, volume::Error> {
+        let found = self.find(name).await?;
+        if found.is_some() {
+            self.volumes.remove(name).await?;
+        }
+        Ok(found)
+    }
+
+    fn writers(&self, project: &str) -> Writers {
+        let mut writers = Writers::default();
+        for container in self.containers.list().iter().filter(|it| it.state.status.is_active()) {
+            let config = &container.spec.config;
+            let is_of_project = config.labels.get(PROJECT_LABEL).is_some_and(|own| own == project);
+            for mount in config.mounts.iter().filter(|mount| !mount.read_only) {
+                let writer = container.name.trim_start_matches('/').to_owned();
+                match &mount.kind {
+                    MountKind::Volume { name: Some(name), .. } => {
+                        writers.by_volume.push((writer, name.clone()));
+                    }
+                    MountKind::Bind { source, .. } if is_of_project => {
+                        writers.by_path.push((writer, source.clone()));
+                    }
+                    _ => {}
+                }
+            }
+        }
+        writers
+    }
+}
+
+impl Writers {
+    fn of_volume(&self, name: &str) -> Vec<String> {
+        self.by_volume.iter().filter(|(_, volume)| volume == name).map(|(writer, _)| writer.clone()).collect()
+    }
+
+    fn of_path(&self, path: &str) -> Vec<String> {
+        let overlapping =
+            self.by_path.iter().filter(|(_, own)| own.starts_with(path) || Path::new(path).starts_with(own));
+        let mut writers = Vec::from_iter(overlapping.map(|(writer, _)| writer.clone()));
+        writers.dedup();
+        writers
+    }
+}
+
+fn of_volume(volume: &Volume, question: &Question, deadline: Option<Instant>) -> Holding {
+    if volume.has_plugin() || !volume.options.is_empty() {
+        let storage = if volume.is_global { Storage::Shared } else { Storage::Disk };
+        return Holding { exists: true, storage: storage.into(), ..Holding::default() };
+    }
+    let files = &volume.mountpoint;
+    let mut holding = Holding {
+        exists: files.exists(),
+        is_empty: paths::is_empty(files),
+        size: deadline.map(|deadline| measure(files, Some(deadline))),
+        ..Holding::default()
+    };
+
+    if holding.exists && !question.index.is_empty() {
+        let delivery = Delivery { files, state: files.parent().unwrap_or(files) };
+        let named = |paths: Vec<PathBuf>| {
+            paths.iter().take(MAX_FILES).map(|path| path.display().to_string()).collect()
+        };
+        match Index::decode(&question.index).and_then(|index| delivery.preview(index)) {
+            Ok(preview) => {
+                holding.conflicts = named(preview.conflicts);
+                holding.dropped = named(preview.dropped);
+            }
+            Err(error) => {
+                holding.error = format!("cannot compare the files of volume {}: {error}", volume.name);
+            }
+        }
+    }
+    holding
+}
+
+fn of_path(path: &Path, deadline: Option<Instant>) -> Holding {
+    let Some(storage) = paths::locate(path) else {
+        return Holding { storage: paths::storage(path).into(), ..Holding::default() };
+    };
+    let is_own = storage == Storage::Disk;
+    Holding {
+        exists: true,
+        storage: storage.into(),
+        is_empty: is_own && paths::is_empty(path),
+        size: deadline.filter(|_| is_own).map(|deadline| measure(path, Some(deadline))),
+        ..Holding::default()
+    }
+}

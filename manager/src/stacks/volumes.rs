@@ -1,0 +1,62 @@
+//! Decides what a rollout means for the stack's data. See `docs/internals/volumes.md`.
+//!
+//! ```text
+//! folders      keeps the deployed files where the project's mean the same; it runs before the transaction
+//! questions    what the nodes are asked, also before the transaction
+//! host_paths   which paths hold tasks on a node
+//! groups       which services run together
+//! placing      on which node
+//! writers      who must stop before another one starts
+//! report       the plan's line for each volume
+//! ```
+//!
+//! Invariant: each decision follows from the store, the request and the survey, so it is the same for every client.
+
+mod context;
+pub mod folders;
+mod groups;
+mod host_paths;
+mod placing;
+mod questions;
+mod report;
+mod writers;
+
+use proto::model::StackSpec;
+use raft_store::Transaction;
+
+pub(super) use context::Context;
+pub use context::Premises;
+pub(super) use groups::mounts_on_disk;
+pub use questions::questions;
+pub(super) use report::report;
+pub(super) use writers::predecessors;
+
+use crate::error::Error;
+use crate::volumes::{self, edit};
+
+/// Writes the stack's volumes, and completes `spec` with the groups of its services.
+pub(super) fn place(
+    tx: &mut Transaction,
+    context: &mut Context<'_>,
+    spec: &mut StackSpec,
+) -> Result<(), Error> {
+    if edit::is_supported(tx) {
+        for service in &spec.services {
+            for volume in volumes::declared(tx, &service.spec) {
+                edit::save(tx, volume);
+            }
+        }
+        folders::record(tx, context, spec);
+        host_paths::record(tx, context, spec)?;
+    }
+    folders::check(tx, context, spec)?;
+    host_paths::allow_creation(tx, context, spec);
+
+    for group in groups::assign(tx, context, spec) {
+        placing::place(tx, context, spec, &group)?;
+    }
+    placing::release_unwanted(tx, context, spec);
+    placing::check_slots(tx, context, spec)?;
+    context.warn_of_silent_nodes(tx);
+    Ok(())
+}

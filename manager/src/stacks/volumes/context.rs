@@ -1,0 +1,79 @@
+//! What the decisions about a stack's data rest on, and what they tell the user.
+
+use std::collections::BTreeSet;
+
+use proto::model::{NodeId, ServiceSpec};
+use proto::volume::ProjectFolder;
+use raft_store::Tables;
+
+use crate::error::{Error, enumerate};
+use crate::volumes::survey::Survey;
+
+/// The facts of a rollout that are neither in the store nor in the specs.
+#[derive(Debug, Default)]
+pub struct Premises {
+    pub survey: Survey,
+    pub folders: Vec<ProjectFolder>,
+    /// The node that has the folders which are used in place.
+    pub client_node: Option<NodeId>,
+    /// The host paths that are created if no node has them.
+    pub creatable_paths: BTreeSet<String>,
+    pub is_dry_run: bool,
+}
+
+pub struct Context<'a> {
+    pub stack: &'a str,
+    pub premises: &'a Premises,
+    pub is_rollback: bool,
+    /// One line for each decision, with the way to override it.
+    pub decisions: Vec<String>,
+    pub warnings: Vec<String>,
+}
+
+impl<'a> Context<'a> {
+    pub const fn new(stack: &'a str, premises: &'a Premises, is_rollback: bool) -> Self {
+        Self { stack, premises, is_rollback, decisions: Vec::new(), warnings: Vec::new() }
+    }
+
+    pub const fn survey(&self) -> &'a Survey {
+        &self.premises.survey
+    }
+
+    /// The name of a service in the project.
+    pub fn key<'s>(&self, spec: &'s ServiceSpec) -> &'s str {
+        let name = &spec.annotations.name;
+        name.strip_prefix(self.stack).and_then(|rest| rest.strip_prefix('_')).unwrap_or(name)
+    }
+
+    pub fn decide(&mut self, subject: &str, decision: &str, alternative: &str) {
+        self.decisions.push(format!("{subject}: {decision} ({alternative})"));
+    }
+
+    /// Refuses because of something on a node that the user can change at any time, so a dry run only warns.
+    pub fn refuse_for_now(&mut self, reason: String) -> Result<(), Error> {
+        if !self.premises.is_dry_run {
+            return Err(Error::Precondition(reason));
+        }
+        self.warnings.push(format!("a deploy would be refused: {reason}"));
+        Ok(())
+    }
+
+    pub(super) fn warn_of_silent_nodes(&mut self, view: &Tables) {
+        let describe =
+            |(id, reason): (&NodeId, &String)| Some(format!("{} {reason}", view.node(id)?.hostname()));
+        let silent = Vec::from_iter(self.survey().failures.iter().filter_map(describe));
+        if !silent.is_empty() {
+            self.warnings
+                .push(format!("cannot look for the stack's data on all nodes: {}", enumerate(&silent)));
+        }
+    }
+}
+
+/// Returns whether the service's tasks have slots, which a volume can hold on a node.
+pub(super) fn has_slots(spec: &ServiceSpec) -> bool {
+    !spec.mode.is_global()
+}
+
+pub(super) fn hostname<'a>(view: &'a Tables, node: &'a NodeId) -> &'a str {
+    view.node(node).map_or(node.as_str(), |node| node.hostname())
+}

@@ -1,0 +1,220 @@
+//! Decides about the files of a project: which of them are a change, and whether they can be delivered.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use folder_copy::{Access, Index};
+use proto::model::{
+    ContainerSpec, DataKind, DataReference, DataSpec, DataTarget, FILES_DIGEST_LABEL, FILES_IMAGE_LABEL,
+    Mount, PROJECT_FILES_LABEL, StackSpec, Volume, VolumeKind,
+};
+use proto::volume::ProjectFolder;
+use raft_store::{Tables, Transaction};
+
+use super::context::{Context, hostname};
+use crate::error::{Error, enumerate};
+use crate::volumes::{edit, listing};
+
+/// The name of the folder whose files fill the mount.
+pub(super) fn name_at<'a>(container: &'a ContainerSpec, mount: &'a Mount) -> Option<&'a str> {
+    let in_config = reference_at(container, &mount.target).map(|reference| reference.name.as_str());
+    in_config.or_else(|| mount.volume_label(FILES_IMAGE_LABEL).map(|_| mount.source.as_str()))
+}
+
+fn reference_at<'a>(container: &'a ContainerSpec, target: &str) -> Option<&'a DataReference> {
+    container.data_references.iter().find(|reference| reference.target() == DataTarget::Archive(target))
+}
+
+/// Puts the deployed files into the request wherever the project's are missing or mean the same, so that no task restarts for
+/// them. Returns the index of each other folder, by its name.
+///
+/// It reads archives, so it must not run in a transaction.
+pub fn settle(
+    view: &Tables,
+    stack: &str,
+    spec: &mut StackSpec,
+    data: &mut Vec<DataSpec>,
+    folders: &[ProjectFolder],
+) -> Result<BTreeMap<String, Vec<u8>>, Error> {
+    let in_images = folders.iter().filter(|folder| !folder.index.is_empty());
+    let mut indexes =
+        BTreeMap::from_iter(in_images.map(|folder| (folder.name.clone(), folder.index.clone())));
+    let deployed = view.stack(stack).and_then(|stack| view.revision(&stack.revision_id(stack.revision())));
+    let deployed = deployed.map(|revision| &revision.spec);
+
+    for config in data.iter_mut().filter(|it| it.annotations.labels.contains_key(PROJECT_FILES_LABEL)) {
+        let name = config.annotations.name.clone();
+        let present = view.data_by_name(DataKind::Config, &name).map(|present| &present.spec);
+        let present = present.filter(|present| present.annotations.stack() == Some(stack));
+
+        let is_missing = folders.iter().any(|folder| folder.name == name && folder.is_missing);
+        let is_kept = match present {
+            _ if is_missing => true,
+            Some(present) if present.data == config.data => true,
+            Some(present) => index_of(present)?.means_the_same(&index_of(config)?, access(spec, &name)),
+            None => false,
+        };
+        if !is_kept {
+            indexes.insert(name, index_of(config)?.encode());
+            continue;
+        }
+
+        if let Some(present) = present {
+            config.data = Arc::clone(&present.data);
+        }
+        // 0.3.0 has mounted each single file read-only.
+        let is_of_third_release = present.is_some_and(|it| index_of(it).is_ok_and(|index| index.is_coarse()));
+        if let Some(deployed) = deployed.filter(|_| is_missing || is_of_third_release) {
+            keep_mounts(spec, deployed, &name, is_missing);
+        }
+    }
+
+    deployed.iter().for_each(|deployed| keep_images(spec, deployed));
+
+    let references = || spec.services.iter().flat_map(|service| &service.spec.task.container.data_references);
+    data.retain(|config| {
+        let name = &config.annotations.name;
+        let is_missing = folders.iter().any(|folder| folder.name == *name && folder.is_missing);
+        !is_missing || references().any(|reference| reference.name == *name)
+    });
+    Ok(indexes)
+}
+
+fn index_of(config: &DataSpec) -> Result<Index, Error> {
+    let invalid = |error| Error::Precondition(format!("its archive is damaged: {error}"));
+    let archive = &config.data.expose()[..];
+    Index::of_small_archive(archive).map_err(|error| invalid(error).about("config", &config.annotations.name))
+}
+
+/// Only a folder with a volume of its own counts as written to.
+fn access(spec: &StackSpec, name: &str) -> Access {
+    let mut mounts = spec.services.iter().flat_map(|service| &service.spec.task.container.mounts);
+    if mounts.any(|mount| mount.source == name) { Access::Writable } else { Access::ReadOnly }
+}
+
+/// Gives the mounts of one folder the form that they have in the deployed revision. A client that lacks the folder cannot tell
+/// whether it is a file, or whether it travels as an image.
+fn keep_mounts(spec: &mut StackSpec, deployed: &StackSpec, name: &str, is_missing: bool) {
+    for service in &mut spec.services {
+        let Some(old) = deployed.services.iter().find(|old| old.name() == service.name()) else { continue };
+        let old = &old.spec.task.container;
+        let container = &mut Arc::make_mut(&mut service.spec.task).container;
+
+        for index in 0..container.mounts.len() {
+            let target = container.mounts[index].target.clone();
+            let Some(old_mount) = old.mounts.iter().find(|mount| mount.target == target) else { continue };
+            let is_in_image = old_mount.volume_label(FILES_IMAGE_LABEL).is_some();
+            let is_same_folder = is_in_image || reference_at(old, &target).is_some_and(|it| it.name == name);
+            if !is_same_folder || reference_at(container, &target).is_none_or(|it| it.name != name) {
+                continue;
+            }
+
+            let mount = &mut container.mounts[index];
+            if is_missing {
+                *mount = old_mount.clone();
+            } else if mount.source.is_empty() {
+                mount.read_only |= old_mount.read_only;
+            }
+            if is_missing && is_in_image {
+                container
+                    .data_references
+                    .retain(|reference| reference.target() != DataTarget::Archive(&target));
+            }
+        }
+    }
+}
+
+/// Another checkout gives another image, even if its files mean the same.
+fn keep_images(spec: &mut StackSpec, deployed: &StackSpec) {
+    let old_mounts = deployed.services.iter().flat_map(|service| &service.spec.task.container.mounts);
+    let old_images = old_mounts
+        .filter_map(|it| it.volume_label(FILES_DIGEST_LABEL).zip(it.volume_label(FILES_IMAGE_LABEL)));
+    let old_images = BTreeMap::from_iter(old_images);
+
+    for service in spec.services.iter_mut().filter(|_| !old_images.is_empty()) {
+        let mounts = &mut Arc::make_mut(&mut service.spec.task).container.mounts;
+        for labels in mounts.iter_mut().filter_map(|mount| Some(&mut mount.volume.as_mut()?.labels)) {
+            if let Some(image) =
+                labels.get(FILES_DIGEST_LABEL).and_then(|digest| old_images.get(digest.as_str()))
+            {
+                labels.insert(FILES_IMAGE_LABEL.into(), (*image).into());
+            }
+        }
+    }
+}
+
+/// Marks the volumes of the folders that travel as images. The others are known by their configs.
+pub(super) fn record(tx: &mut Transaction, context: &Context<'_>, spec: &StackSpec) {
+    for folder in context.premises.folders.iter().filter(|folder| is_mounted(spec, &folder.name)) {
+        let stored = tx.volume(&folder.name.as_str().into());
+        if let Some(stored) =
+            stored.filter(|it| it.kind == VolumeKind::Named && it.is_owned_by(context.stack))
+        {
+            let kind = VolumeKind::ProjectFolder { path: folder.path.clone() };
+            let volume = Volume { kind, ..Volume::clone(stored) };
+            edit::save(tx, volume);
+        }
+    }
+}
+
+fn is_mounted(spec: &StackSpec, volume: &str) -> bool {
+    let mut mounts = spec.services.iter().flat_map(|service| &service.spec.task.container.mounts);
+    !volume.is_empty() && mounts.any(|mount| mount.source == volume)
+}
+
+/// Refuses files that conflict with those of a task, and a layout in which a folder would lose its data.
+pub(super) fn check(view: &Tables, context: &mut Context<'_>, spec: &StackSpec) -> Result<(), Error> {
+    for (node, report) in &context.survey().reports {
+        for (name, holding) in report.volumes.iter().filter(|(_, holding)| !holding.conflicts.is_empty()) {
+            let volume = view.volume(&name.as_str().into());
+            let subject = volume.map_or_else(|| format!("volume {name}"), |volume| listing::subject(volume));
+            context.refuse_for_now(format!(
+                "both a task and the project have changed {} in {subject} on node {}: copy the task's version into the \
+                 project with \"swarmctl task cp\", or move it away in the task to get the project's",
+                enumerate(&holding.conflicts),
+                hostname(view, node)
+            ))?;
+        }
+    }
+    if context.is_rollback {
+        return Ok(());
+    }
+
+    let in_place = context.premises.folders.iter().filter(|folder| !folder.host_path.is_empty());
+    let mut wanted = Vec::from_iter(in_place.map(|folder| (folder.path.as_str(), false)));
+    let mut holding_data = Vec::new();
+    for volume in view.volumes_by_owner(context.stack) {
+        let has_data = volume.current.as_ref().is_some_and(|copy| copy.has_data);
+        match &volume.kind {
+            VolumeKind::ProjectFolder { path } if is_mounted(spec, volume.id.as_str()) => {
+                wanted.push((path, has_data));
+            }
+            VolumeKind::ProjectFolder { path } if has_data => holding_data.push((path, volume)),
+            VolumeKind::HostPath { project_path: Some(path), .. } if has_data => {
+                holding_data.push((path, volume));
+            }
+            _ => {}
+        }
+    }
+
+    for (path, volume) in holding_data {
+        let is_in_place = volume.kind.host_path().is_some();
+        let hides = |(other, has_data): &(&str, bool)| {
+            let is_itself = is_in_place
+                && context.premises.folders.iter().any(|it| it.path == *other && !it.host_path.is_empty());
+            !has_data
+                && !is_itself
+                && (Path::new(other).starts_with(path) || Path::new(path).starts_with(other))
+        };
+        if let Some((other, _)) = wanted.iter().find(|wanted| hides(wanted)) {
+            return Err(Error::Precondition(format!(
+                "the tasks would no longer see the data of {path}, which are in {}: deploy {other} as before, with swarmctl \
+                 0.4 or later; or copy the data into the project, and then run \"swarmctl volume release {}\"",
+                listing::subject(volume),
+                volume.id
+            )));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,202 @@
+//! Decides which host paths of a stack hold data, and so keep their tasks on one node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+
+use proto::model::{
+    AFFINITY_LABEL, Mount, MountType, NodeId, PublishMode, Service, ServiceSpec, StackSpec, TaskState,
+    Volume, VolumeKind, VolumeName, clean_path,
+};
+use proto::volume::holding::Storage;
+use proto::volume::{Holding, ProjectFolder};
+use raft_store::{Tables, Transaction};
+
+use super::context::{Context, has_slots, hostname};
+use crate::error::Error;
+use crate::volumes::affinity::{self, overlap};
+use crate::volumes::edit;
+
+pub(super) fn record(tx: &mut Transaction, context: &mut Context<'_>, spec: &StackSpec) -> Result<(), Error> {
+    for folder in context.premises.folders.iter().filter(|folder| !folder.host_path.is_empty()) {
+        record_in_place(tx, context, spec, folder)?;
+    }
+
+    // A folder comes before what is in it.
+    let mut users = BTreeMap::<String, Vec<&ServiceSpec>>::new();
+    for service in spec.services.iter().map(|service| &service.spec).filter(|service| has_slots(service)) {
+        for (path, mount) in affinity::host_paths(&service.annotations, &service.task) {
+            if !mount.read_only || is_to_be_created(context, path) {
+                users.entry(clean_path(path)).or_default().push(service);
+            }
+        }
+    }
+    for (path, users) in &users {
+        record_path(tx, context, path, users);
+    }
+    Ok(())
+}
+
+fn record_in_place(
+    tx: &mut Transaction,
+    context: &mut Context<'_>,
+    spec: &StackSpec,
+    folder: &ProjectFolder,
+) -> Result<(), Error> {
+    let path = clean_path(&folder.host_path);
+    let mut mounts = spec.services.iter().flat_map(|service| &service.spec.task.container.mounts);
+    if !mounts.any(|mount| mount.host_path().is_some_and(|own| Path::new(own).starts_with(&path))) {
+        return Ok(());
+    }
+    let name = Volume::host_path_name(context.stack, &path);
+    let kind = VolumeKind::HostPath { path: path.clone(), project_path: Some(folder.path.clone()) };
+    let client_node = context.premises.client_node.as_ref();
+
+    if let Some(stored) = tx.volume(&name).filter(|stored| stored.current.is_some()) {
+        let holder = stored.node().filter(|node| Some(*node) != client_node);
+        if let Some(node) = holder.map(|node| hostname(tx, node)) {
+            context.warnings.push(format!(
+                "{} is used in place, so tasks see {path} on node {node}, and not the files on this machine",
+                folder.path
+            ));
+        }
+        let volume = Volume { kind, ..Volume::clone(stored) };
+        edit::save(tx, volume);
+        return Ok(());
+    }
+
+    let Some(node) = client_node.and_then(|id| tx.node(id)) else {
+        let reason = format!("{} can be used in place only by a deploy on the node that has it", folder.path);
+        return Err(Error::Precondition(reason));
+    };
+    let mut volume = Volume { owner: Some(context.stack.into()), ..Volume::new(name, kind) };
+    volume.find_on(node);
+    edit::save(tx, volume);
+    Ok(())
+}
+
+fn record_path(tx: &mut Transaction, context: &mut Context<'_>, path: &str, users: &[&ServiceSpec]) {
+    let name = Volume::host_path_name(context.stack, path);
+    if let Some(stored) = tx.volume(&name) {
+        let is_own_choice = matches!(stored.kind, VolumeKind::HostPath { project_path: Some(_), .. });
+        let holding = context.survey().copy(tx, stored);
+        if !is_own_choice && holding.is_some_and(|holding| holding.storage() != Storage::Disk) {
+            tx.remove(&name);
+        }
+        return;
+    }
+    let is_above =
+        |volume: &Volume| volume.kind.host_path().is_some_and(|own| Path::new(path).starts_with(own));
+    if affinity::stack_paths_around(tx, context.stack, path).any(is_above) {
+        return;
+    }
+
+    let of_slots = slot_paths(tx, context.stack, path);
+    if of_slots.is_empty() && storage(context, path) != Some(Storage::Disk) {
+        return;
+    }
+    let mut nodes = nodes_in_use(tx, context.stack, path);
+    nodes.extend(of_slots.iter().filter_map(|name| tx.volume(name)?.node().cloned()));
+    if nodes.len() > 1 || users.iter().any(|service| needs_several_nodes(service)) {
+        let alternative = format!("the label {AFFINITY_LABEL}=none under deploy.labels lets them move");
+        return context.decide(
+            path,
+            "each node has its own, and each replica stays on its node",
+            &alternative,
+        );
+    }
+
+    let kind = VolumeKind::HostPath { path: path.into(), project_path: None };
+    let mut volume = Volume { owner: Some(context.stack.into()), ..Volume::new(name, kind) };
+    if let Some(id) = nodes.first() {
+        let has_it = context.survey().path(path).any(|(node, holding)| node == id && holding.exists);
+        match tx.node(id) {
+            Some(node) if has_it || !of_slots.is_empty() => volume.find_on(node),
+            Some(node) => volume.place_on(node),
+            // The replicas keep waiting for it.
+            None => return,
+        }
+    }
+    edit::save(tx, volume);
+    of_slots.iter().for_each(|name| tx.remove(name));
+}
+
+/// Returns `None` if no node was asked. A file server counts even if one node lacks its mount.
+pub(super) fn storage(context: &Context<'_>, path: &str) -> Option<Storage> {
+    let path = clean_path(path);
+    let answers = Vec::from_iter(context.survey().path(&path).map(|(_, holding)| holding));
+    let exists = answers.iter().any(|holding| holding.exists);
+    let telling = answers.into_iter().filter(|holding| holding.exists || !exists);
+    telling.map(Holding::storage).max()
+}
+
+fn is_to_be_created(context: &Context<'_>, path: &str) -> bool {
+    let path = clean_path(path);
+    context.premises.creatable_paths.contains(&path)
+        && context.survey().path(&path).all(|(_, holding)| !holding.exists)
+        && storage(context, &path).is_some_and(|storage| storage != Storage::System)
+}
+
+/// The objects that replicas have for this path, or for one in it.
+fn slot_paths(view: &Tables, stack: &str, path: &str) -> Vec<VolumeName> {
+    let is_within =
+        |kind: &VolumeKind| matches!(kind, VolumeKind::SlotPath(it) if Path::new(&it.path).starts_with(path));
+    let volumes = view.volumes_by_owner(stack).filter(|volume| is_within(&volume.kind));
+    volumes.map(|volume| volume.id.clone()).collect()
+}
+
+/// The nodes on which the stack's tasks have the path now. A service that only reads it can follow, unless it has volumes.
+fn nodes_in_use(view: &Tables, stack: &str, path: &str) -> BTreeSet<NodeId> {
+    let is_user = |service: &&Arc<Service>| {
+        let spec = &service.spec;
+        let mut mounts =
+            affinity::host_paths(&spec.annotations, &spec.task).filter(|(own, _)| overlap(own, path));
+        spec.annotations.stack() == Some(stack)
+            && has_slots(spec)
+            && mounts.any(|(_, mount)| !mount.read_only || !spec.volume_group.is_empty())
+    };
+    let tasks = view.services().filter(is_user).flat_map(|service| view.tasks_by_service(&service.id));
+    let live = tasks.filter(|task| task.desired <= TaskState::Running && task.status.state.is_started());
+    live.filter(|task| task.is_placed()).filter_map(|task| task.node.clone()).collect()
+}
+
+fn needs_several_nodes(service: &ServiceSpec) -> bool {
+    let replicas = service.mode.replicas().unwrap_or(1);
+    let has_own_port =
+        service.ports.iter().any(|port| port.mode == PublishMode::Host && port.port().is_some());
+    (1..replicas).contains(&service.task.placement.max_replicas) || (replicas > 1 && has_own_port)
+}
+
+/// Lets a node create the path of a mount in the short form, as Compose does. A path that only some nodes have is not created
+/// on the others, unless the service is bound to its node anyway.
+pub(super) fn allow_creation(view: &Tables, context: &Context<'_>, spec: &mut StackSpec) {
+    if context.is_rollback {
+        return;
+    }
+    for service in spec.services.iter_mut().map(|service| &mut service.spec) {
+        let current = view.service_by_name(&service.annotations.name);
+        let current = current.map_or(&[][..], |current| &current.spec.task.container.mounts);
+        let is_replicated = has_slots(service);
+        let creates = |mount: &Mount| {
+            let is_pinned = || {
+                is_replicated
+                    && affinity::stack_paths_around(view, context.stack, &mount.source).next().is_some()
+            };
+            let is_creatable = mount.kind == MountType::Bind
+                && context.premises.creatable_paths.contains(&clean_path(&mount.source));
+            is_creatable
+                && match current.iter().find(|old| old.source == mount.source) {
+                    Some(old) if old.bind.is_some_and(|bind| bind.create_source) => true,
+                    Some(_) => is_to_be_created(context, &mount.source),
+                    None => is_pinned() || is_to_be_created(context, &mount.source),
+                }
+        };
+
+        if service.task.container.mounts.iter().any(creates) {
+            for mount in Arc::make_mut(&mut service.task).container.mounts.iter_mut().filter(|it| creates(it))
+            {
+                mount.bind.get_or_insert_default().create_source = true;
+            }
+        }
+    }
+}

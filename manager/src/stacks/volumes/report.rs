@@ -1,0 +1,137 @@
+//! Says for each volume of a stack whether the rollout finds it, starts it empty, or leaves it behind.
+
+use std::collections::BTreeSet;
+
+use proto::model::{Mount, MountType, ServiceSpec, StackSpec, Volume, VolumeKind, VolumeName, clean_path};
+use proto::volume::Planned;
+use proto::volume::planned::State;
+use raft_store::Tables;
+
+use super::context::Context;
+use crate::error::enumerate;
+use crate::volumes::affinity::{self, Affinity};
+use crate::volumes::{disks, listing};
+
+pub(in crate::stacks) fn report(view: &Tables, context: &Context<'_>, spec: &StackSpec) -> Vec<Planned> {
+    let mut lines = Vec::new();
+    let mut seen = BTreeSet::new();
+    for service in spec.services.iter().map(|service| &service.spec) {
+        for volume in volumes_of(view, service).into_iter().filter(|volume| seen.insert(volume.id.clone())) {
+            lines.extend(in_use(view, context, service, &volume));
+        }
+        lines.extend(new_unnamed(view, context, service));
+    }
+
+    let unused = view.volumes_by_owner(context.stack).filter(|volume| !seen.contains(&volume.id));
+    lines.extend(unused.filter_map(|volume| left_behind(view, context, volume)));
+    lines
+}
+
+fn volumes_of(view: &Tables, service: &ServiceSpec) -> Vec<Volume> {
+    let stored_or_new = |name: VolumeName| match view.volume(&name) {
+        Some(stored) => Volume::clone(stored),
+        None => Volume::new(name, VolumeKind::Named),
+    };
+    let mounts = service.task.container.mounts_of(MountType::Volume);
+    let named = mounts.filter(|mount| mount.has_plain_name() && mount.host_path().is_none());
+    let mut volumes = Vec::from_iter(named.map(|mount| stored_or_new(mount.source.as_str().into())));
+
+    let name = &service.annotations.name;
+    volumes.extend(affinity::stack_paths_of(view, &service.annotations, &service.task).cloned());
+    let of_slots = view.volumes_by_service(name).filter(|volume| affinity::is_used_by(volume, service));
+    volumes.extend(of_slots.map(|volume| Volume::clone(volume)));
+    if let Some(current) = view.service_by_name(name).filter(|_| affinity::has_slot_names(service)) {
+        let claims = view.tasks_by_service(&current.id).flat_map(|task| affinity::of(view, task));
+        volumes.extend(claims.filter(|claim| claim.is_mounted).map(|claim| stored_or_new(claim.name)));
+    }
+    volumes
+}
+
+fn in_use(view: &Tables, context: &Context<'_>, service: &ServiceSpec, volume: &Volume) -> Option<Planned> {
+    let is_project_file = affinity::slot_affinity(volume, &service.task) == Affinity::Preferred;
+    if is_project_file && volume.former.is_empty() {
+        return None;
+    }
+    let holding = context.survey().copy(view, volume);
+    let has_data = volume.current.as_ref().is_some_and(|copy| copy.has_data);
+    let is_placed = volume.current.is_some() || service.volume_group.contains(&volume.id);
+    let state = match is_placed {
+        true if has_data || holding.is_some_and(|holding| holding.exists) => State::Found,
+        true if is_on_all_nodes(context, volume) => State::Found,
+        true => State::New,
+        false => State::Unplaced,
+    };
+
+    let mut remarks = Vec::new();
+    match &volume.kind {
+        VolumeKind::Unnamed(_) if !is_project_file => remarks.push(format!(
+            "it starts empty elsewhere if its node is lost; to prevent that, mount a volume with \"name: {}\" there",
+            volume.id
+        )),
+        VolumeKind::HostPath { project_path: Some(path), .. } => remarks.push(format!("{path} is used in place")),
+        _ if state == State::Unplaced && (volume.driver.is_some() && !affinity::is_in_memory(volume)) => {
+            remarks.push("its data are on its device or with its plugin".into());
+        }
+        _ if state == State::Unplaced => remarks.push("each node has its own".into()),
+        _ => {}
+    }
+    if let Some(dropped) = holding.map(|holding| &holding.dropped).filter(|dropped| !dropped.is_empty()) {
+        remarks.push(format!("the project no longer has {}, which the node sets aside", enumerate(dropped)));
+    }
+    remarks.extend(listing::outage(view, volume));
+    remarks.extend(
+        listing::left_behind(view, volume)
+            .map(|(fact, remedy)| format!("{fact}: {remedy}").replace('`', "\"")),
+    );
+    Some(line(view, context, volume, state, remarks.join("; ")))
+}
+
+/// The scheduler chooses among the nodes, since each has something at this path.
+fn is_on_all_nodes(context: &Context<'_>, volume: &Volume) -> bool {
+    let Some(path) = volume.kind.host_path().filter(|_| volume.current.is_none()) else { return false };
+    context.survey().path(path).any(|(_, holding)| holding.exists && !holding.is_empty)
+}
+
+/// The mounts without a source that no task has had yet. The image may ask for more, which only a node knows.
+fn new_unnamed(view: &Tables, context: &Context<'_>, service: &ServiceSpec) -> Vec<Planned> {
+    let container = &service.task.container;
+    let is_new = |mount: &&Mount| {
+        let mut known =
+            view.volumes_by_service(&service.annotations.name).filter_map(|it| it.kind.slot_mount());
+        mount.source.is_empty()
+            && !mount.read_only
+            && !container.has_project_files_at(&mount.target)
+            && known.all(|known| known.path != clean_path(&mount.target))
+    };
+    let describe = |mount: &Mount| Planned {
+        subject: format!("the unnamed volume of {} at {}", context.key(service), mount.target),
+        remark: "it starts empty elsewhere if its node is lost; a name prevents that".into(),
+        ..Planned::default()
+    };
+    container.mounts_of(MountType::Volume).filter(is_new).map(describe).collect()
+}
+
+fn left_behind(view: &Tables, context: &Context<'_>, volume: &Volume) -> Option<Planned> {
+    let copy = volume.current.as_ref().filter(|copy| copy.has_data && !affinity::is_in_memory(volume))?;
+    let name = &volume.id;
+    let remark = match &volume.kind {
+        VolumeKind::Named | VolumeKind::Unnamed(_) => format!(
+            "a volume with \"name: {name}\" gets its data, and \"swarmctl volume rm --node {} {name}\" deletes them",
+            disks::hostname(view, copy)
+        ),
+        VolumeKind::ProjectFolder { .. } | VolumeKind::HostPath { .. } | VolumeKind::SlotPath(_) => {
+            String::new()
+        }
+    };
+    Some(line(view, context, volume, State::LeftBehind, remark))
+}
+
+fn line(view: &Tables, context: &Context<'_>, volume: &Volume, state: State, remark: String) -> Planned {
+    Planned {
+        subject: listing::subject(volume),
+        state: state.into(),
+        node: volume.current.as_ref().map(|copy| disks::hostname(view, copy).to_owned()).unwrap_or_default(),
+        size: context.survey().copy(view, volume).and_then(|holding| holding.size),
+        remark,
+    }
+}

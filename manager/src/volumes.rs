@@ -1,0 +1,28 @@
+//! What the managers know about data. See `docs/internals/volumes.md`.
+//!
+//! ```text
+//! affinity   the volumes that hold a task on a node
+//! disks      the node that has a copy now
+//! reports    what a task's status says about its data
+//! records    the leader's loop, which keeps the objects up to date
+//! survey     the questions to nodes, and their answers; `surveyor` sends them
+//! edit       the changes that operators make; `service` serves them, and `listing` describes the result
+//! ```
+//!
+//! The decisions of a deploy are in `stacks::volumes`, and the choice of a node in the scheduler.
+
+pub mod affinity;
+pub(crate) mod disks;
+pub mod edit;
+pub(crate) mod listing;
+mod records;
+pub(crate) mod removal;
+pub mod reports;
+mod service;
+pub mod survey;
+mod surveyor;
+
+pub use records::Records;
+pub(crate) use records::declared;
+pub(crate) use service::Volumes;
+pub(crate) use surveyor::Surveyor;

@@ -1,0 +1,68 @@
+//! Finds the node that has a copy of a volume, even after that node has joined the swarm again.
+//!
+//! Invariant: a copy never passes from a node that may still have it, since the other one may be its clone.
+
+use proto::model::{Availability, Node, NodeState, Volume, VolumeCopy};
+use raft_store::Tables;
+
+use crate::placement;
+
+/// Returns `None` if the copy's node was removed, and no other one has its disk.
+pub fn holder<'a>(view: &'a Tables, copy: &VolumeCopy) -> Option<&'a Node> {
+    let recorded = view.node(&copy.node).map(|node| &**node);
+    let has_other_disk = |node: &Node| node.disk().is_some_and(|disk| Some(&disk) != copy.disk.as_ref());
+    if copy.disk.is_none() || recorded.is_some_and(|node| !node.has_left() && !has_other_disk(node)) {
+        return recorded;
+    }
+
+    let mut with_disk = view.nodes().filter(|node| !node.has_left() && node.disk() == copy.disk);
+    match (with_disk.next(), with_disk.next()) {
+        (Some(only), None) => Some(only),
+        _ => recorded,
+    }
+}
+
+/// The node of the volume's current copy.
+pub fn node_of<'a>(view: &'a Tables, volume: &Volume) -> Option<&'a Node> {
+    holder(view, volume.current.as_ref()?)
+}
+
+/// Returns whether tasks leave this node even if their unnamed volumes are there.
+pub fn is_lost(view: &Tables, node: Option<&Node>) -> bool {
+    node.is_none_or(|node| {
+        node.status.state == NodeState::Down || view.availability(node) == Availability::Drain
+    })
+}
+
+/// The present name of the copy's node.
+pub fn hostname<'a>(view: &'a Tables, copy: &'a VolumeCopy) -> &'a str {
+    holder(view, copy).map(Node::hostname).filter(|name| !name.is_empty()).unwrap_or(&copy.hostname)
+}
+
+/// Completes a sentence about the copy's node, such as with "is drained".
+pub fn condition(view: &Tables, copy: &VolumeCopy) -> &'static str {
+    match holder(view, copy) {
+        None => "was removed",
+        Some(node) if node.has_left() => "has left the swarm",
+        Some(node) => placement::condition(node),
+    }
+}
+
+/// Returns the volume with each copy at its [`holder`], if that changes anything.
+pub fn follow(view: &Tables, volume: &Volume) -> Option<Volume> {
+    let moved = |copy: &VolumeCopy| match holder(view, copy) {
+        Some(node) if node.id != copy.node || copy.disk.is_none() => {
+            let hostname = hostname(view, copy).into();
+            VolumeCopy { node: node.id.clone(), hostname, disk: node.disk(), has_data: copy.has_data }
+        }
+        _ => copy.clone(),
+    };
+    let mut followed =
+        Volume { current: volume.current.as_ref().map(moved), former: Vec::new(), ..volume.clone() };
+    for copy in volume.former.iter().map(moved) {
+        if followed.copies().all(|other| other.node != copy.node) {
+            followed.former.push(copy);
+        }
+    }
+    (followed != *volume).then_some(followed)
+}

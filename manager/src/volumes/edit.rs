@@ -1,0 +1,72 @@
+//! Changes volumes in a transaction.
+//!
+//! Invariant: while a manager lacks the capability, each stored volume is a named one with a current copy.
+
+use proto::capabilities::Capability;
+use proto::model::{Node, NodeId, Volume, VolumeKind, VolumeName};
+use raft_store::{Tables, Transaction};
+
+use crate::error::Error;
+
+/// Returns whether all managers can store more than the placement of a named volume.
+pub fn is_supported(view: &Tables) -> bool {
+    view.managers().all(|manager| manager.can(Capability::VolumeObjects))
+}
+
+/// Returns whether a manager of 0.3.0 would lose nothing that matters.
+pub(crate) fn is_plain_placement(volume: &Volume) -> bool {
+    volume.kind == VolumeKind::Named && volume.current.is_some() && volume.driver.is_none()
+}
+
+/// Writes nothing if the store has the same.
+pub fn save(tx: &mut Transaction, volume: Volume) {
+    let stored = tx.get(&(&volume.id).into());
+    match stored.as_ref().and_then(|object| object.as_volume()) {
+        None => tx.create(volume),
+        Some(stored) => {
+            let volume = Volume { meta: stored.meta, ..volume };
+            if **stored != volume {
+                tx.update(volume);
+            }
+        }
+    }
+}
+
+/// Lets the next task with this volume choose any node. A volume that has no current copy is forgotten.
+pub fn release(tx: &mut Transaction, name: &VolumeName) -> Result<(), Error> {
+    let stored = tx.volume(name).ok_or_else(|| Error::not_found("placement of volume", name))?;
+    let mut volume = Volume::clone(stored);
+    if volume.current.is_none() || volume.owner.is_none() || !is_supported(tx) {
+        tx.remove(name);
+        return Ok(());
+    }
+    volume.release();
+    tx.update(volume);
+    Ok(())
+}
+
+/// Notes that a node no longer has its copy. Returns false if it had none.
+pub fn drop_copy(tx: &mut Transaction, name: &VolumeName, node: &NodeId) -> bool {
+    let stored = tx.volume(name).filter(|volume| volume.copies().any(|copy| copy.node == *node));
+    let Some(mut volume) = stored.map(|volume| Volume::clone(volume)) else { return false };
+    volume.current.take_if(|copy| copy.node == *node);
+    volume.former.retain(|copy| copy.node != *node);
+
+    if volume.copies().next().is_none() || (volume.current.is_none() && !is_supported(tx)) {
+        tx.remove(name);
+    } else {
+        tx.update(volume);
+    }
+    true
+}
+
+/// Gives the copies of a node to the one that takes its place. They keep their disk, by which they move on if that node turns
+/// out to be another machine.
+pub fn pass_on(tx: &mut Transaction, from: &NodeId, to: &Node) {
+    for mut volume in Vec::from_iter(tx.volumes_by_node(from).map(|volume| Volume::clone(volume))) {
+        for copy in volume.current.iter_mut().chain(&mut volume.former).filter(|copy| copy.node == *from) {
+            copy.node = to.id.clone();
+        }
+        tx.update(volume);
+    }
+}

@@ -1,0 +1,73 @@
+//! Describes volumes for people: who uses them, and what is wrong with them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto::model::{MountType, NodeState, Service, Slot, Volume, VolumeKind, VolumeName};
+use raft_store::Tables;
+
+use super::{affinity, disks};
+use crate::error::enumerate;
+
+/// The names of the services that mount each volume.
+pub fn users(view: &Tables) -> BTreeMap<VolumeName, BTreeSet<&str>> {
+    let mut users = BTreeMap::<_, BTreeSet<_>>::new();
+    for service in view.services() {
+        for name in used_by(view, service) {
+            users.entry(name).or_default().insert(service.name());
+        }
+    }
+    users
+}
+
+fn used_by(view: &Tables, service: &Service) -> Vec<VolumeName> {
+    let spec = &service.spec;
+    let mounts = spec.task.container.mounts_of(MountType::Volume);
+    let mut used =
+        Vec::from_iter(mounts.filter(|it| it.has_plain_name()).map(|it| it.source.as_str().into()));
+    used.extend(
+        affinity::stack_paths_of(view, &spec.annotations, &spec.task).map(|volume| volume.id.clone()),
+    );
+
+    let of_slots =
+        view.volumes_by_service(service.name()).filter(|volume| affinity::is_used_by(volume, spec));
+    used.extend(of_slots.map(|volume| volume.id.clone()));
+    if affinity::has_slot_names(spec) {
+        let tasks = view.tasks_by_service(&service.id).filter(|task| task.slot != Slot(0));
+        used.extend(
+            tasks.flat_map(|task| affinity::of(view, task)).filter(|it| it.is_mounted).map(|it| it.name),
+        );
+    }
+    used
+}
+
+/// Says why tasks cannot reach the current copy.
+pub fn outage(view: &Tables, volume: &Volume) -> Option<String> {
+    let copy = volume.current.as_ref().filter(|copy| copy.has_data)?;
+    let is_away = disks::holder(view, copy).is_none_or(|node| node.status.state == NodeState::Down);
+    is_away.then(|| format!("its node {} {}", disks::hostname(view, copy), disks::condition(view, copy)))
+}
+
+/// Says where data have stayed that no task reads, and how to get them back. Commands stand between backticks.
+pub fn left_behind(view: &Tables, volume: &Volume) -> Option<(String, String)> {
+    let latest = disks::hostname(view, volume.former.last()?);
+    let nodes = Vec::from_iter(volume.former.iter().map(|copy| disks::hostname(view, copy).to_owned()));
+    let name = &volume.id;
+
+    let mut remedy = format!("`swarmctl volume place {name} {latest}` returns to them");
+    if volume.kind.host_path().is_none() {
+        remedy.push_str(&format!(", and `swarmctl volume rm --discard --node {latest} {name}` deletes them"));
+    }
+    Some((format!("earlier data have stayed on {}", enumerate(&nodes)), remedy))
+}
+
+/// Names the volume as its user knows it.
+pub fn subject(volume: &Volume) -> String {
+    let name = &volume.id;
+    match &volume.kind {
+        VolumeKind::Named => format!("volume {name}"),
+        VolumeKind::Unnamed(mount) => format!("volume {name} (unnamed, at {})", mount.path),
+        VolumeKind::ProjectFolder { path } => format!("volume {name} (the copy of {path})"),
+        VolumeKind::HostPath { path, .. } => format!("path {path}"),
+        VolumeKind::SlotPath(mount) => format!("path {} of {}.{}", mount.path, mount.service, mount.slot.0),
+    }
+}

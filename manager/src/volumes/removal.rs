@@ -1,0 +1,112 @@
+//! Deletes the volumes of a stack that has been removed, for `stack rm --volumes`.
+//!
+//! As with Compose, the project's folders and host paths stay. So do external volumes, which have another owner or none.
+
+use std::time::{Duration, SystemTime};
+
+use proto::capabilities::Capability;
+use proto::model::{Volume, VolumeKind};
+use proto::volume::Question;
+use raft_store::{Store, Tables, Transaction, View, review};
+use tokio::time::timeout;
+use tonic::Status;
+
+use super::survey::{Questions, Survey};
+use super::{Surveyor, disks, edit};
+use crate::capabilities;
+use crate::error::{Error, enumerate, status};
+use crate::store_wait::until_found;
+
+/// The time that the stack's tasks have to stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Refuses before anything is removed.
+pub fn check(view: &View, now: SystemTime, stack: &str) -> Result<(), Error> {
+    capabilities::check(view, Capability::VolumeObjects)?;
+    let trial = || {
+        let mut tx = Transaction::trial_on(view.clone(), now);
+        removable(view, stack).iter().for_each(|volume| tx.remove(&volume.id));
+        Some(tx)
+    };
+    if !review::permits(&trial) {
+        let reason = format!("only an admin can delete a volume whose name does not begin with {stack}_");
+        return Err(Error::Denied(reason));
+    }
+    Ok(())
+}
+
+/// Waits until the stack has gone. The removal can be repeated after an error.
+pub async fn run(store: &Store, surveyor: &Surveyor, stack: &str) -> Result<(), Status> {
+    let gone = until_found(store, |view| view.stack(stack).is_none().then(|| view.clone()));
+    let Ok(view) = timeout(STOP_TIMEOUT, gone).await else {
+        let reason = format!(
+            "the tasks of stack {stack} have not stopped, so its volumes stay: repeat the command later"
+        );
+        return Err(Error::Precondition(reason).into());
+    };
+
+    let questions = questions(&view, &removable(&view, stack));
+    let survey = surveyor.ask(&view, &questions).await;
+    let recorded = store.update(|tx| Ok::<_, Error>(record(tx, stack, &questions, &survey)));
+    let left = recorded.await.map_err(status)?;
+    if !left.is_empty() {
+        let reason = format!(
+            "stack {stack} is removed, but not its volumes {}: repeat the command later",
+            enumerate(&left)
+        );
+        return Err(Error::Precondition(reason).into());
+    }
+    Ok(())
+}
+
+/// The copy of a project's folder may hold the only version of what tasks have written there.
+fn removable<'a>(view: &'a Tables, stack: &str) -> Vec<&'a Volume> {
+    let owned = view.volumes_by_owner(stack).map(|volume| &**volume);
+    owned.filter(|volume| matches!(volume.kind, VolumeKind::Named | VolumeKind::Unnamed(_))).collect()
+}
+
+fn questions(view: &Tables, volumes: &[&Volume]) -> Questions {
+    let mut questions = Questions::default();
+    let remove = Question { remove: true, ..Question::default() };
+    for volume in volumes {
+        // Any node may have a volume that was never placed.
+        if volume.epoch == 0 && volume.current.is_none() {
+            questions.about_volume_everywhere(&volume.id, remove.clone());
+        }
+        for node in volume.copies().filter_map(|copy| disks::holder(view, copy)) {
+            let survey = questions.by_node.entry(node.id.clone()).or_default();
+            survey.volumes.insert(volume.id.to_string(), remove.clone());
+        }
+    }
+    questions
+}
+
+/// Forgets the copies that are gone. Returns a reason for each volume that is left.
+fn record(tx: &mut Transaction, stack: &str, questions: &Questions, survey: &Survey) -> Vec<String> {
+    let mut reasons = Vec::new();
+    for volume in Vec::from_iter(removable(tx, stack).into_iter().cloned()) {
+        let name = &volume.id;
+        let was_asked = |node| {
+            let mut asked = std::iter::once(&questions.to_all).chain(questions.by_node.get(node));
+            asked.any(|survey| survey.volumes.contains_key(name.as_str()))
+        };
+        let silent = survey.failures.iter().filter(|(node, _)| was_asked(*node));
+        let silent = silent.map(|(node, reason)| (node, format!("the node {reason}")));
+        let refusing = survey.volume(name).filter(|(_, holding)| !holding.error.is_empty());
+        let obstacles =
+            Vec::from_iter(silent.chain(refusing.map(|(node, holding)| (node, holding.error.clone()))));
+
+        if obstacles.is_empty() {
+            tx.remove(name);
+            continue;
+        }
+        for (node, reason) in obstacles {
+            let hostname = tx.node(node).map_or(node.as_str(), |node| node.hostname());
+            reasons.push(format!("{name} on {hostname} ({reason})"));
+        }
+        for (node, _) in survey.volume(name).filter(|(_, holding)| holding.error.is_empty()) {
+            edit::drop_copy(tx, name, node);
+        }
+    }
+    reasons
+}

@@ -1,0 +1,145 @@
+//! Serves the operators' calls about volumes.
+
+use proto::capabilities::Capability;
+use proto::model::{Node, NodeId, Slot, SlotMount, TaskState, Volume, VolumeKind, clean_path};
+use proto::volume::{
+    ListRequest, ListResponse, Listed, PlaceRequest, PlaceResponse, Question, SlotData, volumes_server,
+};
+use raft_store::{Store, Tables, Transaction};
+use tonic::{Request, Response, Status};
+
+use super::survey::Questions;
+use super::{Surveyor, affinity, disks, edit, listing};
+use crate::capabilities;
+use crate::error::{Error, status};
+
+pub struct Volumes {
+    pub store: Store,
+    pub surveyor: Surveyor,
+}
+
+#[compile_once::async_trait]
+impl volumes_server::Volumes for Volumes {
+    async fn list(&self, request: Request<ListRequest>) -> Result<Response<ListResponse>, Status> {
+        let request = request.into_inner();
+        let view = self.store.view();
+        let (volumes, total) = select(&view, &request);
+
+        let mut questions = Questions::default();
+        if request.measure {
+            volumes.iter().for_each(|volume| questions.about_copy(&view, volume, Question::default()));
+        }
+        let survey = self.surveyor.ask(&view, &questions).await;
+
+        let users = listing::users(&view);
+        let describe = |volume: &Volume| {
+            let holding = survey.copy(&view, volume);
+            let is_expected = volume.current.as_ref().is_some_and(|copy| copy.has_data);
+            let lost = holding
+                .filter(|it| is_expected && !it.exists)
+                .map(|_| "it has disappeared from its node".into());
+            let left_behind = || Some(listing::left_behind(&view, volume)?.0);
+            Listed {
+                volume: Some((&without_secrets(&view, volume)).into()),
+                users: users.get(&volume.id).into_iter().flatten().map(|name| (*name).to_owned()).collect(),
+                size: holding.and_then(|holding| holding.size),
+                problem: listing::outage(&view, volume).or(lost).or_else(left_behind).unwrap_or_default(),
+            }
+        };
+        Ok(Response::new(ListResponse { volumes: volumes.into_iter().map(describe).collect(), total }))
+    }
+
+    async fn place(&self, request: Request<PlaceRequest>) -> Result<Response<PlaceResponse>, Status> {
+        let PlaceRequest { name, node_id, slot } = request.into_inner();
+        self.store.linearize().await.map_err(|error| status(error.into()))?;
+        let view = self.store.view();
+        capabilities::check(&view, Capability::VolumeObjects)?;
+
+        let id = NodeId::from(node_id);
+        let node = view.node(&id).ok_or_else(|| Error::not_found("node", &id))?;
+        let new = slot.map_or_else(|| Volume::new(name.into(), VolumeKind::Named), of_slot);
+        let mut wanted = view.volume(&new.id).map_or(new, |stored| Volume::clone(stored));
+        wanted.find_on(node);
+        self.check_exists(&view, &wanted, node).await?;
+
+        self.store.update(|tx| place(tx, &wanted, node)).await.map_err(status)?;
+        Ok(Response::new(PlaceResponse {}))
+    }
+}
+
+impl Volumes {
+    async fn check_exists(&self, view: &Tables, volume: &Volume, node: &Node) -> Result<(), Error> {
+        let mut questions = Questions::default();
+        questions.about_copy(view, volume, Question::default());
+        let survey = self.surveyor.ask(view, &questions).await;
+
+        let subject = listing::subject(volume);
+        let hostname = node.hostname();
+        if let Some(reason) = survey.failures.get(&node.id) {
+            return Err(Error::Precondition(format!("cannot look for {subject}: node {hostname} {reason}")));
+        }
+        if !survey.copy(view, volume).is_some_and(|holding| holding.exists) {
+            return Err(Error::Precondition(format!(
+                "node {hostname} has no {subject}: copy the data there first"
+            )));
+        }
+        Ok(())
+    }
+}
+
+/// Returns one page, and the number of all volumes that match.
+fn select<'a>(view: &'a Tables, request: &ListRequest) -> (Vec<&'a Volume>, u32) {
+    let mut volumes = match request.stack.as_str() {
+        "" => Vec::from_iter(view.volumes()),
+        stack => Vec::from_iter(view.volumes_by_owner(stack)),
+    };
+    let search = request.search.to_lowercase();
+    volumes.retain(|volume| volume.id.as_str().to_lowercase().contains(&search));
+
+    let total = volumes.len() as u32;
+    let limit = if request.limit == 0 { usize::MAX } else { request.limit as usize };
+    (volumes.into_iter().skip(request.offset as usize).take(limit).map(|volume| &**volume).collect(), total)
+}
+
+/// The options may hold a password, and the identity of a disk is only for managers. Nodes get their present names.
+fn without_secrets(view: &Tables, volume: &Volume) -> Volume {
+    let mut shown = volume.clone();
+    shown.driver.iter_mut().flat_map(|driver| driver.options.values_mut()).for_each(String::clear);
+    for copy in shown.current.iter_mut().chain(&mut shown.former) {
+        copy.hostname = disks::hostname(view, copy).to_owned();
+        copy.disk = None;
+    }
+    shown
+}
+
+fn of_slot(SlotData { stack, service, slot, path, is_host_path }: SlotData) -> Volume {
+    let mount = SlotMount { service, slot: Slot(slot), path: clean_path(&path) };
+    let volume = if is_host_path {
+        Volume::new(mount.host_path_name(), VolumeKind::SlotPath(mount))
+    } else {
+        Volume::new(mount.volume_name(), VolumeKind::Unnamed(mount))
+    };
+    Volume { owner: Some(stack).filter(|stack| !stack.is_empty()).map(Into::into), ..volume }
+}
+
+/// A task that runs elsewhere would keep writing to a copy that its successor does not get.
+fn place(tx: &mut Transaction, wanted: &Volume, node: &Node) -> Result<(), Error> {
+    let mut volume = tx.volume(&wanted.id).map_or(wanted, |stored| &**stored).clone();
+    if let Some(before) = volume.node().filter(|before| **before != node.id) {
+        let mut running =
+            tx.tasks_by_node(before).filter(|it| it.is_placed() && it.desired <= TaskState::Running);
+        let user = running
+            .find(|task| affinity::of(tx, task).iter().any(|it| it.is_mounted && it.name == volume.id));
+        if let Some(task) = user.filter(|_| volume.has_data_on(before)) {
+            let service = &task.service_annotations.name;
+            return Err(Error::Precondition(format!(
+                "service {service} runs with {} on another node: stop it first, with \"swarmctl stack stop\" or \
+                 \"swarmctl service scale {service}=0\"",
+                listing::subject(&volume)
+            )));
+        }
+    }
+    volume.find_on(node);
+    edit::save(tx, volume);
+    Ok(())
+}

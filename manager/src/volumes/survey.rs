@@ -1,0 +1,97 @@
+//! The questions that a manager asks nodes about their data, and the answers.
+
+use std::collections::BTreeMap;
+
+use proto::model::{Node, NodeId, NodeState, Volume, VolumeName};
+use proto::volume::{self as wire, Holding, Question, Report};
+use raft_store::Tables;
+
+use super::disks;
+
+/// The questions to each node.
+#[derive(Debug, Default)]
+pub struct Questions {
+    /// The Compose project whose containers count as writers of a path.
+    pub project: String,
+    pub by_node: BTreeMap<NodeId, wire::Survey>,
+    /// The questions that every node gets.
+    pub to_all: wire::Survey,
+}
+
+#[derive(Debug, Default)]
+pub struct Survey {
+    pub reports: BTreeMap<NodeId, Report>,
+    /// The nodes that have not answered, each with the reason.
+    pub failures: BTreeMap<NodeId, String>,
+}
+
+impl Questions {
+    /// Asks about the current copy, if a node has it.
+    pub fn about_copy(&mut self, view: &Tables, volume: &Volume, question: Question) {
+        let Some(node) = disks::node_of(view, volume) else { return };
+        let survey = self.by_node.entry(node.id.clone()).or_default();
+        match volume.kind.host_path() {
+            Some(path) => survey.paths.push(path.into()),
+            None => add(survey, &volume.id, question),
+        }
+    }
+
+    pub fn about_volume_everywhere(&mut self, name: &VolumeName, question: Question) {
+        add(&mut self.to_all, name, question);
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.by_node.is_empty() && self.to_all == wire::Survey::default()
+    }
+
+    /// The whole request to each node that has a question.
+    pub fn requests<'a>(&'a self, view: &'a Tables) -> impl Iterator<Item = (&'a Node, wire::Survey)> {
+        let asks_all = self.to_all != wire::Survey::default();
+        let asked = view
+            .nodes()
+            .filter(move |node| (asks_all && !node.has_left()) || self.by_node.contains_key(&node.id));
+        asked.map(|node| {
+            let mut request = self.by_node.get(&node.id).cloned().unwrap_or_default();
+            request.volumes.extend(self.to_all.volumes.clone());
+            request.paths.extend(self.to_all.paths.clone());
+            request.paths.sort();
+            request.paths.dedup();
+            request.project.clone_from(&self.project);
+            request.measure = true;
+            (&**node, request)
+        })
+    }
+}
+
+/// A question with an index is not replaced by one without.
+fn add(survey: &mut wire::Survey, name: &VolumeName, question: Question) {
+    let known = survey.volumes.entry(name.to_string()).or_default();
+    if known.index.is_empty() {
+        *known = question;
+    }
+}
+
+impl Survey {
+    /// What each node that was asked has under this name.
+    pub fn volume<'a>(&'a self, name: &'a VolumeName) -> impl Iterator<Item = (&'a NodeId, &'a Holding)> {
+        self.reports.iter().filter_map(|(node, report)| Some((node, report.volumes.get(name.as_str())?)))
+    }
+
+    pub fn path<'a>(&'a self, path: &'a str) -> impl Iterator<Item = (&'a NodeId, &'a Holding)> {
+        self.reports.iter().filter_map(move |(node, report)| Some((node, report.paths.get(path)?)))
+    }
+
+    /// What the node of the current copy has.
+    pub fn copy(&self, view: &Tables, volume: &Volume) -> Option<&Holding> {
+        let report = self.reports.get(&disks::node_of(view, volume)?.id)?;
+        match volume.kind.host_path() {
+            Some(path) => report.paths.get(path),
+            None => report.volumes.get(volume.id.as_str()),
+        }
+    }
+}
+
+/// Returns whether it is worth waiting for the node's answer.
+pub fn may_answer(node: &Node) -> bool {
+    matches!(node.status.state, NodeState::Ready | NodeState::Unknown)
+}
