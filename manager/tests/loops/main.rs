@@ -12,6 +12,7 @@ mod eviction;
 mod images;
 mod incremental;
 mod jobs;
+mod lives;
 mod missing_paths;
 mod node_trouble;
 mod orchestrator;
