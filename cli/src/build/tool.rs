@@ -63,6 +63,11 @@ impl Tool {
             Self::Docker => command.args(["save", image, "--output"]).arg(archive),
             Self::Buildah => command.args(["push", image, &format!("docker-archive:{}", archive.display())]),
         };
+
+        // buildah fails if this folder has no logins, although an archive needs none.
+        if self == Self::Buildah {
+            command.env_remove("DOCKER_CONFIG");
+        }
         self.run(command, Output::new(&Secrets::new(), true))
     }
 
