@@ -11,6 +11,9 @@ use proto::model::{
 
 use super::{Context, Result, Service, choice, is_set, parse, parsed};
 
+/// Tells the managers that the project itself says `attachable: false`, so that they close a network that is open.
+const CLOSED_LABEL: &str = "swarmd.closed";
+
 /// The options that a bridge keeps when it becomes an overlay.
 const KEPT_OPTIONS: [&str; 4] = ["com.docker.network.driver.mtu", ENCRYPTED, MULTICAST, POLICY_OPTION];
 
@@ -53,7 +56,12 @@ fn spec(context: &mut Context<'_>, key: &str, node: &Node) -> Result<NetworkSpec
         ingress: false,
         config_from: None,
     };
-    spec.attachable = node.bool_of("attachable").unwrap_or_else(|| is_attachable_by_default(&spec));
+
+    let wanted = node.bool_of("attachable");
+    spec.attachable = wanted.unwrap_or_else(|| is_attachable_by_default(&spec));
+    if wanted == Some(false) {
+        spec.annotations.labels.insert(CLOSED_LABEL.into(), String::new());
+    }
     Ok(spec)
 }
 

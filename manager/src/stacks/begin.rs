@@ -164,6 +164,7 @@ fn begin(tx: &mut Transaction, name: &str, mut target: Target<'_>) -> Result<Out
     changes.append(&mut trial.changes);
     changes.extend(obsolete::changes(&obsolete));
     let mut warnings = [about_data.warnings, trial.warnings].concat();
+    warnings.extend(resources::opened_networks(tx, &target.spec.networks));
     if !left.is_empty() && !target.is_rollback {
         warnings.push(format!("the project no longer has {}: --prune removes it", enumerate(&left)));
     }

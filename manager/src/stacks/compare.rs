@@ -9,6 +9,7 @@ use proto::model::{
     StackSpec, TaskSpec, capability,
 };
 
+use super::resources::CLOSED_LABEL;
 use super::volumes::mounts_on_disk;
 use crate::validate::LOCAL_VOLUME_DRIVER;
 
@@ -81,7 +82,9 @@ pub(super) fn is_same_stack(old: &StackSpec, new: &StackSpec) -> bool {
 /// Release 0.3 made networks attachable only on request. That difference must not make a revision, which would run the
 /// stack's migrations again.
 fn as_attachable(network: &NetworkSpec) -> NetworkSpec {
-    NetworkSpec { attachable: true, ..network.clone() }
+    let mut network = NetworkSpec { attachable: true, ..network.clone() };
+    network.annotations.labels.remove(CLOSED_LABEL);
+    network
 }
 
 /// Completes the image of `new` with what `known` has for the same one: its digest if the registry was away, and its login.

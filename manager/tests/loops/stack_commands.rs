@@ -279,19 +279,34 @@ async fn a_one_off_task_goes_when_its_lease_expires_under_a_leader() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_network_of_an_earlier_release_becomes_attachable_without_a_revision() {
-    let mut spec = shop();
-    spec.networks.push(network("shop_default", &[]).spec);
-    spec.networks[0].annotations.labels.insert(STACK_LABEL.into(), "shop".into());
-    let world = deployed(&spec).await;
+async fn a_network_of_an_earlier_release_becomes_attachable_without_a_change() {
+    let mut closed = network("shop_default", &[]).spec;
+    closed.driver.name = OVERLAY_DRIVER.into();
+    closed.annotations.labels.insert(STACK_LABEL.into(), "shop".into());
+    let earlier = closed.clone();
+    let present = NetworkSpec { attachable: true, ..closed.clone() };
+    closed.annotations.labels.insert("swarmd.closed".into(), String::new());
+
+    let world = deployed(&StackSpec { networks: vec![earlier.clone()], ..shop() }).await;
     let before = running_tasks(&world);
 
-    spec.networks[0].attachable = true;
-    deploy(&world, &spec).await;
+    // Each deploy, with its numbers of changes and warnings, and whether the network is attachable after it.
+    for (network, counts, is_attachable) in
+        [(present, (0, 1), true), (earlier, (0, 0), true), (closed, (1, 0), false)]
+    {
+        let spec = StackSpec { networks: vec![network], ..shop() };
+        let check = |tx: &mut Transaction| {
+            let outcome =
+                stacks::deploy(tx, "shop", &spec, &[], Options::default(), &Default::default()).unwrap();
+            assert_eq!((outcome.changes.len(), outcome.warnings.len()), counts);
+        };
+        world.write(check).await;
+        run_for(&world, 10).await;
 
-    let view = world.store.view();
-    assert!(view.network_by_name("shop_default").unwrap().spec.attachable);
-    assert_eq!(view.stack("shop").unwrap().revision(), 1);
+        let view = world.store.view();
+        assert_eq!(view.network_by_name("shop_default").unwrap().spec.attachable, is_attachable);
+        assert_eq!(view.stack("shop").unwrap().revision(), 1);
+    }
     assert_eq!(running_tasks(&world), before);
 }
 

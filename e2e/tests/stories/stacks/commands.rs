@@ -47,15 +47,16 @@ fn a_project_is_operated_from_its_folder() {
     project.sh("swarmctl run --rm --network shop_default $IMG wget -qO- app").prints("hostname=");
     project.sh("swarmctl stack history && swarmctl stack logs db && swarmctl stack rollback 1").ok();
     project.sh("cd /; swarmctl stack ps").fails("name a stack, or run this in the folder of its project");
+    project.sh("swarmctl stack run app sh -c 'timeout 10 wget -qO- db; exit $?'").prints("hostname=");
     project.sh("swarmctl stack rm").ok();
     assert_eq!(project.sh("swarmctl service ls -q").ok(), "");
 }
 
 fn a_one_off_task_has_the_settings_of_its_service(project: &Project<'_>) {
-    let script = "cat /files/note /run/secrets/key; echo \" $COLOR $SIZE\"; wget -T 5 -qO- db";
+    let script = "cat /files/note /run/secrets/key; echo \" $COLOR $SIZE\"";
     let said = project.sh(&format!("swarmctl stack run --rm -e SIZE=9 app sh -c '{script}'")).ok();
 
-    assert_has(&said, &["kept\nsesame red 9", "hostname="]);
+    assert_eq!(said, "kept\nsesame red 9");
     project.sh("swarmctl stack run nobody true").fails("has no service nobody, only agent, app, db");
     wait_until_no_one_off_is_left(project, TIMEOUT);
 }
