@@ -1,46 +1,48 @@
-//! Moves the services of a Docker swarm into this one, on the same machines. See `docs/internals/import.md`.
+//! Moves what Docker runs into this swarm, on the same machines. See `docs/internals/import.md`.
 //!
-//! Both swarms serve Docker's API, so one `snapshot` reads either. `plan` groups Docker's services into *steps*, `verdict` asks
-//! the managers about each, and `step` carries one out.
+//! `swarm` moves the services of a Docker swarm, and `project` a project of Compose. The other modules serve both.
 //!
-//! Invariant: nothing of Docker's is deleted, and a step that fails starts Docker's services again.
+//! Invariant: no data of Docker's is deleted, and a move that fails starts Docker's containers again.
 
-pub mod compose_file;
-mod docker_service;
-mod helper;
-pub mod machines;
-pub mod plan;
-pub mod resources;
-mod secrets;
-pub mod snapshot;
-pub mod step;
-pub mod verdict;
+mod files;
+pub mod helper;
+mod host_paths;
+mod images;
+mod machine;
+mod placement;
+pub mod signals;
+pub mod swarm;
+mod tasks;
 mod volumes;
 
+use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
 
 use crate::client::Client;
-use crate::client::engine_api::EngineApi;
+use crate::client::engine_api::{self, EngineApi};
 use crate::command::service::image::ImageOptions;
 
 const POLL_PERIOD: Duration = Duration::from_millis(250);
 
-/// The two swarms, and the user's choices.
+/// The two daemons, and the user's choices.
 pub struct Import {
     pub client: Client,
     pub docker: EngineApi,
-    pub images: ImageOptions,
+    images: ImageOptions,
     /// The time limit for tasks to start or to stop.
-    pub timeout: Duration,
+    timeout: Duration,
+    /// Tells this command's helpers from those of another import.
+    id: String,
+    /// It may have created a helper or their image since the last clean-up.
+    has_helpers: Cell<bool>,
 }
 
 impl Import {
-    /// Removes the temporary services and images from both swarms.
-    pub async fn clean_up(&self) -> Result<()> {
-        helper::remove_all(self).await
+    pub fn new(client: Client, docker: EngineApi, images: ImageOptions, timeout: Duration) -> Self {
+        Self { client, docker, images, timeout, id: random_suffix(), has_helpers: Cell::new(false) }
     }
 
     /// Calls `check` until it names nothing that is missing.
@@ -73,4 +75,23 @@ fn items(value: &Value) -> &[Value] {
 /// Changes each item of the list at `pointer`, if there is one.
 fn each_mut(value: &mut Value, pointer: &str, change: impl FnMut(&mut Value)) {
     value.pointer_mut(pointer).and_then(Value::as_array_mut).into_iter().flatten().for_each(change);
+}
+
+/// Makes the name of a temporary object unique.
+fn random_suffix() -> String {
+    format!("{:08x}", rand::random::<u32>())
+}
+
+/// Returns whether Docker has generated the name of a volume.
+fn is_generated(volume: &str) -> bool {
+    volume.len() == 64 && volume.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// Returns `None` if the daemon lacks the object at `path`.
+async fn find(api: &EngineApi, path: &[&str]) -> Result<Option<Value>> {
+    match api.get(path).json().await {
+        Ok(object) => Ok(Some(object)),
+        Err(error) if engine_api::is_not_found(&error) => Ok(None),
+        Err(error) => Err(error),
+    }
 }

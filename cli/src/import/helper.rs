@@ -4,15 +4,15 @@
 
 use anyhow::{Context as _, Result, ensure};
 use futures_util::stream;
-use proto::model::NodeId;
 use serde_json::{Value, json};
 use tokio::io::AsyncReadExt as _;
 
-use super::machines::Machine;
-use super::{Import, snapshot, text};
+use super::machine::Machine;
+use super::{Import, items, random_suffix, tasks, text};
 use crate::client::engine_api::{EngineApi, frames};
 use crate::command::image::swarm;
 
+/// Its value is the id of the import.
 pub const LABEL: &str = "swarmd.import-helper";
 /// Its domain cannot exist (RFC 2606).
 const IMAGE: &str = "import.invalid/helper";
@@ -22,34 +22,60 @@ const MAX_OUTPUT_BYTES: u64 = 4 << 20;
 pub struct Helper {
     /// The API of its machine.
     api: EngineApi,
+    service: String,
     container: String,
 }
 
 impl Helper {
     /// Starts a task of this swarm.
     pub async fn on(import: &Import, machine: &Machine, mounts: Vec<Value>) -> Result<Self> {
-        let client = &import.client;
-        let image = match swarm::find(client, IMAGE).await? {
-            Some((held, _)) => held.image,
-            None => {
-                create_image(client.engine()).await?;
-                swarm::push(client, IMAGE, "").await?.image
-            }
-        };
-        let container = start(import, client.engine(), spec(&image, &machine.node, mounts, &[])).await;
-        let container = container.with_context(|| format!("cannot start a helper on {}", machine.name))?;
-        Ok(Self { api: client.engine_of(&NodeId::from(machine.node.as_str())), container })
+        Self::start_on(import, machine, json!({ "Mounts": mounts })).await
+    }
+
+    /// Starts a task of this swarm that can read and write all extended attributes.
+    pub async fn for_copies(import: &Import, machine: &Machine, mounts: Vec<Value>) -> Result<Self> {
+        Self::start_on(import, machine, json!({ "Mounts": mounts, "CapabilityAdd": ["CAP_SYS_ADMIN"] })).await
     }
 
     /// Starts a task on Docker's node `node`, which is the one whose API the import uses.
     pub async fn in_docker(import: &Import, node: &str, secrets: &[Value]) -> Result<Self> {
+        import.has_helpers.set(true);
+
         // With an id, Docker asks no registry.
         let image = create_image(&import.docker).await?;
-        let container = start(import, &import.docker, spec(&image, node, Vec::new(), secrets)).await;
-        Ok(Self {
-            api: import.docker.clone(),
-            container: container.context("cannot start a helper in Docker's swarm")?,
-        })
+        let spec = spec(import, &image, node, json!({ "Secrets": secrets }));
+
+        let started = Self::start(import, &import.docker, import.docker.clone(), spec).await;
+        started.context("cannot start a helper in Docker's swarm")
+    }
+
+    async fn start_on(import: &Import, machine: &Machine, container: Value) -> Result<Self> {
+        let image = ensure_image(import).await?;
+        let spec = spec(import, &image, &machine.node, container);
+
+        let started = Self::start(import, import.client.engine(), machine.api(&import.client), spec).await;
+        started.with_context(|| format!("cannot start a helper on {}", machine.name))
+    }
+
+    async fn start(import: &Import, manager: &EngineApi, api: EngineApi, spec: Value) -> Result<Self> {
+        let created: Value = manager.post(&["services", "create"]).body(&spec).json().await?;
+        let service = text(&created["ID"]).to_owned();
+
+        let running = async || {
+            let tasks = tasks::of_services(manager, &[&service]).await?;
+            let trouble = tasks::trouble(tasks.iter());
+            ensure!(trouble.is_empty(), "its task does not run{trouble}");
+
+            let container = tasks.iter().find(|task| tasks::is_running(task)).and_then(tasks::container);
+            Ok(container.map(str::to_owned).ok_or_else(|| "its task does not run".to_owned()))
+        };
+        let container = import.until(running).await?;
+        Ok(Self { api, service, container })
+    }
+
+    /// Removes a helper of this swarm, and waits until it has released its volumes.
+    pub async fn stop(self, import: &Import) -> Result<()> {
+        tasks::remove_services(import, &[self.service]).await
     }
 
     /// Returns the standard output, which passes no log.
@@ -57,10 +83,13 @@ impl Helper {
         let command = [&["/bin/sh", "-ec", script, "sh"], arguments].concat();
         let exec = json!({ "Cmd": command, "AttachStdout": true, "AttachStderr": true });
         let exec: Value = self.api.post(&["containers", &self.container, "exec"]).body(&exec).json().await?;
-        let (id, mut framed) = (text(&exec["Id"]), Vec::new());
+        let id = text(&exec["Id"]);
+
+        let mut framed = Vec::new();
         let stream = self.api.post(&["exec", id, "start"]).body(&json!({})).upgrade().await?;
         stream.take(MAX_OUTPUT_BYTES).read_to_end(&mut framed).await?;
         let (output, errors) = frames::split(&framed);
+
         let ended: Value = self.api.get(&["exec", id, "json"]).json().await?;
         let errors = String::from_utf8_lossy(&errors);
         ensure!(
@@ -76,36 +105,84 @@ pub fn bind(source: &str, target: &str) -> Value {
     json!({ "Type": "bind", "Source": source, "Target": target, "ReadOnly": true })
 }
 
-/// It also removes what an interrupted import has left.
+/// Like [`bind`], without the mounts below `source`.
+pub fn shallow_bind(source: &str, target: &str) -> Value {
+    let mut mount = bind(source, target);
+    mount["BindOptions"] = json!({ "NonRecursive": true });
+    mount
+}
+
+/// Removes this command's helpers from both daemons, and their image unless another import uses it.
+pub async fn clean_up(import: &Import) -> Result<()> {
+    if !import.has_helpers.replace(false) {
+        return Ok(());
+    }
+    remove(import, |helper| helper["Spec"]["Labels"][LABEL] == import.id).await
+}
+
+/// Like [`clean_up`], but also removes what a killed import has left.
 pub async fn remove_all(import: &Import) -> Result<()> {
-    for api in [import.client.engine(), &import.docker] {
-        let helpers: Vec<Value> =
-            api.get(&["services"]).query("filters", json!({ "label": { LABEL: true } })).json().await?;
-        for helper in helpers {
-            api.delete(&["services", text(&helper["ID"])]).call().await?;
+    remove(import, |_| true).await
+}
+
+async fn remove(import: &Import, is_chosen: impl Fn(&Value) -> bool) -> Result<()> {
+    let mut managers = vec![import.client.engine()];
+    let docker: Value = import.docker.get(&["info"]).json().await?;
+    if docker["Swarm"]["ControlAvailable"] == true {
+        managers.push(&import.docker);
+    }
+
+    let mut is_image_used = false;
+    for api in &managers {
+        for helper in tasks::services_with_label(api, LABEL).await? {
+            if is_chosen(&helper) {
+                api.delete(&["services", text(&helper["ID"])]).call().await?;
+            } else {
+                is_image_used = true;
+            }
         }
     }
+    if is_image_used {
+        return Ok(());
+    }
+
     if swarm::find(&import.client, IMAGE).await?.is_some() {
         swarm::remove(&import.client, IMAGE).await?;
     }
-    for api in [import.client.engine(), &import.docker] {
+    for api in managers {
         // The image may never have been made.
         let _ = api.delete(&["images", IMAGE]).query("force", true).call().await;
     }
     Ok(())
 }
 
+/// Lets this swarm hold the helpers' image, and returns its name with the digest.
+pub async fn ensure_image(import: &Import) -> Result<String> {
+    import.has_helpers.set(true);
+
+    let client = &import.client;
+    if let Some((held, _)) = swarm::find(client, IMAGE).await? {
+        return Ok(held.image);
+    }
+
+    create_image(client.engine()).await?;
+    Ok(swarm::push(client, IMAGE, "").await?.image)
+}
+
 /// Returns the id.
 async fn create_image(api: &EngineApi) -> Result<String> {
     // Not every machine has `/lib64`, so it cannot be mounted.
-    let (mut archive, mut link) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+    let mut link = tar::Header::new_gnu();
     link.set_entry_type(tar::EntryType::Symlink);
     link.set_mode(0o777);
     link.set_size(0);
     link.set_uid(0);
     link.set_gid(0);
     link.set_mtime(0);
+
+    let mut archive = tar::Builder::new(Vec::new());
     archive.append_link(&mut link, "lib64", "usr/lib64")?;
+
     let request = api.post(&["images", "create"]).query("fromSrc", "-").query("repo", IMAGE);
     request
         .archive(stream::iter([archive.into_inner()?]))
@@ -116,34 +193,22 @@ async fn create_image(api: &EngineApi) -> Result<String> {
     Ok(text(&api.get(&["images", IMAGE, "json"]).json::<Value>().await?["Id"]).into())
 }
 
-fn spec(image: &str, node: &str, mut mounts: Vec<Value>, secrets: &[Value]) -> Value {
-    mounts.extend(["/bin", "/lib", "/usr"].map(|path| bind(path, path)));
+/// `container` has the settings in which helpers differ.
+fn spec(import: &Import, image: &str, node: &str, mut container: Value) -> Value {
+    let binaries = ["/bin", "/lib", "/usr"].map(|path| bind(path, path));
+    container["Mounts"] = items(&container["Mounts"]).iter().cloned().chain(binaries).collect();
+    container["Image"] = image.into();
+    container["Command"] = json!(["/bin/sleep", "7d"]);
+    container["Env"] = json!(["PATH=/usr/bin:/bin"]);
+    container["StopSignal"] = "SIGKILL".into();
+
     json!({
-        "Name": format!("swarmd-import-{:08x}", rand::random::<u32>()),
-        "Labels": { LABEL: "true" },
+        "Name": format!("swarmd-import-{}", random_suffix()),
+        "Labels": { LABEL: import.id },
         "TaskTemplate": {
-            "ContainerSpec": {
-                "Image": image, "Command": ["/bin/sleep", "7d"], "Env": ["PATH=/usr/bin:/bin"], "StopSignal": "SIGKILL",
-                "Mounts": mounts, "Secrets": secrets,
-            },
+            "ContainerSpec": container,
             "Placement": { "Constraints": [format!("node.id=={node}")] },
             "RestartPolicy": { "Condition": "none" },
         },
     })
-}
-
-/// Returns the id of the container.
-async fn start(import: &Import, manager: &EngineApi, spec: Value) -> Result<String> {
-    let created: Value = manager.post(&["services", "create"]).body(&spec).json().await?;
-    let running = async || {
-        let tasks = snapshot::tasks(manager, &[text(&created["ID"])]).await?;
-        let trouble = snapshot::trouble(tasks.iter());
-        ensure!(trouble.is_empty(), "its task does not run{trouble}");
-        let container = tasks
-            .iter()
-            .find(|task| snapshot::is_running(task))
-            .map(|task| &task["Status"]["ContainerStatus"]["ContainerID"]);
-        Ok(container.map(|id| text(id).to_owned()).ok_or_else(|| "its task does not run".to_owned()))
-    };
-    import.until(running).await
 }

@@ -1,5 +1,7 @@
 //! A user moves from Docker's swarm mode on the same three machines, as `docs/start/from-docker-swarm.md` describes it.
 
+mod data;
+
 use std::time::Duration;
 
 use e2e::docker::DockerSwarm;
@@ -44,15 +46,16 @@ impl Swarms<'_> {
         self.docker.daemons()[0].sh(script)
     }
 
-    /// The lab's hosts share one file system, so each has another directory for Docker.
-    fn import(&self, arguments: &str) -> Output {
+    /// Each host of the lab has another directory for Docker.
+    fn import_line(&self, arguments: &str) -> String {
         let roots =
             "--docker-root h1=$PWD/h1/docker --docker-root h2=$PWD/h2/docker --docker-root $PWD/h3/docker";
         let from = self.docker.daemons()[0].socket_path();
-        self.lab.host(1).sh_within(
-            IMPORT_TIMEOUT,
-            &format!("swarmctl import docker --from unix://{from} {roots} {arguments}"),
-        )
+        format!("swarmctl import docker --from unix://{from} {roots} {arguments}")
+    }
+
+    fn import(&self, arguments: &str) -> Output {
+        self.lab.host(1).sh_within(IMPORT_TIMEOUT, &self.import_line(arguments))
     }
 
     #[track_caller]
@@ -83,9 +86,10 @@ impl Swarms<'_> {
 
 #[test]
 fn a_docker_swarm_moves_in_with_its_secrets_and_its_database() {
-    let lab = Lab::new("import from docker", 3);
+    let lab = Lab::with_own_folders("import from docker", 3);
     let swarms = Swarms { lab: &lab, docker: DockerSwarm::form(&lab, 1) };
-    let (h1, project) = (lab.host(1), Project::new(&lab, "shop", SHOP));
+    let h1 = lab.host(1);
+    let project = Project::new(&lab, "shop", SHOP);
     let third = swarms.docker.daemons()[2].sh("docker info --format {{.Swarm.NodeID}}").ok();
     project.write("site.conf", "title=$Shop\n");
     swarms
@@ -108,7 +112,7 @@ fn a_docker_swarm_moves_in_with_its_secrets_and_its_database() {
     assert_has(&report.stdout, &["shop_db: can move\n  volume shop_data is copied on h3", "CredentialSpec"]);
     assert!(report.code == 1 && h1.services().is_empty(), "{report}");
     swarms.import("shop").fails("--force");
-    swarms.import("--force --docker-root h3=/tmp shop").fails("shop stays in Docker");
+    swarms.import("--force --docker-root h3=/tmp shop").fails("shop cannot move");
 
     swarms.import_as_printed(import);
 
@@ -137,9 +141,24 @@ fn a_docker_swarm_moves_in_with_its_secrets_and_its_database() {
     assert_eq!(swarms.sql_in_docker("SELECT number FROM orders"), "42");
 }
 
+/// Runs `import` in the background, and hangs up as soon as it stops something in Docker. Returns its output.
+#[track_caller]
+fn hang_up_during(host: &Host, import: &str) -> String {
+    let script = format!(
+        "log=$(mktemp -p {}); {import} >$log 2>&1 &
+         until grep -q '^stopping' $log; do kill -0 $! || break; sleep 0.05; done
+         kill -HUP $! || true
+         code=0; wait $! || code=$?
+         cat $log; test $code = 129",
+        host.folder().display()
+    );
+    host.sh_within(IMPORT_TIMEOUT, &script).ok()
+}
+
 fn join_beside_docker(swarms: &Swarms<'_>, steps: &[Step]) {
     let [init, second, third] = steps else { panic!("the guide lacks its commands") };
-    let (lab, h1) = (swarms.lab, swarms.lab.host(1));
+    let lab = swarms.lab;
+    let h1 = lab.host(1);
     lab.hosts().iter().for_each(Host::start);
     h1.sh("swarmctl swarm init").fails("--listen-addr");
     swarms.import("--dry-run").fails("--listen-addr 0.0.0.0:2378 --data-path-port 4790");
@@ -167,7 +186,8 @@ fn both_files_describe_what_runs(swarms: &Swarms<'_>, project: &Project<'_>) {
 
 /// The service has an image that only Docker has, and it runs only while the story allows that.
 fn a_failed_move_is_taken_back_and_a_drained_manager_gives_its_secrets(swarms: &Swarms<'_>, third: &str) {
-    let (h1, image) = (swarms.lab.host(1), swarms.lab.image("only-in-docker"));
+    let h1 = swarms.lab.host(1);
+    let image = swarms.lab.image("only-in-docker");
     swarms.docker.daemons()[2]
         .sh(&format!("docker tag $(docker images -q --filter reference=${{IMG%:*}} | head -1) {image}"))
         .ok();

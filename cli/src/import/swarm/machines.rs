@@ -6,17 +6,8 @@ use anyhow::{Result, ensure};
 use serde_json::Value;
 
 use super::snapshot::Snapshot;
-use super::text;
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Machine {
-    /// The host name of this swarm's node.
-    pub name: String,
-    pub node: String,
-    pub docker_node: String,
-    /// Docker's data directory.
-    pub docker_root: String,
-}
+use crate::import::machine::Machine;
+use crate::import::text;
 
 /// By the id of Docker's node.
 pub type Machines = BTreeMap<String, Machine>;

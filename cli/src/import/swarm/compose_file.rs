@@ -12,7 +12,8 @@ use proto::model::STACK_LABEL;
 use serde_json::{Map, Value, json};
 
 use super::snapshot::{self, Snapshot};
-use super::{items, plan, resources, text};
+use super::{plan, resources};
+use crate::import::{each_mut, items, text};
 
 /// The path of an object in Docker's spec, that of one in the Compose file, and their keys as `Docker=compose`. A `~` marks a
 /// duration.
@@ -68,14 +69,16 @@ const IMPLIED: [&str; 8] = [
 
 /// Returns the file for a stack or for a service without one, and the settings that it lacks.
 pub fn write(docker: &Snapshot, unit: &str) -> Result<(String, Vec<String>)> {
-    let (mut project, mut left_out) =
-        (Project { docker, unit, file: json!({ "name": unit.to_ascii_lowercase() }) }, Vec::new());
+    let mut project = Project { docker, unit, file: json!({ "name": unit.to_ascii_lowercase() }) };
+    let mut left_out = Vec::new();
     for source in docker.services.iter().filter(|source| plan::unit(source) == unit) {
-        let (name, mut spec) = (snapshot::name(source), plan::portable_spec(docker, source));
+        let name = snapshot::name(source);
+        let mut spec = plan::portable_spec(docker, source);
         let service = project.service(&mut spec);
         project.file["services"][project_key(unit, name)] = service;
         leaves(&spec, name, &mut left_out);
     }
+
     let text = without_nulls(project.file).to_string().replace('$', "$$");
     let options = compose::Options { working_directory: "/".into(), ..compose::Options::default() };
     let loaded = compose::load(&options, &BTreeMap::from([("/compose.yaml", text)]), &mut |_| {})?;
@@ -109,11 +112,9 @@ impl Project<'_> {
             service[section] =
                 each(spec, &format!("{CONTAINER}/{kind}s"), |grant| self.grant(kind, section, grant));
         }
-        super::each_mut(spec, "/TaskTemplate/Networks", |attachment| {
-            match text(&take(attachment, "/Target")) {
-                mode @ ("host" | "bridge") => service["network_mode"] = mode.into(),
-                name => service["networks"][self.network(name)] = renamed(attachment, "Aliases=aliases"),
-            }
+        each_mut(spec, "/TaskTemplate/Networks", |attachment| match text(&take(attachment, "/Target")) {
+            mode @ ("host" | "bridge") => service["network_mode"] = mode.into(),
+            name => service["networks"][self.network(name)] = renamed(attachment, "Aliases=aliases"),
         });
         if service["networks"].is_null() && service["network_mode"].is_null() {
             service["network_mode"] = "bridge".into();
@@ -177,7 +178,8 @@ impl Project<'_> {
                 && config["Spec"]["Labels"][STACK_LABEL] == self.unit
         };
         let written = self.docker.configs.iter().find(is_own).and_then(|config| {
-            let (spec, data) = (&config["Spec"], STANDARD.decode(text(&config["Spec"]["Data"])).ok()?);
+            let spec = &config["Spec"];
+            let data = STANDARD.decode(text(&spec["Data"])).ok()?;
             let content = String::from_utf8(data).ok()?;
             Some(json!({ "content": content, "labels": spec["Labels"], "template_driver": spec["Templating"]["Name"] }))
         });
@@ -215,7 +217,7 @@ fn add_container_settings(spec: &mut Value, service: &mut Value) {
     service["extra_hosts"] = hosts
         .flat_map(|(address, names)| names.split_whitespace().map(move |name| format!("{name}={address}")))
         .collect();
-    super::each_mut(spec, &format!("{CONTAINER}/Ulimits"), |limit| {
+    each_mut(spec, &format!("{CONTAINER}/Ulimits"), |limit| {
         service["ulimits"][text(&take(limit, "/Name"))] = renamed(limit, "Soft=soft Hard=hard");
     });
     if take(spec, &format!("{CONTAINER}/Privileges/NoNewPrivileges")) == true {
@@ -251,7 +253,7 @@ fn renamed(source: &mut Value, keys: &str) -> Value {
 
 fn each(source: &mut Value, pointer: &str, mut convert: impl FnMut(&mut Value) -> Value) -> Value {
     let mut converted = Vec::new();
-    super::each_mut(source, pointer, |item| converted.push(convert(item)));
+    each_mut(source, pointer, |item| converted.push(convert(item)));
     converted.into()
 }
 

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 
-use super::helper::{Helper, bind};
 use super::machines::Machines;
 use super::snapshot::{self, Snapshot};
-use super::{Import, items, text};
+use crate::import::helper::{Helper, bind};
+use crate::import::{Import, items, tasks, text};
 
 /// The values by the ids of the secrets.
 pub type Values = BTreeMap<String, Vec<u8>>;
@@ -78,7 +78,7 @@ fn users<'a>(docker: &'a Snapshot, secret: &'a Value) -> impl Iterator<Item = &'
     let has_it = |task: &&Value| {
         items(&task["Spec"]["ContainerSpec"]["Secrets"]).iter().any(|it| it["SecretID"] == secret["ID"])
     };
-    docker.tasks.iter().filter(|task| snapshot::is_running(task)).filter(has_it)
+    docker.tasks.iter().filter(|task| tasks::is_running(task)).filter(has_it)
 }
 
 async fn read_file(helper: &Helper, folder: &str, secret: &Value) -> Result<Vec<u8>> {

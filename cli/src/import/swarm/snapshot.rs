@@ -1,12 +1,16 @@
 //! Reads all objects of a swarm through Docker's API. They stay JSON, so that a changed spec loses no field that swarmd lacks.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use anyhow::{Result, ensure};
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::{items, text};
 use crate::client::engine_api::EngineApi;
+use crate::import::{helper, items, text};
+
+/// The label of a service that holds on to unnamed volumes. Its value is the id of the service that had them.
+pub(super) const KEEPER_LABEL: &str = "swarmd.import-keeper";
 
 #[derive(Default)]
 pub struct Snapshot {
@@ -36,8 +40,12 @@ impl Snapshot {
             secrets: list("secrets").await?,
             configs: list("configs").await?,
         };
-        snapshot.services.retain(|service| service["Spec"]["Labels"][super::helper::LABEL].is_null());
+
+        for label in [helper::LABEL, KEEPER_LABEL] {
+            snapshot.services.retain(|service| service["Spec"]["Labels"][label].is_null());
+        }
         snapshot.services.sort_by(|a, b| name(a).cmp(name(b)));
+
         for attachment in snapshot.services.iter().flat_map(|service| attachments(&service["Spec"])) {
             let id = text(&attachment["Target"]);
             if !snapshot.networks.contains_key(id) {
@@ -53,6 +61,10 @@ impl Snapshot {
 
     pub fn service_named(&self, wanted: &str) -> Option<&Value> {
         self.services.iter().find(|service| name(service) == wanted)
+    }
+
+    pub fn node_of(&self, task: &Value) -> Option<&Value> {
+        self.nodes.iter().find(|node| node["ID"] == task["NodeID"])
     }
 
     pub fn tasks_of<'a>(&'a self, service: &'a Value) -> impl Iterator<Item = &'a Value> {
@@ -78,21 +90,14 @@ pub(super) fn attachments(spec: &Value) -> &[Value] {
     }
 }
 
-pub(super) async fn tasks(api: &EngineApi, services: &[&str]) -> Result<Vec<Value>> {
-    if services.is_empty() {
-        return Ok(Vec::new());
-    }
-    let services = Value::from_iter(services.iter().map(|id| (*id, true)));
-    api.get(&["tasks"]).query("filters", json!({ "service": services })).json().await
+pub(super) fn mounts(spec: &Value) -> &[Value] {
+    items(&spec["TaskTemplate"]["ContainerSpec"]["Mounts"])
 }
 
-pub(super) fn is_running(task: &Value) -> bool {
-    task["Status"]["State"] == "running" && task["DesiredState"] == "running"
+pub(super) fn is_global(spec: &Value) -> bool {
+    spec["Mode"]["Global"].is_object()
 }
 
-/// Says why the newest of the tasks that has a reason does not run.
-pub(super) fn trouble<'a>(tasks: impl Iterator<Item = &'a Value>) -> String {
-    let failed = tasks.filter(|task| !text(&task["Status"]["Err"]).is_empty());
-    let newest = failed.max_by_key(|task| text(&task["CreatedAt"]));
-    newest.map(|task| format!(": {}", text(&task["Status"]["Err"]))).unwrap_or_default()
+pub(super) fn has_target(mount: &Value, path: &str) -> bool {
+    Path::new(text(&mount["Target"])) == Path::new(path)
 }

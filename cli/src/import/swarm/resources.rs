@@ -7,8 +7,9 @@ use proto::model::VXLAN_ID_LIST;
 use serde_json::{Value, json};
 
 use super::machines::Machines;
+use super::secrets;
 use super::snapshot::{self, Snapshot};
-use super::{Import, secrets, text};
+use crate::import::{Import, text};
 use crate::output::warning::warn;
 
 /// An object that cannot be copied gives a warning. The services that need it then cannot move.

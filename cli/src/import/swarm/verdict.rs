@@ -2,18 +2,27 @@
 
 use anyhow::Result;
 use docker_json::read::{self, Object};
-use proto::local::ResolveImageRequest;
 use proto::stack::{DeployStackRequest, StackService, StackSpec};
-use proto::wire::{Annotations, SecretSpec, ServiceSpec};
+use proto::wire::{Annotations, Platform, SecretSpec, ServiceSpec};
 use serde_json::Value;
 
 use super::machines::Machines;
 use super::plan::{Fate, Planned, Step};
 use super::snapshot::{self, Snapshot};
-use super::{Import, items, resources, secrets, text, volumes};
+use super::{resources, secrets};
 use crate::client::Answer as _;
 use crate::client::refusal::Refusal;
 use crate::image_name;
+use crate::import::volumes::Target;
+use crate::import::{Import, images, items, random_suffix, text};
+
+/// Where the nodes get a service's image.
+#[derive(PartialEq, Eq)]
+pub(super) enum ImageSource {
+    /// Its registry, or this swarm.
+    Registry,
+    DockersManager,
+}
 
 /// Adds the obstacles and notes that only the managers and the nodes know.
 pub async fn complete(
@@ -24,27 +33,44 @@ pub async fn complete(
     step: &mut Step,
 ) -> Result<()> {
     for planned in step.iter_mut().filter(|it| it.fate == Fate::Moves && it.obstacles.is_empty()) {
-        volumes::check(import, planned).await?;
-        let unreadable = missing(planned, "Secret", &docker.secrets, &ours.secrets)
-            .into_iter()
-            .filter(|it| !secrets::is_readable(docker, machines, it));
-        planned
-            .obstacles
-            .extend(unreadable.map(|it| format!("secret {}: {}", snapshot::name(it), resources::UNREADABLE)));
+        check_volumes(import, planned).await?;
+
+        for secret in missing(planned, "Secret", &docker.secrets, &ours.secrets) {
+            if !secrets::is_readable(docker, machines, secret) {
+                planned.obstacles.push(format!(
+                    "secret {}: {}",
+                    snapshot::name(secret),
+                    resources::UNREADABLE
+                ));
+            }
+        }
+
         let checked = async {
-            let spec = service_spec(import, planned)?;
-            let is_copied = needs_copy(import, &spec).await?;
-            dry_run(import, docker, ours, planned, spec).await.map(|warnings| (is_copied, warnings))
+            let (spec, source) = service_spec(import, planned).await?;
+            let mut notes = dry_run(import, docker, ours, planned, spec).await?;
+            if source == ImageSource::DockersManager {
+                notes.insert(0, "its image is copied from Docker, since no registry provides it".into());
+            }
+            anyhow::Ok(notes)
         };
         match Box::pin(checked).await {
-            Ok((is_copied, warnings)) => {
-                planned.notes.extend(
-                    is_copied
-                        .then(|| "its image is copied from Docker, since no registry provides it".into()),
-                );
-                planned.notes.extend(warnings);
-            }
+            Ok(notes) => planned.notes.extend(notes),
             Err(error) => planned.obstacles.push(in_dockers_terms(&error)),
+        }
+    }
+    Ok(())
+}
+
+/// A volume that this swarm has already is an obstacle, unless the user has created it on other storage.
+async fn check_volumes(import: &Import, planned: &mut Planned) -> Result<()> {
+    for transfer in Vec::from_iter(planned.data.transfers().cloned()) {
+        match transfer.target(import).await? {
+            Target::Free => {}
+            Target::Taken => planned.obstacles.push(transfer.conflict()),
+            Target::OnOtherStorage => {
+                planned.data.named.retain(|other| other.name != transfer.name);
+                planned.placed.retain(|placed| *placed != transfer.name);
+            }
         }
     }
     Ok(())
@@ -59,11 +85,9 @@ pub fn print(steps: &[Step]) -> Result<()> {
             Fate::Moves => "cannot move",
         };
         try_println!("{}: {verdict}", planned.name)?;
-        let copies = planned.volumes.iter().flat_map(|(name, machines)| {
-            machines.iter().map(move |it| format!("volume {name} is copied on {}", it.name))
-        });
+
         let details = if planned.obstacles.is_empty() {
-            copies.chain(planned.notes.clone()).collect()
+            [planned.data.describe(), planned.notes.clone()].concat()
         } else {
             planned.obstacles.clone()
         };
@@ -72,25 +96,39 @@ pub fn print(steps: &[Step]) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn service_spec(import: &Import, planned: &Planned) -> Result<ServiceSpec> {
+/// It is an error if neither a registry nor Docker's manager has the image.
+pub(super) async fn service_spec(import: &Import, planned: &Planned) -> Result<(ServiceSpec, ImageSource)> {
     let mut spec = read::service_spec(&Object::new(&planned.spec)?, &ServiceSpec::default())?;
     spec.volume_group.clone_from(&planned.placed);
-    import.images.set_login(spec.task.get_or_insert_default().container_mut())?;
-    Ok(spec)
+    let task = spec.task.get_or_insert_default();
+    import.images.set_login(task.container_mut())?;
+
+    let image = task.container_mut().image.clone();
+    let error = match images::resolve(import, task, &image).await {
+        Ok(resolved) => {
+            // Without a digest, the tag may mean other platforms tomorrow.
+            if image.contains('@') {
+                align_platforms(&mut task.placement.get_or_insert_default().platforms, resolved.platforms);
+            }
+            return Ok((spec, ImageSource::Registry));
+        }
+        Err(error) => error,
+    };
+
+    if import.docker.get(&["images", &image, "json"]).call().await.is_ok() {
+        return Ok((spec, ImageSource::DockersManager));
+    }
+    Err(error.context(format!(
+        "neither a registry nor Docker's manager has {} (use --with-registry-auth, or \"swarmctl image push --swarm\")",
+        image_name::without_digest(&image)
+    )))
 }
 
-/// Returns whether only Docker's node has the image. It is an error if that lacks it too.
-pub(super) async fn needs_copy(import: &Import, spec: &ServiceSpec) -> Result<bool> {
-    let container = spec.task.clone().unwrap_or_default().container_mut().clone();
-    let (image, registry_auth) = (container.image, container.pull_options.unwrap_or_default().registry_auth);
-    let request = ResolveImageRequest { image: image.clone(), registry_auth };
-    let Err(error) = import.client.node().resolve_image(request).await.answer() else { return Ok(false) };
-    match import.docker.get(&["images", &image, "json"]).call().await {
-        Ok(()) => Ok(true),
-        Err(_) => Err(error.context(format!(
-            "neither a registry nor Docker's manager has {} (use --with-registry-auth, or \"swarmctl image push --swarm\")",
-            image_name::without_digest(&image)
-        ))),
+/// A deploy lists the platforms of the image, and would restart the tasks for any other list. Only a list that excludes one
+/// of them is the user's choice.
+fn align_platforms(listed: &mut Vec<Platform>, of_image: Vec<Platform>) {
+    if listed.is_empty() || of_image.iter().all(|platform| listed.contains(platform)) {
+        *listed = of_image;
     }
 }
 
@@ -116,7 +154,7 @@ async fn dry_run(
     };
     let services = vec![StackService { spec: Some(spec), ..StackService::default() }];
     let request = DeployStackRequest {
-        name: format!("import-{:08x}", rand::random::<u32>()),
+        name: format!("import-{}", random_suffix()),
         spec: Some(StackSpec { services, networks: networks.collect::<Result<_, _>>()? }),
         secrets: missing(planned, "Secret", &docker.secrets, &ours.secrets)
             .into_iter()
@@ -147,5 +185,28 @@ fn in_dockers_terms(error: &anyhow::Error) -> String {
     match field.and_then(|(_, field)| docker_json::json_field(field)) {
         Some(field) => message.replacen(&cause.field, &field, 1),
         None => message.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_gets_the_platforms_that_a_deploy_would_list() {
+        let platforms = |names: &[&str]| {
+            Vec::from_iter(
+                names.iter().map(|name| Platform { architecture: (*name).into(), os: "linux".into() }),
+            )
+        };
+        for (in_docker, expected) in [
+            (&[][..], &["amd64", "arm64"][..]),
+            (&["arm64", "unknown", "amd64"], &["amd64", "arm64"]),
+            (&["arm64"], &["arm64"]),
+        ] {
+            let mut listed = platforms(in_docker);
+            align_platforms(&mut listed, platforms(&["amd64", "arm64"]));
+            assert_eq!(listed, platforms(expected));
+        }
     }
 }

@@ -1,0 +1,231 @@
+//! Moves the services of one step, or takes them back to Docker.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use proto::model::STACK_LABEL;
+use proto::wire::{CreateServiceRequest, ServiceSpec};
+use serde_json::Value;
+
+use super::keeper::{self, Keepers};
+use super::plan::{self, Planned};
+use super::verdict::{self, ImageSource};
+use super::{docker_service, snapshot};
+use crate::client::idempotent;
+use crate::import::placement::{Placed, Placement};
+use crate::import::signals::Signals;
+use crate::import::volumes::Copies;
+use crate::import::{Import, find, helper, images, tasks, text};
+use crate::output::warning::{note, warn};
+
+/// The time for which the same tasks must run before their services count as moved.
+const STABLE_FOR: Duration = Duration::from_secs(5);
+
+/// The changes that a failed step takes back.
+#[derive(Default)]
+struct Done {
+    phase: Phase,
+    copies: Copies,
+    keepers: Keepers,
+}
+
+#[derive(Default, PartialEq, Eq)]
+enum Phase {
+    /// Docker's services run.
+    #[default]
+    Preparing,
+    /// Docker's services may be stopped.
+    Copying,
+    /// Tasks of this swarm may have written to the copies.
+    Starting,
+}
+
+/// All services of `step` can move.
+pub async fn run(import: &Import, signals: &mut Signals, step: &[Planned]) -> Result<()> {
+    let mut done = Done::default();
+    let Err(error) = signals.unless_stopped(Box::pin(advance(import, step, &mut done))).await else {
+        return Ok(());
+    };
+
+    if let Err(second) = signals.unless_ctrl_c(Box::pin(take_back(import, step, &done))).await {
+        warn(format_args!("not everything was taken back; try --undo: {second:#}"));
+    }
+    Err(error)
+}
+
+/// Removes this swarm's services with the names of Docker's `services`, and starts those again.
+pub async fn undo(import: &Import, services: &[&Value]) -> Result<()> {
+    let mut ours = Vec::new();
+    for name in services.iter().map(|service| snapshot::name(service)) {
+        let found = find(import.client.engine(), &["services", name]).await?;
+        ours.extend(found.filter(|it| snapshot::name(it) == name).map(|it| text(&it["ID"]).to_owned()));
+    }
+
+    tasks::remove_services(import, &ours).await?;
+    start_in_docker(import, services).await
+}
+
+async fn advance(import: &Import, step: &[Planned], done: &mut Done) -> Result<()> {
+    let mut specs = Vec::new();
+    for planned in step {
+        specs.push(spec_with_image(import, planned).await?);
+    }
+
+    let transfers = BTreeSet::from_iter(step.iter().flat_map(|planned| planned.data.transfers().cloned()));
+    done.copies.prepare(import, &Vec::from_iter(transfers)).await?;
+    protect_unnamed(import, step, &mut done.keepers).await?;
+
+    done.phase = Phase::Copying;
+    stop_in_docker(import, step).await?;
+    done.copies.fill(import).await?;
+
+    done.phase = Phase::Starting;
+    place(import, step).await?;
+    let mut ours = Vec::new();
+    for (planned, spec) in step.iter().zip(specs) {
+        note(format_args!("starting {}", planned.name));
+        ours.push(create(import, spec).await.with_context(|| format!("cannot create {}", planned.name))?);
+    }
+    until_stable(import, step, &Vec::from_iter(ours.iter().map(String::as_str))).await
+}
+
+async fn take_back(import: &Import, step: &[Planned], done: &Done) -> Result<()> {
+    let services = Vec::from_iter(step.iter().map(|planned| &planned.source));
+    if done.phase != Phase::Preparing {
+        note("starting Docker's services again");
+    }
+    match done.phase {
+        Phase::Preparing => done.keepers.remove(import).await?,
+        Phase::Copying => start_in_docker(import, &services).await?,
+        Phase::Starting => return undo(import, &services).await,
+    }
+
+    helper::clean_up(import).await?;
+    done.copies.discard(import).await
+}
+
+async fn spec_with_image(import: &Import, planned: &Planned) -> Result<ServiceSpec> {
+    let (mut spec, source) = verdict::service_spec(import, planned).await?;
+    if source == ImageSource::DockersManager {
+        let task = spec.task.get_or_insert_default();
+        let image = task.container_mut().image.clone();
+        let copied = images::copy(import, &image, task).await;
+        copied.with_context(|| format!("cannot copy the image of {}", planned.name))?;
+    }
+    Ok(spec)
+}
+
+async fn protect_unnamed(import: &Import, step: &[Planned], keepers: &mut Keepers) -> Result<()> {
+    for planned in step {
+        for (machine, endangered) in &planned.data.endangered {
+            keepers.add(import, &planned.source, machine, endangered).await?;
+        }
+    }
+
+    // A new container has other volumes, which no keeper holds.
+    for planned in step.iter().filter(|planned| !planned.data.endangered.is_empty()) {
+        let tasks = tasks::of_services(&import.docker, &[text(&planned.source["ID"])]).await?;
+        let are_known =
+            tasks.iter().filter_map(tasks::container).all(|id| planned.data.seen_containers.contains(id));
+        ensure!(are_known, "Docker has replaced a task of {} meanwhile: try again", planned.name);
+    }
+    Ok(())
+}
+
+async fn stop_in_docker(import: &Import, step: &[Planned]) -> Result<()> {
+    for planned in step {
+        note(format_args!("stopping {} in Docker", planned.name));
+        docker_service::stop(&import.docker, &planned.source, &planned.data.way_back(&planned.spec)).await?;
+    }
+
+    until_stopped(import, step.iter().map(|planned| &planned.source)).await
+}
+
+async fn until_stopped(import: &Import, services: impl Iterator<Item = &Value>) -> Result<()> {
+    let ids = Vec::from_iter(services.map(|service| text(&service["ID"])));
+    import.until(async || Ok(tasks::all_ended(tasks::of_services(&import.docker, &ids).await?.iter()))).await
+}
+
+async fn start_in_docker(import: &Import, services: &[&Value]) -> Result<()> {
+    let mut stopped = Vec::new();
+    for service in services {
+        stopped.push(import.docker.get(&["services", text(&service["ID"])]).json().await?);
+    }
+    stopped.retain(docker_service::is_stopped);
+
+    // Docker would start a second writer beside a task that is still stopping. A lost node must not keep the rest down.
+    if let Err(error) = until_stopped(import, stopped.iter()).await {
+        warn(format_args!("{error:#}"));
+    }
+    for service in &stopped {
+        docker_service::start(&import.docker, service).await?;
+    }
+
+    for service in &stopped {
+        if docker_service::restores_unnamed(service) {
+            keeper::hand_back(import, service).await?;
+        } else {
+            keeper::warn_of_kept(import, service).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn place(import: &Import, step: &[Planned]) -> Result<()> {
+    let named = plan::named_transfers(step);
+    for transfer in named.iter().filter(|transfer| plan::is_only_copy(&transfer.name, &named)) {
+        let placement =
+            Placement { data: Placed::Named(transfer.name.clone()), machine: transfer.machine.clone() };
+        placement.record(import, "").await?;
+    }
+
+    for planned in step {
+        for placement in planned.data.placements(&planned.spec) {
+            placement.record(import, text(&planned.spec["Labels"][STACK_LABEL])).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the id.
+async fn create(import: &Import, spec: ServiceSpec) -> Result<String> {
+    let request = CreateServiceRequest { spec: Some(spec) };
+    let created =
+        idempotent::send(request, async |request| import.client.control().create_service(request).await);
+    Ok(created.await?.service.unwrap_or_default().id)
+}
+
+/// Tasks may fail for a while: Docker's services have no order, so an application may start before its database.
+async fn until_stable(import: &Import, step: &[Planned], ids: &[&str]) -> Result<()> {
+    let mut seen = BTreeSet::new();
+    let mut seen_since = Instant::now();
+
+    let is_stable = async || {
+        let tasks = tasks::of_services(import.client.engine(), ids).await?;
+        let running = tasks.iter().filter(|task| tasks::is_running(task));
+        let now = BTreeSet::from_iter(running.clone().map(|task| text(&task["ID"]).to_owned()));
+        if now != seen {
+            seen = now;
+            seen_since = Instant::now();
+        }
+
+        for (planned, id) in step.iter().zip(ids) {
+            let is_own = |task: &&Value| task["ServiceID"] == *id;
+            // This swarm may have fewer nodes.
+            let wanted =
+                if snapshot::is_global(&planned.spec) { planned.running.min(1) } else { planned.running };
+            let count = running.clone().filter(is_own).count();
+            if count < wanted {
+                let trouble = tasks::trouble(tasks.iter().filter(is_own));
+                return Ok(Err(format!("{count} of the {wanted} tasks of {} run{trouble}", planned.name)));
+            }
+        }
+
+        if seen_since.elapsed() < STABLE_FOR {
+            return Ok(Err(format!("tasks still restart{}", tasks::trouble(tasks.iter()))));
+        }
+        Ok(Ok(()))
+    };
+    import.until(is_stable).await
+}
