@@ -18,7 +18,7 @@ mod node;
 mod prune;
 mod route;
 pub(crate) mod service;
-mod stack;
+pub mod stack;
 mod stats;
 mod swarm;
 mod task;

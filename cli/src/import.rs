@@ -10,6 +10,7 @@ mod host_paths;
 mod images;
 mod machine;
 mod placement;
+pub mod project;
 pub mod signals;
 pub mod swarm;
 mod tasks;

@@ -40,7 +40,7 @@ const LONG_WAIT: Duration = Duration::from_secs(120);
 const PENDING_TIMEOUT: Duration = Duration::from_secs(10);
 
 // The option `--detach`.
-#[derive(Clone, Copy, Debug, Args)]
+#[derive(Clone, Copy, Debug, Default, Args)]
 pub struct Detach {
     /// Do not wait for the tasks to run
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", hide_default_value = true, value_name = "BOOL", value_parser = BoolishValueParser::new(), action = clap::ArgAction::Set)]
@@ -48,7 +48,7 @@ pub struct Detach {
 }
 
 // Options of commands that wait for a service and show its progress.
-#[derive(Clone, Copy, Debug, Args)]
+#[derive(Clone, Copy, Debug, Default, Args)]
 pub struct WaitOptions {
     #[command(flatten)]
     detach: Detach,

@@ -2,7 +2,7 @@
 
 mod changes;
 mod config;
-mod deploy;
+pub mod deploy;
 mod exec;
 mod folders;
 mod held_layer;

@@ -118,6 +118,13 @@ impl Source {
     }
 }
 
+/// Returns the request of `stack deploy --in-place --no-build`, with the images as the project names them.
+pub async fn request_in_place(client: &Client, project: &Project) -> Result<DeployStackRequest> {
+    let mut translation = Box::pin(translate(client, project, true, false)).await?;
+    Box::pin(folders::send(client, &translation.large_folders, &mut translation.request)).await?;
+    Ok(translation.request)
+}
+
 async fn translate(
     client: &Client,
     project: &Project,
@@ -137,14 +144,24 @@ async fn translate(
     Ok(translation)
 }
 
-async fn send(client: &Client, project: &Project, request: DeployStackRequest) -> Result<RolloutResponse> {
+/// Sends a request, and prints the managers' warnings.
+pub async fn send(
+    client: &Client,
+    project: &Project,
+    request: DeployStackRequest,
+) -> Result<RolloutResponse> {
+    let answer = ask(client, project, request).await?;
+    answer.warnings.iter().for_each(warn);
+    Ok(answer)
+}
+
+/// Sends a request. A refusal names its place in the project.
+pub async fn ask(client: &Client, project: &Project, request: DeployStackRequest) -> Result<RolloutResponse> {
     let answer =
         idempotent::send(request, async |request| client.control().deploy_stack(request).await).await;
-    let answer = answer.map_err(|error| {
+    answer.map_err(|error| {
         let located =
             error.downcast_ref::<Refusal>().and_then(|refusal| translate::locate(project, &refusal.cause));
         located.map_or(error, Into::into)
-    })?;
-    answer.warnings.iter().for_each(warn);
-    Ok(answer)
+    })
 }

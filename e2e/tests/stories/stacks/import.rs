@@ -1,5 +1,6 @@
 //! A user moves from Docker's swarm mode on the same three machines, as `docs/start/from-docker-swarm.md` describes it.
 
+mod compose;
 mod data;
 
 use std::time::Duration;

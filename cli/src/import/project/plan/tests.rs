@@ -1,0 +1,124 @@
+use serde_json::json;
+
+use super::*;
+
+const GENERATED: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
+
+/// The service `db`, with one replica.
+fn db(mounts: &[(MountType, &str, &str)]) -> Service {
+    let mount = |&(kind, source, target): &(MountType, &str, &str)| Mount {
+        kind,
+        source: source.into(),
+        target: target.into(),
+        ..Mount::default()
+    };
+    let container = ContainerSpec { mounts: mounts.iter().map(mount).collect(), ..ContainerSpec::default() };
+    Service {
+        key: "db".into(),
+        name: "shop_db".into(),
+        mode: Mode::Replicated { replicas: 1 },
+        container,
+        depth: 0,
+    }
+}
+
+/// A running container with `mounts` as `SOURCE:TARGET`.
+fn container(project: &str, service: &str, number: u64, mounts: &[&str]) -> Container {
+    let mount = |mount: &&str| match mount.split_once(':').unwrap() {
+        (path, target) if path.starts_with('/') => {
+            json!({ "Type": "bind", "Source": path, "Destination": target, "RW": true })
+        }
+        (name, target) => json!({ "Type": "volume", "Name": name, "Destination": target, "RW": true }),
+    };
+    let labels = json!({
+        PROJECT_LABEL: project,
+        "com.docker.compose.service": service,
+        "com.docker.compose.container-number": number.to_string(),
+    });
+
+    Container(json!({
+        "Name": format!("/{project}-{service}-{number}"),
+        "State": { "Running": true },
+        "Config": { "Labels": labels },
+        "Mounts": Value::from_iter(mounts.iter().map(mount)),
+    }))
+}
+
+/// Docker has the project's volumes `shop_data` and `shop_debug`, and the volume `nas` on a file server.
+fn plan_of(service: Service, containers: &[Container]) -> Plan {
+    let own = json!({ "Driver": "local", "Labels": { PROJECT_LABEL: "shop" } });
+    let nas = json!({ "Driver": "local", "Options": { "device": ":/export" } });
+    let volumes =
+        BTreeMap::from([("shop_data".into(), own.clone()), ("shop_debug".into(), own), ("nas".into(), nas)]);
+    let machine =
+        Machine { name: "a".into(), node: "1".into(), docker_node: String::new(), docker_root: "/d".into() };
+
+    let real_path = |path: &str| (path != "/missing").then(|| PathBuf::from(path.replace("/link", "/srv")));
+    let folders = [PathBuf::from("/srv/shop")];
+    plan(&View {
+        project: "shop",
+        machine: &machine,
+        services: &[service],
+        folders: &folders,
+        containers,
+        volumes: &volumes,
+        real_path: &real_path,
+    })
+}
+
+fn slot_mount(path: &str) -> SlotMount {
+    SlotMount { service: "shop_db".into(), slot: Slot(1), path: path.into() }
+}
+
+#[test]
+fn volumes_are_copied_and_paths_keep_the_machine() {
+    let service = db(&[(MountType::Volume, "shop_data", "/data"), (MountType::Bind, "/srv/in", "/in")]);
+    let unnamed = format!("{GENERATED}:/of-image");
+    let plan =
+        plan_of(service, &[container("shop", "db", 3, &["shop_data:/data", "/link/in:/in", &unnamed])]);
+
+    assert_eq!(plan.obstacles, [""; 0]);
+    let copied = Vec::from_iter(plan.transfers.iter().map(|it| it.docker_name.as_str()));
+    assert_eq!(copied, [GENERATED, "shop_data", "shop_debug"]);
+    assert!(plan.placed.contains(&Placed::Unnamed(slot_mount("/of-image"))));
+    assert!(plan.placed.contains(&Placed::HostPath(slot_mount("/srv/in"))));
+}
+
+#[test]
+fn paths_that_need_no_placement_get_none() {
+    for path in ["/srv/shop/uploads", "/missing", "/etc/localtime", "/var/run/docker.sock", "/"] {
+        let plan = plan_of(db(&[(MountType::Bind, path, "/in")]), &[]);
+        assert!(!plan.placed.iter().any(|it| matches!(it, Placed::HostPath(_))), "{path}");
+    }
+}
+
+#[test]
+fn a_project_that_is_down_still_has_its_named_volumes() {
+    let plan =
+        plan_of(db(&[(MountType::Volume, "shop_data", "/data"), (MountType::Volume, "nas", "/nas")]), &[]);
+
+    assert_eq!(plan.obstacles, [""; 0]);
+    assert!(plan.placed.contains(&Placed::Named("shop_data".into())));
+    assert_eq!(Vec::from_iter(plan.external), ["nas"]);
+}
+
+#[test]
+fn data_that_would_be_missed_or_get_two_writers_are_an_obstacle() {
+    let unnamed = format!("{GENERATED}:/cache");
+    let unnamed_at_data = format!("{GENERATED}:/data");
+
+    for (containers, obstacle) in [
+        (
+            vec![container("shop", "db", 1, &["older:/data"])],
+            "mounts older at /data, but the project does not",
+        ),
+        (vec![container("shop", "db", 1, &[&unnamed_at_data])], "at /data, but the project does not"),
+        (vec![container("shop", "db", 1, &["/srv/other:/in"])], "mounts /srv/other at /in"),
+        (vec![container("shop", "debug", 1, &[])], "add its --profile"),
+        (vec![container("backup", "job", 1, &["shop_data:/src"])], "backup-job-1 writes to volume shop_data"),
+        (vec![container("shop", "db", 1, &[&unnamed]), container("shop", "db", 2, &[&unnamed])], "is shared"),
+    ] {
+        let plan = plan_of(db(&[(MountType::Volume, "shop_data", "/data")]), &containers);
+        assert!(plan.obstacles.iter().any(|it| it.contains(obstacle)), "{obstacle}: {:?}", plan.obstacles);
+    }
+}

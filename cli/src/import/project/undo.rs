@@ -1,0 +1,134 @@
+//! Takes a project back to Docker. After an interruption, it can be run again.
+
+use anyhow::{Context as _, Result, bail, ensure};
+use proto::model::{STACK_LABEL, Volume};
+use proto::volume::ListRequest;
+use serde_json::Value;
+
+use super::container::{self, Container};
+use super::copy_back::CopyBack;
+use super::record::Record;
+use super::{stack, survey};
+use crate::client::{Answer as _, resolve};
+use crate::import::machine::Machine;
+use crate::import::{Import, find, items, tasks, text};
+use crate::output::warning::note;
+
+const WITHOUT_COPY: &str = "--no-copy-back starts Docker's containers with the data that they had";
+
+pub struct Undo {
+    machine: Machine,
+    record: Record,
+    /// The move has come as far as the deploy.
+    was_deployed: bool,
+    copies_back: bool,
+}
+
+impl Undo {
+    /// Changes nothing.
+    pub async fn plan(import: &Import, project: &str, may_copy_back: bool) -> Result<Self> {
+        let machine = survey::this_machine(import).await?;
+        let record = Record::find(import, project).await?;
+        let record = record.with_context(|| format!("no import has stopped a project {project}"))?;
+
+        let was_deployed = record.is_copied(import).await?;
+        ensure!(
+            was_deployed || !stack::exists(import, project).await?,
+            "the import has not deployed the stack {project} that this swarm has: remove it first"
+        );
+
+        let copies_back = may_copy_back && was_deployed && !record.volumes.is_empty();
+        let undo = Self { machine, record, was_deployed, copies_back };
+        if copies_back {
+            undo.check_copies(import).await?;
+            undo.check_docker(import).await?;
+        }
+        Ok(undo)
+    }
+
+    pub fn announcement(&self) -> String {
+        let project = &self.record.project;
+        if self.copies_back {
+            format!(
+                "This removes stack {project}, copies its volumes back, and starts Docker's containers again."
+            )
+        } else if self.was_deployed {
+            format!(
+                "This removes stack {project}. In Docker, its volumes lack all data written since the import."
+            )
+        } else {
+            format!("This starts the containers of {project} in Docker again.")
+        }
+    }
+
+    pub async fn run(&self, import: &Import) -> Result<()> {
+        let record = &self.record;
+        let mut copy_back = None;
+        if self.copies_back {
+            copy_back = Some(CopyBack::prepare(import, &self.machine, &record.volumes).await?);
+        }
+
+        if self.was_deployed {
+            note(format_args!("removing stack {}", record.project));
+            stack::remove(import, &record.project).await?;
+        }
+        if let Some(copy_back) = copy_back {
+            let copied = copy_back.run(import).await;
+            copied.with_context(|| {
+                format!("{} is down: run --undo again, or {WITHOUT_COPY}", record.project)
+            })?;
+        }
+
+        record.unmark_copied(import).await?;
+        container::start_all(import, &record.containers).await?;
+        record.remove(import).await?;
+        record.warn_of_copies();
+        Ok(())
+    }
+
+    /// An empty or outdated volume must not take the place of Docker's.
+    async fn check_copies(&self, import: &Import) -> Result<()> {
+        let api = import.client.engine();
+        let host = &self.machine.name;
+        let all: Vec<Value> = api.get(&["tasks"]).json().await?;
+        let listed = import.client.volumes().list(ListRequest::default()).await.answer()?.volumes;
+        let known: Vec<Volume> = resolve::model(listed.into_iter().filter_map(|it| it.volume).collect())?;
+
+        for copy in &self.record.volumes {
+            let name = &copy.name;
+            let current = known.iter().find(|volume| volume.id.as_str() == name).and_then(Volume::node);
+            let is_elsewhere = current.is_some_and(|node| node.as_str() != self.machine.node);
+            if is_elsewhere || find(api, &["volumes", name]).await?.is_none() {
+                bail!("the data of volume {name} is no longer on {host}; {WITHOUT_COPY}");
+            }
+
+            if let Some(task) = all.iter().find(|task| self.is_other_writer(task, name)) {
+                bail!("task {} of another service writes to volume {name}: stop it first", text(&task["ID"]));
+            }
+        }
+        Ok(())
+    }
+
+    fn is_other_writer(&self, task: &Value, volume: &str) -> bool {
+        let container = &task["Spec"]["ContainerSpec"];
+        let is_own = container["Labels"][STACK_LABEL] == self.record.project;
+        let writes =
+            items(&container["Mounts"]).iter().any(|it| it["Source"] == volume && it["ReadOnly"] != true);
+        writes && !is_own && tasks::is_running(task) && task["NodeID"] == self.machine.node
+    }
+
+    /// Somebody may have run `docker compose up` since the move.
+    async fn check_docker(&self, import: &Import) -> Result<()> {
+        for container in Container::list(import, &self.record.project).await? {
+            let written = self.record.volumes.iter().find(|it| container.writes_to_volume(&it.docker_name));
+            if let Some(copy) = written {
+                bail!(
+                    "{} runs in Docker and writes to volume {}: stop it, or keep its data with --no-copy-back",
+                    container.name(),
+                    copy.docker_name
+                );
+            }
+        }
+        Ok(())
+    }
+}
