@@ -34,19 +34,14 @@ impl Disk {
         let mut report = Report::default();
         let mut found = Vec::new();
         for (name, question) in survey.volumes {
-            let looked_up = if question.remove { self.remove(&name).await } else { self.find(&name).await };
-            match looked_up {
-                Ok(volume) if !question.remove => found.push((name, volume, question)),
-                Ok(volume) => {
-                    _ = report
-                        .volumes
-                        .insert(name, Holding { exists: volume.is_some(), ..Holding::default() });
-                }
-                Err(error) => {
-                    _ = report
-                        .volumes
-                        .insert(name, Holding { error: with_causes(&error), ..Holding::default() });
-                }
+            if question.remove {
+                let outcome = self.remove(&name).await.map(|exists| Holding { exists, ..Holding::default() });
+                report.volumes.insert(name, outcome.unwrap_or_else(failure));
+                continue;
+            }
+            match self.find(&name).await {
+                Ok(volume) => found.push((name, volume, question)),
+                Err(error) => _ = report.volumes.insert(name, failure(error)),
             }
         }
 
@@ -81,13 +76,13 @@ impl Disk {
         }
     }
 
-    /// Returns the volume if there was one.
-    async fn remove(&self, name: &str) -> Result<Option<Volume>, volume::Error> {
-        let found = self.find(name).await?;
-        if found.is_some() {
+    /// Returns false if there was no such volume.
+    async fn remove(&self, name: &str) -> Result<bool, volume::Error> {
+        let exists = self.find(name).await?.is_some();
+        if exists {
             self.volumes.remove(name).await?;
         }
-        Ok(found)
+        Ok(exists)
     }
 
     fn writers(&self, project: &str) -> Writers {
@@ -124,6 +119,10 @@ impl Writers {
         writers.dedup();
         writers
     }
+}
+
+fn failure(error: volume::Error) -> Holding {
+    Holding { error: with_causes(&error), ..Holding::default() }
 }
 
 fn of_volume(volume: &Volume, question: &Question, deadline: Option<Instant>) -> Holding {
