@@ -38,7 +38,9 @@ pub fn changes(view: &Tables, task: &Task, status: &TaskStatus) -> Vec<Volume> {
     if mounted.is_empty() && kept.is_empty() {
         return Vec::new();
     }
-    let Some(node) = task.node.as_ref().and_then(|id| view.node(id)) else { return Vec::new() };
+    // The copies of a node that has left may have passed to its successor.
+    let node = task.node.as_ref().and_then(|id| view.node(id)).filter(|node| !node.has_left());
+    let Some(node) = node else { return Vec::new() };
 
     let mut changed = Vec::new();
     for volume in mounted.into_iter().filter(|volume| volume.node() == Some(&node.id)) {

@@ -43,6 +43,17 @@ struct Life {
     project: Project,
 }
 
+/// The steps so far, which are printed if the life fails.
+struct History(String);
+
+impl Drop for History {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("{}", self.0);
+        }
+    }
+}
+
 impl Step {
     fn choose(random: &mut StdRng) -> Self {
         let machine = random.random_range(0..MACHINES);
@@ -179,8 +190,8 @@ impl Life {
         }
         for wanted in self.project.spec().services {
             let service = view.service_by_name(wanted.name()).unwrap();
-            let running =
-                view.tasks_by_service(&service.id).filter(|task| task.status.state == TaskState::Running);
+            let live = view.tasks_by_service(&service.id).filter(|task| task.desired == TaskState::Running);
+            let running = live.filter(|task| task.status.state == TaskState::Running);
             let mounts = Vec::from_iter(running.map(|task| &task.spec.container.mounts));
             assert_eq!(mounts, [&wanted.spec.task.container.mounts], "{}", wanted.name());
         }
@@ -192,13 +203,13 @@ async fn live(seed: u64) {
     let world = World::with_nodes(0).await;
     let machines = Machines::join(&world).await;
     let mut life = Life { world, machines, project: Project::choose(&mut random) };
-    println!("seed {seed}: {:?}", life.project);
+    let mut history = History(format!("seed {seed}: {:?}", life.project));
     assert!(life.deploy(false).await);
     life.come_to_rest().await;
 
     for _ in 0..STEPS {
         let step = Step::choose(&mut random);
-        println!("  {step:?}");
+        history.0.push_str(&format!("\n  {step:?}"));
         life.take(step).await;
         // Half of the steps come while the one before is still under way.
         if random.random() {

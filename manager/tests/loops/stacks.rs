@@ -178,7 +178,9 @@ async fn the_volumes_of_a_new_stack_are_kept_together_where_all_constraints_allo
         world.roll_out_for(20).await;
     }
 
-    let nodes = ["a", "b", "c", "backup"].map(|service| world.running_on(service).concat());
+    let view = world.store.view();
+    let ids = ["a", "b", "c", "backup"].map(|name| &view.service_by_name(name).unwrap().id);
+    let nodes = ids.map(|id| world.running_on(id.as_str()).concat());
     assert!(nodes.iter().all(|node| *node == nodes[0] && ["n2", "n3"].contains(&node.as_str())), "{nodes:?}");
 }
 

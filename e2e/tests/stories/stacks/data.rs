@@ -128,7 +128,10 @@ fn host_paths_hold_the_services_that_share_them() {
     shop.set(&services);
     shop.sh("echo V=1 >.env").ok();
 
-    assert_has(&shop.deploy(""), &["path /srv/data: found on h3, 4 bytes", "path /srv/appdata/a: new and empty"]);
+    assert_has(
+        &shop.deploy(""),
+        &["path /srv/data: found on h3, 4 bytes", "path /srv/appdata/a: new and empty"],
+    );
     shop.exec("writer", "echo new >>/data/file");
     shop.exec("fresh", "echo setting >/config/file");
     assert_has(&shop.deploy(""), &["up to date"]);

@@ -162,12 +162,15 @@ impl Machines {
             if node.status.state == NodeState::Down || node.spec.availability == Availability::Drain {
                 self.excuse(index);
             }
+        }
+
+        for index in 0..MACHINES {
             if !self.machines[index].is_connected(&view) {
                 continue;
             }
             self.machines[index].processes.retain(|id, _| view.task(id).is_some_and(|task| task.is_placed()));
 
-            for task in view.tasks_by_node(&node.id).filter(|task| task.is_placed()) {
+            for task in view.tasks_by_node(&self.node(index)).filter(|task| task.is_placed()) {
                 let state = task.desired.min(TaskState::Shutdown);
                 if task.status.state < state {
                     has_worked = true;
