@@ -190,6 +190,16 @@ impl AffectedEntries {
                 }
             }
         }
+        // Rules that name a service also admit its one-off tasks.
+        if let (Some(job), None) | (None, Some(job)) = (before, after)
+            && job.one_off.is_some()
+        {
+            for network in job.spec.task.networks.iter().map(|config| &config.network) {
+                for protected in tables.protected_services(network) {
+                    self.networks.entry(network.clone()).or_default().policies.insert(protected.id.clone());
+                }
+            }
+        }
         if let (Some(before), Some(after)) = versions(change, Object::as_network)
             && before.spec.default_policy() != after.spec.default_policy()
         {

@@ -60,7 +60,7 @@ pub fn complete(tables: &Tables, network: &NetworkId, recipient: &NodeId, scope:
         encryption: encryption(tables, network, recipient),
         nodes: nodes.into_iter().filter_map(|node| node_endpoint(network, node)).collect(),
         network: attached_network(tables, network, recipient),
-        policies: tables.protected_services(network).map(|service| policy(network, service)).collect(),
+        policies: tables.protected_services(network).map(|it| policy(tables, network, it)).collect(),
         default_policy: default_policy(tables, network).into(),
         ports: tables
             .services_by_network(network)
@@ -96,11 +96,11 @@ pub fn ports(
     })
 }
 
-pub fn policy(network: &NetworkId, service: &Service) -> ServicePolicy {
+pub fn policy(tables: &Tables, network: &NetworkId, service: &Service) -> ServicePolicy {
     let holds = service.protected_networks().any(|protected| protected == network);
     ServicePolicy {
         service_id: service.id.to_string(),
-        policy: if holds { (&service.spec.inbound).into() } else { None },
+        policy: if holds { (&tables.inbound_policy(service)).into() } else { None },
     }
 }
 

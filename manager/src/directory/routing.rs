@@ -41,7 +41,7 @@ pub fn of(tables: &Tables, network: &NetworkId, service: &Service, recipient: &N
 
 /// Returns whether requests should wait for the replacement of a task.
 pub fn wants_tasks(service: &Service) -> bool {
-    !service.spec.routes.is_empty() && service.spec.mode.replicas() != Some(0)
+    !service.spec.routes.is_empty() && service.spec.mode.replicas() != Some(0) && !service.is_stopped()
 }
 
 /// Returns whether an order waits until the nodes have confirmed the entry.

@@ -92,7 +92,7 @@ fn difference(tables: &Tables, network: &NetworkId, entries: &Entries, node: &No
     }
     for id in &entries.policies {
         match tables.service(id) {
-            Some(service) => difference.set_policies.push(entry::policy(network, service)),
+            Some(service) => difference.set_policies.push(entry::policy(tables, network, service)),
             None => difference.removed_policies.push(id.to_string()),
         }
     }
