@@ -63,6 +63,15 @@ impl TaskStatuses {
         self.notify();
     }
 
+    /// Sends the status of a task again if it names kept data, which a manager of 0.3.0 has acknowledged and dropped.
+    pub fn resend_kept_data(&self, task: &TaskId) {
+        let mut entries = self.shared.entries.lock();
+        let Some(entry) = entries.get_mut(task).filter(|entry| entry.status.keeps_data()) else { return };
+        entry.is_acknowledged = false;
+        drop(entries);
+        self.notify();
+    }
+
     pub fn remove(&self, task: &TaskId) {
         self.shared.entries.lock().remove(task);
         self.notify();

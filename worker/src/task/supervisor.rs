@@ -206,7 +206,11 @@ impl Supervisor {
         let assigned: BTreeSet<TaskId> = tasks.iter().map(|task| task.id.as_str().into()).collect();
         for task in &tasks {
             let known = task.status.as_ref().map_or(TaskState::New, |status| status.state().into());
-            self.context.statuses.resend_if_behind(&task.id.as_str().into(), known);
+            let id = task.id.as_str().into();
+            self.context.statuses.resend_if_behind(&id, known);
+            if !known.is_terminal() {
+                self.context.statuses.resend_kept_data(&id);
+            }
         }
         self.assign(tasks).await;
         self.remove_all_but(&assigned);
