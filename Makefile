@@ -22,7 +22,7 @@ ifneq ($(shell cargo nextest --version 2>/dev/null),)
 RUN_TESTS := cargo nextest run --locked --workspace -E 'not ($(SLOW_TESTS))'
 RUN_SLOW_TESTS := cargo nextest run --locked --workspace -E '$(SLOW_TESTS)'
 else
-RUN_TESTS := cargo test --locked --workspace --bins --lib --tests
+RUN_TESTS := cargo test --locked --workspace --bins --tests
 RUN_SLOW_TESTS := $(RUN_TESTS)
 endif
 
@@ -93,7 +93,7 @@ seccomp: ## Compare the seccomp profile of containers with Docker's newest (PROF
 .PHONY: firewalls
 firewalls: build ## Run a swarm beside the real Docker, ufw and firewalld, in emulated guests (takes minutes)
 	@scripts/setup run demo test firewalls
-	cargo test --locked --workspace --bins --lib --tests --quiet -- --ignored --test-threads=1 firewalls::
+	cargo test --locked --workspace --bins --tests --quiet -- --ignored --test-threads=1 firewalls::
 
 .PHONY: relays
 relays: build ## Let a WireGuard swarm on IPv6 lose its relay, in an emulated guest (takes minutes)
@@ -104,7 +104,7 @@ relays: build ## Let a WireGuard swarm on IPv6 lose its relay, in an emulated gu
 buildkit: build ## Build images with the real BuildKit (needs buildkitd, buildctl and docker-buildx on the PATH)
 	@scripts/setup run demo test
 	@hash buildkitd buildctl docker-buildx
-	cargo test --locked --workspace --bins --lib --tests --quiet -- --ignored builds::buildkit::
+	cargo test --locked --workspace --bins --tests --quiet -- --ignored builds::buildkit::
 
 # The releases 0.1.0, 0.2.0 and 0.3.0.
 FROM ?= b4bea57 f67cb850 439ad38e
