@@ -1,13 +1,14 @@
 //! `stack rm`: removes stacks, and on request their volumes.
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use clap::Args;
 use proto::model::Network;
 use proto::stack::RemoveStackRequest;
+use proto::volume::ListRequest;
 
 use super::selection;
 use crate::client::resolve::{self, Named as _};
-use crate::client::{Client, idempotent};
+use crate::client::{Answer as _, Client, idempotent};
 use crate::output::warning::warn;
 use crate::progress::{Detach, WaitOptions};
 
@@ -31,6 +32,12 @@ impl Rm {
         }
 
         let remove = async |name: &str| {
+            if self.volumes {
+                // A manager of 0.3.0 would remove the stack, and ignore the rest. It lacks this call too.
+                let listed =
+                    client.volumes().list(ListRequest { stack: name.into(), ..Default::default() }).await;
+                listed.answer().context("cannot list the stack's volumes, which takes managers of 0.4.0")?;
+            }
             let request = RemoveStackRequest { name: name.into(), remove_volumes: self.volumes };
             idempotent::remove(request, async |request| client.control().remove_stack(request).await).await?;
             if self.detach.is_set() {
