@@ -71,7 +71,7 @@ pub fn load(
     consistency::check(&project, &disabled)?;
     complete::remove_unused(&mut project);
     complete::read_variable_files(&mut reader, &mut project, &found.scope.variables)?;
-    Ok(Project::new(project, found.scope.directory, reader.contents))
+    Ok(Project::new(project, found.scope.directory, reader.contents, disabled.into_keys().collect()))
 }
 
 /// The name of a project.

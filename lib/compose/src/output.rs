@@ -13,11 +13,22 @@ pub struct Project {
     tree: Node,
     directory: PathBuf,
     contents: Contents,
+    inactive_services: Vec<String>,
 }
 
 impl Project {
-    pub(crate) const fn new(tree: Node, directory: PathBuf, contents: Contents) -> Self {
-        Self { tree, directory, contents }
+    pub(crate) const fn new(
+        tree: Node,
+        directory: PathBuf,
+        contents: Contents,
+        inactive_services: Vec<String>,
+    ) -> Self {
+        Self { tree, directory, contents, inactive_services }
+    }
+
+    /// The names of the services that no active profile selects.
+    pub fn inactive_services(&self) -> &[String] {
+        &self.inactive_services
     }
 
     /// The top-level mapping. All values have their long form.

@@ -103,6 +103,7 @@ pub fn translate(
         configs: of_kind(DataKind::Config).map(Into::into).collect(),
         folders,
         creatable_paths: context.creatable_paths.into_iter().collect(),
+        inactive_services: project.inactive_services().iter().map(|key| names::service(stack, key)).collect(),
         ..DeployStackRequest::default()
     };
     Ok(Translation { request, builds, large_folders, decisions: context.decisions })

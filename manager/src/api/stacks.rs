@@ -23,7 +23,7 @@ pub(super) async fn deploy(api: &Control, request: DeployStackRequest) -> Result
     #[rustfmt::skip]
     let DeployStackRequest {
         name, spec, secrets, configs, prune, atomic, dry_run, found_volumes, project, folders, client_node_id,
-        creatable_paths,
+        creatable_paths, inactive_services,
     } = request;
     validate::stack_name(&name)?;
     let spec = validate::stack_spec(&name, spec.unwrap_or_default())?;
@@ -33,6 +33,7 @@ pub(super) async fn deploy(api: &Control, request: DeployStackRequest) -> Result
         folders,
         client_node: Some(client_node_id).filter(|id| !id.is_empty()).map(Into::into),
         creatable_paths: creatable_paths.iter().map(|path| clean_path(path)).collect(),
+        inactive_services: inactive_services.into_iter().collect(),
         is_dry_run: dry_run,
         ..Premises::default()
     };

@@ -18,6 +18,8 @@ pub struct Premises {
     pub client_node: Option<NodeId>,
     /// The host paths that are created if no node has them.
     pub creatable_paths: BTreeSet<String>,
+    /// The services of the project whose profiles are off.
+    pub inactive_services: BTreeSet<String>,
     pub is_dry_run: bool,
 }
 

@@ -59,7 +59,9 @@ fn of_new_writer(
         writers.partition(|it| it.spec.annotations.stack() == Some(context.stack));
 
     // The project itself says that several services write there.
-    if own.iter().any(|old| wanted(old).is_some_and(|wanted| writes(&wanted.spec, place))) {
+    let is_inactive = |old: &Service| context.premises.inactive_services.contains(old.name());
+    if own.iter().any(|old| is_inactive(old) || wanted(old).is_some_and(|wanted| writes(&wanted.spec, place)))
+    {
         return Ok(Vec::new());
     }
 
