@@ -45,6 +45,16 @@ const DATA: [(&str, &str); 7] = [
     ("blog_app", "/theme"),
 ];
 
+/// The owner of each volume, and the start of its name.
+const VOLUMES: [&str; 6] = [
+    "shop shop_data",
+    "shop shop_cache.1-data-",
+    "shop shop_wiki-",
+    "blog blog_posts",
+    "blog blog_app.1-drafts-",
+    "blog blog_theme-",
+];
+
 pub struct Stacks<'a> {
     lab: &'a Lab,
     shop: Checkout<'a>,
@@ -152,15 +162,10 @@ impl<'a> Stacks<'a> {
 
     /// The managers adopt a volume when its node has reported it.
     fn wait_owners(&self) {
-        let expected = ["blog", "blog", "blog", "shop", "shop", "shop"];
         wait("the stacks to own their volumes", TIMEOUT, || {
-            let listed = self.shop.sh("swarmctl volume ls --all-nodes --format '{{.Owner}}' | sort");
-            let owners = listed.stdout.split_whitespace().filter(|word| expected.contains(word));
-            if Vec::from_iter(owners) == expected {
-                Ok(())
-            } else {
-                Err(self.shop.sh("swarmctl volume ls --all-nodes"))
-            }
+            let listed = self.shop.sh("swarmctl volume ls --all-nodes --format '{{.Owner}} {{.Name}}'");
+            let is_listed = |start: &&str| listed.stdout.lines().any(|line| line.starts_with(start));
+            if VOLUMES.iter().all(is_listed) { Ok(()) } else { Err(listed) }
         });
     }
 
