@@ -17,13 +17,29 @@ pub enum Scope {
     CopiedFolders,
 }
 
-pub const ALL: [&Difference; 5] = [
+pub const ALL: [&Difference; 7] = [
+    &TAG_IS_FOLLOWED,
+    &RESTART_IS_A_NEW_CONTAINER,
     &UNNAMED_VOLUME_RETURNS,
     &RENAME_NEEDS_PRUNE,
     &EDIT_RESTARTS,
     &WRITES_STAY_IN_THE_COPY,
     &OWNER_IS_NO_CHANGE,
 ];
+
+pub const TAG_IS_FOLLOWED: Difference = Difference {
+    scope: Scope::AllStacks,
+    when: "The tag of a service without `pull_policy` moves, and you deploy.",
+    compose: "The service keeps the image that the machine has.",
+    stack: "The service is updated. With `pull_policy: missing`, it keeps its version.",
+};
+
+pub const RESTART_IS_A_NEW_CONTAINER: Difference = Difference {
+    scope: Scope::AllStacks,
+    when: "A container exits and is restarted.",
+    compose: "The files that it has written outside of its mounts are still there.",
+    stack: "A new container starts from the image. Only what is in its mounts remains.",
+};
 
 pub const UNNAMED_VOLUME_RETURNS: Difference = Difference {
     scope: Scope::AllStacks,

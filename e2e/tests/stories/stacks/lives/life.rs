@@ -44,7 +44,7 @@ pub enum Action {
     },
     /// Kills a container, such as `web.1`, and waits until it runs again.
     Crash(&'static str),
-    /// Moves the tags of `$REGISTRY/api` and `$REGISTRY/db` to the next version of the test image, and deploys.
+    /// Moves the tags of `api`, `db` and `proxy` in `$REGISTRY` to the next version of the test image, and deploys.
     MoveTags,
     RemoveAndDeploy,
 }

@@ -47,8 +47,9 @@ pub fn compare(life: &Life) {
 }
 
 fn publish_images(lab: &Lab, version: &str) {
-    lab.publish_web("api", version);
-    lab.publish_web("db", version);
+    for name in ["api", "db", "proxy"] {
+        lab.publish_web(name, version);
+    }
 }
 
 fn write_project(host: &Host, life: &Life) {

@@ -1,7 +1,9 @@
 //! The life of a project whose services, variables, profiles and images change.
 
-use super::life::Action::{Crash, Edit, EditAndPrune, EditWithoutEffect, MoveTags, RemoveAndDeploy};
+use super::differences::{RESTART_IS_A_NEW_CONTAINER, TAG_IS_FOLLOWED};
+use super::life::Action::{Crash, Edit, EditAndPrune, EditWithoutEffect, MoveTags, RemoveAndDeploy, Write};
 use super::life::{Folders, Life, step};
+use super::view::{ABSENT, KEPT_RUNNING, RESTARTED};
 
 const COMPOSE: &str = "
 services:
@@ -12,6 +14,7 @@ services:
     deploy: {replicas: 2, update_config: {monitor: 1s}}
   api: {<<: *quick, env_file: api.env, image: $REGISTRY/api, pull_policy: always}
   db: {<<: *quick, image: $REGISTRY/db, pull_policy: missing}
+  proxy: {<<: *quick, image: $REGISTRY/proxy}
   debug: {<<: *quick, profiles: [debug]}";
 
 pub fn life() -> Life {
@@ -21,8 +24,20 @@ pub fn life() -> Life {
         step("set a variable that nothing uses", EditWithoutEffect("echo UNUSED=1 >>.env")),
         step("change a variable", Edit("sed -i s/one/two/ .env")),
         step("edit the env_file of a dependency", Edit("echo LEVEL=debug >api.env")),
-        step("move the tags", MoveTags),
-        step("crash", Crash("web.2")),
+        step("move the tags", MoveTags)
+            .differs(&TAG_IS_FOLLOWED, "proxy.1", KEPT_RUNNING, RESTARTED)
+            .differs(&TAG_IS_FOLLOWED, "proxy.1 $VERSION", "1", "2"),
+        step("remove a service", EditAndPrune("sed -i /proxy:/d compose.yaml")),
+        step(
+            "write outside of any mount",
+            Write { service: "web", script: "mkdir /mnt; echo hot >/mnt/cache" },
+        ),
+        step("crash", Crash("web.2")).differs(
+            &RESTART_IS_A_NEW_CONTAINER,
+            "web.2 /mnt/cache",
+            "-rw-r--r-- 0:0 rw hot",
+            ABSENT,
+        ),
         step("add a replica", Edit("sed -i 's/replicas: 2/replicas: 3/' compose.yaml")),
         step("remove replicas", Edit("sed -i 's/replicas: 3/replicas: 1/' compose.yaml")),
         step("switch a profile on", Edit("echo COMPOSE_PROFILES=debug >>.env")),

@@ -42,7 +42,7 @@ describe() {
     done
 }"#;
 
-/// Lives mount everything below `/mnt`. Only `HOSTNAME` depends on who runs the container.
+/// Lives keep all their files below `/mnt`. Only `HOSTNAME` depends on who runs the container.
 const FILES_AND_VARIABLES: &str = r#"
 find /mnt -mindepth 1 2>/dev/null | describe
 tr '\0' '\n' </proc/1/environ | grep -v ^HOSTNAME= | sed 's/^/$/'"#;
