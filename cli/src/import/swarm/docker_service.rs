@@ -19,6 +19,8 @@ const UNNAMED_LABEL: &str = "swarmd.imported.volumes";
 const RESTORED_LABEL: &str = "swarmd.unnamed";
 const BY_IMAGE: &str = "image";
 const BY_SERVICE: &str = "service";
+/// The label of a service that was started again. Its value is the constraint that brings its tasks back to their data.
+const CONSTRAINT_LABEL: &str = "swarmd.imported.constraint";
 
 /// What Docker's service needs to find its data again.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -76,12 +78,37 @@ pub async fn start(docker: &EngineApi, service: &Value) -> Result<()> {
 
     let node = text(&labels[STOPPED_LABEL]);
     if !node.is_empty() {
-        constrain(&mut spec, format!("node.id=={node}"));
+        return_to(&mut spec, node);
     }
     if let Some(unnamed) = labels[UNNAMED_LABEL].as_str() {
         mount_by_name(&mut spec, &serde_json::from_str(unnamed)?);
     }
     update(docker, service, &spec).await
+}
+
+/// Reverts what [`start`] has added, so that the spec matches the user's stack file again.
+pub fn forget_way_back(spec: &mut Value) {
+    forget_names(spec);
+    forget_node(spec);
+}
+
+fn return_to(spec: &mut Value, node: &str) {
+    forget_node(spec);
+
+    let constraint = format!("node.id=={node}");
+    if !items(&spec["TaskTemplate"]["Placement"]["Constraints"]).iter().any(|own| *own == constraint) {
+        spec["Labels"][CONSTRAINT_LABEL] = constraint.as_str().into();
+        constrain(spec, constraint);
+    }
+}
+
+fn forget_node(spec: &mut Value) {
+    let Some(Value::Object(labels)) = spec.get_mut("Labels") else { return };
+    let Some(added) = labels.remove(CONSTRAINT_LABEL) else { return };
+
+    if let Some(Value::Array(constraints)) = spec.pointer_mut("/TaskTemplate/Placement/Constraints") {
+        constraints.retain(|constraint| *constraint != added);
+    }
 }
 
 /// A new task would get new, empty volumes.
@@ -103,8 +130,7 @@ fn mount_by_name(spec: &mut Value, unnamed: &BTreeMap<String, String>) {
     spec["TaskTemplate"]["ContainerSpec"]["Mounts"] = mounts.into();
 }
 
-/// Reverts `mount_by_name`, so that the spec matches the user's stack file again.
-pub fn forget_names(spec: &mut Value) {
+fn forget_names(spec: &mut Value) {
     let Some(Value::Array(mounts)) = spec.pointer_mut("/TaskTemplate/ContainerSpec/Mounts") else { return };
 
     mounts.retain(|mount| mount["VolumeOptions"]["Labels"][RESTORED_LABEL] != BY_IMAGE);
@@ -133,6 +159,21 @@ async fn update(docker: &EngineApi, service: &Value, spec: &Value) -> Result<()>
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_constraint_that_the_way_back_has_added_is_forgotten() {
+        for own in ["node.role==worker", "node.id==a"] {
+            let original = json!({ "Labels": {}, "TaskTemplate": { "Placement": { "Constraints": [own] } } });
+
+            let mut spec = original.clone();
+            return_to(&mut spec, "a");
+            return_to(&mut spec, "a");
+            assert!(items(&spec["TaskTemplate"]["Placement"]["Constraints"]).contains(&json!("node.id==a")));
+
+            forget_way_back(&mut spec);
+            assert_eq!(spec, original);
+        }
+    }
 
     #[test]
     fn unnamed_volumes_return_by_name_and_count_as_unnamed_in_the_next_import() {

@@ -60,7 +60,7 @@ pub fn plan(docker: &Snapshot, ours: &Snapshot, machines: &Machines, disks: &Dis
 /// Returns the spec as the user made it, with the names of its networks, and the ports that Docker has chosen.
 pub fn portable_spec(docker: &Snapshot, source: &Value) -> Value {
     let mut spec = docker_service::original_spec(source).clone();
-    docker_service::forget_names(&mut spec);
+    docker_service::forget_way_back(&mut spec);
 
     spec["TaskTemplate"]["Networks"] = snapshot::attachments(&spec).into();
     spec["Networks"] = Value::Null;

@@ -63,7 +63,7 @@ fn a_compose_project_moves_in_and_back_with_all_its_rows() {
 
     assert_eq!(server.in_docker("docker ps --quiet"), "");
     assert_eq!(server.restart_policies(), "no\nno");
-    assert_eq!(server.exec("db", "printenv VERSION"), "1", "the database has not kept its version");
+    assert_eq!(server.exec("db", "sh -c 'echo $VERSION'"), "1", "the database has not kept its version");
     assert_eq!(server.exec("web", "cat /cache/page /uploads/before"), "warm\na");
     super::wait_page("version=1", || lab.bridge_sh("curl -sS -m 2 192.168.77.11:8080"));
     server.import("").prints("shop: has moved");
