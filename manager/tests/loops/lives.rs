@@ -118,7 +118,7 @@ impl Life {
                 (true, false) => assert_eq!(state, Some(State::LeftBehind), "{name}: {:?}", outcome.volumes),
                 // A host path has no line while no node can be asked about it.
                 (false, true) => {
-                    assert!(state.is_some() || name.starts_with('/'), "{name}: {:?}", outcome.volumes)
+                    assert!(state.is_some() || name.starts_with('/'), "{name}: {:?}", outcome.volumes);
                 }
                 (false, false) => {}
             }

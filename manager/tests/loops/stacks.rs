@@ -34,7 +34,7 @@ impl World {
 
     async fn begin(&self, services: &str, options: Options) {
         self.write(|tx| {
-            drop(stacks::deploy(tx, "shop", &stack(services), &[], options, &Premises::default()).unwrap())
+            drop(stacks::deploy(tx, "shop", &stack(services), &[], options, &Premises::default()).unwrap());
         })
         .await;
     }
