@@ -102,7 +102,11 @@ fn rejoin(server: &Host, deputy: &Host) {
     let earlier_id = server.node(server.name()).id;
     hand_over(server, deputy);
 
-    server.sh("swarmctl swarm leave").ok();
+    // A demoted manager counts as one until it has a worker's certificate.
+    wait("the server to leave", TIMEOUT, || {
+        let left = server.sh("swarmctl swarm leave");
+        if left.succeeded() { Ok(()) } else { Err(left) }
+    });
     deputy.wait_status(server.name(), "Down", TIMEOUT);
     deputy.sh(&format!("swarmctl node rm {earlier_id}")).ok();
     server.join(&deputy.token("worker"), deputy).ok();
