@@ -17,8 +17,9 @@ pub enum Scope {
     CopiedFolders,
 }
 
-pub const ALL: [&Difference; 7] = [
+pub const ALL: [&Difference; 8] = [
     &TAG_IS_FOLLOWED,
+    &REMOVAL_FORGETS_VERSIONS,
     &RESTART_IS_A_NEW_CONTAINER,
     &UNNAMED_VOLUME_RETURNS,
     &RENAME_NEEDS_PRUNE,
@@ -32,6 +33,13 @@ pub const TAG_IS_FOLLOWED: Difference = Difference {
     when: "The tag of a service without `pull_policy` moves, and you deploy.",
     compose: "The service keeps the image that the machine has.",
     stack: "The service is updated. With `pull_policy: missing`, it keeps its version.",
+};
+
+pub const REMOVAL_FORGETS_VERSIONS: Difference = Difference {
+    scope: Scope::AllStacks,
+    when: "The tag of a service with `pull_policy: missing` moves, and you remove the project and deploy it again.",
+    compose: "The service starts with the image that the machine has.",
+    stack: "`stack rm` forgets the deployed versions, so the service starts with the newest. `stack stop` keeps them.",
 };
 
 pub const RESTART_IS_A_NEW_CONTAINER: Difference = Difference {

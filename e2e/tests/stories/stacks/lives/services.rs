@@ -1,6 +1,6 @@
 //! The life of a project whose services, variables, profiles and images change.
 
-use super::differences::{RESTART_IS_A_NEW_CONTAINER, TAG_IS_FOLLOWED};
+use super::differences::{REMOVAL_FORGETS_VERSIONS, RESTART_IS_A_NEW_CONTAINER, TAG_IS_FOLLOWED};
 use super::life::Action::{Crash, Edit, EditAndPrune, EditWithoutEffect, MoveTags, RemoveAndDeploy, Write};
 use super::life::{Folders, Life, step};
 use super::view::{ABSENT, KEPT_RUNNING, RESTARTED};
@@ -46,7 +46,12 @@ pub fn life() -> Life {
         step("rename a service", EditAndPrune("sed -i s/cache:/queue:/ compose.yaml")),
         step("remove a service from the file", EditWithoutEffect("sed -i /queue:/d compose.yaml")),
         step("prune it", EditAndPrune("sed -i /debug:/d compose.yaml")),
-        step("remove and deploy again", RemoveAndDeploy),
+        step("remove and deploy again", RemoveAndDeploy).differs(
+            &REMOVAL_FORGETS_VERSIONS,
+            "db.1 $VERSION",
+            "1",
+            "2",
+        ),
     ];
 
     Life { name: "life of services", folders: Folders::Copied, compose: COMPOSE, steps }
