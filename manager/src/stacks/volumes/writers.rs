@@ -1,6 +1,10 @@
 //! Keeps a rollout from adding a second writer to a volume or host path that had one.
 
-use proto::model::{Mount, MountType, Service, ServiceId, ServiceSpec, StackSpec, TaskState, UpdateOrder};
+use std::sync::Arc;
+
+use proto::model::{
+    Mount, MountType, Service, ServiceId, ServiceSpec, StackSpec, Task, TaskState, UpdateOrder,
+};
 use proto::volume::holding::Storage;
 use raft_store::Tables;
 
@@ -70,7 +74,7 @@ fn of_new_writer(
     let (leaving, left): (Vec<&Service>, Vec<&Service>) = own.iter().copied().partition(is_leaving);
     if let Some(old) = left.into_iter().find(|old| may_run(view, old)) {
         return Err(Error::Precondition(format!(
-            "{place} would get a second writer, since service {} still runs with it: deploy with --prune, which stops that \
+            "{place} would get a second writer, since service {} still has it: deploy with --prune, which stops that \
              service first",
             old.name()
         )));
@@ -133,11 +137,18 @@ fn writes(service: &ServiceSpec, place: Place<'_>) -> bool {
     })
 }
 
-/// A job that has completed and a service without replicas write nothing.
+/// Only a service without replicas, or one whose tasks have ended for good, writes nothing. A task that has just crashed has no
+/// successor yet, and neither has a stopped service.
 fn may_run(view: &Tables, service: &Service) -> bool {
-    let mut tasks = view.tasks_by_service(&service.id);
-    service.spec.schedule.is_some()
-        || tasks.any(|it| it.desired <= TaskState::Running && !it.status.state.is_terminal())
+    let is_over = |task: &Arc<Task>| {
+        let is_done = service.spec.mode.is_job() && task.status.state == TaskState::Complete;
+        is_done || (task.desired >= TaskState::Shutdown && task.status.state.is_terminal())
+    };
+    let mut tasks = view.tasks_by_service(&service.id).peekable();
+    let has_ended = tasks.peek().is_some() && tasks.all(is_over);
+    let starts_again = service.spec.schedule.is_some() || service.is_stopped();
+
+    service.spec.mode.replicas() != Some(0) && (starts_again || !has_ended)
 }
 
 impl<'a> Place<'a> {
