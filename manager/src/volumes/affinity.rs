@@ -5,7 +5,7 @@ use std::path::Path;
 use proto::model::template::Context;
 use proto::model::{
     AFFINITY_LABEL, Annotations, Mount, MountType, NodeDescription, NodeId, ONE_OFF_LABEL, STACK_LABEL,
-    Service, ServiceSpec, Slot, Task, TaskSpec, Volume, VolumeKind, VolumeName,
+    Service, ServiceSpec, Slot, Task, TaskSpec, TaskState, Volume, VolumeKind, VolumeName,
 };
 use raft_store::Tables;
 
@@ -154,10 +154,37 @@ fn of_slot<'a>(view: &'a Tables, task: &'a Task) -> impl Iterator<Item = &'a Vol
 
 /// Returns whether a service with this spec has the slot of an unnamed volume or host path, and mounts it there.
 pub fn is_used_by(volume: &Volume, spec: &ServiceSpec) -> bool {
-    let is_in_range =
-        |slot: Slot| spec.autoscale.is_some() || spec.mode.replicas().is_none_or(|count| slot.0 <= count);
-    volume.kind.slot_mount().is_some_and(|mount| is_in_range(mount.slot))
+    volume.kind.slot_mount().is_some_and(|mount| has_slot(spec, mount.slot))
         && is_mounted_by(volume, &spec.annotations, &spec.task)
+}
+
+/// All tasks of a global service have the slot 0, and no others do.
+fn has_slot(spec: &ServiceSpec, slot: Slot) -> bool {
+    if spec.mode.is_global() || slot == Slot(0) {
+        return spec.mode.is_global() && slot == Slot(0);
+    }
+    spec.autoscale.is_some() || spec.mode.replicas().is_none_or(|count| slot.0 <= count)
+}
+
+/// The unnamed volumes and host paths that the slots of a service have with this spec, as far as anybody knows. The others of
+/// [`is_used_by`] still hold their slots on the node, for a rollback or an image that asks for them.
+pub fn in_slots_of<'a>(view: &'a Tables, spec: &'a ServiceSpec) -> impl Iterator<Item = &'a Volume> {
+    let of_service = view.volumes_by_service(&spec.annotations.name).map(|volume| &**volume);
+    of_service.filter(move |volume| is_used_by(volume, spec) && !is_dropped(view, volume, spec))
+}
+
+/// Returns whether the spec does not ask for an unnamed volume, and the running task does not show that the image does.
+fn is_dropped(view: &Tables, volume: &Volume, spec: &ServiceSpec) -> bool {
+    let VolumeKind::Unnamed(own) = &volume.kind else { return false };
+    let Some(service) = view.service_by_name(&own.service) else { return false };
+    let is_there = |path: &str| Path::new(path) == Path::new(&own.path);
+    let asks = |spec: &TaskSpec| spec.container.mounts.iter().any(|mount| is_there(&mount.target));
+
+    let mut tasks = view.tasks_by_slot(&service.id, own.slot);
+    let Some(task) = tasks.find(|task| task.status.state == TaskState::Running) else { return false };
+    let mut kept = task.status.container.iter().flat_map(|container| &container.kept_data);
+    let is_from_image = !asks(&task.spec) && kept.any(|data| is_there(data.path()));
+    !asks(&spec.task) && !is_from_image
 }
 
 /// The image may ask for an unnamed volume at any path that has no other mount.

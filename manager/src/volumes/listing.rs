@@ -27,10 +27,8 @@ fn used_by(view: &Tables, service: &Service) -> Vec<VolumeName> {
     used.extend(
         affinity::stack_paths_of(view, &spec.annotations, &spec.task).map(|volume| volume.id.clone()),
     );
+    used.extend(affinity::in_slots_of(view, spec).map(|volume| volume.id.clone()));
 
-    let of_slots =
-        view.volumes_by_service(service.name()).filter(|volume| affinity::is_used_by(volume, spec));
-    used.extend(of_slots.map(|volume| volume.id.clone()));
     if affinity::has_slot_names(spec) {
         let tasks = view.tasks_by_service(&service.id).filter(|task| task.slot != Slot(0));
         used.extend(

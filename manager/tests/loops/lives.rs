@@ -4,9 +4,12 @@
 mod machines;
 mod project;
 
+use std::sync::Arc;
+
 use manager::stacks::{self, Options, Outcome, Premises, Rollouts};
 use manager::volumes::Records;
 use proto::model::*;
+use proto::volume::Planned;
 use proto::volume::planned::State;
 use raft_store::Transaction;
 use rand::rngs::StdRng;
@@ -220,6 +223,31 @@ async fn live(seed: u64) {
         }
     }
     life.check_end().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_plan_says_what_becomes_of_unnamed_volumes() {
+    let world = World::with_nodes(0).await;
+    let machines = Machines::join(&world).await;
+    let mut life = Life { world, machines, project: Project::with_unnamed_volume() };
+    assert!(life.deploy(false).await);
+    life.come_to_rest().await;
+
+    let plan = |change: fn(&mut ServiceSpec)| {
+        let mut spec = life.project.spec();
+        change(&mut spec.services[0].spec);
+        let mut tx = Transaction::trial_on(life.world.store.view(), life.world.now());
+        let options = Options { prune: false, atomic: false };
+        let outcome = stacks::deploy(&mut tx, STACK, &spec, &[], options, &life.premises(&spec)).unwrap();
+        Vec::from_iter(outcome.volumes.iter().map(Planned::state))
+    };
+
+    assert_eq!(plan(|_| {}), [State::Found]);
+    assert_eq!(plan(|db| db.mode = Mode::Replicated { replicas: 2 }), [State::Found, State::New]);
+    assert_eq!(plan(|db| db.mode = Mode::Global), [State::New, State::LeftBehind]);
+    let move_mount =
+        |db: &mut ServiceSpec| Arc::make_mut(&mut db.task).container.mounts[0].target = "/other".into();
+    assert_eq!(plan(move_mount), [State::New, State::LeftBehind]);
 }
 
 macro_rules! lives {

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use proto::model::{Mount, MountType, ServiceSpec, StackSpec, Volume, VolumeKind, VolumeName, clean_path};
+use proto::model::{
+    Mount, MountType, ServiceSpec, Slot, StackSpec, Volume, VolumeKind, VolumeName, clean_path,
+};
 use proto::volume::Planned;
 use proto::volume::planned::State;
 use raft_store::Tables;
@@ -23,7 +25,7 @@ pub(in crate::stacks) fn report(view: &Tables, context: &Context<'_>, spec: &Sta
     }
 
     let unused = view.volumes_by_owner(context.stack).filter(|volume| !seen.contains(&volume.id));
-    lines.extend(unused.filter_map(|volume| left_behind(view, context, volume)));
+    lines.extend(unused.filter_map(|volume| left_behind(view, context, spec, volume)));
     lines
 }
 
@@ -38,8 +40,7 @@ fn volumes_of(view: &Tables, service: &ServiceSpec) -> Vec<Volume> {
 
     let name = &service.annotations.name;
     volumes.extend(affinity::stack_paths_of(view, &service.annotations, &service.task).cloned());
-    let of_slots = view.volumes_by_service(name).filter(|volume| affinity::is_used_by(volume, service));
-    volumes.extend(of_slots.map(|volume| Volume::clone(volume)));
+    volumes.extend(affinity::in_slots_of(view, service).cloned());
     if let Some(current) = view.service_by_name(name).filter(|_| affinity::has_slot_names(service)) {
         let claims = view.tasks_by_service(&current.id).flat_map(|task| affinity::of(view, task));
         volumes.extend(claims.filter(|claim| claim.is_mounted).map(|claim| stored_or_new(claim.name)));
@@ -64,7 +65,7 @@ fn in_use(view: &Tables, context: &Context<'_>, service: &ServiceSpec, volume: &
 
     let mut remarks = Vec::new();
     match &volume.kind {
-        VolumeKind::Unnamed(_) if !is_project_file => remarks.push(format!(
+        VolumeKind::Unnamed(_) if !is_project_file && !service.mode.is_global() => remarks.push(format!(
             "it starts empty elsewhere if its node is lost; to prevent that, mount a volume with \"name: {}\" there",
             volume.id
         )),
@@ -92,38 +93,53 @@ fn is_on_all_nodes(context: &Context<'_>, volume: &Volume) -> bool {
     context.survey().path(path).any(|(_, holding)| holding.exists && !holding.is_empty)
 }
 
-/// The mounts without a source that no task has had yet. The image may ask for more, which only a node knows.
+/// The mounts without a source that some replica has not had yet. The image may ask for more, which only a node knows.
 fn new_unnamed(view: &Tables, context: &Context<'_>, service: &ServiceSpec) -> Vec<Planned> {
     let container = &service.task.container;
-    let is_new = |mount: &&Mount| {
-        let mut known =
-            view.volumes_by_service(&service.annotations.name).filter_map(|it| it.kind.slot_mount());
-        mount.source.is_empty()
-            && !mount.read_only
-            && !container.has_project_files_at(&mount.target)
-            && known.all(|known| known.path != clean_path(&mount.target))
+    let is_unnamed = |mount: &&Mount| {
+        mount.source.is_empty() && !mount.read_only && !container.has_project_files_at(&mount.target)
     };
-    let describe = |mount: &Mount| Planned {
-        subject: format!("the unnamed volume of {} at {}", context.key(service), mount.target),
-        remark: "it starts empty elsewhere if its node is lost; a name prevents that".into(),
-        ..Planned::default()
+    let replicas = service.mode.replicas().unwrap_or(1);
+
+    let describe = |mount: &Mount| {
+        let known = affinity::in_slots_of(view, service).filter_map(|volume| volume.kind.slot_mount());
+        let known = known.filter(|known| known.path == clean_path(&mount.target)).count() as u64;
+        let whose = if known == 0 { "" } else { "each further replica of " };
+        let remark = match service.mode.is_global() {
+            true => "each node has its own",
+            false => "it starts empty elsewhere if its node is lost; a name prevents that",
+        };
+        (known < replicas).then(|| Planned {
+            subject: format!("the unnamed volume of {whose}{} at {}", context.key(service), mount.target),
+            remark: remark.into(),
+            ..Planned::default()
+        })
     };
-    container.mounts_of(MountType::Volume).filter(is_new).map(describe).collect()
+    container.mounts_of(MountType::Volume).filter(is_unnamed).filter_map(describe).collect()
 }
 
-fn left_behind(view: &Tables, context: &Context<'_>, volume: &Volume) -> Option<Planned> {
+fn left_behind(view: &Tables, context: &Context<'_>, spec: &StackSpec, volume: &Volume) -> Option<Planned> {
+    let slot = volume.kind.slot_mount();
+    if slot.is_some_and(|mount| mount.slot == Slot(0)) {
+        return Some(line(view, context, volume, State::LeftBehind, "each node has its own".into()));
+    }
     let copy = volume.current.as_ref().filter(|copy| copy.has_data && !affinity::is_in_memory(volume))?;
+
     let name = &volume.id;
-    let remark = match &volume.kind {
-        VolumeKind::Named | VolumeKind::Unnamed(_) => format!(
+    let mut remarks = Vec::new();
+    let mut services = spec.services.iter().map(|service| &service.spec);
+    let service =
+        services.find(|service| slot.is_some_and(|mount| mount.service == service.annotations.name));
+    if service.is_some_and(|service| affinity::is_used_by(volume, service)) {
+        remarks.push("unless the image declares a volume there".to_owned());
+    }
+    if matches!(volume.kind, VolumeKind::Named | VolumeKind::Unnamed(_)) {
+        remarks.push(format!(
             "a volume with \"name: {name}\" gets its data, and \"swarmctl volume rm --node {} {name}\" deletes them",
             disks::hostname(view, copy)
-        ),
-        VolumeKind::ProjectFolder { .. } | VolumeKind::HostPath { .. } | VolumeKind::SlotPath(_) => {
-            String::new()
-        }
-    };
-    Some(line(view, context, volume, State::LeftBehind, remark))
+        ));
+    }
+    Some(line(view, context, volume, State::LeftBehind, remarks.join("; ")))
 }
 
 fn line(view: &Tables, context: &Context<'_>, volume: &Volume, state: State, remark: String) -> Planned {

@@ -38,6 +38,10 @@ impl Project {
         }
     }
 
+    pub fn with_unnamed_volume() -> Self {
+        Self { has_unnamed_volume: true, ..Self::default() }
+    }
+
     /// The named volumes and host paths that the project may have had, each with whether it has it now.
     pub fn places(&self) -> [(&'static str, bool); 3] {
         [
