@@ -4,10 +4,11 @@ mod docker;
 mod paths;
 mod survey;
 
-use std::path::{Path, PathBuf};
+use std::collections::BTreeMap;
+use std::path::Path;
 
 use compile_once::compile_once;
-use proto::model::{KeptData, Task, Volume, clean_path};
+use proto::model::{KeptData, SlotMount, Task, Volume, VolumeName, clean_path};
 use proto::volume::holding::Storage;
 
 use crate::Error;
@@ -68,22 +69,31 @@ impl Disk {
         kept
     }
 
-    /// Returns a host path that the task would create empty, although the managers know that it has held data here.
+    /// Returns a host path that the task would create empty, although the managers know that it has held data here, and their
+    /// name for it. It may be a folder above the mount, such as a project's.
     #[compile_once]
-    pub async fn lost_path(&self, task: &Task) -> Option<PathBuf> {
-        let stack = task.service_annotations.stack()?;
-        let created =
-            task.spec.container.mounts.iter().filter(|it| it.bind.is_some_and(|bind| bind.create_source));
-        for mount in created {
-            if tokio::fs::try_exists(&mount.source).await.unwrap_or(true) {
-                continue;
-            }
-            let name = Volume::host_path_name(stack, &mount.source).to_string();
-            if self.services.of_volumes(vec![name]).await.is_ok_and(|usage| !usage.created_volumes.is_empty())
-            {
-                return Some(mount.source.clone().into());
+    pub async fn lost_path(&self, task: &Task) -> Option<(String, VolumeName)> {
+        let service = &task.service_annotations;
+        let stack = service.stack()?;
+        let mounts = task.spec.container.mounts.iter();
+        let created = mounts.filter(|mount| mount.bind.is_some_and(|bind| bind.create_source));
+
+        let mut missing = BTreeMap::new();
+        for path in Vec::from_iter(created.flat_map(|mount| Path::new(&mount.source).ancestors())) {
+            if !tokio::fs::try_exists(path).await.unwrap_or(true) {
+                let path = path.to_string_lossy().into_owned();
+                let of_slot =
+                    SlotMount { service: service.name.clone(), slot: task.slot, path: path.clone() };
+                missing.insert(of_slot.host_path_name().to_string(), path.clone());
+                missing.insert(Volume::host_path_name(stack, &path).to_string(), path);
             }
         }
-        None
+        if missing.is_empty() {
+            return None;
+        }
+
+        let usage = self.services.of_volumes(missing.keys().cloned().collect()).await.ok()?;
+        let name = usage.created_volumes.into_iter().next()?;
+        Some((missing.remove(&name)?, name.into()))
     }
 }

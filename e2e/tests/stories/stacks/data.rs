@@ -171,6 +171,11 @@ fn a_copied_folder_is_updated_file_by_file() {
     assert_eq!(shop.exec("app", "cat /app/conf /app/log /app/state /key"), "2\nline\ntask\nsecret\nmore");
     assert_eq!(shop.exec("backup", "cat /src/app/log"), "line");
 
+    shop.sh("echo mine >key; swarmctl stack deploy").fails("both a task and the project have changed");
+    shop.sh("swarmctl stack exec app tee /key <key").ok();
+    shop.deploy("");
+    assert_eq!(shop.exec("app", "cat /key"), "mine");
+
     shop.sh("rm -r data large key").ok();
     assert_has(&shop.deploy(""), &["up to date"]);
     shop.sh("swarmctl stack rm").ok();
@@ -199,6 +204,15 @@ fn folders_in_place_are_those_of_the_project_itself() {
     shop.exec("export", "echo archive >/export/file");
     assert_eq!(shop.exec("inbox", "cat /consume/file"), "scan");
     assert_eq!(shop.sh("cat db/table export/file").ok(), "row\narchive");
+
+    shop.sh("mv /srv/shop /srv/moved").ok();
+    let moved =
+        |script: &str| lab.host(1).sh(&format!("cd /srv/moved; export COMPOSE_PROJECT_NAME=shop; {script}"));
+    moved("swarmctl stack restart inbox").fails("/srv/shop has disappeared from this node");
+    moved("swarmctl stack deploy").fails("if you have moved the project");
+    moved("swarmctl volume release shop:/srv/shop; swarmctl volume release shop:/srv/shop/db").ok();
+    moved("swarmctl stack deploy --in-place").ok();
+    assert_eq!(moved("swarmctl stack exec inbox cat /consume/file").ok(), "scan");
 }
 
 #[test]

@@ -170,8 +170,8 @@ pub(super) fn check(view: &Tables, context: &mut Context<'_>, spec: &StackSpec) 
             let volume = view.volume(&name.as_str().into());
             let subject = volume.map_or_else(|| format!("volume {name}"), |volume| listing::subject(volume));
             context.refuse_for_now(format!(
-                "both a task and the project have changed {} in {subject} on node {}: copy the task's version into the \
-                 project with \"swarmctl task cp\", or move it away in the task to get the project's",
+                "both a task and the project have changed {} in {subject} on node {}: make both the same, with \
+                 \"swarmctl task cp\" to keep the task's version, or \"swarmctl stack exec SERVICE tee PATH <FILE\" to keep yours",
                 enumerate(&holding.conflicts),
                 hostname(view, node)
             ))?;
@@ -198,19 +198,24 @@ pub(super) fn check(view: &Tables, context: &mut Context<'_>, spec: &StackSpec) 
         }
     }
 
+    let is_wanted_in_place =
+        |path: &str| context.premises.folders.iter().any(|it| it.path == path && !it.host_path.is_empty());
     for (path, volume) in holding_data {
         let is_in_place = volume.kind.host_path().is_some();
         let hides = |(other, has_data): &(&str, bool)| {
-            let is_itself = is_in_place
-                && context.premises.folders.iter().any(|it| it.path == *other && !it.host_path.is_empty());
+            let is_itself = is_in_place && is_wanted_in_place(other);
             !has_data
                 && !is_itself
                 && (Path::new(other).starts_with(path) || Path::new(path).starts_with(other))
         };
         if let Some((other, _)) = wanted.iter().find(|wanted| hides(wanted)) {
+            let way_back = match is_wanted_in_place(other) {
+                true => "deploy without --in-place".to_owned(),
+                false => format!("mount {other} as before, and deploy with swarmctl 0.4 or later"),
+            };
             return Err(Error::Precondition(format!(
-                "the tasks would no longer see the data of {path}, which are in {}: deploy {other} as before, with swarmctl \
-                 0.4 or later; or copy the data into the project, and then run \"swarmctl volume release {}\"",
+                "the tasks would no longer see the data of {path}, which are in {}: {way_back}; or copy the data into the \
+                 project with \"swarmctl task cp\", and then run \"swarmctl volume release {}\"",
                 listing::subject(volume),
                 volume.id
             )));

@@ -111,9 +111,14 @@ fn locate_recorded(view: &Tables, context: &mut Context<'_>, volume: &Volume) ->
 
     let holding = context.survey().copy(view, volume).filter(|holding| holding.error.is_empty());
     if copy.has_data && holding.is_some_and(|holding| !holding.exists) && !context.is_rollback {
+        let purpose = match volume.kind {
+            VolumeKind::HostPath { project_path: Some(_), .. } => {
+                "if you have moved the project, and deploy it --in-place again"
+            }
+            _ => "to start with an empty one",
+        };
         context.refuse_for_now(format!(
-            "{} has disappeared from node {}: restore it there, or run \"swarmctl volume release {}\" to start with an \
-             empty one",
+            "{} has disappeared from node {}: restore it there, or run \"swarmctl volume release {}\" {purpose}",
             listing::subject(volume),
             node.hostname(),
             volume.id

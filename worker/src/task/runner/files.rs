@@ -3,7 +3,7 @@
 
 use engine::image::PullProgress;
 use engine::runtime::{Archive, ContainerConfig};
-use proto::model::{FILES_IMAGE_LABEL, Task, Volume};
+use proto::model::{FILES_IMAGE_LABEL, Task};
 use tokio::sync::watch;
 
 use super::RunnerContext;
@@ -14,11 +14,9 @@ pub(super) async fn provide(
     task: &Task,
     config: &mut ContainerConfig,
 ) -> Result<(), Failure> {
-    if let Some((disk, stack)) = context.disk.as_ref().zip(task.service_annotations.stack())
-        && let Some(path) = disk.lost_path(task).await
+    if let Some(disk) = &context.disk
+        && let Some((path, name)) = disk.lost_path(task).await
     {
-        let path = path.display().to_string();
-        let name = Volume::host_path_name(stack, &path);
         return Err(Failure::rejected(format!(
             "{path} has disappeared from this node: restore it, or run \"swarmctl volume release {name}\" to start with \
              an empty folder"
