@@ -68,7 +68,7 @@ fn volumes_outlive_crashes_renames_and_the_node_that_has_them() {
     assert_eq!(shop.exec("cache", "cat /cache/file"), "entry");
 
     shop.set(&[&cache, &db("postgres", "data"), volumes]);
-    shop.sh("swarmctl stack deploy").fails("second writer, since service shop_db still runs with it");
+    shop.sh("swarmctl stack deploy").fails("second writer, since service shop_db still has it");
     shop.deploy("--prune");
     shop.set(&[&cache, &db("postgres", "other"), volumes]);
     assert_has(
