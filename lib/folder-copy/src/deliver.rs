@@ -15,6 +15,8 @@ use crate::target::Target;
 const LOCK: &str = "lock";
 /// The index of the delivered version.
 const DELIVERED: &str = "delivered";
+/// The files of that version that a container had written first.
+const ADOPTED: &str = "adopted";
 /// The name of that version.
 const VERSION: &str = "archive-digest";
 /// The files that a version has dropped, in a folder for each delivery.
@@ -47,7 +49,8 @@ impl Delivery<'_> {
     pub fn preview(&self, mut new: Index) -> io::Result<Preview> {
         let delivered = self.delivered()?;
         new.keep_missing_folders(&delivered);
-        Ok(merge::plan(&delivered, &new, &Target::open(self.files)?)?.preview(&delivered))
+        let plan = merge::plan(&delivered, &self.adopted()?, &new, &Target::open(self.files)?)?;
+        Ok(plan.preview(&delivered))
     }
 
     /// Reads `archive` twice. Entries without an owner get the `reader` as theirs.
@@ -67,7 +70,7 @@ impl Delivery<'_> {
         let mut new = Index::of_archive(&mut archive)?;
         new.keep_missing_folders(&delivered);
         let target = Target::open(self.files)?;
-        let plan = merge::plan(&delivered, &new, &target)?;
+        let plan = merge::plan(&delivered, &self.adopted()?, &new, &target)?;
         if !plan.conflicts.is_empty() {
             return Err(Error::Conflict(plan.preview(&delivered).conflicts));
         }
@@ -80,12 +83,19 @@ impl Delivery<'_> {
         if new.is_coarse() && delivered.0.is_empty() {
             target.adjust(Path::new(""), reader, 0o755)?;
         }
-        Ok(self.remember(version, &new, &lock)?)
+        Ok(self.remember(version, &new, &plan.adopted, &lock)?)
     }
 
     fn delivered(&self) -> io::Result<Index> {
         match fs::read(self.state.join(DELIVERED)) {
             Err(error) if error.kind() == ErrorKind::NotFound => self.unpacked(),
+            encoded => Index::decode(&encoded?),
+        }
+    }
+
+    fn adopted(&self) -> io::Result<Index> {
+        match fs::read(self.state.join(ADOPTED)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Index::default()),
             encoded => Index::decode(&encoded?),
         }
     }
@@ -117,12 +127,14 @@ impl Delivery<'_> {
         Ok(())
     }
 
-    fn remember(&self, version: &str, new: &Index, on_same_disk: &File) -> io::Result<()> {
-        let partial = self.state.join(DELIVERED).with_extension("new");
-        fs::write(&partial, new.encode())?;
+    fn remember(&self, version: &str, new: &Index, adopted: &Index, on_same_disk: &File) -> io::Result<()> {
+        let partial = |name| self.state.join(name).with_extension("new");
+        fs::write(partial(ADOPTED), adopted.encode())?;
+        fs::write(partial(DELIVERED), new.encode())?;
         // After a power cut, incomplete files would count as changed by a container.
         nix::unistd::syncfs(on_same_disk)?;
-        fs::rename(&partial, self.state.join(DELIVERED))?;
+        fs::rename(partial(ADOPTED), self.state.join(ADOPTED))?;
+        fs::rename(partial(DELIVERED), self.state.join(DELIVERED))?;
         File::open(self.state)?.sync_all()?;
 
         fs::write(self.state.join(VERSION), version)?;

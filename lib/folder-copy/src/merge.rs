@@ -16,6 +16,8 @@ pub(crate) struct Plan<'a> {
     /// Entries that get the owner and mode of the new version.
     pub adjust: Vec<&'a Path>,
     pub conflicts: Vec<&'a Path>,
+    /// Files whose content, once the plan is carried out, came from a container before it came from the folder.
+    pub adopted: Index,
 }
 
 /// The effects of a delivery that its user should know beforehand.
@@ -23,14 +25,24 @@ pub(crate) struct Plan<'a> {
 pub struct Preview {
     /// Both the folder and the copy have changed these, so nothing is delivered.
     pub conflicts: Vec<PathBuf>,
-    /// The files that would leave the copy.
+    /// The files that would be set aside.
     pub dropped: Vec<PathBuf>,
 }
 
-pub(crate) fn plan<'a>(delivered: &'a Index, new: &'a Index, target: &Target) -> io::Result<Plan<'a>> {
+/// `adopted` is that of the last plan. Such a file leaves the copy before it is replaced, since it may exist nowhere else.
+pub(crate) fn plan<'a>(
+    delivered: &'a Index,
+    adopted: &Index,
+    new: &'a Index,
+    target: &Target,
+) -> io::Result<Plan<'a>> {
     let mut plan = Plan::default();
     for (path, old) in delivered.0.iter().rev().filter(|(path, _)| *path != Path::new("")) {
-        let stays = new.0.get(path).is_some_and(|new| is_same_kind(&new.content, &old.content));
+        let stays = match new.0.get(path) {
+            Some(new) if adopted.0.contains_key(path) => new.content == old.content,
+            Some(new) => is_same_kind(&new.content, &old.content),
+            None => false,
+        };
         if !stays && target.find(path)? == Found::Entry(old.content.clone()) {
             plan.drop.push(path);
         }
@@ -40,6 +52,9 @@ pub(crate) fn plan<'a>(delivered: &'a Index, new: &'a Index, target: &Target) ->
     for (path, wanted) in &new.0 {
         let old = delivered.0.get(path);
         if old.is_some_and(|old| old.content == wanted.content) {
+            if adopted.0.contains_key(path) {
+                plan.adopted.0.insert(path.clone(), wanted.clone());
+            }
             // A coarse version says nothing about owners, which its containers may rely on. An entry that a container has
             // given to another user stays as it is.
             let is_exact = !delivered.is_coarse() && !new.is_coarse();
@@ -57,6 +72,9 @@ pub(crate) fn plan<'a>(delivered: &'a Index, new: &'a Index, target: &Target) ->
             Found::Entry(found) if found == wanted.content => {
                 if delivered.0.is_empty() {
                     plan.adjust.push(path);
+                }
+                if matches!(found, Content::File(_)) {
+                    plan.adopted.0.insert(path.clone(), wanted.clone());
                 }
                 continue;
             }

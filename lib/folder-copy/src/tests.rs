@@ -85,6 +85,25 @@ fn an_edit_arrives_and_the_files_of_the_task_stay() {
 }
 
 #[test]
+fn a_version_that_a_task_has_written_is_set_aside_before_it_is_replaced() {
+    let pair = Pair::new();
+    pair.write("project/app.db", "seed");
+    pair.deliver().unwrap();
+    pair.write("copy/app.db", "rows");
+    pair.write("project/app.db", "rows");
+    pair.deliver().unwrap();
+    pair.write("project/conf", "1");
+    pair.deliver().unwrap();
+
+    pair.write("project/app.db", "seed");
+    pair.write("project/conf", "2");
+    pair.deliver().unwrap();
+
+    assert_eq!(pair.listing("copy"), "app.db=seed conf=2");
+    assert_eq!(Vec::from_iter(pair.files("removed").into_values()), ["rows"]);
+}
+
+#[test]
 fn a_missing_folder_drops_nothing() {
     let pair = Pair::new();
     pair.write("project/uploads/photo", "1");
