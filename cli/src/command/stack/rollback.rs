@@ -34,6 +34,7 @@ impl Rollback {
                 .await?;
         answer.warnings.iter().for_each(warn);
         if !self.wait_options.is_quiet() {
+            changes::print_volumes(&answer.volumes)?;
             changes::print(&answer.changes)?;
         }
         self.wait_options.wait_for_rollout(client, answer.stack).await

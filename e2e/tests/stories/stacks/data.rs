@@ -213,6 +213,11 @@ fn folders_in_place_are_those_of_the_project_itself() {
     moved("swarmctl volume release shop:/srv/shop; swarmctl volume release shop:/srv/shop/db").ok();
     moved("swarmctl stack deploy --in-place").ok();
     assert_eq!(moved("swarmctl stack exec inbox cat /consume/file").ok(), "scan");
+
+    moved("swarmctl volume release shop:/srv/moved; rm db/table; swarmctl stack deploy").ok();
+    assert_has(&moved("swarmctl stack rollback").ok(), &["path /srv/moved: found on h1"]);
+    assert_eq!(moved("swarmctl stack exec inbox cat /consume/file").ok(), "scan");
+    assert_has(&moved("swarmctl stack deploy 2>&1").ok(), &["up to date"]);
 }
 
 #[test]

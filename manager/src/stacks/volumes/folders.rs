@@ -163,6 +163,14 @@ fn is_mounted(spec: &StackSpec, volume: &str) -> bool {
     !volume.is_empty() && mounts.any(|mount| mount.source == volume)
 }
 
+/// Returns whether the deployed services already have the folder in place.
+fn is_in_use(view: &Tables, stack: &str, folder: &ProjectFolder) -> bool {
+    let services = view.services().filter(|service| service.spec.annotations.stack() == Some(stack));
+    let mounts = services.flat_map(|service| &service.spec.task.container.mounts);
+    let mut paths = mounts.filter_map(Mount::host_path);
+    paths.any(|path| Path::new(path).starts_with(&folder.host_path))
+}
+
 /// Refuses files that conflict with those of a task, and a layout in which a folder would lose its data.
 pub(super) fn check(view: &Tables, context: &mut Context<'_>, spec: &StackSpec) -> Result<(), Error> {
     for (node, report) in &context.survey().reports {
@@ -182,7 +190,8 @@ pub(super) fn check(view: &Tables, context: &mut Context<'_>, spec: &StackSpec) 
     }
 
     let in_place = context.premises.folders.iter().filter(|folder| !folder.host_path.is_empty());
-    let mut wanted = Vec::from_iter(in_place.map(|folder| (folder.path.as_str(), false)));
+    let mut wanted =
+        Vec::from_iter(in_place.map(|folder| (folder.path.as_str(), is_in_use(view, context.stack, folder))));
     let mut holding_data = Vec::new();
     for volume in view.volumes_by_owner(context.stack) {
         let has_data = volume.current.as_ref().is_some_and(|copy| copy.has_data);

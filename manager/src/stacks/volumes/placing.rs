@@ -78,6 +78,13 @@ fn locate(
     if volume.current.is_some() {
         return locate_recorded(view, context, volume);
     }
+    // Only a rollback mounts a released folder of the project without saying on which node it is.
+    if let (VolumeKind::HostPath { project_path: Some(_), .. }, Some(copy)) =
+        (&volume.kind, volume.former.last())
+    {
+        let node = disks::holder(view, copy).map_or(&copy.node, |node| &node.id);
+        return Ok(Whereabouts::Data([node.clone()].into()));
+    }
     let had_placement = |member: &&ServiceSpec| {
         view.service_by_name(&member.annotations.name)
             .is_some_and(|it| it.spec.volume_group.contains(&volume.id))

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use proto::model::{
-    Mount, MountType, ServiceSpec, Slot, StackSpec, Volume, VolumeKind, VolumeName, clean_path,
+    Mount, MountType, ServiceSpec, Slot, SlotMount, StackSpec, Volume, VolumeKind, VolumeName, clean_path,
 };
 use proto::volume::Planned;
 use proto::volume::planned::State;
@@ -22,6 +22,11 @@ pub(in crate::stacks) fn report(view: &Tables, context: &Context<'_>, spec: &Sta
             lines.extend(in_use(view, context, service, &volume));
         }
         lines.extend(new_unnamed(view, context, service));
+    }
+    for service in context.premises.inactive_services.iter().filter_map(|name| view.service_by_name(name)) {
+        let unseen =
+            volumes_of(view, &service.spec).into_iter().filter(|volume| seen.insert(volume.id.clone()));
+        lines.extend(unseen.filter_map(|volume| in_use(view, context, &service.spec, &volume)));
     }
 
     let unused = view.volumes_by_owner(context.stack).filter(|volume| !seen.contains(&volume.id));
@@ -77,7 +82,7 @@ fn in_use(view: &Tables, context: &Context<'_>, service: &ServiceSpec, volume: &
         _ => {}
     }
     if let Some(dropped) = holding.map(|holding| &holding.dropped).filter(|dropped| !dropped.is_empty()) {
-        remarks.push(format!("the project no longer has {}, which the node sets aside", enumerate(dropped)));
+        remarks.push(format!("the node sets aside its version of {}", enumerate(dropped)));
     }
     remarks.extend(listing::outage(view, volume));
     remarks.extend(
@@ -125,6 +130,12 @@ fn left_behind(view: &Tables, context: &Context<'_>, spec: &StackSpec, volume: &
     }
     let copy = volume.current.as_ref().filter(|copy| copy.has_data && !affinity::is_in_memory(volume))?;
 
+    if slot.is_some_and(|mount| has_project_file(view, mount)) {
+        let remark =
+            "it is the copy of a project's file: the tasks no longer see what they have written to it";
+        return Some(line(view, context, volume, State::LeftBehind, remark.into()));
+    }
+
     let name = &volume.id;
     let mut remarks = Vec::new();
     let mut services = spec.services.iter().map(|service| &service.spec);
@@ -140,6 +151,11 @@ fn left_behind(view: &Tables, context: &Context<'_>, spec: &StackSpec, volume: &
         ));
     }
     Some(line(view, context, volume, State::LeftBehind, remarks.join("; ")))
+}
+
+fn has_project_file(view: &Tables, mount: &SlotMount) -> bool {
+    view.service_by_name(&mount.service)
+        .is_some_and(|it| it.spec.task.container.has_project_files_at(&mount.path))
 }
 
 fn line(view: &Tables, context: &Context<'_>, volume: &Volume, state: State, remark: String) -> Planned {
