@@ -85,7 +85,7 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
 impl std::fmt::Display for crate::volume::Size {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let qualifier = if self.is_lower_bound { "over " } else { "" };
-        write!(f, "{qualifier}{}", bytes(self.bytes))
+        write!(f, "{qualifier}{}", rounded_bytes(self.bytes as f32))
     }
 }
 
