@@ -35,7 +35,7 @@ impl Disk {
         let mut found = Vec::new();
         for (name, question) in survey.volumes {
             if question.remove {
-                let outcome = self.remove(&name).await.map(|exists| Holding { exists, ..Holding::default() });
+                let outcome = self.remove(&name).await;
                 report.volumes.insert(name, outcome.unwrap_or_else(failure));
                 continue;
             }
@@ -76,13 +76,16 @@ impl Disk {
         }
     }
 
-    /// Returns false if there was no such volume.
-    async fn remove(&self, name: &str) -> Result<bool, volume::Error> {
-        let exists = self.find(name).await?.is_some();
-        if exists {
-            self.volumes.remove(name).await?;
+    /// The copy of a project's file stays if a task has written to it, and the answer names the file as a conflict.
+    async fn remove(&self, name: &str) -> Result<Holding, volume::Error> {
+        let Some(volume) = self.find(name).await? else { return Ok(Holding::default()) };
+        let mut holding = Holding { exists: true, ..Holding::default() };
+        match blocking(move || delivery_to(&volume.mountpoint).changed()).await {
+            Ok(changed) if changed.is_empty() => self.volumes.remove(name).await?,
+            Ok(changed) => holding.conflicts = named(&changed),
+            Err(error) => holding.error = format!("cannot read the project's files in it: {error}"),
         }
-        Ok(exists)
+        Ok(holding)
     }
 
     fn writers(&self, project: &str) -> Writers {
@@ -125,6 +128,14 @@ fn failure(error: volume::Error) -> Holding {
     Holding { error: with_causes(&error), ..Holding::default() }
 }
 
+fn delivery_to(files: &Path) -> Delivery<'_> {
+    Delivery { files, state: files.parent().unwrap_or(files) }
+}
+
+fn named(paths: &[PathBuf]) -> Vec<String> {
+    paths.iter().take(MAX_FILES).map(|path| path.display().to_string()).collect()
+}
+
 fn of_volume(volume: &Volume, question: &Question, deadline: Option<Instant>) -> Holding {
     if volume.has_plugin() || !volume.options.is_empty() {
         let storage = if volume.is_global { Storage::Shared } else { Storage::Disk };
@@ -139,14 +150,10 @@ fn of_volume(volume: &Volume, question: &Question, deadline: Option<Instant>) ->
     };
 
     if holding.exists && !question.index.is_empty() {
-        let delivery = Delivery { files, state: files.parent().unwrap_or(files) };
-        let named = |paths: Vec<PathBuf>| {
-            paths.iter().take(MAX_FILES).map(|path| path.display().to_string()).collect()
-        };
-        match Index::decode(&question.index).and_then(|index| delivery.preview(index)) {
+        match Index::decode(&question.index).and_then(|index| delivery_to(files).preview(index)) {
             Ok(preview) => {
-                holding.conflicts = named(preview.conflicts);
-                holding.dropped = named(preview.dropped);
+                holding.conflicts = named(&preview.conflicts);
+                holding.dropped = named(&preview.dropped);
             }
             Err(error) => {
                 holding.error = format!("cannot compare the files of volume {}: {error}", volume.name);

@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 use crate::index::{self, Content, Index};
 use crate::merge::{self, Plan, Preview};
 use crate::pack::{Folder, LocalTree};
-use crate::target::Target;
+use crate::target::{Found, Target};
 
 const LOCK: &str = "lock";
 /// The index of the delivered version.
@@ -51,6 +51,18 @@ impl Delivery<'_> {
         new.keep_missing_folders(&delivered);
         let plan = merge::plan(&delivered, &self.adopted()?, &new, &Target::open(self.files)?)?;
         Ok(plan.preview(&delivered))
+    }
+
+    /// The delivered files that a container has changed since.
+    pub fn changed(&self) -> io::Result<Vec<PathBuf>> {
+        let mut changed = Vec::new();
+        for (path, entry) in self.delivered()?.0.into_iter().filter(|(_, it)| it.content != Content::Folder) {
+            if matches!(Target::open(self.files)?.find(&path)?, Found::Entry(found) if found != entry.content)
+            {
+                changed.push(path);
+            }
+        }
+        Ok(changed)
     }
 
     /// Reads `archive` twice. Entries without an owner get the `reader` as theirs.

@@ -3,7 +3,7 @@
 //!
 //! | A path that is mounted | gets |
 //! |---|---|
-//! | writable, as a folder or an empty file | a named volume, which all mounts in it and above it share |
+//! | writable, as a folder, an empty file or a database | a named volume, which all mounts in it and above it share |
 //! | writable, as any other file | a copy for each replica |
 //! | read-only | a copy for each task |
 //!
@@ -27,6 +27,8 @@ use super::packing::{self, BUDGET_BYTES, LargeFolder};
 use super::{Context, Result, is_set, names};
 
 const IN_PLACE: &str = "--in-place on a node uses it where it is";
+/// Any other file that is mounted for writing is mostly a configuration that lacks `:ro`, and must not tie its service to a node.
+const DATABASE_EXTENSIONS: [&str; 4] = ["db", "sqlite", "sqlite3", "duckdb"];
 
 pub(super) struct ProjectFiles {
     directory: PathBuf,
@@ -175,7 +177,7 @@ impl ProjectFiles {
         let sharing = match kind {
             _ if self.has_volume(path) => Sharing::NamedVolume,
             _ if !source.is_written => Sharing::EachTask,
-            Some(Kind::File { size_bytes: 1.. }) => Sharing::EachReplica,
+            Some(Kind::File { size_bytes: 1.. }) if !is_database(path) => Sharing::EachReplica,
             _ => Sharing::NamedVolume,
         };
 
@@ -355,6 +357,11 @@ impl ProjectFiles {
         }
         shipment
     }
+}
+
+fn is_database(file: &Path) -> bool {
+    file.extension()
+        .is_some_and(|own| DATABASE_EXTENSIONS.iter().any(|known| own.eq_ignore_ascii_case(known)))
 }
 
 impl Copy {

@@ -51,7 +51,8 @@ pub async fn run(store: &Store, surveyor: &Surveyor, stack: &str) -> Result<(), 
     let left = recorded.await.map_err(status)?;
     if !left.is_empty() {
         let reason = format!(
-            "stack {stack} is removed, but not its volumes {}: repeat the command later",
+            "stack {stack} is removed, but not its volumes {}: repeat the command when their nodes are up and \
+             \"swarmctl volume ls --stack {stack}\" shows no users",
             enumerate(&left)
         );
         return Err(Error::Precondition(reason).into());
@@ -81,7 +82,7 @@ fn questions(view: &Tables, volumes: &[&Volume]) -> Questions {
     questions
 }
 
-/// Forgets the copies that are gone. Returns a reason for each volume that is left.
+/// Forgets the copies that are gone. Returns a reason for each volume that is left, unless a node keeps it as a project's file.
 fn record(tx: &mut Transaction, stack: &str, questions: &Questions, survey: &Survey) -> Vec<String> {
     let mut reasons = Vec::new();
     for volume in Vec::from_iter(removable(tx, stack).into_iter().cloned()) {
@@ -96,7 +97,9 @@ fn record(tx: &mut Transaction, stack: &str, questions: &Questions, survey: &Sur
         let obstacles =
             Vec::from_iter(silent.chain(refusing.map(|(node, holding)| (node, holding.error.clone()))));
 
-        if obstacles.is_empty() {
+        let is_kept = survey.volume(name).any(|(_, holding)| !holding.conflicts.is_empty());
+
+        if obstacles.is_empty() && !is_kept {
             tx.remove(name);
             continue;
         }
@@ -104,7 +107,10 @@ fn record(tx: &mut Transaction, stack: &str, questions: &Questions, survey: &Sur
             let hostname = tx.node(node).map_or(node.as_str(), |node| node.hostname());
             reasons.push(format!("{name} on {hostname} ({reason})"));
         }
-        for (node, _) in survey.volume(name).filter(|(_, holding)| holding.error.is_empty()) {
+        let answers = survey.volume(name);
+        for (node, _) in
+            answers.filter(|(_, holding)| holding.error.is_empty() && holding.conflicts.is_empty())
+        {
             edit::drop_copy(tx, name, node);
         }
     }

@@ -64,7 +64,7 @@ fn volumes_outlive_crashes_renames_and_the_node_that_has_them() {
     manager.wait_running_without(&crashing, "shop_cache", 1);
     shop.sh("echo V=2 >.env").ok();
     let home = lab.host_named(&shop.task("db").node);
-    assert_has(&shop.deploy(""), &[&format!("volume shop_data: found on {}, 4 bytes", home.name())]);
+    assert_has(&shop.deploy(""), &[&format!("volume shop_data: found on {}, 4 B", home.name())]);
     assert_eq!(shop.exec("cache", "cat /cache/file"), "entry");
 
     shop.set(&[&cache, &db("postgres", "data"), volumes]);
@@ -84,7 +84,7 @@ fn volumes_outlive_crashes_renames_and_the_node_that_has_them() {
     home.join(&manager.token("worker"), manager).ok();
     assert_eq!(shop.exec("postgres", "cat /db/table"), "row");
 
-    let row = format!("shop_data {} shop 4 bytes shop_postgres", home.name());
+    let row = format!("shop_data {} shop 4 B shop_postgres", home.name());
     shop.sh("swarmctl volume ls --all-nodes --format '{{.Name}} {{.Node}} {{.Owner}} {{.Size}} {{.Users}}'")
         .prints(&row);
     shop.sh("swarmctl volume inspect --format '{{.Swarm.Owner}}' shop_data").prints("shop");
@@ -128,10 +128,7 @@ fn host_paths_hold_the_services_that_share_them() {
     shop.set(&services);
     shop.sh("echo V=1 >.env").ok();
 
-    assert_has(
-        &shop.deploy(""),
-        &["path /srv/data: found on h3, 4 bytes", "path /srv/appdata/a: new and empty"],
-    );
+    assert_has(&shop.deploy(""), &["path /srv/data: found on h3, 4 B", "path /srv/appdata/a: new and empty"]);
     shop.exec("writer", "echo new >>/data/file");
     shop.exec("fresh", "echo setting >/config/file");
     assert_has(&shop.deploy(""), &["up to date"]);
@@ -181,6 +178,16 @@ fn a_copied_folder_is_updated_file_by_file() {
     shop.sh("swarmctl stack rm").ok();
     shop.deploy("");
     assert_eq!(shop.exec("app", "cat /app/conf /app/log"), "2\nline");
+
+    shop.sh("echo mine >key; echo seed >app.db").ok();
+    let app = "app: {<<: *quick, volumes: ['./key:/key', './app.db:/app.db']}";
+    shop.set(&[app]);
+    shop.deploy("--prune");
+    shop.exec("app", "echo rotated >>/key; echo row >>/app.db");
+    assert_eq!(shop.sh("swarmctl stack run app cat /app.db").ok(), "seed\nrow");
+    shop.sh("swarmctl stack rm --volumes").ok();
+    shop.deploy("");
+    assert_eq!(shop.exec("app", "cat /key /app.db"), "mine\nrotated\nseed\nrow");
 }
 
 #[test]
