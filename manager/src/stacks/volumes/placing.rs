@@ -117,7 +117,7 @@ fn locate_recorded(view: &Tables, context: &mut Context<'_>, volume: &Volume) ->
     };
 
     let holding = context.survey().copy(view, volume).filter(|holding| holding.error.is_empty());
-    if copy.has_data && holding.is_some_and(|holding| !holding.exists) && !context.is_rollback {
+    if copy.has_data && holding.is_some_and(|holding| !holding.exists) {
         let purpose = match volume.kind {
             VolumeKind::HostPath { project_path: Some(_), .. } => {
                 "if you have moved the project, and deploy it --in-place again"
@@ -166,7 +166,12 @@ fn locate_unknown(
         let had_it =
             history.filter(|it| it.status.state != TaskState::Rejected && affinity::has_mount(it, name));
         let last = had_it.filter(|task| task.node.is_some()).max_by_key(|task| task.meta.created_at);
-        nodes.extend(last.and_then(|task| task.node.clone()));
+        // The user may have deleted it since.
+        let is_deleted = |node: &NodeId| {
+            let mut answers = context.survey().volume(name);
+            answers.any(|(own, holding)| own == node && !holding.exists && holding.error.is_empty())
+        };
+        nodes.extend(last.and_then(|task| task.node.clone()).filter(|node| !is_deleted(node)));
     }
     nodes.retain(|node| view.node(node).is_some());
     if !nodes.is_empty() {

@@ -146,7 +146,7 @@ fn left_behind(view: &Tables, context: &Context<'_>, spec: &StackSpec, volume: &
     }
     if matches!(volume.kind, VolumeKind::Named | VolumeKind::Unnamed(_)) {
         remarks.push(format!(
-            "a volume with \"name: {name}\" gets its data, and \"swarmctl volume rm --node {} {name}\" deletes them",
+            "a volume with \"name: {name}\" gets its data, and \"swarmctl volume rm --discard --node {} {name}\" deletes them",
             disks::hostname(view, copy)
         ));
     }
