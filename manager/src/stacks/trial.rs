@@ -117,8 +117,21 @@ impl<'a> Trial<'a> {
         let last = self.last.steps.get(wanted.name()).filter(|_| !self.is_rollback)?;
         let is_owed = last.is_forced && matches!(last.state, StepState::Waiting | StepState::Skipped);
         // A new spec has its own reason, and may be the one that the old tasks still have.
-        let is_retried = last.state == StepState::Failed && !self.is_new_revision;
+        let is_retried =
+            last.state == StepState::Failed && !self.is_new_revision && !self.has_recovered(current, last);
         (is_owed || is_retried).then(|| "its last deploy has not succeeded".into())
+    }
+
+    /// Returns whether the step has only waited for the service, which runs by now.
+    fn has_recovered(&self, service: &Service, last: &Step) -> bool {
+        let mut live = self
+            .tx
+            .tasks_by_service(&service.id)
+            .filter(|task| task.desired <= TaskState::Running)
+            .peekable();
+        last.effect == Effect::Keep
+            && live.peek().is_some()
+            && live.all(|task| task.status.state == TaskState::Running)
     }
 
     /// A job that runs again is named as a whole, because its tasks have ended.

@@ -203,4 +203,11 @@ async fn a_deploy_without_changes_fails_while_a_task_waits_for_its_volume() {
     let view = world.store.view();
     let failure = view.stack("shop").unwrap().rollout.failures().next().unwrap();
     assert!(failure.reason.contains("volume data is on node n1, which is drained"), "{failure:?}");
+
+    world.change_node("n1", |node| node.spec.availability = Availability::Active).await;
+    world.roll_out_for(10).await;
+    let tasks = world.store.view().tasks().count();
+    deploy().await;
+    assert_eq!(world.store.view().stack("shop").unwrap().rollout.state, RolloutState::Deployed);
+    assert_eq!(world.store.view().tasks().count(), tasks, "the database has restarted");
 }

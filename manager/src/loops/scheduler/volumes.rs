@@ -123,8 +123,16 @@ impl<'a> Placements<'a> {
         let name = volumes.last().map_or("", |volume| volume.name.as_str());
         let is_gone =
             |volume: &&PlacedVolume<'_>| self.view.node(volume.node).is_none_or(|node| node.has_left());
-        let way_back =
-            if volumes.iter().any(is_gone) { "it returns when that machine joins again; " } else { "" };
+        let is_lost = |volume: &&PlacedVolume<'_>| {
+            disks::is_lost(self.view, self.view.node(volume.node).map(|it| &**it))
+        };
+        let way_back = if volumes.iter().any(is_gone) {
+            "it returns when that machine joins again; "
+        } else if volumes.iter().any(is_lost) {
+            "it starts when that node is ready and active again; "
+        } else {
+            ""
+        };
         format!(
             "{}: {way_back}\"swarmctl volume release {name}\" lets the task start elsewhere, with an empty volume",
             no_suitable_node(&reasons)
