@@ -176,7 +176,9 @@ fn write_entries(
                 let modified =
                     SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(entry.header().mtime()?));
                 let modified = modified.filter(|_| !new.is_coarse()).unwrap_or_else(SystemTime::now);
-                target.write_file(path, &mut entry, owner, wanted.mode, modified)?;
+                let kept = if plan.rewrite.contains(path) { target.access_of(path)? } else { None };
+                let (owner, mode) = kept.unwrap_or((owner, wanted.mode));
+                target.write_file(path, &mut entry, owner, mode, modified)?;
             }
             Content::Symlink(to) => target.write_symlink(path, to, owner)?,
             Content::Folder | Content::Special => {

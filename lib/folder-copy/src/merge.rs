@@ -13,6 +13,8 @@ pub(crate) struct Plan<'a> {
     pub drop: Vec<&'a Path>,
     /// Entries that are created or replaced.
     pub write: BTreeSet<&'a Path>,
+    /// Files whose content alone changes, so that they keep the owner and mode which a container has given them.
+    pub rewrite: BTreeSet<&'a Path>,
     /// Entries that get the owner and mode of the new version.
     pub adjust: Vec<&'a Path>,
     pub conflicts: Vec<&'a Path>,
@@ -83,6 +85,11 @@ pub(crate) fn plan<'a>(
         };
         if is_free {
             plan.write.insert(path);
+            if old.is_some_and(|old| {
+                !delivered.is_coarse() && (old.owner, old.mode) == (wanted.owner, wanted.mode)
+            }) {
+                plan.rewrite.insert(path);
+            }
         } else {
             plan.conflicts.push(path);
         }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, Read};
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, lchown, symlink};
@@ -61,8 +61,17 @@ impl Target {
 
     /// Returns `None` if there is no such entry.
     pub fn owner_of(&self, path: &Path) -> io::Result<Option<(u32, u32)>> {
-        let metadata = self.locate(path)?.ok().and_then(|place| place.path().symlink_metadata().ok());
-        Ok(metadata.map(|metadata| (metadata.uid(), metadata.gid())))
+        Ok(self.metadata(path)?.map(|metadata| (metadata.uid(), metadata.gid())))
+    }
+
+    /// The owner and the permissions. Returns `None` if the entry is no file.
+    pub fn access_of(&self, path: &Path) -> io::Result<Option<((u32, u32), u32)>> {
+        let file = self.metadata(path)?.filter(Metadata::is_file);
+        Ok(file.map(|metadata| ((metadata.uid(), metadata.gid()), metadata.mode() & 0o7777)))
+    }
+
+    fn metadata(&self, path: &Path) -> io::Result<Option<Metadata>> {
+        Ok(self.locate(path)?.ok().and_then(|place| place.path().symlink_metadata().ok()))
     }
 
     /// Returns whether the folder and everything in it are among `paths`.

@@ -104,6 +104,22 @@ fn a_version_that_a_task_has_written_is_set_aside_before_it_is_replaced() {
 }
 
 #[test]
+fn an_edit_keeps_the_owner_and_mode_that_a_task_has_given_the_file() {
+    let pair = Pair::new();
+    pair.write("project/conf", "1");
+    pair.deliver().unwrap();
+    chown(pair.path("copy/conf"), Some(33), Some(33)).unwrap();
+    fs::set_permissions(pair.path("copy/conf"), Permissions::from_mode(0o600)).unwrap();
+
+    pair.write("project/conf", "2");
+    pair.deliver().unwrap();
+
+    let metadata = pair.path("copy/conf").metadata().unwrap();
+    assert_eq!(pair.listing("copy"), "conf=2");
+    assert_eq!((metadata.uid(), metadata.gid(), metadata.mode() & 0o7777), (33, 33, 0o600));
+}
+
+#[test]
 fn a_missing_folder_drops_nothing() {
     let pair = Pair::new();
     pair.write("project/uploads/photo", "1");
