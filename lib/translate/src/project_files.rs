@@ -244,7 +244,7 @@ impl ProjectFiles {
         let release = format!("\"swarmctl volume release {}:{host_path}\"", context.stack);
         context.decide(
             &shown.to_string(),
-            &format!("is used in place, as {host_path} on its node"),
+            &format!("is used in place, as {host_path} on its node, so only an admin can deploy the stack"),
             &format!("after {release}, a deploy decides anew"),
         );
         if self.folders.is_on_node && absolute(&folder.path, &self.directory) != folder.host_path {

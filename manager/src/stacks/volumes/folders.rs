@@ -179,7 +179,8 @@ pub(super) fn check(view: &Tables, context: &mut Context<'_>, spec: &StackSpec) 
             let subject = volume.map_or_else(|| format!("volume {name}"), |volume| listing::subject(volume));
             context.refuse_for_now(format!(
                 "both a task and the project have changed {} in {subject} on node {}: make both the same, with \
-                 \"swarmctl task cp\" to keep the task's version, or \"swarmctl stack exec SERVICE tee PATH <FILE\" to keep yours",
+                 \"swarmctl task cp\" to keep the task's version, or \"swarmctl stack exec SERVICE tee PATH <FILE\" to keep yours; \
+                 if no task runs, move it away in the directory that \"swarmctl volume inspect {name}\" shows on that node",
                 enumerate(&holding.conflicts),
                 hostname(view, node)
             ))?;
