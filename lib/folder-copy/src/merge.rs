@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::index::{Content, Index};
+use crate::index::{Content, Entry, Index};
 use crate::target::{Found, Target};
 
 #[derive(Default)]
@@ -85,9 +85,7 @@ pub(crate) fn plan<'a>(
         };
         if is_free {
             plan.write.insert(path);
-            if old.is_some_and(|old| {
-                !delivered.is_coarse() && (old.owner, old.mode) == (wanted.owner, wanted.mode)
-            }) {
+            if old.is_some_and(|old| has_same_access(old, wanted, delivered.is_coarse())) {
                 plan.rewrite.insert(path);
             }
         } else {
@@ -105,6 +103,14 @@ impl Plan<'_> {
             dropped: files.map(PathBuf::from).collect(),
         }
     }
+}
+
+/// A coarse version knows only whether a file is executable, and its containers rely on the owners that it has got.
+fn has_same_access(old: &Entry, new: &Entry, is_coarse: bool) -> bool {
+    if is_coarse {
+        return (old.mode ^ new.mode) & 0o100 == 0;
+    }
+    (old.owner, old.mode) == (new.owner, new.mode)
 }
 
 fn is_same_kind(one: &Content, other: &Content) -> bool {

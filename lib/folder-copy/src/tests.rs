@@ -201,12 +201,14 @@ fn a_copy_of_the_third_release_is_taken_over_with_its_owners() {
     }
     pair.write("copy/app.log", "task");
     chown(pair.path("copy"), Some(33), None).unwrap();
+    chown(pair.path("copy/app.conf"), Some(33), None).unwrap();
 
     pair.write("project/app.conf", "2");
     pair.deliver().unwrap();
 
     assert_eq!(pair.listing("copy"), "app.conf=2 app.log=task");
     assert_eq!(pair.path("copy").metadata().unwrap().uid(), 33);
+    assert_eq!(pair.path("copy/app.conf").metadata().unwrap().uid(), 33);
     assert!(!pair.path("archive").exists());
 }
 

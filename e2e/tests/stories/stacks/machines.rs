@@ -72,6 +72,7 @@ pub fn files_travel_and_a_written_folder_is_never_overwritten(lab: &Lab) {
     for file in ["site.conf", "pages/deep/index.html", "data/start"] {
         project.write(file, "old ");
     }
+    project.sh("chown -R 1000 data").ok();
     let on_all_nodes = |expected: &str| {
         for task in lab.host(1).wait_running("files_web", 3) {
             assert_eq!(lab.enter(&task).sh("cat /etc/site.conf /pages/deep/index.html").ok(), expected);
