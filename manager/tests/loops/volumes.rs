@@ -69,7 +69,10 @@ async fn a_task_waits_for_the_node_of_its_volume_until_that_is_released() {
     let world = on_first_node(database("db", 1)).await;
     let waits_since_it = async |state: &str| {
         world.work().await;
-        let way_back = if state == "was removed" { "it returns when that machine joins again; " } else { "" };
+        let way_back = match state {
+            "was removed" => "it returns when that machine joins again; ",
+            _ => "it starts when that node is ready and active again; ",
+        };
         let expected = format!(
             "no suitable node (volume db-1 is on node n1, which {state}): {way_back}\"swarmctl volume release db-1\" lets the \
              task start elsewhere, with an empty volume"
