@@ -75,7 +75,10 @@ const BROKEN_PIPE_EXIT_CODE: u8 = 141;
 const INTERRUPTED_EXIT_CODE: u8 = 130;
 
 /// Runs the command that the process was started with.
-#[tokio::main(flavor = "current_thread")]
+///
+/// The connections have a thread of their own. A manager closes one whose pings get no answer, and a command may block for
+/// minutes, while it builds an image, packs a folder or asks a question.
+#[tokio::main(worker_threads = 1)]
 pub async fn main() -> ExitCode {
     let result = match Cli::try_parse() {
         Ok(cli) => Box::pin(cli.command.run(&cli.host, Cli::command)).await,
