@@ -53,6 +53,12 @@ fn a_compose_project_moves_in_and_back_with_all_its_rows() {
     lab.host(2).join(&server.host.token("worker"), server.host).ok();
     server.host.wait_nodes(2);
 
+    let only_db = "echo \"{services: {db: {image: '$IMG', volumes: ['data:/db']}}, volumes: {data: {}}}\"";
+    server
+        .host
+        .sh(&format!("{only_db} | swarmctl stack deploy -c - shop"))
+        .fails("dockerd on node h1 has its data");
+
     server.import_as_printed(report);
     server.import("").fails("--force");
     server.import("--force other").fails("other cannot move");
