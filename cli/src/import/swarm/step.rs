@@ -44,7 +44,7 @@ enum Phase {
 /// All services of `step` can move.
 pub async fn run(import: &Import, signals: &mut Signals, step: &[Planned]) -> Result<()> {
     let mut done = Done::default();
-    let Err(error) = signals.unless_stopped(Box::pin(advance(import, step, &mut done))).await else {
+    let Err(error) = Box::pin(advance(import, signals, step, &mut done)).await else {
         return Ok(());
     };
 
@@ -66,19 +66,14 @@ pub async fn undo(import: &Import, services: &[&Value]) -> Result<()> {
     start_in_docker(import, services).await
 }
 
-async fn advance(import: &Import, step: &[Planned], done: &mut Done) -> Result<()> {
-    let mut specs = Vec::new();
-    for planned in step {
-        specs.push(spec_with_image(import, planned).await?);
-    }
-
-    let transfers = BTreeSet::from_iter(step.iter().flat_map(|planned| planned.data.transfers().cloned()));
-    done.copies.prepare(import, &Vec::from_iter(transfers)).await?;
-    protect_unnamed(import, step, &mut done.keepers).await?;
+/// No signal interrupts a request that stops or creates a service, since it could take effect after the step was taken back.
+async fn advance(import: &Import, signals: &mut Signals, step: &[Planned], done: &mut Done) -> Result<()> {
+    let specs = signals.unless_stopped(Box::pin(prepare(import, step, done))).await?;
 
     done.phase = Phase::Copying;
     stop_in_docker(import, step).await?;
-    done.copies.fill(import).await?;
+    signals.unless_stopped(until_stopped(import, step.iter().map(|planned| &planned.source))).await?;
+    signals.unless_stopped(Box::pin(done.copies.fill(import))).await?;
 
     done.phase = Phase::Starting;
     place(import, step).await?;
@@ -87,7 +82,21 @@ async fn advance(import: &Import, step: &[Planned], done: &mut Done) -> Result<(
         note(format_args!("starting {}", planned.name));
         ours.push(create(import, spec).await.with_context(|| format!("cannot create {}", planned.name))?);
     }
-    until_stable(import, step, &Vec::from_iter(ours.iter().map(String::as_str))).await
+    let ours = Vec::from_iter(ours.iter().map(String::as_str));
+    signals.unless_stopped(Box::pin(until_stable(import, step, &ours))).await
+}
+
+/// Does all that can be done while Docker's services run. Returns the specs of the new ones.
+async fn prepare(import: &Import, step: &[Planned], done: &mut Done) -> Result<Vec<ServiceSpec>> {
+    let mut specs = Vec::new();
+    for planned in step {
+        specs.push(spec_with_image(import, planned).await?);
+    }
+
+    let transfers = BTreeSet::from_iter(step.iter().flat_map(|planned| planned.data.transfers().cloned()));
+    done.copies.prepare(import, &Vec::from_iter(transfers)).await?;
+    protect_unnamed(import, step, &mut done.keepers).await?;
+    Ok(specs)
 }
 
 async fn take_back(import: &Import, step: &[Planned], done: &Done) -> Result<()> {
@@ -138,8 +147,7 @@ async fn stop_in_docker(import: &Import, step: &[Planned]) -> Result<()> {
         note(format_args!("stopping {} in Docker", planned.name));
         docker_service::stop(&import.docker, &planned.source, &planned.data.way_back(&planned.spec)).await?;
     }
-
-    until_stopped(import, step.iter().map(|planned| &planned.source)).await
+    Ok(())
 }
 
 async fn until_stopped(import: &Import, services: impl Iterator<Item = &Value>) -> Result<()> {
