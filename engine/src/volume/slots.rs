@@ -63,6 +63,19 @@ impl Volumes {
         .await
     }
 
+    /// Records the path of a slot's volume that somebody else has created, such as an import or a restore from a backup.
+    pub(crate) async fn mark_unnamed(&self, name: &str, target: &Path) -> Result<(), Error> {
+        let path = target.to_string_lossy().into_owned();
+        self.change(name, move |_, directory| {
+            let mut volume = directory.read()?;
+            if volume.has_plugin() || volume.labels.insert(PATH_LABEL.into(), path).is_some() {
+                return Ok(());
+            }
+            directory.pass_on(directory, volume.labels)
+        })
+        .await
+    }
+
     /// Hands a volume that an earlier release has made for one task over to its slot. Only the directory is renamed, which a
     /// container that runs does not notice.
     pub(crate) async fn pass_to_slot(

@@ -58,13 +58,14 @@ impl Mounts {
         let replica = Replica::of(&config.id, &config.labels);
         for (index, (mut spec, mount)) in volumes::wanted(&config.mounts, &declared)?.into_iter().enumerate()
         {
-            if let Some(replica) = &replica
-                && spec.name.is_none()
-                && !mount.read_only
-            {
+            let keeper = replica.as_ref().filter(|_| spec.name.is_none() && !mount.read_only);
+            if let Some(replica) = keeper {
                 replica.name(&mut spec, &mount.target);
             }
             let held = self.volumes.acquire(spec, &config.id, &mount.target).await?;
+            if keeper.is_some() {
+                self.volumes.mark_unnamed(&held.name, &mount.target).await?;
+            }
             if let Some(archive) = config.archives.get(&mount.target) {
                 volumes::archive::deliver(&held, archive, &self.images, owner).await?;
             }
