@@ -9,6 +9,7 @@ use e2e::docker::Daemon;
 use e2e::{Host, Lab, TIMEOUT, wait};
 
 use self::ledger::Ledger;
+use crate::services::assert_has;
 
 /// The data of `audit` is in the unnamed volume that its image declares.
 const COMPOSE: &str = "
@@ -22,6 +23,7 @@ services:
 volumes: {data: }
 ";
 
+const AUDIT_VOLUME: &str = "shop_audit.1-data-b9979e13";
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[test]
@@ -43,7 +45,11 @@ fn no_committed_row_is_lost_from_compose_to_a_restored_swarm() {
     orders.assert_survives("the import");
     audit.assert_survives("the import");
 
-    in_project(server, "sed -i s/TAG=1/TAG=2/ .env; swarmctl stack deploy");
+    let plan = in_project(server, "sed -i s/TAG=1/TAG=2/ .env; swarmctl stack deploy");
+    assert_has(
+        &plan,
+        &["volume shop_data: found on h1", "(unnamed, at /var/lib/postgresql/data): found on h1"],
+    );
     orders.assert_survives("the update");
     audit.assert_survives("the update");
 
@@ -57,6 +63,10 @@ fn no_committed_row_is_lost_from_compose_to_a_restored_swarm() {
 
     rejoin(server, lab.host(2));
     orders.assert_survives("the rejoin");
+    // A replica with an unnamed volume has failed over meanwhile, and the plan names the way back to its data.
+    let way_back = format!("swarmctl volume place {AUDIT_VOLUME} h1");
+    assert_has(&in_project(server, "swarmctl stack diff"), &[&way_back]);
+    in_project(server, &format!("swarmctl stack stop audit; {way_back}; swarmctl stack start audit"));
     audit.assert_survives("the rejoin");
 
     restore(server);
@@ -72,9 +82,10 @@ fn write_project(lab: &Lab, server: &Host) {
 }
 
 #[track_caller]
-fn in_project(server: &Host, script: &str) {
-    let output = server.sh_within(COMMAND_TIMEOUT, &format!("cd /srv/shop; {script} 2>&1"));
-    println!("{}", output.ok());
+fn in_project(server: &Host, script: &str) -> String {
+    let output = server.sh_within(COMMAND_TIMEOUT, &format!("cd /srv/shop; {script} 2>&1")).ok();
+    println!("{output}");
+    output
 }
 
 /// The two workers are idle, so the scheduler would prefer them for a database that its data did not hold back.
