@@ -65,7 +65,7 @@ fn no_committed_row_is_lost_from_compose_to_a_restored_swarm() {
     orders.assert_survives("the rejoin");
     // A replica with an unnamed volume has failed over meanwhile, and the plan names the way back to its data.
     let way_back = format!("swarmctl volume place {AUDIT_VOLUME} h1");
-    assert_has(&in_project(server, "swarmctl stack diff"), &[&way_back]);
+    assert_has(&in_project(server, "swarmctl stack diff --prune"), &[&way_back]);
     in_project(server, &format!("swarmctl stack stop audit; {way_back}; swarmctl stack start audit"));
     audit.assert_survives("the rejoin");
 
