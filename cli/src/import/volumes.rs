@@ -30,7 +30,7 @@ pub struct Transfer {
     pub name: String,
 }
 
-/// What this swarm has under the name of a copy.
+/// The state of a copy's name among this swarm's volumes.
 pub enum Target {
     Free,
     /// The user has created it on a device or with a plugin, so it needs no copy.

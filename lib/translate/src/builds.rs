@@ -111,7 +111,8 @@ fn translate(
 }
 
 fn source(context: &Context<'_>, build: &Node) -> Result<BuildSource> {
-    let (location, file) = (build.text_of("context").unwrap_or_default(), build.text_of("dockerfile"));
+    let location = build.text_of("context").unwrap_or_default();
+    let file = build.text_of("dockerfile");
     let folder = Path::new(location);
     let inline = build.text_of("dockerfile_inline");
     if !folder.is_absolute() {

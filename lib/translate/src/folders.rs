@@ -8,7 +8,7 @@ use proto::model::{Volume, VolumeKind};
 /// The path of the project's own directory.
 const WHOLE_PROJECT: &str = ".";
 
-/// What a deploy knows about the folders of its project. Paths of the project are written as in it: `./data`.
+/// The folders of a project that are copied or used in place. Paths of the project are written as in it: `./data`.
 #[derive(Clone, Debug, Default)]
 pub struct Folders {
     /// The client runs on a node, so tasks can mount its folders.

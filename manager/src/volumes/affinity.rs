@@ -223,7 +223,8 @@ fn of_mounts(task: &Task) -> impl Iterator<Item = (VolumeName, Affinity, &Mount)
     mounts.filter_map(|mount| {
         let affinity = affinity(mount)?;
         // The name is the same on all nodes.
-        let (node, description) = (NodeId::from(""), NodeDescription::default());
+        let node = NodeId::from("");
+        let description = NodeDescription::default();
         let name = Context { task, node: &node, description: &description }.expand("source", &mount.source);
         Some((name.ok()?.into(), affinity, mount))
     })

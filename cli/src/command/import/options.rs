@@ -1,4 +1,4 @@
-//! What both kinds of import have in common: their flags, and their start and end.
+//! The flags, the first steps and the last steps that both kinds of import share.
 
 use std::time::Duration;
 

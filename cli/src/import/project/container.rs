@@ -13,7 +13,7 @@ pub const PROJECT_LABEL: &str = "com.docker.compose.project";
 /// One of Docker's containers, as `inspect` shows it.
 pub struct Container(pub Value);
 
-/// What the import needs to start a container as it was.
+/// A container's state before the import, from which `--undo` starts it again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Saved {
     pub id: String,

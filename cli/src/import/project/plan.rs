@@ -14,7 +14,7 @@ use crate::import::placement::Placed;
 use crate::import::volumes::{self, Transfer};
 use crate::import::{host_paths, is_generated, items, text};
 
-/// What the plan is made from.
+/// The inputs of the plan.
 pub struct View<'a> {
     pub project: &'a str,
     pub machine: &'a Machine,
@@ -45,7 +45,7 @@ pub struct Plan {
     /// In the order of their depths.
     pub containers: Vec<Saved>,
     pub transfers: BTreeSet<Transfer>,
-    /// What the managers must know to be on this machine.
+    /// The volumes and paths that the managers must place on this machine.
     pub placed: Vec<Placed>,
     /// Volumes on a device or with a plugin, which the project does not say how to create.
     pub external: BTreeSet<String>,

@@ -22,7 +22,7 @@ const BY_SERVICE: &str = "service";
 /// The label of a service that was started again. Its value is the constraint that brings its tasks back to their data.
 const CONSTRAINT_LABEL: &str = "swarmd.imported.constraint";
 
-/// What Docker's service needs to find its data again.
+/// The node and the volumes at which Docker's service finds its data again.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct WayBack {
     /// The id of Docker's node that has all its data, or empty.

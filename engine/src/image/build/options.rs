@@ -39,7 +39,7 @@ pub struct BuildOptions {
     pub logins: BTreeMap<String, RegistryAuth>,
 }
 
-/// What a name in the Dockerfile stands for, in place of the image or stage with that name.
+/// A source that replaces the image or stage of the same name in the Dockerfile.
 #[derive(Debug)]
 pub enum NamedContext {
     Image(String),

@@ -167,7 +167,7 @@ impl<'a> Builds<'a> {
         Ok(())
     }
 
-    /// Returns `None` if it is that of this machine. With a platform, buildah asks the registry even for a local base.
+    /// Returns `None` if this machine has the same platform. With a platform, buildah asks the registry even for a local base.
     async fn platform_of_manager(&self) -> Result<Option<String>> {
         let info = self.client.node().info(InfoRequest::QUICK).await.answer()?;
         if info.architecture == std::env::consts::ARCH {

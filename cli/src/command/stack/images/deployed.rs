@@ -28,7 +28,7 @@ impl Deployed {
         self.services.iter().any(|service| image_of(service) == reference)
     }
 
-    /// Returns whether those of the `names` that are deployed all run `reference`. It is false if there are none.
+    /// Returns whether every deployed service among `names` runs `reference`, and false if none is deployed.
     pub fn all_run(&self, names: &[String], reference: &str) -> bool {
         let services = Vec::from_iter(names.iter().filter_map(|name| self.service(name)));
         !services.is_empty() && services.iter().all(|service| image_of(service) == reference)

@@ -38,7 +38,7 @@ pub fn current(
     chosen.into_iter().map(|(image, candidate)| (image.clone(), candidate.held.clone())).collect()
 }
 
-/// Returns one of the `chosen` images that must be built after all: that of `build`, or one of its bases.
+/// Returns one of the `chosen` images that must be built after all: the build's own image, or one of its bases.
 fn outdated_by<'a>(build: &'a Build, chosen: &BTreeMap<&String, &Candidate>) -> Option<&'a String> {
     let mut bases = build.bases.values();
     if chosen.contains_key(&build.image) {

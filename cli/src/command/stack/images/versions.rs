@@ -164,7 +164,7 @@ fn fall_back(image: &str, user: Option<&Service>, failure: &Failure) -> Result<F
     Ok(Fallback { version: version_of(user), warning })
 }
 
-/// The `platform` of the project wins over those of the image.
+/// The project's `platform` overrides the image's platforms.
 fn apply(version: Version, task: &mut TaskSpec) {
     task.container_mut().image = version.image;
 
