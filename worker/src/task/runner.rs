@@ -9,19 +9,18 @@ mod dependencies;
 mod files;
 mod health;
 mod prepare;
+mod status;
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use crate::task_network::sandbox_key;
 use backon::{BackoffBuilder, ExponentialBuilder};
 use engine::disk::Disk;
 use engine::network::Networks;
 use engine::runtime::{Exit, Status};
 use engine::timed::timed;
 use engine::{Containers, Verdict};
-use proto::model::ContainerSpec;
-use proto::model::{ContainerStatus, KeptData, TaskId, TaskState, TaskStatus};
+use proto::model::{ContainerSpec, KeptData, TaskId, TaskState, TaskStatus};
 use proto::with_causes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
@@ -29,11 +28,12 @@ use tokio_util::sync::CancellationToken;
 use super::assigned::{AssignedTask, Goal};
 use super::data::{DataStore, TaskData};
 use super::health_check::HealthChecker;
-use super::step::{Cause, Container, ContainerHealth, Ending, Failure, Progress, TaskAction, step};
+use super::step::{Container, ContainerHealth, Ending, Failure, Progress, TaskAction, step};
 use crate::database::{Change, Database};
 use crate::description::NodeInfo;
 use crate::draining::DrainingTasks;
 use crate::slot_failures::SlotFailures;
+use crate::task_network::sandbox_key;
 use crate::task_statuses::TaskStatuses;
 
 const RETRY: ExponentialBuilder = backoff::between(Duration::from_millis(250), Duration::from_millis(7500));
@@ -287,20 +287,6 @@ impl Runner {
         }
     }
 
-    /// Reports that the process has ended, so that other nodes send no new connections and an update waits. The
-    /// end of the task is reported later, when its network is removed.
-    fn report_exit(&self, exit: &Exit) {
-        let matters = self.has_networks() || self.assigned.task.job_iteration == 0;
-        if matters && self.progress.state == TaskState::Running && !self.goal.borrow().ends() {
-            let mut status = self.status(self.progress.state);
-            status.timestamp = self.since;
-            if let Some(container) = &mut status.container {
-                (container.pid, container.exit_code) = (0, exit_code(exit));
-            }
-            self.context.statuses.report(self.id(), status);
-        }
-    }
-
     fn has_networks(&self) -> bool {
         self.assigned.network.networks().next().is_some()
     }
@@ -397,83 +383,6 @@ impl Runner {
         }
         self.context.statuses.remove(self.id());
     }
-
-    async fn report(&mut self, state: TaskState) {
-        self.report_state(state);
-        if state == TaskState::Running && self.checker.is_some() {
-            // Otherwise the next process would assume that the health check has never succeeded.
-            self.save(self.status(state)).await;
-        }
-    }
-
-    /// Saves a status for the next process of this node. The task goes on if that fails.
-    async fn save(&self, status: TaskStatus) {
-        let change = Change::Status(self.id().clone(), Box::new(status));
-        if let Err(error) = self.context.database.write(vec![change]).await {
-            tracing::error!(task = %self.id(), error = with_causes(&error), "cannot save the status of the task");
-        }
-    }
-
-    fn report_state(&mut self, state: TaskState) {
-        let status = self.status(state);
-        self.since = status.timestamp;
-        self.context.statuses.report(self.id(), status);
-        self.progress.state = state;
-    }
-
-    /// The messages are the same as Docker's.
-    fn status(&self, state: TaskState) -> TaskStatus {
-        let message = match state {
-            TaskState::Ready => "prepared",
-            TaskState::Running => "started",
-            TaskState::Complete => "finished",
-            other => other.name(),
-        };
-        let mut status = TaskStatus::new(state, message, SystemTime::now());
-        if state == TaskState::Running {
-            status.err = self.warning().unwrap_or_default();
-        }
-        let (pid, exit_code) = match &self.progress.container {
-            Container::Absent => return status,
-            Container::Created => (0, 0),
-            Container::Running { pid } => (i32::try_from(*pid).unwrap_or(0), 0),
-            Container::Exited(exit) => (0, exit_code(exit)),
-        };
-        let health = self.checker.as_ref().map(|checker| checker.health().clone());
-        let container_id = self.id().to_string();
-        let kept_data = self.kept_data.clone();
-        status.container = Some(ContainerStatus { container_id, pid, exit_code, health, kept_data });
-        status
-    }
-
-    /// Names the limits of the task that this node cannot enforce. It is sent as the error, since `docker service ps` shows
-    /// nothing else.
-    fn warning(&self) -> Option<String> {
-        let warnings =
-            self.context.containers.warnings(&super::container::resources(&self.assigned.task.spec));
-        (!warnings.is_empty()).then(|| format!("warning: {}", warnings.join("; ")))
-    }
-
-    fn final_status(&self, ending: Ending) -> TaskStatus {
-        let cause = if let Ending::Failure(failure) = &ending { failure.cause } else { Cause::Task };
-        let (state, message, err) = match ending {
-            Ending::Exited(exit) if exit.code == 0 => (TaskState::Complete, "finished", String::new()),
-            Ending::Exited(exit) => (TaskState::Failed, "started", describe(&exit)),
-            Ending::Stopped(_) => (TaskState::Shutdown, "shutdown", String::new()),
-            Ending::Failure(failure) if failure.rejected => (TaskState::Rejected, "preparing", failure.err),
-            Ending::Failure(failure) if self.progress.state < TaskState::Running => {
-                (TaskState::Failed, "starting", failure.err)
-            }
-            Ending::Failure(failure) => (TaskState::Failed, "started", failure.err),
-        };
-        let message = match cause {
-            Cause::Task => message,
-            Cause::Node => TaskStatus::NODE_FAULT,
-            Cause::Registry => TaskStatus::REGISTRY_FAULT,
-            Cause::MissingPath => TaskStatus::MISSING_PATH,
-        };
-        TaskStatus { message: message.into(), err, ..self.status(state) }
-    }
 }
 
 impl From<Status> for Container {
@@ -484,15 +393,6 @@ impl From<Status> for Container {
             Status::Exited(exit) => Self::Exited(exit),
         }
     }
-}
-
-fn exit_code(exit: &Exit) -> i32 {
-    i32::try_from(exit.code).unwrap_or(i32::MAX)
-}
-
-fn describe(exit: &Exit) -> String {
-    let cause = if exit.oom { ": out of memory" } else { "" };
-    format!("task: non-zero exit ({}){cause}", exit.code)
 }
 
 async fn until_it_must_end(goal: &mut watch::Receiver<Goal>) {
