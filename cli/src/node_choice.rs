@@ -64,9 +64,10 @@ impl NodeChoice {
             self.node.is_empty() || !self.all_nodes,
             "--node conflicts with --all-nodes: give one of them"
         );
-        let mut nodes = if self.all_nodes { resolve::nodes(client).await? } else { Vec::new() };
+        let all = if self.all_nodes { resolve::nodes(client).await? } else { Vec::new() };
+        let mut nodes = resolve::without_predecessors(all);
         for name in &self.node {
-            nodes.push(resolve::node(client, name).await?);
+            nodes.push(resolve::machine(client, name).await?);
         }
         nodes.sort_by(|a, b| (a.hostname(), &a.id).cmp(&(b.hostname(), &b.id)));
         nodes.dedup_by(|a, b| a.id == b.id);

@@ -1,10 +1,11 @@
 //! Finds objects by id, by name, or by the beginning of their id if it is unique.
 
+use std::collections::BTreeSet;
 use std::sync::Once;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use futures_util::{StreamExt as _, stream};
-use proto::model::{Cluster, Network, Node, Service, Task};
+use proto::model::{Cluster, Network, Node, NodeState, Service, Task};
 use proto::wire::{ListClustersRequest, list_tasks_request};
 use swarm_client::{Object, search};
 
@@ -130,6 +131,26 @@ pub async fn node(client: &Client, wanted: &str) -> Result<Node> {
     find(client, wanted).await
 }
 
+/// Like `node`, for a command about a machine. If the machine has joined again, its name means the new node.
+pub async fn machine(client: &Client, wanted: &str) -> Result<Node> {
+    if wanted == "self" {
+        return node(client, wanted).await;
+    }
+    let found = search(wanted, Node::id, |names, prefixes| Node::list(client, names, prefixes)).await?;
+    only_one(Node::KIND, wanted, without_predecessors(found), Node::distinction)?
+        .with_context(|| format!("no such node: {wanted}"))
+}
+
+/// Leaves out each node that is down while another one, which is not, has its name and its disk.
+pub fn without_predecessors(mut nodes: Vec<Node>) -> Vec<Node> {
+    let is_down = |node: &Node| node.status.state == NodeState::Down;
+    let machine = |node: &Node| (node.hostname().to_owned(), node.disk());
+    let present = BTreeSet::from_iter(nodes.iter().filter(|node| !is_down(node)).map(machine));
+
+    nodes.retain(|node| !is_down(node) || !present.contains(&machine(node)));
+    nodes
+}
+
 /// Reads the settings and tokens of the swarm, of which there is one object.
 pub async fn cluster(client: &Client) -> Result<Cluster> {
     let answer = client.control().list_clusters(ListClustersRequest::default()).await.answer()?;
@@ -171,7 +192,7 @@ pub async fn tasks(client: &Client, filters: list_tasks_request::Filters) -> Res
 
 #[cfg(test)]
 mod tests {
-    use proto::model::{NodeState, NodeStatus};
+    use proto::model::{DISK_LABEL, NodeDescription, NodeStatus};
     use proto::wire;
 
     use super::*;
@@ -190,6 +211,23 @@ mod tests {
             only_one("node", "h3", twins, Node::distinction).unwrap_err().to_string(),
             "h3 matches 2 nodes: use the id of one, such as old (Down, at 192.0.2.3) or new (Ready, at 192.0.2.3)"
         );
+    }
+
+    #[test]
+    fn a_node_that_is_down_is_left_out_once_its_machine_is_back() {
+        let on_disk = |id: &str, state, disk: &str| {
+            let mut description = NodeDescription { hostname: "h3".into(), ..NodeDescription::default() };
+            description.engine.labels.insert(DISK_LABEL.into(), disk.into());
+            let status = NodeStatus { state, ..NodeStatus::default() };
+            Node { description: Some(description.into()), status, ..node(id, 0).try_into().unwrap() }
+        };
+        let nodes = vec![
+            on_disk("old", NodeState::Down, "a"),
+            on_disk("new", NodeState::Ready, "a"),
+            on_disk("namesake", NodeState::Down, "b"),
+        ];
+
+        assert_eq!(Vec::from_iter(without_predecessors(nodes).iter().map(Object::id)), ["new", "namesake"]);
     }
 
     #[test]

@@ -31,7 +31,7 @@ pub struct Place {
 
 impl Place {
     pub async fn run(self, client: &Client) -> Result<()> {
-        let node = resolve::node(client, &self.node).await?;
+        let node = resolve::machine(client, &self.node).await?;
         let request = PlaceRequest { name: self.volume.clone(), node_id: node.id.to_string(), slot: None };
         client.volumes().place(request).await.answer()?;
         Ok(try_println!("{}", self.volume)?)
