@@ -220,7 +220,7 @@ pub async fn follow_to_end<T>(
 ) -> Result<T> {
     let options = LogOptions { follow: true, tail: ALL, since: None, until: None, format: LineFormat::raw() };
     let mut output = options.output(LogSelector { task_ids: vec![task.to_string()], ..Default::default() });
-    let mut printer = Printer::new(options.format, Vec::new());
+    let mut printer = Printer::verbatim();
 
     let ended = tokio::select! {
         ended = end => ended?,

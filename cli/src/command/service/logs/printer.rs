@@ -67,11 +67,25 @@ pub struct Printer {
     /// The lines that are not written yet. They belong to one stream, so that the order holds if both go to one file.
     buffer: Vec<u8>,
     is_stderr: bool,
+    /// A message gets no line break that it lacks.
+    is_verbatim: bool,
 }
 
 impl Printer {
     pub fn new(format: LineFormat, services: Vec<ServiceId>) -> Self {
-        Self { format, services, names: HashMap::new(), buffer: Vec::new(), is_stderr: false }
+        Self {
+            format,
+            services,
+            names: HashMap::new(),
+            buffer: Vec::new(),
+            is_stderr: false,
+            is_verbatim: false,
+        }
+    }
+
+    /// Prints the bytes of one task as it has written them.
+    pub fn verbatim() -> Self {
+        Self { is_verbatim: true, ..Self::new(LineFormat::raw(), Vec::new()) }
     }
 
     pub async fn read_names(&mut self, client: &Client) -> Result<()> {
@@ -124,8 +138,10 @@ impl Printer {
             pairs.sort();
             write!(line, "{} ", printable::line(&pairs.join(",")))?;
         }
-        line.extend_from_slice(message.data.strip_suffix(b"\n").unwrap_or(&message.data));
-        line.push(b'\n');
+        line.extend_from_slice(&message.data);
+        if !self.is_verbatim && !message.data.ends_with(b"\n") {
+            line.push(b'\n');
+        }
         Ok(())
     }
 
