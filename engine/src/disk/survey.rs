@@ -1,6 +1,7 @@
 //! Answers a manager's questions about volumes and host paths.
 
 use std::cell::LazyCell;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -80,7 +81,7 @@ impl Disk {
     async fn remove(&self, name: &str) -> Result<Holding, volume::Error> {
         let Some(volume) = self.find(name).await? else { return Ok(Holding::default()) };
         let mut holding = Holding { exists: true, ..Holding::default() };
-        match blocking(move || delivery_to(&volume.mountpoint).changed()).await {
+        match blocking(move || delivery_to(&volume.mountpoint).changed(&Index::default())).await {
             Ok(changed) if changed.is_empty() => self.volumes.remove(name).await?,
             Ok(changed) => holding.conflicts = named(&changed),
             Err(error) => holding.error = format!("cannot read the project's files in it: {error}"),
@@ -149,18 +150,28 @@ fn of_volume(volume: &Volume, question: &Question, deadline: Option<Instant>) ->
         ..Holding::default()
     };
 
-    if holding.exists && !question.index.is_empty() {
-        match Index::decode(&question.index).and_then(|index| delivery_to(files).preview(index)) {
-            Ok(preview) => {
-                holding.conflicts = named(&preview.conflicts);
-                holding.dropped = named(&preview.dropped);
-            }
-            Err(error) => {
-                holding.error = format!("cannot compare the files of volume {}: {error}", volume.name);
-            }
-        }
+    if holding.exists
+        && let Err(error) = compare(&delivery_to(files), question, &mut holding)
+    {
+        holding.error = format!("cannot compare the files of volume {}: {error}", volume.name);
     }
     holding
+}
+
+/// Answers the questions about the project's files in a volume.
+fn compare(delivery: &Delivery<'_>, question: &Question, holding: &mut Holding) -> io::Result<()> {
+    let new = (!question.index.is_empty()).then(|| Index::decode(&question.index)).transpose()?;
+    if question.find_written {
+        holding.written = named(&delivery.changed(new.as_ref().unwrap_or(&Index::default()))?);
+    }
+
+    if let Some(new) = new {
+        let preview = delivery.preview(new)?;
+        holding.conflicts = named(&preview.conflicts);
+        holding.dropped = named(&preview.dropped);
+        holding.kept = named(&preview.kept);
+    }
+    Ok(())
 }
 
 fn of_path(path: &Path, deadline: Option<Instant>) -> Holding {

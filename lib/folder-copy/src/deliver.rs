@@ -53,12 +53,12 @@ impl Delivery<'_> {
         Ok(plan.preview(&delivered))
     }
 
-    /// The delivered files that a container has changed since.
-    pub fn changed(&self) -> io::Result<Vec<PathBuf>> {
+    /// The delivered files that a container has changed since, unless `new` has the same change.
+    pub fn changed(&self, new: &Index) -> io::Result<Vec<PathBuf>> {
         let mut changed = Vec::new();
         for (path, entry) in self.delivered()?.0.into_iter().filter(|(_, it)| it.content != Content::Folder) {
-            if matches!(Target::open(self.files)?.find(&path)?, Found::Entry(found) if found != entry.content)
-            {
+            let Found::Entry(found) = Target::open(self.files)?.find(&path)? else { continue };
+            if found != entry.content && new.0.get(&path).is_none_or(|new| new.content != found) {
                 changed.push(path);
             }
         }

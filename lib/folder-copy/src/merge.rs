@@ -18,6 +18,8 @@ pub(crate) struct Plan<'a> {
     /// Entries that get the owner and mode of the new version.
     pub adjust: Vec<&'a Path>,
     pub conflicts: Vec<&'a Path>,
+    /// Files that the new version lacks, and that stay because a container has changed them.
+    pub keep: Vec<&'a Path>,
     /// Files whose content, once the plan is carried out, came from a container before it came from the folder.
     pub adopted: Index,
 }
@@ -29,6 +31,8 @@ pub struct Preview {
     pub conflicts: Vec<PathBuf>,
     /// The files that would be set aside.
     pub dropped: Vec<PathBuf>,
+    /// The files that the folder has dropped, and that stay because a container has changed them.
+    pub kept: Vec<PathBuf>,
 }
 
 /// `adopted` is that of the last plan. Such a file leaves the copy before it is replaced, since it may exist nowhere else.
@@ -45,8 +49,13 @@ pub(crate) fn plan<'a>(
             Some(new) => is_same_kind(&new.content, &old.content),
             None => false,
         };
-        if !stays && target.find(path)? == Found::Entry(old.content.clone()) {
-            plan.drop.push(path);
+        if stays {
+            continue;
+        }
+        match target.find(path)? {
+            Found::Entry(found) if found == old.content => plan.drop.push(path),
+            Found::Entry(_) if !new.0.contains_key(path) => plan.keep.push(path),
+            _ => {}
         }
     }
     let leaving = BTreeSet::from_iter(plan.drop.iter().copied());
@@ -101,6 +110,7 @@ impl Plan<'_> {
         Preview {
             conflicts: self.conflicts.iter().map(PathBuf::from).collect(),
             dropped: files.map(PathBuf::from).collect(),
+            kept: self.keep.iter().rev().map(PathBuf::from).collect(),
         }
     }
 }

@@ -27,6 +27,11 @@ pub trait Tree {
     fn entries(&self, folder: &Path) -> io::Result<Vec<(PathBuf, Metadata)>>;
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn Read + '_>>;
+
+    /// Returns the path without symlinks. It need not exist.
+    fn resolve(&self, path: &Path) -> PathBuf {
+        path.into()
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -210,6 +215,14 @@ impl Tree for LocalTree {
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn Read + '_>> {
         Ok(Box::new(File::open(path)?))
+    }
+
+    fn resolve(&self, path: &Path) -> PathBuf {
+        match (path.canonicalize(), path.parent().zip(path.file_name())) {
+            (Ok(real), _) => real,
+            (Err(_), Some((parent, name))) => self.resolve(parent).join(name),
+            (Err(_), None) => path.into(),
+        }
     }
 }
 

@@ -66,6 +66,26 @@ impl Pair {
 }
 
 #[test]
+fn a_changed_file_is_named_when_the_project_drops_it_and_not_once_it_has_the_change() {
+    let pair = Pair::new();
+    for file in ["project/notes", "project/page", "project/state"] {
+        pair.write(file, "1");
+    }
+    pair.deliver().unwrap();
+    pair.write("copy/notes", "task");
+    pair.write("copy/state", "task");
+    let delivery = Delivery { files: &pair.path("copy"), state: pair.0.path() };
+
+    fs::remove_file(pair.path("project/notes")).unwrap();
+    pair.write("project/state", "task");
+
+    let expected = Preview { kept: vec!["notes".into()], ..Preview::default() };
+    assert_eq!(delivery.preview(pair.index()).unwrap(), expected);
+    assert_eq!(delivery.changed(&pair.index()).unwrap(), [Path::new("notes")]);
+    assert_eq!(delivery.changed(&Index::default()).unwrap(), ["notes", "state"].map(Path::new));
+}
+
+#[test]
 fn an_edit_arrives_and_the_files_of_the_task_stay() {
     let pair = Pair::new();
     for file in ["project/app.conf", "project/old/page", "project/state"] {

@@ -208,6 +208,11 @@ pub fn slot_affinity(volume: &Volume, spec: &TaskSpec) -> Affinity {
     }
 }
 
+/// Returns whether the volume is a replica's own copy of a file of the project, and a service with this spec mounts it.
+pub fn is_file_of_replica(volume: &Volume, spec: &ServiceSpec) -> bool {
+    is_used_by(volume, spec) && slot_affinity(volume, &spec.task) == Affinity::Preferred
+}
+
 /// Returns whether a volume's name has a placeholder for the slot.
 pub fn has_slot_names(spec: &ServiceSpec) -> bool {
     spec.task.container.mounts_of(MountType::Volume).any(|mount| has_placeholder(&mount.source, ".Task.Slot"))

@@ -14,7 +14,7 @@ use raft_store::{Tables, Transaction};
 
 use super::context::{Context, hostname};
 use crate::error::{Error, enumerate};
-use crate::volumes::{edit, listing};
+use crate::volumes::{affinity, edit, listing};
 
 /// The name of the folder whose files fill the mount.
 pub(super) fn name_at<'a>(container: &'a ContainerSpec, mount: &'a Mount) -> Option<&'a str> {
@@ -111,7 +111,9 @@ fn keep_mounts(spec: &mut StackSpec, deployed: &StackSpec, name: &str, is_missin
             }
 
             let mount = &mut container.mounts[index];
-            if is_missing {
+            let was_single_file = old_mount.source.is_empty()
+                && old_mount.volume.as_ref().is_some_and(|it| !it.subpath.is_empty());
+            if is_missing || (was_single_file && !mount.source.is_empty()) {
                 *mount = old_mount.clone();
             } else if mount.source.is_empty() {
                 mount.read_only |= old_mount.read_only;
@@ -171,6 +173,46 @@ fn is_in_use(view: &Tables, stack: &str, folder: &ProjectFolder) -> bool {
     paths.any(|path| Path::new(path).starts_with(&folder.host_path))
 }
 
+/// The replicas' own copies of files in whose place the spec mounts something else, each with the name of its folder.
+pub(super) fn replaced_files<'a>(view: &'a Tables, spec: &StackSpec) -> Vec<(&'a Volume, &'a str)> {
+    let mut replaced = Vec::new();
+    for wanted in spec.services.iter().map(|service| &service.spec) {
+        let Some(current) = view.service_by_name(&wanted.annotations.name) else { continue };
+        let container = &current.spec.task.container;
+
+        let volumes = view.volumes_by_service(current.name());
+        for volume in volumes.filter(|volume| affinity::is_file_of_replica(volume, &current.spec)) {
+            let path = volume.kind.slot_mount().map(|mount| Path::new(&mount.path));
+            let is_there = |mount: &&Mount| Some(Path::new(&mount.target)) == path;
+            let new = wanted.task.container.mounts.iter().find(is_there);
+            let name = container.mounts.iter().find(is_there).and_then(|mount| name_at(container, mount));
+
+            // A volume with the copy's name keeps its data.
+            if new.is_some_and(|mount| !mount.source.is_empty() && mount.source != volume.id.as_str()) {
+                replaced.extend(name.map(|name| (&**volume, name)));
+            }
+        }
+    }
+    replaced
+}
+
+/// Refuses to replace a replica's copy of a file that has what exists nowhere else.
+fn check_replaced_files(view: &Tables, context: &mut Context<'_>, spec: &StackSpec) -> Result<(), Error> {
+    for (volume, _) in replaced_files(view, spec) {
+        let holding = context.survey().copy(view, volume);
+        if let Some(written) = holding.map(|holding| &holding.written).filter(|files| !files.is_empty()) {
+            context.refuse_for_now(format!(
+                "the tasks would no longer see what they have written to {} in {}: copy it into the project with \
+                 \"swarmctl task cp\", and then run \"swarmctl volume release {}\"",
+                enumerate(written),
+                listing::subject(volume),
+                volume.id
+            ))?;
+        }
+    }
+    Ok(())
+}
+
 /// Refuses files that conflict with those of a task, and a layout in which a folder would lose its data.
 pub(super) fn check(view: &Tables, context: &mut Context<'_>, spec: &StackSpec) -> Result<(), Error> {
     for (node, report) in &context.survey().reports {
@@ -189,6 +231,7 @@ pub(super) fn check(view: &Tables, context: &mut Context<'_>, spec: &StackSpec) 
     if context.is_rollback {
         return Ok(());
     }
+    check_replaced_files(view, context, spec)?;
 
     let in_place = context.premises.folders.iter().filter(|folder| !folder.host_path.is_empty());
     let mut wanted =

@@ -23,6 +23,10 @@ pub fn questions(
     for volume in view.volumes_by_owner(stack) {
         questions.about_copy(view, volume, Question::default());
     }
+    for (volume, folder) in folders::replaced_files(view, spec) {
+        let index = indexes.get(folder).cloned().unwrap_or_default();
+        questions.about_copy(view, volume, Question { index, find_written: true, ..Question::default() });
+    }
 
     for service in spec.services.iter().map(|service| &service.spec) {
         ask_about_volumes(&mut questions, view, service, indexes);

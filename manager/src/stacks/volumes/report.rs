@@ -10,6 +10,7 @@ use proto::volume::planned::State;
 use raft_store::Tables;
 
 use super::context::Context;
+use super::folders;
 use crate::error::enumerate;
 use crate::volumes::affinity::{self, Affinity};
 use crate::volumes::{disks, listing};
@@ -28,6 +29,11 @@ pub(in crate::stacks) fn report(view: &Tables, context: &Context<'_>, spec: &Sta
             volumes_of(view, &service.spec).into_iter().filter(|volume| seen.insert(volume.id.clone()));
         lines.extend(unseen.filter_map(|volume| in_use(view, context, &service.spec, &volume)));
     }
+
+    // A replica's copy of a file is no loss if no task has written to it.
+    let replaced = folders::replaced_files(view, spec).into_iter().map(|(volume, _)| volume);
+    let is_unchanged = |it: &&Volume| context.survey().copy(view, it).is_some_and(|it| it.written.is_empty());
+    seen.extend(replaced.filter(is_unchanged).map(|volume| volume.id.clone()));
 
     let unused = view.volumes_by_owner(context.stack).filter(|volume| !seen.contains(&volume.id));
     lines.extend(unused.filter_map(|volume| left_behind(view, context, spec, volume)));
@@ -75,6 +81,9 @@ fn in_use(view: &Tables, context: &Context<'_>, service: &ServiceSpec, volume: &
             volume.id
         )),
         VolumeKind::HostPath { project_path: Some(path), .. } => remarks.push(format!("{path} is used in place")),
+        VolumeKind::ProjectFolder { path } if state == State::New && !is_missing(context, path) => {
+            remarks.push("it then gets the project's files".into());
+        }
         _ if state == State::Unplaced && (volume.driver.is_some() && !affinity::is_in_memory(volume)) => {
             remarks.push("its data are on its device or with its plugin".into());
         }
@@ -84,12 +93,20 @@ fn in_use(view: &Tables, context: &Context<'_>, service: &ServiceSpec, volume: &
     if let Some(dropped) = holding.map(|holding| &holding.dropped).filter(|dropped| !dropped.is_empty()) {
         remarks.push(format!("the node sets aside its version of {}", enumerate(dropped)));
     }
+    if let Some(kept) = holding.map(|holding| &holding.kept).filter(|kept| !kept.is_empty()) {
+        remarks
+            .push(format!("the project no longer has {}, but a task's changes stay there", enumerate(kept)));
+    }
     remarks.extend(listing::outage(view, volume));
     remarks.extend(
         listing::left_behind(view, volume)
             .map(|(fact, remedy)| format!("{fact}: {remedy}").replace('`', "\"")),
     );
     Some(line(view, context, volume, state, remarks.join("; ")))
+}
+
+fn is_missing(context: &Context<'_>, path: &str) -> bool {
+    context.premises.folders.iter().any(|folder| folder.path == path && folder.is_missing)
 }
 
 /// The scheduler chooses among the nodes, since each has something at this path.
@@ -143,6 +160,9 @@ fn left_behind(view: &Tables, context: &Context<'_>, spec: &StackSpec, volume: &
         services.find(|service| slot.is_some_and(|mount| mount.service == service.annotations.name));
     if service.is_some_and(|service| affinity::is_used_by(volume, service)) {
         remarks.push("unless the image declares a volume there".to_owned());
+    }
+    if let VolumeKind::ProjectFolder { path } = &volume.kind {
+        remarks.push(format!("a mount of {path} gets its data again"));
     }
     if matches!(volume.kind, VolumeKind::Named | VolumeKind::Unnamed(_)) {
         remarks.push(format!(
