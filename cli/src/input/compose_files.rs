@@ -114,4 +114,8 @@ impl Tree for LocalFiles {
     fn open(&self, path: &Path) -> io::Result<Box<dyn Read + '_>> {
         LocalTree.open(path)
     }
+
+    fn resolve(&self, path: &Path) -> PathBuf {
+        LocalTree.resolve(path)
+    }
 }

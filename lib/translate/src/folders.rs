@@ -19,6 +19,8 @@ pub struct Folders {
     pub(crate) copied: BTreeSet<PathBuf>,
     /// The folders that are used in place, each with its path on the node.
     pub(crate) in_place: BTreeMap<PathBuf, PathBuf>,
+    /// The absolute paths at which the stack has data on a node.
+    pub(crate) host_paths: BTreeSet<PathBuf>,
 }
 
 /// A folder that is used in place, with everything in it.
@@ -38,8 +40,16 @@ impl Folders {
             VolumeKind::HostPath { path, project_path: Some(project_path) } if volume.current.is_some() => {
                 self.in_place.insert(project_path.into(), path.into());
             }
+            VolumeKind::HostPath { path, project_path: None } if volume.current.is_some() => {
+                self.host_paths.insert(path.into());
+            }
             _ => {}
         }
+    }
+
+    /// Returns whether the path has a volume, or a folder above or below it.
+    pub(crate) fn has_copy_around(&self, path: &Path) -> bool {
+        self.copied().any(|copied| copied.starts_with(path) || path.starts_with(copied))
     }
 
     pub(crate) fn copied(&self) -> impl Iterator<Item = &Path> {

@@ -34,7 +34,7 @@ use proto::stack::{self, DeployStackRequest};
 
 use self::dependencies::Dependencies;
 use self::networks::Links;
-use self::project_files::{ProjectFiles, Shipment};
+use self::project_files::{ProjectFiles, Shipment, is_relative};
 pub use builds::{Build, BuildSecret, BuildSource, NamedContext, is_built};
 pub use folders::Folders;
 pub use names::service as service_name;
@@ -109,13 +109,11 @@ pub fn translate(
     Ok(Translation { request, builds, large_folders, decisions: context.decisions })
 }
 
-/// Returns whether the project mounts a relative path, so that its translation depends on [`Folders`].
+/// Returns whether the project mounts a relative path or one in its directory, so that its translation depends on [`Folders`].
 pub fn mounts_own_files(project: &Project) -> bool {
-    project
-        .root()
-        .entries("services")
-        .flat_map(|(_, service)| service.items("volumes"))
-        .any(ProjectFiles::has)
+    let is_inside = |path: &str| Path::new(path).starts_with(project.directory());
+    let mut mounts = project.root().entries("services").flat_map(|(_, service)| service.items("volumes"));
+    mounts.any(|mount| is_relative(mount) || mount.text_of("source").is_some_and(is_inside))
 }
 
 struct Context<'a> {

@@ -7,7 +7,7 @@ use proto::model::{
     BindOptions, ContainerSpec, Driver, Mount, MountType, Propagation, TmpfsOptions, VolumeOptions,
 };
 
-use super::project_files::ProjectFiles;
+use super::project_files::{ProjectFiles, is_relative};
 use super::{Context, Result, Service, amount, choice, is_set};
 
 const SHARED_MEMORY: &str = "/dev/shm";
@@ -40,7 +40,7 @@ pub(super) fn add<'a>(
         }
 
         let position = container.mounts.len();
-        if kind == MountType::Bind && ProjectFiles::has(node) {
+        if kind == MountType::Bind && is_relative(node) {
             files.mount(context, mount, &targets, container);
         } else {
             if kind == MountType::Bind {

@@ -3,11 +3,13 @@
 //!
 //! | A path that is mounted | gets |
 //! |---|---|
-//! | writable, as a folder, an empty file or a database | a named volume, which all mounts in it and above it share |
+//! | writable, as a folder, an empty file, a database, or a file that single tasks of several services share | a named volume, which all mounts in it and above it share |
 //! | writable, as any other file | a copy for each replica |
 //! | read-only | a copy for each task |
 //!
 //! Invariant: a path that has a named volume keeps it, whichever mounts come and go.
+
+mod sources;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -22,9 +24,11 @@ use proto::model::{
 };
 use proto::volume::ProjectFolder;
 
+pub(super) use self::sources::is_relative;
+use self::sources::{Source, Sources};
 use super::folders::{Folders, InPlace, absolute, relative};
 use super::packing::{self, BUDGET_BYTES, LargeFolder};
-use super::{Context, Result, is_set, names};
+use super::{Context, Result, names};
 
 const IN_PLACE: &str = "--in-place on a node uses it where it is";
 /// Any other file that is mounted for writing is mostly a configuration that lacks `:ro`, and must not tie its service to a node.
@@ -36,6 +40,10 @@ pub(super) struct ProjectFiles {
     /// By their absolute paths.
     copies: BTreeMap<PathBuf, Copy>,
     in_place: BTreeSet<InPlace>,
+    /// Why a folder is used in place although the user has not asked for it, by its path in the project.
+    reasons: BTreeMap<PathBuf, &'static str>,
+    /// See [`Sources::aliases`].
+    aliases: BTreeMap<PathBuf, PathBuf>,
     /// The bytes of all archives in configs.
     inline_bytes: usize,
 }
@@ -68,14 +76,6 @@ enum Carrier {
     Image(Folder),
 }
 
-/// A path that mounts name.
-#[derive(Clone, Copy)]
-struct Source<'a> {
-    /// One of these mounts, for messages.
-    mount: &'a Node,
-    is_written: bool,
-}
-
 /// What the project's files add to a deploy.
 #[derive(Default)]
 pub(super) struct Shipment {
@@ -85,32 +85,33 @@ pub(super) struct Shipment {
 }
 
 impl ProjectFiles {
-    pub fn has(mount: &Node) -> bool {
-        mount.get("source").is_some_and(Node::was_relative)
-    }
-
     pub fn read(context: &mut Context<'_>, folders: &Folders) -> Result<Self> {
+        let sources = Sources::read(context, folders)?;
         let mut files = Self {
             directory: context.project.directory().into(),
             folders: folders.clone(),
             copies: BTreeMap::new(),
             in_place: BTreeSet::new(),
+            reasons: BTreeMap::new(),
+            aliases: sources.aliases.clone(),
             inline_bytes: 0,
         };
-        let sources = files.sources(context)?;
+        for folder in sources.also_absolute(context, folders)? {
+            files.use_in_place(folder, "the stack also has it as an absolute path");
+        }
 
         // Writable paths come first, since the folders above them leave out their content. Among them, the outer ones do.
         let is_shared = |path: &Path, source: &Source<'_>| source.is_written || files.has_volume(path);
         let (shared, others): (Vec<_>, Vec<_>) =
-            sources.iter().partition(|(path, source)| is_shared(path, source));
+            sources.relative.iter().partition(|(path, source)| is_shared(path, source));
         for (path, source) in shared.into_iter().chain(others) {
             let is_covered = files.volume_above(path).is_some() && !files.has_volume(path);
             if !is_covered && files.folder_in_place(path).is_none() {
-                files.add(context, path, *source, &sources).map_err(|reason| source.mount.says(reason))?;
+                files.add(context, path, source, &sources).map_err(|reason| source.mount.says(reason))?;
             }
         }
 
-        for (path, source) in &sources {
+        for (path, source) in &sources.relative {
             let folder = files.folder_in_place(path).filter(|folder| !files.in_place.contains(folder));
             if let Some(folder) = folder {
                 files.announce_in_place(context, &folder, source.mount);
@@ -120,29 +121,9 @@ impl ProjectFiles {
         Ok(files)
     }
 
-    /// The mounted paths, and those with a volume that one of them reaches.
-    fn sources<'a>(&self, context: &Context<'a>) -> Result<BTreeMap<PathBuf, Source<'a>>> {
-        let mounts = context.root().entries("services").flat_map(|(_, service)| service.items("volumes"));
-        let mut sources = BTreeMap::new();
-        for mount in mounts.filter(|mount| Self::has(mount)) {
-            let path = Path::new(mount.text_of("source").unwrap_or_default());
-            let must_exist =
-                mount.get("bind").and_then(|bind| bind.bool_of("create_host_path")) == Some(false);
-            if must_exist && !context.tree.exists(path) {
-                return Err(mount.says(format!("{} does not exist", path.display())));
-            }
-            let source = sources.entry(path.to_owned()).or_insert(Source { mount, is_written: false });
-            source.is_written |= !is_set(mount, "read_only");
-        }
-
-        for copied in self.folders.copied().map(|path| absolute(path, &self.directory)) {
-            let reaching =
-                sources.iter().find(|(path, _)| path.starts_with(&copied) || copied.starts_with(path));
-            if let Some(source) = reaching.map(|(_, source)| *source) {
-                sources.entry(copied).or_insert(source);
-            }
-        }
-        Ok(sources)
+    fn use_in_place(&mut self, folder: InPlace, reason: &'static str) {
+        self.reasons.insert(folder.path.clone(), reason);
+        self.folders.use_in_place(folder);
     }
 
     fn has_volume(&self, path: &Path) -> bool {
@@ -169,20 +150,21 @@ impl ProjectFiles {
         &mut self,
         context: &mut Context<'_>,
         path: &Path,
-        source: Source<'_>,
-        sources: &BTreeMap<PathBuf, Source<'_>>,
+        source: &Source<'_>,
+        sources: &Sources<'_>,
     ) -> std::result::Result<(), String> {
         let shown = relative(path, &self.directory);
         let kind = context.tree.metadata(path).ok().map(|metadata| metadata.kind);
         let sharing = match kind {
             _ if self.has_volume(path) => Sharing::NamedVolume,
             _ if !source.is_written => Sharing::EachTask,
-            Some(Kind::File { size_bytes: 1.. }) if !is_database(path) => Sharing::EachReplica,
+            _ if is_database(path) || sources.is_shared_on_one_node(path) => Sharing::NamedVolume,
+            Some(Kind::File { size_bytes: 1.. }) => Sharing::EachReplica,
             _ => Sharing::NamedVolume,
         };
 
-        let needed =
-            Vec::from_iter(sources.keys().filter(|inner| inner.starts_with(path)).map(PathBuf::as_path));
+        let needed = sources.relative.keys().filter(|inner| inner.starts_with(path));
+        let needed = Vec::from_iter(needed.map(PathBuf::as_path));
         let has_own_volume = |inner: &&Path| {
             *inner != path && (self.has_volume(inner) || self.volume_above(inner) == Some(inner))
         };
@@ -193,13 +175,17 @@ impl ProjectFiles {
         // A folder that cannot travel in a config mostly holds a database, or the sockets of one.
         let is_simple =
             packed.as_ref().is_ok_and(|(archive, folder)| archive.is_some() && folder.skipped.is_empty());
-        let has_copy = self.folders.copied().any(|it| it.starts_with(&shown) || shown.starts_with(it));
         if !is_simple
             && (source.is_written || kind == Some(Kind::Special))
             && self.folders.is_on_node
-            && !has_copy
+            && !self.folders.has_copy_around(&shown)
         {
-            self.folders.use_in_place(InPlace { path: shown, host_path: path.into() });
+            let reason = match &packed {
+                Ok((None, _)) => "it is writable and large",
+                Ok((Some(_), _)) => "it has a socket, a pipe or a device",
+                Err(_) => "it cannot be copied",
+            };
+            self.use_in_place(InPlace { path: shown, host_path: path.into() }, reason);
             return Ok(());
         }
 
@@ -242,9 +228,12 @@ impl ProjectFiles {
         let shown = folder.path.display();
         let host_path = folder.host_path.display();
         let release = format!("\"swarmctl volume release {}:{host_path}\"", context.stack);
+        let reason = self.reasons.get(&folder.path).map(|it| format!(", since {it}")).unwrap_or_default();
         context.decide(
             &shown.to_string(),
-            &format!("is used in place, as {host_path} on its node, so only an admin can deploy the stack"),
+            &format!(
+                "is used in place, as {host_path} on its node{reason}; only an admin can deploy the stack"
+            ),
             &format!("after {release}, a deploy decides anew"),
         );
         if self.folders.is_on_node && absolute(&folder.path, &self.directory) != folder.host_path {
@@ -263,6 +252,7 @@ impl ProjectFiles {
         container: &mut ContainerSpec,
     ) {
         let source = PathBuf::from(std::mem::take(&mut mount.source));
+        let source = self.aliases.get(&source).cloned().unwrap_or(source);
         if let Some(folder) = self.folder_in_place(&source) {
             let shown = relative(&source, &self.directory);
             let within = shown.strip_prefix(&folder.path).unwrap_or(&shown);
@@ -382,9 +372,10 @@ impl Copy {
             (_, Shape::Missing) => {
                 ("does not exist here, so it stays as it was deployed, or is empty".into(), on_node)
             }
-            (Sharing::EachReplica, _) => {
-                ("travels with the stack, and each replica writes to its own copy".into(), IN_PLACE)
-            }
+            (Sharing::EachReplica, _) => (
+                "travels with the stack, and each replica of each service writes to its own copy".into(),
+                IN_PLACE,
+            ),
             (Sharing::EachTask, _) => ("travels with the stack".into(), on_node),
         };
         context.decide(&self.shown, &decision, alternative);

@@ -1,6 +1,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::path::PathBuf;
 
+use folder_copy::{LocalTree, Metadata, Tree};
 use proto::model::{Condition, Mode, NameRule, RestartCondition, StackSpec, Volume, VolumeCopy, VolumeKind};
 
 use super::keys::{KEYS, Support, paths};
@@ -24,12 +26,20 @@ fn translate_with(
     files: &[(&str, &str)],
     folders: &Folders,
 ) -> std::result::Result<Translated, String> {
-    let options = compose::Options { working_directory: "/shop".into(), ..Default::default() };
     let files = BTreeMap::from_iter(files.iter().copied().chain([("/shop/compose.yaml", text)]));
-    let project = compose::load(&options, &files, &mut |_| {}).unwrap();
+    translate_in(Path::new("/shop"), &files, folders)
+}
+
+fn translate_in(
+    directory: &Path,
+    files: &impl FileTree,
+    folders: &Folders,
+) -> std::result::Result<Translated, String> {
+    let options = compose::Options { working_directory: directory.into(), ..Default::default() };
+    let project = compose::load(&options, files, &mut |_| {}).unwrap();
     let mut warnings = Vec::new();
     let Translation { request, .. } =
-        translate(&project, &files, folders, true, &mut |warning| warnings.push(warning.to_string()))
+        translate(&project, files, folders, true, &mut |warning| warnings.push(warning.to_string()))
             .map_err(|error| error.to_string())?;
     Ok(Translated { spec: request.spec.clone().unwrap().try_into().unwrap(), request, warnings })
 }
@@ -274,4 +284,93 @@ fn a_large_folder_stays_in_place_on_a_node_and_travels_from_elsewhere() {
     assert_eq!(db(&Folders::default()), ("copy /conf ro, shop_data /data rw".into(), 1));
     assert_eq!(db(&on_node(copied)), ("copy /conf ro, shop_data /data rw".into(), 1));
     assert_eq!(db(&recorded), ("/srv/shop/conf /conf ro, /srv/shop/data /data rw".into(), 0));
+}
+
+#[test]
+fn a_writable_file_is_shared_if_its_services_can_run_on_one_node() {
+    for (settings, volumes, expected) in [
+        ("", "./state:/state", "shop_state/state /state rw"),
+        ("", "'./state:/state:ro'", "shop_state/state /state rw"),
+        ("", "'.:/project:ro'", "shop_state/state /state rw"),
+        ("", "", "copy/state /state rw"),
+        ("scale: 2", "./state:/state", "copy/state /state rw"),
+        ("deploy: {mode: global}", "./state:/state", "copy/state /state rw"),
+        ("deploy: {placement: {constraints: [node.role==worker]}}", "./state:/state", "copy/state /state rw"),
+    ] {
+        let project = format!(
+            "services:
+               a: {{image: a, volumes: [./state:/state], deploy: {{placement: {{constraints: [node.role==manager]}}}}}}
+               b: {{image: a, volumes: [{volumes}], {settings}}}"
+        );
+        let stack = translate_with(&project, &[("/shop/state", "1")], &Folders::default()).unwrap();
+        assert_eq!(mounts(&stack, "a"), [expected], "{settings} {volumes}");
+    }
+}
+
+#[test]
+fn a_folder_that_is_also_mounted_by_its_absolute_path_is_never_copied() {
+    let sources = |a: &str, b: &str, folders: &Folders| {
+        let project =
+            format!("services: {{a: {{image: a, volumes: [{a}]}}, b: {{image: a, volumes: [{b}]}}}}");
+        let stack = translate_with(&project, &[("/shop/data/row", "1")], folders)?;
+        Ok::<_, String>([mounts(&stack, "a"), mounts(&stack, "b")].concat().join(", "))
+    };
+    let elsewhere = Folders::default();
+    let on_node = Folders { is_on_node: true, ..Folders::default() };
+    let copied = with_volume(VolumeKind::ProjectFolder { path: "./data".into() });
+    let recorded = with_volume(VolumeKind::HostPath { path: "/shop/data".into(), project_path: None });
+
+    assert_eq!(sources("./data:/a", "'/shop:/b:ro'", &on_node).unwrap(), "/shop/data /a rw, /shop /b ro");
+    assert_eq!(sources("./data:/a", "'/:/b:ro'", &on_node).unwrap(), "shop_data /a rw, / /b ro");
+    assert_eq!(sources("./data:/a", "", &recorded).unwrap(), "/shop/data /a rw");
+    assert!(sources("./data:/a", "/shop/data:/b", &elsewhere).unwrap_err().contains("as a relative path"));
+    assert!(
+        sources("/shop/data:/a", "", &copied).unwrap_err().contains("the data of ./data are in the volume")
+    );
+}
+
+/// The files of this machine.
+struct OnDisk;
+
+impl compose::Files for OnDisk {
+    fn read(&self, path: &Path) -> std::io::Result<String> {
+        std::fs::read_to_string(path)
+    }
+}
+
+impl Tree for OnDisk {
+    fn metadata(&self, path: &Path) -> std::io::Result<Metadata> {
+        LocalTree.metadata(path)
+    }
+
+    fn entries(&self, folder: &Path) -> std::io::Result<Vec<(PathBuf, Metadata)>> {
+        LocalTree.entries(folder)
+    }
+
+    fn open(&self, path: &Path) -> std::io::Result<Box<dyn std::io::Read + '_>> {
+        LocalTree.open(path)
+    }
+
+    fn resolve(&self, path: &Path) -> PathBuf {
+        LocalTree.resolve(path)
+    }
+}
+
+#[test]
+fn a_symlink_and_its_target_share_one_copy() {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::create_dir_all(directory.path().join("data/db")).unwrap();
+    std::os::unix::fs::symlink("data", directory.path().join("link")).unwrap();
+    let of_service = |volumes: &str, folders: &Folders| {
+        let text = format!("{{name: shop, services: {{a: {{image: a, volumes: [{volumes}]}}}}}}");
+        std::fs::write(directory.path().join("compose.yaml"), text).unwrap();
+        mounts(&translate_in(directory.path(), &OnDisk, folders).unwrap(), "a").join(", ")
+    };
+    let new = Folders::default();
+    let copied = with_volume(VolumeKind::ProjectFolder { path: "./link".into() });
+
+    assert_eq!(of_service("./link:/a", &new), "shop_link /a rw");
+    assert_eq!(of_service("./data:/a, ./link/db:/b", &new), "shop_data /a rw, shop_data/db /b rw");
+    assert_eq!(of_service("./data:/a, ./link:/b", &copied), "shop_link /a rw, shop_link /b rw");
+    assert_eq!(of_service("./data/db:/a", &copied), "shop_link/db /a rw");
 }
