@@ -26,7 +26,7 @@ pub use begin::{Options, Outcome, deploy, remove, roll_back};
 pub(crate) use compare::differences;
 pub use lifecycle::{restart, start, stop};
 pub use name_check::check_name;
-pub use one_off::{create_one_off, renew_one_off};
+pub use one_off::{create_one_off, create_undeployed_one_off, renew_one_off};
 pub use one_off_reaper::OneOffReaper;
 pub use rollouts::{Action, Rollouts, progress};
 pub use service_progress::service_progress;

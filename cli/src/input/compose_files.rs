@@ -66,6 +66,23 @@ impl ComposeFiles {
     }
 }
 
+/// Loads the project in `files`, or else the one in or above `directory`, with the profiles of `service` active.
+pub fn load_with_service(
+    files: &[PathBuf],
+    directory: Option<&Path>,
+    stack: &str,
+    service: &str,
+) -> Result<Project> {
+    let options = compose::Options {
+        files: files.to_vec(),
+        project_directory: directory.map(Into::into),
+        name: Some(stack.into()),
+        service: Some(service.into()),
+        ..options_of_process()?
+    };
+    Ok(compose::load(&options, &LocalFiles, &mut |warning| warn(warning))?)
+}
+
 /// Returns the name of the project in `files`, or else of the one in or above `directory`.
 pub fn find_project_name(files: &[PathBuf], directory: Option<&Path>) -> Result<String> {
     let options = compose::Options {

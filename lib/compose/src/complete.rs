@@ -164,11 +164,15 @@ fn request_all_devices(requests: &mut [Node]) {
     }
 }
 
-/// Removes and returns the services whose profiles are all inactive.
-pub(crate) fn select_profiles(project: &mut Node, active: &[String]) -> Map {
+/// Removes and returns the services whose profiles are all inactive. Those of the `wanted` service are active.
+pub(crate) fn select_profiles(project: &mut Node, active: &[String], wanted: Option<&str>) -> Map {
     // Compose reads an unset `COMPOSE_PROFILES` as the one profile with the empty name.
-    let active: HashSet<&str> =
-        active.iter().map(String::as_str).chain(active.is_empty().then_some("")).collect();
+    let mut active: HashSet<String> =
+        active.iter().cloned().chain(active.is_empty().then(String::new)).collect();
+    if let Some(service) = wanted.and_then(|key| project.at(&["services", key])) {
+        active.extend(service.items("profiles").iter().filter_map(Node::text).map(String::from));
+    }
+
     let is_enabled = |service: &Node| {
         let profiles = service.items("profiles");
         profiles.is_empty()

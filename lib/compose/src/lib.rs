@@ -67,7 +67,7 @@ pub fn load(
     let found = discover::discover(&mut reader, options)?;
     let mut project = combine::combine(&mut reader, found.documents, &found.scope)?;
     complete::add_implied(&mut project, &found.name)?;
-    let disabled = complete::select_profiles(&mut project, &found.profiles);
+    let disabled = complete::select_profiles(&mut project, &found.profiles, options.service.as_deref());
     consistency::check(&project, &disabled)?;
     complete::remove_unused(&mut project);
     complete::read_variable_files(&mut reader, &mut project, &found.scope.variables)?;

@@ -15,6 +15,7 @@ mod keys;
 mod mounts;
 mod names;
 mod networks;
+mod one_service;
 mod packing;
 mod places;
 mod policy;

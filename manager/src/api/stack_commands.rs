@@ -2,13 +2,14 @@
 
 use proto::model::{ServiceId, TaskId};
 use proto::stack::{
-    CreateOneOffRequest, CreateOneOffResponse, RenewOneOffRequest, RenewOneOffResponse, StackProgressRequest,
-    StackProgressResponse, StackServicesRequest, StackServicesResponse,
+    CreateOneOffRequest, CreateOneOffResponse, DeployStackRequest, RenewOneOffRequest, RenewOneOffResponse,
+    StackProgressRequest, StackProgressResponse, StackServicesRequest, StackServicesResponse,
 };
 use raft_store::Transaction;
 use tonic::Status;
 
 use super::request_id::RequestId;
+use super::stacks::{Examined, examine};
 use super::{Control, write};
 use crate::error::{Error, status};
 use crate::stacks;
@@ -53,14 +54,28 @@ pub(super) async fn progress(
 pub(super) async fn create_one_off(
     api: &Control,
     RequestId(once): RequestId,
-    request: CreateOneOffRequest,
+    mut request: CreateOneOffRequest,
 ) -> Result<CreateOneOffResponse, Status> {
     let id = ServiceId::from_random(once);
-    let mut warnings = Vec::new();
+    let undeployed = request.undeployed.take();
+    let create_undeployed = |tx: &mut Transaction, Examined { spec, data, premises }: &Examined| {
+        stacks::create_undeployed_one_off(tx, &id, &request, spec, data, premises)
+    };
 
+    let mut examined = None;
+    if let Some(undeployed) = undeployed {
+        // The client's rights were checked for the outer name.
+        let undeployed = DeployStackRequest { name: request.name.clone(), dry_run: false, ..undeployed };
+        examined = Some(examine(api, undeployed, &|tx, it| create_undeployed(tx, it).map(drop)).await?);
+    }
+
+    let mut warnings = Vec::new();
     let created = write::once(&api.store, once, |tx, _| {
         if tx.service(&id).is_none() {
-            warnings = stacks::create_one_off(tx, &id, &request)?;
+            warnings = match &examined {
+                Some(examined) => create_undeployed(tx, examined)?,
+                None => stacks::create_one_off(tx, &id, &request)?,
+            };
         }
         Ok(())
     });

@@ -19,17 +19,46 @@ use crate::validate;
 use crate::volumes::removal;
 use crate::volumes::survey::{Questions, Survey};
 
+/// A valid request, with what the nodes have said about its data.
+pub(super) struct Examined {
+    pub spec: StackSpec,
+    pub data: Vec<DataSpec>,
+    pub premises: Premises,
+}
+
 pub(super) async fn deploy(api: &Control, request: DeployStackRequest) -> Result<RolloutResponse, Status> {
+    let name = request.name.clone();
+    let project = request.project.clone();
+    let options = Options { prune: request.prune, atomic: request.atomic };
+    let deploy = |tx: &mut Transaction, Examined { spec, data, premises }: &Examined| {
+        stacks::check_name(tx, &name, spec, project.as_ref())?;
+        stacks::deploy(tx, &name, spec, data, options, premises)
+    };
+
+    let examined = examine(api, request, &|tx, examined| deploy(tx, examined).map(drop)).await?;
+    if examined.premises.is_dry_run {
+        return Ok(response(deploy(&mut trial(api), &examined)?));
+    }
+    begin(api, &|tx| deploy(tx, &examined)).await
+}
+
+/// `change` is what the caller does with the result. Nodes are asked only if the client may do that.
+pub(super) async fn examine(
+    api: &Control,
+    request: DeployStackRequest,
+    change: &(dyn Fn(&mut Transaction, &Examined) -> Result<(), Error> + Sync),
+) -> Result<Examined, Status> {
     #[rustfmt::skip]
     let DeployStackRequest {
-        name, spec, secrets, configs, prune, atomic, dry_run, found_volumes, project, folders, client_node_id,
-        creatable_paths, inactive_services,
+        name, spec, secrets, configs, dry_run, found_volumes, folders, client_node_id, creatable_paths, inactive_services,
+        // These are the caller's.
+        prune: _, atomic: _, project: _,
     } = request;
     validate::stack_name(&name)?;
     let spec = validate::stack_spec(&name, spec.unwrap_or_default())?;
     let data = validate::stack_data(&name, secrets, configs)?;
     validate::stack_folders(&folders, &creatable_paths)?;
-    let mut premises = Premises {
+    let premises = Premises {
         folders,
         client_node: Some(client_node_id).filter(|id| !id.is_empty()).map(Into::into),
         creatable_paths: creatable_paths.iter().map(|path| clean_path(path)).collect(),
@@ -40,18 +69,12 @@ pub(super) async fn deploy(api: &Control, request: DeployStackRequest) -> Result
 
     let view = current_view(api).await?;
     let Settled { spec, data, indexes } = settle(&view, &name, spec, data, &premises).await?;
-    let deploy = |tx: &mut Transaction, premises: &Premises| {
-        stacks::check_name(tx, &name, &spec, project.as_ref())?;
-        stacks::deploy(tx, &name, &spec, &data, Options { prune, atomic }, premises)
-    };
     let questions = stacks::volumes::questions(&view, &name, &spec, &indexes);
-    premises.survey = survey(api, &view, &questions, &|tx| deploy(tx, &premises)).await;
-    add_found_volumes(&mut premises.survey, found_volumes);
 
-    if dry_run {
-        return Ok(response(deploy(&mut trial(api), &premises)?));
-    }
-    begin(api, &|tx| deploy(tx, &premises)).await
+    let mut examined = Examined { spec, data, premises };
+    examined.premises.survey = survey(api, &view, &questions, &|tx| change(tx, &examined)).await;
+    add_found_volumes(&mut examined.premises.survey, found_volumes);
+    Ok(examined)
 }
 
 pub(super) async fn roll_back(
@@ -70,7 +93,7 @@ pub(super) async fn roll_back(
         let Settled { spec, indexes, .. } =
             settle(&view, &name, revision.spec.clone(), data, &premises).await?;
         let questions = stacks::volumes::questions(&view, &name, &spec, &indexes);
-        premises.survey = survey(api, &view, &questions, &|tx| roll_back(tx, &premises)).await;
+        premises.survey = survey(api, &view, &questions, &|tx| roll_back(tx, &premises).map(drop)).await;
     }
     begin(api, &|tx| roll_back(tx, &premises)).await
 }
@@ -111,7 +134,7 @@ pub(super) async fn list(api: &Control, request: ListStacksRequest) -> Result<Li
     }))
 }
 
-type Rollout<'a> = dyn Fn(&mut Transaction) -> Result<Outcome, Error> + Sync + 'a;
+type Change<'a, T> = dyn Fn(&mut Transaction) -> Result<T, Error> + Sync + 'a;
 
 /// A request with the files that count. See [`folders::settle`].
 struct Settled {
@@ -148,10 +171,10 @@ async fn settle(
 }
 
 /// A token must learn nothing about paths and volumes that it may not mount, so nodes are asked only if it may make the change.
-async fn survey(api: &Control, view: &View, questions: &Questions, rollout: &Rollout<'_>) -> Survey {
+async fn survey(api: &Control, view: &View, questions: &Questions, change: &Change<'_, ()>) -> Survey {
     let tried = || {
         let mut tx = trial(api);
-        rollout(&mut tx).ok().map(|_| tx)
+        change(&mut tx).ok().map(|()| tx)
     };
     if questions.is_empty() || !review::permits(&tried) {
         return Survey::default();
@@ -167,7 +190,7 @@ fn add_found_volumes(survey: &mut Survey, found: Vec<FoundVolume>) {
     }
 }
 
-async fn begin(api: &Control, rollout: &Rollout<'_>) -> Result<RolloutResponse, Status> {
+async fn begin(api: &Control, rollout: &Change<'_, Outcome>) -> Result<RolloutResponse, Status> {
     let mut answer = RolloutResponse::default();
     let begun = write::once(&api.store, rand::random(), |tx, _| {
         answer = response(rollout(tx)?);

@@ -32,7 +32,7 @@ impl Names {
 }
 
 /// Keeps the members that `wanted` lacks and `is_pruned` accepts. Configs with files of the project go as soon as no
-/// service needs them, since the user never named them.
+/// service needs them, since the user never named them. Those that only a one-off task has had are no change of a deploy.
 pub(super) fn choose(
     tables: &Tables,
     mut members: Members,
@@ -45,7 +45,8 @@ pub(super) fn choose(
         let kind = it.spec.kind.name();
         let is_internal = it.spec.annotations.labels.contains_key(PROJECT_FILES_LABEL)
             && tables.references_to(it).all(|(user, _)| wanted.has("service", user.name()));
-        !wanted.has(kind, it.name()) && (is_internal || is_pruned(kind, it.name()))
+        let was_deployed = || tables.revisions().any(|revision| revision.data.contains(&it.id));
+        !wanted.has(kind, it.name()) && ((is_internal && was_deployed()) || is_pruned(kind, it.name()))
     });
     members
 }

@@ -109,8 +109,10 @@ pub(crate) fn declared(view: &Tables, spec: &ServiceSpec) -> Vec<Volume> {
         let mut volume = stored.map_or_else(|| Volume::new(name, VolumeKind::Named), |it| Volume::clone(it));
         volume.owner = volume.owner.or_else(|| owner.map(Into::into));
         volume.driver = volume.driver.or_else(|| driver.cloned());
-        // The project has given an unnamed volume's name to a named one, which so keeps its data.
+        // The project has given an unnamed volume's name to a named one, which so keeps its data. A one-off task only
+        // borrows a replica's copy of a file.
         if owner.is_some_and(|owner| volume.is_owned_by(owner))
+            && !spec.annotations.is_one_off()
             && matches!(volume.kind, VolumeKind::Unnamed(_))
         {
             volume.kind = VolumeKind::Named;

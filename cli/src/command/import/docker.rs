@@ -36,7 +36,7 @@ pub struct Docker {
     /// Do not ask for confirmation
     #[arg(short, long)]
     force: bool,
-    /// Docker's data directory, on all nodes or on one [default: that of Docker's manager]
+    /// Docker's data directory, on all nodes or on one [default: the directory that Docker's manager uses]
     #[arg(long, value_name = "[NODE=]DIR")]
     docker_root: Vec<String>,
 }

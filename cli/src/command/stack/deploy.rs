@@ -125,6 +125,22 @@ pub async fn request_in_place(client: &Client, project: &Project) -> Result<Depl
     Ok(translation.request)
 }
 
+/// Returns the request that would deploy one service of the project alone. Its image is built if necessary.
+pub async fn request_for_service(
+    client: &Client,
+    project: &Project,
+    key: &str,
+    options: ImageOptions,
+) -> Result<DeployStackRequest> {
+    let mut translation = Box::pin(translate(client, project, false, true)).await?;
+    translation.retain_service(&translate::service_name(&translation.request.name, key));
+
+    let building = Building::Real { is_forced: false, is_quiet: false };
+    Box::pin(images::assign(client, project, &mut translation, options, building)).await?;
+    Box::pin(folders::send(client, &translation.large_folders, &mut translation.request)).await?;
+    Ok(translation.request)
+}
+
 async fn translate(
     client: &Client,
     project: &Project,

@@ -26,7 +26,7 @@ pub struct History {
     format: ListFormat,
     #[command(flatten)]
     read_options: ReadOptions,
-    /// Name of the stack [default: that of the project in the current directory]
+    /// Name of the stack [default: the project in the current directory]
     stack: Option<String>,
 }
 

@@ -9,9 +9,11 @@ pub mod policy;
 pub mod pulled;
 mod versions;
 
+use std::collections::BTreeMap;
+
 use anyhow::Result;
 use compose::Project;
-use translate::Translation;
+use translate::{Translation, service_name};
 
 use crate::client::Client;
 use crate::command::service::image::ImageOptions;
@@ -29,14 +31,17 @@ pub async fn assign(
     let Translation { request, builds, .. } = translation;
     let deployed = Deployed::read(client, &request.name).await?;
 
+    let nodes = project.root().entries("services");
+    let nodes = BTreeMap::from_iter(nodes.map(|(key, node)| (service_name(&request.name, key), node)));
     let specs = request.spec.iter_mut().flat_map(|spec| &mut spec.services).flat_map(|it| &mut it.spec);
     let mut services = Vec::new();
     let mut users = builds::Users::new();
-    for (spec, (_, node)) in specs.zip(project.root().entries("services")) {
+    for spec in specs {
         let name = spec.annotations.as_ref().map(|it| it.name.clone()).unwrap_or_default();
+        let policy = policy::PullPolicy::of(nodes[&name]);
         let task = spec.task.get_or_insert_default();
         users.entry(task.container_mut().image.clone()).or_default().push(name.clone());
-        services.push(versions::Wanted { name, policy: policy::PullPolicy::of(node), task });
+        services.push(versions::Wanted { name, policy, task });
     }
 
     let built = Box::pin(builds::ensure(client, builds, &users, &deployed, building)).await?;

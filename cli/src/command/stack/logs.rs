@@ -11,7 +11,7 @@ use crate::command::service::logs::LogOptions;
 pub struct Logs {
     #[command(flatten)]
     options: LogOptions,
-    /// The stack [default: that of the project in the current directory], and some of its services [default: all]
+    /// The stack [default: the project in the current directory], and some of its services [default: all]
     #[arg(value_name = "STACK|SERVICE")]
     words: Vec<String>,
 }

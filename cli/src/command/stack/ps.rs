@@ -12,7 +12,7 @@ use crate::command::task::table::TaskTable;
 pub struct Ps {
     #[command(flatten)]
     table: TaskTable,
-    /// The stack [default: that of the project in the current directory], and some of its services [default: all]
+    /// The stack [default: the project in the current directory], and some of its services [default: all]
     #[arg(value_name = "STACK|SERVICE")]
     words: Vec<String>,
 }

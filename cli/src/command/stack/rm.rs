@@ -20,7 +20,7 @@ pub struct Rm {
     /// Also delete the stacks' volumes with their data, except external ones
     #[arg(short, long)]
     volumes: bool,
-    /// Names of the stacks [default: that of the project in the current directory]
+    /// Names of the stacks [default: the project in the current directory]
     #[arg(value_name = "STACK")]
     stacks: Vec<String>,
 }

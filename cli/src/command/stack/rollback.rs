@@ -14,7 +14,7 @@ use crate::progress::WaitOptions;
 pub struct Rollback {
     #[command(flatten)]
     wait_options: WaitOptions,
-    /// Name of the stack [default: that of the project in the current directory]
+    /// Name of the stack [default: the project in the current directory]
     stack: Option<String>,
     /// Number of the revision, as "stack history" shows it [default: the last earlier one that was deployed]
     revision: Option<u64>,

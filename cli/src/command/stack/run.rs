@@ -13,13 +13,16 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::builder::BoolishValueParser;
 use clap::{ArgAction, Args};
 use proto::model::Task;
-use proto::stack::{CreateOneOffRequest, Terminal};
+use proto::stack::{CreateOneOffRequest, DeployStackRequest, Terminal};
 
 use self::job::Job;
+use super::deploy;
+use super::members::Members;
 use super::selection::StackOptions;
 use crate::client::Client;
 use crate::client::host::HostOptions;
 use crate::command::container::split_command;
+use crate::command::service::image::ImageOptions;
 use crate::command::service::logs;
 use crate::exit;
 use crate::input::environment::Environment;
@@ -28,6 +31,8 @@ use crate::session::{DetachKeys, End, Session, Signals};
 
 #[derive(Debug, Args)]
 #[command(mut_arg("detach_keys", |flag| flag.help("Key sequence that stops the task and leaves its terminal")))]
+#[command(mut_arg("with_registry_auth", |flag| flag.help("Send your registry credentials along, if the service is not deployed")))]
+#[command(mut_arg("no_resolve_image", |flag| flag.help("Do not resolve the tag to a digest, if the service is not deployed")))]
 pub struct Run {
     #[command(flatten)]
     stack: StackOptions,
@@ -58,6 +63,8 @@ pub struct Run {
     no_tty: bool,
     #[command(flatten)]
     detach_keys: DetachKeys,
+    #[command(flatten)]
+    images: ImageOptions,
     /// Remove the task when it ends, as is always done
     #[arg(long = "rm", hide = true)]
     _remove: bool,
@@ -120,9 +127,11 @@ impl Run {
             words => split_command(words)?,
         };
         let members = self.stack.members(client).await?;
+        let (service, undeployed) = self.origin(client, &members, wanted).await?;
 
         let mut request = CreateOneOffRequest {
-            service: members.require(wanted)?.name().into(),
+            service,
+            undeployed,
             name: members.stack,
             command: command.to_vec(),
             env: self.environment.variables()?,
@@ -141,6 +150,23 @@ impl Run {
             request.open_stdin = session.has_stdin();
         }
         Ok(request)
+    }
+
+    /// Returns the service's full name, and its settings from the project if it is not deployed.
+    async fn origin(
+        &self,
+        client: &Client,
+        members: &Members,
+        wanted: &str,
+    ) -> Result<(String, Option<DeployStackRequest>)> {
+        if members.get(wanted).is_none()
+            && let Some(project) = self.stack.project_with(&members.stack, wanted)?
+        {
+            let request =
+                Box::pin(deploy::request_for_service(client, &project, wanted, self.images)).await?;
+            return Ok((translate::service_name(&members.stack, wanted), Some(request)));
+        }
+        Ok((members.require(wanted)?.name().into(), None))
     }
 }
 

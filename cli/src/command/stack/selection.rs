@@ -6,16 +6,17 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
+use compose::Project;
 use proto::model::Service;
 
 use super::members::Members;
 use crate::client::Client;
-use crate::input::compose_files::find_project_name;
+use crate::input::compose_files::{find_project_name, load_with_service};
 
 // The options that name the stack for commands whose arguments are services.
 #[derive(Debug, Args)]
 pub struct StackOptions {
-    /// Name of the stack [default: that of the project in the current directory]
+    /// Name of the stack [default: the project in the current directory]
     #[arg(long, short_alias = 'p', alias = "project-name", value_name = "STACK")]
     stack: Option<String>,
     /// Compose file of the project whose stack is meant
@@ -34,6 +35,19 @@ impl StackOptions {
                 .context("name the stack with --stack, or run this in the folder of its project")?,
         };
         Members::of(client, &name).await
+    }
+
+    /// Returns the stack's project if it is at hand and has the service, whichever profile that belongs to.
+    pub fn project_with(&self, stack: &str, service: &str) -> Result<Option<Project>> {
+        let directory = self.project_directory.as_deref();
+        // With `--stack` alone, the current directory may hold a stranger's project.
+        let is_named = !self.compose_file.is_empty() || directory.is_some();
+        if !is_named && !find_project_name(&[], None).is_ok_and(|name| name == stack) {
+            return Ok(None);
+        }
+
+        let project = load_with_service(&self.compose_file, directory, stack, service)?;
+        Ok(project.root().at(&["services", service]).is_some().then_some(project))
     }
 
     /// Splits `[STACK] [SERVICE...]` for a command that changes services. In the folder of a deployed project, a word

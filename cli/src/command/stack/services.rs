@@ -12,7 +12,7 @@ use crate::command::service::ls::Ls;
 pub struct Services {
     #[command(flatten)]
     list: Ls,
-    /// Name of the stack [default: that of the project in the current directory]
+    /// Name of the stack [default: the project in the current directory]
     stack: Option<String>,
 }
 

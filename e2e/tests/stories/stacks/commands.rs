@@ -24,7 +24,14 @@ const SHOP: &str = "
         depends_on: {db: {condition: service_healthy}}
         deploy: {placement: {constraints: [node.role==worker]}, update_config: {monitor: 1s}}
       agent: {<<: *quick, deploy: {mode: global, update_config: {monitor: 1s}}}
-    volumes: {files: }
+      tool:
+        <<: *quick
+        profiles: [tools]
+        volumes: ['files:/files', 'cache:/cache', './scripts:/scripts:ro']
+        depends_on: [db]
+      probe: {<<: *quick, profiles: [probes], volumes: ['/etc:/host:ro']}
+      report: {<<: *quick, profiles: [tools], depends_on: [tool]}
+    volumes: {files: , cache: }
     secrets: {key: {file: key}}";
 
 #[test]
@@ -40,7 +47,9 @@ fn a_project_is_operated_from_its_folder() {
 
     a_one_off_task_has_the_settings_of_its_service(&project);
     a_one_off_task_has_the_streams_and_the_exit_code(&project);
+    a_service_runs_although_its_profile_is_off(&project);
     a_token_runs_a_one_off_task(&project);
+    assert_has(&project.deploy("--prune"), &["remove config shop_scripts"]);
     services_stop_start_and_restart(&project);
     a_one_off_task_ends_with_its_client(&project);
 
@@ -74,6 +83,19 @@ fn a_one_off_task_has_the_streams_and_the_exit_code(project: &Project<'_>) {
     assert_has(&on_terminal, &["31 97", "/dev/pts/"]);
 }
 
+fn a_service_runs_although_its_profile_is_off(project: &Project<'_>) {
+    let run = "swarmctl stack run tool sh /scripts/job";
+    project.sh("mkdir scripts; echo 'cat /files/note; echo 1 >/cache/runs' >scripts/job").ok();
+    assert_eq!(project.sh(run).ok(), "kept");
+
+    project.write("scripts/job", "cat /cache/runs");
+    assert_eq!(project.sh(run).ok(), "1");
+
+    project.sh("swarmctl stack run report true").fails("depends on shop_tool, which is not deployed");
+    assert_eq!(project.sh("swarmctl stack services -q | wc -l").ok(), "3");
+    assert_eq!(project.deploy(""), "stack shop is up to date");
+}
+
 fn a_token_runs_a_one_off_task(project: &Project<'_>) {
     let manager = project.lab.host(1).addr();
     let run = |stack: &str, command: &str| {
@@ -85,6 +107,13 @@ fn a_token_runs_a_one_off_task(project: &Project<'_>) {
 
     let ended = run("shop", "run app sh -c 'echo one; sleep 1; echo two; exit 3'");
     assert_eq!((ended.code, ended.stdout.trim()), (3, "one\ntwo"), "{ended:?}");
+    let binary = "run app head -c 300000 /bin/busybox";
+    let expected = project.sh(&format!("swarmctl stack {binary} | md5sum")).ok();
+    run("shop", &format!("{binary} >dump")).ok();
+    assert_eq!(project.sh("md5sum <dump").ok(), expected);
+
+    assert_eq!(run("shop", "run tool cat /files/note").ok(), "kept");
+    run("shop", "run probe true").fails("the host mount /etc");
     run("bank", "stop").fails("no such stack: shop");
 }
 

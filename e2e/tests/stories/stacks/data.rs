@@ -173,6 +173,7 @@ fn a_copied_folder_is_updated_file_by_file() {
     shop.deploy("");
     assert_eq!(shop.exec("app", "cat /key"), "mine");
 
+    assert_has(&shop.sh("rm data/app/state; swarmctl stack diff").ok(), &["no longer has state"]);
     shop.sh("rm -r data large key").ok();
     assert_has(&shop.deploy(""), &["up to date"]);
     shop.sh("swarmctl stack rm").ok();
@@ -188,6 +189,31 @@ fn a_copied_folder_is_updated_file_by_file() {
     shop.sh("swarmctl stack rm --volumes").ok();
     shop.deploy("");
     assert_eq!(shop.exec("app", "cat /key /app.db"), "mine\nrotated\nseed\nrow");
+}
+
+#[test]
+fn what_a_task_writes_to_a_file_outlives_a_change_of_its_mounts() {
+    let lab = Lab::swarm_with_own_folders("stack-files", 1, 0);
+    let shop = Shop(&lab);
+    let app = "app: {<<: *quick, volumes: ['./state:/state'], deploy: {update_config: {monitor: 1s}}}";
+    shop.set(&[app]);
+    shop.sh("echo 1 >state").ok();
+    shop.deploy("");
+
+    shop.exec("app", "echo 2 >>/state");
+    shop.sh("swarmctl stack run app sh -c 'echo 3 >>/state'").ok();
+    assert_eq!(shop.exec("app", "cat /state"), "1\n2\n3");
+    assert_has(&shop.deploy(""), &["up to date"]);
+
+    let refusal = "would no longer see what they have written to state";
+    shop.sh("swarmctl stack deploy --in-place").fails(refusal);
+    shop.set(&[app, "reader: {<<: *quick, volumes: ['./state:/state:ro']}"]);
+    shop.sh("swarmctl stack deploy").fails(refusal);
+
+    shop.sh("swarmctl stack exec app cat /state >state").ok();
+    assert!(!shop.deploy("").contains("left behind"));
+    shop.exec("app", "echo 4 >>/state");
+    assert_eq!(shop.exec("reader", "cat /state"), "1\n2\n3\n4");
 }
 
 #[test]

@@ -1,0 +1,100 @@
+//! Runs a one-off task of a service that only the project has, such as one whose profile is off.
+//!
+//! Invariant: nothing changes that a deployed service uses, and the stack gets no revision.
+
+use proto::capabilities::Capability;
+use proto::model::{DataSpec, PROJECT_FILES_LABEL, ServiceId, ServiceSpec, StackSpec};
+use proto::stack::CreateOneOffRequest;
+use raft_store::{Tables, Transaction};
+
+use super::{create_job, create_one_off};
+use crate::capabilities;
+use crate::error::Error;
+use crate::stacks::{Premises, members, resources, volumes};
+
+/// Creates the job, with the networks, secrets, configs and volumes that it needs. `spec` holds its service alone.
+pub fn create_undeployed_one_off(
+    tx: &mut Transaction,
+    id: &ServiceId,
+    request: &CreateOneOffRequest,
+    spec: &StackSpec,
+    data: &[DataSpec],
+    premises: &Premises,
+) -> Result<Vec<String>, Error> {
+    // A token's rights are checked against the deployed service, so no other settings may run under its name.
+    if tx.services_by_dns_name(&request.service).next().is_some() {
+        return create_one_off(tx, id, request);
+    }
+    capabilities::check(tx, Capability::OneOffTasks)?;
+    let origin = match &spec.services[..] {
+        [only] if only.name() == request.service => &only.spec,
+        _ => return Err(Error::not_found("service", &request.service)),
+    };
+    if !request.skip_dependencies {
+        check_dependencies(tx, &request.name, origin)?;
+    }
+
+    for network in spec.networks.iter().filter(|network| is_attached(origin, &network.annotations.name)) {
+        if tx.network_by_name(&network.annotations.name).is_none() {
+            resources::ensure_network(tx, network)?;
+        }
+    }
+    let mut warnings = provide_data(tx, origin, data)?;
+
+    let mut spec = spec.clone();
+    let mut about_data = volumes::Context::new(&request.name, premises, false);
+    volumes::place(tx, &mut about_data, &mut spec)?;
+    warnings.append(&mut about_data.warnings);
+
+    create_job(tx, id, request, &spec.services[0].spec)?;
+    Ok(warnings)
+}
+
+fn check_dependencies(view: &Tables, stack: &str, service: &ServiceSpec) -> Result<(), Error> {
+    let mut required = service.dependencies.iter().filter(|dependency| !dependency.is_optional);
+    match required.find(|dependency| members::service(view, stack, &dependency.service).is_err()) {
+        Some(missing) => Err(Error::Precondition(format!(
+            "{} depends on {}, which is not deployed: deploy it with its --profile, or add --no-deps",
+            service.annotations.name, missing.service
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Before a service is stored, its attachments name their networks.
+fn is_attached(service: &ServiceSpec, network: &str) -> bool {
+    service.task.networks.iter().any(|attachment| attachment.network.as_str() == network)
+}
+
+/// Stores the service's secrets and configs. Returns a warning for each that keeps its deployed content.
+fn provide_data(
+    tx: &mut Transaction,
+    service: &ServiceSpec,
+    data: &[DataSpec],
+) -> Result<Vec<String>, Error> {
+    let references = &service.task.container.data_references;
+    let is_needed = |spec: &&DataSpec| {
+        references.iter().any(|it| it.kind == spec.kind && it.name == spec.annotations.name)
+    };
+
+    let mut warnings = Vec::new();
+    for spec in data.iter().filter(is_needed) {
+        let name = &spec.annotations.name;
+        let present = tx.data_by_name(spec.kind, name);
+        let in_use = present.filter(|it| tx.references_to(it).any(|(user, _)| user.one_off.is_none()));
+
+        match in_use {
+            Some(deployed) if deployed.spec.data == spec.data => {}
+            Some(_) => {
+                let subject = spec.annotations.labels.get(PROJECT_FILES_LABEL).unwrap_or(name);
+                warnings.push(format!(
+                    "the task gets {subject} as it was deployed: deploy to give it your changes"
+                ));
+            }
+            None => {
+                _ = resources::ensure_data(tx, spec, None).map_err(|it| it.about(spec.kind.name(), name))?
+            }
+        }
+    }
+    Ok(warnings)
+}
