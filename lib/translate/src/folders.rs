@@ -49,7 +49,8 @@ impl Folders {
 
     /// Returns whether the path has a volume, or a folder above or below it.
     pub(crate) fn has_copy_around(&self, path: &Path) -> bool {
-        self.copied().any(|copied| copied.starts_with(path) || path.starts_with(copied))
+        let next = self.copied.range(path.to_owned()..).next();
+        next.is_some_and(|next| next.starts_with(path)) || path.ancestors().any(|it| self.copied.contains(it))
     }
 
     pub(crate) fn copied(&self) -> impl Iterator<Item = &Path> {
@@ -78,6 +79,15 @@ impl Folders {
         let levels = inner.components().count() - path.components().count();
         Some(folder(path, host_path.ancestors().nth(levels)?.into()))
     }
+}
+
+/// The entries for `path` and all paths in it.
+pub(crate) fn within<'a, T>(
+    entries: &'a BTreeMap<PathBuf, T>,
+    path: &'a Path,
+) -> impl Iterator<Item = (&'a Path, &'a T)> {
+    let from_path = entries.range(path.to_owned()..).map(|(inner, entry)| (inner.as_path(), entry));
+    from_path.take_while(move |(inner, _)| inner.starts_with(path))
 }
 
 /// Returns the path as a Compose file in `directory` would have it: `./conf` or `../conf`.

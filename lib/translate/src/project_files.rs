@@ -26,7 +26,7 @@ use proto::volume::ProjectFolder;
 
 pub(super) use self::sources::is_relative;
 use self::sources::{Source, Sources};
-use super::folders::{Folders, InPlace, absolute, relative};
+use super::folders::{Folders, InPlace, absolute, relative, within};
 use super::packing::{self, BUDGET_BYTES, LargeFolder};
 use super::{Context, Result, names};
 
@@ -127,7 +127,7 @@ impl ProjectFiles {
     }
 
     fn has_volume(&self, path: &Path) -> bool {
-        self.folders.copied().any(|copied| absolute(copied, &self.directory) == path)
+        self.folders.copied.contains(&relative(path, &self.directory))
     }
 
     /// The innermost path with a named volume that is `path`, or contains it.
@@ -137,8 +137,8 @@ impl ProjectFiles {
     }
 
     fn volumes_within<'s>(&'s self, path: &'s Path) -> impl Iterator<Item = &'s Path> {
-        let within = self.copies.iter().filter(move |(inner, _)| inner.starts_with(path) && *inner != path);
-        within.filter(|(_, copy)| copy.sharing == Sharing::NamedVolume).map(|(inner, _)| inner.as_path())
+        let inner = within(&self.copies, path).filter(move |(inner, _)| *inner != path);
+        inner.filter(|(_, copy)| copy.sharing == Sharing::NamedVolume).map(|(inner, _)| inner)
     }
 
     fn folder_in_place(&self, path: &Path) -> Option<InPlace> {
@@ -163,8 +163,7 @@ impl ProjectFiles {
             _ => Sharing::NamedVolume,
         };
 
-        let needed = sources.relative.keys().filter(|inner| inner.starts_with(path));
-        let needed = Vec::from_iter(needed.map(PathBuf::as_path));
+        let needed = Vec::from_iter(within(&sources.relative, path).map(|(inner, _)| inner));
         let has_own_volume = |inner: &&Path| {
             *inner != path && (self.has_volume(inner) || self.volume_above(inner) == Some(inner))
         };

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use compose::Node;
 
-use crate::folders::{Folders, InPlace, absolute, relative};
+use crate::folders::{Folders, InPlace, absolute, relative, within};
 use crate::{Context, Result, is_set};
 
 /// A path that mounts name.
@@ -50,8 +50,9 @@ impl<'a> Sources<'a> {
         sources.merge_aliases(context, folders, &copied);
 
         for copied in copied {
-            let reaching = sources.relative.iter().find(|(path, _)| overlap(path, &copied));
-            if let Some(source) = reaching.map(|(_, source)| source.clone()) {
+            let above = copied.ancestors().find_map(|path| sources.relative.get(path));
+            let below = || within(&sources.relative, &copied).next().map(|(_, source)| source);
+            if let Some(source) = above.or_else(below).cloned() {
                 sources.relative.entry(copied).or_insert(source);
             }
         }
@@ -119,6 +120,9 @@ impl<'a> Sources<'a> {
     /// # Errors
     /// Such a folder has a copy, or this machine is no node.
     pub fn also_absolute(&self, context: &Context<'_>, folders: &Folders) -> Result<Vec<InPlace>> {
+        if self.absolute.is_empty() && folders.host_paths.is_empty() {
+            return Ok(Vec::new());
+        }
         let directory = context.project.directory();
         let real_directory = context.tree.resolve(directory);
         // A path above the project, such as the root that a monitor mounts, is not meant as one of its folders.
