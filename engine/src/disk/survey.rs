@@ -81,7 +81,7 @@ impl Disk {
     async fn remove(&self, name: &str) -> Result<Holding, volume::Error> {
         let Some(volume) = self.find(name).await? else { return Ok(Holding::default()) };
         let mut holding = Holding { exists: true, ..Holding::default() };
-        match blocking(move || delivery_to(&volume.mountpoint).changed(&Index::default())).await {
+        match blocking(move || delivery_to(&volume.mountpoint).changed()).await {
             Ok(changed) if changed.is_empty() => self.volumes.remove(name).await?,
             Ok(changed) => holding.conflicts = named(&changed),
             Err(error) => holding.error = format!("cannot read the project's files in it: {error}"),
@@ -162,10 +162,8 @@ fn of_volume(volume: &Volume, question: &Question, deadline: Option<Instant>) ->
 fn compare(delivery: &Delivery<'_>, question: &Question, holding: &mut Holding) -> io::Result<()> {
     let new = (!question.index.is_empty()).then(|| Index::decode(&question.index)).transpose()?;
     if question.find_written {
-        holding.written = named(&delivery.changed(new.as_ref().unwrap_or(&Index::default()))?);
-    }
-
-    if let Some(new) = new {
+        holding.written = named(&delivery.written(&new.unwrap_or_default())?);
+    } else if let Some(new) = new {
         let preview = delivery.preview(new)?;
         holding.conflicts = named(&preview.conflicts);
         holding.dropped = named(&preview.dropped);

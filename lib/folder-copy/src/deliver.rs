@@ -19,6 +19,8 @@ const DELIVERED: &str = "delivered";
 const ADOPTED: &str = "adopted";
 /// The name of that version.
 const VERSION: &str = "archive-digest";
+/// The name of the version before it.
+const PREVIOUS_VERSION: &str = "previous-digest";
 /// The files that a version has dropped, in a folder for each delivery.
 const REMOVED: &str = "removed";
 /// 0.3.0 kept the delivered files themselves.
@@ -43,7 +45,11 @@ pub enum Error {
 impl Delivery<'_> {
     /// Returns whether the last delivery was one of this version.
     pub fn has(&self, version: &str) -> bool {
-        fs::read_to_string(self.state.join(VERSION)).is_ok_and(|last| last == version)
+        self.names(VERSION, version)
+    }
+
+    fn names(&self, file: &str, version: &str) -> bool {
+        fs::read_to_string(self.state.join(file)).is_ok_and(|named| named == version)
     }
 
     pub fn preview(&self, mut new: Index) -> io::Result<Preview> {
@@ -53,19 +59,44 @@ impl Delivery<'_> {
         Ok(plan.preview(&delivered))
     }
 
-    /// The delivered files that a container has changed since, unless `new` has the same change.
-    pub fn changed(&self, new: &Index) -> io::Result<Vec<PathBuf>> {
+    /// The delivered files that a container has changed since.
+    pub fn changed(&self) -> io::Result<Vec<PathBuf>> {
         let mut changed = Vec::new();
         for (path, entry) in self.delivered()?.0.into_iter().filter(|(_, it)| it.content != Content::Folder) {
-            let Found::Entry(found) = Target::open(self.files)?.find(&path)? else { continue };
-            if found != entry.content && new.0.get(&path).is_none_or(|new| new.content != found) {
+            if matches!(Target::open(self.files)?.find(&path)?, Found::Entry(found) if found != entry.content)
+            {
                 changed.push(path);
             }
         }
         Ok(changed)
     }
 
+    /// Some of the files that containers have added or changed, and that `new` does not have with the same content.
+    pub fn written(&self, new: &Index) -> io::Result<Vec<PathBuf>> {
+        let delivered = self.delivered()?;
+        let target = Target::open(self.files)?;
+
+        let mut written = Vec::new();
+        let mut unread = target.entries(Path::new(""))?;
+        while let Some(path) = unread.pop().filter(|_| written.len() < MAX_NAMED) {
+            let has = |index: &Index, found: &Content| {
+                index.0.get(&path).is_some_and(|entry| entry.content == *found)
+            };
+            match &target.find(&path)? {
+                Found::Entry(Content::Folder) => unread.extend(target.entries(&path)?),
+                Found::Entry(Content::Special) | Found::Nothing | Found::Obstacle(_) => {}
+                Found::Entry(found) if has(&delivered, found) || has(new, found) => {}
+                Found::Entry(_) => written.push(path),
+            }
+        }
+        written.sort();
+        Ok(written)
+    }
+
     /// Reads `archive` twice. Entries without an owner get the `reader` as theirs.
+    ///
+    /// The return to the version before sets conflicting files aside. It is the rollback of a failed deploy, whose task has
+    /// written them, and nobody may be there to resolve a conflict.
     pub fn deliver(
         &self,
         version: &str,
@@ -82,14 +113,26 @@ impl Delivery<'_> {
         let mut new = Index::of_archive(&mut archive)?;
         new.keep_missing_folders(&delivered);
         let target = Target::open(self.files)?;
-        let plan = merge::plan(&delivered, &self.adopted()?, &new, &target)?;
+        let removed = self.state.join(REMOVED).join(unique_name());
+        let mut plan = merge::plan(&delivered, &self.adopted()?, &new, &target)?;
+        if !plan.conflicts.is_empty() && self.names(PREVIOUS_VERSION, version) {
+            for path in &plan.conflicts {
+                if matches!(target.find(path)?, Found::Entry(Content::File(_))) {
+                    set_aside(path, &target, &removed)?;
+                }
+            }
+            plan = merge::plan(&delivered, &self.adopted()?, &new, &target)?;
+        }
         if !plan.conflicts.is_empty() {
             return Err(Error::Conflict(plan.preview(&delivered).conflicts));
         }
 
         // From here on, the copy is no longer that of the last version.
+        if self.state.join(VERSION).metadata().is_ok_and(|file| file.len() > 0) {
+            fs::rename(self.state.join(VERSION), self.state.join(PREVIOUS_VERSION))?;
+        }
         File::create(self.state.join(VERSION))?;
-        self.drop_entries(&plan, &delivered, &target)?;
+        drop_entries(&plan, &delivered, &target, &removed)?;
         archive.rewind()?;
         write_entries(&plan, &new, &target, archive, reader)?;
         if new.is_coarse() && delivered.0.is_empty() {
@@ -124,21 +167,6 @@ impl Delivery<'_> {
         Ok(index)
     }
 
-    fn drop_entries(&self, plan: &Plan<'_>, delivered: &Index, target: &Target) -> io::Result<()> {
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        let removed = self.state.join(REMOVED).join(now.as_micros().to_string());
-        for path in &plan.drop {
-            if delivered.0[*path].content == Content::Folder {
-                target.remove_empty_folder(path)?;
-            } else {
-                let kept = removed.join(path);
-                fs::create_dir_all(kept.parent().unwrap_or(&removed))?;
-                target.move_out(path, &kept)?;
-            }
-        }
-        Ok(())
-    }
-
     fn remember(&self, version: &str, new: &Index, adopted: &Index, on_same_disk: &File) -> io::Result<()> {
         let partial = |name| self.state.join(name).with_extension("new");
         fs::write(partial(ADOPTED), adopted.encode())?;
@@ -155,6 +183,27 @@ impl Delivery<'_> {
             removed => removed,
         }
     }
+}
+
+fn drop_entries(plan: &Plan<'_>, delivered: &Index, target: &Target, removed: &Path) -> io::Result<()> {
+    for path in &plan.drop {
+        if delivered.0[*path].content == Content::Folder {
+            target.remove_empty_folder(path)?;
+        } else {
+            set_aside(path, target, removed)?;
+        }
+    }
+    Ok(())
+}
+
+fn set_aside(path: &Path, target: &Target, removed: &Path) -> io::Result<()> {
+    let kept = removed.join(path);
+    fs::create_dir_all(kept.parent().unwrap_or(removed))?;
+    target.move_out(path, &kept)
+}
+
+fn unique_name() -> String {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros().to_string()
 }
 
 fn write_entries(

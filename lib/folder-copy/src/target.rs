@@ -95,6 +95,15 @@ impl Target {
         Ok(true)
     }
 
+    /// Returns the paths in a folder of the copy. It has none if it is no folder.
+    pub fn entries(&self, folder: &Path) -> io::Result<Vec<PathBuf>> {
+        let opened = self.place(folder)?.open()?;
+        if !opened.metadata()?.is_dir() {
+            return Ok(Vec::new());
+        }
+        fs::read_dir(path_of(&opened))?.map(|entry| Ok(folder.join(entry?.file_name()))).collect()
+    }
+
     /// Creates the folders on the way too.
     pub fn create_folder(&self, path: &Path) -> io::Result<()> {
         if let Some(parent) = path.parent()

@@ -74,6 +74,7 @@ fn a_changed_file_is_named_when_the_project_drops_it_and_not_once_it_has_the_cha
     pair.deliver().unwrap();
     pair.write("copy/notes", "task");
     pair.write("copy/state", "task");
+    pair.write("copy/db/rows", "task");
     let delivery = Delivery { files: &pair.path("copy"), state: pair.0.path() };
 
     fs::remove_file(pair.path("project/notes")).unwrap();
@@ -81,8 +82,26 @@ fn a_changed_file_is_named_when_the_project_drops_it_and_not_once_it_has_the_cha
 
     let expected = Preview { kept: vec!["notes".into()], ..Preview::default() };
     assert_eq!(delivery.preview(pair.index()).unwrap(), expected);
-    assert_eq!(delivery.changed(&pair.index()).unwrap(), [Path::new("notes")]);
-    assert_eq!(delivery.changed(&Index::default()).unwrap(), ["notes", "state"].map(Path::new));
+    assert_eq!(delivery.written(&pair.index()).unwrap(), ["db/rows", "notes"].map(Path::new));
+    assert_eq!(delivery.written(&Index::default()).unwrap(), ["db/rows", "notes", "state"].map(Path::new));
+}
+
+#[test]
+fn the_return_to_the_version_before_sets_a_conflicting_file_aside() {
+    let pair = Pair::new();
+    for version in ["1", "2"] {
+        pair.write("project/schema", version);
+        pair.deliver().unwrap();
+    }
+    pair.write("copy/schema", "half migrated");
+
+    pair.write("project/schema", "3");
+    assert!(matches!(pair.deliver(), Err(Error::Conflict(_))));
+    pair.write("project/schema", "1");
+    pair.deliver().unwrap();
+
+    assert_eq!(pair.listing("copy"), "schema=1");
+    assert!(pair.listing("removed").ends_with("/schema=half migrated"));
 }
 
 #[test]
