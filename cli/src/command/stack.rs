@@ -16,7 +16,7 @@ mod ps;
 mod pull;
 mod rm;
 mod rollback;
-mod run;
+pub mod run;
 mod selection;
 mod services;
 

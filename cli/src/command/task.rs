@@ -4,6 +4,7 @@ mod inspect;
 mod ls;
 pub(super) mod reach;
 mod stats;
+mod stopped;
 pub(crate) mod table;
 mod target;
 

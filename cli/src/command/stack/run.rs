@@ -2,7 +2,7 @@
 //!
 //! The managers derive the task from the service. `job` follows it, and this file connects it to the user's streams.
 
-mod job;
+pub mod job;
 
 use std::fs::File;
 use std::io;
@@ -21,12 +21,12 @@ use super::members::Members;
 use super::selection::StackOptions;
 use crate::client::Client;
 use crate::client::host::HostOptions;
-use crate::command::container::split_command;
 use crate::command::service::image::ImageOptions;
 use crate::command::service::logs;
 use crate::exit;
 use crate::input::environment::Environment;
 use crate::input::settings;
+use crate::output::warning::warn;
 use crate::session::{DetachKeys, End, Session, Signals};
 
 #[derive(Debug, Args)]
@@ -118,13 +118,20 @@ impl Run {
             !(self.interactive && is_input_redirected()),
             "sending input to a task needs the role admin: if the command needs none, add --interactive=false"
         );
+        if self.interactive && Session::is_on_terminal() {
+            warn(
+                "the task gets no input, which needs the role admin; --interactive=false hides this warning",
+            );
+        }
         Ok(Streams::Log)
     }
 
     async fn request(&self, client: &Client, streams: &Streams) -> Result<CreateOneOffRequest> {
+        // The command may begin with a flag for the entry point.
         let (wanted, command) = match &self.service[..] {
-            [service] => (service.as_str(), &[][..]),
-            words => split_command(words)?,
+            [service, separator, command @ ..] if separator == "--" => (service, command),
+            [service, command @ ..] => (service, command),
+            [] => bail!("a service is needed"),
         };
         let members = self.stack.members(client).await?;
         let (service, undeployed) = self.origin(client, &members, wanted).await?;

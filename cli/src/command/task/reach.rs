@@ -5,7 +5,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use proto::model::{Node, Task};
 
-use super::target;
+use super::{stopped, target};
 use crate::client::engine_api::EngineApi;
 use crate::client::{Client, resolve};
 use crate::command::container::{
@@ -79,8 +79,19 @@ impl Cp {
     /// A task that has ended has its files for as long as its node keeps the container.
     pub async fn run(self, client: &Client) -> Result<()> {
         let transfer = Transfer::parse("task", &self.source, &self.destination)?;
-        let task = Box::pin(target::one(client, transfer.container)).await?;
-        on_node(client, &task, async |api| self.options.copy(api, task.id.as_str(), &transfer).await).await
+        let copy = async |task: &Task| {
+            on_node(client, task, async |api| self.options.copy(api, task.id.as_str(), &transfer).await).await
+        };
+
+        match Box::pin(target::one(client, transfer.container)).await {
+            Ok(task) => copy(&task).await,
+            Err(error) => match stopped::find(client, transfer.container).await {
+                Some(service) => {
+                    Box::pin(stopped::with_mounts(client, &service, transfer.remote, copy)).await
+                }
+                None => Err(error),
+            },
+        }
     }
 }
 
