@@ -108,5 +108,7 @@ pub use state::TaskState;
 pub use swarm_image::{Holder, SwarmImage};
 pub use task::{ContainerStatus, Slot, Task, TaskStatus};
 pub use text::Text;
-pub use volume::{DISK_LABEL, KeptData, SlotMount, Volume, VolumeCopy, VolumeKind, clean_path};
+pub use volume::{
+    DISK_LABEL, KeptData, SlotMount, Volume, VolumeCopy, VolumeKind, WHOLE_PROJECT, clean_path,
+};
 pub use wireguard::{TunnelNames, WireguardNode, WireguardReport};

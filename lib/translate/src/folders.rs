@@ -3,10 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 
-use proto::model::{Volume, VolumeKind};
-
-/// The path of the project's own directory.
-const WHOLE_PROJECT: &str = ".";
+use proto::model::{Volume, VolumeKind, WHOLE_PROJECT};
 
 /// The folders of a project that are copied or used in place. Paths of the project are written as in it: `./data`.
 #[derive(Clone, Debug, Default)]

@@ -118,6 +118,10 @@ impl ProjectFiles {
                 files.in_place.insert(folder);
             }
         }
+        // The stack remembers the choice even if only a service whose profile is off has a folder.
+        if folders.wants_in_place && !context.project.inactive_services().is_empty() {
+            files.in_place.extend(files.folder_in_place(&files.directory));
+        }
         Ok(files)
     }
 

@@ -90,8 +90,10 @@ pub(super) async fn roll_back(
     if let Some(revision) = view.stack(&name).and_then(|stack| view.revision(&stack.revision_id(number))) {
         let versions = revision.data.iter().filter_map(|id| view.data_object(id));
         let data = versions.map(|version| version.spec.clone()).collect();
-        let Settled { spec, indexes, .. } =
-            settle(&view, &name, revision.spec.clone(), data, &premises).await?;
+        let mut spec = revision.spec.clone();
+        stacks::volumes::keep_in_rollback(&view, &name, &mut spec);
+
+        let Settled { spec, indexes, .. } = settle(&view, &name, spec, data, &premises).await?;
         let questions = stacks::volumes::questions(&view, &name, &spec, &indexes);
         premises.survey = survey(api, &view, &questions, &|tx| roll_back(tx, &premises).map(drop)).await;
     }

@@ -1,15 +1,17 @@
 //! Lists and drops the placements of volumes, as releases since 0.2 know them. `volumes` serves the whole objects.
 
-use proto::model::VolumeName;
+use proto::model::{Task, TaskState, VolumeKind, VolumeName};
 use proto::wire::{
     ListVolumePlacementsRequest, ListVolumePlacementsResponse, RemoveVolumePlacementRequest,
     RemoveVolumePlacementResponse, VolumePlacement,
 };
+use raft_store::Tables;
 use tonic::Status;
 
 use super::Control;
 use crate::error::{Error, status};
-use crate::volumes::edit;
+use crate::volumes::affinity::{self, Affinity};
+use crate::volumes::{disks, edit, listing};
 
 pub(super) async fn list(
     api: &Control,
@@ -32,6 +34,7 @@ pub(super) async fn remove(
     let volume = VolumeName::from(request.volume);
     let removed = api.store.update(|tx| {
         if request.node_id.is_empty() {
+            check_at_rest(tx, &volume)?;
             edit::release(tx, &volume)
         } else if edit::drop_copy(tx, &volume, &request.node_id.as_str().into()) {
             Ok(())
@@ -41,4 +44,27 @@ pub(super) async fn remove(
     });
     removed.await.map_err(status)?;
     Ok(RemoveVolumePlacementResponse {})
+}
+
+/// The copy of a project's files is released once the project has its data, which a running task would outdate.
+fn check_at_rest(view: &Tables, name: &VolumeName) -> Result<(), Error> {
+    let Some(volume) = view.volume(name) else { return Ok(()) };
+    let Some(node) = disks::node_of(view, volume).filter(|node| !disks::is_lost(view, Some(node))) else {
+        return Ok(());
+    };
+    let writes_to_copy = |task: &Task| {
+        let is_copy = matches!(volume.kind, VolumeKind::ProjectFolder { .. })
+            || affinity::slot_affinity(volume, &task.spec) == Affinity::Preferred;
+        is_copy && affinity::written(view, task).contains(name)
+    };
+
+    let mut running = view.tasks_by_node(&node.id).filter(|task| task.status.state == TaskState::Running);
+    match running.find(|task| writes_to_copy(task)) {
+        Some(task) => Err(Error::Precondition(format!(
+            "service {} still writes to {}: run \"swarmctl stack stop\" before you copy its data and release it",
+            task.service_annotations.name,
+            listing::subject(volume)
+        ))),
+        None => Ok(()),
+    }
 }

@@ -87,7 +87,7 @@ pub fn roll_back(
     let revision = |number| tx.revision(&stack.revision_id(number));
     let versions =
         |revision: &Revision| Vec::from_iter(revision.data.iter().filter_map(|id| tx.data_object(id)));
-    let (spec, data) = match revision(number) {
+    let (mut spec, data): (StackSpec, _) = match revision(number) {
         Some(revision) => (revision.spec.clone(), versions(revision)),
         None if number == 0 && cause.is_some() => Default::default(),
         None => {
@@ -95,6 +95,8 @@ pub fn roll_back(
             return Err(Error::invalid("revision", number, format!("stack {name} has {}", enumerate(&kept))));
         }
     };
+    volumes::keep_in_rollback(tx, name, &mut spec);
+
     let mut added = Names::default();
     for later in stack.history.iter().filter(|it| it.number > number).filter_map(|it| revision(it.number)) {
         added.add(&later.spec, versions(later).into_iter().map(|version| &version.spec));

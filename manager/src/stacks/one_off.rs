@@ -2,24 +2,23 @@
 //!
 //! Invariant: the task gets no traffic that is meant for the service. It has none of its ports, routes, names or addresses.
 
+mod files;
 mod undeployed;
 
-use std::path::Path;
 use std::sync::Arc;
 
 use proto::capabilities::Capability;
 use proto::model::{
     Annotations, ContainerSpec, Driver, EndpointMode, HealthCheck, HealthTest, Mode, NameRule, ONE_OFF_LABEL,
-    OneOff, Resources, RestartCondition, RestartPolicy, Service, ServiceId, ServiceSpec, Slot, TaskId,
-    TaskSpec, UpdateConfig,
+    OneOff, Resources, RestartCondition, RestartPolicy, Service, ServiceId, ServiceSpec, TaskId, TaskSpec,
+    UpdateConfig,
 };
 use proto::stack::CreateOneOffRequest;
-use raft_store::{Tables, Transaction};
+use raft_store::Transaction;
 
 use super::{lifecycle, members};
 use crate::error::Error;
 use crate::published_ports::Attempt;
-use crate::volumes::{affinity, disks};
 use crate::{capabilities, edit, validate};
 pub use undeployed::create_undeployed_one_off;
 
@@ -53,7 +52,7 @@ fn create_job(
     origin: &ServiceSpec,
 ) -> Result<(), Error> {
     let mut spec = job_spec(origin, id, request);
-    share_project_files(tx, origin, &mut spec);
+    files::borrow(tx, &origin.annotations, &mut spec);
     let spec = validate::service(Some((&spec).into()))?;
     edit::service::check_new(&spec, tx.now())?;
     edit::service::create(tx, id, &spec, Attempt { id: rand::random(), is_first: true })?;
@@ -67,24 +66,6 @@ fn create_job(
         lifecycle::start_dependencies(tx, &request.name, vec![Arc::new(job)]);
     }
     Ok(())
-}
-
-/// Lets the job mount the first replica's copy of each writable file of the project, unless its node is lost.
-fn share_project_files(view: &Tables, origin: &ServiceSpec, job: &mut ServiceSpec) {
-    for volume in view.volumes_by_slot(&origin.annotations.name, Slot(1)) {
-        let is_reachable = !disks::is_lost(view, disks::node_of(view, volume));
-        if !is_reachable || !affinity::is_file_of_replica(volume, origin) {
-            continue;
-        }
-
-        let path = volume.kind.slot_mount().map(|mount| Path::new(&mount.path));
-        let mounts = &mut Arc::make_mut(&mut job.task).container.mounts;
-        for mount in mounts.iter_mut().filter(|mount| Some(Path::new(&mount.target)) == path) {
-            mount.source = volume.id.to_string();
-        }
-        job.volume_group.push(volume.id.clone());
-    }
-    job.volume_group.sort();
 }
 
 /// Extends the lease, and lets `released_task` start unless another task was released before.

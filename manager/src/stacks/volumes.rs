@@ -4,6 +4,7 @@
 //! folders      keeps the deployed files where the project's mean the same; it runs before the transaction
 //! questions    what the nodes are asked, also before the transaction
 //! host_paths   which paths hold tasks on a node
+//! switches     what becomes of a folder's data when its mounts change
 //! groups       which services run together
 //! placing      on which node
 //! writers      who must stop before another one starts
@@ -19,6 +20,7 @@ mod host_paths;
 mod placing;
 mod questions;
 mod report;
+mod switches;
 mod writers;
 
 use proto::model::StackSpec;
@@ -29,6 +31,7 @@ pub use context::Premises;
 pub(super) use groups::mounts_on_disk;
 pub use questions::questions;
 pub(super) use report::report;
+pub use switches::keep_in_rollback;
 pub(super) use writers::predecessors;
 
 use crate::error::Error;
@@ -49,7 +52,8 @@ pub(super) fn place(
         folders::record(tx, context, spec);
         host_paths::record(tx, context, spec)?;
     }
-    folders::check(tx, context, spec)?;
+    folders::check_conflicts(tx, context)?;
+    switches::check(tx, context, spec)?;
     host_paths::allow_creation(tx, context, spec);
 
     for group in groups::assign(tx, context, spec) {

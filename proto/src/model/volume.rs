@@ -9,6 +9,9 @@ use super::{
 
 /// The engine label with the identity of a node's disk.
 pub const DISK_LABEL: &str = "swarm.disk";
+/// The path in a project that means its own directory.
+pub const WHOLE_PROJECT: &str = ".";
+
 /// The most characters of a path that the name of an unnamed volume repeats.
 const MAX_FOLDER_CHARS: usize = 32;
 

@@ -152,8 +152,7 @@ async fn translate(
         "--in-place uses the folders of this machine, which tasks cannot reach: run the deploy on a manager, in the \
          project's directory"
     );
-    let (mut folders, node_id) = folders::recall(client, project).await?;
-    folders.wants_in_place = in_place;
+    let (folders, node_id) = folders::recall(client, project, in_place).await?;
 
     let mut translation = translate::translate(project, &LocalFiles, &folders, may_build, &mut warn)?;
     translation.request.client_node_id = node_id;

@@ -19,9 +19,10 @@ use crate::input::compose_files::LocalFiles;
 use crate::output::warning::note;
 
 /// Returns what the swarm knows about the project's folders, and the id of this machine's node if it is one.
-pub async fn recall(client: &Client, project: &Project) -> Result<(Folders, String)> {
+pub async fn recall(client: &Client, project: &Project, in_place: bool) -> Result<(Folders, String)> {
     let mut folders = Folders::default();
-    if !translate::mounts_own_files(project) {
+    folders.wants_in_place = in_place;
+    if !in_place && !translate::mounts_own_files(project) {
         return Ok((folders, String::new()));
     }
 

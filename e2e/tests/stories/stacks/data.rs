@@ -195,25 +195,72 @@ fn a_copied_folder_is_updated_file_by_file() {
 fn what_a_task_writes_to_a_file_outlives_a_change_of_its_mounts() {
     let lab = Lab::swarm_with_own_folders("stack-files", 1, 0);
     let shop = Shop(&lab);
-    let app = "app: {<<: *quick, volumes: ['./state:/state'], deploy: {update_config: {monitor: 1s}}}";
-    shop.set(&[app]);
-    shop.sh("echo 1 >state").ok();
+    let app = "app: {<<: *quick, volumes: ['./state:/state']}";
+    let tool = "tool: {<<: *quick, profiles: [tools], volumes: ['./state:/seen', './own:/own']}";
+    shop.set(&[app, tool]);
+    shop.sh("echo 1 >state; echo a >own").ok();
     shop.deploy("");
 
     shop.exec("app", "echo 2 >>/state");
-    shop.sh("swarmctl stack run app sh -c 'echo 3 >>/state'").ok();
-    assert_eq!(shop.exec("app", "cat /state"), "1\n2\n3");
-    assert_has(&shop.deploy(""), &["up to date"]);
+    shop.sh("swarmctl stack run --entrypoint sh app -c 'echo 3 >>/state'").ok();
+    let ran = shop.sh("swarmctl stack run tool sh -c 'echo 4 >>/seen; echo b >>/own' 2>&1").ok();
+    assert_has(&ran, &["writes to a copy of ./own"]);
+    assert_eq!(shop.exec("app", "cat /state"), "1\n2\n3\n4");
+    assert_eq!(shop.sh("swarmctl stack run tool cat /own").ok(), "a\nb");
+    assert_has(&shop.sh("swarmctl stack diff").ok(), &["no deployed service mounts it", "no changes"]);
 
-    let refusal = "would no longer see what they have written to state";
-    shop.sh("swarmctl stack deploy --in-place").fails(refusal);
-    shop.set(&[app, "reader: {<<: *quick, volumes: ['./state:/state:ro']}"]);
-    shop.sh("swarmctl stack deploy").fails(refusal);
+    for services in [
+        ["app: {<<: *quick, volumes: ['./state:/moved']}", tool],
+        ["renamed: {<<: *quick, volumes: ['./state:/state']}", tool],
+        [app, "reader: {<<: *quick, volumes: ['./state:/state:ro']}"],
+    ] {
+        shop.set(&services);
+        shop.sh("swarmctl stack deploy --prune").fails("would no longer see what they have written to state");
+    }
 
-    shop.sh("swarmctl stack exec app cat /state >state").ok();
-    assert!(!shop.deploy("").contains("left behind"));
-    shop.exec("app", "echo 4 >>/state");
-    assert_eq!(shop.exec("reader", "cat /state"), "1\n2\n3\n4");
+    shop.sh("swarmctl task cp shop_app:/state state").ok();
+    assert!(!shop.deploy("").contains("at /state): left behind"));
+    shop.exec("app", "echo 5 >>/state");
+    assert_eq!(shop.exec("reader", "tail -n2 /state"), "4\n5");
+    shop.sh("swarmctl stack rollback").fails("the rollback would replace what a task has written to state");
+}
+
+#[test]
+fn a_folder_moves_with_its_data_and_no_rollback_takes_it_back() {
+    let lab = Lab::swarm_with_own_folders("stack-switches", 1, 0);
+    let shop = Shop(&lab);
+    shop.set(&["app: {<<: *quick, volumes: ['./old:/data']}"]);
+    shop.deploy("");
+    shop.exec("app", "echo 1 >/data/rows");
+
+    shop.set(&["app: {<<: *quick, volumes: ['./new:/data']}"]);
+    shop.sh("swarmctl stack deploy").fails("would no longer see what they have written to rows");
+    shop.sh("swarmctl task cp shop_app:/data new").ok();
+    shop.deploy("");
+    shop.exec("app", "echo 2 >>/data/rows");
+
+    let release = "swarmctl volume release $(swarmctl volume ls -q | grep new)";
+    shop.sh("swarmctl stack deploy --in-place").fails("would no longer see the data of ./new");
+    shop.sh(release).fails("still writes to");
+    shop.sh(&format!("swarmctl stack stop && swarmctl task cp shop_app:/data/. new && {release}")).ok();
+    shop.deploy("--in-place");
+    shop.exec("app", "echo 3 >>/data/rows");
+
+    shop.sh("swarmctl stack rollback").ok();
+    shop.exec("app", "echo 4 >>/data/rows");
+    assert_eq!(shop.sh("cat new/rows").ok(), "1\n2\n3\n4");
+}
+
+#[test]
+fn a_tool_writes_into_a_project_that_is_used_in_place() {
+    let lab = Lab::swarm_with_own_folders("stack-tools", 1, 0);
+    let shop = Shop(&lab);
+    shop.set(&["app: *quick", "backup: {<<: *quick, profiles: [tools], volumes: ['./backups:/backups']}"]);
+
+    shop.deploy("--in-place");
+    shop.sh("swarmctl stack run backup sh -c 'echo dump >/backups/dump'").ok();
+
+    assert_eq!(shop.sh("cat backups/dump").ok(), "dump");
 }
 
 #[test]

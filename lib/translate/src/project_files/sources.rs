@@ -138,8 +138,8 @@ impl<'a> Sources<'a> {
             if let Some((_, source)) = mounted.iter().find(|(host_path, _)| meet(&real, host_path)) {
                 return Err(source.mount.says(format!(
                     "the data of {} are in the volume {name}, which this absolute path does not show: write the path \
-                     as a relative one; or copy the data into the project with \"swarmctl task cp\", and then run \
-                     \"swarmctl volume release {name}\"",
+                     as a relative one; or run \"swarmctl stack stop\", copy the data into the project with \"swarmctl \
+                     task cp\", and run \"swarmctl volume release {name}\"",
                     path.display(),
                     name = crate::names::project_files(context.stack, &path.to_string_lossy()),
                 )));

@@ -3,11 +3,11 @@
 //! Invariant: nothing changes that a deployed service uses, and the stack gets no revision.
 
 use proto::capabilities::Capability;
-use proto::model::{DataSpec, PROJECT_FILES_LABEL, ServiceId, ServiceSpec, StackSpec};
+use proto::model::{DataSpec, PROJECT_FILES_LABEL, ServiceId, ServiceSpec, StackSpec, VolumeKind};
 use proto::stack::CreateOneOffRequest;
 use raft_store::{Tables, Transaction};
 
-use super::{create_job, create_one_off};
+use super::{create_job, create_one_off, files};
 use crate::capabilities;
 use crate::error::Error;
 use crate::stacks::{Premises, members, resources, volumes};
@@ -42,9 +42,12 @@ pub fn create_undeployed_one_off(
     let mut warnings = provide_data(tx, origin, data)?;
 
     let mut spec = spec.clone();
-    let mut about_data = volumes::Context::new(&request.name, premises, false);
+    files::choose_volumes(tx, &mut spec.services[0].spec);
+    let mut about_data =
+        volumes::Context { is_one_off: true, ..volumes::Context::new(&request.name, premises, false) };
     volumes::place(tx, &mut about_data, &mut spec)?;
     warnings.append(&mut about_data.warnings);
+    warnings.extend(unseen_writes(tx, &spec.services[0].spec));
 
     create_job(tx, id, request, &spec.services[0].spec)?;
     Ok(warnings)
@@ -97,4 +100,22 @@ fn provide_data(
         }
     }
     Ok(warnings)
+}
+
+/// Warns of each copy that only this service writes to. No deploy has announced it, and it is often meant for a backup.
+fn unseen_writes<'a>(view: &'a Tables, service: &'a ServiceSpec) -> impl Iterator<Item = String> + 'a {
+    let written = service.task.container.mounts.iter().filter(|mount| !mount.read_only);
+    written.filter_map(|mount| {
+        let volume = view.volume(&mount.source.as_str().into())?;
+        let VolumeKind::ProjectFolder { path } = &volume.kind else { return None };
+        let mut deployed = view.services().filter(|it| it.one_off.is_none());
+        let is_shared = deployed.any(|it| it.spec.volume_group.contains(&volume.id));
+        (!is_shared).then(|| {
+            format!(
+                "the task writes to a copy of {path} in the volume {}, and not to your project: after \"swarmctl stack \
+                 deploy --in-place\" on a manager, it uses the project's own",
+                volume.id
+            )
+        })
+    })
 }

@@ -27,6 +27,8 @@ pub struct Context<'a> {
     pub stack: &'a str,
     pub premises: &'a Premises,
     pub is_rollback: bool,
+    /// The spec is that of a one-off task, so the deployed services keep their mounts.
+    pub is_one_off: bool,
     /// One line for each decision, with the way to override it.
     pub decisions: Vec<String>,
     pub warnings: Vec<String>,
@@ -34,7 +36,7 @@ pub struct Context<'a> {
 
 impl<'a> Context<'a> {
     pub const fn new(stack: &'a str, premises: &'a Premises, is_rollback: bool) -> Self {
-        Self { stack, premises, is_rollback, decisions: Vec::new(), warnings: Vec::new() }
+        Self { stack, premises, is_rollback, is_one_off: false, decisions: Vec::new(), warnings: Vec::new() }
     }
 
     pub const fn survey(&self) -> &'a Survey {

@@ -1,7 +1,6 @@
 //! Decides about the files of a project: which of them are a change, and whether they can be delivered.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::Arc;
 
 use folder_copy::{Access, Index};
@@ -14,10 +13,10 @@ use raft_store::{Tables, Transaction};
 
 use super::context::{Context, hostname};
 use crate::error::{Error, enumerate};
-use crate::volumes::{affinity, edit, listing};
+use crate::volumes::{edit, listing};
 
 /// The name of the folder whose files fill the mount.
-pub(super) fn name_at<'a>(container: &'a ContainerSpec, mount: &'a Mount) -> Option<&'a str> {
+pub(in crate::stacks) fn name_at<'a>(container: &'a ContainerSpec, mount: &'a Mount) -> Option<&'a str> {
     let in_config = reference_at(container, &mount.target).map(|reference| reference.name.as_str());
     in_config.or_else(|| mount.volume_label(FILES_IMAGE_LABEL).map(|_| mount.source.as_str()))
 }
@@ -160,118 +159,32 @@ pub(super) fn record(tx: &mut Transaction, context: &Context<'_>, spec: &StackSp
     }
 }
 
-fn is_mounted(spec: &StackSpec, volume: &str) -> bool {
+pub(super) fn is_mounted(spec: &StackSpec, volume: &str) -> bool {
     let mut mounts = spec.services.iter().flat_map(|service| &service.spec.task.container.mounts);
     !volume.is_empty() && mounts.any(|mount| mount.source == volume)
 }
 
-/// Returns whether the deployed services already have the folder in place.
-fn is_in_use(view: &Tables, stack: &str, folder: &ProjectFolder) -> bool {
-    let services = view.services().filter(|service| service.spec.annotations.stack() == Some(stack));
-    let mounts = services.flat_map(|service| &service.spec.task.container.mounts);
-    let mut paths = mounts.filter_map(Mount::host_path);
-    paths.any(|path| Path::new(path).starts_with(&folder.host_path))
-}
-
-/// The replicas' own copies of files in whose place the spec mounts something else, each with the name of its folder.
-pub(super) fn replaced_files<'a>(view: &'a Tables, spec: &StackSpec) -> Vec<(&'a Volume, &'a str)> {
-    let mut replaced = Vec::new();
-    for wanted in spec.services.iter().map(|service| &service.spec) {
-        let Some(current) = view.service_by_name(&wanted.annotations.name) else { continue };
-        let container = &current.spec.task.container;
-
-        let volumes = view.volumes_by_service(current.name());
-        for volume in volumes.filter(|volume| affinity::is_file_of_replica(volume, &current.spec)) {
-            let path = volume.kind.slot_mount().map(|mount| Path::new(&mount.path));
-            let is_there = |mount: &&Mount| Some(Path::new(&mount.target)) == path;
-            let new = wanted.task.container.mounts.iter().find(is_there);
-            let name = container.mounts.iter().find(is_there).and_then(|mount| name_at(container, mount));
-
-            // A volume with the copy's name keeps its data.
-            if new.is_some_and(|mount| !mount.source.is_empty() && mount.source != volume.id.as_str()) {
-                replaced.extend(name.map(|name| (&**volume, name)));
-            }
-        }
-    }
-    replaced
-}
-
-/// Refuses to replace a replica's copy of a file that has what exists nowhere else.
-fn check_replaced_files(view: &Tables, context: &mut Context<'_>, spec: &StackSpec) -> Result<(), Error> {
-    for (volume, _) in replaced_files(view, spec) {
-        let holding = context.survey().copy(view, volume);
-        if let Some(written) = holding.map(|holding| &holding.written).filter(|files| !files.is_empty()) {
-            context.refuse_for_now(format!(
-                "the tasks would no longer see what they have written to {} in {}: copy it into the project with \
-                 \"swarmctl task cp\", and then run \"swarmctl volume release {}\"",
-                enumerate(written),
-                listing::subject(volume),
-                volume.id
-            ))?;
-        }
-    }
-    Ok(())
-}
-
-/// Refuses files that conflict with those of a task, and a layout in which a folder would lose its data.
-pub(super) fn check(view: &Tables, context: &mut Context<'_>, spec: &StackSpec) -> Result<(), Error> {
+/// Refuses files that conflict with those of a task.
+pub(super) fn check_conflicts(view: &Tables, context: &mut Context<'_>) -> Result<(), Error> {
     for (node, report) in &context.survey().reports {
         for (name, holding) in report.volumes.iter().filter(|(_, holding)| !holding.conflicts.is_empty()) {
             let volume = view.volume(&name.as_str().into());
             let subject = volume.map_or_else(|| format!("volume {name}"), |volume| listing::subject(volume));
-            context.refuse_for_now(format!(
-                "both a task and the project have changed {} in {subject} on node {}: make both the same, with \
-                 \"swarmctl task cp\" to keep the task's version, or \"swarmctl stack exec SERVICE tee PATH <FILE\" to keep yours; \
-                 if no task runs, move it away in the directory that \"swarmctl volume inspect {name}\" shows on that node",
-                enumerate(&holding.conflicts),
-                hostname(view, node)
-            ))?;
-        }
-    }
-    if context.is_rollback {
-        return Ok(());
-    }
-    check_replaced_files(view, context, spec)?;
+            let files = enumerate(&holding.conflicts);
+            let node = hostname(view, node);
 
-    let in_place = context.premises.folders.iter().filter(|folder| !folder.host_path.is_empty());
-    let mut wanted =
-        Vec::from_iter(in_place.map(|folder| (folder.path.as_str(), is_in_use(view, context.stack, folder))));
-    let mut holding_data = Vec::new();
-    for volume in view.volumes_by_owner(context.stack) {
-        let has_data = volume.current.as_ref().is_some_and(|copy| copy.has_data);
-        match &volume.kind {
-            VolumeKind::ProjectFolder { path } if is_mounted(spec, volume.id.as_str()) => {
-                wanted.push((path, has_data));
-            }
-            VolumeKind::ProjectFolder { path } if has_data => holding_data.push((path, volume)),
-            VolumeKind::HostPath { project_path: Some(path), .. } if has_data => {
-                holding_data.push((path, volume));
-            }
-            _ => {}
-        }
-    }
-
-    let is_wanted_in_place =
-        |path: &str| context.premises.folders.iter().any(|it| it.path == path && !it.host_path.is_empty());
-    for (path, volume) in holding_data {
-        let is_in_place = volume.kind.host_path().is_some();
-        let hides = |(other, has_data): &(&str, bool)| {
-            let is_itself = is_in_place && is_wanted_in_place(other);
-            !has_data
-                && !is_itself
-                && (Path::new(other).starts_with(path) || Path::new(path).starts_with(other))
-        };
-        if let Some((other, _)) = wanted.iter().find(|wanted| hides(wanted)) {
-            let way_back = match is_wanted_in_place(other) {
-                true => "deploy without --in-place".to_owned(),
-                false => format!("mount {other} as before, and deploy with swarmctl 0.4 or later"),
-            };
-            return Err(Error::Precondition(format!(
-                "the tasks would no longer see the data of {path}, which are in {}: {way_back}; or copy the data into the \
-                 project with \"swarmctl task cp\", and then run \"swarmctl volume release {}\"",
-                listing::subject(volume),
-                volume.id
-            )));
+            context.refuse_for_now(if context.is_rollback {
+                format!(
+                    "the rollback would replace what a task has written to {files} in {subject} on node {node}: copy that \
+                     into the project with \"swarmctl task cp\" and deploy; a rollback to the same revision then sets it aside"
+                )
+            } else {
+                format!(
+                    "both a task and the project have changed {files} in {subject} on node {node}: make both the same, with \
+                     \"swarmctl task cp\" to keep the task's version, or \"swarmctl stack exec SERVICE tee PATH <FILE\" to keep \
+                     yours; if no task runs, move it away in the directory that \"swarmctl volume inspect {name}\" shows on that node"
+                )
+            })?;
         }
     }
     Ok(())

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use proto::model::{
     AFFINITY_LABEL, Mount, MountType, NodeId, PublishMode, Service, ServiceSpec, StackSpec, TaskState,
-    Volume, VolumeKind, VolumeName, clean_path,
+    Volume, VolumeKind, VolumeName, WHOLE_PROJECT, clean_path,
 };
 use proto::volume::holding::Storage;
 use proto::volume::{Holding, ProjectFolder};
@@ -45,7 +45,10 @@ fn record_in_place(
 ) -> Result<(), Error> {
     let path = clean_path(&folder.host_path);
     let mut mounts = spec.services.iter().flat_map(|service| &service.spec.task.container.mounts);
-    if !mounts.any(|mount| mount.host_path().is_some_and(|own| Path::new(own).starts_with(&path))) {
+    let is_mounted =
+        mounts.any(|mount| mount.host_path().is_some_and(|own| Path::new(own).starts_with(&path)));
+    let is_for_tools = folder.path == WHOLE_PROJECT && !context.premises.inactive_services.is_empty();
+    if !is_mounted && !is_for_tools {
         return Ok(());
     }
     let name = Volume::host_path_name(context.stack, &path);

@@ -9,6 +9,7 @@ use proto::volume::Question;
 use raft_store::Tables;
 
 use super::folders;
+use super::switches::{self, Replaced};
 use crate::volumes::survey::Questions;
 use crate::volumes::{affinity, disks};
 
@@ -23,8 +24,8 @@ pub fn questions(
     for volume in view.volumes_by_owner(stack) {
         questions.about_copy(view, volume, Question::default());
     }
-    for (volume, folder) in folders::replaced_files(view, spec) {
-        let index = indexes.get(folder).cloned().unwrap_or_default();
+    for Replaced { volume, successor } in switches::replaced(view, stack, spec) {
+        let index = indexes.get(&successor).cloned().unwrap_or_default();
         questions.about_copy(view, volume, Question { index, find_written: true, ..Question::default() });
     }
 

@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 
 use proto::model::{
-    Mount, MountType, ServiceSpec, Slot, SlotMount, StackSpec, Volume, VolumeKind, VolumeName, clean_path,
+    Mount, MountType, ServiceSpec, Slot, SlotMount, StackSpec, Volume, VolumeKind, VolumeName, WHOLE_PROJECT,
+    clean_path,
 };
 use proto::volume::Planned;
 use proto::volume::planned::State;
 use raft_store::Tables;
 
 use super::context::Context;
-use super::folders;
+use super::{folders, switches};
 use crate::error::enumerate;
 use crate::volumes::affinity::{self, Affinity};
 use crate::volumes::{disks, listing};
@@ -31,7 +32,8 @@ pub(in crate::stacks) fn report(view: &Tables, context: &Context<'_>, spec: &Sta
     }
 
     // A replica's copy of a file is no loss if no task has written to it.
-    let replaced = folders::replaced_files(view, spec).into_iter().map(|(volume, _)| volume);
+    let replaced = switches::replaced(view, context.stack, spec).into_iter().map(|it| it.volume);
+    let replaced = replaced.filter(|volume| volume.kind.slot_mount().is_some());
     let is_unchanged = |it: &&Volume| context.survey().copy(view, it).is_some_and(|it| it.written.is_empty());
     seen.extend(replaced.filter(is_unchanged).map(|volume| volume.id.clone()));
 
@@ -146,11 +148,19 @@ fn left_behind(view: &Tables, context: &Context<'_>, spec: &StackSpec, volume: &
         return Some(line(view, context, volume, State::LeftBehind, "each node has its own".into()));
     }
     let copy = volume.current.as_ref().filter(|copy| copy.has_data && !affinity::is_in_memory(volume))?;
+    if matches!(&volume.kind, VolumeKind::HostPath { project_path: Some(path), .. } if path == WHOLE_PROJECT)
+    {
+        return Some(line(view, context, volume, State::Found, "the project is used in place".into()));
+    }
 
     if slot.is_some_and(|mount| has_project_file(view, mount)) {
         let remark =
             "it is the copy of a project's file: the tasks no longer see what they have written to it";
         return Some(line(view, context, volume, State::LeftBehind, remark.into()));
+    }
+
+    if is_of_tool(view, context, volume) {
+        return Some(line(view, context, volume, State::Found, "no deployed service mounts it".into()));
     }
 
     let name = &volume.id;
@@ -171,6 +181,17 @@ fn left_behind(view: &Tables, context: &Context<'_>, spec: &StackSpec, volume: &
         ));
     }
     Some(line(view, context, volume, State::LeftBehind, remarks.join("; ")))
+}
+
+/// Returns whether the volume may be that of a service whose profile is off, and which only runs as a one-off task.
+fn is_of_tool(view: &Tables, context: &Context<'_>, volume: &Volume) -> bool {
+    let Some(stack) = view.stack(context.stack) else { return false };
+    let mut revisions = stack.history.iter().filter_map(|it| view.revision(&stack.revision_id(it.number)));
+
+    let may_have_tools = context.is_rollback || !context.premises.inactive_services.is_empty();
+    may_have_tools
+        && matches!(volume.kind, VolumeKind::Named | VolumeKind::ProjectFolder { .. })
+        && !revisions.any(|revision| folders::is_mounted(&revision.spec, volume.id.as_str()))
 }
 
 fn has_project_file(view: &Tables, mount: &SlotMount) -> bool {
