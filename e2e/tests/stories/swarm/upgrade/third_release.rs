@@ -23,7 +23,7 @@ services:
     <<: *quick
     volumes: ['data:/data']
     deploy: {update_config: {monitor: 1s}, labels: {swarmd.allow-from: 'web:80'}}
-  cache: {<<: *quick, volumes: [/data]}
+  cache: {<<: *quick, volumes: [/data, './site.conf:/site.conf']}
   wiki: {<<: *quick, volumes: ['./wiki:/data']}
   files: {<<: *quick, volumes: ['/srv/files:/data']}
 volumes: {data: }";
