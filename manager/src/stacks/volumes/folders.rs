@@ -1,12 +1,12 @@
 //! Decides about the files of a project: which of them are a change, and whether they can be delivered.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use folder_copy::{Access, Index};
 use proto::model::{
     ContainerSpec, DataKind, DataReference, DataSpec, DataTarget, FILES_DIGEST_LABEL, FILES_IMAGE_LABEL,
-    Mount, PROJECT_FILES_LABEL, StackSpec, Volume, VolumeKind,
+    Mount, MountType, PROJECT_FILES_LABEL, StackSpec, Volume, VolumeKind,
 };
 use proto::volume::ProjectFolder;
 use raft_store::{Tables, Transaction};
@@ -42,12 +42,15 @@ pub fn settle(
     let deployed = view.stack(stack).and_then(|stack| view.revision(&stack.revision_id(stack.revision())));
     let deployed = deployed.map(|revision| &revision.spec);
 
+    let missing = BTreeSet::from_iter(folders.iter().filter(|it| it.is_missing).map(|it| it.name.as_str()));
+    let mut kept_forms = BTreeMap::new();
+
     for config in data.iter_mut().filter(|it| it.annotations.labels.contains_key(PROJECT_FILES_LABEL)) {
         let name = config.annotations.name.clone();
         let present = view.data_by_name(DataKind::Config, &name).map(|present| &present.spec);
         let present = present.filter(|present| present.annotations.stack() == Some(stack));
 
-        let is_missing = folders.iter().any(|folder| folder.name == name && folder.is_missing);
+        let is_missing = missing.contains(name.as_str());
         let is_kept = match present {
             _ if is_missing => true,
             Some(present) if present.data == config.data => true,
@@ -59,23 +62,27 @@ pub fn settle(
             continue;
         }
 
+        if is_missing {
+            kept_forms.insert(name, KeptForm::Missing);
+        } else if present
+            .is_some_and(|it| it.data != config.data && index_of(it).is_ok_and(|it| it.is_coarse()))
+        {
+            kept_forms.insert(name, KeptForm::OfThirdRelease);
+        }
         if let Some(present) = present {
             config.data = Arc::clone(&present.data);
         }
-        // 0.3.0 has mounted each single file read-only.
-        let is_of_third_release = present.is_some_and(|it| index_of(it).is_ok_and(|index| index.is_coarse()));
-        if let Some(deployed) = deployed.filter(|_| is_missing || is_of_third_release) {
-            keep_mounts(spec, deployed, &name, is_missing);
-        }
     }
 
-    deployed.iter().for_each(|deployed| keep_images(spec, deployed));
+    if let Some(deployed) = deployed {
+        keep_mounts(spec, deployed, &kept_forms);
+        keep_images(spec, deployed);
+    }
 
-    let references = || spec.services.iter().flat_map(|service| &service.spec.task.container.data_references);
-    data.retain(|config| {
-        let name = &config.annotations.name;
-        let is_missing = folders.iter().any(|folder| folder.name == *name && folder.is_missing);
-        !is_missing || references().any(|reference| reference.name == *name)
+    let references = spec.services.iter().flat_map(|service| &service.spec.task.container.data_references);
+    let referenced = BTreeSet::from_iter(references.map(|reference| &reference.name));
+    data.retain(|it| {
+        !missing.contains(it.annotations.name.as_str()) || referenced.contains(&it.annotations.name)
     });
     Ok(indexes)
 }
@@ -92,35 +99,45 @@ fn access(spec: &StackSpec, name: &str) -> Access {
     if mounts.any(|mount| mount.source == name) { Access::Writable } else { Access::ReadOnly }
 }
 
-/// Gives the mounts of one folder the form that they have in the deployed revision. A client that lacks the folder cannot tell
-/// whether it is a file, or whether it travels as an image.
-fn keep_mounts(spec: &mut StackSpec, deployed: &StackSpec, name: &str, is_missing: bool) {
-    for service in &mut spec.services {
-        let Some(old) = deployed.services.iter().find(|old| old.name() == service.name()) else { continue };
-        let old = &old.spec.task.container;
+/// Why the mounts of a folder keep the form that they have in the deployed revision.
+#[derive(Clone, Copy)]
+enum KeptForm {
+    /// A client that lacks the folder cannot tell whether it is a file, or whether it travels as an image.
+    Missing,
+    /// 0.3.0 has mounted each single file read-only, and shared none.
+    OfThirdRelease,
+}
+
+/// `forms` are by the names of the folders.
+fn keep_mounts(spec: &mut StackSpec, deployed: &StackSpec, forms: &BTreeMap<String, KeptForm>) {
+    let deployed =
+        BTreeMap::from_iter(deployed.services.iter().map(|it| (it.name(), &it.spec.task.container)));
+    for service in spec.services.iter_mut().filter(|_| !forms.is_empty()) {
+        let Some(old) = deployed.get(service.name()) else { continue };
         let container = &mut Arc::make_mut(&mut service.spec.task).container;
 
-        for index in 0..container.mounts.len() {
-            let target = container.mounts[index].target.clone();
-            let Some(old_mount) = old.mounts.iter().find(|mount| mount.target == target) else { continue };
-            let is_in_image = old_mount.volume_label(FILES_IMAGE_LABEL).is_some();
-            let is_same_folder = is_in_image || reference_at(old, &target).is_some_and(|it| it.name == name);
-            if !is_same_folder || reference_at(container, &target).is_none_or(|it| it.name != name) {
+        for old_mount in &old.mounts {
+            let target = &old_mount.target;
+            let Some(name) = reference_at(container, target).map(|reference| &reference.name) else {
                 continue;
-            }
+            };
+            let is_in_image = old_mount.volume_label(FILES_IMAGE_LABEL).is_some();
+            let is_same_folder = is_in_image || reference_at(old, target).is_some_and(|it| it.name == *name);
+            let Some(form) = forms.get(name).filter(|_| is_same_folder) else { continue };
+            let Some(mount) = container.mounts.iter_mut().find(|it| it.target == *target) else { continue };
 
-            let mount = &mut container.mounts[index];
             let was_single_file = old_mount.source.is_empty()
                 && old_mount.volume.as_ref().is_some_and(|it| !it.subpath.is_empty());
-            if is_missing || (was_single_file && !mount.source.is_empty()) {
-                *mount = old_mount.clone();
-            } else if mount.source.is_empty() {
-                mount.read_only |= old_mount.read_only;
-            }
-            if is_missing && is_in_image {
-                container
-                    .data_references
-                    .retain(|reference| reference.target() != DataTarget::Archive(&target));
+            match form {
+                KeptForm::Missing => {
+                    *mount = old_mount.clone();
+                    container
+                        .data_references
+                        .retain(|it| !is_in_image || it.target() != DataTarget::Archive(target));
+                }
+                KeptForm::OfThirdRelease if mount.source.is_empty() => mount.read_only |= old_mount.read_only,
+                KeptForm::OfThirdRelease if was_single_file => *mount = old_mount.clone(),
+                KeptForm::OfThirdRelease => {}
             }
         }
     }
@@ -147,7 +164,8 @@ fn keep_images(spec: &mut StackSpec, deployed: &StackSpec) {
 
 /// Marks the volumes of the folders that travel as images. The others are known by their configs.
 pub(super) fn record(tx: &mut Transaction, context: &Context<'_>, spec: &StackSpec) {
-    for folder in context.premises.folders.iter().filter(|folder| is_mounted(spec, &folder.name)) {
+    let mounted = mounted_volumes(spec);
+    for folder in context.premises.folders.iter().filter(|folder| mounted.contains(folder.name.as_str())) {
         let stored = tx.volume(&folder.name.as_str().into());
         if let Some(stored) =
             stored.filter(|it| it.kind == VolumeKind::Named && it.is_owned_by(context.stack))
@@ -157,6 +175,12 @@ pub(super) fn record(tx: &mut Transaction, context: &Context<'_>, spec: &StackSp
             edit::save(tx, volume);
         }
     }
+}
+
+pub(super) fn mounted_volumes(spec: &StackSpec) -> BTreeSet<&str> {
+    let mounts =
+        spec.services.iter().flat_map(|service| service.spec.task.container.mounts_of(MountType::Volume));
+    mounts.map(|mount| mount.source.as_str()).filter(|name| !name.is_empty()).collect()
 }
 
 pub(super) fn is_mounted(spec: &StackSpec, volume: &str) -> bool {

@@ -14,7 +14,7 @@ use proto::volume::ProjectFolder;
 use raft_store::Tables;
 
 use super::context::Context;
-use super::folders::{is_mounted, name_at};
+use super::folders::{is_mounted, mounted_volumes, name_at};
 use crate::error::{Error, enumerate};
 use crate::volumes::{affinity, listing};
 
@@ -57,8 +57,9 @@ fn way_out(volume: &Volume) -> String {
 }
 
 pub(super) fn replaced<'a>(view: &'a Tables, stack: &str, spec: &StackSpec) -> Vec<Replaced<'a>> {
+    let mounted = mounted_volumes(spec);
     let mut replaced = Vec::new();
-    for volume in view.volumes_by_owner(stack) {
+    for volume in view.volumes_by_owner(stack).filter(|volume| !mounted.contains(volume.id.as_str())) {
         let successor = match &volume.kind {
             VolumeKind::Unnamed(mount) => {
                 let service = view.service_by_name(&mount.service);
@@ -83,8 +84,7 @@ fn successor_of_file(view: &Tables, volume: &Volume, current: &Service, spec: &S
 
     let wanted = spec.services.iter().find(|wanted| wanted.name() == current.name());
     let is_replaced = match wanted.and_then(|wanted| mount_at(&wanted.spec.task.container, path)) {
-        // A volume with the copy's name keeps its data.
-        Some(mount) => !mount.source.is_empty() && mount.source != volume.id.as_str(),
+        Some(mount) => !mount.source.is_empty(),
         None => spec.services.iter().any(|wanted| gets_new_copy(view, &wanted.spec, name)),
     };
     is_replaced.then(|| name.into())
@@ -101,9 +101,7 @@ fn gets_new_copy(view: &Tables, wanted: &ServiceSpec, folder: &str) -> bool {
 
 /// After `mv old new`, Compose's containers would find their files in the new folder.
 fn successor_of_folder(view: &Tables, volume: &Volume, spec: &StackSpec) -> Option<String> {
-    if volume.current.is_none() || is_mounted(spec, volume.id.as_str()) {
-        return None;
-    }
+    volume.current.as_ref()?;
     spec.services.iter().find_map(|wanted| {
         let current = view.service_by_name(wanted.name())?;
         let old = current.spec.task.container.mounts.iter().find(|it| it.source == volume.id.as_str())?;
@@ -134,10 +132,11 @@ fn check_layout(view: &Tables, context: &Context<'_>, spec: &StackSpec) -> Resul
             mounts.filter_map(|mount| Path::new(mount.host_path()?).strip_prefix(&folder.host_path).ok());
         new_in_place.extend(within.map(|within| Path::new(&folder.path).join(within)));
     }
+    let mounted = mounted_volumes(spec);
     for volume in view.volumes_by_owner(context.stack) {
         let has_data = volume.current.as_ref().is_some_and(|copy| copy.has_data);
         match &volume.kind {
-            VolumeKind::ProjectFolder { path } if is_mounted(spec, volume.id.as_str()) => {
+            VolumeKind::ProjectFolder { path } if mounted.contains(volume.id.as_str()) => {
                 new_copies.extend((!has_data).then_some(path));
             }
             VolumeKind::ProjectFolder { path } | VolumeKind::HostPath { project_path: Some(path), .. }
