@@ -37,6 +37,10 @@ macro_rules! capabilities {
             const fn name(self) -> &'static str {
                 match self { $(Self::$variant => $name),+ }
             }
+
+            fn named(name: &str) -> Option<Self> {
+                match name { $($name => Some(Self::$variant),)+ _ => None }
+            }
         }
 
         impl fmt::Display for Capability {
@@ -171,8 +175,7 @@ impl Capabilities {
         if report == *OWN_REPORT {
             return Self::OWN;
         }
-        let known = |name: &str| Capability::ALL.iter().copied().find(|known| known.name() == name);
-        report.split(',').filter_map(known).collect()
+        report.split(',').filter_map(Capability::named).collect()
     }
 
     /// The capabilities that a caller has reported, if it has.

@@ -40,11 +40,12 @@ impl ComposeFiles {
         Ok(compose::load(&self.options()?, &LocalFiles, &mut |warning| warn(warning))?)
     }
 
-    /// The name that the project has by itself. `None` unless an argument replaces it.
-    pub fn project_name(&self) -> Option<ProjectName> {
+    /// The name that the project has by itself. `None` unless an argument replaces it that may have meant a service.
+    pub fn project_name(&self, project: &Project) -> Option<ProjectName> {
+        project.root().at(&["services", self.name.as_ref()?])?;
         // Standard input can be read only once.
         let reads_stdin = self.compose_file.iter().any(|file| file == Path::new(STANDARD_INPUT));
-        if self.name.is_none() || reads_stdin {
+        if reads_stdin {
             return None;
         }
 

@@ -62,17 +62,31 @@ pub(crate) fn update(
     spec: &ServiceSpec,
     attempt: Attempt,
 ) -> Result<(), Error> {
+    let next = updated(tx, current, spec, attempt)?;
+    tx.update(next);
+    Ok(())
+}
+
+/// Like [`update`], but leaves it to the caller to write the service.
+pub(crate) fn updated(
+    tx: &mut Transaction,
+    current: &Service,
+    spec: &ServiceSpec,
+    attempt: Attempt,
+) -> Result<Service, Error> {
     let next = with_spec(tx, current, spec)?;
-    replace(tx, current, next, attempt)
+    admit(tx, current, next, attempt)
 }
 
 pub(crate) fn roll_back(tx: &mut Transaction, current: &Service, attempt: Attempt) -> Result<(), Error> {
     let next = with_previous_spec(tx, current)?;
-    replace(tx, current, next, attempt)
+    let next = admit(tx, current, next, attempt)?;
+    tx.update(next);
+    Ok(())
 }
 
-/// Starts a stopped service, since its user expects to see the new spec run.
-fn replace(tx: &mut Transaction, current: &Service, next: Service, attempt: Attempt) -> Result<(), Error> {
+/// Checks the new version and publishes its ports. A stopped service starts, since its user expects to see the new spec run.
+fn admit(tx: &mut Transaction, current: &Service, next: Service, attempt: Attempt) -> Result<Service, Error> {
     if current.one_off.is_some() {
         return Err(Error::Precondition(format!(
             "service {:?} is a one-off task, which cannot change: start another with \"swarmctl stack run\"",
@@ -84,8 +98,7 @@ fn replace(tx: &mut Transaction, current: &Service, next: Service, attempt: Atte
     task_limit::check(tx, &next.spec, Some(current))?;
     policy::check_service(tx, &next.spec)?;
     let endpoint = published_ports::publish(tx, &current.id, &next.spec, Some(current), attempt)?;
-    tx.update(Service { endpoint, stopped_at: None, ..next });
-    Ok(())
+    Ok(Service { endpoint, stopped_at: None, ..next })
 }
 
 fn with_spec(tx: &Transaction, current: &Service, spec: &ServiceSpec) -> Result<Service, Error> {

@@ -57,6 +57,9 @@ pub(crate) fn differences(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
 }
 
 pub(super) fn is_same_task(old: &TaskSpec, new: &TaskSpec) -> bool {
+    if old == new {
+        return true;
+    }
     let mut new = canonical_task(new);
     // A service whose nodes resolve the tag themselves does not change just because its digest is known now.
     if is_without_digest(&old.container.image, &new.container.image) {

@@ -31,10 +31,14 @@ pub(super) fn apply(
     };
     check_owner("service", &current.spec.annotations, wanted.spec.annotations.stack())?;
     let spec = merge(tx, &current, wanted, step)?;
-    edit::service::update(tx, &current, &spec, attempt)?;
+
+    let mut next = edit::service::updated(tx, &current, &spec, attempt)?;
     // As with `service rollback`, a job does not run again.
-    if let Some(job) = tx.service(&current.id).filter(|_| is_rollback && !step.is_forced) {
-        tx.update(Service { job_status: current.job_status.clone(), ..Service::clone(job) });
+    if is_rollback && !step.is_forced {
+        next.job_status.clone_from(&current.job_status);
+    }
+    if next != *current {
+        tx.update(next);
     }
     Ok(Some(current))
 }
@@ -59,7 +63,7 @@ fn merge(
     if is_unchanged || (spec.autoscale.is_some() && stored.mode.replicas().is_some()) {
         spec.mode = stored.mode;
     }
-    if compare::canonical(&spec).ports == compare::canonical(stored).ports {
+    if spec.ports != stored.ports && compare::canonical(&spec).ports == compare::canonical(stored).ports {
         spec.ports.clone_from(&stored.ports);
     }
 

@@ -10,7 +10,7 @@ use proto::stack::{self, Change};
 use raft_store::Transaction;
 
 use super::{compare, service};
-use crate::edit::service::warnings;
+use crate::edit::service::warnings::{self, Neighbours};
 use crate::error::Error;
 
 pub(super) struct Trial<'a> {
@@ -20,6 +20,7 @@ pub(super) struct Trial<'a> {
     is_rollback: bool,
     /// The services whose tasks are replaced.
     restarted: BTreeSet<String>,
+    neighbours: Neighbours,
     findings: Findings,
 }
 
@@ -37,8 +38,15 @@ pub(super) fn change(kind: &str, name: &str, effect: Effect) -> Change {
 
 impl<'a> Trial<'a> {
     pub fn new(tx: Transaction, last: &'a Rollout, is_new_revision: bool, is_rollback: bool) -> Self {
-        let (restarted, findings) = Default::default();
-        Self { tx, last, is_new_revision, is_rollback, restarted, findings }
+        Self {
+            tx,
+            last,
+            is_new_revision,
+            is_rollback,
+            restarted: BTreeSet::new(),
+            neighbours: Neighbours::default(),
+            findings: Findings::default(),
+        }
     }
 
     pub fn run(mut self, spec: &StackSpec) -> Result<Findings, Error> {
@@ -69,7 +77,9 @@ impl<'a> Trial<'a> {
         let after = self.tx.service_by_name(name).ok_or_else(|| Error::not_found("service", name))?;
         let (mut reasons, mut restarted_tasks) = (Vec::new(), Vec::new());
         if let Some(before) = before {
-            reasons = compare::differences(&before.spec, &after.spec);
+            if before.spec != after.spec {
+                reasons = compare::differences(&before.spec, &after.spec);
+            }
             if reasons.is_empty() {
                 reasons.extend(forcing);
             }
@@ -87,7 +97,7 @@ impl<'a> Trial<'a> {
         }
         if step.effect != Effect::Keep {
             self.restarted.extend((!restarted_tasks.is_empty()).then(|| name.into()));
-            self.findings.warnings.extend(warnings::of(&self.tx, &after.id));
+            self.findings.warnings.extend(warnings::among(&self.tx, &after.id, &mut self.neighbours));
             self.findings.changes.push(Change {
                 reasons,
                 restarted_tasks,

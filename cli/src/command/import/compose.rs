@@ -48,8 +48,9 @@ impl Compose {
     async fn move_over(&self, import: &Import, signals: &mut Signals, project: &Project) -> Result<()> {
         let dry_run = self.options.dry_run;
         let name = survey::name_of(project);
-        let mut survey =
-            signals.unless_stopped(Box::pin(Survey::of(import, project, self.files.project_name()))).await?;
+        let mut survey = signals
+            .unless_stopped(Box::pin(Survey::of(import, project, self.files.project_name(project))))
+            .await?;
         survey.print(name)?;
 
         if matches!(survey, Survey::CanMove(_)) && !dry_run && !self.force {
@@ -58,7 +59,7 @@ impl Compose {
 
             // The answer may have taken hours.
             survey = signals
-                .unless_stopped(Box::pin(Survey::of(import, project, self.files.project_name())))
+                .unless_stopped(Box::pin(Survey::of(import, project, self.files.project_name(project))))
                 .await?;
             if !matches!(survey, Survey::CanMove(_)) {
                 survey.print(name)?;

@@ -111,7 +111,7 @@ impl Source {
         let mut translation = Box::pin(translate(&client, &project, self.in_place, !self.no_build)).await?;
         translation.request.dry_run = matches!(building, Building::DryRun);
         translation.request.prune = self.prune;
-        translation.request.project = self.files.project_name();
+        translation.request.project = self.files.project_name(&project);
         Box::pin(images::assign(&client, &project, &mut translation, self.images, building)).await?;
         Box::pin(folders::send(&client, &translation.large_folders, &mut translation.request)).await?;
         Ok((client, project, translation))

@@ -42,7 +42,7 @@ pub async fn recall(client: &Client, project: &Project, in_place: bool) -> Resul
         return Ok((folders, String::new()));
     }
     folders.is_on_node = true;
-    Ok((folders, client.node().info(InfoRequest { skip_packet_filters: true }).await.answer()?.node_id))
+    Ok((folders, client.node().info(InfoRequest::QUICK).await.answer()?.node_id))
 }
 
 /// A dry run only works out the references.

@@ -1,11 +1,11 @@
 //! Tells the user about the settings of a service that are accepted, but may not work as expected.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto::model::MountType;
 use proto::model::{
-    AttachmentConfig, DataTarget, FailureAction, INGRESS_LABEL, MAX_MESH_NODES, Node, Service, ServiceId,
+    AttachmentConfig, DataTarget, FailureAction, INGRESS_LABEL, MAX_MESH_NODES, MountType, NetworkId, Node,
+    Service, ServiceId,
 };
 use raft_store::Tables;
 
@@ -16,9 +16,19 @@ use crate::routes;
 /// Warnings beyond this number are left out.
 const MAX_WARNINGS: usize = 20;
 
+/// The services of other stacks on each network, with their names there. The services of one stack need only one search.
+#[derive(Default)]
+pub(crate) struct Neighbours(BTreeMap<NetworkId, Vec<(String, BTreeSet<String>)>>);
+
 pub(crate) fn of(tables: &Tables, service: &ServiceId) -> Vec<String> {
+    among(tables, service, &mut Neighbours::default())
+}
+
+/// All calls with the same `neighbours` are about services of one stack.
+pub(crate) fn among(tables: &Tables, service: &ServiceId, neighbours: &mut Neighbours) -> Vec<String> {
     let Some(service) = tables.service(service) else { return Vec::new() };
-    let names = service.spec.task.networks.iter().flat_map(|config| ambiguous_names(tables, service, config));
+    let networks = service.spec.task.networks.iter();
+    let names = networks.flat_map(|config| ambiguous_names(tables, service, config, neighbours));
     full_mesh(tables.nodes(), service)
         .into_iter()
         .chain(names)
@@ -43,7 +53,12 @@ fn full_mesh<'a>(nodes: impl Iterator<Item = &'a Arc<Node>>, service: &Service) 
 
 /// A name that services of different stacks have on one network. Services of one stack, or of none, share an alias on
 /// purpose.
-fn ambiguous_names(tables: &Tables, service: &Service, config: &AttachmentConfig) -> Vec<String> {
+fn ambiguous_names(
+    tables: &Tables,
+    service: &Service,
+    config: &AttachmentConfig,
+    neighbours: &mut Neighbours,
+) -> Vec<String> {
     let Some(network) = tables.network(&config.network) else { return Vec::new() };
     let names = |service: &Service| {
         let configs = service.spec.task.networks.iter().filter(|config| config.network == network.id);
@@ -51,12 +66,15 @@ fn ambiguous_names(tables: &Tables, service: &Service, config: &AttachmentConfig
         BTreeSet::from_iter(names.map(|name| name.to_ascii_lowercase()))
     };
     let stack = service.spec.annotations.stack();
-    let others =
-        tables.services_by_network(&network.id).filter(|other| other.spec.annotations.stack() != stack);
-    let others = Vec::from_iter(others.map(|other| (other.name(), names(other))));
+    let others = neighbours.0.entry(network.id.clone()).or_insert_with(|| {
+        let others =
+            tables.services_by_network(&network.id).filter(|it| it.spec.annotations.stack() != stack);
+        others.map(|other| (other.name().to_owned(), names(other))).collect()
+    });
+
     let warning = |name: String| {
         let sharing = others.iter().filter(|(_, names)| names.contains(&name));
-        let sharing = Vec::from_iter(sharing.map(|(other, _)| (*other).to_owned()));
+        let sharing = Vec::from_iter(sharing.map(|(other, _)| other.clone()));
         (!sharing.is_empty()).then(|| {
             format!(
                 "on network {}, the name {name} means both {} and {}: tasks of their stacks get their own, and all \

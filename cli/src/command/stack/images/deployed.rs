@@ -1,5 +1,7 @@
 //! The images that the services of a stack run now.
 
+use std::collections::BTreeMap;
+
 use anyhow::Result;
 use proto::model::{ImageReference, Registry, STACK_LABEL, Service, SwarmImage};
 use proto::wire::list_services_request::Filters;
@@ -9,23 +11,28 @@ use crate::client::{Client, explain, resolve};
 
 pub struct Deployed {
     pub stack: String,
-    pub services: Vec<Service>,
+    /// By their names.
+    services: BTreeMap<String, Service>,
 }
 
 impl Deployed {
     pub async fn read(client: &Client, stack: &str) -> Result<Self> {
         let filters = Filters { labels: [(STACK_LABEL.into(), stack.into())].into(), ..Filters::default() };
         let services = Service::request_list(client.control(), filters).await.map_err(explain)?;
-        Ok(Self { stack: stack.into(), services: resolve::readable(Service::KIND, services) })
+        let services: Vec<Service> = resolve::readable(Service::KIND, services);
+        Ok(Self {
+            stack: stack.into(),
+            services: services.into_iter().map(|it| (it.name().to_owned(), it)).collect(),
+        })
     }
 
     pub fn service(&self, name: &str) -> Option<&Service> {
-        self.services.iter().find(|service| service.name() == name)
+        self.services.get(name)
     }
 
     /// `reference` has a digest.
     pub fn runs(&self, reference: &str) -> bool {
-        self.services.iter().any(|service| image_of(service) == reference)
+        self.services.values().any(|service| image_of(service) == reference)
     }
 
     /// Returns whether every deployed service among `names` runs `reference`, and false if none is deployed.
@@ -36,9 +43,9 @@ impl Deployed {
 
     /// Returns the service `name` if it runs a version of `image`.
     pub fn user_of(&self, name: &str, image: &str) -> Option<&Service> {
-        let uploaded = SwarmImage::name_in_stack(&self.stack, image);
+        let uploaded = || SwarmImage::name_in_stack(&self.stack, image);
         self.service(name).filter(|service| {
-            is_version_of(image_of(service), image) || is_version_of(image_of(service), &uploaded)
+            is_version_of(image_of(service), image) || is_version_of(image_of(service), &uploaded())
         })
     }
 
