@@ -65,8 +65,8 @@ story: build ## Run the stories whose name contains NAME, each in a lab of its o
 .PHONY: golden
 golden: build ## Rewrite the golden files and the generated reference from what the binaries print
 	@scripts/setup run demo
-	UPDATE_EXPECT=1 cargo test --locked --workspace --test stories -- golden:: the_reference_lists_the_differences
-	UPDATE_EXPECT=1 cargo test --locked --workspace --lib -- the_reference_has_the_table_of_keys
+	UPDATE_EXPECT=1 cargo test --locked --workspace --bins --tests --quiet -- golden:: the_reference_lists_the_differences \
+		the_reference_has_the_table_of_keys
 
 .PHONY: screenshots
 screenshots: ## Take screenshots of every page of the dashboard, in target/tmp/screenshots
@@ -99,7 +99,7 @@ firewalls: build ## Run a swarm beside the real Docker, ufw and firewalld, in em
 .PHONY: relays
 relays: build ## Let a WireGuard swarm on IPv6 lose its relay, in an emulated guest (takes minutes)
 	@scripts/setup run demo test
-	cargo test --locked --workspace --test stories -- --ignored --nocapture networks::relays::
+	cargo test --locked --workspace --bins --tests --quiet -- --ignored --nocapture networks::relays::
 
 .PHONY: buildkit
 buildkit: build ## Build images with the real BuildKit (needs buildkitd, buildctl and docker-buildx on the PATH)
