@@ -7,6 +7,7 @@ use proto::model::RolloutState;
 use proto::stack::{DeployStackRequest, Effect, RolloutResponse};
 use translate::{Folders, Translation};
 
+use super::images::deployed::Deployed;
 use super::images::{self, Building};
 use super::{changes, folders};
 use crate::client::host::HostOptions;
@@ -108,11 +109,20 @@ impl Source {
                 return Err(error);
             }
         };
+        let deployed = Deployed::start_reading(&client, project.root().text_of("name").unwrap_or_default());
         let mut translation = Box::pin(translate(&client, &project, self.in_place, !self.no_build)).await?;
         translation.request.dry_run = matches!(building, Building::DryRun);
         translation.request.prune = self.prune;
         translation.request.project = self.files.project_name(&project);
-        Box::pin(images::assign(&client, &project, &mut translation, self.images, building)).await?;
+        Box::pin(images::assign(
+            &client,
+            &project,
+            &deployed.await?,
+            &mut translation,
+            self.images,
+            building,
+        ))
+        .await?;
         Box::pin(folders::send(&client, &translation.large_folders, &mut translation.request)).await?;
         Ok((client, project, translation))
     }
@@ -135,8 +145,9 @@ pub async fn request_for_service(
     let mut translation = Box::pin(translate(client, project, false, true)).await?;
     translation.retain_service(&translate::service_name(&translation.request.name, key));
 
+    let deployed = Deployed::read(client, &translation.request.name).await?;
     let building = Building::Real { is_forced: false, is_quiet: false };
-    Box::pin(images::assign(client, project, &mut translation, options, building)).await?;
+    Box::pin(images::assign(client, project, &deployed, &mut translation, options, building)).await?;
     Box::pin(folders::send(client, &translation.large_folders, &mut translation.request)).await?;
     Ok(translation.request)
 }

@@ -24,12 +24,12 @@ use deployed::Deployed;
 pub async fn assign(
     client: &Client,
     project: &Project,
+    deployed: &Deployed,
     translation: &mut Translation,
     options: ImageOptions,
     building: Building,
 ) -> Result<()> {
     let Translation { request, builds, .. } = translation;
-    let deployed = Deployed::read(client, &request.name).await?;
 
     let nodes = project.root().entries("services");
     let nodes = BTreeMap::from_iter(nodes.map(|(key, node)| (service_name(&request.name, key), node)));
@@ -44,7 +44,7 @@ pub async fn assign(
         services.push(versions::Wanted { name, policy, task });
     }
 
-    let built = Box::pin(builds::ensure(client, builds, &users, &deployed, building)).await?;
+    let built = Box::pin(builds::ensure(client, builds, &users, deployed, building)).await?;
     let mut pulled = Vec::new();
     for service in services {
         match built.get(&service.task.container_mut().image) {
@@ -55,5 +55,5 @@ pub async fn assign(
             None => pulled.push(service),
         }
     }
-    Box::pin(versions::assign(client, options, &deployed, pulled)).await
+    Box::pin(versions::assign(client, options, deployed, pulled)).await
 }

@@ -6,6 +6,7 @@ use anyhow::Result;
 use proto::model::{ImageReference, Registry, STACK_LABEL, Service, SwarmImage};
 use proto::wire::list_services_request::Filters;
 use swarm_client::Object as _;
+use tokio::task::JoinSet;
 
 use crate::client::{Client, explain, resolve};
 
@@ -24,6 +25,16 @@ impl Deployed {
             stack: stack.into(),
             services: services.into_iter().map(|it| (it.name().to_owned(), it)).collect(),
         })
+    }
+
+    /// Reads on another thread, so that the caller can translate the project meanwhile.
+    pub fn start_reading(client: &Client, stack: &str) -> impl Future<Output = Result<Self>> + use<> {
+        let client = client.clone();
+        let stack = stack.to_owned();
+        let mut reading = JoinSet::new();
+        reading.spawn(async move { Self::read(&client, &stack).await });
+
+        async move { reading.join_next().await.expect("a task was spawned")? }
     }
 
     pub fn service(&self, name: &str) -> Option<&Service> {
