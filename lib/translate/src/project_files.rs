@@ -149,6 +149,22 @@ impl ProjectFiles {
         self.folders.in_place(&relative(path, &self.directory), &self.directory)
     }
 
+    fn sharing(
+        &self,
+        path: &Path,
+        kind: Option<&Kind>,
+        source: &Source<'_>,
+        sources: &Sources<'_>,
+    ) -> Sharing {
+        match kind {
+            _ if self.has_volume(path) => Sharing::NamedVolume,
+            _ if !source.is_written => Sharing::EachTask,
+            _ if is_database(path) || sources.is_shared_on_one_node(path) => Sharing::NamedVolume,
+            Some(Kind::File { size_bytes: 1.. }) => Sharing::EachReplica,
+            _ => Sharing::NamedVolume,
+        }
+    }
+
     /// Packs the path, or marks it as used in place.
     fn add(
         &mut self,
@@ -159,13 +175,7 @@ impl ProjectFiles {
     ) -> std::result::Result<(), String> {
         let shown = relative(path, &self.directory);
         let kind = context.tree.metadata(path).ok().map(|metadata| metadata.kind);
-        let sharing = match kind {
-            _ if self.has_volume(path) => Sharing::NamedVolume,
-            _ if !source.is_written => Sharing::EachTask,
-            _ if is_database(path) || sources.is_shared_on_one_node(path) => Sharing::NamedVolume,
-            Some(Kind::File { size_bytes: 1.. }) => Sharing::EachReplica,
-            _ => Sharing::NamedVolume,
-        };
+        let sharing = self.sharing(path, kind.as_ref(), source, sources);
 
         let needed = Vec::from_iter(within(&sources.relative, path).map(|(inner, _)| inner));
         let has_own_volume = |inner: &&Path| {

@@ -95,7 +95,7 @@ fn provide_data(
                 ));
             }
             None => {
-                _ = resources::ensure_data(tx, spec, None).map_err(|it| it.about(spec.kind.name(), name))?
+                resources::ensure_data(tx, spec, None).map_err(|it| it.about(spec.kind.name(), name))?;
             }
         }
     }
