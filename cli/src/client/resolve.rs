@@ -219,7 +219,7 @@ mod tests {
             let mut description = NodeDescription { hostname: "h3".into(), ..NodeDescription::default() };
             description.engine.labels.insert(DISK_LABEL.into(), disk.into());
             let status = NodeStatus { state, ..NodeStatus::default() };
-            Node { description: Some(description.into()), status, ..node(id, 0).try_into().unwrap() }
+            Node { description: Some(description), status, ..node(id, 0).try_into().unwrap() }
         };
         let nodes = vec![
             on_disk("old", NodeState::Down, "a"),
