@@ -1,4 +1,4 @@
-//! What the managers know about data. See `docs/internals/volumes.md`.
+//! The managers' records of volumes and their copies. See `docs/internals/volumes.md`.
 //!
 //! ```text
 //! affinity   the volumes that hold a task on a node

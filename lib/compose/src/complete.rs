@@ -164,7 +164,7 @@ fn request_all_devices(requests: &mut [Node]) {
     }
 }
 
-/// Removes and returns the services whose profiles are all inactive. Those of the `wanted` service are active.
+/// Removes and returns the services whose profiles are all inactive. The `wanted` service's profiles count as active.
 pub(crate) fn select_profiles(project: &mut Node, active: &[String], wanted: Option<&str>) -> Map {
     // Compose reads an unset `COMPOSE_PROFILES` as the one profile with the empty name.
     let mut active: HashSet<String> =

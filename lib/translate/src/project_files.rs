@@ -76,7 +76,7 @@ enum Carrier {
     Image(Folder),
 }
 
-/// What the project's files add to a deploy.
+/// The configs, large folders and folder records that the project's files add to a deploy.
 #[derive(Default)]
 pub(super) struct Shipment {
     pub configs: Vec<DataSpec>,

@@ -72,7 +72,7 @@ fn add(survey: &mut wire::Survey, name: &VolumeName, question: Question) {
 }
 
 impl Survey {
-    /// What each node that was asked has under this name.
+    /// Returns each node's answer about this volume.
     pub fn volume<'a>(&'a self, name: &'a VolumeName) -> impl Iterator<Item = (&'a NodeId, &'a Holding)> {
         self.reports.iter().filter_map(|(node, report)| Some((node, report.volumes.get(name.as_str())?)))
     }
@@ -81,7 +81,7 @@ impl Survey {
         self.reports.iter().filter_map(move |(node, report)| Some((node, report.paths.get(path)?)))
     }
 
-    /// What the node of the current copy has.
+    /// Returns the answer of the node that holds the current copy.
     pub fn copy(&self, view: &Tables, volume: &Volume) -> Option<&Holding> {
         let report = self.reports.get(&disks::node_of(view, volume)?.id)?;
         match volume.kind.host_path() {

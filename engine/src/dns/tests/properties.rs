@@ -6,7 +6,8 @@ use super::*;
 
 /// A service of `count` tasks whose name has `length` characters.
 fn client_of_large_service(count: usize, length: usize) -> (Client, String) {
-    let (mut client, name) = (Client::new(), "x".repeat(length));
+    let mut client = Client::new();
+    let name = "x".repeat(length);
     for number in 0..count {
         let [a, b] = u16::try_from(number).unwrap().to_be_bytes();
         client.endpoints[0]

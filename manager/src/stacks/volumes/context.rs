@@ -1,4 +1,4 @@
-//! What the decisions about a stack's data rest on, and what they tell the user.
+//! The inputs of the decisions about a stack's data, and their messages for the user.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,7 @@ pub struct Context<'a> {
     pub stack: &'a str,
     pub premises: &'a Premises,
     pub is_rollback: bool,
-    /// The spec is that of a one-off task, so the deployed services keep their mounts.
+    /// The spec describes a one-off task, so the deployed services keep their mounts.
     pub is_one_off: bool,
     /// One line for each decision, with the way to override it.
     pub decisions: Vec<String>,

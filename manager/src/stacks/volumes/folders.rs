@@ -188,7 +188,7 @@ pub(super) fn is_mounted(spec: &StackSpec, volume: &str) -> bool {
     !volume.is_empty() && mounts.any(|mount| mount.source == volume)
 }
 
-/// Refuses files that conflict with those of a task.
+/// Refuses files that both the project and a task have changed.
 pub(super) fn check_conflicts(view: &Tables, context: &mut Context<'_>) -> Result<(), Error> {
     for (node, report) in &context.survey().reports {
         for (name, holding) in report.volumes.iter().filter(|(_, holding)| !holding.conflicts.is_empty()) {

@@ -183,7 +183,7 @@ fn left_behind(view: &Tables, context: &Context<'_>, spec: &StackSpec, volume: &
     Some(line(view, context, volume, State::LeftBehind, remarks.join("; ")))
 }
 
-/// Returns whether the volume may be that of a service whose profile is off, and which only runs as a one-off task.
+/// Returns whether the volume may belong to a service whose profile is off, and which only runs as a one-off task.
 fn is_of_tool(view: &Tables, context: &Context<'_>, volume: &Volume) -> bool {
     let Some(stack) = view.stack(context.stack) else { return false };
     let mut revisions = stack.history.iter().filter_map(|it| view.revision(&stack.revision_id(it.number)));
