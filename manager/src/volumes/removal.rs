@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use super::survey::{Questions, Survey};
-use super::{Surveyor, disks, edit};
+use super::{Surveyor, edit};
 use crate::capabilities;
 use crate::error::{Error, enumerate, status};
 use crate::store_wait::until_found;
@@ -74,10 +74,7 @@ fn questions(view: &Tables, volumes: &[&Volume]) -> Questions {
         if volume.epoch == 0 && volume.current.is_none() {
             questions.about_volume_everywhere(&volume.id, remove.clone());
         }
-        for node in volume.copies().filter_map(|copy| disks::holder(view, copy)) {
-            let survey = questions.by_node.entry(node.id.clone()).or_default();
-            survey.volumes.insert(volume.id.to_string(), remove.clone());
-        }
+        questions.about_all_copies(view, volume, &remove);
     }
     questions
 }

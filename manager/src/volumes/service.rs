@@ -27,7 +27,7 @@ impl volumes_server::Volumes for Volumes {
 
         let mut questions = Questions::default();
         if request.measure {
-            volumes.iter().for_each(|volume| questions.about_copy(&view, volume, Question::default()));
+            volumes.iter().for_each(|volume| questions.about_all_copies(&view, volume, &Question::default()));
         }
         let survey = self.surveyor.ask(&view, &questions).await;
 
@@ -39,10 +39,16 @@ impl volumes_server::Volumes for Volumes {
                 .filter(|it| is_expected && !it.exists)
                 .map(|_| "it has disappeared from its node".into());
             let left_behind = || Some(listing::left_behind(&view, volume)?.0);
+            let former_sizes = volume
+                .former
+                .iter()
+                .filter_map(|copy| Some((copy.node.to_string(), survey.holding(&view, volume, copy)?.size?)));
+
             Listed {
                 volume: Some((&without_secrets(&view, volume)).into()),
                 users: users.get(&volume.id).into_iter().flatten().map(|name| (*name).to_owned()).collect(),
                 size: holding.and_then(|holding| holding.size),
+                former_sizes: former_sizes.collect(),
                 problem: listing::outage(&view, volume).or(lost).or_else(left_behind).unwrap_or_default(),
             }
         };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use proto::model::{Node, NodeId, NodeState, Volume, VolumeName};
+use proto::model::{Node, NodeId, NodeState, Volume, VolumeCopy, VolumeName};
 use proto::volume::{self as wire, Holding, Question, Report};
 use raft_store::Tables;
 
@@ -28,7 +28,19 @@ pub struct Survey {
 impl Questions {
     /// Asks about the current copy, if a node has it.
     pub fn about_copy(&mut self, view: &Tables, volume: &Volume, question: Question) {
-        let Some(node) = disks::node_of(view, volume) else { return };
+        if let Some(node) = disks::node_of(view, volume) {
+            self.ask(node, volume, question);
+        }
+    }
+
+    /// Asks about the current copy and the former ones.
+    pub fn about_all_copies(&mut self, view: &Tables, volume: &Volume, question: &Question) {
+        for node in volume.copies().filter_map(|copy| disks::holder(view, copy)) {
+            self.ask(node, volume, question.clone());
+        }
+    }
+
+    fn ask(&mut self, node: &Node, volume: &Volume, question: Question) {
         let survey = self.by_node.entry(node.id.clone()).or_default();
         match volume.kind.host_path() {
             Some(path) => survey.paths.push(path.into()),
@@ -83,7 +95,12 @@ impl Survey {
 
     /// Returns the answer of the node that holds the current copy.
     pub fn copy(&self, view: &Tables, volume: &Volume) -> Option<&Holding> {
-        let report = self.reports.get(&disks::node_of(view, volume)?.id)?;
+        self.holding(view, volume, volume.current.as_ref()?)
+    }
+
+    /// Returns the answer of the node that holds this copy.
+    pub fn holding(&self, view: &Tables, volume: &Volume, copy: &VolumeCopy) -> Option<&Holding> {
+        let report = self.reports.get(&disks::holder(view, copy)?.id)?;
         match volume.kind.host_path() {
             Some(path) => report.paths.get(path),
             None => report.volumes.get(volume.id.as_str()),

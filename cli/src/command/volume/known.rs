@@ -17,7 +17,8 @@ pub type KnownVolumes = BTreeMap<VolumeName, Known>;
 pub struct Known {
     pub volume: Volume,
     pub users: Vec<String>,
-    pub size: Option<Size>,
+    /// The size of each copy that was measured, by the id of its node.
+    pub sizes: BTreeMap<String, Size>,
     pub problem: String,
 }
 
@@ -45,7 +46,8 @@ pub async fn list(client: &Client, request: ListRequest) -> Result<KnownVolumes>
             if request.stack.is_empty()
                 && matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) =>
         {
-            let bare = |volume| Known { volume, users: Vec::new(), size: None, problem: String::new() };
+            let bare =
+                |volume| Known { volume, users: Vec::new(), sizes: BTreeMap::new(), problem: String::new() };
             return Ok(placements::list(client)
                 .await?
                 .into_iter()
@@ -58,10 +60,10 @@ pub async fn list(client: &Client, request: ListRequest) -> Result<KnownVolumes>
     let mut known = KnownVolumes::new();
     for listed in listed.volumes {
         let volume = Volume::try_from(listed.volume.unwrap_or_default())?;
-        known.insert(
-            volume.id.clone(),
-            Known { volume, users: listed.users, size: listed.size, problem: listed.problem },
-        );
+        let mut sizes = listed.former_sizes;
+        sizes.extend(volume.node().map(ToString::to_string).zip(listed.size));
+        known
+            .insert(volume.id.clone(), Known { volume, users: listed.users, sizes, problem: listed.problem });
     }
     Ok(known)
 }
@@ -74,12 +76,13 @@ impl Known {
     /// The part of `volume inspect` that comes from the managers.
     pub fn to_json(&self) -> Value {
         let volume = &self.volume;
+        let size = volume.node().and_then(|node| self.sizes.get(node.as_str()));
         json!({
             "Owner": self.owner(),
             "Kind": volume.kind.name(),
             "Node": volume.current.as_ref().map_or("", |copy| &copy.hostname),
             "NodeID": volume.node().map_or("", |node| node.as_str()),
-            "Size": self.size.map(|size| size.bytes),
+            "Size": size.map(|size| size.bytes),
             "Users": self.users,
             "Epoch": volume.epoch,
             "FormerNodes": Vec::from_iter(volume.former.iter().map(|copy| &copy.hostname)),

@@ -130,18 +130,16 @@ fn not_listed(known: &KnownVolumes, rows: &[Value]) -> Vec<Value> {
     recorded.filter(|row| row["NodeID"] != "" && !listed.contains(&key(row))).collect()
 }
 
-/// Only the current copy has a size.
 fn add_known(rows: &mut [Value], known: &KnownVolumes) {
     for row in rows {
         let known = row["Name"].as_str().and_then(|name| known.get(name));
         let current = known.and_then(|known| known.volume.current.as_ref());
-        let is_current = current.is_some_and(|copy| row["NodeID"] == copy.node.as_str());
-        let size = known.and_then(|known| known.size).filter(|_| is_current);
+        let size = known.and_then(|known| known.sizes.get(row["NodeID"].as_str()?));
 
         row["Placement"] = current.map_or("", |copy| &copy.hostname).into();
         row["Owner"] = known.map_or("", Known::owner).into();
         row["Kind"] = known.map_or("", |known| known.volume.kind.name()).into();
-        row["Size"] = size.map(|size| size.to_string()).unwrap_or_default().into();
+        row["Size"] = size.map(ToString::to_string).unwrap_or_default().into();
         row["Users"] = known.map(|known| known.users.join(",")).unwrap_or_default().into();
     }
 }
@@ -160,8 +158,8 @@ mod tests {
                 VolumeCopy { node: node.into(), hostname: node.to_uppercase(), disk: None, has_data: true };
             let new = model::Volume::new(name.into(), VolumeKind::Named);
             let volume = model::Volume { owner: Some("shop".into()), current: Some(copy), ..new };
-            let size = Some(Size { bytes: 2048, is_lower_bound: false });
-            (name.into(), Known { volume, users: vec!["db".into()], size, problem: String::new() })
+            let sizes = [(node.into(), Size { bytes: 2048, is_lower_bound: false })].into();
+            (name.into(), Known { volume, users: vec!["db".into()], sizes, problem: String::new() })
         };
         let known = KnownVolumes::from([placed("db-1", "a"), placed("db-2", "b")]);
         let volume = |name: &str| {

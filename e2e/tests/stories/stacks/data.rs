@@ -108,6 +108,8 @@ fn an_unnamed_volume_fails_over_and_its_old_data_can_be_returned_to() {
 
     assert_eq!(shop.exec("db", "ls /db"), "");
     shop.sh("swarmctl stack diff").prints(&format!("earlier data have stayed on {}", first.node));
+    shop.sh("swarmctl volume ls --stack shop --format '{{.Node}} {{.Size}}'")
+        .prints(&format!("{} 4 B", first.node));
     let place = format!("swarmctl volume place $(swarmctl volume ls --stack shop -q | uniq) {}", first.node);
     shop.sh(&place).fails("service shop_db runs with volume shop_db.1-db-");
     shop.sh(&format!("swarmctl stack stop; {place}; swarmctl stack start")).ok();
