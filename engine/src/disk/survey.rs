@@ -146,6 +146,7 @@ fn of_volume(volume: &Volume, question: &Question, deadline: Option<Instant>) ->
     let mut holding = Holding {
         exists: files.exists(),
         is_empty: paths::is_empty(files),
+        has_project_files: delivery_to(files).has_any(),
         size: deadline.map(|deadline| measure(files, Some(deadline))),
         ..Holding::default()
     };

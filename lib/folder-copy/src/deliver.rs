@@ -43,6 +43,11 @@ pub enum Error {
 }
 
 impl Delivery<'_> {
+    /// Returns whether any version has been delivered.
+    pub fn has_any(&self) -> bool {
+        [DELIVERED, UNPACKED].iter().any(|record| self.state.join(record).exists())
+    }
+
     /// Returns whether the last delivery was one of this version.
     pub fn has(&self, version: &str) -> bool {
         self.names(VERSION, version)

@@ -225,6 +225,12 @@ fn what_a_task_writes_to_a_file_outlives_a_change_of_its_mounts() {
     shop.exec("app", "echo 5 >>/state");
     assert_eq!(shop.exec("reader", "tail -n2 /state"), "4\n5");
     shop.sh("swarmctl stack rollback").fails("the rollback would replace what a task has written to state");
+
+    shop.set(&["app: *quick"]);
+    shop.deploy("--prune");
+    let plan = shop.sh("swarmctl stack diff").ok();
+    assert_has(&plan, &["it is the copy of a project's file"]);
+    assert!(!plan.contains("name:"), "a volume by that name would be a folder: {plan}");
 }
 
 #[test]

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use proto::model::{
-    Mount, MountType, ServiceSpec, Slot, SlotMount, StackSpec, Volume, VolumeKind, VolumeName, WHOLE_PROJECT,
-    clean_path,
+    Mount, MountType, ServiceSpec, Slot, StackSpec, Volume, VolumeKind, VolumeName, WHOLE_PROJECT, clean_path,
 };
 use proto::volume::Planned;
 use proto::volume::planned::State;
@@ -153,17 +152,20 @@ fn left_behind(view: &Tables, context: &Context<'_>, spec: &StackSpec, volume: &
         return Some(line(view, context, volume, State::Found, "the project is used in place".into()));
     }
 
-    if slot.is_some_and(|mount| has_project_file(view, mount)) {
-        let remark =
-            "it is the copy of a project's file: the tasks no longer see what they have written to it";
-        return Some(line(view, context, volume, State::LeftBehind, remark.into()));
+    let name = &volume.id;
+    let discard = format!("\"swarmctl volume rm --discard --node {} {name}\"", disks::hostname(view, copy));
+    if is_copy_of_file(view, context, volume) {
+        let remark = format!(
+            "it is the copy of a project's file: the tasks no longer see what they have written to it, and {discard} \
+             deletes it"
+        );
+        return Some(line(view, context, volume, State::LeftBehind, remark));
     }
 
     if is_of_tool(view, context, volume) {
         return Some(line(view, context, volume, State::Found, "no deployed service mounts it".into()));
     }
 
-    let name = &volume.id;
     let mut remarks = Vec::new();
     let mut services = spec.services.iter().map(|service| &service.spec);
     let service =
@@ -175,10 +177,7 @@ fn left_behind(view: &Tables, context: &Context<'_>, spec: &StackSpec, volume: &
         remarks.push(format!("a mount of {path} gets its data again"));
     }
     if matches!(volume.kind, VolumeKind::Named | VolumeKind::Unnamed(_)) {
-        remarks.push(format!(
-            "a volume with \"name: {name}\" gets its data, and \"swarmctl volume rm --discard --node {} {name}\" deletes them",
-            disks::hostname(view, copy)
-        ));
+        remarks.push(format!("a volume with \"name: {name}\" gets its data, and {discard} deletes them"));
     }
     Some(line(view, context, volume, State::LeftBehind, remarks.join("; ")))
 }
@@ -194,9 +193,13 @@ fn is_of_tool(view: &Tables, context: &Context<'_>, volume: &Volume) -> bool {
         && !revisions.any(|revision| folders::is_mounted(&revision.spec, volume.id.as_str()))
 }
 
-fn has_project_file(view: &Tables, mount: &SlotMount) -> bool {
-    view.service_by_name(&mount.service)
-        .is_some_and(|it| it.spec.task.container.has_project_files_at(&mount.path))
+/// Returns whether the volume is a replica's copy of a project's file. Once its service has lost the mount, only the node knows.
+fn is_copy_of_file(view: &Tables, context: &Context<'_>, volume: &Volume) -> bool {
+    let Some(mount) = volume.kind.slot_mount() else { return false };
+    let service = view.service_by_name(&mount.service);
+
+    service.is_some_and(|it| it.spec.task.container.has_project_files_at(&mount.path))
+        || context.survey().copy(view, volume).is_some_and(|holding| holding.has_project_files)
 }
 
 fn line(view: &Tables, context: &Context<'_>, volume: &Volume, state: State, remark: String) -> Planned {
