@@ -67,7 +67,7 @@ impl ComposeFiles {
     }
 }
 
-/// Loads the project in `files`, or else the one in or above `directory`, with the profiles of `service` active.
+/// Loads the project in `files`, or else the one in or above `directory`, with `service` even if its profiles are off.
 pub fn load_with_service(
     files: &[PathBuf],
     directory: Option<&Path>,

@@ -1,16 +1,16 @@
-//! Adds to a merged project what its files leave out, and removes what the active profiles do not need.
+//! Adds to a merged project what its files leave out.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde_json::json;
 
 use crate::diagnostic::Result;
 use crate::interpolate::Variables;
-use crate::node::{Map, Node, Value};
+use crate::node::{Node, Value};
 use crate::paths::{self, Scope};
 use crate::reader::Reader;
-use crate::schema::{self, Missing, PROJECT, SECRETS_DIRECTORY, Type};
+use crate::schema::{Missing, PROJECT, SECRETS_DIRECTORY, Type};
 use crate::{env_file, references};
 
 /// Adds the defaults that an included project gets too, from its own directory and variables.
@@ -161,41 +161,6 @@ fn add_to_service(service: &mut Node) {
 fn request_all_devices(requests: &mut [Node]) {
     for request in requests.iter_mut().filter(|request| request.get("device_ids").is_none()) {
         request.or_insert("count", -1);
-    }
-}
-
-/// Removes and returns the services whose profiles are all inactive. The `wanted` service's profiles count as active.
-pub(crate) fn select_profiles(project: &mut Node, active: &[String], wanted: Option<&str>) -> Map {
-    // Compose reads an unset `COMPOSE_PROFILES` as the one profile with the empty name.
-    let mut active: HashSet<String> =
-        active.iter().cloned().chain(active.is_empty().then(String::new)).collect();
-    if let Some(service) = wanted.and_then(|key| project.at(&["services", key])) {
-        active.extend(service.items("profiles").iter().filter_map(Node::text).map(String::from));
-    }
-
-    let is_enabled = |service: &Node| {
-        let profiles = service.items("profiles");
-        profiles.is_empty()
-            || active.contains("*")
-            || profiles.iter().filter_map(Node::text).any(|profile| active.contains(profile))
-    };
-    project.or_insert("services", ()).map_mut().extract_if(.., |_, service| !is_enabled(service)).collect()
-}
-
-/// Removes the networks, volumes and other objects that no service uses.
-pub(crate) fn remove_unused(project: &mut Node) {
-    let references = project.entries("services").flat_map(|(_, service)| references::resources(service));
-    let certificates = route_secrets(project).map(|name| ("secrets", name.to_owned()));
-    let used: HashSet<_> = references
-        .map(|reference| (reference.section, reference.name.to_owned()))
-        .chain(certificates)
-        .collect();
-    for (section, _) in schema::sections().filter(|(section, _)| *section != "services") {
-        let Some(objects) = project.get_mut(section).map(Node::map_mut) else { continue };
-        objects.retain(|name, _| used.contains(&(section, name.clone())));
-        if objects.is_empty() {
-            project.remove(section);
-        }
     }
 }
 

@@ -36,7 +36,7 @@ pub struct Options {
     pub project_directory: Option<PathBuf>,
     /// Default: `COMPOSE_PROFILES`.
     pub profiles: Vec<String>,
-    /// A service whose profiles are active too, as with `docker compose run SERVICE`.
+    /// A service that is enabled whatever its profiles are, as with `docker compose run SERVICE`.
     pub service: Option<String>,
     /// Default: `COMPOSE_PROJECT_NAME`, the key `name`, or the name of the project's directory.
     pub name: Option<String>,

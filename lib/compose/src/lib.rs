@@ -6,7 +6,8 @@
 //! ```text
 //! discover      finds the files, the variables and the project's name
 //! combine       for each document: yaml → interpolate → normalize → include → extends → merge
-//! complete      adds defaults, selects services by profile, and reads their `env_file`
+//! complete      adds defaults, and reads the services' `env_file`
+//! profiles      selects services, and the objects that they use
 //! consistency   checks what refers to what
 //! output        prints the project
 //! ```
@@ -42,6 +43,7 @@ mod node;
 mod normalize;
 mod output;
 mod paths;
+mod profiles;
 mod reader;
 mod references;
 mod scalar;
@@ -67,11 +69,11 @@ pub fn load(
     let found = discover::discover(&mut reader, options)?;
     let mut project = combine::combine(&mut reader, found.documents, &found.scope)?;
     complete::add_implied(&mut project, &found.name)?;
-    let disabled = complete::select_profiles(&mut project, &found.profiles, options.service.as_deref());
+    let disabled = profiles::select(&mut project, &found.profiles, options.service.as_deref());
     consistency::check(&project, &disabled)?;
-    complete::remove_unused(&mut project);
+    let inactive = profiles::remove_unused(&mut project, disabled);
     complete::read_variable_files(&mut reader, &mut project, &found.scope.variables)?;
-    Ok(Project::new(project, found.scope.directory, reader.contents, disabled.into_keys().collect()))
+    Ok(Project::new(project, found.scope.directory, reader.contents, inactive))
 }
 
 /// The name of a project.

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Map as Object, Value as Json};
 
 use crate::node::{Map, Node, Value};
+use crate::profiles::Inactive;
 use crate::reader::Contents;
 use crate::schema::{Key, PROJECT, Shown, Type};
 
@@ -13,22 +14,22 @@ pub struct Project {
     tree: Node,
     directory: PathBuf,
     contents: Contents,
-    inactive_services: Vec<String>,
+    inactive: Inactive,
 }
 
 impl Project {
-    pub(crate) const fn new(
-        tree: Node,
-        directory: PathBuf,
-        contents: Contents,
-        inactive_services: Vec<String>,
-    ) -> Self {
-        Self { tree, directory, contents, inactive_services }
+    pub(crate) const fn new(tree: Node, directory: PathBuf, contents: Contents, inactive: Inactive) -> Self {
+        Self { tree, directory, contents, inactive }
     }
 
     /// The names of the services that no active profile selects.
     pub fn inactive_services(&self) -> &[String] {
-        &self.inactive_services
+        &self.inactive.services
+    }
+
+    /// The objects of a section, such as `networks`, that only inactive services use.
+    pub fn inactive_resources(&self, section: &str) -> impl Iterator<Item = &Node> {
+        self.inactive.resources.iter().filter(move |(own, _)| *own == section).map(|(_, object)| object)
     }
 
     /// The top-level mapping. All values have their long form.

@@ -32,6 +32,13 @@ pub(crate) fn resources(service: &Node) -> Vec<Reference<'_>> {
     references
 }
 
+/// The services that a completed service depends on, and those whose images are contexts of its build.
+pub(crate) fn services(service: &Node) -> impl Iterator<Item = &str> {
+    let contexts = service.get("build").into_iter().flat_map(|build| build.entries("additional_contexts"));
+    let bases = contexts.filter_map(|(_, context)| context.text()?.strip_prefix("service:"));
+    service.entries("depends_on").map(|(key, _)| key.as_str()).chain(bases)
+}
+
 /// The services that a service needs without `depends_on`, each with whether it restarts when that service does.
 pub(crate) fn implied_dependencies(service: &Node) -> Vec<(&str, &Place, bool)> {
     let mut dependencies = Vec::new();

@@ -105,6 +105,7 @@ pub fn translate(
         folders,
         creatable_paths: context.creatable_paths.into_iter().collect(),
         inactive_services: project.inactive_services().iter().map(|key| names::service(stack, key)).collect(),
+        inactive_resources: Some(names::inactive_resources(project)),
         ..DeployStackRequest::default()
     };
     Ok(Translation { request, builds, large_folders, decisions: context.decisions })

@@ -2,8 +2,9 @@
 //!
 //! Invariant: these names never change between releases, or a deploy would lose track of its services and volumes.
 
-use compose::Node;
+use compose::{Node, Project};
 use proto::model::NameRule;
+use proto::stack::ResourceNames;
 
 use super::{Context, is_set};
 
@@ -21,6 +22,12 @@ pub(super) fn object(section: &str, node: &Node) -> String {
         Some((_, rule)) if !is_set(node, "external") => valid(*rule, name),
         _ => name.into(),
     }
+}
+
+/// The names of the objects that only services whose profiles are off use.
+pub(super) fn inactive_resources(project: &Project) -> ResourceNames {
+    let names = |section| project.inactive_resources(section).map(|node| object(section, node)).collect();
+    ResourceNames { networks: names("networks"), secrets: names("secrets"), configs: names("configs") }
 }
 
 /// The name of the config that carries a path of the project, and of its volume if it has one.

@@ -50,7 +50,8 @@ pub(super) async fn examine(
 ) -> Result<Examined, Status> {
     #[rustfmt::skip]
     let DeployStackRequest {
-        name, spec, secrets, configs, dry_run, found_volumes, folders, client_node_id, creatable_paths, inactive_services,
+        name, spec, secrets, configs, dry_run, found_volumes, folders, client_node_id, creatable_paths,
+        inactive_services, inactive_resources,
         // These are the caller's.
         prune: _, atomic: _, project: _,
     } = request;
@@ -63,6 +64,7 @@ pub(super) async fn examine(
         client_node: Some(client_node_id).filter(|id| !id.is_empty()).map(Into::into),
         creatable_paths: creatable_paths.iter().map(|path| clean_path(path)).collect(),
         inactive_services: inactive_services.into_iter().collect(),
+        inactive_resources: inactive_resources.unwrap_or_default(),
         is_dry_run: dry_run,
         ..Premises::default()
     };

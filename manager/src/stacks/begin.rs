@@ -134,7 +134,7 @@ fn begin(tx: &mut Transaction, name: &str, mut target: Target<'_>) -> Result<Out
     let is_first = tx.stack(name).is_none();
     let members = Members::of(tx, name);
     let mut stack = open(tx, name, &members)?;
-    let members = members.without(&target.premises.inactive_services);
+    let members = obsolete::without_inactive(tx, members, target.premises);
     let current = tx.revision(&stack.revision_id(stack.revision())).cloned();
     current.iter().for_each(|current| inherit_images(&mut target.spec, &current.spec));
     let (data, mut changes) = ensure_resources(tx, &target)?;

@@ -1,6 +1,5 @@
 //! Finds the objects of a stack by their label, whichever client has made them.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use proto::model::{Annotations, DataKind, DataObject, Network, Service};
@@ -32,17 +31,6 @@ impl Members {
         let own = tables.one_offs().filter(|job| job.spec.annotations.stack() == Some(stack));
         members.services.extend(own.filter_map(|job| tables.service(&job.id)).cloned());
         members
-    }
-
-    /// Leaves out these services, with the networks, secrets and configs that they use.
-    pub fn without(mut self, services: &BTreeSet<String>) -> Self {
-        for service in self.services.extract_if(.., |service| services.contains(service.name())) {
-            let task = &service.spec.task;
-            self.networks.retain(|network| task.networks.iter().all(|used| used.network != network.id));
-            self.data
-                .retain(|data| task.container.data_references.iter().all(|used| used.name != data.name()));
-        }
-        self
     }
 
     pub const fn is_empty(&self) -> bool {

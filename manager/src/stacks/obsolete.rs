@@ -4,14 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
 
 use proto::model::{
-    DataSpec, Effect, MountType, Obsolete, PROJECT_FILES_LABEL, Rollout, Service, ServiceId, ServiceSpec,
-    StackSpec,
+    DataKind, DataObject, DataSpec, Effect, MountType, Obsolete, PROJECT_FILES_LABEL, Rollout, Service,
+    ServiceId, ServiceSpec, StackSpec,
 };
-use proto::stack::Change;
+use proto::stack::{Change, ResourceNames};
 use raft_store::{Tables, Transaction};
 
 use super::members::Members;
 use super::trial::change;
+use super::volumes::Premises;
 use crate::loops::orchestrator::may_still_run;
 use crate::{edit, routes};
 
@@ -26,9 +27,45 @@ impl Names {
         self.0.extend(data.into_iter().map(|data| (data.kind.name(), data.annotations.name.clone())));
     }
 
+    fn of_resources(ResourceNames { networks, secrets, configs }: &ResourceNames) -> Self {
+        let lists =
+            [("network", networks), (DataKind::Secret.name(), secrets), (DataKind::Config.name(), configs)];
+        Self(lists.iter().flat_map(|(kind, names)| names.iter().map(|name| (*kind, name.clone()))).collect())
+    }
+
     pub fn has(&self, kind: &'static str, name: &str) -> bool {
         self.0.contains(&(kind, name.into()))
     }
+}
+
+/// Leaves out the services whose profiles are off, and the objects that they use, whether deployed or as one-off tasks.
+pub(super) fn without_inactive(tables: &Tables, mut members: Members, premises: &Premises) -> Members {
+    let inactive = &premises.inactive_services;
+    if inactive.is_empty() {
+        return members;
+    }
+
+    for service in members.services.extract_if(.., |service| inactive.contains(service.name())) {
+        let task = &service.spec.task;
+        members.networks.retain(|network| task.networks.iter().all(|used| used.network != network.id));
+        members
+            .data
+            .retain(|data| task.container.data_references.iter().all(|used| used.name != data.name()));
+    }
+
+    let declared = Names::of_resources(&premises.inactive_resources);
+    members.networks.retain(|network| !declared.has("network", network.name()));
+    members.data.retain(|data| !declared.has(data.spec.kind.name(), data.name()));
+    members.data.retain(|data| !carries_files(data) || was_deployed(tables, data));
+    members
+}
+
+fn carries_files(config: &DataObject) -> bool {
+    config.spec.annotations.labels.contains_key(PROJECT_FILES_LABEL)
+}
+
+fn was_deployed(tables: &Tables, version: &DataObject) -> bool {
+    tables.revisions().any(|revision| revision.data.contains(&version.id))
 }
 
 /// Keeps the members that `wanted` lacks and `is_pruned` accepts. Configs with files of the project go as soon as no
@@ -43,10 +80,10 @@ pub(super) fn choose(
     members.networks.retain(|it| !wanted.has("network", it.name()) && is_pruned("network", it.name()));
     members.data.retain(|it| {
         let kind = it.spec.kind.name();
-        let is_internal = it.spec.annotations.labels.contains_key(PROJECT_FILES_LABEL)
-            && tables.references_to(it).all(|(user, _)| wanted.has("service", user.name()));
-        let was_deployed = || tables.revisions().any(|revision| revision.data.contains(&it.id));
-        !wanted.has(kind, it.name()) && ((is_internal && was_deployed()) || is_pruned(kind, it.name()))
+        let is_internal =
+            carries_files(it) && tables.references_to(it).all(|(user, _)| wanted.has("service", user.name()));
+        !wanted.has(kind, it.name())
+            && ((is_internal && was_deployed(tables, it)) || is_pruned(kind, it.name()))
     });
     members
 }

@@ -28,11 +28,14 @@ const SHOP: &str = "
         <<: *quick
         profiles: [tools]
         volumes: ['files:/files', 'cache:/cache', './scripts:/scripts:ro']
+        networks: [default, tools]
+        secrets: [license]
         depends_on: [db]
       probe: {<<: *quick, profiles: [probes], volumes: ['/etc:/host:ro']}
       report: {<<: *quick, profiles: [tools], depends_on: [tool]}
     volumes: {files: , cache: }
-    secrets: {key: {file: key}}";
+    networks: {tools: }
+    secrets: {key: {file: key}, license: {file: key}}";
 
 #[test]
 fn a_project_is_operated_from_its_folder() {
@@ -49,7 +52,7 @@ fn a_project_is_operated_from_its_folder() {
     a_one_off_task_has_the_streams_and_the_exit_code(&project);
     a_service_runs_although_its_profile_is_off(&project);
     a_token_runs_a_one_off_task(&project);
-    assert_has(&project.deploy("--prune"), &["remove config shop_scripts"]);
+    assert_eq!(project.deploy("--prune"), "stack shop is up to date", "the project still has the tool");
     services_stop_start_and_restart(&project);
     a_one_off_task_ends_with_its_client(&project);
 

@@ -5,6 +5,7 @@
 mod diagnostics;
 mod discovery;
 mod limits;
+mod profiles;
 mod properties;
 
 use std::collections::BTreeMap;

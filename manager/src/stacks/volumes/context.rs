@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use proto::model::{NodeId, ServiceSpec};
+use proto::stack::ResourceNames;
 use proto::volume::ProjectFolder;
 use raft_store::Tables;
 
@@ -20,6 +21,8 @@ pub struct Premises {
     pub creatable_paths: BTreeSet<String>,
     /// The services of the project whose profiles are off.
     pub inactive_services: BTreeSet<String>,
+    /// The networks, secrets and configs that only these services use.
+    pub inactive_resources: ResourceNames,
     pub is_dry_run: bool,
 }
 
