@@ -42,7 +42,13 @@ pub(super) const KEYS: &[(&str, &str, Support)] = &[
         Works("`host`, `none`, `bridge`, `service:<name>` or `container:<container_name>`."),
     ),
     ("services.", "networks ports volumes", Works("")),
-    ("services.", "volumes_from", Works("Only for the mounts that the project names.")),
+    (
+        "services.",
+        "volumes_from",
+        Works(
+            "Only for the mounts that the project lists, and not for an image's `VOLUME`. An unnamed volume is shared only if its service has one replica.",
+        ),
+    ),
     ("services.", "platform", Works("Tasks run only on nodes of this platform.")),
     (
         "services.",

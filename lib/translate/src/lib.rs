@@ -23,6 +23,7 @@ mod project_files;
 mod routes;
 mod traefik;
 mod tree;
+mod volumes_from;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::Path;

@@ -1,13 +1,12 @@
 //! Translates the mounts of a service. Those of the project's own files are left to `project_files`.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-
 use compose::Node;
 use proto::model::{
     BindOptions, ContainerSpec, Driver, Mount, MountType, Propagation, TmpfsOptions, VolumeOptions,
 };
 
 use super::project_files::{ProjectFiles, is_relative};
+use super::volumes_from::{self, Declared};
 use super::{Context, Result, Service, amount, choice, is_set};
 
 const SHARED_MEMORY: &str = "/dev/shm";
@@ -27,9 +26,9 @@ pub(super) fn add<'a>(
     container: &mut ContainerSpec,
 ) -> Result<()> {
     let kinds = [("volume", MountType::Volume), ("bind", MountType::Bind), ("tmpfs", MountType::Tmpfs)];
-    let mounts = with_inherited(context, service.node)?;
+    let mounts = volumes_from::mounts(context, service)?;
     let targets = Vec::from_iter(mounts.keys().copied());
-    for (target, (node, read_only)) in mounts {
+    for (target, Declared { node, read_only, shared_name }) in mounts {
         let kind = choice(node, "type", &kinds)?.unwrap_or_default();
         let source = node.text_of("source").unwrap_or_default().into();
         let mut mount = Mount { kind, source, target: target.into(), read_only, ..Mount::default() };
@@ -37,6 +36,10 @@ pub(super) fn add<'a>(
             MountType::Volume => volume(context, node, &mut mount),
             MountType::Bind => mount.bind = node.get("bind").map(bind_options).transpose()?,
             MountType::Tmpfs => mount.tmpfs = node.get("tmpfs").map(tmpfs_options).transpose()?,
+        }
+        if let Some(name) = shared_name {
+            mount.source = name.to_string();
+            mount.volume.get_or_insert_default().labels.extend(context.labels(None));
         }
 
         let position = container.mounts.len();
@@ -74,36 +77,6 @@ fn shared_memory(context: &mut Context<'_>, service: &Node, others: &[Mount]) ->
         return Ok(None);
     }
     Ok(Some(tmpfs(SHARED_MEMORY, TmpfsOptions { size_bytes, ..TmpfsOptions::default() })))
-}
-
-/// The service's own mounts and those of `volumes_from`, by their targets, each with whether it is read-only.
-fn with_inherited<'a>(
-    context: &mut Context<'a>,
-    service: &'a Node,
-) -> Result<BTreeMap<&'a str, (&'a Node, bool)>> {
-    let (mut mounts, mut seen) = (BTreeMap::new(), BTreeSet::new());
-    let mut unread = VecDeque::from([(service, false)]);
-    while let Some((service, read_only)) = unread.pop_front() {
-        for mount in service.items("volumes") {
-            let target = mount.text_of("target").unwrap_or_default();
-            mounts.entry(target).or_insert((mount, read_only || is_set(mount, "read_only")));
-        }
-        for source in service.items("volumes_from") {
-            let text = source.text().unwrap_or_default();
-            let (key, access) = text.split_once(':').unwrap_or((text, "rw"));
-            let other = context.root().at(&["services", key]).filter(|_| key != "container");
-            let other = other
-                .ok_or_else(|| source.says("it cannot work on a swarm: name a service of the project"))?;
-            let named = other.items("volumes");
-            if named.is_empty() || named.iter().any(|mount| mount.text_of("source").is_none()) {
-                (context.warn)(
-                    source.says("volumes without a name, such as those of the image, are not shared"),
-                );
-            }
-            unread.extend(seen.insert(key).then_some((other, read_only || access == "ro")));
-        }
-    }
-    Ok(mounts)
 }
 
 fn volume(context: &Context<'_>, node: &Node, mount: &mut Mount) {

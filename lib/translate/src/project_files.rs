@@ -24,8 +24,8 @@ use proto::model::{
 };
 use proto::volume::ProjectFolder;
 
-pub(super) use self::sources::is_relative;
 use self::sources::{Source, Sources};
+pub(super) use self::sources::{has_one_task, is_relative};
 use super::folders::{Folders, InPlace, absolute, relative, within};
 use super::packing::{self, BUDGET_BYTES, LargeFolder};
 use super::{Context, Result, names};

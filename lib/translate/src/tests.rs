@@ -68,6 +68,22 @@ fn an_overlay_is_attachable_unless_it_is_encrypted_or_says_otherwise() {
 }
 
 #[test]
+fn an_inherited_unnamed_volume_is_shared_if_one_replica_has_it() {
+    let project = |replicas: u8| {
+        translated(&format!(
+            "services: {{db: {{image: a, volumes: [/var/lib/postgresql/data], scale: {replicas}}}, \
+             backup: {{image: a, volumes_from: ['db:ro']}}}}"
+        ))
+    };
+
+    let single = project(1);
+    for key in ["db", "backup"] {
+        assert_eq!(single.service(key).volume_group, ["shop_db.1-data-b9979e13".into()]);
+    }
+    assert!(project(2).warnings[0].contains("not shared"));
+}
+
+#[test]
 fn every_key_has_a_verdict() {
     let listed = Vec::from_iter(KEYS.iter().flat_map(paths));
     let covers = |row: &String, key: &String| key == row || key.starts_with(&format!("{row}."));

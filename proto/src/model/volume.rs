@@ -89,6 +89,16 @@ impl Volume {
         self.current.as_ref().map(|copy| &copy.node)
     }
 
+    /// Returns whether the current copy is known to exist.
+    pub fn has_data(&self) -> bool {
+        self.current.as_ref().is_some_and(|copy| copy.has_data)
+    }
+
+    /// The copy that was current last, unless another one has taken its place.
+    pub fn released_copy(&self) -> Option<&VolumeCopy> {
+        self.former.last().filter(|_| self.current.is_none())
+    }
+
     pub fn has_data_on(&self, node: &NodeId) -> bool {
         self.current.as_ref().is_some_and(|copy| copy.has_data && copy.node == *node)
     }
@@ -136,6 +146,11 @@ impl VolumeKind {
         }
     }
 
+    /// Returns whether this is the directory of a project that is used in place.
+    pub fn is_whole_project(&self) -> bool {
+        matches!(self, Self::HostPath { project_path: Some(path), .. } if path == WHOLE_PROJECT)
+    }
+
     /// `None` if the data are in a node's directory of volumes.
     pub fn host_path(&self) -> Option<&str> {
         match self {
@@ -168,6 +183,14 @@ impl SlotMount {
         let folder =
             String::from_iter(folder.chars().filter(char::is_ascii_alphanumeric).take(MAX_FOLDER_CHARS));
         format!("{}.{}-{folder}-{:08x}", self.service, self.slot.0, crc32fast::hash(path.as_bytes())).into()
+    }
+
+    /// Reverses [`volume_name`](Self::volume_name). Returns `None` unless `name` is an unnamed volume at this path.
+    pub fn of_volume(name: &str, path: &str) -> Option<Self> {
+        let (service, rest) = name.split_once('.')?;
+        let slot = Slot(rest.split_once('-')?.0.parse().ok()?);
+        let mount = Self { service: service.into(), slot, path: clean_path(path) };
+        (mount.volume_name().as_str() == name).then_some(mount)
     }
 
     /// The name under which the store has the host path.
@@ -249,6 +272,7 @@ mod tests {
         for path in ["/var/lib/postgresql/data", "/var/lib//postgresql/./data/"] {
             let mount = SlotMount { service: "shop_db".into(), slot: Slot(1), path: path.into() };
             assert_eq!(mount.volume_name().as_str(), "shop_db.1-data-b9979e13");
+            assert!(SlotMount::of_volume("shop_db.1-data-b9979e13", path).is_some());
         }
     }
 }

@@ -125,7 +125,7 @@ impl Plan {
     fn add_named(&mut self, view: &View<'_>, mount: &Mount) {
         let name = &mount.source;
         let Some(volume) = view.volumes.get(name) else {
-            if mount.is_on_disk_of_node() {
+            if mount.is_on_disk_of_node() && SlotMount::of_volume(name, &mount.target).is_none() {
                 self.note(format!("Docker has no volume {name}"));
             }
             return;
@@ -167,14 +167,19 @@ impl Plan {
         let path = text(&real["Destination"]);
         let mounts = &service.container.mounts;
         let declared = mounts.iter().find(|mount| Path::new(&mount.target) == Path::new(path));
-        let is_unnamed =
-            declared.is_none_or(|mount| mount.kind == MountType::Volume && mount.source.is_empty());
+        let unnamed = match declared {
+            Some(mount) if mount.kind != MountType::Volume => None,
+            // With `volumes_from`, an unnamed volume is mounted by the name that it has in its slot.
+            Some(mount) if !mount.source.is_empty() => SlotMount::of_volume(&mount.source, path),
+            _ => Some(service.slot_mount(slot, path)),
+        };
 
         let source = real["Name"].as_str().unwrap_or(text(&real["Source"]));
+        if let Some(mount) = unnamed.filter(|_| real["Type"] == "volume" && is_generated(source)) {
+            return self.copy_unnamed(view, container, mount, source);
+        }
+
         let is_as_declared = match text(&real["Type"]) {
-            "volume" if is_unnamed && is_generated(source) => {
-                return self.copy_unnamed(view, container, service.slot_mount(slot, path), source);
-            }
             "volume" => declared.is_some_and(|mount| mount.source == source),
             // Compose also mounts secrets and configs, but read-only.
             "bind" if real["RW"] == true => {
@@ -202,14 +207,18 @@ impl Plan {
 
     fn copy_unnamed(&mut self, view: &View<'_>, container: &Container, mount: SlotMount, docker_name: &str) {
         let subject = format!("the unnamed volume of {} at {}", container.name(), mount.path);
-        if self.transfers.iter().any(|other| other.docker_name == docker_name) {
+        let name = mount.volume_name().to_string();
+        if let Some(other) = self.transfers.iter().find(|it| it.docker_name == docker_name || it.name == name)
+        {
+            if other.docker_name == docker_name && other.name == name {
+                return;
+            }
             return self.refuse(format!(
                 "{subject} is shared, which a stack cannot do: mount it as an external volume with the name {docker_name}"
             ));
         }
         self.note(format!("{subject} is copied"));
 
-        let name = mount.volume_name().to_string();
         self.transfers.insert(Transfer {
             machine: view.machine.clone(),
             docker_name: docker_name.into(),

@@ -139,7 +139,7 @@ impl<'a> Sources<'a> {
                 return Err(source.mount.says(format!(
                     "the data of {} are in the volume {name}, which this absolute path does not show: write the path \
                      as a relative one; or run \"swarmctl stack stop\", copy the data into the project with \"swarmctl \
-                     task cp\", and run \"swarmctl volume release {name}\"",
+                     task cp -a\", and run \"swarmctl volume release {name}\"",
                     path.display(),
                     name = crate::names::project_files(context.stack, &path.to_string_lossy()),
                 )));
@@ -193,7 +193,7 @@ pub(crate) fn is_relative(mount: &Node) -> bool {
     mount.get("source").is_some_and(Node::was_relative)
 }
 
-fn has_one_task(service: &Node) -> bool {
+pub(crate) fn has_one_task(service: &Node) -> bool {
     let deploy = service.get("deploy").unwrap_or(service);
     let replicas = deploy.integer_of("replicas").or(service.integer_of("scale")).unwrap_or(1);
     let is_global =

@@ -85,6 +85,21 @@ fn volumes_are_copied_and_paths_keep_the_machine() {
 }
 
 #[test]
+fn an_unnamed_volume_that_the_stack_shares_too_is_copied_once() {
+    let name = slot_mount("/shared").volume_name();
+    let service = Service {
+        mode: Mode::Replicated { replicas: 2 },
+        ..db(&[(MountType::Volume, name.as_str(), "/shared")])
+    };
+    let unnamed = format!("{GENERATED}:/shared");
+
+    let plan = plan_of(service, &[1, 2].map(|number| container("shop", "db", number, &[&unnamed])));
+
+    assert_eq!(plan.obstacles, [""; 0]);
+    assert_eq!(plan.transfers.iter().filter(|it| it.name == name.as_str()).count(), 1);
+}
+
+#[test]
 fn paths_that_need_no_placement_get_none() {
     for path in ["/srv/shop/uploads", "/missing", "/etc/localtime", "/var/run/docker.sock", "/"] {
         let plan = plan_of(db(&[(MountType::Bind, path, "/in")]), &[]);
