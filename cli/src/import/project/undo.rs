@@ -1,5 +1,7 @@
 //! Takes a project back to Docker. After an interruption, it can be run again.
 
+use std::path::Path;
+
 use anyhow::{Context as _, Result, bail, ensure};
 use proto::model::{STACK_LABEL, Volume};
 use proto::volume::ListRequest;
@@ -39,6 +41,7 @@ impl Undo {
 
         let copies_back = may_copy_back && was_deployed && !record.volumes.is_empty();
         let undo = Self { machine, record, was_deployed, copies_back };
+        undo.check_folders(import).await?;
         if copies_back {
             undo.check_copies(import).await?;
             undo.check_docker(import).await?;
@@ -115,6 +118,24 @@ impl Undo {
         let writes =
             items(&container["Mounts"]).iter().any(|it| it["Source"] == volume && it["ReadOnly"] != true);
         writes && !is_own && tasks::is_running(task) && task["NodeID"] == self.machine.node
+    }
+
+    /// Docker would create a missing folder again, and start on it.
+    async fn check_folders(&self, import: &Import) -> Result<()> {
+        let is_started = |it: &&Container| {
+            self.record.containers.iter().any(|own| own.was_running && own.name == it.name())
+        };
+        for container in Container::list(import, &self.record.project).await?.iter().filter(is_started) {
+            for mount in container.mounts().iter().filter(|mount| mount["Type"] == "bind") {
+                let path = text(&mount["Source"]);
+                ensure!(
+                    Path::new(path).try_exists().unwrap_or(true),
+                    "Docker's {} mounts {path}, which no longer exists: move it back, or create it to start without its files",
+                    container.name()
+                );
+            }
+        }
+        Ok(())
     }
 
     /// Somebody may have run `docker compose up` since the move.
