@@ -95,6 +95,7 @@ impl<'a> Trial<'a> {
             }
             step.effect = if reasons.is_empty() { Effect::Keep } else { Effect::Update };
         }
+        self.findings.warnings.extend(scaled_to_nothing(after, wanted));
         if step.effect != Effect::Keep {
             self.restarted.extend((!restarted_tasks.is_empty()).then(|| name.into()));
             self.findings.warnings.extend(warnings::among(&self.tx, &after.id, &mut self.neighbours));
@@ -153,4 +154,13 @@ impl<'a> Trial<'a> {
         let outdated = self.tx.tasks_by_service(&after.id).filter(|task| is_replaced(task));
         outdated.filter_map(|task| Some(task.annotations.name.rsplit_once('.')?.0.to_owned())).collect()
     }
+}
+
+/// A number of replicas that was set by hand outlasts a deploy, which so succeeds although the service does not run.
+fn scaled_to_nothing(service: &Service, wanted: &StackService) -> Option<String> {
+    let count = service::replicas(&wanted.spec).filter(|count| *count > 0)?;
+    let name = service.name();
+    (service.spec.mode.replicas() == Some(0)).then(|| {
+        format!("service {name} stays scaled to 0: \"swarmctl service scale {name}={count}\" starts it")
+    })
 }

@@ -17,12 +17,13 @@ pub enum Scope {
     CopiedFolders,
 }
 
-pub const ALL: [&Difference; 8] = [
+pub const ALL: [&Difference; 9] = [
     &TAG_IS_FOLLOWED,
     &REMOVAL_FORGETS_VERSIONS,
     &RESTART_IS_A_NEW_CONTAINER,
     &UNNAMED_VOLUME_RETURNS,
     &RENAME_NEEDS_PRUNE,
+    &SCALE_IS_KEPT,
     &EDIT_RESTARTS,
     &WRITES_STAY_IN_THE_COPY,
     &OWNER_IS_NO_CHANGE,
@@ -61,6 +62,13 @@ pub const RENAME_NEEDS_PRUNE: Difference = Difference {
     when: "You rename a service that writes to a named volume.",
     compose: "The old and the new container both run, and write to the volume.",
     stack: "The deploy is refused. With `--prune`, the new service replaces the old one.",
+};
+
+pub const SCALE_IS_KEPT: Difference = Difference {
+    scope: Scope::AllStacks,
+    when: "You scale a service by hand, and deploy.",
+    compose: "The service returns to the project's number of replicas.",
+    stack: "The number stays until the project changes its own. The deploy warns if it is 0.",
 };
 
 pub const EDIT_RESTARTS: Difference = Difference {

@@ -46,6 +46,8 @@ pub enum Action {
     Crash(&'static str),
     /// Moves the tags of `api`, `db` and `proxy` in `$REGISTRY` to the next version of the test image, and deploys.
     MoveTags,
+    /// Sets a number of replicas without the project, such as `web=1`.
+    Scale(&'static str),
     RemoveAndDeploy,
 }
 

@@ -1,9 +1,13 @@
 //! The life of a project whose services, variables, profiles and images change.
 
-use super::differences::{REMOVAL_FORGETS_VERSIONS, RESTART_IS_A_NEW_CONTAINER, TAG_IS_FOLLOWED};
-use super::life::Action::{Crash, Edit, EditAndPrune, EditWithoutEffect, MoveTags, RemoveAndDeploy, Write};
+use super::differences::{
+    REMOVAL_FORGETS_VERSIONS, RESTART_IS_A_NEW_CONTAINER, SCALE_IS_KEPT, TAG_IS_FOLLOWED,
+};
+use super::life::Action::{
+    Crash, Edit, EditAndPrune, EditWithoutEffect, MoveTags, RemoveAndDeploy, Scale, Write,
+};
 use super::life::{Folders, Life, step};
-use super::view::{ABSENT, KEPT_RUNNING, RESTARTED};
+use super::view::{ABSENT, KEPT_RUNNING, RESTARTED, STARTED};
 
 const COMPOSE: &str = "
 services:
@@ -52,6 +56,8 @@ pub fn life() -> Life {
             "1",
             "2",
         ),
+        step("scale by hand", Scale("web=0")),
+        step("deploy after scaling", Edit("true")).differs(&SCALE_IS_KEPT, "web.1", STARTED, ABSENT),
     ];
 
     Life { name: "life of services", folders: Folders::Copied, compose: COMPOSE, steps }

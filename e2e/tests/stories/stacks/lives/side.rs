@@ -57,6 +57,10 @@ impl Side<'_> {
                 None
             }
             Action::MoveTags => Some(self.deploy(Orphans::Keep)),
+            Action::Scale(count) => {
+                self.scale(count);
+                None
+            }
             Action::RemoveAndDeploy => {
                 self.remove();
                 Some(self.deploy(Orphans::Keep))
@@ -80,6 +84,14 @@ impl Side<'_> {
         };
 
         self.sh(&format!("{command} {flag}"))
+    }
+
+    fn scale(&self, count: &str) {
+        let command = match self {
+            Self::Compose { .. } => format!("docker-compose scale --no-deps {count}"),
+            Self::Stack { .. } => format!("swarmctl service scale {PROJECT}_{count}"),
+        };
+        self.sh(&command).ok();
     }
 
     fn remove(&self) {
