@@ -42,6 +42,7 @@ pub fn has_placed_volumes(view: &Tables, service: &Service) -> bool {
     are_placed(spec)
         || view.volumes_by_service(service.name()).any(|volume| holds_slot(volume))
         || stack_paths_of(view, &spec.annotations, &spec.task).next().is_some()
+        || filled_volumes_of(view, &spec.annotations, &spec.task).next().is_some()
 }
 
 /// The task's own volumes, and those of its service's group.
@@ -65,7 +66,29 @@ pub fn of(view: &Tables, task: &Task) -> Vec<Claim> {
             claims.push(Claim { name: name.clone(), affinity, is_mounted: has_mount(task, name) });
         }
     }
+
+    // A service that Docker's client has added to the stack has no group.
+    for volume in filled_volumes_of(view, &task.service_annotations, &task.spec) {
+        if claims.iter().all(|claim| claim.name != volume.id) {
+            claims.push(mounted(volume.id.clone(), Affinity::Required));
+        }
+    }
     claims
+}
+
+/// The volumes of a service's stack that it mounts by name, and whose data are on the disk of one node.
+fn filled_volumes_of<'a>(
+    view: &'a Tables,
+    service: &'a Annotations,
+    spec: &'a TaskSpec,
+) -> impl Iterator<Item = &'a Volume> {
+    let mounts = spec.container.mounts_of(MountType::Volume);
+    let plain = mounts.filter(|mount| mount.is_on_disk_of_node() && mount.affinity_label().is_none());
+    plain.filter_map(|mount| {
+        let stack = service.stack()?;
+        let volume = view.volume(&mount.source.as_str().into())?;
+        (volume.is_owned_by(stack) && volume.has_data()).then_some(&**volume)
+    })
 }
 
 /// The volumes that the task may write to. Unlike [`of`], this does not need its service.
@@ -159,7 +182,7 @@ pub fn is_used_by(volume: &Volume, spec: &ServiceSpec) -> bool {
 }
 
 /// All tasks of a global service have the slot 0, and no others do.
-fn has_slot(spec: &ServiceSpec, slot: Slot) -> bool {
+pub fn has_slot(spec: &ServiceSpec, slot: Slot) -> bool {
     if spec.mode.is_global() || slot == Slot(0) {
         return spec.mode.is_global() && slot == Slot(0);
     }

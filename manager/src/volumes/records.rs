@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use proto::model::{
     DataKind, DataTarget, Driver, Mount, MountType, PROJECT_FILES_LABEL, STACK_LABEL, Service, ServiceId,
-    ServiceSpec, Volume, VolumeKind, VolumeName,
+    ServiceSpec, SlotMount, Volume, VolumeKind, VolumeName,
 };
 use raft_store::{Change, Object, Tables, Transaction};
 
@@ -109,13 +109,12 @@ pub(crate) fn declared(view: &Tables, spec: &ServiceSpec) -> Vec<Volume> {
         let mut volume = stored.map_or_else(|| Volume::new(name, VolumeKind::Named), |it| Volume::clone(it));
         volume.owner = volume.owner.or_else(|| owner.map(Into::into));
         volume.driver = volume.driver.or_else(|| driver.cloned());
-        // The project has given an unnamed volume's name to a named one, which so keeps its data. A one-off task only
-        // borrows a replica's copy of a file.
-        if owner.is_some_and(|owner| volume.is_owned_by(owner))
-            && !spec.annotations.is_one_off()
-            && matches!(volume.kind, VolumeKind::Unnamed(_))
+        // Services share an unnamed volume by its name, which so may come before any task has reported it.
+        if stored.is_none()
+            && let Some(slot) = SlotMount::of_volume(&mount.source, &mount.target)
+            && owner.is_some_and(|stack| slot.service.starts_with(&format!("{stack}_")))
         {
-            volume.kind = VolumeKind::Named;
+            volume.kind = VolumeKind::Unnamed(slot);
         }
         if let Some(path) = project_path(view, spec, mount).filter(|_| volume.kind == VolumeKind::Named) {
             volume.kind = VolumeKind::ProjectFolder { path: path.into() };

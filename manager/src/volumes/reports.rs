@@ -62,7 +62,7 @@ fn is_proven_by(task: &Task, volume: &Volume) -> bool {
     match &volume.kind {
         VolumeKind::Named | VolumeKind::ProjectFolder { .. } => true,
         // Only the node knows whether the image still asks for it.
-        VolumeKind::Unnamed(_) => false,
+        VolumeKind::Unnamed(_) => affinity::has_mount(task, &volume.id),
         // A mount of the folder above it proves nothing.
         VolumeKind::HostPath { path, .. } | VolumeKind::SlotPath(SlotMount { path, .. }) => {
             let mut mounted = task.spec.container.mounts.iter().filter_map(|mount| mount.host_path());
@@ -92,6 +92,10 @@ fn of_slot(view: &Tables, task: &Task, node: &Node, data: &KeptData) -> Option<V
 
     let mut volume = match view.volume(&id) {
         Some(stored) if stored.kind == kind => Volume::clone(stored),
+        // The project had mounted the volume by its name, at another path.
+        Some(stored) if stored.kind == VolumeKind::Named && stored.is_owned_by(stack) => {
+            Volume { kind, ..Volume::clone(stored) }
+        }
         None if view.volumes_by_slot(&service.name, task.slot).count() < MAX_OF_SLOT => {
             Volume { owner: Some(stack.into()), ..Volume::new(id, kind) }
         }
