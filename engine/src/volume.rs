@@ -270,6 +270,23 @@ impl Volumes {
         }
     }
 
+    /// Like [`inspect`](Self::inspect) for each name, but reads all directories in one step.
+    pub(crate) async fn inspect_all(&self, names: &[String]) -> Vec<Result<Volume, Error>> {
+        let directories = Vec::from_iter(names.iter().map(|name| Directory::new(&self.root, name)));
+        let mut volumes = blocking(|| Vec::from_iter(directories.into_iter().map(|it| it?.read()))).await;
+
+        let is_local = |volume: &Result<Volume, Error>| volume.as_ref().is_ok_and(|it| !it.has_plugin());
+        if volumes.iter().all(is_local) || VolumePlugin::all(&self.plugins).await.is_empty() {
+            return volumes;
+        }
+        for (name, volume) in names.iter().zip(&mut volumes) {
+            if !is_local(volume) {
+                *volume = self.inspect(name).await;
+            }
+        }
+        volumes
+    }
+
     /// All volumes by name, with those that only a plugin knows, and a warning for each that cannot be read.
     #[compile_once]
     pub async fn list(&self) -> Result<(Vec<Volume>, Vec<String>), Error> {
@@ -290,7 +307,7 @@ impl Volumes {
     }
 
     /// Like [`list`](Self::list), without asking plugins.
-    async fn recorded(&self) -> Result<(Vec<Volume>, Vec<String>), Error> {
+    pub(crate) async fn recorded(&self) -> Result<(Vec<Volume>, Vec<String>), Error> {
         let root = self.root.clone();
         blocking(move || {
             let (mut volumes, mut warnings) = (Vec::new(), Vec::new());

@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 
 use compile_once::compile_once;
 use folder_copy::{Delivery, Index};
+use proto::model::STACK_LABEL;
 use proto::volume::holding::Storage;
-use proto::volume::{Holding, Question, Report, Survey};
+use proto::volume::{Holding, InventoryItem, Question, Report, Survey};
 use proto::with_causes;
 
 use super::docker::{Docker, PROJECT_LABEL};
@@ -31,16 +32,32 @@ struct Writers {
 
 impl Disk {
     #[compile_once]
-    pub async fn survey(&self, survey: Survey) -> Report {
+    pub async fn survey(&self, mut survey: Survey) -> Report {
         let mut report = Report::default();
-        let mut found = Vec::new();
-        for (name, question) in survey.volumes {
-            if question.remove {
-                let outcome = self.remove(&name).await;
-                report.volumes.insert(name, outcome.unwrap_or_else(failure));
-                continue;
+        if survey.take_inventory {
+            match self.inventory(&survey.project).await {
+                Ok(inventory) => report.inventory = inventory,
+                Err(error) => {
+                    tracing::warn!(error = with_causes(&error), "cannot list the volumes of a stack");
+                }
             }
-            match self.find(&name).await {
+        }
+        for item in &report.inventory {
+            survey.volumes.entry(item.name.clone()).or_default();
+        }
+
+        let (removals, questions): (Vec<_>, Vec<_>) =
+            survey.volumes.into_iter().partition(|(_, it)| it.remove);
+        for (name, _) in removals {
+            let outcome = self.remove(&name).await;
+            report.volumes.insert(name, outcome.unwrap_or_else(failure));
+        }
+
+        let names = Vec::from_iter(questions.iter().map(|(name, _)| name.clone()));
+        let inspected = self.volumes.inspect_all(&names).await;
+        let mut found = Vec::new();
+        for ((name, question), volume) in questions.into_iter().zip(inspected) {
+            match or_absent(volume) {
                 Ok(volume) => found.push((name, volume, question)),
                 Err(error) => _ = report.volumes.insert(name, failure(error)),
             }
@@ -70,16 +87,24 @@ impl Disk {
         .await
     }
 
-    async fn find(&self, name: &str) -> Result<Option<Volume>, volume::Error> {
-        match self.volumes.inspect(name).await {
-            Err(volume::Error::NotFound { .. }) => Ok(None),
-            found => found.map(Some),
-        }
+    async fn inventory(&self, stack: &str) -> Result<Vec<InventoryItem>, volume::Error> {
+        let (mut volumes, _unreadable) = self.volumes.recorded().await?;
+        volumes.retain(|volume| volume.labels.get(STACK_LABEL).is_some_and(|own| own == stack));
+        volumes.retain(|volume| volume.options.is_empty() && !volume.has_plugin());
+
+        let item = |volume: Volume| InventoryItem {
+            unnamed_at: volume.unnamed_at().unwrap_or_default().into(),
+            name: volume.name,
+        };
+        let filled = volumes.into_iter().filter(|volume| !paths::is_empty(&volume.mountpoint));
+        Ok(blocking(move || filled.map(item).collect()).await)
     }
 
     /// The copy of a project's file stays if a task has written to it, and the answer names the file as a conflict.
     async fn remove(&self, name: &str) -> Result<Holding, volume::Error> {
-        let Some(volume) = self.find(name).await? else { return Ok(Holding::default()) };
+        let Some(volume) = or_absent(self.volumes.inspect(name).await)? else {
+            return Ok(Holding::default());
+        };
         let mut holding = Holding { exists: true, ..Holding::default() };
         match blocking(move || delivery_to(&volume.mountpoint).changed()).await {
             Ok(changed) if changed.is_empty() => self.volumes.remove(name).await?,
@@ -125,6 +150,13 @@ impl Writers {
     }
 }
 
+fn or_absent(inspected: Result<Volume, volume::Error>) -> Result<Option<Volume>, volume::Error> {
+    match inspected {
+        Err(volume::Error::NotFound { .. }) => Ok(None),
+        found => found.map(Some),
+    }
+}
+
 fn failure(error: volume::Error) -> Holding {
     Holding { error: with_causes(&error), ..Holding::default() }
 }
@@ -146,7 +178,7 @@ fn of_volume(volume: &Volume, question: &Question, deadline: Option<Instant>) ->
     let mut holding = Holding {
         exists: files.exists(),
         is_empty: paths::is_empty(files),
-        has_project_files: delivery_to(files).has_any(),
+        project_file: delivery_to(files).single_file().unwrap_or_default().display().to_string(),
         size: deadline.map(|deadline| measure(files, Some(deadline))),
         ..Holding::default()
     };
@@ -169,6 +201,7 @@ fn compare(delivery: &Delivery<'_>, question: &Question, holding: &mut Holding) 
         holding.conflicts = named(&preview.conflicts);
         holding.dropped = named(&preview.dropped);
         holding.kept = named(&preview.kept);
+        holding.retained = named(&preview.retained);
     }
     Ok(())
 }

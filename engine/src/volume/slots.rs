@@ -8,7 +8,7 @@ use std::path::Path;
 use proto::model::{ONE_OFF_LABEL, STACK_LABEL, Slot, SlotMount};
 
 use super::directory::Directory;
-use super::{Error, VolumeSpec, Volumes};
+use super::{Error, Volume, VolumeSpec, Volumes};
 use crate::Owner;
 use crate::blocking::blocking;
 
@@ -43,6 +43,13 @@ impl<'a> Replica<'a> {
         spec.name = Some(mount.volume_name().to_string());
         spec.labels.insert(STACK_LABEL.into(), self.stack.into());
         spec.labels.insert(PATH_LABEL.into(), mount.path);
+    }
+}
+
+impl Volume {
+    /// The path in the container, if this is the unnamed volume of a slot.
+    pub(crate) fn unnamed_at(&self) -> Option<&str> {
+        self.labels.get(PATH_LABEL).map(String::as_str)
     }
 }
 

@@ -26,6 +26,7 @@ const REMOVED: &str = "removed";
 /// 0.3.0 kept the delivered files themselves.
 const UNPACKED: &str = "archive";
 const MAX_NAMED: usize = 5;
+const MAX_SINGLE_FILE_INDEX_BYTES: u64 = 512;
 
 /// The copy of a folder.
 pub struct Delivery<'a> {
@@ -43,9 +44,12 @@ pub enum Error {
 }
 
 impl Delivery<'_> {
-    /// Returns whether any version has been delivered.
-    pub fn has_any(&self) -> bool {
-        [DELIVERED, UNPACKED].iter().any(|record| self.state.join(record).exists())
+    /// Returns the name of the file, if the last delivery was a single file and no folder.
+    pub fn single_file(&self) -> Option<PathBuf> {
+        if self.state.join(DELIVERED).metadata().ok()?.len() > MAX_SINGLE_FILE_INDEX_BYTES {
+            return None;
+        }
+        self.delivered().ok()?.single_file().map(Into::into)
     }
 
     /// Returns whether the last delivery was one of this version.
@@ -59,9 +63,9 @@ impl Delivery<'_> {
 
     pub fn preview(&self, mut new: Index) -> io::Result<Preview> {
         let delivered = self.delivered()?;
-        new.keep_missing_folders(&delivered);
+        let retained = new.keep_missing_folders(&delivered);
         let plan = merge::plan(&delivered, &self.adopted()?, &new, &Target::open(self.files)?)?;
-        Ok(plan.preview(&delivered))
+        Ok(Preview { retained, ..plan.preview(&delivered) })
     }
 
     /// The delivered files that a container has changed since.
@@ -130,6 +134,10 @@ impl Delivery<'_> {
         }
         if !plan.conflicts.is_empty() {
             return Err(Error::Conflict(plan.preview(&delivered).conflicts));
+        }
+
+        if !delivered.0.is_empty() {
+            plan.spare_owners(&new, &target, reader.0)?;
         }
 
         // From here on, the copy is no longer that of the last version.

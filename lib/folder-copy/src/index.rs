@@ -23,6 +23,8 @@ use crate::{MAX_BYTES, MAX_ENTRIES, MAX_SMALL_BYTES};
 pub(crate) const ROOT: &str = ".";
 /// The user name of an entry that gets the owner of the container which reads it.
 pub(crate) const SUITS_READER: &str = "container";
+/// The files with which people keep an otherwise empty folder in Git.
+const MARKERS: [&str; 5] = [".gitkeep", ".gitignore", ".keep", ".empty", ".placeholder"];
 /// Headers and padding come on top of the files.
 const MAX_TAR_BYTES: u64 = MAX_BYTES + MAX_ENTRIES as u64 * 2048;
 const MAX_ENCODED_BYTES: u64 = 256 << 20;
@@ -111,18 +113,42 @@ impl Index {
         Ok(())
     }
 
-    /// Gives each folder that the sender did not have the entries that were delivered there, so that none is dropped.
-    pub(crate) fn keep_missing_folders(&mut self, delivered: &Self) {
-        let is_placeholder = |entry: &Entry| entry.content == Content::Folder && entry.owner.is_none();
-        let is_missing = |folder: &&PathBuf| self.within(folder).all(|(_, entry)| is_placeholder(entry));
+    /// Gives each folder that the sender did not have the entries that were delivered there, so that none is dropped. Returns
+    /// the files among them.
+    pub(crate) fn keep_missing_folders(&mut self, delivered: &Self) -> Vec<PathBuf> {
         let missing = match self.0.len() {
             0 => vec![PathBuf::new()],
             _ if self.is_coarse() => Vec::new(),
-            _ => Vec::from_iter(self.0.keys().filter(is_missing).cloned()),
+            _ => Vec::from_iter(self.0.keys().filter(|path| self.lacks_folder(path, delivered)).cloned()),
         };
-        for folder in missing {
-            self.0.extend(delivered.within(&folder).map(|(path, entry)| (path.clone(), entry.clone())));
+
+        let mut files = Vec::new();
+        for (path, entry) in missing.iter().flat_map(|folder| delivered.within(folder)) {
+            if self.0.insert(path.clone(), entry.clone()).is_none() && entry.content != Content::Folder {
+                files.push(path.clone());
+            }
         }
+        files
+    }
+
+    /// A fresh checkout has a folder whose content Git ignores either not at all, or with nothing but a marker.
+    fn lacks_folder(&self, folder: &Path, delivered: &Self) -> bool {
+        let is_marker = |path: &Path| MARKERS.iter().any(|marker| path.ends_with(marker));
+        let is_bare = |index: &Self| {
+            index.within(folder).all(|(path, it)| it.content == Content::Folder || is_marker(path))
+        };
+        let is_folder = |index: &Self| index.0.get(folder).is_some_and(|it| it.content == Content::Folder);
+
+        let is_marked = || MARKERS.iter().any(|marker| self.0.contains_key(&folder.join(marker)));
+        self.within(folder).all(|(_, entry)| entry.is_placeholder())
+            || (is_bare(self) && is_marked() && is_folder(delivered) && !is_bare(delivered))
+    }
+
+    /// The archive of a single file has it in a placeholder.
+    pub(crate) fn single_file(&self) -> Option<&Path> {
+        let root = self.0.get(Path::new(""))?;
+        let (name, last) = self.0.last_key_value()?;
+        (self.0.len() == 2 && root.is_placeholder() && last.content != Content::Folder).then_some(name)
     }
 
     /// The entry with this path, and all entries below it.
@@ -192,6 +218,13 @@ impl Index {
             index.insert(path, entry)?;
         }
         if rest.is_empty() { Ok(index) } else { Err(io::Error::other("the index is damaged")) }
+    }
+}
+
+impl Entry {
+    /// Returns whether this is a folder that the sender did not have.
+    fn is_placeholder(&self) -> bool {
+        self.content == Content::Folder && self.owner.is_none()
     }
 }
 

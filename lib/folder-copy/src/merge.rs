@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use crate::index::{Content, Entry, Index};
 use crate::target::{Found, Target};
 
+const ROOT_USER: u32 = 0;
+
 #[derive(Default)]
 pub(crate) struct Plan<'a> {
     /// Entries that leave the copy, the innermost first. A folder leaves only if it is empty by then.
@@ -33,6 +35,8 @@ pub struct Preview {
     pub dropped: Vec<PathBuf>,
     /// The files that the folder has dropped, and that stay because a container has changed them.
     pub kept: Vec<PathBuf>,
+    /// The files that stay because the new version lacks their folder, or only marks it.
+    pub retained: Vec<PathBuf>,
 }
 
 /// `adopted` is that of the last plan. Such a file leaves the copy before it is replaced, since it may exist nowhere else.
@@ -111,8 +115,39 @@ impl Plan<'_> {
             conflicts: self.conflicts.iter().map(PathBuf::from).collect(),
             dropped: files.map(PathBuf::from).collect(),
             kept: self.keep.iter().rev().map(PathBuf::from).collect(),
+            retained: Vec::new(),
         }
     }
+
+    /// Takes no entry from the unprivileged user who works with it: the `reader`, or the owner of a folder who has created
+    /// files there. A checkout belongs to whoever has made it, and must not lock a database out of its data.
+    pub fn spare_owners(&mut self, new: &Index, target: &Target, reader: u32) -> io::Result<()> {
+        for path in std::mem::take(&mut self.adjust) {
+            let wanted = new.0[path].owner.map_or(reader, |(user, _)| user);
+            let is_spared = match target.owner_of(path)? {
+                Some((user, _)) if user != ROOT_USER && user != wanted => {
+                    user == reader || has_created_files(user, path, new, target)?
+                }
+                _ => false,
+            };
+            if !is_spared {
+                self.adjust.push(path);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn has_created_files(user: u32, folder: &Path, new: &Index, target: &Target) -> io::Result<bool> {
+    if target.find(folder)? != Found::Entry(Content::Folder) {
+        return Ok(false);
+    }
+    for entry in target.entries(folder)?.iter().filter(|entry| !new.0.contains_key(*entry)) {
+        if target.owner_of(entry)?.is_some_and(|(owner, _)| owner == user) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// A coarse version knows only whether a file is executable, and its containers rely on the owners that it has got.

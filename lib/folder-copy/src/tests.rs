@@ -87,6 +87,46 @@ fn a_changed_file_is_named_when_the_project_drops_it_and_not_once_it_has_the_cha
 }
 
 #[test]
+fn a_folder_with_only_a_marker_drops_nothing() {
+    let pair = Pair::new();
+    for file in ["project/uploads/.gitkeep", "project/uploads/photo", "project/sites/old"] {
+        pair.write(file, "1");
+    }
+    pair.deliver().unwrap();
+    let delivery = Delivery { files: &pair.path("copy"), state: pair.0.path() };
+
+    for file in ["project/uploads/photo", "project/sites/old"] {
+        fs::remove_file(pair.path(file)).unwrap();
+    }
+    assert_eq!(delivery.preview(pair.index()).unwrap().retained, [Path::new("uploads/photo")]);
+    pair.deliver().unwrap();
+
+    assert_eq!(pair.listing("copy"), "uploads/.gitkeep=1 uploads/photo=1");
+}
+
+#[test]
+fn another_checkout_takes_no_folder_from_the_user_who_works_there() {
+    let pair = Pair::new();
+    let folders = [("of-reader", 7, 7), ("written", 999, 999), ("unused", 999, 1000)];
+    for (folder, user, _) in folders {
+        pair.write(&format!("project/{folder}/conf"), "1");
+        chown(pair.path("project").join(folder), Some(user), None).unwrap();
+    }
+    pair.deliver().unwrap();
+    pair.write("copy/written/rows", "task");
+    chown(pair.path("copy/written/rows"), Some(999), None).unwrap();
+
+    for (folder, ..) in folders {
+        chown(pair.path("project").join(folder), Some(1000), None).unwrap();
+    }
+    pair.deliver().unwrap();
+
+    for (folder, _, expected) in folders {
+        assert_eq!(pair.path("copy").join(folder).metadata().unwrap().uid(), expected, "{folder}");
+    }
+}
+
+#[test]
 fn the_return_to_the_version_before_sets_a_conflicting_file_aside() {
     let pair = Pair::new();
     for version in ["1", "2"] {

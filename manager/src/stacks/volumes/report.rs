@@ -199,7 +199,7 @@ fn is_copy_of_file(view: &Tables, context: &Context<'_>, volume: &Volume) -> boo
     let service = view.service_by_name(&mount.service);
 
     service.is_some_and(|it| it.spec.task.container.has_project_files_at(&mount.path))
-        || context.survey().copy(view, volume).is_some_and(|holding| holding.has_project_files)
+        || context.survey().copy(view, volume).is_some_and(|holding| !holding.project_file.is_empty())
 }
 
 fn line(view: &Tables, context: &Context<'_>, volume: &Volume, state: State, remark: String) -> Planned {

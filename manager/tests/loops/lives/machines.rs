@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use manager::volumes::survey::{Questions, Survey};
 use manager::volumes::{edit, reports};
 use proto::model::*;
-use proto::volume::{Holding, Report};
+use proto::volume::{Holding, InventoryItem, Report};
 use raft_store::Tables;
 
 use super::project::UNNAMED;
@@ -145,9 +145,13 @@ impl Machines {
                 (place, Holding { exists, is_empty, ..Holding::default() })
             };
             let volumes = request.volumes.into_keys().map(holding).collect();
+            let listed =
+                machine.written.iter().filter(|place| request.take_inventory && !place.starts_with('/'));
+            let inventory =
+                listed.map(|name| InventoryItem { name: name.clone(), unnamed_at: UNNAMED.into() }).collect();
             survey.reports.insert(
                 node.id.clone(),
-                Report { volumes, paths: request.paths.into_iter().map(holding).collect() },
+                Report { volumes, paths: request.paths.into_iter().map(holding).collect(), inventory },
             );
         }
         survey
